@@ -88,8 +88,8 @@ type Findings struct {
 	Late []kafka.Offset
 	// Unreadable says why an audit has given up on some records, or is nil.
 	Unreadable error
-	// MayDouble means that the partition starts without a position, and that the search for its
-	// records in the copy was not complete.
+	// MayDouble means that the copy may already have records that follow the position. The
+	// partition had none, or its source was restored.
 	MayDouble bool
 }
 

@@ -130,6 +130,8 @@ func TestGuards(t *testing.T) {
 		"checkpoints", `p.to < last.Downstream`, `false`)
 	add("Excluded", "TestOmissions", "a group that is named and excluded is reported",
 		"selection", `f.groups.exclude(name)`, `false`)
+	add("RewindDoubles", "TestRestoreDoublesNothingSilently", "a restored source is not copied again silently",
+		"resume", `d.certain &&`, `false &&`)
 	pkg = "cli/mirroring"
 	add("Leftover", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)

@@ -49,7 +49,10 @@ func (f *Flow) Resume(s Start) (*Cursor, error) {
 		return nil, err
 	}
 	for {
-		gap, _, err := c.verifySource(s.Source, s.Target, s.Reset)
+		gap, d, err := c.verifySource(s.Source, s.Target, s.Reset)
+		if d != nil && d.certain && !f.StopAtGap {
+			err = c.checkRewind(s.Source, s.Target, d.at)
+		}
 		if err != nil {
 			return c, err
 		}
@@ -216,6 +219,25 @@ func (c *Cursor) refuseDoubles(source, target *Log) error {
 	return fmt.Errorf(`the copy already has offset %[1]d, but the position before it is lost; to continue after it, %[2]w {"offset":%[1]d}`, slices.Max(s.found), ErrNeedsPosition)
 }
 
+// checkRewind comes before a restored source is copied again from a place, which may be earlier
+// than the restore. It stops an exactly-once copy that has records from there on. If the search
+// can't rule them out, it warns.
+func (c *Cursor) checkRewind(source, target *Log, at [2]kafka.Offset) error {
+	s, err := c.originals(source, target, at[Downstream], c.Copy.End, at[Upstream], -1)
+	if err := c.blocking(err); err != nil {
+		return err
+	}
+	const restored = "the source was restored, and the copy already has some of its records; "
+	switch found, partial := s.left < len(s.wanted), len(s.wanted) == auditLimit; {
+	case !found || !c.flow.ExactlyOnce:
+		c.findings.MayDouble = c.findings.MayDouble || found || partial || err != nil || target.Compacted || at[Downstream] == target.Start
+		return nil
+	case partial:
+		return fmt.Errorf(restored+`find the last offset N of the backup, %w {"offset":N}`, ErrNeedsPosition)
+	}
+	return fmt.Errorf(restored+`to continue after them, %w {"offset":%d}`, ErrNeedsPosition, slices.Max(s.found))
+}
+
 // adopt begins the ledger of a position that has none. It copies nothing again.
 func (c *Cursor) adopt(source, target *Log) error {
 	l := Ledger{Kept: true, ID: target.ID, Epoch: target.Epoch, End: target.End, Adopted: target.End, Producer: -1,
@@ -243,6 +265,9 @@ func (c *Cursor) adopt(source, target *Log) error {
 	verdict, err := c.findLast(source, target, from, to)
 	if err != nil {
 		return err
+	}
+	if verdict == present || verdict == followed {
+		l.Witnesses = c.Copy.Witnesses
 	}
 	inherited := l.End
 	switch {
@@ -290,6 +315,9 @@ func (c *Cursor) findLast(source, target *Log, from, to kafka.Offset) (verdict, 
 	original, copied := source.scan(c.Last, left), target.scan(from, to)
 	if !original.next() {
 		return unknown, unlessUnreadable(original.err)
+	}
+	if !c.Copy.Kept { // for adopt
+		c.Remember(original.Entry)
 	}
 	v := absent
 	if target.Compacted || max(from, 0) < target.Start {

@@ -19,6 +19,11 @@ func (l *longLog) Read(from kafka.Offset) ([]Entry, kafka.Offset, error) {
 	return []Entry{{Offset: from, Content: uint64(from), Timestamp: from, Size: l.size}}, from + 1, nil
 }
 
+func (l *longLog) At(offset kafka.Offset) (*Entry, error) {
+	entries, _, err := l.Read(offset)
+	return &entries[0], err
+}
+
 func (l *longLog) between(start, end kafka.Offset) *Log {
 	return &Log{Reader: l, Start: start, Stable: end, End: end}
 }
@@ -81,4 +86,33 @@ func TestTruncationAfterLongAbort(t *testing.T) {
 	c, err = flow.Resume(Start{Saved: c.Save(), Found: true, Source: source.look(), Target: target.look(), Writes: new(Writes)})
 	equal(t, err, nil)
 	equal(t, c.Next, lost)
+}
+
+// TestRestoreDoublesNothingSilently restores a source at a place that its epochs don't show.
+func TestRestoreDoublesNothingSilently(t *testing.T) {
+	f := func(mode string, copyStart kafka.Offset, wantErr string, wantWarning bool) {
+		t.Helper()
+		flow, target := flowOf(t, "B.exactly.once.source.support="+mode), logWith(1, 2, 3, 4)
+		c, err := flow.Resume(Start{Saved: NoPosition, Source: logWith(1, 2, 3, 4).look(), Target: target.look(), Writes: new(Writes)})
+		equal(t, err, nil)
+		target.start = copyStart
+		c, err = flow.Resume(Start{Saved: c.Save(), Found: true, Source: logWith(1, 2, 5, 6).look(), Target: target.look(), Writes: new(Writes)})
+		if warned := c.TakeFindings().MayDouble; !strings.Contains(fmt.Sprint(err), wantErr) || warned != wantWarning {
+			t.Errorf("%s, the copy starts at %d: error %v, warning %v", mode, copyStart, err, warned)
+		}
+	}
+	f("enabled", 0, `{"offset":1}`, false)
+	f("enabled", 2, "<nil>", true)
+	f("disabled", 0, "<nil>", true)
+}
+
+// TestRestoreAfterUpgrade restores a source before the new release has copied a record.
+func TestRestoreAfterUpgrade(t *testing.T) {
+	for _, downstream := range []kafka.Offset{-1, 1} { // from Kafka, and from an earlier release
+		saved := Position{Last: 1, Next: 2, Downstream: downstream, Run: 1}
+		c, err := flowOf(t).Resume(Start{Saved: saved, Found: true, Source: logWith(1, 2).look(), Target: logWith(1, 2).look(), Writes: new(Writes)})
+		equal(t, err, nil)
+		restored, _ := c.SourceRestored(logWith(1, 3).look())
+		equal(t, restored, true)
+	}
 }

@@ -191,7 +191,7 @@ func (c *copier) report(tp kafka.TopicPartition, found mirror.Findings) {
 		c.log.Warn("could not compare the copy with its source; the copy continues", "partition", tp, "error", found.Unreadable)
 	}
 	if found.MayDouble {
-		c.log.Warn("the partition has no position, but its copy has records; they may be copied again", "partition", tp)
+		c.log.Warn("the partition has no position, or its source was restored; records may be copied again", "partition", tp)
 	}
 	for _, offset := range found.Late {
 		c.log.Warn("an old write has landed behind newer records in the copy", "partition", tp, "offset", offset)
