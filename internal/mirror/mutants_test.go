@@ -132,6 +132,12 @@ func TestGuards(t *testing.T) {
 		"selection", `f.groups.exclude(name)`, `false`)
 	add("RewindDoubles", "TestRestoreDoublesNothingSilently", "a restored source is not copied again silently",
 		"resume", `d.certain &&`, `false &&`)
+	add("CorruptFetch", "TestFetchFailed", "a corrupt batch is not fetched again silently",
+		"fetches", `errors.Is(err, kerr.CorruptMessage)`, `false`)
+	add("LargeRecord", "TestFailureOf", "a record that is too large is a refused record",
+		"writes", `|| TooLarge(err)`, `|| false`)
+	add("HalveSingle", "TestBatchLimits", "a batch of one record is not halved",
+		"writes", `n == 1`, `false`)
 	pkg = "cli/mirroring"
 	add("Leftover", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // Writes remembers the failed writes of a partition from one session to the next. The zero value
@@ -28,6 +29,26 @@ const (
 	BadPartition         // it refuses any batch for this partition
 	BadProducer          // it refuses the producer, whatever the partition
 )
+
+// FailureOf classifies the error of a write, which is a kerr.Error if it comes from the broker.
+func FailureOf(err error) Failure {
+	switch {
+	case isAny(err, producerErrors...):
+		return BadProducer
+	case isAny(err, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage) || TooLarge(err):
+		return BadRecord
+	}
+	return BadPartition
+}
+
+// producerErrors are the errors of a write that are not the fault of its partition.
+var producerErrors = []error{
+	kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.UnknownProducerID, kerr.OutOfOrderSequenceNumber,
+	kerr.InvalidTxnState, kerr.TransactionAbortable, kerr.OperationNotAttempted, kerr.TransactionalIDAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+}
+
+// TooLarge reports whether the target has refused a batch for its size.
+func TooLarge(err error) bool { return isAny(err, kerr.MessageTooLarge, kerr.RecordListTooLarge) }
 
 // Reaction says what follows a failed write. The session ends in any case.
 type Reaction int
@@ -74,4 +95,25 @@ func (w *Writes) Limit(next kafka.Offset) (n int, narrowed bool) {
 		return w.limit, true
 	}
 	return math.MaxInt, false
+}
+
+// BatchLimits has a size in bytes for each topic that has refused a batch that should have fitted.
+type BatchLimits map[string]int
+
+// Of returns the limit of a topic whose config allows a size.
+func (b BatchLimits) Of(topic string, configured int) int {
+	if limit, ok := b[topic]; ok {
+		return min(limit, configured)
+	}
+	return configured
+}
+
+// Halve halves the limit under which a batch of n records has failed, if that can help, and
+// reports it. Otherwise Writes.Failed decides.
+func (b BatchLimits) Halve(topic string, limit, n int, err error) bool {
+	if n == 1 || !TooLarge(err) {
+		return false
+	}
+	b[topic] = limit / 2
+	return true
 }

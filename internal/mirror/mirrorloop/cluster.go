@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/mirror"
 )
 
@@ -39,6 +40,17 @@ func refusal(code int16, message *string) error {
 		return err
 	}
 	return &explained{err, *message}
+}
+
+// ownError turns an error of franz-go into the one that package mirror knows, if there is one.
+func ownError(err error) error {
+	if _, ok := errors.AsType[*kgo.ErrDataLoss](err); ok {
+		return mirror.ErrTruncated
+	}
+	if code, ok := errors.AsType[*fkerr.Error](err); ok {
+		return kerr.ForCode(code.Code)
+	}
+	return err
 }
 
 // explained is an error code with a message of its own.

@@ -23,10 +23,9 @@ type copier struct {
 	held   map[kafka.TopicPartition]hold
 	writes map[kafka.TopicPartition]*mirror.Writes
 	// awaited has the chunks whose producers still repeat a write, after their session has ended.
-	awaited    map[kafka.TopicPartition]*chunk
-	background sync.WaitGroup
-	// batchLimits has the topics that have refused a batch that should have fitted.
-	batchLimits map[string]int
+	awaited     map[kafka.TopicPartition]*chunk
+	background  sync.WaitGroup
+	batchLimits mirror.BatchLimits
 	// announced has the topics for which a status record was written.
 	announced map[string]bool
 	// discovered is when a plan last included new topics.
@@ -40,7 +39,7 @@ type hold struct {
 }
 
 func newCopier(f *flow, t *turn) *copier {
-	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(map[string]int), announced: make(map[string]bool),
+	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(mirror.BatchLimits), announced: make(map[string]bool),
 		writes: make(map[kafka.TopicPartition]*mirror.Writes), awaited: make(map[kafka.TopicPartition]*chunk)}
 }
 

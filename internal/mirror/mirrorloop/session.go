@@ -243,9 +243,7 @@ const electionTime = 500 * time.Millisecond
 
 func (s *session) newPartition(tp kafka.TopicPartition, c *mirror.Cursor, saved mirror.Position) *partition {
 	p := &partition{TopicPartition: tp, Cursor: c, topicPlan: s.plan.topics[tp.Topic], writes: s.writes[tp], remote: s.Remote(tp.Topic), key: s.PositionKey(tp)}
-	if limit, ok := s.batchLimits[tp.Topic]; ok {
-		p.batchBytes = min(p.batchBytes, limit)
-	}
+	p.batchBytes = s.batchLimits.Of(tp.Topic, p.batchBytes)
 	if saved.TopicID != p.id && !saved.TopicID.IsZero() {
 		s.retired[saved.TopicID] = time.Now()
 	}
@@ -439,23 +437,23 @@ func (s *session) accept(t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk
 }
 
 func (s *session) fetchFailed(p *partition, err error) error {
-	switch _, diverged := errors.AsType[*kgo.ErrDataLoss](err); {
-	case err == nil || errors.Is(err, errOverBudget):
+	if err == nil || errors.Is(err, errOverBudget) {
 		return nil
-	case diverged || errors.Is(err, fkerr.OffsetOutOfRange):
+	}
+	switch mirror.FetchFailed(ownError(err)) {
+	case mirror.FindGap:
 		// The next session finds the gap. The pause avoids a busy loop if it finds none.
 		s.held[p.TopicPartition] = hold{until: time.Now().Add(electionTime)}
 		return errRestart
-	case isAny(err, fkerr.UnknownTopicID, fkerr.UnknownTopicOrPartition, fkerr.InconsistentTopicID):
+	case mirror.RefreshTopics:
 		select {
 		case s.doubt <- struct{}{}:
 		default:
 		}
 		return nil
-	case fkerr.IsRetriable(err) && !errors.Is(err, fkerr.CorruptMessage):
+	case mirror.Refetch:
 		return nil
-	}
-	if _, refused := errors.AsType[*fkerr.Error](err); !refused || errors.Is(err, fkerr.CorruptMessage) {
+	case mirror.PauseDamaged:
 		ctx, cancel := context.WithTimeout(s.turn.grace, time.Second) // the other partitions wait
 		defer cancel()
 		found, _ := s.originals.look(ctx, []kafka.TopicPartition{p.TopicPartition}) // the advice does without

@@ -155,12 +155,13 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 		}
 		kind, err := mirror.NoAnswer, fmt.Errorf("no answer within request.timeout.ms: %w", fkerr.RequestTimedOut)
 		if failure := c.failure.Load(); failure != nil {
-			kind, err = failureOf(*failure), *failure
+			kind, err = mirror.FailureOf(ownError(*failure)), *failure
 		}
-		if tooLarge := isAny(err, fkerr.MessageTooLarge, fkerr.RecordListTooLarge); tooLarge && c.sent-c.noted > 1 {
-			s.batchLimits[c.Topic], failed = c.batchBytes/2, cmp.Or(failed, errHeld)
+		if s.batchLimits.Halve(c.Topic, c.batchBytes, c.sent-c.noted, ownError(err)) {
+			failed = cmp.Or(failed, errHeld)
 			continue
-		} else if tooLarge {
+		}
+		if mirror.TooLarge(ownError(err)) {
 			err = fmt.Errorf("%w; raise max.message.bytes of the copy, or set %s.producer.compression.type", err, s.Target)
 		}
 		err = fmt.Errorf("write to %s on %s: %w", c.remote, s.Target, err)
@@ -183,22 +184,6 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 		failed = cmp.Or(failed, errHeld)
 	}
 	return failed
-}
-
-func failureOf(err error) mirror.Failure {
-	switch {
-	case isAny(err, producerErrors...):
-		return mirror.BadProducer
-	case isAny(err, fkerr.InvalidRecord, fkerr.InvalidTimestamp, fkerr.CorruptMessage, fkerr.MessageTooLarge, fkerr.RecordListTooLarge):
-		return mirror.BadRecord
-	}
-	return mirror.BadPartition
-}
-
-// producerErrors are the errors of a write that are not the fault of its partition.
-var producerErrors = []error{
-	fkerr.ProducerFenced, fkerr.InvalidProducerEpoch, fkerr.InvalidProducerIDMapping, fkerr.UnknownProducerID, fkerr.OutOfOrderSequenceNumber,
-	fkerr.InvalidTxnState, fkerr.TransactionAbortable, fkerr.OperationNotAttempted, fkerr.TransactionalIDAuthorizationFailed, fkerr.ClusterAuthorizationFailed,
 }
 
 // note gives the cursor the records of a chunk that have been written.
