@@ -19,7 +19,7 @@ const (
 // Confirm takes the place of an audit if a copy is as the ledger expects it, and reports that.
 func (c *Cursor) Confirm(target *Log) bool {
 	l := &c.Copy
-	if c.doubtsCopy || l.ID != target.ID || l.Epoch != target.Epoch || target.End < l.End || target.Stable > l.expected() || l.Pending() {
+	if c.reconnected || l.ID != target.ID || l.Epoch != target.Epoch || target.End < l.End || target.Stable > l.expected() || l.Pending() {
 		return false
 	}
 	l.Audited, l.Written = l.End, 0
@@ -73,7 +73,7 @@ const maxRewinds = 3
 // checkCopy ties the ledger to the copy's present id and leader epoch.
 func (c *Cursor) checkCopy(source, target *Log) error {
 	l := &c.Copy
-	if !l.Kept {
+	if !l.Valid {
 		return c.adopt(source, target)
 	}
 	if _, err := c.verifyCopy(source, target); err != nil {
@@ -114,10 +114,10 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 		l.add(Range{Reelected, sure, l.End, c.Next})
 	}
 	if differ(l.ID, target.ID) {
-		l.VoidFrom, l.VoidTo = 0, 0
+		l.StaleFrom, l.StaleTo = 0, 0
 	}
-	c.doubtsCopy, c.shrank = false, false
-	c.renewWitness()
+	c.reconnected, c.shrank = false, false
+	c.updateLastCopied()
 	l.Marker = l.Marker && l.Epoch == target.Epoch
 	l.ID, l.Epoch, l.Audited, l.Written = target.ID, target.Epoch, l.End, 0
 	return nil

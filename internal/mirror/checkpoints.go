@@ -26,7 +26,7 @@ type Checkpoint struct {
 	Upstream, Downstream kafka.Offset
 	Metadata             string
 	Written              time.Time // the timestamp of its record, if it was read from one
-	Tie
+	CopyLog
 }
 
 // Checkpoints contains the latest published checkpoints.
@@ -49,7 +49,7 @@ type Progress struct {
 func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err error) {
 	target, key := l.logs[Downstream], CheckpointKey{g.Name, l.partitions[Downstream]}
 	last, found := published[key]
-	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Kept || found && !last.Tied && l.inherits() {
+	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Valid || found && !last.HasEpoch && l.inherits() {
 		return out, nil
 	}
 	p, err := l.place(Upstream, g)
@@ -76,10 +76,10 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 	if out.Warnings = p.warnings; !p.ok && !found {
 		return out, nil
 	}
-	left, err := l.survives(last.Downstream, last.Tie)
+	left, err := l.survives(last.Downstream, last.CopyLog)
 	out.Checkpoint = &last
-	if out.New = !last.Tied || p.to != last.Downstream || left < p.to || g.Here.Offset < last.Upstream; out.New {
-		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, Tie: Tie{true, target.ID, target.Epoch}}
+	if out.New = !last.HasEpoch || p.to != last.Downstream || left < p.to || g.Here.Offset < last.Upstream; out.New {
+		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, CopyLog: CopyLog{true, target.ID, target.Epoch}}
 	}
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
 	// notice a later loss by themselves. Before the start of the log they would reset their offset,
@@ -105,7 +105,7 @@ func (l *Link) inherits() bool {
 
 // recall places a group as far as a published checkpoint still holds.
 func (l *Link) recall(p *placement, c Checkpoint) (err error) {
-	if p.to, err = l.survives(c.Downstream, c.Tie); !c.Tied && p.to < c.Downstream {
+	if p.to, err = l.survives(c.Downstream, c.CopyLog); !c.HasEpoch && p.to < c.Downstream {
 		p.to = 0 // nothing says where the logs diverge
 	}
 	// A restore keeps the id and the epoch, and the position that noted it may be lost.

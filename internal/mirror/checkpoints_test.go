@@ -13,7 +13,7 @@ var groupKey = CheckpointKey{"g", kafka.TopicPartition{Topic: "A.t"}}
 // progressOf translates in a copy that has only the mirror's records, and ends with its syncs.
 func progressOf(flow *Flow, published Checkpoints, s *Syncs, g Group, change ...func(*Ledger)) Progress {
 	p, end := NoPosition, max(s.of(partition).end(Downstream), 0)
-	p.Copy, g.Name, g.Here.Epoch = Ledger{Kept: true, Epoch: -1, End: end, Adopted: end}, "g", -1
+	p.Copy, g.Name, g.Here.Epoch = Ledger{Valid: true, Epoch: -1, End: end, Adopted: end}, "g", -1
 	for _, f := range change {
 		f(&p.Copy)
 	}
@@ -24,7 +24,7 @@ func progressOf(flow *Flow, published Checkpoints, s *Syncs, g Group, change ...
 
 func TestCheckpoint(t *testing.T) {
 	flow := flowOf(t)
-	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 1000, Downstream: 1000, Tie: Tie{true, oldTopic, -1}}}
+	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 1000, Downstream: 1000, CopyLog: CopyLog{true, oldTopic, -1}}}
 	f := func(s *Syncs, offset, want kafka.Offset, wantNew bool) {
 		t.Helper()
 		p := progressOf(flow, published, s, Group{Here: Commit{Offset: offset, Metadata: "m"}})
@@ -92,7 +92,7 @@ func TestCommitWithoutEpochInReusedOffsets(t *testing.T) {
 }
 
 func TestCommitStaysAheadOfReset(t *testing.T) {
-	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 50, Downstream: 50, Tie: Tie{true, oldTopic, -1}}}
+	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 50, Downstream: 50, CopyLog: CopyLog{true, oldTopic, -1}}}
 	for offset, want := range map[int64]string{10: "g stays at offset 60 of A.t-0 on B", 50: ""} {
 		g := Group{Here: Commit{Offset: offset}, There: &Commit{60, -1, ""}}
 		says(t, progressOf(flowOf(t, "sync.group.offsets.enabled=true"), published, syncsOf(pairAt(99, 99, 100)), g).Warnings, want)

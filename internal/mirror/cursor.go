@@ -31,7 +31,7 @@ var NoPosition = Position{Last: -1, Next: -1, Epoch: -1, Downstream: -1, End: -1
 // SavedSync returns the offset sync of the last copied record, if the position contains it.
 func (p Position) SavedSync() (Sync, bool) {
 	return Sync{Upstream: p.Last, Downstream: p.Downstream, Run: p.Run, TopicID: p.TopicID, Repeated: true,
-		Tie: Tie{p.Copy.Kept, p.Copy.ID, p.Copy.Epoch}, Epoch: p.Epoch, Own: p.Copy.own()}, p.Downstream >= 0
+		CopyLog: CopyLog{p.Copy.Valid, p.Copy.ID, p.Copy.Epoch}, Epoch: p.Epoch, Own: p.Copy.own()}, p.Downstream >= 0
 }
 
 // NextIn returns Next, or -1 if the position belongs to an earlier topic than the one with this id.
@@ -73,9 +73,9 @@ type Cursor struct {
 	synced   kafka.Offset // target offset in the last sync of this cursor, or -1
 	wrote    bool         // since the last save
 	findings Findings
-	// doubtsCopy means that the target may have been restored since the last audit.
+	// reconnected means that the target may have been restored since the last audit.
 	// shrank means that a write since then has shown a loss.
-	doubtsCopy, shrank bool
+	reconnected, shrank bool
 }
 
 // Findings are what a cursor has to publish and to report.
@@ -110,7 +110,7 @@ func differ(a, b kafka.TopicID) bool { return a != b && !a.IsZero() && !b.IsZero
 // seek makes the copy continue at an offset.
 func (c *Cursor) seek(offset kafka.Offset, source *Log) {
 	c.Position = Position{Last: offset - 1, Next: offset, Epoch: source.Epoch, TopicID: source.ID, Downstream: -1, End: -1, Copy: c.Copy}
-	c.synced, c.Copy.Witnesses[Upstream] = -1, Witness{}
+	c.synced, c.Copy.LastCopied[Upstream] = -1, KnownRecord{}
 }
 
 // Fetch describes an answer of the source that has records.
@@ -143,7 +143,7 @@ func (c *Cursor) Fetched(f Fetch) (accept, goOn bool, err error) {
 func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32, producer int64) {
 	if l := &c.Copy; downstream >= 0 {
 		if downstream < l.End {
-			c.doubtsCopy, c.shrank = true, true
+			c.reconnected, c.shrank = true, true
 			c.lost(downstream)
 		} else if downstream > l.expected() {
 			l.add(Range{Unseen, l.End, downstream, c.Next})

@@ -7,6 +7,9 @@
 // Writes decides what follows a failed write. A Link translates offsets for checkpoints and for a
 // switch. Route finds the topic to which a consumer moves.
 //
+// A session is the life of one consumer and one producer. An audit reads the parts of a copy that
+// the Ledger can't account for, and compares them with the source. A sync is an offset sync.
+//
 // The keys and values in format.go are those of Kafka's MirrorMaker, so that each can continue the
 // other's work. Our additions are in a record header, which Kafka's MirrorMaker ignores.
 //

@@ -30,8 +30,8 @@ func SyncRecord(tp kafka.TopicPartition, s Sync) Record {
 	b = kbin.AppendInt64(kbin.AppendInt64(b, s.Upstream), s.Downstream)
 	value := len(b)
 	b = kbin.AppendBool(kbin.AppendUuid(kbin.AppendInt64(b, s.Run), s.TopicID), s.Repeated)
-	if s.Tied {
-		b = kbin.AppendInt64(kbin.AppendInt32(s.Tie.appendTo(b), s.Epoch), s.Own)
+	if s.HasEpoch {
+		b = kbin.AppendInt64(kbin.AppendInt32(s.CopyLog.appendTo(b), s.Epoch), s.Own)
 	}
 	return Record{b[:key], b[key:value], b[value:]}
 }
@@ -44,23 +44,23 @@ func ParseSync(r Record) (tp kafka.TopicPartition, s Sync, ok bool) {
 	if !extra.Ok() || !s.plausible() {
 		s = Sync{Upstream: s.Upstream, Downstream: s.Downstream, Run: 1}
 	} else if tie, epoch, own := readTie(&extra), extra.Int32(), extra.Int64(); extra.Ok() {
-		s.Tie, s.Epoch, s.Own = tie, epoch, own
+		s.CopyLog, s.Epoch, s.Own = tie, epoch, own
 	}
 	return tp, s, key.Ok() && value.Ok() && s.plausible()
 }
 
-func (t Tie) appendTo(b []byte) []byte {
-	if !t.Tied {
+func (t CopyLog) appendTo(b []byte) []byte {
+	if !t.HasEpoch {
 		return b
 	}
 	return kbin.AppendInt32(kbin.AppendUuid(b, t.CopyID), t.CopyEpoch)
 }
 
-func readTie(r *kbin.Reader) Tie {
-	if t := (Tie{true, r.Uuid(), r.Int32()}); r.Ok() {
+func readTie(r *kbin.Reader) CopyLog {
+	if t := (CopyLog{true, r.Uuid(), r.Int32()}); r.Ok() {
 		return t
 	}
-	return Tie{}
+	return CopyLog{}
 }
 
 // plausible reports whether a sync's run lies within the offsets that a log can have.
@@ -71,14 +71,14 @@ func (s Sync) plausible() bool {
 // Record encodes a checkpoint.
 func (c Checkpoint) Record() Record {
 	value := kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt16(nil, 0), c.Upstream), c.Downstream)
-	return Record{Key: appendPartition(kbin.AppendString(nil, c.Group), c.TopicPartition), Value: kbin.AppendString(value, c.Metadata), Extra: c.Tie.appendTo(nil)}
+	return Record{Key: appendPartition(kbin.AppendString(nil, c.Group), c.TopicPartition), Value: kbin.AppendString(value, c.Metadata), Extra: c.CopyLog.appendTo(nil)}
 }
 
 // ParseCheckpoint decodes a checkpoint. It returns false for anything else.
 func ParseCheckpoint(r Record) (c Checkpoint, ok bool) {
 	key, value := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}
 	c.Group, c.TopicPartition = key.String(), readPartition(&key)
-	c.Tie = readTie(&kbin.Reader{Src: r.Extra})
+	c.CopyLog = readTie(&kbin.Reader{Src: r.Extra})
 	version := value.Int16()
 	c.Upstream, c.Downstream, c.Metadata = value.Int64(), value.Int64(), value.String()
 	return c, key.Ok() && value.Ok() && version == 0 && c.Downstream >= 0
@@ -140,20 +140,20 @@ func (p Position) Record(key []byte) Record {
 	extra := kbin.AppendUuid(make([]byte, 0, 218), p.TopicID)
 	extra = kbin.AppendInt32(kbin.AppendInt64(extra, p.Next), p.Epoch)
 	extra = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt64(extra, p.Downstream), p.Run), p.End)
-	if p.Copy.Kept {
+	if p.Copy.Valid {
 		extra = p.Copy.appendTo(kbin.AppendInt64(extra, p.Last))
 	}
 	return Record{key, fmt.Appendf(nil, `{"offset":%d}`, p.Last), extra}
 }
 
 func (l *Ledger) numbers() [17]*int64 {
-	a, b := &l.Witnesses[Upstream], &l.Witnesses[Downstream]
+	a, b := &l.LastCopied[Upstream], &l.LastCopied[Downstream]
 	return [...]*int64{&l.Audited, &l.Written, &l.Since, &l.End, &l.Adopted, &l.Complete, &l.ReusedFrom, &l.ReusedTo, &l.Producer,
-		&l.VoidFrom, &l.VoidTo, &a.Offset, &a.Content, &a.Timestamp, &b.Offset, &b.Content, &b.Timestamp}
+		&l.StaleFrom, &l.StaleTo, &a.Offset, &a.Content, &a.Timestamp, &b.Offset, &b.Content, &b.Timestamp}
 }
 
 func (l *Ledger) appendTo(b []byte) []byte {
-	b = Tie{true, l.ID, l.Epoch}.appendTo(b)
+	b = CopyLog{true, l.ID, l.Epoch}.appendTo(b)
 	for _, n := range l.numbers() {
 		b = kbin.AppendInt64(b, *n)
 	}
@@ -165,7 +165,7 @@ func (l *Ledger) appendTo(b []byte) []byte {
 }
 
 func readLedger(r *kbin.Reader) Ledger {
-	l := Ledger{Kept: true, ID: r.Uuid(), Epoch: r.Int32()}
+	l := Ledger{Valid: true, ID: r.Uuid(), Epoch: r.Int32()}
 	for _, n := range l.numbers() {
 		*n = r.Int64()
 	}
@@ -173,7 +173,7 @@ func readLedger(r *kbin.Reader) Ledger {
 	for range r.Int8() {
 		l.Ranges = append(l.Ranges, Range{RangeKind(r.Int8()), r.Int64(), r.Int64(), r.Int64()})
 	}
-	if !r.Ok() || min(l.Since, l.End, l.Adopted, l.ReusedFrom, l.VoidFrom) < 0 {
+	if !r.Ok() || min(l.Since, l.End, l.Adopted, l.ReusedFrom, l.StaleFrom) < 0 {
 		return Ledger{}
 	}
 	return l
@@ -194,14 +194,14 @@ func ParsePosition(r Record) (Position, error) {
 	extra := kbin.Reader{Src: r.Extra}
 	p := Position{Last: *value.Offset, TopicID: extra.Uuid(), Next: extra.Int64(), Epoch: extra.Int32(), Downstream: extra.Int64(), Run: extra.Int64(), End: extra.Int64()}
 	whole, last, ledger := extra.Ok(), extra.Int64(), readLedger(&extra)
-	if sync, has := p.SavedSync(); whole && p.Next > p.Last && (!has || sync.plausible()) && (!ledger.Kept || last == p.Last) {
+	if sync, has := p.SavedSync(); whole && p.Next > p.Last && (!has || sync.plausible()) && (!ledger.Valid || last == p.Last) {
 		p.Copy = ledger
 		return p, nil
 	}
 	if p = NoPosition; *value.Offset >= 0 {
 		p.Last, p.Next = *value.Offset, *value.Offset+1
 	}
-	p.Copy.Since, p.Copy.Complete = ledger.End, ledger.Complete // the next ledger keeps the doubts
+	p.Copy.Since, p.Copy.Complete = ledger.End, ledger.Complete // both still hold after an edit
 	return p, nil
 }
 

@@ -69,7 +69,7 @@ func TestHeaders(t *testing.T) {
 func TestTiedHeaders(t *testing.T) {
 	old := Position{Last: 9, Next: 11, Epoch: 2, TopicID: oldTopic, Downstream: 7, Run: 3, End: 20}
 	p := old
-	p.Copy = Ledger{true, newTopic, 4, 6, 2, 1, 8, []Range{{Unseen, 2, 3, 4}}, true, 77, 5, 6, 2, 3, 4, 5, [2]Witness{{9, -8, 1}, {7, 6, 2}}}
+	p.Copy = Ledger{true, newTopic, 4, 6, 2, 1, 8, []Range{{Unseen, 2, 3, 4}}, true, 77, 5, 6, 2, 3, 4, 5, [2]KnownRecord{{9, -8, 1}, {7, 6, 2}}}
 	r := p.Record(nil)
 	for n := len(old.Record(nil).Extra); n <= len(r.Extra); n++ {
 		got, _ := ParsePosition(Record{nil, r.Value, r.Extra[:n]})
@@ -80,7 +80,7 @@ func TestTiedHeaders(t *testing.T) {
 	equal(t, hex.EncodeToString(r.Extra[25:]), "02000000000000000000000000000000"+"00000004"+"00000002"+"0000000000000003")
 	for n := range len(r.Extra) + 1 {
 		_, got, _ := ParseSync(Record{r.Key, r.Value, r.Extra[:n]})
-		equal(t, []bool{got.Tied, got == sync}, []bool{n == len(r.Extra), n == len(r.Extra)})
+		equal(t, []bool{got.HasEpoch, got == sync}, []bool{n == len(r.Extra), n == len(r.Extra)})
 	}
 }
 

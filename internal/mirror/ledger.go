@@ -18,9 +18,9 @@ import (
 // Ledger accounts for the records in a copy. The mirror has copied those from Since to End from
 // the present source, in order, except for those in Ranges.
 type Ledger struct {
-	// Kept is false in a position of Kafka's MirrorMaker, an earlier release or an operator.
-	Kept bool
-	ID   kafka.TopicID // of the copy
+	// Valid is false in a position of Kafka's MirrorMaker, an earlier release or an operator.
+	Valid bool
+	ID    kafka.TopicID // of the copy
 	// Epoch is the copy's leader epoch at the last audit. Later writes may have a higher one,
 	// because the answer to a write doesn't say.
 	Epoch int32
@@ -40,8 +40,8 @@ type Ledger struct {
 	// The source has used the offsets from ReusedFrom to ReusedTo twice.
 	ReusedFrom, ReusedTo kafka.Offset
 	// Syncs and checkpoints between these target offsets may be from before a restore.
-	VoidFrom, VoidTo kafka.Offset
-	Witnesses        [2]Witness // by Side
+	StaleFrom, StaleTo kafka.Offset
+	LastCopied         [2]KnownRecord // by Side
 }
 
 // Range is a part of a copy that no group may be moved past.

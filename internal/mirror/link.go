@@ -37,7 +37,7 @@ func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, t
 	c := f.cursor(p)
 	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}}
 	var err error
-	if !p.Copy.Kept {
+	if !p.Copy.Valid {
 		c.Copy = Ledger{Epoch: -1, End: target.End, Adopted: target.End, Complete: p.Copy.Complete}
 	}
 	if l.accounted, err = c.Copy.holds(target); err != nil {
@@ -68,8 +68,8 @@ func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, t
 // AuditedLink is like Link, but first reads what the mirror hasn't audited. It may not be running.
 func (f *Flow) AuditedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
 	// Kafka's MirrorMaker saves its positions long after its syncs.
-	if h := syncs.of(tp); !p.Copy.Kept && p.Copy.Since == 0 && p.Next >= 0 && h.end(Upstream) > p.Next {
-		if r := h.runs[len(h.runs)-1]; !r.Tied {
+	if h := syncs.of(tp); !p.Copy.Valid && p.Copy.Since == 0 && p.Next >= 0 && h.end(Upstream) > p.Next {
+		if r := h.runs[len(h.runs)-1]; !r.HasEpoch {
 			p.Last, p.Next, p.Epoch, p.Downstream, p.Run = r.last[Upstream], r.last[Upstream]+1, -1, r.last[Downstream], r.length
 		}
 	}
@@ -151,9 +151,9 @@ func (l *Link) addSyncs(h *history) error {
 		return nil
 	}
 	for _, r := range h.runs {
-		if !r.Tied {
+		if !r.HasEpoch {
 			r.epoch = -1
-			if p := l.position; p.Downstream < 0 && !ledger.Kept && !p.TopicID.IsZero() {
+			if p := l.position; p.Downstream < 0 && !ledger.Valid && !p.TopicID.IsZero() {
 				r = r.before(p.Next, math.MaxInt64) // an earlier release has just crossed a gap
 			}
 		}
@@ -161,7 +161,7 @@ func (l *Link) addSyncs(h *history) error {
 			continue // it depends on notes that are not saved yet
 		}
 		up, upErr := source.Survives(r.last[Upstream]+1, r.epoch)
-		down, downErr := l.survives(r.last[Downstream]+1, r.Tie)
+		down, downErr := l.survives(r.last[Downstream]+1, r.CopyLog)
 		if err := cmp.Or(upErr, downErr); err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (l *Link) addSyncs(h *history) error {
 		}
 		l.syncs.add(r)
 		// Syncs are published before the position is saved.
-		if r.Tie == (Tie{true, ledger.ID, ledger.Epoch}) && r.own <= ledger.Since {
+		if r.CopyLog == (CopyLog{true, ledger.ID, ledger.Epoch}) && r.own <= ledger.Since {
 			l.accounted = max(l.accounted, r.last[Downstream]+1)
 		}
 	}
@@ -178,12 +178,12 @@ func (l *Link) addSyncs(h *history) error {
 }
 
 // survives returns how much is left of the copy before the offset in a sync or a checkpoint.
-func (l *Link) survives(offset kafka.Offset, t Tie) (kafka.Offset, error) {
-	if c := &l.position.Copy; offset <= c.VoidTo {
-		offset = min(offset, c.VoidFrom)
+func (l *Link) survives(offset kafka.Offset, t CopyLog) (kafka.Offset, error) {
+	if c := &l.position.Copy; offset <= c.StaleTo {
+		offset = min(offset, c.StaleFrom)
 	}
 	switch target := l.logs[Downstream]; {
-	case !t.Tied:
+	case !t.HasEpoch:
 		return min(offset, l.position.Copy.Adopted, l.accounted), nil
 	case differ(t.CopyID, target.ID):
 		return 0, nil
@@ -289,7 +289,7 @@ func (l *Link) warnOfOlder(p *placement, limit kafka.Offset) {
 	if l.flow.SyncGroupOffsets > 0 { // our own commits pass these records too
 		read = l.logs[Downstream].Start
 	}
-	since, last := l.position.Copy.Since, l.position.Copy.Witnesses[Upstream]
+	since, last := l.position.Copy.Since, l.position.Copy.LastCopied[Upstream]
 	// The source has deleted the group's place, and each copied record that could confirm it.
 	if source := l.logs[Upstream]; source != nil && last.Content != 0 && p.read <= last.Offset && last.Offset < source.Start {
 		since = l.position.Copy.End

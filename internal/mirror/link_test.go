@@ -40,7 +40,7 @@ func TestCommitWithOldEpoch(t *testing.T) {
 		}
 		_, err := c.Audit(source.look(), target.look(), new(Writes))
 		equal(t, err, nil)
-		l, err := f.Link(partition, c.Position, syncsOf(Sync{Upstream: 9, Downstream: 9, Run: 10, Tie: Tie{true, target.id, 0}}), source.look(), target.look())
+		l, err := f.Link(partition, c.Position, syncsOf(Sync{Upstream: 9, Downstream: 9, Run: 10, CopyLog: CopyLog{true, target.id, 0}}), source.look(), target.look())
 		equal(t, err, nil)
 		p, err := l.Checkpoint(nil, Group{"g", Commit{Offset: 3}, &Commit{Offset: 15}})
 		equal(t, err, nil)

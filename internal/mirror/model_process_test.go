@@ -57,7 +57,7 @@ func (m *model) work() {
 	case m.awaited != nil && n < 5:
 		m.deliver(m.awaited)
 		m.awaited = nil
-		m.writes.Settled()
+		m.writes.Completed()
 	case m.cursor == nil:
 		m.openSession()
 	case n < 6:
@@ -169,13 +169,13 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 		m.trace("write %v at %d", offsets, base)
 		for i, o := range offsets {
 			m.cursor.Copied(o, base+int64(i), m.source.records[o].epoch, m.producer)
-			m.cursor.Remember(Entry{Content: uint64(r.records[i].id)})
+			m.cursor.SetLastCopied(Entry{Content: uint64(r.records[i].id)})
 		}
 		m.collect()
 		return true
 	}
 	switch reaction := m.writes.Failed(m.cursor, failure, len(offsets), offsets[len(offsets)-1]); {
-	case failure == BadRecord && reaction == Hold:
+	case failure == BadRecord && reaction == Pause:
 		m.check(r.records[0].id == m.refused, "#%d is blamed in place of #%d", r.records[0].id, m.refused)
 		if p, _, _ := m.saved(); m.flow.ExactlyOnce && !m.had("positions end", "positions start", "positions damaged", "positions recreated") {
 			m.check(p.Last == m.cursor.Last, "skipping #%d would drop the records after offset %d", m.refused, p.Last)
@@ -250,7 +250,7 @@ func (m *model) finish() {
 				return
 			}
 		}
-		if m.stopped != nil && m.stopped != ErrUnsettled {
+		if m.stopped != nil && m.stopped != ErrInFlight {
 			return
 		}
 	}

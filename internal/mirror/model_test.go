@@ -264,7 +264,7 @@ func (m *model) restoreBackup(side Side) {
 		m.openSession()
 		return
 	}
-	m.cursor.DoubtCopy()
+	m.cursor.TargetReconnected()
 	m.produce(m.source)
 	if m.copy(false); m.cursor != nil {
 		m.audit()
@@ -283,7 +283,7 @@ func (m *model) delay() {
 // edit sets the position back, with a tool that keeps the header.
 func (m *model) edit() {
 	m.kill()
-	if p, _, ok := m.saved(); ok && p.Last > 0 && p.Copy.Kept {
+	if p, _, ok := m.saved(); ok && p.Last > 0 && p.Copy.Valid {
 		r := p.Record(nil)
 		r.Value = fmt.Appendf(nil, `{"offset":%d}`, m.Int64N(p.Last))
 		m.positions.append(modelRecord{id: 1, Record: r})
@@ -515,7 +515,7 @@ func (m *model) restore(g *modelGroup) {
 	if l == nil || g.side != Upstream {
 		return
 	}
-	s, err := l.Restore(published, m.view(g, Upstream))
+	s, err := l.SwitchWithoutSource(published, m.view(g, Upstream))
 	m.check(err == nil, "restore: %v", err)
 	trial := *g
 	trial.read = maps.Clone(g.read)

@@ -267,9 +267,9 @@ func (l *Link) unaccounted(from Side, start, end kafka.Offset) int64 {
 	return min(n, end-start)
 }
 
-// Restore plans the move of a group whose source is lost. A partition without a checkpoint starts
-// at its beginning, whatever the consumers' auto.offset.reset says.
-func (l *Link) Restore(published Checkpoints, g Group) (Step, error) {
+// SwitchWithoutSource plans the move of a group whose source is lost. A partition without a
+// checkpoint starts at its beginning, whatever the consumers' auto.offset.reset says.
+func (l *Link) SwitchWithoutSource(published Checkpoints, g Group) (Step, error) {
 	target, ledger := l.logs[Downstream], &l.position.Copy
 	c, found := published[CheckpointKey{g.Name, l.partitions[Downstream]}]
 	if !found {
@@ -286,7 +286,7 @@ func (l *Link) Restore(published Checkpoints, g Group) (Step, error) {
 	if max(c.Upstream, 0) < ledger.Complete || l.accounted < ledger.End || p.to < target.Start {
 		p.warn("may miss records that %s has lost, deleted or never got.", l.name(Downstream))
 	}
-	if !ledger.Kept || found && !c.Tied {
+	if !ledger.Valid || found && !c.HasEpoch {
 		p.warn("may miss records of %s, whose past can't be checked. It skips records if that log has lost some, or has other producers.", l.name(Downstream))
 	}
 	s, err := l.step(Upstream, Commit{Offset: c.Upstream, Metadata: c.Metadata}, p)

@@ -74,7 +74,7 @@ func TestWayBackFromTrimmedCopy(t *testing.T) {
 	for retained, want := range map[int64]string{1: "g skips offsets 30 to 69 of t-0 on A", 70: "", 0: ""} {
 		source, target := new(longLog).between(0, 100), new(longLog).between(70, 100)
 		target.Retained = retained
-		p := Position{Last: 99, Next: 100, Downstream: 99, Run: 100, Copy: Ledger{Kept: true, End: 100}}
+		p := Position{Last: 99, Next: 100, Downstream: 99, Run: 100, Copy: Ledger{Valid: true, End: 100}}
 		l, err := flowOf(t).Link(partition, p, syncsOf(), source, target)
 		equal(t, err, nil)
 		s, err := l.Switch(Downstream, Group{"g", Commit{Offset: 100}, &Commit{Offset: 30}}, 100, 100)

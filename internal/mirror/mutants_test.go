@@ -30,12 +30,12 @@ func TestMutants(t *testing.T) {
 		"link", `differ(t.CopyID, target.ID)`, `false`)
 	add("CopyEpoch", "syncs and checkpoints hold only within the copy's epoch",
 		"link", `(offset, t.CopyEpoch)`, `(offset, -1)`)
-	add("Untied", "records without an epoch hold only for the log that was adopted",
+	add("NoEpoch", "records without an epoch hold only for the log that was adopted",
 		"link", `min(offset, l.position.Copy.Adopted, l.accounted)`, `min(offset, target.End)`)
 	add("Accounted", "no group passes the end of the ledger",
 		"link", `min(p.to, l.accounted)`, `min(p.to, math.MaxInt64)`)
 	also(`r.own > ledger.own()`)
-	add("SyncVouches", "a sync extends the ledger only if nothing foreign precedes it",
+	add("SyncExtends", "a sync extends the ledger only if nothing foreign precedes it",
 		"link", `r.own <= ledger.Since`, `true`)
 	also(`r.own > ledger.own()`)
 	add("Ranges", "no group passes foreign records",
@@ -64,8 +64,8 @@ func TestMutants(t *testing.T) {
 		"resume", `target.Stable <= c.Copy.expected()`, `true`)
 	add("Doubles", "exactly-once stops where it would double",
 		"resume", `if !c.flow.ExactlyOnce {`, `if true {`)
-	add("Unsettled", "nothing follows a write without an outcome",
-		"resume", `s.Writes.unsettled &&`, `false &&`)
+	add("InFlight", "nothing follows a write without an outcome",
+		"resume", `s.Writes.inFlight &&`, `false &&`)
 	add("Split", "a refused batch is split",
 		"writes", `f == BadRecord && n > 1`, `false`)
 	add("FetchError", "an error after records ends the session",
@@ -86,20 +86,20 @@ func TestMutants(t *testing.T) {
 		"format", `last == p.Last`, `last == last`)
 	add("CommitBeforeRefusal", "a record is blamed only when those before it are committed",
 		"writes", `&& c.wrote`, `&& false`)
-	add("SourceWitness", "the source must still have the last copied record",
-		"witness", `c.SourceRestored(source)`, `false, error(nil)`)
-	add("CopyWitness", "the copy must still have the last copied record",
-		"witness", `target.contradicts(w,`, `target.contradicts(Witness{},`)
-	add("KeepWitness", "a write after a lost connection is no witness",
-		"witness", `!c.doubtsCopy`, `true`)
-	add("Void", "syncs and checkpoints from before a restore prove nothing",
-		"link", `offset <= c.VoidTo`, `false`)
+	add("SourceRestored", "the source must still have the last copied record",
+		"restore", `c.SourceRestored(source)`, `false, error(nil)`)
+	add("CopyRestored", "the copy must still have the last copied record",
+		"restore", `target.contradicts(w,`, `target.contradicts(KnownRecord{},`)
+	add("Reconnected", "a write after a lost connection hides no restore",
+		"restore", `!c.reconnected`, `true`)
+	add("Stale", "syncs and checkpoints from before a restore prove nothing",
+		"link", `offset <= c.StaleTo`, `false`)
 	add("Hidden", "the records before a truncation are compared",
-		"witness", `n == 0 && countErr == nil`, `n >= 0`)
+		"restore", `n == 0 && countErr == nil`, `n >= 0`)
 	add("UncertainCopy", "a warning names records that a restore may have replaced",
-		"witness", `max(l.Since, min(sure, l.Audited))`, `max(l.Since, 0)`)
+		"restore", `max(l.Since, min(sure, l.Audited))`, `max(l.Since, 0)`)
 	add("UncertainSource", "records that a restore may have replaced count as lacking",
-		"witness", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
+		"restore", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
 	add("OldCheckpoint", "a published checkpoint passes no foreign records",
 		"checkpoints", `l.stopAtRanges(p)`, `_ = p`)
 	add("VerifyPosition", "checkpoints compare the position with the copy",
@@ -139,7 +139,7 @@ func TestGuards(t *testing.T) {
 	add("HalveSingle", "TestBatchLimits", "a batch of one record is not halved",
 		"writes", `n == 1`, `false`)
 	pkg = "cli/mirroring"
-	add("Leftover", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
+	add("UnmovedOffset", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)
 	add("AllPartitions", "TestSwitchWithoutCommit", "a switch waits for partitions without a commit",
 		"mirrorloop/switch_leg", `l.ends[tp] == 0`, `true`)

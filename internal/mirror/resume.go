@@ -24,16 +24,16 @@ var (
 	ErrGap = errors.New("gap in the source")
 	// ErrNeedsPosition is wrapped by errors that end with a position for an operator to write.
 	ErrNeedsPosition = errors.New("stop the mirror and write the position")
-	// ErrUnsettled means that a partition waits, because an earlier write may still arrive.
-	ErrUnsettled = errors.New("the target has not answered the last write, which is being repeated; check its brokers and the network")
+	// ErrInFlight means that a partition waits, because an earlier write may still arrive.
+	ErrInFlight = errors.New("the target has not answered the last write, which is being repeated; check its brokers and the network")
 )
 
 // Resume checks a saved position against both logs, and returns the cursor with which the copy
 // continues. After an error nothing may be copied. If there is a cursor all the same, its findings
 // and its position are valid, and saving it keeps the progress.
 func (f *Flow) Resume(s Start) (*Cursor, error) {
-	if s.Writes.unsettled && !differ(s.Writes.topic, s.Target.ID) {
-		return nil, ErrUnsettled
+	if s.Writes.inFlight && !differ(s.Writes.topic, s.Target.ID) {
+		return nil, ErrInFlight
 	}
 	c := f.cursor(s.Saved)
 	var err error
@@ -92,7 +92,7 @@ func (c *Cursor) place(source *Log, offset kafka.Offset) {
 // begin starts a partition without a position. The positions topic may have lost it, so a copy
 // that has the source's first record is left to replay.
 func (c *Cursor) begin(s Start) error {
-	c.Copy = Ledger{Kept: true, ID: s.Target.ID, Epoch: s.Target.Epoch, End: s.Target.Start, Producer: -1}
+	c.Copy = Ledger{Valid: true, ID: s.Target.ID, Epoch: s.Target.Epoch, End: s.Target.Start, Producer: -1}
 	c.seek(s.Source.Start, s.Source)
 	first, there := s.Source.scan(0, s.Source.End), s.Target.scan(0, s.Target.End)
 	if s.Target.Start < s.Target.End && first.next() {
@@ -188,7 +188,7 @@ func (c *Cursor) replay(source, target *Log) error {
 		}
 		c.Copy.Marker = false
 		c.Copied(original.Offset, copied.Offset, original.Epoch, copied.Producer)
-		c.Remember(original.Entry)
+		c.SetLastCopied(original.Entry)
 		more, others = original.next(), 0
 	}
 	c.wrote = false
@@ -240,7 +240,7 @@ func (c *Cursor) checkRewind(source, target *Log, at [2]kafka.Offset) error {
 
 // adopt begins the ledger of a position that has none. It copies nothing again.
 func (c *Cursor) adopt(source, target *Log) error {
-	l := Ledger{Kept: true, ID: target.ID, Epoch: target.Epoch, End: target.End, Adopted: target.End, Producer: -1,
+	l := Ledger{Valid: true, ID: target.ID, Epoch: target.Epoch, End: target.End, Adopted: target.End, Producer: -1,
 		Since: c.Copy.Since, Complete: c.Copy.Complete}
 	left, err := source.Survives(c.Next, c.Epoch)
 	if err != nil {
@@ -267,7 +267,7 @@ func (c *Cursor) adopt(source, target *Log) error {
 		return err
 	}
 	if verdict == present || verdict == followed {
-		l.Witnesses = c.Copy.Witnesses
+		l.LastCopied = c.Copy.LastCopied
 	}
 	inherited := l.End
 	switch {
@@ -316,8 +316,8 @@ func (c *Cursor) findLast(source, target *Log, from, to kafka.Offset) (verdict, 
 	if !original.next() {
 		return unknown, unlessUnreadable(original.err)
 	}
-	if !c.Copy.Kept { // for adopt
-		c.Remember(original.Entry)
+	if !c.Copy.Valid { // for adopt
+		c.SetLastCopied(original.Entry)
 	}
 	v := absent
 	if target.Compacted || max(from, 0) < target.Start {

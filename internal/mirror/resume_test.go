@@ -52,8 +52,8 @@ func TestUpgradeWithLargeRecords(t *testing.T) {
 	}
 }
 
-// TestHiddenWitnessIsNoGap has a source whose readers no longer get the last copied record.
-func TestHiddenWitnessIsNoGap(t *testing.T) {
+// TestHiddenRecordIsNoGap has a source whose readers no longer get the last copied record.
+func TestHiddenRecordIsNoGap(t *testing.T) {
 	f := func(why string, hide func(*modelRecord)) {
 		flow, source, target := flowOf(t), newModelLog(), newModelLog()
 		source.append(modelRecord{id: 1}, modelRecord{id: 2})

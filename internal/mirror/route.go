@@ -32,9 +32,9 @@ func (c *Config) Route(from, to, topic string) (Route, bool) {
 	return Route{f, Downstream, upstream, upstream}, prefixed && source == f.sourceAlias
 }
 
-// Leftover returns a warning if a group that moves has an offset in a partition of its new cluster,
-// and none in the partition that corresponds to it. Nothing would replace that offset.
-func (c *Config) Leftover(from, to, group string, here map[kafka.TopicPartition]Commit, there kafka.TopicPartition, offset kafka.Offset) string {
+// UnmovedOffset returns a warning if a group that moves has an offset in a partition of its new
+// cluster, and none in the partition that corresponds to it. Nothing would replace that offset.
+func (c *Config) UnmovedOffset(from, to, group string, here map[kafka.TopicPartition]Commit, there kafka.TopicPartition, offset kafka.Offset) string {
 	r, ok := c.Route(to, from, there.Topic)
 	tp := kafka.TopicPartition{Topic: r.Topic, Partition: there.Partition}
 	if _, moves := here[tp]; moves || !ok || offset == 0 {

@@ -29,17 +29,17 @@ type Sync struct {
 	TopicID kafka.TopicID // of the source topic; zero if it is unknown
 	// Repeated means that the sync comes from a saved position, and may be older than others.
 	Repeated bool
-	// The remaining fields are valid if Tied is set.
-	Tie
+	// The remaining fields are valid if HasEpoch is set.
+	CopyLog
 	Epoch int32 // of the source
 	// Own is the target offset from which the copy has nothing but the mirror's records.
 	Own kafka.Offset
 }
 
-// Tie names the log to which an offset on the target belongs.
-type Tie struct {
-	// Tied is false in the records of Kafka's MirrorMaker and of earlier releases.
-	Tied      bool
+// CopyLog has the topic id and the leader epoch to which an offset on the target belongs.
+type CopyLog struct {
+	// HasEpoch is false in the records of Kafka's MirrorMaker and of earlier releases.
+	HasEpoch  bool
 	CopyID    kafka.TopicID
 	CopyEpoch int32
 }
@@ -57,7 +57,7 @@ const (
 type run struct {
 	last   [2]kafka.Offset
 	length int64
-	Tie
+	CopyLog
 	epoch int32
 	own   kafka.Offset
 }
@@ -70,7 +70,7 @@ func (r run) before(upstream, downstream kafka.Offset) run {
 }
 
 func (s Sync) run() run {
-	return run{[2]kafka.Offset{s.Upstream, s.Downstream}, s.Run, s.Tie, s.Epoch, s.Own}
+	return run{[2]kafka.Offset{s.Upstream, s.Downstream}, s.Run, s.CopyLog, s.Epoch, s.Own}
 }
 
 func (r run) first(s Side) kafka.Offset { return r.last[s] - r.length + 1 }

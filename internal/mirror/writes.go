@@ -10,9 +10,9 @@ import (
 // Writes remembers the failed writes of a partition from one session to the next. The zero value
 // is ready to use.
 type Writes struct {
-	// unsettled means that a write to the copy with the id topic may still arrive.
-	unsettled bool
-	topic     kafka.TopicID
+	// inFlight means that a write to the copy with the id topic may still arrive.
+	inFlight bool
+	topic    kafka.TopicID
 	// Before the source offset until, a batch has at most limit records.
 	limit   int
 	until   kafka.Offset
@@ -59,9 +59,9 @@ const (
 	Restart Reaction = iota
 	// Split means that the next session narrows its batches, to copy all up to the refused record.
 	Split
-	// Hold means that the partition pauses, and that the operator is told.
-	Hold
-	// Await is like Hold, but the producer stays open, and repeats the write until it is Settled.
+	// Pause means that the partition pauses, and that the operator is told.
+	Pause
+	// Await is like Pause, but the producer stays open and repeats the write until Completed.
 	// The target would not recognize a repetition under a new producer id.
 	Await
 )
@@ -79,14 +79,14 @@ func (w *Writes) Failed(c *Cursor, f Failure, n int, last kafka.Offset) Reaction
 		w.limit, w.until = math.MaxInt, last+1
 		return Split
 	case f == NoAnswer && !c.flow.ExactlyOnce: // else the next session fences the write
-		w.unsettled, w.topic = true, c.Copy.ID
+		w.inFlight, w.topic = true, c.Copy.ID
 		return Await
 	}
-	return Hold
+	return Pause
 }
 
-// Settled notes that the awaited write has an outcome. Resume finds out which.
-func (w *Writes) Settled() { w.unsettled = false }
+// Completed notes that the awaited write has an outcome. Resume finds out which.
+func (w *Writes) Completed() { w.inFlight = false }
 
 // Limit returns the most records in a batch that begins at a source offset. While narrowed, each
 // batch needs a transaction of its own, or the refused record would abort those before it.

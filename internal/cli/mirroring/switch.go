@@ -73,7 +73,7 @@ func switchGroups(base *command) error {
 	return nil
 }
 
-func (c *switchCommand) parseOrder() (o mirrorloop.Order, err error) {
+func (c *switchCommand) parseOrder() (o mirrorloop.SwitchOptions, err error) {
 	if err := c.parse(aboutSwitch); err != nil {
 		return o, err
 	}
@@ -107,7 +107,7 @@ func (c *switchCommand) say(format string, args ...any) {
 	}
 }
 
-func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.Order) (*mirror.Move, error) {
+func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.SwitchOptions) (*mirror.Move, error) {
 	// The copy usually catches up within a second, which needs no line.
 	next := time.Now().Add(time.Second)
 	s.Progress = func(text string) {

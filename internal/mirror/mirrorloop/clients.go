@@ -121,7 +121,7 @@ type connectHook struct {
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (h connectHook) OnBrokerConnect(meta kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	addr := client.JoinAddress(meta.Host, meta.Port)
-	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) && h.flow.complaints.due(addr) {
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) && h.flow.logLimiter.due(addr) {
 		h.flow.log.Warn("could not connect to a broker", "cluster", h.alias, "address", addr, "error", err)
 	}
 }

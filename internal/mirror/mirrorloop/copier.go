@@ -16,11 +16,11 @@ import (
 	"github.com/highwater/highwater/internal/mirror"
 )
 
-// copier copies the partitions of a task during one turn, in one session after another.
+// copier copies the partitions of a task during one generation of the group.
 type copier struct {
 	*flow
 	turn   *turn
-	held   map[kafka.TopicPartition]hold
+	paused map[kafka.TopicPartition]backoff
 	writes map[kafka.TopicPartition]*mirror.Writes
 	// awaited has the chunks whose producers still repeat a write, after their session has ended.
 	awaited     map[kafka.TopicPartition]*chunk
@@ -32,14 +32,14 @@ type copier struct {
 	discovered time.Time
 }
 
-// hold keeps a partition out of the sessions after its write has failed, so that the others go on.
-type hold struct {
+// backoff keeps a failed partition out of the sessions, so that the others go on.
+type backoff struct {
 	until time.Time
 	pause time.Duration
 }
 
 func newCopier(f *flow, t *turn) *copier {
-	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(mirror.BatchLimits), announced: make(map[string]bool),
+	return &copier{flow: f, turn: t, paused: make(map[kafka.TopicPartition]backoff), batchLimits: make(mirror.BatchLimits), announced: make(map[string]bool),
 		writes: make(map[kafka.TopicPartition]*mirror.Writes), awaited: make(map[kafka.TopicPartition]*chunk)}
 }
 
@@ -61,7 +61,7 @@ func (c *copier) runSession(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := &session{copier: c, plan: p, doubt: make(chan struct{}, 1)}
+	s := &session{copier: c, plan: p, replan: make(chan struct{}, 1)}
 	defer s.close(ctx)
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -72,7 +72,7 @@ func (c *copier) runSession(ctx context.Context) error {
 	var wg sync.WaitGroup
 	retryAt := s.retryAt()
 	wg.Go(func() {
-		c.watch(ctx, p, retryAt, s.doubt)
+		c.watch(ctx, p, retryAt, s.replan)
 		end()
 	})
 	wg.Go(func() {
@@ -96,15 +96,15 @@ func (c *copier) nextPlan(ctx context.Context) (plan, error) {
 }
 
 // watch returns when the plan has changed, at retryAt unless that is zero, or when ctx ends. A
-// message in doubt makes it look soon.
-func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, doubt <-chan struct{}) {
+// message in replan makes it look soon.
+func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, replan <-chan struct{}) {
 	const least, most = 20 * time.Millisecond, 5 * time.Second
 	if !retryAt.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, retryAt)
 		defer cancel()
 	}
-	unsettled := current.unsettled
+	incomplete := current.incomplete
 	for pause := least; client.Sleep(ctx, pause) == nil; pause = min(2*pause, most) {
 		var refresh <-chan time.Time
 		if c.RefreshTopics > 0 {
@@ -113,14 +113,14 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, dou
 		if c.syncsReplaced.Load() {
 			return // the next session writes the syncs again
 		}
-		if !unsettled {
+		if !incomplete {
 			select {
 			case <-time.After(time.Second):
 				pause = least
 				continue
 			case <-ctx.Done():
 				return
-			case <-doubt:
+			case <-replan:
 			case <-refresh:
 				pause = least
 			}
@@ -129,25 +129,26 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, dou
 		if err == nil && !maps.Equal(p.topics, current.topics) {
 			return
 		}
-		if unsettled = err != nil || p.unsettled; err != nil && ctx.Err() == nil {
-			c.complain("look for new topics", err)
+		if incomplete = err != nil || p.incomplete; err != nil && ctx.Err() == nil {
+			c.logRetry("look for new topics", err)
 		}
 	}
 }
 
-// errHeld ends a session after a partition has been put on hold.
-var errHeld = errors.New("a partition is on hold")
+// errPaused ends a session after a partition has been paused.
+var errPaused = errors.New("a partition is paused")
 
-// hold takes a partition out for a while. Each attempt can delay the other partitions, so the
-// pauses grow, and they end at the same times for all. But a missing permission can fail a whole
-// transaction, so those partitions are tried apart.
-func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
-	pause := min(max(2*c.held[tp].pause, 500*time.Millisecond), 30*time.Second)
+// pausePartition leaves a failed partition out of the sessions, with exponential backoff. Each
+// retry restarts the consumer and the producer of all partitions, so the deadlines are rounded to
+// let retries share a restart. TOPIC_AUTHORIZATION_FAILED gets jitter instead: it can abort the
+// transaction, and so fail the other retries.
+func (c *copier) pausePartition(tp kafka.TopicPartition, offset kafka.Offset, err error) {
+	pause := min(max(2*c.paused[tp].pause, 500*time.Millisecond), 30*time.Second)
 	until := time.Now().Add(pause * 3 / 2).Truncate(pause)
 	if errors.Is(err, fkerr.TopicAuthorizationFailed) {
 		until = until.Add(rand.N(pause))
 	}
-	c.held[tp] = hold{until, pause}
+	c.paused[tp] = backoff{until, pause}
 	if errors.Is(err, mirror.ErrNeedsPosition) {
 		err = fmt.Errorf("%w %s", err, c.PositionPlace(tp))
 	}
@@ -160,7 +161,7 @@ func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
 		p.reason = fmt.Sprintf("%s has stopped%s: %v", tp, place, err)
 		p.stoppedUntil = until.Add(c.writer.conf.Duration("request.timeout.ms") + time.Second)
 	})
-	if c.complaints.due(tp.String() + err.Error()) {
+	if c.logLimiter.due(tp.String() + err.Error()) {
 		c.log.Error("could not copy a partition; it waits, and the others go on", append(facts, "error", err)...)
 	}
 }
@@ -182,11 +183,11 @@ func (c *copier) report(tp kafka.TopicPartition, found mirror.Findings) {
 		}
 	}
 	for _, r := range found.Foreign {
-		if c.complaints.due("foreign " + tp.String()) {
+		if c.logLimiter.due("foreign " + tp.String()) {
 			c.log.Warn("the copy has records that are not in the source; no group is moved past them", "copy", c.RemotePartition(tp), "from", r.Start, "to", r.End)
 		}
 	}
-	if found.Unreadable != nil && c.complaints.due("unreadable "+tp.Topic) {
+	if found.Unreadable != nil && c.logLimiter.due("unreadable "+tp.Topic) {
 		c.log.Warn("could not compare the copy with its source; the copy continues", "partition", tp, "error", found.Unreadable)
 	}
 	if found.MayDouble {

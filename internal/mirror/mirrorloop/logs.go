@@ -188,8 +188,8 @@ type logReader struct {
 	tp    kafka.TopicPartition
 	topic topicInfo
 	epoch int32
-	// witness is set by prefetch, or nil.
-	witness *probe
+	// known is set by prefetch, or nil.
+	known *probe
 }
 
 // Read implements mirror.Reader.

@@ -20,8 +20,8 @@ import (
 // plan lists the source topics that are ready to be copied.
 type plan struct {
 	topics map[string]topicPlan
-	// unsettled means that a topic is missing from the plan, and may be ready soon.
-	unsettled bool
+	// incomplete means that a topic is missing from the plan, and may be ready soon.
+	incomplete bool
 }
 
 type topicPlan struct {
@@ -57,7 +57,7 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 		return plan{}, err
 	}
 	f.remember(source, discover)
-	p := plan{topics: make(map[string]topicPlan), unsettled: len(source) < len(f.known)}
+	p := plan{topics: make(map[string]topicPlan), incomplete: len(source) < len(f.known)}
 	var missing, short, ready []string
 	var unusable error
 	for _, name := range slices.Sorted(maps.Keys(source)) {
@@ -84,15 +84,15 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 		waiting += max(len(t.leaders), 1) - int(p.topics[name].partitions)
 	}
 
-	p.unsettled = p.unsettled || len(p.topics) < len(source) || len(short) > 0
+	p.incomplete = p.incomplete || len(p.topics) < len(source) || len(short) > 0
 	err = errors.Join(f.createCopies(ctx, missing, source), f.addPartitions(ctx, short, source))
-	f.complain("copy a topic", unusable)
-	f.complain("prepare the target", err)
+	f.logRetry("copy a topic", unusable)
+	f.logRetry("prepare the target", err)
 	f.stats.locked(func() { f.stats.flow.Waiting, f.stats.unprepared = waiting, lines(errors.Join(unusable, err)) })
 	if f.EmitSyncs {
 		if err := f.ensureTopics(ctx, f.syncsAdmin(), f.Topics.Syncs); err != nil {
-			f.complain("prepare the offset syncs", err)
-			p.unsettled = true
+			f.logRetry("prepare the offset syncs", err)
+			p.incomplete = true
 		}
 	}
 	// Without the permission to describe a copy, its limit is probably the default.

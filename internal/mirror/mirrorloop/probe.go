@@ -34,7 +34,7 @@ const probeBytes = 4 << 20
 // At implements mirror.Reader.
 func (l *logReader) At(offset kafka.Offset) (*mirror.Entry, error) {
 	var err error
-	p := l.witness
+	p := l.known
 	if p == nil || p.offset != offset || !p.answered {
 		// A broker returns the first batch, whatever its size.
 		p = &probe{log: l, offset: offset}
@@ -49,15 +49,15 @@ func (l *logReader) At(offset kafka.Offset) (*mirror.Entry, error) {
 	return p.entry, nil
 }
 
-// prefetch reads the witnesses of many logs in few requests. A round trip for each partition would
+// prefetch reads one record of many logs in few requests. A round trip for each partition would
 // take minutes between regions. At fetches those that stay without an answer.
-func (v *viewer) prefetch(ctx context.Context, all logs, witness func(kafka.TopicPartition) mirror.Witness) {
+func (v *viewer) prefetch(ctx context.Context, all logs, known func(kafka.TopicPartition) mirror.KnownRecord) {
 	byLeader := make(map[int32][]*probe)
 	for _, tp := range client.SortedPartitions(all) {
-		log, w := all[tp], witness(tp)
+		log, w := all[tp], known(tp)
 		if l, ok := log.Reader.(*logReader); ok && w.Content != 0 && log.Start <= w.Offset && w.Offset < log.Stable {
-			l.witness = &probe{log: l, offset: w.Offset}
-			byLeader[l.leader()] = append(byLeader[l.leader()], l.witness)
+			l.known = &probe{log: l, offset: w.Offset}
+			byLeader[l.leader()] = append(byLeader[l.leader()], l.known)
 		}
 	}
 	var wg sync.WaitGroup
@@ -70,12 +70,12 @@ func (v *viewer) prefetch(ctx context.Context, all logs, witness func(kafka.Topi
 // prefetchBoth prefetches for the saved positions on both sides, except for some partitions.
 func (f *flow) prefetchBoth(ctx context.Context, both logPairs, saved *positions, except map[kafka.TopicPartition]bool) {
 	for side, v := range [2]*viewer{f.originals, f.copies} {
-		v.prefetch(ctx, both.sides[side], func(tp kafka.TopicPartition) mirror.Witness {
+		v.prefetch(ctx, both.sides[side], func(tp kafka.TopicPartition) mirror.KnownRecord {
 			if except[tp] {
-				return mirror.Witness{}
+				return mirror.KnownRecord{}
 			}
 			p, _, _ := saved.of(tp) // the caller reports it
-			return p.Copy.Witnesses[side]
+			return p.Copy.LastCopied[side]
 		})
 	}
 }

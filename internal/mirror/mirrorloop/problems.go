@@ -34,7 +34,7 @@ func (c *copier) publishProblems(ctx context.Context) {
 			continue
 		}
 		err := c.writer.write(ctx, c.Topics.Status.Name, mirror.TaskStateRecord(c.turn.Task, c.turn.memberID, c.turn.generation, now))
-		if c.complain("write the state of the task", err); err == nil {
+		if c.logRetry("write the state of the task", err); err == nil {
 			published = now
 		}
 	}

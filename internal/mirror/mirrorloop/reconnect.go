@@ -44,13 +44,13 @@ func (s *session) sameSource(ctx context.Context, chunks []*chunk) bool {
 	if len(sources) < len(partitions) {
 		return false
 	}
-	s.originals.prefetch(ctx, sources, s.witnesses(mirror.Upstream))
+	s.originals.prefetch(ctx, sources, s.lastCopied(mirror.Upstream))
 	restored, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
 		return s.partitions[tp].SourceRestored(sources[tp])
 	})
 	return cmp.Or(errs...) == nil && !slices.Contains(restored, true) // the next session says why
 }
 
-func (s *session) witnesses(side mirror.Side) func(kafka.TopicPartition) mirror.Witness {
-	return func(tp kafka.TopicPartition) mirror.Witness { return s.partitions[tp].Copy.Witnesses[side] }
+func (s *session) lastCopied(side mirror.Side) func(kafka.TopicPartition) mirror.KnownRecord {
+	return func(tp kafka.TopicPartition) mirror.KnownRecord { return s.partitions[tp].Copy.LastCopied[side] }
 }

@@ -75,7 +75,7 @@ type flow struct {
 
 	positions  *positions
 	stats      stats
-	complaints complaints
+	logLimiter logLimiter
 	// syncsReplaced means that the syncs topic is no longer the one that syncWriter knows.
 	syncsReplaced atomic.Bool
 
@@ -153,7 +153,7 @@ func (f *flow) retry(ctx context.Context, what string, try func() error) {
 			pause = least
 		}
 		if err != nil && ctx.Err() == nil {
-			f.complain(what, err)
+			f.logRetry(what, err)
 			_ = client.Sleep(ctx, pause) // the loop checks ctx
 			pause = min(2*pause, most)
 		}
@@ -172,21 +172,21 @@ func (f *flow) repeat(ctx context.Context, interval time.Duration, what string, 
 		if err == nil {
 			pause = time.Second
 		} else if ctx.Err() == nil {
-			f.complain(what, err)
+			f.logRetry(what, err)
 			wait, pause = min(wait, pause), min(2*pause, interval)
 		}
 		_ = client.Sleep(ctx, wait) // the loop checks ctx
 	}
 }
 
-// complaints limits how often the same problem is logged.
-type complaints struct {
+// logLimiter limits how often the same problem is logged.
+type logLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time // guarded by mu
 }
 
 // due reports whether a problem should be logged now.
-func (c *complaints) due(problem string) bool {
+func (c *logLimiter) due(problem string) bool {
 	const pause, most = 30 * time.Second, 10000
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,10 +200,10 @@ func (c *complaints) due(problem string) bool {
 	return true
 }
 
-// complain logs that something failed and will be tried again. Each joined error gets a line.
-func (f *flow) complain(what string, err error) {
+// logRetry logs that something failed and will be tried again. Each joined error gets a line.
+func (f *flow) logRetry(what string, err error) {
 	for _, line := range lines(err) {
-		if !errors.Is(err, context.Canceled) && f.complaints.due(what+line) {
+		if !errors.Is(err, context.Canceled) && f.logLimiter.due(what+line) {
 			f.log.Warn("could not "+what+"; trying again", "error", line)
 		}
 	}

@@ -26,8 +26,8 @@ import (
 // fetches once more and then waits, which bounds the memory.
 type session struct {
 	*copier
-	plan  plan
-	doubt chan struct{} // asks for a new plan
+	plan   plan
+	replan chan struct{} // asks for a new plan
 
 	consumer, producer *cluster
 	budget             *budget
@@ -125,7 +125,7 @@ func (s *session) openProducer(ctx context.Context) error {
 	opts := []kgo.Opt{
 		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(codec),
 		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced),
-		kgo.RecordRetries(6), // about three seconds; then the partition is put on hold
+		kgo.RecordRetries(6), // about three seconds; then the partition is paused
 	}
 	if s.ExactlyOnce {
 		opts = append(opts, kgo.TransactionalID(s.TransactionalID(s.turn.Task)), kgo.TransactionTimeout(conf.Duration("transaction.timeout.ms")))
@@ -156,8 +156,8 @@ func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
 	return kgo.ManualPartitioner().ForTopic(topic)
 }
 
-// choosePartitions returns the positions of the task's partitions, unless they are stopped or on
-// hold.
+// choosePartitions returns the positions of the task's partitions, unless they are stopped or
+// paused.
 func (s *session) choosePartitions() map[kafka.TopicPartition]mirror.Position {
 	var owned []kafka.TopicPartition
 	for topic, t := range s.plan.topics {
@@ -171,22 +171,22 @@ func (s *session) choosePartitions() map[kafka.TopicPartition]mirror.Position {
 	chosen := make(map[kafka.TopicPartition]mirror.Position)
 	for _, tp := range owned {
 		saved, _, err := s.positions.of(tp)
-		if err != nil && !time.Now().Before(s.held[tp].until) {
-			s.hold(tp, -1, fmt.Errorf("%w; %w again", err, mirror.ErrNeedsPosition))
+		if err != nil && !time.Now().Before(s.paused[tp].until) {
+			s.pausePartition(tp, -1, fmt.Errorf("%w; %w again", err, mirror.ErrNeedsPosition))
 		}
 		s.stats.change(tp, func(p *partitionStats) {
 			p.next, p.Stopped, p.reason = saved.Next, s.stopped[tp] != "", cmp.Or(s.stopped[tp], p.reason)
 		})
-		if !time.Now().Before(s.held[tp].until) && s.stopped[tp] == "" {
+		if !time.Now().Before(s.paused[tp].until) && s.stopped[tp] == "" {
 			chosen[tp], s.writes[tp] = saved, cmp.Or(s.writes[tp], new(mirror.Writes))
 		}
 	}
 	return chosen
 }
 
-// retryAt returns when the first hold ends that keeps a partition out of the session, or zero.
+// retryAt returns when the first pause ends that keeps a partition out of the session, or zero.
 func (s *session) retryAt() (at time.Time) {
-	for tp, h := range s.held {
+	for tp, h := range s.paused {
 		waits := s.partitions[tp] == nil && s.stopped[tp] == "" && tp.Partition < s.plan.topics[tp.Topic].partitions
 		if waits && (at.IsZero() || h.until.Before(at)) {
 			at = h.until
@@ -195,11 +195,11 @@ func (s *session) retryAt() (at time.Time) {
 	return at
 }
 
-// resume gives partitions their cursors, or puts them on hold.
+// resume gives partitions their cursors, or pauses them.
 func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map[kafka.TopicPartition]mirror.Position) {
 	for tp, c := range s.awaited {
 		if c.answered() {
-			s.writes[tp].Settled()
+			s.writes[tp].Completed()
 			delete(s.awaited, tp)
 		}
 	}
@@ -230,10 +230,10 @@ func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map
 		}
 		switch err := errs[i]; {
 		case err == nil || errors.Is(err, mirror.ErrGap):
-		case s.held[tp].pause == 0 && (fkerr.IsRetriable(err) || errors.Is(err, errNoPartition)):
-			s.held[tp] = hold{time.Now().Add(electionTime), electionTime}
+		case s.paused[tp].pause == 0 && (fkerr.IsRetriable(err) || errors.Is(err, errNoPartition)):
+			s.paused[tp] = backoff{time.Now().Add(electionTime), electionTime}
 		default:
-			s.hold(tp, next, err)
+			s.pausePartition(tp, next, err)
 		}
 	}
 }
@@ -286,7 +286,7 @@ func (s *session) audit(ctx context.Context) error {
 	originals, err := s.originals.look(ctx, partitions)
 	both := logPairs{[2]logs{originals, copies}, err}
 	s.markCompacted(ctx, both)
-	s.copies.prefetch(ctx, copies, s.witnesses(mirror.Downstream))
+	s.copies.prefetch(ctx, copies, s.lastCopied(mirror.Downstream))
 	restart, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
 		source, target, err := both.of(tp)
 		if p := s.partitions[tp]; err == nil && target.ID == p.targetID {
@@ -297,7 +297,7 @@ func (s *session) audit(ctx context.Context) error {
 	for i, tp := range partitions {
 		s.collect(s.partitions[tp])
 		if s.touch(s.partitions[tp]); !fkerr.IsRetriable(errs[i]) {
-			s.complain("compare a copy with its source", errs[i])
+			s.logRetry("compare a copy with its source", errs[i])
 		}
 	}
 	if slices.Contains(restart, true) {
@@ -375,7 +375,7 @@ func (s *session) run(ctx context.Context) (err error) {
 			return saveErr
 		}
 	}
-	if err == errRestart || err == errHeld {
+	if err == errRestart || err == errPaused {
 		return nil
 	}
 	return err
@@ -414,7 +414,7 @@ func (s *session) accept(t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk
 	switch {
 	case p == nil:
 		if fetched.Err != nil && !isAny(fetched.Err, context.Canceled, context.DeadlineExceeded) {
-			s.complain("fetch", fetched.Err)
+			s.logRetry("fetch", fetched.Err)
 		}
 		return nil, nil
 	case t.TopicID != p.id && t.TopicID != (kafka.TopicID{}):
@@ -443,11 +443,11 @@ func (s *session) fetchFailed(p *partition, err error) error {
 	switch mirror.FetchFailed(ownError(err)) {
 	case mirror.FindGap:
 		// The next session finds the gap. The pause avoids a busy loop if it finds none.
-		s.held[p.TopicPartition] = hold{until: time.Now().Add(electionTime)}
+		s.paused[p.TopicPartition] = backoff{until: time.Now().Add(electionTime)}
 		return errRestart
 	case mirror.RefreshTopics:
 		select {
-		case s.doubt <- struct{}{}:
+		case s.replan <- struct{}{}:
 		default:
 		}
 		return nil
@@ -459,7 +459,7 @@ func (s *session) fetchFailed(p *partition, err error) error {
 		found, _ := s.originals.look(ctx, []kafka.TopicPartition{p.TopicPartition}) // the advice does without
 		err = fmt.Errorf("%w; %w", err, mirror.DamageAdvice(found[p.TopicPartition], p.Next))
 	}
-	s.hold(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
+	s.pausePartition(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
 	return errRestart
 }
 
@@ -549,6 +549,6 @@ func (f *flow) syncWritten(_ *kgo.Record, err error) {
 		f.syncsReplaced.Store(true)
 	}
 	if err != nil && !isAny(err, kgo.ErrClientClosed, kgo.ErrMaxBuffered) {
-		f.complain("write offset syncs to "+strconv.Quote(f.Topics.Syncs.Name), err)
+		f.logRetry("write offset syncs to "+strconv.Quote(f.Topics.Syncs.Name), err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // FlowStats is what a flow has done in this process.
 type FlowStats struct {
 	*mirror.Flow
-	// Task is nil while the process has no turn.
+	// Task is nil while the process has no assignment from the group.
 	Task *mirror.Task
 	// Problem is why the last session failed, or nil while one runs.
 	Problem                error

@@ -43,8 +43,8 @@ func (s *Switch) Close() {
 	s.backward.close()
 }
 
-// Order says which groups to move.
-type Order struct {
+// SwitchOptions says which groups to move.
+type SwitchOptions struct {
 	// Groups lists the groups, or is nil for all that the flow follows.
 	Groups []string
 	// Wait limits the time to wait for members to leave and for the copy to catch up. Afterwards
@@ -56,7 +56,7 @@ type Order struct {
 var ErrNoSource = errors.New("the cluster doesn't answer")
 
 // Plan waits until the groups can move, and translates their offsets.
-func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
+func (s *Switch) Plan(ctx context.Context, o SwitchOptions) (*mirror.Move, error) {
 	deadline, from := time.Now().Add(o.Wait), s.forward.source
 	if err := from.ping(ctx, 10*time.Second); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoSource, err)
@@ -99,7 +99,7 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 		}
 		m.Add(group, s.forward.Target, steps[group])
 		for _, tp := range client.SortedPartitions(there[group]) {
-			if note := s.config.Leftover(s.forward.Source, s.forward.Target, group, offsets[group], tp, there[group][tp].Offset); note != "" {
+			if note := s.config.UnmovedOffset(s.forward.Source, s.forward.Target, group, offsets[group], tp, there[group][tp].Offset); note != "" {
 				m.Notes = append(m.Notes, note)
 			}
 		}
@@ -108,7 +108,7 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 }
 
 // newMove returns a plan that names the groups that an order for all groups leaves out.
-func (s *Switch) newMove(o Order) *mirror.Move {
+func (s *Switch) newMove(o SwitchOptions) *mirror.Move {
 	m := new(mirror.Move)
 	if o.Groups == nil {
 		for _, group := range s.forward.ExcludedGroups() {

@@ -15,7 +15,7 @@ import (
 )
 
 // PlanWithoutSource is like Plan, but uses the last checkpoints on the target.
-func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*mirror.Move, error) {
+func (s *Switch) PlanWithoutSource(ctx context.Context, o SwitchOptions) (*mirror.Move, error) {
 	f, m, published := s.forward, s.newMove(o), make(mirror.Checkpoints)
 	if f.source.ping(ctx, 2*time.Second) == nil {
 		m.Risks = append(m.Risks, fmt.Sprintf("%s answers. Check --from, or leave out --source-lost.", f.Source))
@@ -50,7 +50,7 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*mirror.Move, 
 		return nil, err
 	}
 	for _, group := range groups {
-		if err := f.restore(ctx, m, group, byGroup[group], there[group]); err != nil {
+		if err := f.planFromCheckpoints(ctx, m, group, byGroup[group], there[group]); err != nil {
 			return nil, err
 		}
 	}
@@ -65,8 +65,8 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*mirror.Move, 
 	return m, nil
 }
 
-// restore plans a group's offsets from its checkpoints.
-func (f *flow) restore(ctx context.Context, m *mirror.Move, group string, checkpoints mirror.Checkpoints, committed commits) error {
+// planFromCheckpoints plans a group's offsets from its checkpoints.
+func (f *flow) planFromCheckpoints(ctx context.Context, m *mirror.Move, group string, checkpoints mirror.Checkpoints, committed commits) error {
 	var known []kafka.TopicPartition
 	var newest time.Time
 	for key, c := range checkpoints {
@@ -92,18 +92,18 @@ func (f *flow) restore(ctx context.Context, m *mirror.Move, group string, checkp
 	upstream := func(remote kafka.TopicPartition) kafka.TopicPartition {
 		return kafka.TopicPartition{Topic: f.Upstream(remote.Topic), Partition: remote.Partition}
 	}
-	f.copies.prefetch(ctx, copies, func(remote kafka.TopicPartition) mirror.Witness {
+	f.copies.prefetch(ctx, copies, func(remote kafka.TopicPartition) mirror.KnownRecord {
 		position, _, _ := f.positions.of(upstream(remote))
-		return position.Copy.Witnesses[mirror.Downstream]
+		return position.Copy.LastCopied[mirror.Downstream]
 	})
 	steps, errs := inParallel(client.SortedPartitions(copies), func(remote kafka.TopicPartition) (mirror.Step, error) {
 		tp := upstream(remote)
-		position, _, _ := f.positions.of(tp) // without one, Restore warns
+		position, _, _ := f.positions.of(tp) // without one, SwitchWithoutSource warns
 		link, err := f.VerifiedLink(tp, position, nil, nil, copies[remote])
 		if err != nil {
 			return mirror.Step{}, err
 		}
-		return link.Restore(checkpoints, mirror.Group{Name: group, There: commitIn(committed, remote)})
+		return link.SwitchWithoutSource(checkpoints, mirror.Group{Name: group, There: commitIn(committed, remote)})
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return err

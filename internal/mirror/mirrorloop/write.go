@@ -145,7 +145,7 @@ func recordSize(r *kgo.Record) int {
 	return size
 }
 
-// settle moves the cursors past the written records. It puts a partition on hold if its write has
+// settle moves the cursors past the written records. It pauses a partition if its write has
 // failed for a reason of its own.
 func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 	for _, c := range chunks {
@@ -158,7 +158,7 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 			kind, err = mirror.FailureOf(ownError(*failure)), *failure
 		}
 		if s.batchLimits.Halve(c.Topic, c.batchBytes, c.sent-c.noted, ownError(err)) {
-			failed = cmp.Or(failed, errHeld)
+			failed = cmp.Or(failed, errPaused)
 			continue
 		}
 		if mirror.TooLarge(ownError(err)) {
@@ -178,10 +178,10 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 		case mirror.Await:
 			s.awaited[c.TopicPartition], s.unanswered = c, true
 			fallthrough
-		case mirror.Hold:
-			s.hold(c.TopicPartition, offset, err)
+		case mirror.Pause:
+			s.pausePartition(c.TopicPartition, offset, err)
 		}
-		failed = cmp.Or(failed, errHeld)
+		failed = cmp.Or(failed, errPaused)
 	}
 	return failed
 }
@@ -192,14 +192,14 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 		return
 	}
 	if s.reconnected(c.partition, mirror.Downstream) {
-		c.DoubtCopy()
+		c.TargetReconnected()
 	}
 	var sum batchSum
 	for ; c.noted < written; c.noted++ {
 		r, from := c.records[c.noted], c.origins[c.noted]
 		c.Copied(from.offset, r.Offset, from.epoch, r.ProducerID)
 		if c.noted == c.sent-1 {
-			c.Remember(c.newest)
+			c.SetLastCopied(c.newest)
 		}
 		sum.add(r.Timestamp.UnixMilli(), len(r.Value))
 		r.Recycle()
@@ -209,7 +209,7 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 	}
 	s.collect(c.partition)
 	s.touch(c.partition)
-	delete(s.held, c.TopicPartition)
+	delete(s.paused, c.TopicPartition)
 	s.stats.change(c.TopicPartition, func(p *partitionStats) {
 		p.next, p.end, p.stoppedUntil = c.Next, max(p.end, c.End), time.Time{}
 		p.count(sum, fetchedAt, time.Now())

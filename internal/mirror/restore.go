@@ -8,38 +8,38 @@ import (
 
 // A cluster that is restored from a backup keeps its topic ids, and gives out the same leader
 // epochs and offsets again. Only the records show that. So the ledger describes the last copied
-// record, and the mirror looks for it on both sides whenever it has lost sight of a cluster.
+// record, and the mirror looks for it on both sides after each lost connection.
 
-// Witness is a record that a log is known to have had. The zero value is no record.
-type Witness struct{ Offset, Content, Timestamp int64 }
+// KnownRecord is a record that a log is known to have had. The zero value is no record.
+type KnownRecord struct{ Offset, Content, Timestamp int64 }
 
-// Remember describes the original of the last record that was given to Copied.
-func (c *Cursor) Remember(e Entry) {
-	c.Copy.Witnesses[Upstream] = Witness{c.Last, int64(e.Content), e.Timestamp}
-	if !c.doubtsCopy {
-		c.renewWitness()
+// SetLastCopied describes the original of the last record that was given to Copied.
+func (c *Cursor) SetLastCopied(e Entry) {
+	c.Copy.LastCopied[Upstream] = KnownRecord{c.Last, int64(e.Content), e.Timestamp}
+	if !c.reconnected {
+		c.updateLastCopied()
 	}
 }
 
-func (c *Cursor) renewWitness() {
-	w := &c.Copy.Witnesses
-	if w[Downstream] = (Witness{}); c.Downstream >= 0 && w[Upstream].Offset == c.Last {
-		w[Downstream] = Witness{c.Downstream, w[Upstream].Content, w[Upstream].Timestamp}
+func (c *Cursor) updateLastCopied() {
+	w := &c.Copy.LastCopied
+	if w[Downstream] = (KnownRecord{}); c.Downstream >= 0 && w[Upstream].Offset == c.Last {
+		w[Downstream] = KnownRecord{c.Downstream, w[Upstream].Content, w[Upstream].Timestamp}
 	}
 }
 
-// DoubtCopy keeps the copy's witness for the next audit. If a connection to the target has ended,
-// it must be called before Copied.
-func (c *Cursor) DoubtCopy() { c.doubtsCopy = true }
+// TargetReconnected makes the next audit look for the record that was last copied until now. If a
+// connection to the target has ended, it must be called before Copied.
+func (c *Cursor) TargetReconnected() { c.reconnected = true }
 
 // SourceRestored reports whether the session must end, so that Resume finds a gap. If a connection
 // to the source has ended, it must be called before more records are copied.
 func (c *Cursor) SourceRestored(source *Log) (bool, error) {
-	return source.contradicts(c.Copy.Witnesses[Upstream], c.TopicID, c.Epoch)
+	return source.contradicts(c.Copy.LastCopied[Upstream], c.TopicID, c.Epoch)
 }
 
 // contradicts reports whether a log lacks a record, although its id and its epochs show no loss.
-func (l *Log) contradicts(w Witness, id kafka.TopicID, epoch int32) (bool, error) {
+func (l *Log) contradicts(w KnownRecord, id kafka.TopicID, epoch int32) (bool, error) {
 	if w.Content == 0 || differ(id, l.ID) || w.Offset < l.Start {
 		return false, nil
 	}
@@ -107,7 +107,7 @@ func (c *Cursor) divergesBefore(side Side, logs [2]*Log, left kafka.Offset) (*di
 	}
 	other, err := logs[1-side], cmp.Or(err, countErr)
 	explained := err != nil || other.Compacted || other.Start > 0 && at[1-side] == other.Start || other.Reader == nil ||
-		c.Copy.Witnesses[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) ||
+		c.Copy.LastCopied[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) ||
 		side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since)
 	return &divergence{at, !explained}, unlessUnreadable(err)
 }
@@ -128,7 +128,7 @@ func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *d
 	if err = cmp.Or(gapErr, unlessUnreadable(err)); err != nil || d == nil {
 		return gap, nil, err
 	}
-	c.Copy.void(d.at[Downstream], c.Copy.End, target)
+	c.Copy.markStale(d.at[Downstream], c.Copy.End, target)
 	if !d.certain { // copying those records could double them, so they count as lacking
 		gap.From, c.Copy.Complete = d.at[Upstream], max(c.Copy.Complete, gap.From)
 		return gap, d, nil
@@ -138,7 +138,7 @@ func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *d
 
 // verifyCopy leaves the part of the copy that a restore may have replaced to an audit.
 func (c *Cursor) verifyCopy(source, target *Log) (*divergence, error) {
-	l, w := &c.Copy, c.Copy.Witnesses[Downstream]
+	l, w := &c.Copy, c.Copy.LastCopied[Downstream]
 	sure, sureErr := l.holds(target)
 	restored, err := target.contradicts(w, l.ID, l.Epoch)
 	var d *divergence
@@ -156,17 +156,17 @@ func (c *Cursor) verifyCopy(source, target *Log) (*divergence, error) {
 		return d, nil
 	}
 	from, end := min(d.at[Downstream], l.End), min(l.End, target.End)
-	l.void(from, max(l.End, w.Offset+1), target)
+	l.markStale(from, max(l.End, w.Offset+1), target)
 	c.lost(from)
 	l.End, l.Epoch, l.Producer = end, target.Epoch, -1 // producer ids are given out again too
 	l.add(Range{Reelected, from, end, c.Next})
 	return d, nil
 }
 
-// void notes that syncs and checkpoints prove nothing in a range of the copy.
-func (l *Ledger) void(from, to kafka.Offset, target *Log) {
-	if l.VoidTo > target.Start {
-		from, to = min(from, l.VoidFrom), max(to, l.VoidTo)
+// markStale notes that syncs and checkpoints prove nothing in a range of the copy.
+func (l *Ledger) markStale(from, to kafka.Offset, target *Log) {
+	if l.StaleTo > target.Start {
+		from, to = min(from, l.StaleFrom), max(to, l.StaleTo)
 	}
-	l.VoidFrom, l.VoidTo = from, to
+	l.StaleFrom, l.StaleTo = from, to
 }
