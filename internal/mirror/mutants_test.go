@@ -100,12 +100,8 @@ func TestMutants(t *testing.T) {
 		"restore", `max(l.Since, min(sure, l.Audited))`, `max(l.Since, 0)`)
 	add("UncertainSource", "records that a restore may have replaced count as lacking",
 		"restore", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
-	add("OldCheckpoint", "a published checkpoint passes no foreign records",
-		"checkpoints", `l.stopAtRanges(p)`, `_ = p`)
 	add("VerifyPosition", "checkpoints compare the position with the copy",
 		"link", `c.verifyCopy(cmp.Or(`, `f.cursor(p).verifyCopy(cmp.Or(`)
-	add("VerifySyncs", "syncs that are ahead of the position need their records",
-		"link", `last < end`, `true`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
 }
@@ -138,6 +134,10 @@ func TestGuards(t *testing.T) {
 		"writes", `|| TooLarge(err)`, `|| false`)
 	add("HalveSingle", "TestBatchLimits", "a batch of one record is not halved",
 		"writes", `n == 1`, `false`)
+	add("OldCheckpoint", "TestCheckpointFromBeforeRestore", "a published checkpoint passes no foreign records",
+		"checkpoints", `l.stopAtRanges(p)`, `_ = p`)
+	add("VerifySyncs", "TestSyncFromBeforeRestore", "syncs that are ahead of the position need their records",
+		"link", `last < end`, `true`)
 	pkg = "cli/mirroring"
 	add("UnmovedOffset", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)
