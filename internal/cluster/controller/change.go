@@ -50,6 +50,7 @@ type change struct {
 	elr       bool
 	minISR    int
 	halted    bool // nothing may change
+	newEpoch  bool // begin a leader epoch even if the leader stays
 	waits     bool // no leader may be elected; see recovery.go
 	migrating bool // brokers may be in ZooKeeper mode
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
@@ -138,7 +139,7 @@ func (b *change) build() *schema.PartitionChangeRecord {
 		}
 		r.Leader = int32(leader)
 	}
-	if r.Leader == noLeaderChange && !containsAll(b.replicas, b.now.Replicas) {
+	if r.Leader == noLeaderChange && (b.newEpoch || !containsAll(b.replicas, b.now.Replicas)) {
 		r.Leader = int32(b.now.Leader)
 	}
 	if r.ISR != nil || !b.elr {

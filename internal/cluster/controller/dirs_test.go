@@ -164,3 +164,15 @@ func TestElectionWaitsForRevivedReplica(t *testing.T) {
 		k.expect(want, "")
 	}
 }
+
+// A fetch from before the failure may still be on its way, with an offset that the replica has lost
+// since. It must not bring the replica into the ISR. That holds for each failure.
+func TestLostReplicaBeginsALeaderEpoch(t *testing.T) {
+	k := twoReplicas(t)
+	k.reportDir(2, kafka.DirLost)
+	k.expect("t", 0, "leader=1 epoch=1 replicas=[1 2] isr=[1] elr=[2]")
+	k.reportDir(2, kafka.DirLost)
+	k.expect("t", 0, "leader=1 epoch=2 replicas=[1 2] isr=[1] elr=[2]")
+	k.checkInvariants(t)
+	k.checkReplay()
+}

@@ -44,3 +44,15 @@ func TestRepairedWithoutLeader(t *testing.T) {
 		t.Errorf("reported %v after the metadata had the directory, and kept %v", w.assigned, w.set.incomplete)
 	}
 }
+
+// Its last fetch may be about to bring it into the ISR, although a repair can shorten its log.
+func TestFailedFollowerOutsideTheISRIsReported(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 2, []int32{2} }))
+	r.Fail(errors.New("damaged"))
+	w.assigned = nil
+	if r.HandOver(); len(w.assigned) != 1 {
+		t.Errorf("reported %v", w.assigned)
+	}
+}

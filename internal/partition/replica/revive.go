@@ -6,6 +6,7 @@ package replica
 // the same epoch is trusted as before. So the replicas return one by one:
 //
 //  1. The broker reports them as lost. They leave the ISRs, and no controller elects them.
+//     Highwater's begins a leader epoch, which fences their earlier fetches.
 //  2. It registers again, with the directory. Highwater's controller takes the lost replicas out of
 //     the ELRs. Kafka's controller and older ones don't.
 //  3. Revive lets them follow, on probation. Each is reported in its real directory only when the
