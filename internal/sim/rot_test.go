@@ -51,7 +51,7 @@ func TestMetadataRot(t *testing.T) {
 
 // rotMutants break rules of the repair. Package scrub has those about which batches it takes.
 var rotMutants = []mutant.Mutant{
-	{Name: "CheckOnlyOnce", Rule: "the background check repeats", Edits: []mutant.Edit{
+	{Name: "CheckOnlyOnce", Rule: "the scrub repeats", Edits: []mutant.Edit{
 		{"partition/scrub/checker.go", `age >= 0 && age < c.o.Interval {`, `!p.Began.IsZero() { return time.Hour } else if false {`},
 	}},
 	{Name: "AskOnlyOneReplica", Rule: "a repair asks all other replicas", Edits: []mutant.Edit{

@@ -62,7 +62,7 @@ func (h *host) run(a app, warm, measure time.Duration, keep bool) (s appSample, 
 		}
 	}
 	// The same start for everybody: nothing to write back, and pages that were used before.
-	if err := prepareMemory(h.home, int64((warm+measure).Seconds()*float64(3*a.rate*a.size))); err != nil {
+	if err := prepareMemory(h.home, min(8e9, int64((warm+measure).Seconds()*float64(3*a.rate*a.size)))); err != nil {
 		return s, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -79,7 +80,7 @@ func (h *handle) Allocate(size int64) error {
 
 func (h *handle) Sync() error {
 	h.x.unsynced.Store(false)
-	err := h.File.Sync()
+	err := cmp.Or(h.File.Sync(), h.x.failure()) // a writeback may have failed in the meantime
 	if err != nil {
 		h.x.unsynced.Store(true)
 	}
@@ -332,6 +333,12 @@ func (c *Cache) close(victims []victim) {
 			v.x.fail(err)
 		}
 	}
+}
+
+func (x *File) failure() error {
+	x.files.mu.Lock()
+	defer x.files.mu.Unlock()
+	return x.failed
 }
 
 func (x *File) fail(err error) {

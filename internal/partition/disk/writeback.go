@@ -21,12 +21,14 @@ type Writeback struct {
 	pieces []Piece
 	index  map[*File]int // in pieces
 	total  int64         // bytes of pieces
+	taken  uint64        // counts the pieces that were due
 }
 
 // Piece is a range of a file that appends have left behind.
 type Piece struct {
 	file     *File
 	from, to int64
+	begun    uint64 // the value of Writeback.taken when it was added
 }
 
 const (
@@ -35,6 +37,9 @@ const (
 	// maxBacklog is the total, in usual pieces, above which smaller ones are written too. Thousands
 	// of slow partitions would otherwise collect as much as the kernel does.
 	maxBacklog = 64
+	// maxPassed is how many pieces may overtake a small one, which takes at least 40 s. By then the
+	// kernel has usually written it, and its file may be idle or deleted.
+	maxPassed = 10_000
 )
 
 // Enable begins to collect pieces of size bytes. wake is called when Take has one. It must not
@@ -57,7 +62,7 @@ func (w *Writeback) Appended(x *File, from, to int64) {
 	}
 	i, ok := w.index[x]
 	if !ok {
-		i, w.index[x], w.pieces = len(w.pieces), len(w.pieces), append(w.pieces, Piece{x, from, from})
+		i, w.index[x], w.pieces = len(w.pieces), len(w.pieces), append(w.pieces, Piece{x, from, from, w.taken})
 	}
 	p := &w.pieces[i]
 	w.total -= p.size()
@@ -71,42 +76,49 @@ func (w *Writeback) dueLocked(p Piece) bool {
 	return p.size() >= w.size || w.total >= maxBacklog*w.size
 }
 
-// Take removes the largest piece, if it is due. So the pieces grow if the caller is slow.
+// Take removes the largest piece, if it is due. So the pieces grow if the caller is slow. It also
+// drops the pieces that no longer need a writeback.
 func (w *Writeback) Take() (largest Piece, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range w.pieces {
-		if p.size() > largest.size() {
+	for _, p := range slices.Backward(w.pieces) {
+		if !p.file.unsynced.Load() || w.taken-p.begun > maxPassed {
+			w.removeLocked(p)
+		} else if p.size() > largest.size() {
 			largest = p
 		}
 	}
-	if largest.file == nil || !w.dueLocked(largest) {
-		return Piece{}, false
+	if ok = largest.file != nil && w.dueLocked(largest); ok {
+		w.removeLocked(largest)
+		w.taken++
 	}
-	i, n := w.index[largest.file], len(w.pieces)-1
+	return largest, ok
+}
+
+// removeLocked moves the last piece to the place of p.
+func (w *Writeback) removeLocked(p Piece) {
+	i, n := w.index[p.file], len(w.pieces)-1
 	last := w.pieces[n]
 	w.pieces[i], w.index[last.file] = last, i
 	w.pieces = slices.Delete(w.pieces, n, n+1)
-	delete(w.index, largest.file)
-	w.total -= largest.size()
-	return largest, true
+	delete(w.index, p.file)
+	w.total -= p.size()
 }
 
 func (p Piece) size() int64 { return p.to - p.from }
 
-// Start passes the piece to start, unless its file is closed or synced. The next user of the file
-// gets start's error, because the kernel may not report it again.
+// Start passes the piece to start, unless its file is closed. The next user of the file
+// gets start's error, because the kernel may not report it again. A lack of space is left to the
+// next sync: the pages either stay dirty, or the kernel keeps the error.
 func (p Piece) Start(start func(f vfs.File, from, to int64) error) {
 	x := p.file
-	if !x.unsynced.Load() {
-		return
-	}
+
 	f, _ := x.useOpen()
 	if f == nil {
 		return
 	}
 	defer x.Release()
-	if err := start(f, p.from, p.to); err != nil {
+	if err := start(f, p.from, p.to); err != nil && !vfs.NoSpace(err) {
 		x.fail(err)
 	}
 }

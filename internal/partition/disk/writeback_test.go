@@ -82,7 +82,7 @@ func TestWritebackOfManySlowFiles(t *testing.T) {
 
 func TestWritebackSkipsSyncedAndClosedFiles(t *testing.T) {
 	w := newWritebackTest(t)
-	if err := errors.Join(w.grow("a", 0, 300).Sync(), w.grow("b", 0, 300).Forget(fs.ErrNotExist)); err != nil {
+	if err := errors.Join(w.grow("a", 0, 40).Sync(), w.grow("b", 0, 300).Forget(fs.ErrNotExist)); err != nil {
 		t.Fatal(err)
 	}
 	if w.starts(); len(w.index) > 0 || w.total > 0 {
@@ -97,5 +97,27 @@ func TestSyncReportsAFailedWriteback(t *testing.T) {
 	w.starts("a 0-256")
 	if sync, closed := x.Sync(), x.Forget(fs.ErrClosed); !errors.Is(sync, w.err) || !errors.Is(closed, w.err) {
 		t.Errorf("Sync: %v, Forget: %v", sync, closed)
+	}
+}
+
+func TestWritebackForgetsIdleFiles(t *testing.T) {
+	w := newWritebackTest(t)
+	w.grow("idle", 0, 40)
+	for range maxPassed + 1 {
+		w.grow("busy", 0, 256)
+		w.starts("busy 0-256")
+	}
+	if w.total > 0 {
+		t.Errorf("%d bytes are left", w.total)
+	}
+}
+
+func TestWritebackWithoutSpaceKeepsTheFileUsable(t *testing.T) {
+	w := newWritebackTest(t)
+	w.err = syscall.ENOSPC
+	x := w.grow("a", 0, 256)
+	w.starts("a 0-256")
+	if err := x.Sync(); err != nil {
+		t.Error(err)
 	}
 }

@@ -90,7 +90,7 @@ func NewChecker(o *Options, dir *storage.Dir) *Checker {
 	c := &Checker{o: o, dir: dir, idle: o.Now().Add(min(o.Interval, startDelay)), saved: o.Now()}
 	var err error
 	if c.progress, err = dir.RepairQueue().LoadScrub(); err != nil {
-		o.Log.Warn("background check begins again, because its checkpoint can't be used", "error", err)
+		o.Log.Warn("scrub begins again, because its checkpoint can't be used", "error", err)
 	}
 	if !c.progress.Ended.IsZero() {
 		c.ended.Store(c.progress.Ended.UnixMilli())
@@ -168,7 +168,7 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 			return false
 		}
 	case err != nil && !errors.Is(err, storage.ErrClosed):
-		c.o.Log.Warn("background check could not read a segment", "partition", l.Partition(), "error", err)
+		c.o.Log.Warn("scrub could not read a segment", "partition", l.Partition(), "error", err)
 	}
 	c.progress.Next.Offset, c.changes = max(next, 0), 0
 	if done = next == kafka.NoOffset || next > c.until; done {
@@ -181,6 +181,6 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 func (c *Checker) Save() {
 	c.saved = c.o.Now()
 	if err := c.dir.RepairQueue().SaveScrub(&c.progress); err != nil {
-		c.o.Log.Warn("could not save the progress of the background check", "error", err)
+		c.o.Log.Warn("could not save the progress of the scrub", "error", err)
 	}
 }

@@ -31,8 +31,8 @@ func (s *Segment) Reindex(atomically bool) (Reindexing, error) {
 	return Reindexing{s, s.owner.IndexInterval()}, nil
 }
 
-// ReindexFrom keeps the valid entries below the recovery point, and returns the first batch to add.
-// ok is false if there are none.
+// ReindexFrom begins to rebuild the indexes after a crash. It keeps their valid entries below the
+// recovery point, and returns the batch at which to go on. ok is false if no entry is valid.
 func (s *Segment) ReindexFrom(recoveryPoint kafka.Offset) (_ Reindexing, at BatchPlace, ok bool, err error) {
 	idx := s.newIndexes()
 	if at, ok, err = s.soundPrefix(idx, recoveryPoint); err == nil && ok {

@@ -124,7 +124,8 @@ func (s *Segment) Expected(end kafka.Offset) logfile.ListedSegment {
 	return logfile.ListedSegment{Base: s.Base, End: end, Size: cmp.Or(int64(s.listedSize.Load()), s.Size()), Digest: s.digest.Load(), Adopted: s.adopted.Load()}
 }
 
-// Expect sets what the segment should hold. With a size of 0, that is the size that it has.
+// Expect sets the segment's entry in the list of segments, against which scans check it. With a
+// size of 0, that is the size that it has.
 func (s *Segment) Expect(e logfile.ListedSegment) {
 	if e.Size == s.Size() {
 		e.Size = 0

@@ -266,6 +266,11 @@ func (l *Log) maybeRollLocked(bytes int, first, last kafka.Offset, maxTimestamp 
 	}
 	roll := size > int64(c.SegmentBytes)-int64(bytes) || size > 0 && age > c.segmentAge()-l.jitter || full
 	if !roll && s.Fits(last) {
+		near := size > int64(c.SegmentBytes)/2 || size > 0 && age > c.segmentAge()/2
+		if near && !l.firstRollNear.Load() {
+			l.firstRollNear.Store(true)
+			l.dir.pendingWork.enlist(l)
+		}
 		return false, nil
 	}
 	return l.rollLocked(rollBase(s.Next(), first, last), now)
@@ -355,7 +360,7 @@ func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
 // entire segment but keep the next one. The log would then start at too high an offset, as if its
 // beginning had been deleted.
 func (l *Log) syncNamesLocked() error {
-	if !l.namesDirty.Load() {
+	if !l.namesDirty.Load() && !l.namesSyncing.Load() {
 		return nil
 	}
 	if l.newDir.Load() {

@@ -160,7 +160,7 @@ func (w *cleanWorld) afterFault(where string, err error) {
 			w.durable = w.end
 			return
 		}
-		// There is one exception. The cache may have closed a file to make free space for another
+		// There is one exception. The cache may have closed a file to make way for another
 		// one before the file was synced. If that close fails, the error is returned only when the
 		// file is used again.
 		if failed = w.log.Err(); failed == nil || !strings.Contains(where, " close ") {

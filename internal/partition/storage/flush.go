@@ -72,6 +72,27 @@ func (l *Log) FlushAt(now time.Time) error {
 	return l.Flush(l.EndOffset())
 }
 
+// PrepareRoll does the syncs that a log's first roll needs, so that no append has to wait for them.
+// It syncs no records.
+func (l *Log) PrepareRoll() error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	if l.firstRollReady.Swap(true) || l.isClosed() || l.Err() != nil || len(l.view.Load().segments) > 1 {
+		return nil
+	}
+	err := l.syncSegments(l.path, nil, nil, nil)
+	if err == nil && !l.listed.Load() {
+		err = l.dir.checkpoints.WriteRecoveryPoints()
+	}
+	if err == nil {
+		err = l.list.begin()
+	}
+	if err != nil && !l.isClosed() {
+		return l.fail(err)
+	}
+	return nil
+}
+
 // unsynced returns the segments with data above the recovery point, and the sealed ones
 // with unsynced indexes.
 func (v *view) unsynced(recovery kafka.Offset) []*segment.Segment {
@@ -140,7 +161,10 @@ func (l *Log) syncSegments(path string, segments []*segment.Segment, active *seg
 		}
 		l.newDir.Store(false)
 	}
-	if l.namesDirty.Swap(false) {
+	if l.namesDirty.Load() {
+		l.namesSyncing.Store(true)
+		defer l.namesSyncing.Store(false)
+		l.namesDirty.Store(false)
 		if err := l.fs.SyncDir(path); err != nil {
 			l.namesDirty.Store(true)
 			return fmt.Errorf("sync directory %s: %w", path, err)

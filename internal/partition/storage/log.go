@@ -39,12 +39,17 @@ type Log struct {
 	recovery atomic.Int64
 	// namesDirty is set if the names in the directory have changed since the last sync.
 	namesDirty atomic.Bool
+	// namesSyncing is set while the sync that has cleared namesDirty is under way.
+	namesSyncing atomic.Bool
+	// firstRollNear is set once the first segment is half full or half as old as it may get, and
+	// firstRollReady after PrepareRoll.
+	firstRollNear, firstRollReady atomic.Bool
 	// newDir is set if the directory itself and its partition.metadata aren't synced yet.
 	newDir  atomic.Bool
 	failure atomic.Pointer[error]
 	// moving is set if this log is being copied to another directory.
 	moving    atomic.Bool
-	enlisted  atomic.Bool // see chores
+	enlisted  atomic.Bool // see PendingWork
 	lastFlush atomic.Pointer[time.Time]
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.

@@ -164,7 +164,7 @@ func (w *world) step() error {
 		return nil
 	default:
 		w.now = w.now.Add(time.Duration(w.rng.IntN(3000)) * time.Millisecond)
-		return nil
+		return w.log.PrepareRoll()
 	}
 }
 

@@ -189,7 +189,7 @@ func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 	return nil
 }
 
-// SkipCopyTo advances the log end offset to end without adding records.
+// SkipCopyTo advances a future replica's log end offset to end, without adding records.
 func (l *Log) SkipCopyTo(from *Log, end kafka.Offset, now time.Time) error {
 	if l.Size() == 0 {
 		return l.StartCopyAt(from, end, now)

@@ -36,7 +36,7 @@ func (c *PendingWork) enlist(l *Log) {
 }
 
 func (l *Log) hasPendingWork() bool {
-	return l.removals.next.Load() != nil || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
+	return l.removals.next.Load() != nil || l.needsPrepareRoll() || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
@@ -44,6 +44,13 @@ func (l *Log) hasPendingWork() bool {
 func (c *PendingWork) FlushDue(now time.Time) []*Log {
 	return c.due(func(l *Log) bool { return l.FlushDue(now) })
 }
+
+func (l *Log) needsPrepareRoll() bool {
+	return l.firstRollNear.Load() && !l.firstRollReady.Load() && len(l.view.Load().segments) == 1
+}
+
+// RollsNear returns the logs that need PrepareRoll.
+func (c *PendingWork) RollsNear() []*Log { return c.due((*Log).needsPrepareRoll) }
 
 // RemovalDue returns the logs with deleted files that are past their removal delay.
 func (c *PendingWork) RemovalDue(now time.Time) []*Log {

@@ -319,7 +319,7 @@ func (d *dirLoop) sync() {
 }
 
 // keep is the goroutine that deletes old data. It applies retention, removes deleted files after
-// their delay, and expires idle producers.
+// their delay, and expires idle producers. It also prepares first rolls.
 func (d *dirLoop) keep() {
 	t := time.NewTicker(tick)
 	defer t.Stop()
@@ -352,8 +352,24 @@ func (d *dirLoop) keep() {
 			now = now.Add(afterAnyDelay)
 		}
 		d.removeDue(now)
+		if !full {
+			d.prepareRolls()
+		}
 		for _, n := range d.dir.TakeNotes() {
 			d.o.Log.Warn(n.Text, n.Args...)
+		}
+	}
+}
+
+// prepareRolls works for at most a tick, because thousands of logs can be due at once.
+func (d *dirLoop) prepareRolls() {
+	began := time.Now()
+	for _, log := range d.dir.PendingWork().RollsNear() {
+		if d.stopping() || time.Since(began) > tick {
+			return
+		}
+		if err := log.PrepareRoll(); err != nil {
+			d.o.Log.Error("could not sync log", "partition", log.Partition(), "error", err)
 		}
 	}
 }

@@ -336,3 +336,33 @@ func TestDirFailure(t *testing.T) {
 		}
 	})
 }
+
+// The background work should have done all syncs that a roll needs, also for the first one.
+func TestAppendsNeverSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fsys, c := vfs.NewMem(), storage.DefaultConfig()
+		dir := openDir(t, fsys, "d")
+		if err := dir.Begin(); err != nil {
+			t.Fatal(err)
+		}
+		c.SegmentBytes = 3000
+		log, err := dir.Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, c, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		fsys.SetFault(func(op vfs.Op) error {
+			if appending, _ := dir.Waits().Count(); appending > 0 && (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) {
+				t.Errorf("an append waits for the sync of %s", op.Name)
+			}
+			return nil
+		})
+		l := New(Options{Dirs: []*storage.Dir{dir}, Log: quiet})
+		l.Start()
+		defer l.Stop()
+		for sequence, rolls := int32(0), 0; rolls < 2; sequence++ {
+			if pass(tick); appendTo(t, log, 1, sequence).Rolled {
+				rolls++
+			}
+		}
+	})
+}

@@ -75,7 +75,7 @@ func (r *Replica) checkSegment() error {
 			return nil
 		}
 		if s.next = next; err != nil {
-			r.slog.Warn("background check could not read the metadata log", "error", err)
+			r.slog.Warn("scrub could not read the metadata log", "error", err)
 		}
 		if len(found) == 0 {
 			return nil
@@ -104,7 +104,7 @@ func (r *Replica) checkSnapshot(id kafka.OffsetAndEpoch, intact func() error) er
 			return intact()
 		}
 		if !showsDamage(err) {
-			r.slog.Warn("background check could not read the metadata snapshot", "snapshot", id, "error", err)
+			r.slog.Warn("scrub could not read the metadata snapshot", "snapshot", id, "error", err)
 			if s.needed > 0 {
 				s.due = r.now.Add(snapshotRetry)
 			}
