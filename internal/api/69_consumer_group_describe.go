@@ -4,11 +4,8 @@ package api
 // the consumer protocol.
 
 import (
-	"time"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -26,29 +23,17 @@ func (g *Groups) ConsumerGroupDescribe(r *rpc.Request) *rpc.Pending {
 		d.Group, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), text
 		resp.Groups = append(resp.Groups, d)
 	}
-	parts := g.describable(r, g.consumerProtocol(), req.Groups, refuseGroup)
-	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.ConsumerGroupDescribe(call, p.groups)
-	}, func(r *rpc.Request) {
-		for _, p := range parts {
-			if p.err != nil {
-				for _, name := range p.groups {
-					refuseGroup(name, p.err, nil)
-				}
+	return g.describe(r, resp, g.consumerProtocol(), req.Groups, refuseGroup, (*group.Shard).ConsumerGroupDescribe, func(r *rpc.Request, part kmsg.Response) {
+		for _, d := range part.(*kmsg.ConsumerGroupDescribeResponse).Groups {
+			if !g.seesAll(r, &d) {
+				refuseGroup(d.Group, errHiddenTopics, kerr.Message(errHiddenTopics))
 				continue
 			}
-			for _, d := range p.resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
-				if !g.seesAll(r, &d) {
-					refuseGroup(d.Group, errHiddenTopics, kerr.Message(errHiddenTopics))
-					continue
-				}
-				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
-					d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
-				}
-				resp.Groups = append(resp.Groups, d)
+			if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
+				d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
 			}
+			resp.Groups = append(resp.Groups, d)
 		}
-		respond(r, resp)
 	})
 }
 

@@ -4,11 +4,9 @@ package api
 
 import (
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -26,29 +24,17 @@ func (g *Groups) ShareGroupDescribe(r *rpc.Request) *rpc.Pending {
 		d.GroupID, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), text
 		resp.Groups = append(resp.Groups, d)
 	}
-	parts := g.describable(r, g.shareProtocol(), req.GroupIDs, refuseGroup)
-	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.ShareGroupDescribe(call, p.groups)
-	}, func(r *rpc.Request) {
-		for _, p := range parts {
-			if p.err != nil {
-				for _, name := range p.groups {
-					refuseGroup(name, p.err, kerr.Message(p.err))
-				}
+	return g.describe(r, resp, g.shareProtocol(), req.GroupIDs, refuseGroup, (*group.Shard).ShareGroupDescribe, func(r *rpc.Request, part kmsg.Response) {
+		for _, d := range part.(*kmsg.ShareGroupDescribeResponse).Groups {
+			if !g.mayDescribeAll(r, assignedTopics(&d)) {
+				refuseGroup(d.GroupID, errHiddenTopics, kerr.Message(errHiddenTopics))
 				continue
 			}
-			for _, d := range p.resp.(*kmsg.ShareGroupDescribeResponse).Groups {
-				if !g.mayDescribeAll(r, assignedTopics(&d)) {
-					refuseGroup(d.GroupID, errHiddenTopics, kerr.Message(errHiddenTopics))
-					continue
-				}
-				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
-					d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.GroupID)
-				}
-				resp.Groups = append(resp.Groups, d)
+			if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
+				d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.GroupID)
 			}
+			resp.Groups = append(resp.Groups, d)
 		}
-		respond(r, resp)
 	})
 }
 

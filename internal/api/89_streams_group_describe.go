@@ -4,11 +4,8 @@ package api
 // of streams groups.
 
 import (
-	"time"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -31,32 +28,20 @@ func (g *Groups) StreamsGroupDescribe(r *rpc.Request) *rpc.Pending {
 		d.Group, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), text
 		resp.Groups = append(resp.Groups, d)
 	}
-	parts := g.describable(r, g.streamsProtocol(), req.Groups, refuseGroup)
-	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.StreamsGroupDescribe(call, p.groups)
-	}, func(r *rpc.Request) {
-		for _, p := range parts {
-			if p.err != nil {
-				for _, name := range p.groups {
-					refuseGroup(name, p.err, nil)
-				}
+	return g.describe(r, resp, g.streamsProtocol(), req.Groups, refuseGroup, (*group.Shard).StreamsGroupDescribe, func(r *rpc.Request, part kmsg.Response) {
+		for _, d := range part.(*kmsg.StreamsGroupDescribeResponse).Groups {
+			if d.Topology != nil && !g.seesTopology(r, d.Topology) {
+				refuseGroup(d.Group, errHiddenTopology, kerr.Message(errHiddenTopology))
 				continue
 			}
-			for _, d := range p.resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
-				if d.Topology != nil && !g.seesTopology(r, d.Topology) {
-					refuseGroup(d.Group, errHiddenTopology, kerr.Message(errHiddenTopology))
-					continue
-				}
-				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
-					d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
-				}
-				if req.IncludeTopologyDescription && d.ErrorCode == 0 {
-					d.TopologyDescriptionStatus = descriptionNotStored
-				}
-				resp.Groups = append(resp.Groups, d)
+			if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
+				d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
 			}
+			if req.IncludeTopologyDescription && d.ErrorCode == 0 {
+				d.TopologyDescriptionStatus = descriptionNotStored
+			}
+			resp.Groups = append(resp.Groups, d)
 		}
-		respond(r, resp)
 	})
 }
 

@@ -150,9 +150,10 @@ func respondLater(req kmsg.Request, resp kmsg.Response) (p *rpc.Pending, finish 
 	}
 }
 
-// describable splits the groups that the client may describe by shard, and refuses the others.
-// enabled says whether their protocol is enabled.
-func (g *Groups) describable(r *rpc.Request, enabled bool, names []string, refuse func(name string, err error, text *string)) []*part {
+// describe answers a request for the descriptions of groups with resp. enabled says whether their
+// protocol is enabled. add gets each shard's response, and refuse each group without one.
+func (g *Groups) describe(r *rpc.Request, resp kmsg.Response, enabled bool, names []string, refuse func(name string, err error, text *string),
+	ask func(*group.Shard, coordinator.Call, []string) coordinator.Result, add func(*rpc.Request, kmsg.Response)) *rpc.Pending {
 	var allowed []string
 	for _, name := range names {
 		if !enabled {
@@ -163,7 +164,25 @@ func (g *Groups) describable(r *rpc.Request, enabled bool, names []string, refus
 			allowed = append(allowed, name)
 		}
 	}
-	return g.parts(allowed)
+	parts := g.parts(allowed)
+	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
+		return ask(s, call, p.groups)
+	}, func(r *rpc.Request) {
+		for _, p := range parts {
+			if p.err == nil {
+				add(r, p.resp)
+				continue
+			}
+			var text *string
+			if kmsg.Key(resp.Key()) == kmsg.ShareGroupDescribe { // as in Kafka
+				text = kerr.Message(p.err)
+			}
+			for _, name := range p.groups {
+				refuse(name, p.err, text)
+			}
+		}
+		respond(r, resp)
+	})
 }
 
 var errHiddenTopics = kerr.TopicAuthorizationFailed.With("The group has described topic(s) that the client is not authorized to describe.")

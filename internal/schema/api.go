@@ -28,23 +28,3 @@ func LookupAPI(key int16) *API {
 	}
 	return &APIs[key]
 }
-
-// RequestHeaderVersion returns the version of the request header. It is 2, which supports tagged
-// fields, from the first flexible version onward, and 1 before.
-func (a *API) RequestHeaderVersion(version int16) int16 {
-	if a.Flexible >= 0 && version >= a.Flexible {
-		return 2
-	}
-	return 1
-}
-
-// ResponseHeaderVersion returns the version of the response header. It is 1, which supports tagged
-// fields, from the first flexible version onward, and 0 before. For ApiVersions it is always 0
-// because the client may not support a newer one (KIP-511).
-func (a *API) ResponseHeaderVersion(version int16) int16 {
-	const apiVersions = 18
-	if a.Flexible >= 0 && version >= a.Flexible && a.Key != apiVersions {
-		return 1
-	}
-	return 0
-}

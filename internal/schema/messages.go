@@ -166,17 +166,6 @@ func Prepare(m Message) {
 // updateMetadataType is the tag of UpdateMetadata's type, which kmsg doesn't support (3.x only).
 const updateMetadataType = 0
 
-// UpdateMetadataType returns the type field of an UpdateMetadata request, version 8: 0 unknown, 1
-// incremental, 2 full.
-func UpdateMetadataType(r *kmsg.UpdateMetadataRequest) (t int8) {
-	r.UnknownTags.Each(func(tag uint32, b []byte) {
-		if tag == updateMetadataType && len(b) == 1 {
-			t = int8(b[0])
-		}
-	})
-	return t
-}
-
 // InitProducerIDRequest is kmsg's request with support for version 6, which is unstable in 4.4
 // (two-phase commit, KIP-939).
 type InitProducerIDRequest struct {

@@ -132,9 +132,12 @@ func TestHeaderVersions(t *testing.T) {
 			t.Errorf("%s is no API", v.Name)
 			continue
 		}
-		got := a.RequestHeaderVersion(v.Version)
-		if v.Type == "responseHeader" {
-			got = a.ResponseHeaderVersion(v.Version)
+		var got int16
+		if v.Type != "responseHeader" {
+			got = 1
+		}
+		if a.Flexible >= 0 && v.Version >= a.Flexible && (got == 1 || a.Name != "ApiVersions") { // KIP-511
+			got++
 		}
 		if got != v.HeaderVersion || a.Name != v.Name {
 			t.Errorf("%s v%d %s: %d, want %d", v.Name, v.Version, v.Type, got, v.HeaderVersion)
@@ -245,11 +248,11 @@ func TestPrepare(t *testing.T) {
 	u := kmsg.NewPtrUpdateMetadataRequest()
 	u.Version = 8
 	u.UnknownTags.Set(0, []byte{2})
-	if UpdateMetadataType(u) != 2 {
+	if AppendMessage(nil, u); u.UnknownTags.Len() != 1 {
 		t.Error("type of UpdateMetadata")
 	}
 	u.Version = 7
-	if AppendMessage(nil, u); UpdateMetadataType(u) != 0 {
+	if AppendMessage(nil, u); u.UnknownTags.Len() != 0 {
 		t.Error("type of UpdateMetadata goes out at version 7")
 	}
 }

@@ -440,3 +440,31 @@ func (g *consumerGroups) deleteEach(kind string, ids []string, remove func(id st
 		g.Env.Printf("\nThese %s groups were deleted successfully: %s\n", kind, names)
 	}
 }
+
+// checkOptions validates the command line for share groups and streams groups. Only one of
+// exclusive may be given.
+func (g *consumerGroups) checkOptions(about, lastAction string, mistake func() string, exclusive ...*tool.Option) error {
+	if err := g.checkAvailable(); err != nil {
+		return err
+	}
+	if err := g.HelpOrVersion(about); err != nil {
+		return err
+	}
+	if err := g.Require(g.bootstrap); err != nil {
+		return err
+	}
+	if text := mistake(); text != "" {
+		return g.Usage(text)
+	}
+	for _, set := range [][]*tool.Option{exclusive, g.scenarios, {g.group, g.allGroups}, {g.group, g.list}, {g.topic, g.list}, {g.topic, g.describe}} {
+		for i, o := range set {
+			if err := g.Exclude(o, set[i+1:]...); err != nil {
+				return err
+			}
+		}
+	}
+	if g.CountGiven(g.list, g.describe, g.remove, g.reset, g.deleteOffsets) != 1 {
+		return g.Usage("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, " + lastAction + ".")
+	}
+	return nil
+}

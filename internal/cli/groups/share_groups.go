@@ -57,31 +57,7 @@ func (g *shareGroups) run() error {
 }
 
 func (g *shareGroups) check() error {
-	if err := g.checkAvailable(); err != nil {
-		return err
-	}
-	if err := g.HelpOrVersion("This tool helps to list, describe, reset and delete share groups."); err != nil {
-		return err
-	}
-	if err := g.Require(g.bootstrap); err != nil {
-		return err
-	}
-	if text := g.mistake(); text != "" {
-		return g.Usage(text)
-	}
-	for _, set := range [][]*tool.Option{
-		{g.topic, g.allTopics, g.fromFile}, g.scenarios, {g.group, g.allGroups}, {g.group, g.list}, {g.topic, g.list}, {g.topic, g.describe},
-	} {
-		for i, o := range set {
-			if err := g.Exclude(o, set[i+1:]...); err != nil {
-				return err
-			}
-		}
-	}
-	if g.CountGiven(g.list, g.describe, g.remove, g.reset, g.deleteOffsets) != 1 {
-		return g.Usage("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.")
-	}
-	return nil
+	return g.checkOptions("This tool helps to list, describe, reset and delete share groups.", "--delete-offsets", g.mistake, g.topic, g.allTopics, g.fromFile)
 }
 
 // mistake returns Kafka's message if the options don't suit the action.

@@ -82,29 +82,7 @@ func (g *streamsGroups) act() error {
 }
 
 func (g *streamsGroups) check() error {
-	if err := g.checkAvailable(); err != nil {
-		return err
-	}
-	if err := g.HelpOrVersion("This tool helps to list, describe, delete and manage the offsets of streams groups."); err != nil {
-		return err
-	}
-	if err := g.Require(g.bootstrap); err != nil {
-		return err
-	}
-	if text := g.mistake(); text != "" {
-		return g.Usage(text)
-	}
-	for _, set := range [][]*tool.Option{g.scenarios, {g.group, g.allGroups}, {g.group, g.list}, {g.topic, g.list}, {g.topic, g.describe}} {
-		for i, o := range set {
-			if err := g.Exclude(o, set[i+1:]...); err != nil {
-				return err
-			}
-		}
-	}
-	if g.CountGiven(g.list, g.describe, g.remove, g.reset, g.deleteOffsets) != 1 {
-		return g.Usage("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.")
-	}
-	return nil
+	return g.checkOptions("This tool helps to list, describe, delete and manage the offsets of streams groups.", "or --delete-offsets", g.mistake)
 }
 
 // mistake returns Kafka's message if the options don't suit the action.
