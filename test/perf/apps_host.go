@@ -179,7 +179,7 @@ func (h *host) prepare(a app) error {
 		configs["flush.messages"] = kadm.StringPtr("1")
 	}
 	if a.upkeep {
-		configs["segment.bytes"] = new("4194304")
+		configs["segment.bytes"] = new(strconv.Itoa(max(1<<20, 40*a.rate*a.size/a.partitions))) // each rolls after 40 s
 	}
 	for left := a.partitions; left > 0; left -= mostPartitions {
 		h.topics = append(h.topics, h.newName(a.name))

@@ -32,6 +32,7 @@ type options struct {
 	mirror bool
 	apps   bool
 	steady bool
+	rate   int
 	rates  string
 	chart  string
 	noOld  bool
@@ -53,6 +54,7 @@ func main() {
 	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
 	flag.BoolVar(&o.apps, "apps", false, "run applications' loads with real clients on three nodes instead")
 	flag.BoolVar(&o.steady, "steady", false, "measure the latency in rounds of a minute instead, and find the highest rate with a p99 below 100 ms")
+	flag.IntVar(&o.rate, "rate", 15, "with -steady: the MB/s of the loads steady, wide and upkeep")
 	flag.StringVar(&o.rates, "rates", "2,5,10,15,20,30,45,60,80,110,150", "with -steady: the MB/s to search, ascending")
 	flag.StringVar(&o.chart, "chart", "", "with -apps: draw the results into this SVG file")
 	flag.BoolVar(&o.noOld, "no-release", false, "with -apps or -steady: leave out the last release")

@@ -165,7 +165,7 @@ func TestMirror(t *testing.T) {
 // TestSteady runs a short round. It ends only once retention, the cleaner and the copy are done.
 func TestSteady(t *testing.T) {
 	var out bytes.Buffer
-	rep, err := run(options{steady: true, short: true, kafka: "no", noOld: true, only: "upkeep", scale: 0.03, dir: t.TempDir()}, &out)
+	rep, err := run(options{steady: true, rate: 5, short: true, kafka: "no", noOld: true, only: "upkeep", scale: 0.03, dir: t.TempDir()}, &out)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}

@@ -15,11 +15,14 @@ import (
 	"time"
 )
 
-var steadyLoads = []app{
-	steadyLoad("light", 2, 100), // Kafka can carry it on two cores
-	steadyLoad("steady", 15, 100),
-	steadyLoad("wide", 10, 1000),
-	steadyLoad("upkeep", 15, 100),
+func steadyLoads(mbPerSecond int) []app {
+	return []app{
+		steadyLoad("light", 2, 100), // Kafka can carry it on two cores
+		steadyLoad("steady", mbPerSecond, 100),
+		steadyLoad("wide", mbPerSecond, 1000),
+		steadyLoad("upkeep", mbPerSecond, 100),
+		{name: highestRow},
+	}
 }
 
 func steadyLoad(name string, mbPerSecond, partitions int) app {
@@ -68,7 +71,7 @@ func steadyRound(o *options, rep *report, c contender) error {
 		fmt.Fprintf(os.Stderr, "%s at %d MB/s, %s: CPU %.0f %%, p50 %.1f, p99 %.1f, p99.9 %.1f ms\n", a.name, a.rate/1000, h.name, s.CPU, s.P50, s.P99, s.P999)
 		return s, err
 	}
-	for _, a := range append(slices.Clip(steadyLoads), app{name: highestRow}) {
+	for _, a := range steadyLoads(o.rate) {
 		var s appSample
 		switch {
 		case !chosen(o.only, a.name):
