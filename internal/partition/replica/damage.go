@@ -194,7 +194,12 @@ func (s *Set) refuse(r *Replica) {
 	}
 	_ = l.Flush(l.EndOffset()) // unless the log has failed
 	// Recovery may truncate what isn't synced, and no new broker epoch would tell the controller.
-	if p, _ := r.state(); len(p.Replicas) > 1 && !s.Membership(r.partition).OutOfSync && l.RecoveryPoint() < l.EndOffset() {
+	p, _ := r.state()
+	safe := len(p.Replicas) <= 1 || l.RecoveryPoint() >= l.EndOffset()
+	if s.Membership(r.partition).OutOfSync {
+		safe = r.fenceFetches(&p)
+	}
+	if !safe {
 		s.failures.add(r, why)
 		return
 	}

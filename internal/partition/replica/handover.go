@@ -18,11 +18,7 @@ func (r *Replica) HandOver() {
 	if t := r.set.Image().TopicByID(r.topicID); t != nil {
 		// The controller handles a failed directory, except for its incomplete replicas.
 		if p, ok := t.Partition(r.partition.Partition); ok && (r.Log().Dir().Err() == nil || p.Incomplete(r.set.opts.ID)) {
-			// Outside the ISR, its last fetch could still bring it in, after a repair has shortened
-			// its log. The report fences that fetch.
-			if p.InISR(r.set.opts.ID) || r.role.Load().offline != nil && r.set.Membership(r.partition).OutOfSync && !p.Incomplete(r.set.opts.ID) {
-				r.set.reportLost(t, r.partition.Partition, &p)
-			}
+			r.set.reportLost(t, r.partition.Partition, &p)
 		}
 	}
 }
@@ -40,13 +36,27 @@ func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition)
 		return // it bypasses a full directory, and this replica stays eligible
 	}
 	// A lost replica is only created as a copy of a leader. So one broker must keep trying.
-	if broken && p.InISR(s.opts.ID) || p.Leader == s.opts.ID && len(p.ISR) > 1 {
+	if broken || p.Leader == s.opts.ID && len(p.ISR) > 1 {
 		s.reportLost(t, id, p)
 	}
 }
 
 func (s *Set) reportLost(t *metadata.Topic, id int32, p *metadata.Partition) {
-	if len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+	if p.InISR(s.opts.ID) && len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		s.opts.Assigned(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, kafka.DirLost, nil)
 	}
+}
+
+// fenceFetches reports whether the earlier fetches of a failed replica outside the ISR can no
+// longer bring it in. Its log must not get shorter before that. The report of a lost replica begins
+// a leader epoch, which fences them.
+func (r *Replica) fenceFetches(p *metadata.Partition) bool {
+	s := r.set
+	if p.Incomplete(s.opts.ID) || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+		return true // it can't be elected cleanly, or can't be reported
+	}
+	if !r.fetchesFenced.Load() {
+		s.opts.Assigned(r.key(), kafka.DirLost, func() { r.fetchesFenced.Store(true) })
+	}
+	return r.fetchesFenced.Load()
 }

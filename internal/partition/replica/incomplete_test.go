@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -46,13 +47,22 @@ func TestRepairedWithoutLeader(t *testing.T) {
 }
 
 // Its last fetch may be about to bring it into the ISR, although a repair can shorten its log.
-func TestFailedFollowerOutsideTheISRIsReported(t *testing.T) {
+func TestFailedFollowerOutsideTheISRIsFenced(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
 	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 2, []int32{2} }))
-	r.Fail(errors.New("damaged"))
-	w.assigned = nil
-	if r.HandOver(); len(w.assigned) != 1 {
-		t.Errorf("reported %v", w.assigned)
+	var accept func()
+	w.set.opts.Assigned = func(_ kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
+		if dir == kafka.DirLost {
+			accept = accepted
+		}
+	}
+	r.Fail(logfile.CorruptAt("segment", 0, "damaged"))
+	if w.set.RefuseFailed(); r.Stopped() || accept == nil {
+		t.Fatal("the log was given to the repair before the controller knew")
+	}
+	accept()
+	if w.set.RefuseFailed(); !r.Stopped() {
+		t.Error("the log still waits")
 	}
 }

@@ -28,6 +28,7 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damage        damage
 	pause         pause
+	fetchesFenced atomic.Bool // see fenceFetches
 
 	leaderThrottled, followerThrottled atomic.Bool
 

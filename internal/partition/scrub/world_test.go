@@ -140,6 +140,11 @@ func (n *node) start() {
 		return replica.TopicConfig{Log: n.config, MinISR: 2}
 	}
 	o.Note = func(msg string, _ kafka.TopicPartition, err error) { fmt.Fprintln(&n.output, "node", n.id, msg, err) }
+	o.Assigned = func(_ kafka.TopicIDPartition, _ kafka.DirectoryID, accepted func()) {
+		if accepted != nil {
+			accepted()
+		}
+	}
 	set := replica.NewSet(o)
 	dirs, err := n.dir.Partitions()
 	n.must(errors.Join(err, n.dir.Begin()))
