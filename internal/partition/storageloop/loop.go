@@ -149,6 +149,7 @@ func (d *dirLoop) start() {
 	d.done.Go(d.keep)
 	d.done.Go(d.reportGaps)
 	d.done.Go(d.checkpoint)
+	d.done.Go(d.prepareRolls)
 	if d.o.WritebackBytes > 0 {
 		d.done.Go(d.writeBack)
 	}
@@ -319,7 +320,7 @@ func (d *dirLoop) sync() {
 }
 
 // keep is the goroutine that deletes old data. It applies retention, removes deleted files after
-// their delay, and expires idle producers. It also prepares first rolls.
+// their delay, and expires idle producers.
 func (d *dirLoop) keep() {
 	t := time.NewTicker(tick)
 	defer t.Stop()
@@ -352,24 +353,30 @@ func (d *dirLoop) keep() {
 			now = now.Add(afterAnyDelay)
 		}
 		d.removeDue(now)
-		if !full {
-			d.prepareRolls()
-		}
 		for _, n := range d.dir.TakeNotes() {
 			d.o.Log.Warn(n.Text, n.Args...)
 		}
 	}
 }
 
-// prepareRolls works for at most a tick, because thousands of logs can be due at once.
+// prepareRolls is the goroutine that prepares first rolls. It may have to wait for space, so it
+// can't be the one that frees it.
 func (d *dirLoop) prepareRolls() {
-	began := time.Now()
-	for _, log := range d.dir.PendingWork().RollsNear() {
-		if d.stopping() || time.Since(began) > tick {
+	t := time.NewTicker(tick)
+	defer t.Stop()
+	for d.dir.Err() == nil {
+		select {
+		case <-d.stop:
 			return
+		case <-t.C:
 		}
-		if err := log.PrepareRoll(); err != nil {
-			d.o.Log.Error("could not sync log", "partition", log.Partition(), "error", err)
+		for _, log := range d.dir.PendingWork().RollsNear() {
+			if d.stopping() || d.dir.Space().Full() {
+				break
+			}
+			if err := log.PrepareRoll(); err != nil {
+				d.o.Log.Error("could not sync log", "partition", log.Partition(), "error", err)
+			}
 		}
 	}
 }
