@@ -156,7 +156,7 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	}
 	end := c.keys.latest + 1
 	if end <= from {
-		return 0, fmt.Errorf("clean %v: the offset map has no room for a single record", l.Partition())
+		return 0, fmt.Errorf("clean %v: the offset map has no room for a single record; raise log.cleaner.dedupe.buffer.size", l.Partition())
 	}
 	c.stats.Utilization = c.keys.utilization(c.slots)
 	var err error
