@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -49,7 +48,7 @@ type Progress struct {
 func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err error) {
 	target, key := l.logs[Downstream], CheckpointKey{g.Name, l.partitions[Downstream]}
 	last, found := published[key]
-	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Valid || found && !last.HasEpoch && l.inherits() {
+	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Valid || found && !last.HasEpoch && l.position.Copy.inherits() {
 		return out, nil
 	}
 	p, err := l.place(Upstream, g)
@@ -96,11 +95,6 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 // at its start. Up to the last checkpoint, the commit may be the mirror's, whose epoch is right.
 func (l *Link) mayHaveLost(c Commit, last Checkpoint) bool {
 	return c.Offset <= last.Downstream || c.Offset > l.logs[Downstream].End || l.position.Copy.Complete > 0
-}
-
-// inherits reports whether the copy's past still waits for its audit.
-func (l *Link) inherits() bool {
-	return slices.ContainsFunc(l.position.Copy.Ranges, func(r Range) bool { return r.Kind == Inherited })
 }
 
 // recall places a group as far as a published checkpoint still holds.

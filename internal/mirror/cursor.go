@@ -91,6 +91,8 @@ type Findings struct {
 	// MayDouble means that the copy may already have records that follow the position. The
 	// partition had none, or its source was restored.
 	MayDouble bool
+	// Unproven means that the logs may differ before the position, as they do after a restore.
+	Unproven bool
 }
 
 func (f *Flow) cursor(saved Position) *Cursor {

@@ -109,6 +109,11 @@ func (l *Ledger) Pending() bool {
 	return slices.ContainsFunc(l.Ranges, func(r Range) bool { return r.Kind != Foreign })
 }
 
+// inherits reports whether the copy's past still waits for its audit.
+func (l *Ledger) inherits() bool {
+	return slices.ContainsFunc(l.Ranges, func(r Range) bool { return r.Kind == Inherited })
+}
+
 // truncate forgets the copy from an offset onward.
 func (l *Ledger) truncate(end kafka.Offset) {
 	l.Since, l.End, l.Adopted, l.Marker = min(l.Since, end), end, min(l.Adopted, end), false

@@ -122,7 +122,7 @@ func (c *Cursor) link(tp kafka.TopicPartition, syncs *Syncs, source, target *Log
 	if err != nil {
 		return nil, err
 	}
-	l.setBack, l.diverges = setBack, gap != nil
+	l.setBack, l.diverges = setBack, gap != nil || c.findings.Unproven
 	return l, l.verifySyncs()
 }
 

@@ -106,7 +106,7 @@ func (s *scanner) next() bool {
 // lastBefore returns the last record before an offset. Its offset is -1 if there is none.
 func (l *Log) lastBefore(end kafka.Offset) (last Entry, err error) {
 	last.Offset, end = -1, min(end, l.End)
-	for step := kafka.Offset(window / 10); last.Offset < 0 && err == nil && end > l.Start; step *= 2 {
+	for step := kafka.Offset(8); last.Offset < 0 && err == nil && end > l.Start; step *= 4 {
 		s := l.scan(end-step, end)
 		for s.next() {
 			last = s.Entry

@@ -21,7 +21,8 @@ type modelRecord struct {
 	epoch                       int32
 	txn                         *transaction
 	foreign, compacted, damaged bool
-	Record                      // in an internal topic
+	overwritten                 bool // in the copy, by a producer after a restore
+	Record                           // in an internal topic
 }
 
 type transaction struct{ open, aborted bool }

@@ -248,6 +248,9 @@ func (m *model) restoreBackup(side Side) {
 		l.elect()
 		m.produce(l)
 	}
+	if l.compacted && m.IntN(3) > 0 {
+		m.hideRestore(side)
+	}
 	m.faulty, m.happened["backup"], m.happened[[2]string{"source end", "target end"}[side]] = true, true, true
 	m.trace("FAULT backup of side %d at %d", side, end)
 	if m.records%2 == 0 { // these don't wait for the copy to notice
@@ -259,7 +262,11 @@ func (m *model) restoreBackup(side Side) {
 		m.openSession()
 		return
 	}
-	if restored, _ := m.cursor.SourceRestored(m.source.look()); restored || m.IntN(2) == 0 {
+	restored, _ := m.cursor.SourceRestored(m.source.look())
+	if restored {
+		restored, _ = m.cursor.SourceDiverges(m.source.look(), m.target.look())
+	}
+	if restored || m.IntN(2) == 0 {
 		m.restart()
 		m.openSession()
 		return
@@ -269,6 +276,24 @@ func (m *model) restoreBackup(side Side) {
 	if m.copy(false); m.cursor != nil {
 		m.audit()
 	}
+}
+
+// hideRestore lets compaction remove the last copied offset of a restored side.
+func (m *model) hideRestore(side Side) {
+	l, last := m.log(side), m.cursor.Copy.LastCopied[side].Offset
+	for l.end() <= last {
+		m.produce(l)
+	}
+	m.records++
+	l.append(modelRecord{id: m.records, key: l.records[last].key, producer: -1, foreign: side == Downstream})
+	l.compact(l.end())
+	// The copy would look the same if it had kept the records that these overwrite.
+	for _, newer := range l.visible(last + 1) {
+		for _, r := range m.source.visible(0) {
+			r.overwritten = r.overwritten || newer.foreign && newer.key == r.key
+		}
+	}
+	m.trace("compaction hides the restore")
 }
 
 func (m *model) delay() {
@@ -469,7 +494,7 @@ func (m *model) lacking(g *modelGroup, from Side, end, to kafka.Offset) int {
 	there := m.log(1 - from)
 	ahead := there.ids(to)
 	for o, r := range m.log(from).visible(0) {
-		if o < end && !g.read[r.id] && !ahead[r.id] &&
+		if o < end && !g.read[r.id] && !ahead[r.id] && !r.overwritten &&
 			!slices.ContainsFunc(there.records, func(x modelRecord) bool {
 				return x.id == r.id && x.compacted || there.compacted && x.key == r.key && x.id > r.id && x.foreign == r.foreign
 			}) {

@@ -87,9 +87,15 @@ func TestMutants(t *testing.T) {
 	add("CommitBeforeRefusal", "a record is blamed only when those before it are committed",
 		"writes", `&& c.wrote`, `&& false`)
 	add("SourceRestored", "the source must still have the last copied record",
-		"restore", `c.SourceRestored(source)`, `false, error(nil)`)
+		"restore", `source.probe(c.Copy.LastCopied[Upstream],`, `source.probe(KnownRecord{-1, 1, 0},`)
 	add("CopyRestored", "the copy must still have the last copied record",
-		"restore", `target.contradicts(w,`, `target.contradicts(KnownRecord{},`)
+		"restore", `target.probe(w,`, `target.probe(KnownRecord{-1, 1, 0},`)
+	add("SourceTail", "without the last copied record in the source, the tails are compared",
+		"restore", `gapErr == nil && found != settled`, `false`)
+	add("CopyTail", "without the last copied record in the copy, the tails are compared",
+		"restore", `sureErr == nil && found != settled`, `false`)
+	add("Overwritten", "a newer record with its key explains why a record is gone",
+		"tails", `newest[e.Key] > twin+1`, `false`)
 	add("Reconnected", "a write after a lost connection hides no restore",
 		"restore", `!c.reconnected`, `true`)
 	add("Stale", "syncs and checkpoints from before a restore prove nothing",
@@ -98,8 +104,6 @@ func TestMutants(t *testing.T) {
 		"restore", `n == 0 && countErr == nil`, `n >= 0`)
 	add("UncertainCopy", "a warning names records that a restore may have replaced",
 		"restore", `max(l.Since, min(sure, l.Audited))`, `max(l.Since, 0)`)
-	add("UncertainSource", "records that a restore may have replaced count as lacking",
-		"restore", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
 	add("VerifyPosition", "checkpoints compare the position with the copy",
 		"link", `c.verifyCopy(cmp.Or(`, `f.cursor(p).verifyCopy(cmp.Or(`)
 	flow := flowOf(t)
@@ -138,6 +142,10 @@ func TestGuards(t *testing.T) {
 		"checkpoints", `l.stopAtRanges(p)`, `_ = p`)
 	add("VerifySyncs", "TestSyncFromBeforeRestore", "syncs that are ahead of the position need their records",
 		"link", `last < end`, `true`)
+	add("AfterGap", "TestRestoreAfterGap", "the tails are compared if nothing was copied since a gap",
+		"restore", `return inconclusive, nil`, `return settled, nil`)
+	add("UncertainSource", "TestTruncationWithExpiredCopy", "records that a restore may have replaced count as lacking",
+		"restore", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
 	pkg = "cli/mirroring"
 	add("UnmovedOffset", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)

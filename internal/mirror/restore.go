@@ -32,28 +32,78 @@ func (c *Cursor) updateLastCopied() {
 // connection to the target has ended, it must be called before Copied.
 func (c *Cursor) TargetReconnected() { c.reconnected = true }
 
-// SourceRestored reports whether the session must end, so that Resume finds a gap. If a connection
-// to the source has ended, it must be called before more records are copied.
+// SourceRestored reports whether the source may have been restored. If a connection to the source
+// has ended, it must be called before more records are copied.
 func (c *Cursor) SourceRestored(source *Log) (bool, error) {
-	return source.contradicts(c.Copy.LastCopied[Upstream], c.TopicID, c.Epoch)
+	found, err := c.probeSource(source)
+	return found != settled, err
 }
 
-// contradicts reports whether a log lacks a record, although its id and its epochs show no loss.
-func (l *Log) contradicts(w KnownRecord, id kafka.TopicID, epoch int32) (bool, error) {
-	if w.Content == 0 || differ(id, l.ID) || w.Offset < l.Start {
-		return false, nil
+// SourceDiverges checks the suspicion of SourceRestored against the copy. It reports whether the
+// session must end, so that Resume notes the difference.
+func (c *Cursor) SourceDiverges(source, target *Log) (bool, error) {
+	trial := c.flow.cursor(c.Position)
+	gap, _, err := trial.verifySource(source, target, 0)
+	return gap != nil || trial.findings.Unproven, err
+}
+
+// evidence is what a known record says about a restore.
+type evidence int
+
+const (
+	settled      evidence = iota // there was none, or no other record could show more
+	contradicted                 // the record is lost, although the id and the epochs show no loss
+	cleaned                      // compaction has removed it, or its replacement
+	inconclusive                 // no record is known, or it is not the last before the position
+)
+
+func (c *Cursor) probeSource(source *Log) (evidence, error) {
+	found, err := source.probe(c.Copy.LastCopied[Upstream], c.TopicID, c.Epoch)
+	switch {
+	case found == inconclusive && c.Next <= max(source.Start, c.Copy.Complete):
+		return settled, nil
+	// Records may have replaced aborted ones. A single marker isn't worth a fetch, because nearly
+	// each partition with transactions ends in one.
+	case found == settled && err == nil && c.Next > c.Last+2:
+		passed := source.scan(c.Last+1, c.Next)
+		if passed.next() {
+			found = inconclusive
+		}
+		err = unlessUnreadable(passed.err)
+	}
+	return found, err
+}
+
+// probe looks for a record that the log with this id had in a leader epoch.
+func (l *Log) probe(w KnownRecord, id kafka.TopicID, epoch int32) (evidence, error) {
+	switch {
+	case differ(id, l.ID):
+		return settled, nil
+	case w.Content == 0:
+		return inconclusive, nil
+	case w.Offset < l.Start:
+		return settled, nil
 	}
 	if epoch < l.Epoch {
 		if left, err := l.Survives(w.Offset+1, epoch); left <= w.Offset || err != nil {
-			return false, err
+			return settled, err
 		}
 	}
-	if w.Offset >= l.Stable {
-		return w.Offset >= l.End, nil
+	if w.Offset >= l.End {
+		return contradicted, nil
 	}
-	// A hole proves nothing, whatever Compacted says: the policy may be unknown, or have changed.
-	e, err := l.At(w.Offset)
-	return e != nil && !e.isCopyOf(Entry{Content: uint64(w.Content), Timestamp: w.Timestamp}), unlessUnreadable(err)
+	if w.Offset >= l.Stable {
+		return settled, nil
+	}
+	switch e, err := l.At(w.Offset); {
+	case err != nil:
+		return settled, unlessUnreadable(err)
+	case e == nil: // whatever Compacted says: the policy may be unknown, or have changed
+		return cleaned, nil
+	case !e.isCopyOf(Entry{Content: uint64(w.Content), Timestamp: w.Timestamp}):
+		return contradicted, nil
+	}
+	return settled, nil
 }
 
 // common returns for each side an offset before which a restore of one side has changed nothing.
@@ -115,15 +165,17 @@ func (c *Cursor) divergesBefore(side Side, logs [2]*Log, left kafka.Offset) (*di
 // verifySource is like checkSource, but also finds the gap that a restore has left.
 func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *divergence, error) {
 	gap, gapErr := c.checkSource(source, reset)
-	restored, err := c.SourceRestored(source)
+	found, err := c.probeSource(source)
 	var d *divergence
-	if logs := [2]*Log{source, target}; restored {
+	if logs := [2]*Log{source, target}; found == contradicted {
 		d = &divergence{certain: true}
 		d.at, err = c.common(Upstream, logs, c.Last)
 	} else if err == nil && gap != nil && gap.Cause == Truncated {
 		d, err = c.divergesBefore(Upstream, logs, gap.From)
 	} else if gap != nil && gap.Cause == Deleted { // no record is left that could show a restore
 		c.Copy.Since = c.Copy.End
+	} else if gap == nil && gapErr == nil && found != settled {
+		err = c.compareTails(Upstream, logs, found == cleaned)
 	}
 	if err = cmp.Or(gapErr, unlessUnreadable(err)); err != nil || d == nil {
 		return gap, nil, err
@@ -140,13 +192,15 @@ func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *d
 func (c *Cursor) verifyCopy(source, target *Log) (*divergence, error) {
 	l, w := &c.Copy, c.Copy.LastCopied[Downstream]
 	sure, sureErr := l.holds(target)
-	restored, err := target.contradicts(w, l.ID, l.Epoch)
+	found, err := target.probe(w, l.ID, l.Epoch)
 	var d *divergence
-	if logs := [2]*Log{source, target}; restored {
+	if logs := [2]*Log{source, target}; found == contradicted {
 		d = &divergence{certain: true}
 		d.at, err = c.common(Downstream, logs, min(w.Offset, l.Audited))
 	} else if err == nil && (sure < l.Audited || c.shrank) {
 		d, err = c.divergesBefore(Downstream, logs, min(sure, l.Audited))
+	} else if sureErr == nil && found != settled && l.End > target.Start && !l.inherits() {
+		err = c.compareTails(Downstream, logs, found == cleaned)
 	}
 	if err = cmp.Or(sureErr, unlessUnreadable(err)); err != nil || d == nil {
 		return nil, err

@@ -37,3 +37,14 @@ func TestCheckpointFromBeforeRestore(t *testing.T) {
 	equal(t, err, nil)
 	equal(t, s.ToOffset, 1)
 }
+
+// TestTruncationWithExpiredCopy has no copied record left that could confirm the source's epochs.
+func TestTruncationWithExpiredCopy(t *testing.T) {
+	source, target := logWith(1, 9, 8), logWith(1, 2, 3)
+	saved := positionOf(t, target, target)
+	source.truncate(2)
+	target.start = 3
+	c, err := flowOf(t).Resume(Start{Saved: saved, Found: true, Source: source.look(), Target: target.look(), Writes: new(Writes)})
+	equal(t, err, nil)
+	equal(t, c.Copy.Complete, 2)
+}

@@ -127,6 +127,9 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 	if n := c.source.disconnects.Load() + c.target.disconnects.Load() + c.saved.resets; n != c.interruptions {
 		c.interruptions, c.verified = n, make(map[kafka.TopicPartition]bool)
 	}
+	if slices.ContainsFunc(partitions, func(tp kafka.TopicPartition) bool { return !c.verified[tp] }) {
+		c.markCompacted(ctx, both)
+	}
 	c.prefetchBoth(ctx, both, c.saved, c.verified)
 	type result struct {
 		progress []mirror.Progress

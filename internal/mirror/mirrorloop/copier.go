@@ -190,6 +190,9 @@ func (c *copier) report(tp kafka.TopicPartition, found mirror.Findings) {
 	if found.Unreadable != nil && c.logLimiter.due("unreadable "+tp.Topic) {
 		c.log.Warn("could not compare the copy with its source; the copy continues", "partition", tp, "error", found.Unreadable)
 	}
+	if found.Unproven {
+		c.log.Warn("the copy and its source may differ before the position; if a cluster was restored, remove the position to copy everything again", "partition", tp)
+	}
 	if found.MayDouble {
 		c.log.Warn("the partition has no position, or its source was restored; records may be copied again", "partition", tp)
 	}

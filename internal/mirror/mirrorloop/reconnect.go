@@ -48,7 +48,27 @@ func (s *session) sameSource(ctx context.Context, chunks []*chunk) bool {
 	restored, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
 		return s.partitions[tp].SourceRestored(sources[tp])
 	})
-	return cmp.Or(errs...) == nil && !slices.Contains(restored, true) // the next session says why
+	var suspects []kafka.TopicPartition
+	for i, tp := range partitions {
+		if restored[i] {
+			suspects = append(suspects, tp)
+		}
+	}
+	return cmp.Or(errs...) == nil && (suspects == nil || s.matchCopies(ctx, suspects))
+}
+
+// matchCopies reports whether the records of source partitions agree with their copies.
+func (s *session) matchCopies(ctx context.Context, partitions []kafka.TopicPartition) bool {
+	both := s.lookAtBoth(ctx, partitions)
+	s.markCompacted(ctx, both)
+	diverges, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
+		source, target, err := both.of(tp)
+		if err != nil {
+			return false, err
+		}
+		return s.partitions[tp].SourceDiverges(source, target)
+	})
+	return cmp.Or(errs...) == nil && !slices.Contains(diverges, true) // the next session says why
 }
 
 func (s *session) lastCopied(side mirror.Side) func(kafka.TopicPartition) mirror.KnownRecord {
