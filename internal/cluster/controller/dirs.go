@@ -95,8 +95,9 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int32, p metadata.Partition, b *metadata.Broker, dir kafka.DirectoryID) []Record {
 	ch := c.change(t, id, &p)
 	ch.moved, ch.dir = b.ID, dir
-	// A lost replica may return with a shorter log in the same broker epoch. Only a new leader epoch
-	// then fences its earlier fetches, which would bring it into the ISR without their records.
+	// A lost replica may return with a shorter log in the same broker epoch. Only a new leader
+	// epoch then fences its earlier fetches, which would bring it into the ISR without their
+	// records.
 	ch.newEpoch = dir == kafka.DirLost && p.Leader != kafka.NoBroker && p.Leader != b.ID
 	if p.Leader != kafka.NoBroker && lacksDirectory(b, &p) && b.HasDirectory(dir) {
 		// The broker may have replaced the lost log with an empty one, so it must leave the ELR.
