@@ -18,6 +18,24 @@ func (s *Segment) Locate(f vfs.File, offset kafka.Offset, limit int64) (header B
 	if place, ok := s.owner.Recent().locate(s, offset, limit); ok {
 		return place, true, nil
 	}
+	return s.locateInFile(f, offset, limit)
+}
+
+// CheckTruncation reads the batch headers that Truncate(offset) needs. It ignores the places that
+// are known from recent appends, because the file may have changed since.
+func (s *Segment) CheckTruncation(f vfs.File, offset kafka.Offset) error {
+	place, ok, err := s.locateInFile(f, offset, s.Size())
+	if err != nil {
+		return err
+	}
+	if ok {
+		offset = min(offset, place.Base)
+	}
+	_, _, err = s.locateInFile(f, max(offset-1, s.Base), s.Size())
+	return err
+}
+
+func (s *Segment) locateInFile(f vfs.File, offset kafka.Offset, limit int64) (header BatchPlace, ok bool, err error) {
 	if s == s.owner.Active() {
 		if err := s.CheckEnd(); err != nil {
 			return BatchPlace{}, false, err

@@ -36,11 +36,9 @@ func (h *Health) checkTruncation(offset kafka.Offset) error {
 		return nil
 	}
 	defer s.File.Release()
-	for _, o := range []kafka.Offset{max(offset-1, s.Base), offset} {
-		if _, _, err := s.Locate(f, o, s.Size()); h.repairable(err) {
-			h.suspectFile(err)
-			return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", h.log.partition, err)
-		}
+	if err := s.CheckTruncation(f, offset); h.repairable(err) {
+		h.suspectFile(err)
+		return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", h.log.partition, err)
 	}
 	return nil
 }

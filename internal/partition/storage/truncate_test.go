@@ -382,3 +382,16 @@ func TestCleanEndsDuringTruncation(t *testing.T) {
 	}
 	must(t, l.TruncateTo(10, time.UnixMilli(0)))
 }
+
+// A former leader knows the places of its last batches from memory. That must not hide damage from
+// the check before a truncation, or the truncation fails the log.
+func TestTruncationInDamagedRecentAppends(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	d.o.Files.recent.SetBytes(1 << 20)
+	numbered(t, l, 5)
+	must(t, fsys.FlipBit(l.Path()+"/00000000000000000000.log", 8*8+7)) // the sign of the first length
+	if err := l.TruncateTo(3, time.UnixMilli(1000)); !errors.Is(err, kerr.KafkaStorageError) || l.Err() != nil {
+		t.Errorf("the truncation returned %v, and the log's error is %v", err, l.Err())
+	}
+}
