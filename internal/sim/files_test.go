@@ -49,7 +49,6 @@ func lossKinds(only string) (kinds []lossKind) {
 		mixed := fileFaults()
 		for _, f := range mixed {
 			add(f.String(), 1, FilesConfig{Faults: []FileFault{f}})
-
 		}
 		add("mixed", 5, FilesConfig{Faults: mixed})
 		add("overlapping", 3, FilesConfig{Faults: mixed, Overlap: true})

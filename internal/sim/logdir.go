@@ -112,7 +112,7 @@ func (b *broker) startReplicas() {
 	opened := b.dir().Logs()
 	b.replicas.Start(b.n.clock(), b.image)
 	for _, l := range opened {
-		if b.dir().Log(l.Partition()) != l {
+		if b.dir().Log(l.Partition()) != l && !b.hasOtherCopy(l) {
 			aside++
 			b.n.c.Stats["stray logs"]++
 		}
@@ -120,6 +120,15 @@ func (b *broker) startReplicas() {
 	if lost := aside + len(b.dir().Logs()) - b.keptLogs(); lost > 0 {
 		b.n.c.w.Fail("D25", "node %d deletes %d logs that its metadata doesn't name", b.n.id, lost)
 	}
+}
+
+// hasOtherCopy reports whether another directory has a log of the same partition with all offsets
+// of l.
+func (b *broker) hasOtherCopy(l *storage.Log) bool {
+	return slices.ContainsFunc(b.dirs[1:], func(d *replica.Dir) bool {
+		other := d.Log(l.Partition())
+		return other != nil && other.TopicID() == l.TopicID() && other.LocalStartOffset() <= l.LocalStartOffset() && other.EndOffset() >= l.EndOffset()
+	})
 }
 
 // crowding is the state of a node for OperationsConfig.FillEvery.
