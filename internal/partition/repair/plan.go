@@ -147,6 +147,8 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
 		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
+	case held.partial: // gather leaves such a batch out, but its records aren't lost
+		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
 	}
@@ -225,6 +227,7 @@ type holding struct {
 	size     int64            // of the batches of the first holder
 	first    Fill             // the batches of the first holder
 	same     Fill             // the batches that the range had, if a holder has those
+	partial  bool             // a holder has a batch from which a cleaner has removed records
 	refusals []error          // of the others
 	unknown  error            // nil if all refusals are final
 
@@ -248,6 +251,7 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		case same.at == 0:
 			without = append(without, id)
 		default:
+			h.partial = h.partial || same.partial
 			if h.holders = append(h.holders, id); h.first == nil {
 				h.first, h.size = fill, same.at
 			}
@@ -431,10 +435,12 @@ type sameAs struct {
 	Range
 	at      int64
 	differs bool
+	partial bool
 	digest  uint64
 }
 
 func (s *sameAs) add(b Batch) {
+	s.partial = s.partial || !b.Full
 	if s.differs = s.differs || s.at+int64(len(b.Bytes)) > s.Size; !s.differs {
 		own := s.Bytes(s.at, len(b.Bytes))
 		s.differs = own == nil || !bytes.Equal(own[b.Body-4:b.Body], b.Bytes[b.Body-4:b.Body]) && !bytes.Equal(own[b.Body:], b.Bytes[b.Body:])
