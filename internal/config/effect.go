@@ -195,7 +195,7 @@ func (b *Broker) Refusals() (out []*RefuseError) {
 // Secret reports whether the name of a key suggests that its value is secret.
 func Secret(key string) bool {
 	key = strings.ToLower(key)
-	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private"} {
+	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private", "keystore.key"} {
 		if strings.Contains(key, word) {
 			return true
 		}

@@ -43,6 +43,7 @@ var foreignKeys = []struct {
 	{"kafka.rest.", loss{"Confluent's REST API is not served", "Run a REST proxy as a process of its own. " + keepConfluent}},
 	{"confluent.", loss{"the feature of Confluent Server that it configures doesn't exist here", keepConfluent}},
 	{"cruise.control.", noCruiseControl},
+	{"client.quota.callback.static.", loss{"the limits of Strimzi's quota plug-in don't apply", insteadOfStrimziQuotas}},
 	{"ldap.", loss{"neither users nor groups come from LDAP", "Create the users with SCRAM, and give each its ACLs." + stayOnKafka}},
 	{"jmx.", noJMX}, // the images make this of KAFKA_JMX_PORT
 }

@@ -337,6 +337,8 @@ type Providers struct {
 	Env func(name string) (string, bool)
 	// File returns the contents of a file, for FileConfigProvider and DirectoryConfigProvider.
 	File func(name string) ([]byte, error)
+	// Kubernetes returns the data of a Secret or ConfigMap. An empty namespace means the pod's.
+	Kubernetes func(kind, namespace, name string) (map[string]string, error)
 }
 
 // The config providers that come with Kafka.
@@ -439,6 +441,10 @@ func (p *Properties) provider(n string, from Providers) (provider, error) {
 			}
 			return string(b), true, nil
 		}, nil
+	case secretProvider:
+		return p.kubernetesProvider(n, "Secret", from), nil
+	case configMapProvider:
+		return p.kubernetesProvider(n, "ConfigMap", from), nil
 	case "":
 		return nil, configError("config.providers", "Could not load config provider class or instantiate ConfigProvider: config.providers.%s.class is not set", n)
 	default:

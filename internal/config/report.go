@@ -237,6 +237,10 @@ func FixOf(e *Error) string {
 		return "Add this node to controller.quorum.voters as ID@HOST:PORT, with the same line on all nodes, or correct node.id."
 	case strings.Contains(e.Text, "must not be included in the set of voters"):
 		return "Give this broker a node.id that is not in controller.quorum.voters. If it should also be a controller, set process.roles=broker,controller."
+	case strings.Contains(e.Text, strimziQuotas):
+		return insteadOfStrimziQuotas
+	case strings.Contains(e.Text, fromKubernetes):
+		return "Run this in the node's pod. Check that the object has the key, and that the pod's service account may get it."
 	case insteadOf[e.Key] != "" && (e.Key != "config.providers" || strings.Contains(e.Text, "Could not load")):
 		return "Java plug-ins can't be loaded. " + InsteadOfPlugin(e.Key, "")
 	case e.Key != "":
@@ -252,7 +256,7 @@ func fixOf(k *Key, text string) string {
 	case syntaxFix(text) != "":
 		return syntaxFix(text)
 	case k.Type == Class:
-		return FixOf(&Error{Key: k.Name})
+		return FixOf(&Error{Key: k.Name, Text: text})
 	case k.Type == Boolean:
 		return "Use true or false."
 	case k.Check != nil:
