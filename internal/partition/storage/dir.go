@@ -47,6 +47,9 @@ type Dir struct {
 	needRecovery map[kafka.TopicPartition]bool
 
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
+	// LogsToRecover is set by the caller of Open. SegmentsToRecover counts only in the logs that
+	// are being recovered, as in Kafka.
+	LogsToRecover, SegmentsToRecover atomic.Int64
 
 	// saving lets one SaveTail run at a time, so that its check of the free space holds. It is
 	// taken before a Log's locks.

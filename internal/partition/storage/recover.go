@@ -351,7 +351,11 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 			}
 		}
 	}
+	counted := 0
+	remaining := func(n int) { l.dir.SegmentsToRecover.Add(int64(n - counted)); counted = n }
+	defer remaining(0)
 	for i := first; i < len(segments); i++ {
+		remaining(len(segments) - i)
 		s := segments[i]
 		if s.Size() == 0 && s.Damages() != nil {
 			continue

@@ -95,6 +95,8 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 		return err
 	}
 	p := &progress{dir: d.dir, log: d.o.Log, began: began, logs: len(work)}
+	d.dir.LogsToRecover.Store(int64(len(work)))
+	defer d.dir.LogsToRecover.Store(0)
 	if !clean {
 		if err := d.estimateRecovery(ctx, work); err != nil {
 			return err
@@ -113,6 +115,7 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 	err = d.each(ctx, threads, work, func(o *opening) {
 		r, ok := d.open(o, p)
 		p.done.Add(1)
+		d.dir.LogsToRecover.Add(-1)
 		p.left.Add(-o.bytes)
 		if ok {
 			p.opened.Add(1)
