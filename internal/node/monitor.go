@@ -21,7 +21,7 @@ func (n *Node) startMonitor(context.Context) error {
 		Starting: func() bool { return n.phase.is(starting) },
 		Stopping: func() bool { return n.phase.is(stopping) },
 		Failed:   func() bool { return n.life.Err() != nil },
-		Config:   n.Config, Image: n.Image,
+		Config:   n.Config, Image: n.Image, ClusterID: n.dirs.identity.clusterID,
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
 		Dirs: n.dirs.forPartitions, LostDirs: n.dirs.lost, AllDirs: n.dirs.all, Telemetry: n.telemetry.Telemetry, Console: n.console(),

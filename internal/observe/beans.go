@@ -6,12 +6,13 @@ package observe
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/observe/jolokia"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 func newAgent(metrics func(context.Context, *Writer)) *jolokia.Agent {
@@ -23,6 +24,23 @@ func newAgent(metrics func(context.Context, *Writer)) *jolokia.Agent {
 // OnlyBeans reports whether the Writer drops all metrics that are not Kafka's MBeans. The caller
 // can then save the work for them.
 func (w *Writer) OnlyBeans() bool { return w.profile == mbeans }
+
+// Identity writes the version of Kafka that the node stands for, and its cluster. Koperator reads
+// the version. The profiles have no series for these MBeans.
+func (w *Writer) Identity(server Beans, id kafka.BrokerID, clusterID string) {
+	if !w.OnlyBeans() {
+		return
+	}
+	server.Text("ClusterId", clusterID)
+	b := w.Beans("kafka.server", "app-info")
+	b.Text("version", kafka.Release)
+	b.Gauge("start-time-ms").Int(started.UnixMilli())
+	if w.profile == mbeans {
+		labels := []Labels{w.Label("id", strconv.Itoa(int(id)))}
+		addSample(b.beanFamily("Version", gauge), kafka.Release, labels)
+		b.Gauge("StartTimeMs").Int(started.UnixMilli(), labels...)
+	}
+}
 
 // beanFamily stands for the MBeans of a Family. A nil *beanFamily drops its samples.
 type beanFamily struct {
@@ -101,15 +119,17 @@ func addSample[T int64 | float64 | string](f *beanFamily, value T, labels []Labe
 	}
 }
 
-func (f *beanFamily) addTimes(h *meter.Histogram, labels []Labels) {
+func (f *beanFamily) addTimes(count int64, recent distribution, labels []Labels) {
 	if f == nil {
 		return
 	}
-	name, recent := f.name(labels), h.Read(time.Now())
+	name := f.name(labels)
 	mean, deviation := recent.Moments()
-	for attribute, value := range map[string]any{"Count": recent.Count, "Min": recent.Quantile(0), "Max": recent.Quantile(1), "Mean": mean, "StdDev": deviation} {
-		f.to.Add(name, attribute, value)
-	}
+	f.to.Add(name, "Count", count)
+	f.to.Add(name, "Min", recent.Quantile(0))
+	f.to.Add(name, "Max", recent.Quantile(1))
+	f.to.Add(name, "Mean", mean)
+	f.to.Add(name, "StdDev", deviation)
 	for _, q := range quantiles {
 		f.to.Add(name, strings.TrimPrefix(q.label, "0.")+"thPercentile", recent.Quantile(q.q))
 	}

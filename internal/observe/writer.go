@@ -112,18 +112,38 @@ var quantiles = []struct {
 
 // Times writes the samples of a histogram.
 func (f *Family) Times(h *meter.Histogram, labels ...Labels) {
+	recent := h.Read(time.Now())
+	f.summary(recent.Count, recent, labels)
+}
+
+// Zeros writes a histogram that has as many times as h, all of them 0.
+func (f *Family) Zeros(h *meter.Histogram, labels ...Labels) {
+	f.summary(h.Read(time.Now()).Count, zeros{}, labels)
+}
+
+// distribution describes the recent times of a histogram.
+type distribution interface {
+	Quantile(q float64) float64
+	Moments() (mean, deviation float64)
+}
+
+type zeros struct{}
+
+func (zeros) Quantile(float64) float64           { return 0 }
+func (zeros) Moments() (mean, deviation float64) { return 0, 0 }
+
+func (f *Family) summary(count int64, recent distribution, labels []Labels) {
 	if f.w.OnlyBeans() {
-		f.beans.addTimes(h, labels)
+		f.beans.addTimes(count, recent, labels)
 		return
 	}
-	recent := h.Read(time.Now())
 	for _, q := range quantiles {
 		if f.w.profile == Reporter {
 			q.label = strings.TrimSuffix(q.label, "0")
 		}
 		f.Float(recent.Quantile(q.q), append(slices.Clip(labels), f.w.Label("quantile", q.label))...)
 	}
-	f.end(strconv.AppendInt(f.begin("_count", labels), recent.Count, 10))
+	f.end(strconv.AppendInt(f.begin("_count", labels), count, 10))
 }
 
 // begin returns a sample's line up to the value.

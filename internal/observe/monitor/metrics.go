@@ -22,6 +22,7 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 	m.writeListeners(w)
 	m.writeCertificates(w)
 	m.writeRequests(w)
+	m.writeQueues(w)
 	m.writeQuotas(w)
 	m.writeVerdicts(w)
 	writeTelemetry(w, m.node.Telemetry)
@@ -66,7 +67,9 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 func (m *Monitor) writeProcess(w *observe.Writer) {
 	w.Gauge("highwater_ready", "1 if /readyz succeeds.").Int(oneIf(m.readiness() == ""))
 	if !m.static.IsBroker {
-		w.Process(w.Beans("kafka.server", "ControllerServer"))
+		b := w.Beans("kafka.server", "ControllerServer")
+		w.Process(b)
+		w.Identity(b, m.id, m.node.ClusterID)
 		return
 	}
 	state := lifecycle.NotRunning
@@ -76,6 +79,7 @@ func (m *Monitor) writeProcess(w *observe.Writer) {
 	b := w.Beans("kafka.server", "KafkaServer")
 	b.Gauge("BrokerState").Int(int64(state))
 	w.Process(b)
+	w.Identity(b, m.id, m.node.ClusterID)
 }
 
 func (m *Monitor) writeListeners(w *observe.Writer) {

@@ -55,6 +55,8 @@ type Monitor struct {
 type Sources struct {
 	Starting, Stopping, Failed func() bool
 
+	ClusterID string
+
 	Config func() *config.Broker
 	Image  func() *metadata.Image
 	MinISR func(image *metadata.Image, topic string) int
