@@ -122,7 +122,7 @@ func (b *Broker) parse(k *Key, stored bool) (Value, error) {
 	if err != nil && stored && b.dynamic(k.Name) {
 		v, _, err = k.ParseStored(text)
 	}
-	if err == nil && k.Type == Class && !knownClass(v.Str) {
+	if err == nil && k.Type == Class && !knownClass(v.Str) && !builtIn(k.Name, v.Str) {
 		err = invalid(k.Name, v.Str, "Class "+v.Str+" could not be found.")
 	}
 	return v, err

@@ -63,7 +63,7 @@ func noEffect(name, text string) (why string, k *Key) {
 		k = BrokerQuotaTable.Lookup(name)
 	}
 	if k != nil {
-		if k.Effect != NoEffect {
+		if k.Effect != NoEffect || namesBuiltIn(name, text) {
 			return "", k
 		}
 		if v, err := k.Parse(text); err == nil && sameValue(v, k.DefaultValue()) {
@@ -110,6 +110,7 @@ func perListener(key string) bool {
 // define them. why is the reason why they have no effect here, or "" if they have one.
 var prefixes = []struct{ prefix, why string }{
 	{"config.providers.", ""},
+	{"cruise.control.metrics.", ""},
 	{"rsm.config.", noTiers},
 	{"rlmm.config.", noTiers},
 	{"metrics.context.", noMetrics},
@@ -181,7 +182,7 @@ func (b *Broker) Refusals() (out []*RefuseError) {
 	}
 	for _, e := range b.Listeners {
 		const key = "principal.builder.class"
-		if v := b.Security(e.Listener, "")(key); secured(e.Protocol) && v != BrokerTable.Lookup(key).Default {
+		if v := b.Security(e.Listener, "")(key); secured(e.Protocol) && v != BrokerTable.Lookup(key).Default && !builtIn(key, v) {
 			out = append(out, &RefuseError{
 				Key:  b.SecurityKey(e.Listener, "", key),
 				Text: fmt.Sprintf("Invalid value %s for configuration %s of listener %s: Java plug-ins cannot be loaded", v, key, e.Listener),
@@ -194,7 +195,7 @@ func (b *Broker) Refusals() (out []*RefuseError) {
 
 // Secret reports whether the name of a key suggests that its value is secret.
 func Secret(key string) bool {
-	key = strings.ToLower(key)
+	key = strings.TrimPrefix(strings.ToLower(key), "cruise.control.metrics.reporter.")
 	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private", "keystore.key"} {
 		if strings.Contains(key, word) {
 			return true

@@ -18,7 +18,7 @@ const (
 
 var (
 	noJMX           = loss{"no JMX port opens, so monitoring that uses it gets nothing", useHTTP}
-	noCruiseControl = loss{"Cruise Control gets no metrics from this broker, so it can't rebalance the cluster", "Move replicas with kafka-reassign-partitions."}
+	noCruiseControl = loss{"Cruise Control gets no metrics from this broker, so it can't rebalance the cluster", "Add " + cruiseControlReporter + " to metric.reporters."}
 	noJavaSecurity  = loss{"Java's security providers and their rules, such as a FIPS mode, don't apply",
 		"Limit TLS with ssl.enabled.protocols and ssl.cipher.suites. If you need the provider, keep this node on Kafka."}
 )
@@ -54,6 +54,9 @@ func (b *Broker) lossOf(name string) loss {
 	text := trim(b.static[name])
 	k := BrokerTable.Lookup(name)
 	if k == nil {
+		if strings.HasPrefix(name, "cruise.control.") && b.ReportsToCruiseControl() {
+			return loss{}
+		}
 		for _, f := range foreignKeys {
 			if strings.HasPrefix(name, f.prefix) {
 				if strings.EqualFold(text, "false") && (strings.HasSuffix(name, "enable") || strings.HasSuffix(name, "enabled") || strings.HasSuffix(name, "feature")) {
@@ -63,7 +66,7 @@ func (b *Broker) lossOf(name string) loss {
 			}
 		}
 		listener, _, key := splitListenerKey(name)
-		if protocol := b.Protocols[strings.ToUpper(listener)]; key == "principal.builder.class" && protocol == "PLAINTEXT" && text != BrokerTable.Lookup(key).Default {
+		if protocol := b.Protocols[strings.ToUpper(listener)]; key == "principal.builder.class" && protocol == "PLAINTEXT" && text != BrokerTable.Lookup(key).Default && !builtIn(key, text) {
 			return loss{"every client of this listener is User:ANONYMOUS", "Let the clients log in with TLS or SASL." + stayOnKafka}
 		}
 		if key == "ssl.provider" && text != "" {
@@ -76,9 +79,11 @@ func (b *Broker) lossOf(name string) loss {
 	}
 	switch name {
 	case "metric.reporters", "kafka.metrics.reporters":
-		others := slices.DeleteFunc(splitList(text), func(class string) bool { return class == BrokerTable.Lookup("metric.reporters").Default })
+		others := slices.DeleteFunc(splitList(text), func(class string) bool {
+			return class == BrokerTable.Lookup("metric.reporters").Default || builtIn(name, class)
+		})
 		l := loss{"no metrics reach " + strings.Join(others, " and "), useHTTP}
-		if strings.Contains(text, "CruiseControl") {
+		if strings.Contains(text, "CruiseControl") && !b.ReportsToCruiseControl() {
 			l = loss{l.lost + ". " + noCruiseControl.lost, noCruiseControl.fix + " " + l.fix}
 		}
 		if len(others) > 0 {
@@ -101,7 +106,11 @@ func (b *Broker) lossOf(name string) loss {
 func (b *Broker) Losses() (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(b.static)) {
 		if l := b.lossOf(name); l.lost != "" {
-			out = append(out, Finding{Level: LevelMistake, Key: name, Text: name + " has no effect: " + l.lost + ".", Fix: l.fix})
+			effect := " has no effect: "
+			if namesBuiltIn(name, b.static[name]) {
+				effect = " applies only in part: "
+			}
+			out = append(out, Finding{Level: LevelMistake, Key: name, Text: name + effect + l.lost + ".", Fix: l.fix})
 		}
 	}
 	return out

@@ -292,6 +292,9 @@ func (r *Report) explainKeys() {
 				e.Valid = k.Check.String()
 			}
 			e.Effect, e.Why = k.Effect.String(), k.Why
+			if namesBuiltIn(name, text) {
+				e.Effect, e.Why = InForce.String(), ""
+			}
 			if why, _ := noEffect(name, text); why != "" {
 				e.Effect, e.Why = NoEffect.String(), why
 			}
@@ -325,7 +328,7 @@ func (r *Report) ignored(name string) string {
 	listener, mechanism, base := splitListenerKey(name)
 	k := BrokerTable.Lookup(base)
 	switch lost := b.lossOf(name).lost; {
-	case lost != "":
+	case lost != "" && !namesBuiltIn(name, text):
 		return lost
 	case r.node.placed && b.unusedSecurity(name).why != "":
 		return b.unusedSecurity(name).why
@@ -346,7 +349,7 @@ func (r *Report) ignored(name string) string {
 	case listener == "http" && r.node.text(httpListenerKey) != "":
 	case r.node.placed && b.Protocols[strings.ToUpper(listener)] == "":
 		return "there is no listener " + strings.ToUpper(listener)
-	case k.Type == Class && text != "" && !knownClass(text): // unless an error follows
+	case k.Type == Class && text != "" && !knownClass(text) && !builtIn(base, text): // unless an error follows
 		return "nothing on this node uses the class"
 	}
 	return ""

@@ -603,7 +603,7 @@ var brokerKeys = []*Key{
 	{Name: "security.providers", Type: String, Null: true, Importance: Low, Update: ReadOnly,
 		Effect: NoEffect, Why: goTLS, Doc: "Java security providers."},
 	{Name: "principal.builder.class", Type: Class, Default: "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Importance: Medium, Update: PerBroker,
-		Effect: Refused, Why: noReporters, Doc: "Java plug-in that determines the principal of a connection."},
+		Effect: Refused, Why: noReporters, Doc: "Java plug-in that determines the principal of a connection. Strimzi's is built in."},
 	{Name: "ssl.client.auth", Type: String, Default: "none", Check: choice("required", "requested", "none"), Importance: Medium, Update: PerBroker,
 		Effect: InForce, Doc: "Whether client certificates are required, requested or not used."},
 	{Name: "ssl.principal.mapping.rules", Type: String, Default: "DEFAULT", Importance: Low, Update: ReadOnly,

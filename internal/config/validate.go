@@ -460,7 +460,7 @@ func (b *validation) validateRest() {
 			b.fail(requirement("connection.failed.authentication.delay.ms", "connection.failed.authentication.delay.ms=%d should always be less than connections.max.idle.ms=%d to prevent failed authentication responses from timing out", d, idle))
 		}
 	}
-	if c := b.PrincipalBuilderClass(); c != "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" {
+	if c := b.PrincipalBuilderClass(); c != "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" && c != StrimziPrincipalBuilder {
 		b.fail(requirement("principal.builder.class", "principal.builder.class must implement KafkaPrincipalSerde"))
 	}
 	if b.IsBroker && b.number("broker.heartbeat.interval.ms")*2 > b.number("broker.session.timeout.ms") {

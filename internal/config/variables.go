@@ -78,7 +78,7 @@ func VariableNames() []string {
 // node ignores.
 func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Variable) {
 	for _, v := range plainVariables {
-		if getenv(v.name) != "" {
+		if getenv(v.name) != "" && (v.loss != noStrimzi || !b.usesStrimziOAuth()) {
 			out = append(out, Variable{Name: v.name, Why: v.lost, Fix: v.fix})
 		}
 	}
@@ -88,7 +88,7 @@ func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Varia
 			l := optionLoss(option)
 			property, _ := strings.CutPrefix(option, "-D")
 			switch read := slices.Contains(readProperties, property) || b.Migrates() && strings.HasPrefix(property, "zookeeper."); {
-			case read && slices.Contains(readVariables, name), l.lost == "":
+			case read && slices.Contains(readVariables, name), l.lost == "", l == noStrimzi && b.usesStrimziOAuth():
 				continue
 			case read:
 				l = loss{"it is not read from this variable", "Move it to KAFKA_OPTS."}

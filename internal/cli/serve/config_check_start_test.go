@@ -341,7 +341,7 @@ func TestLossesAreNamed(t *testing.T) {
 	t.Setenv("KAFKA_JMX_OPTS", "-Dcom.sun.management.jmxremote.port=1 -Djava.security.krb5.conf=/krb5.conf")
 	t.Setenv("JMX_PORT", "1")
 	t.Setenv("KAFKA_HEAP_OPTS", "-Xmx1G")
-	file := b.prepare(singleFile, "metric.reporters=com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter", "confluent.tier.enable=true",
+	file := b.prepare(singleFile, "metric.reporters=com.acme.CruiseControlReporter", "confluent.tier.enable=true",
 		"kafka.rest.enable=true", "security.providers=com.acme.Fips", "listener.name.inner.principal.builder.class=com.acme.B", "delegation.token.secret.key=${vault:hunter2}")
 	status, errors, findings := b.check(file)
 	started, log := b.start(file, nil)
