@@ -111,6 +111,7 @@ func perListener(key string) bool {
 var prefixes = []struct{ prefix, why string }{
 	{"config.providers.", ""},
 	{"cruise.control.metrics.", ""},
+	{ReporterPrefix, ""},
 	{"rsm.config.", noTiers},
 	{"rlmm.config.", noTiers},
 	{"metrics.context.", noMetrics},

@@ -13,11 +13,12 @@ type loss struct{ lost, fix string }
 
 const (
 	useHTTP       = "Set highwater.http.listener, and read the metrics there with Prometheus or a client of Jolokia."
+	useAgent      = " To replace a separate jmx_exporter, add -javaagent:jmx_prometheus_javaagent-VERSION.jar=HOST:PORT:FILE to KAFKA_OPTS."
 	keepConfluent = "Keep the key while you may go back to Confluent Server."
 )
 
 var (
-	noJMX           = loss{"no JMX port opens, so monitoring that uses it gets nothing", useHTTP}
+	noJMX           = loss{"no JMX port opens, so monitoring that uses it gets nothing", useHTTP + useAgent}
 	noCruiseControl = loss{"Cruise Control gets no metrics from this broker, so it can't rebalance the cluster", "Add " + cruiseControlReporter + " to metric.reporters."}
 	noJavaSecurity  = loss{"Java's security providers and their rules, such as a FIPS mode, don't apply",
 		"Limit TLS with ssl.enabled.protocols and ssl.cipher.suites. If you need the provider, keep this node on Kafka."}
@@ -52,6 +53,9 @@ var foreignKeys = []struct {
 // keys without effect only tune Kafka.
 func (b *Broker) lossOf(name string) loss {
 	text := trim(b.static[name])
+	if (strings.HasPrefix(name, ReporterPrefix) || strings.Contains(text, strimziYammerReporter)) && !b.UsesStrimziReporter() {
+		return loss{"the port of Strimzi's metrics reporter stays closed", "Add " + strimziReporter + " to metric.reporters."}
+	}
 	k := BrokerTable.Lookup(name)
 	if k == nil {
 		if strings.HasPrefix(name, "cruise.control.") && b.ReportsToCruiseControl() {

@@ -25,7 +25,7 @@ func (v Variable) String() string {
 var (
 	// readVariables are those in which a node looks for the system properties that it supports.
 	readVariables   = []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"}
-	unreadVariables = []string{"_JAVA_OPTIONS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS", "JAVA_DEBUG_OPTS"}
+	unreadVariables = []string{"_JAVA_OPTIONS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS", debugVariable}
 
 	readProperties = []string{"java.security.auth.login.config", "java.security.krb5.conf", "java.security.krb5.realm", "java.security.krb5.kdc",
 		"javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword", "javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword",
@@ -89,6 +89,8 @@ func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Varia
 			property, _ := strings.CutPrefix(option, "-D")
 			switch read := slices.Contains(readProperties, property) || b.Migrates() && strings.HasPrefix(property, "zookeeper."); {
 			case read && slices.Contains(readVariables, name), l.lost == "", l == noStrimzi && b.usesStrimziOAuth():
+				continue
+			case ofAgent(name, word, getenv):
 				continue
 			case read:
 				l = loss{"it is not read from this variable", "Move it to KAFKA_OPTS."}
