@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters rule-files extremes security containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -126,6 +126,9 @@ guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades fro
 
 counters: ## the metrics next to Kafka's under the same load, and the time for a scrape of 10,000 partitions
 	$(long) ./test/dashboards -run 'Counters|ScrapeTime' -kafka -partitions 10000
+
+rule-files: ## jmx_exporter's series next to the real agent's, and the time for 10,000 partitions; RULES=directory
+	$(long) ./test/dashboards -run RuleFile -rules '$(abspath $(or $(RULES),test/dashboards/testdata/rules))' -partitions 10000
 
 extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
 	$(long) ./test/extremes -requests 1000000 -list-length 200000

@@ -109,12 +109,14 @@ var packages = []row{
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/observe/jolokia", live, ""},
 	{"internal/observe", live, "internal/observe/jolokia internal/transport/meter internal/security/tlsconf"},
+	{"internal/observe/rulefile", live, "internal/observe/jolokia"},
+	{"internal/observe/agents", live, "internal/observe internal/observe/rulefile"},
 	{"internal/maintenance/clusterview", live, "internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness"},
 	{"internal/observe/console", live, "internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
 	{"internal/observe/logging", live, ""},
 	{"internal/observe/otlp", live, ""},
 	{"internal/node/container", live, "internal/config"},
-	{"internal/observe/monitor", live, "internal/api internal/observe internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
+	{"internal/observe/monitor", live, "internal/api internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
@@ -192,7 +194,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
@@ -200,7 +202,8 @@ var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "in
 var outside = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/dev", "internal/mirror/mirrorloop", "internal/maintenance/clusterview", "internal/observe/console"},
 	"github.com/twmb/franz-go/pkg/kadm":       {},
-	"github.com/dlclark/regexp2/v2":           {"internal/mirror"},
+	"github.com/dlclark/regexp2/v2":           {"internal/mirror", "internal/observe/rulefile"},
+	"go.yaml.in/yaml/v3":                      {"internal/observe/rulefile"},
 	"github.com/prometheus/client_golang":     {"internal/observe"},
 	"github.com/tidwall/btree":                {"internal/metadata"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/observe"},

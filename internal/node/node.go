@@ -33,6 +33,8 @@ type Options struct {
 	OpenFiles int
 	// Dial, if not nil, makes the connections to other nodes.
 	Dial peer.Dial
+	// Getenv, if not nil, looks up the variables that name agents, such as KAFKA_OPTS.
+	Getenv func(string) string
 }
 
 // FilesOf returns how many file descriptors the logs should keep open in a process limited to limit
@@ -138,7 +140,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	n.watch.shared, n.telemetry.shared, n.security = n.shared, n.shared, newSecurity(n.shared)
 	n.dirs = &logDirs{shared: n.shared, fs: o.FS, openFiles: o.OpenFiles}
 	var err error
-	if n.monitor, err = monitor.New(o.Config); err != nil {
+	if n.monitor, err = monitor.New(o.Config, o.Getenv); err != nil {
 		return nil, err
 	}
 	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })

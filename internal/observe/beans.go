@@ -21,9 +21,16 @@ func newAgent(metrics func(context.Context, *Writer)) *jolokia.Agent {
 	}}
 }
 
-// OnlyBeans reports whether the Writer drops all metrics that are not Kafka's MBeans. The caller
-// can then save the work for them.
-func (w *Writer) OnlyBeans() bool { return w.profile == mbeans }
+// OnlyBeans reports whether the Writer drops all metrics that are not Kafka's MBeans or those of
+// Process. The caller can then save the work for them.
+func (w *Writer) OnlyBeans() bool { return w.profile == mbeans || w.forAgent }
+
+// beanSink is a *jolokia.Beans or a *jolokia.Stream.
+type beanSink interface {
+	Wants(domain, typ, name string) bool
+	Add(name, attribute string, value any)
+	AddMeter(name string, count int64, events string, unit time.Duration)
+}
 
 // Identity writes the version of Kafka that the node stands for, and its cluster. Koperator reads
 // the version. The profiles have no series for these MBeans.
@@ -44,7 +51,7 @@ func (w *Writer) Identity(server Beans, id kafka.BrokerID, clusterID string) {
 
 // beanFamily stands for the MBeans of a Family. A nil *beanFamily drops its samples.
 type beanFamily struct {
-	to        *jolokia.Beans
+	to        beanSink
 	prefix    string // the MBeans' name without the labels
 	attribute string
 	events    string // what a meter counts; "" for others

@@ -29,6 +29,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	w.Header().Set("Cache-Control", "no-store")
+	if s.opts.Agent != nil {
+		s.handleAgent(w, r)
+		return
+	}
 	if site := s.opts.Site; site != nil && !s.opts.Open && site.Owns(r.URL.Path) {
 		if !site.Serve(w, r, s.admits(r)) {
 			askForPassword(w)
@@ -119,6 +123,15 @@ func (s *Server) scrape(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "profile must be strimzi, confluent or reporter", http.StatusBadRequest)
 		return
 	}
+	SendMetrics(w, r, func(to io.Writer) error {
+		out := NewWriter(to, profile)
+		s.opts.Metrics(r.Context(), out)
+		return out.Flush()
+	})
+}
+
+// SendMetrics answers a scrape with the text from write, compressed if the client accepts that.
+func SendMetrics(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	var to io.Writer = w
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
@@ -127,7 +140,5 @@ func (s *Server) scrape(w http.ResponseWriter, r *http.Request) {
 		defer z.Close()
 		to = z
 	}
-	out := NewWriter(to, profile)
-	s.opts.Metrics(r.Context(), out)
-	_ = out.Flush() // only fails if the client is gone
+	_ = write(to) // only fails if the client is gone
 }

@@ -28,7 +28,6 @@ var renamed = map[Profile]map[string]string{
 		"kafka_network_acceptor_acceptorblockedpercent":  "kafka_network_acceptor_acceptorblockedpercent_count",
 	},
 	Confluent: {"clientSoftwareName": "client_software_name", "clientSoftwareVersion": "client_software_version"},
-	Reporter:  {"kafka_server_raft_metrics_current_state": "kafka_server_raft_metrics_current_state_info"},
 }
 
 // Beans stands for Kafka's MBeans with the same domain and type. The help text of their families
@@ -63,26 +62,30 @@ func (b Beans) Histogram(name string) *Family { return b.family(name, name, summ
 
 // Text writes an attribute whose value is a string. For Prometheus, it is a label.
 func (b Beans) Text(name, value string) {
-	if b.w.OnlyBeans() {
+	if b.w.profile == mbeans {
 		addSample(b.beanFamily(name, gauge), value, nil)
 		return
 	}
-	b.Gauge(name).Int(1, b.w.Label(underscores.Replace(name), value))
+	exported := name
+	if b.w.profile == Reporter {
+		exported += "_info"
+	}
+	b.family(name, exported, gauge).Int(1, b.w.Label(underscores.Replace(name), value))
 }
 
 var underscores = strings.NewReplacer(".", "_", "-", "_")
 
 // family begins the family for Kafka's name. exported is the last part of its name in the profile.
 func (b Beans) family(name, exported string, k kind) *Family {
-	if b.w.OnlyBeans() {
-		return &Family{w: b.w, beans: b.beanFamily(name, k)}
+	if b.w.profile == mbeans {
+		return b.adapt(&Family{w: b.w, beans: b.beanFamily(name, k)}, name)
 	}
 	typ := b.typ
 	if joined[b.w.profile][typ] {
 		typ = strings.ReplaceAll(typ, "-", "")
 	}
 	exported = strings.ToLower(underscores.Replace(b.domain + "_" + typ + "_" + exported))
-	return b.w.family(b.w.rename(exported), k, b.domain+":type="+b.typ+" "+name)
+	return b.adapt(b.w.family(b.w.rename(exported), k, b.domain+":type="+b.typ+" "+name), name)
 }
 
 func (w *Writer) rename(name string) string {

@@ -49,6 +49,8 @@ type Options struct {
 	Hosts func() []string
 	// Site is the console, or nil. An open listener doesn't serve it.
 	Site Site
+	// Agent, if not nil, answers all requests instead, and checks their logins.
+	Agent http.Handler
 }
 
 // Site answers all requests for some paths.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/observe/jolokia"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -21,7 +20,10 @@ type Writer struct {
 	out     *bufio.Writer
 	profile Profile
 	line    []byte
-	beans   *jolokia.Beans // replaces out with the profile mbeans
+	beans   beanSink // replaces out with the profile mbeans
+
+	forAgent        bool                   // see agent.go
+	allowed, wanted func(name string) bool // nil means all
 
 	topic      string // of the last call of Partition
 	topicLabel Labels
@@ -37,10 +39,12 @@ func (w *Writer) Flush() error { return w.out.Flush() }
 
 // Family is a metric with any number of samples. Without samples, it doesn't appear at all.
 type Family struct {
-	w      *Writer
-	name   string
-	header string      // "" once it is written
-	beans  *beanFamily // only with the profile mbeans
+	w       *Writer
+	name    string
+	header  string      // "" once it is written
+	beans   *beanFamily // only with the profile mbeans
+	last    Labels      // follows the labels of each sample
+	dropped bool
 }
 
 // Gauge begins a gauge that is not one of Kafka's MBeans.
@@ -55,7 +59,8 @@ type kind string
 const gauge, counter, summary kind = "gauge", "counter", "summary"
 
 func (w *Writer) family(name string, k kind, help string) *Family {
-	return &Family{w: w, name: name, header: "# HELP " + name + " " + help + "\n# TYPE " + name + " " + string(k) + "\n"}
+	return &Family{w: w, name: name, dropped: w.wanted != nil && !w.wanted(name),
+		header: "# HELP " + name + " " + help + "\n# TYPE " + name + " " + string(k) + "\n"}
 }
 
 // Labels is a list of encoded labels. It can be used for many samples.
@@ -80,7 +85,7 @@ func (w *Writer) Partition(topic string, partition int32) Labels {
 	if topic != w.topic || w.topicLabel == "" {
 		w.topic, w.topicLabel = topic, w.Label("topic", topic)
 	}
-	if w.OnlyBeans() {
+	if w.profile == mbeans {
 		return w.topicLabel + ",partition=" + Labels(strconv.Itoa(int(partition)))
 	}
 	return w.topicLabel + `,partition="` + Labels(strconv.Itoa(int(partition))) + `"`
@@ -88,7 +93,7 @@ func (w *Writer) Partition(topic string, partition int32) Labels {
 
 // Int writes a sample.
 func (f *Family) Int(v int64, labels ...Labels) {
-	if f.w.OnlyBeans() {
+	if labels = f.complete(labels); f.w.profile == mbeans {
 		addSample(f.beans, v, labels)
 		return
 	}
@@ -97,11 +102,18 @@ func (f *Family) Int(v int64, labels ...Labels) {
 
 // Float writes a sample.
 func (f *Family) Float(v float64, labels ...Labels) {
-	if f.w.OnlyBeans() {
+	if labels = f.complete(labels); f.w.profile == mbeans {
 		addSample(f.beans, v, labels)
 		return
 	}
 	f.end(strconv.AppendFloat(f.begin("", labels), v, 'f', -1, 64))
+}
+
+func (f *Family) complete(labels []Labels) []Labels {
+	if f.last == "" {
+		return labels
+	}
+	return append(slices.Clip(labels), f.last)
 }
 
 // quantiles are those of Kafka's histograms. Dashboards select them by the text of the label.
@@ -133,7 +145,7 @@ func (zeros) Quantile(float64) float64           { return 0 }
 func (zeros) Moments() (mean, deviation float64) { return 0, 0 }
 
 func (f *Family) summary(count int64, recent distribution, labels []Labels) {
-	if f.w.OnlyBeans() {
+	if f.w.profile == mbeans {
 		f.beans.addTimes(count, recent, labels)
 		return
 	}
@@ -164,5 +176,7 @@ func (f *Family) begin(suffix string, labels []Labels) []byte {
 
 func (f *Family) end(line []byte) {
 	f.w.line = append(line, '\n')
-	_, _ = f.w.out.Write(f.w.line) // Flush returns the error
+	if !f.dropped {
+		_, _ = f.w.out.Write(f.w.line) // Flush returns the error
+	}
 }

@@ -110,17 +110,22 @@ func measure(t *testing.T, software peer.Software, agent string) map[string]floa
 	return c.counters()
 }
 
+// installAgent returns the path of an agent's jar.
+func installAgent(t *testing.T, part string) string {
+	dir := strings.TrimSpace(run(t, exec.Command(tree.Path("test/peer/install"), "4.4.0/"+part)))
+	agents, _ := filepath.Glob(filepath.Join(dir, "*javaagent*.jar"))
+	if len(agents) != 1 {
+		t.Fatalf("%s has the agents %v", dir, agents)
+	}
+	return agents[0]
+}
+
 // TestCounters reads both brokers with Highwater's kafka-jmx. Kafka runs Jolokia's agent for that.
 func TestCounters(t *testing.T) {
 	if !*withKafka {
 		return
 	}
-	dir := strings.TrimSpace(run(t, exec.Command(tree.Path("test/peer/install"), "4.4.0/jolokia")))
-	agents, _ := filepath.Glob(filepath.Join(dir, "*-javaagent.jar"))
-	if len(agents) != 1 {
-		t.Fatalf("%s has the agents %v", dir, agents)
-	}
-	ours, kafkas := measure(t, peer.Highwater, ""), measure(t, peer.Kafka, agents[0])
+	ours, kafkas := measure(t, peer.Highwater, ""), measure(t, peer.Kafka, installAgent(t, "jolokia"))
 	var both, equal int
 	var worst float64
 	for _, name := range slices.Sorted(maps.Keys(kafkas)) {

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -138,6 +139,8 @@ func explainNode(name string, p *config.Properties) *config.Report {
 	})
 	checkJAAS(r, p)
 	r.AddVariables(os.Getenv)
+	_, problems := agents.Find(c, os.Getenv)
+	r.Add(problems...)
 	return r
 }
 

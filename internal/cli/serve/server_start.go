@@ -257,7 +257,7 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
 		log.Warn(w)
 	}
 	logIgnored(log, c)
-	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers}
+	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers, Getenv: os.Getenv}
 	if run.network != nil {
 		o.Dial = run.network.Dialer(0)
 	}

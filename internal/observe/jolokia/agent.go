@@ -26,6 +26,10 @@ type Agent struct {
 	Collect func(context.Context, *Beans)
 	// Started is when the counts of meters were 0.
 	Started time.Time
+	// Policy limits who may read what.
+	Policy Policy
+	// Defaults holds options for requests that lack them.
+	Defaults map[string]string
 
 	rates rates
 }
@@ -35,7 +39,12 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	out := json.NewEncoder(w) // only fails if the client is gone
-	requests, bulk, err := parse(w, r)
+	if f := a.Policy.checkClient(r); f != nil {
+		w.WriteHeader(f.status)
+		_ = out.Encode(f.response())
+		return
+	}
+	requests, bulk, err := a.parse(w, r)
 	if err != nil {
 		w.WriteHeader(http.StatusBadRequest)
 		_ = out.Encode(illegal("%v", err).response())

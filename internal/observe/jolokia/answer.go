@@ -18,6 +18,13 @@ func (q *request) answer(ctx context.Context, b *Beans) (any, *failure) {
 			"info": object{"product": "highwater", "version": kafka.Release}}, nil
 	}
 	found, canonical := b.find(ctx, q.name), q.option("canonicalNaming") != "false"
+	if q.Type != "read" {
+		found = slices.DeleteFunc(found, q.agent.Policy.hides)
+	} else if !q.agent.Policy.allows("read") { // the answer must not reveal which MBeans exist
+		if found = slices.DeleteFunc(found, func(m *bean) bool { return len(q.selected(m)) == 0 }); len(found) == 0 {
+			return nil, forbidden("the policy doesn't allow reading that")
+		}
+	}
 	switch {
 	case q.Type == "search":
 		names := make([]string, len(found))
@@ -47,18 +54,18 @@ func (b *Beans) find(ctx context.Context, n Name) (found []*bean) {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if n.matches(m.name) {
+		if n.Matches(m.name) {
 			found = append(found, m)
 		}
 	}
 	return found
 }
 
-// selected returns the attributes of an MBean that the request asks for.
+// selected returns the attributes of an MBean that the request asks for, and may read.
 func (q *request) selected(m *bean) object {
 	values := object{}
 	for name, value := range m.attributes {
-		if q.wants(name) {
+		if q.wants(name) && q.agent.Policy.mayRead(m.name, name) {
 			values[name] = value
 		}
 	}
@@ -72,6 +79,9 @@ func (q *request) read(m *bean) (any, *failure) {
 			continue
 		}
 		f := notFound("Attribute", "No such attribute: %s", name)
+		if !q.agent.Policy.mayRead(m.name, name) {
+			f = forbidden("the policy doesn't allow reading %s", name)
+		}
 		if q.single || q.option("ignoreErrors") != "true" {
 			return nil, f
 		}

@@ -54,10 +54,14 @@ func (b *Beans) Add(name, attribute string, value any) {
 func (b *Beans) AddMeter(name string, count int64, events string, unit time.Duration) {
 	m := b.bean(name)
 	m.unit, m.counted = unit, time.Now()
-	m.attributes["Count"], m.attributes["EventType"], m.attributes["RateUnit"] = count, events, "SECONDS"
+	m.attributes["Count"], m.attributes["EventType"], m.attributes["RateUnit"] = count, events, unitName(unit)
+}
+
+func unitName(unit time.Duration) string {
 	if unit == time.Nanosecond {
-		m.attributes["RateUnit"] = "NANOSECONDS"
+		return "NANOSECONDS"
 	}
+	return "SECONDS"
 }
 
 func (b *Beans) bean(text string) *bean {

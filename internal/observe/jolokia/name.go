@@ -3,6 +3,7 @@ package jolokia
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -106,8 +107,8 @@ func (n Name) IsPattern() bool {
 	return n.more || strings.ContainsAny(n.domain, "*?") || slices.ContainsFunc(n.properties, wild)
 }
 
-// matches reports whether the pattern n includes a name.
-func (n Name) matches(name Name) bool {
+// Matches reports whether the pattern n includes a name.
+func (n Name) Matches(name Name) bool {
 	if !glob(n.domain, name.domain) || !n.more && len(n.properties) != len(name.properties) {
 		return false
 	}
@@ -152,6 +153,23 @@ func glob(pattern, s string) bool {
 	}
 	return strings.Trim(pattern[p:], "*") == ""
 }
+
+// Domain returns the part before the colon.
+func (n Name) Domain() string { return n.domain }
+
+// Properties yields the keys and values in the order of the text.
+func (n Name) Properties() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		for _, p := range n.properties {
+			if !yield(p.key, p.value) {
+				return
+			}
+		}
+	}
+}
+
+// Canonical returns a text that equal names share.
+func (n Name) Canonical() string { return n.text(true) }
 
 // text returns the whole name. The canonical form has the keys in order.
 func (n Name) text(canonical bool) string { return n.domain + ":" + n.list(canonical) }

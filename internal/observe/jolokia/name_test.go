@@ -11,7 +11,7 @@ func TestPatterns(t *testing.T) {
 		"*:*": true, "kafka.???:*,type=Log": true, "k*g:n=1*,id=*,type=*o*": true, `*:id="?\**",*`: true, `*:id="ä\*\"\n,",*`: true,
 		"kafka:*": false, "*:type=Log": false, "*:type=Lo,*": false, "*:n=?,*": false, "*:x=*,*": false, `*:id="\**",*`: false, `*:type="*",*`: false,
 	} {
-		if p, err := ParseName(pattern); err != nil || !p.IsPattern() || p.matches(name) != want {
+		if p, err := ParseName(pattern); err != nil || !p.IsPattern() || p.Matches(name) != want {
 			t.Errorf("%s: %v, want %v", pattern, err, want)
 		}
 	}

@@ -29,6 +29,7 @@ type request struct {
 	Config    map[string]any `json:"config,omitempty"`
 	Target    any            `json:"target,omitempty"`
 
+	agent      *Agent
 	query      url.Values // the options for all requests
 	name       Name       // the MBeans that the request concerns
 	attributes []string   // empty for all
@@ -52,7 +53,7 @@ func notFound(what, format string, args ...any) *failure {
 }
 
 // parse returns the requests in an HTTP request. bulk means that the response is a list.
-func parse(w http.ResponseWriter, r *http.Request) (requests []request, bulk bool, err error) {
+func (a *Agent) parse(w http.ResponseWriter, r *http.Request) (requests []request, bulk bool, err error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, false, err
@@ -63,7 +64,7 @@ func parse(w http.ResponseWriter, r *http.Request) (requests []request, bulk boo
 		requests = []request{parsePath(cmp.Or(query.Get("p"), strings.TrimPrefix(r.URL.Path, Path)))}
 	}
 	for i := range requests {
-		requests[i].query = query
+		requests[i].agent, requests[i].query = a, query
 		requests[i].refusal = requests[i].check()
 	}
 	return requests, bulk, err
@@ -151,6 +152,8 @@ func (q *request) check() *failure {
 		return illegal("this agent is not a proxy; remove target")
 	case len(q.MBean) > maxNameBytes || len(q.Path) > maxNameBytes:
 		return illegal("mbean and path may have at most %d bytes", maxNameBytes)
+	case q.Type != "read" && !q.agent.Policy.allows(q.Type): // single attributes may be allowed
+		return forbidden("the policy doesn't allow the command %s", q.Type)
 	}
 	switch q.Type {
 	case "version":
@@ -170,7 +173,7 @@ func (q *request) check() *failure {
 		q.MBean = q.name.text(true)
 		return nil
 	case "write", "exec", "notification":
-		return &failure{"java.lang.SecurityException", "Command type " + q.Type + " not allowed: the MBeans can only be read", http.StatusForbidden}
+		return forbidden("Command type %s not allowed: the MBeans can only be read", q.Type)
 	}
 	return illegal("No type with name '%s' exists; use read, search, list or version", q.Type)
 }
@@ -211,7 +214,7 @@ func (q *request) option(name string) string {
 	if value, ok := q.Config[name]; ok {
 		return fmt.Sprint(value)
 	}
-	return q.query.Get(name)
+	return cmp.Or(q.query.Get(name), q.agent.Defaults[name])
 }
 
 func (q *request) wants(attribute string) bool {

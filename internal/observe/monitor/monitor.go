@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"errors"
 	"iter"
 	"log/slog"
 	"slices"
@@ -21,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -32,16 +34,20 @@ import (
 	"github.com/highwater/highwater/internal/transport/server"
 )
 
-// Monitor is a node's HTTP listener. If none is configured, it serves nothing.
+// Monitor is a node's HTTP listener and its agents' ports. If none is configured, it serves nothing.
 type Monitor struct {
 	id       kafka.BrokerID
 	static   *config.Broker
-	settings *config.HTTP // nil without an HTTP listener, like the next two
-	requests *meter.Requests
+	settings *config.HTTP // nil without an HTTP listener, like server
 	server   *observe.Server
+	requests *meter.Requests // nil unless Enabled
 	idle     observe.Idle
 	// counting has capacity 1. It is taken while a goroutine of replicaStats runs.
 	counting chan struct{}
+
+	agents        []*agents.Port
+	agentProblems []config.Finding
+	agentServers  []*observe.Server
 
 	node       Sources
 	controller atomic.Pointer[controllerloop.Meters] // nil until the controller runs
@@ -107,36 +113,46 @@ type Broker struct {
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
 }
 
-// New checks the settings of the HTTP listener in a node's configuration file.
-func New(c *config.Broker) (*Monitor, error) {
+// New checks the settings of the HTTP listener in a node's configuration file. getenv looks up the
+// variables that may name agents, and may be nil.
+func New(c *config.Broker, getenv func(string) string) (*Monitor, error) {
 	settings, err := c.HTTP()
 	if err != nil {
 		return nil, err
 	}
 	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings, counting: make(chan struct{}, 1)}
+	m.agents, m.agentProblems = agents.Find(c, getenv)
 	if m.Enabled() {
 		m.requests = new(meter.Requests)
 	}
 	return m, nil
 }
 
-// Enabled reports whether an HTTP listener is configured. Without one, nothing needs to be counted.
-func (m *Monitor) Enabled() bool { return m.settings != nil }
+// Enabled reports whether anything reads the metrics. Otherwise nothing needs to be counted.
+func (m *Monitor) Enabled() bool { return m.settings != nil || len(m.agents) > 0 }
 
-// Requests returns the meter for the node's server to update, or nil without an HTTP listener.
+// Requests returns the meter for the node's server to update, or nil unless Enabled.
 func (m *Monitor) Requests() *meter.Requests { return m.requests }
 
 // Listen starts to serve. descriptors limits the number of connections.
-func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err error) {
-	if !m.Enabled() {
+func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) error {
+	m.node = s
+	err := m.listen(descriptors, log)
+	if err == nil {
+		m.listenForAgents(log)
+	}
+	return err
+}
+
+func (m *Monitor) listen(descriptors int, log *slog.Logger) (err error) {
+	if m.settings == nil {
 		return nil
 	}
-	m.node = s
 	m.server, err = observe.Listen(observe.Options{
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
 		Probes:  map[string]observe.Check{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Checks:  m.checks(),
-		Metrics: m.scrape, Jolokia: true, Site: s.Console, Hosts: m.hosts,
+		Metrics: m.scrape, Jolokia: true, Site: m.node.Console, Hosts: m.hosts,
 	})
 	if err == nil {
 		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),
@@ -175,10 +191,13 @@ func (m *Monitor) Addr() string {
 	return m.server.Addr()
 }
 
-// Close closes the listener and waits for its requests.
-func (m *Monitor) Close() error {
-	if m.server == nil {
-		return nil
+// Close closes all ports and waits for their requests.
+func (m *Monitor) Close() (err error) {
+	if m.server != nil {
+		err = m.server.Close()
 	}
-	return m.server.Close()
+	for _, s := range m.agentServers {
+		err = errors.Join(err, s.Close())
+	}
+	return err
 }

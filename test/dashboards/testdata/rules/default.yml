@@ -1,0 +1,2 @@
+# Without rules, every attribute gets its default name.
+lowercaseOutputName: false
