@@ -40,6 +40,7 @@ var packages = []row{
 
 	{"internal/schema", pure, ""},
 	{"internal/transport/cut", live, ""},
+	{"internal/transport/kube", live, ""},
 	{"internal/transport/meter", deterministic, ""},
 	{"internal/transport/rpc", deterministic, "internal/transport/meter"},
 	{"internal/transport/znode", pure, ""},
@@ -126,7 +127,7 @@ var packages = []row{
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
-	{"internal/cli/tool", live, "internal/client internal/metadata"},
+	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},
 	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
@@ -195,6 +196,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+	"internal/transport/kube",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

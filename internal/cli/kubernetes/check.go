@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/transport/kube"
 )
 
 // checkPatience is well below the five minutes for which Helm waits.
@@ -37,7 +38,7 @@ func (c *command) check() error {
 // Argo CD runs check before the first installation too, when even the secrets may not exist.
 func (c *command) nothingInstalled() bool {
 	for _, name := range []string{c.Cluster, c.controllerSet()} {
-		if _, err := c.statefulSet(name); !errors.Is(err, errNotFound) {
+		if _, err := c.statefulSet(name); !errors.Is(err, kube.ErrNotFound) {
 			return false
 		}
 	}
@@ -72,7 +73,7 @@ func (c *command) checkValues() error {
 
 func (c *command) checkChange() error {
 	set, err := c.statefulSet(c.Cluster)
-	if errors.Is(err, errNotFound) {
+	if errors.Is(err, kube.ErrNotFound) {
 		return c.checkOrphans()
 	} else if err != nil {
 		return err
@@ -134,7 +135,7 @@ func releaseOf(set statefulSet) (r release, err error) {
 // recordNodes lowers the recorded number of brokers to n. For finish, all others are then new.
 func (c *command) recordNodes(n int) error {
 	s, err := c.readState()
-	if errors.Is(err, errNotFound) {
+	if errors.Is(err, kube.ErrNotFound) {
 		return nil // the upgrade creates it again
 	}
 	if recorded, _ := strconv.Atoi(s.Data[nodesKey]); err != nil || recorded > 0 && recorded <= n {

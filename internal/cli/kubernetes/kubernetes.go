@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/transport/kube"
 )
 
 const about = `Does the work of the Helm chart inside its pods. It is not meant to be called by hand.
@@ -59,7 +60,7 @@ type command struct {
 	*tool.Env
 	release
 	goal goal // zero in prepare
-	api  *api
+	api  *kube.Client
 	root string // "/" except in tests
 
 	getenv func(string) string
@@ -101,10 +102,10 @@ func (c *command) run(words []string) (err error) {
 	if err := decode(releaseVariable, c.getenv(releaseVariable), &c.release); err != nil {
 		return err
 	}
-	if c.api, err = newAPI(c.getenv, c.path(accountDir), c.Namespace); err != nil {
+	if c.api, err = kube.New(c.getenv, c.path(kube.AccountDir), c.Namespace); err != nil {
 		return err
 	}
-	defer c.api.http.CloseIdleConnections()
+	defer c.api.Close()
 	if words[0] == "prepare" {
 		return c.prepare()
 	}

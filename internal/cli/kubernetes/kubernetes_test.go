@@ -28,6 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/transport/kube"
 )
 
 // world has a stand-in for the Kubernetes API, and a model of a cluster in which each change
@@ -156,8 +157,8 @@ func (w *world) write(root, name, text string) {
 // newRoot returns the file system of a new pod.
 func (w *world) newRoot() string {
 	root := w.TempDir()
-	w.write(root, accountDir+"/token", "sesame\n")
-	w.write(root, accountDir+"/ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.server.Certificate().Raw})))
+	w.write(root, kube.AccountDir+"/token", "sesame\n")
+	w.write(root, kube.AccountDir+"/ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.server.Certificate().Raw})))
 	w.write(root, configDir+"/server.properties", "")
 	for name, text := range w.secret {
 		w.write(root, tlsDir+"/"+name, text)
