@@ -133,7 +133,7 @@ func (c *collector) load(overrides []string) error {
 		if err != nil {
 			return fmt.Errorf("--command-config %s can't be read as a properties file", c.commandConfig)
 		}
-		_ = p.Resolve(providers) // the tools report an error
+		_ = p.Resolve(tool.Providers) // the tools report an error
 		c.protocol = cmp.Or(strings.ToUpper(strings.TrimSpace(p.Map()["security.protocol"])), c.protocol)
 		for key, value := range p.Map() {
 			if secretKey(key) {
@@ -159,7 +159,7 @@ func (c *collector) load(overrides []string) error {
 	p.Override(overrides)
 	c.properties = hideProperties(p)
 	c.scrubber.learnProperties(p)
-	if err = p.Resolve(providers); err == nil {
+	if err = p.Resolve(tool.Providers); err == nil {
 		c.scrubber.learnProperties(p)
 		tool.KeepKafkaDirs(p)
 		c.node, err = config.NewBroker(p)
@@ -170,5 +170,3 @@ func (c *collector) load(overrides []string) error {
 	}
 	return nil
 }
-
-var providers = config.Providers{Env: os.LookupEnv, File: os.ReadFile}

@@ -66,7 +66,7 @@ func loadFile(path string) (*config.Broker, error) {
 	}
 	p, err := config.ParseProperties(text)
 	if err == nil {
-		err = p.Resolve(config.Providers{Env: os.LookupEnv, File: os.ReadFile})
+		err = p.Resolve(tool.Providers)
 	}
 	var file *config.Broker
 	if err == nil {

@@ -77,7 +77,7 @@ func stop(e *tool.Env, err error) int {
 func load(name string, text []byte) (*mirror.Config, *config.Report, error) {
 	p, err := config.ParseProperties(text)
 	if err == nil {
-		err = p.Resolve(config.Providers{Env: os.LookupEnv, File: os.ReadFile})
+		err = p.Resolve(tool.Providers)
 	}
 	if err != nil {
 		return nil, nil, &config.Error{Class: config.ConfigException, Text: fmt.Sprintf("%s: %v", name, err)}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -91,7 +90,7 @@ func storageConfig(path string) (*config.Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = p.Resolve(config.Providers{Env: os.LookupEnv, File: os.ReadFile})
+	err = p.Resolve(tool.Providers)
 	var c *config.Broker
 	if err == nil {
 		tool.KeepKafkaDirs(p)

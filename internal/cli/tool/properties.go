@@ -9,7 +9,11 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/transport/kube"
 )
+
+// Providers is where the config providers of this process read.
+var Providers = config.Providers{Env: os.LookupEnv, File: os.ReadFile, Kubernetes: kube.OwnAccount.Data}
 
 // ReadProperties reads a Java properties file. If a key appears more than once, its last value is
 // returned at its first position. If the file doesn't exist, the error is a *JavaError.

@@ -47,6 +47,12 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // ErrNotFound is the answer for an object that doesn't exist.
 var ErrNotFound = errors.New("not found")
 
+// statusError is any other refusal of the API server.
+type statusError struct {
+	error
+	code int
+}
+
 // Call sends in and decodes the answer into out. Both may be nil. {} in path is the namespace.
 func (c *Client) Call(ctx context.Context, method, path string, in, out any) error {
 	path = strings.Replace(path, "{}", "namespaces/"+c.namespace, 1)
@@ -89,7 +95,7 @@ func (c *Client) exchange(ctx context.Context, method, path string, in, out any)
 	case resp.StatusCode >= 300:
 		var status struct{ Message string }
 		_ = json.Unmarshal(body, &status) // a proxy may answer with something else
-		return fmt.Errorf("%s %s", resp.Status, status.Message)
+		return statusError{fmt.Errorf("%s %s", resp.Status, status.Message), resp.StatusCode}
 	case out == nil:
 		return nil
 	}

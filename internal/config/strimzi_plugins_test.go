@@ -1,0 +1,39 @@
+package config
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestKubernetesProviders(t *testing.T) {
+	objects := map[string]map[string]string{
+		"Secret ns/tls": {"b.crt": "B", "a.crt": "A", "a.key": "K"}, "Secret /tls": {"a.key": "own"}, "ConfigMap /tls": {"x": "1", "y": "2"},
+	}
+	f := func(value, want string) {
+		t.Helper()
+		p := NewProperties(map[string]string{"config.providers": "s,m", "config.providers.s.class": secretProvider,
+			"config.providers.m.class": configMapProvider, "config.providers.m.param.separator": ",", "first": value, "second": value})
+		reads := 0
+		err := p.Resolve(Providers{Kubernetes: func(kind, namespace, name string) (map[string]string, error) {
+			reads++
+			if data, ok := objects[kind+" "+namespace+"/"+name]; ok {
+				return data, nil
+			}
+			return nil, errors.New("not found")
+		}})
+		if got, _ := p.Get("second"); reads > 1 || err == nil && got != want || err != nil && !strings.HasSuffix(err.Error(), ": "+want) {
+			t.Errorf("%s: got %q, %v after %d reads; want %q", value, got, err, reads, want)
+		}
+	}
+	f("${s:ns/tls:a.key}", "K")
+	f("${s:tls:a.key}", "own")
+	f("${s:ns/tls:*.crt}", "A\nB")
+	f("${s:ns/tls:[!a].crt}", "B")
+	f("${m:tls:?}", "1,2")
+	f("${s:ns/tls:c.crt}", "no key matches c.crt")
+	f("${s:ns/other:a.key}", "not found")
+	for _, path := range []string{"", "../tls", "ns/..", "a/b/c", "tls?watch=1"} {
+		f("${s:"+path+":a.key}", "use NAMESPACE/NAME or NAME")
+	}
+}
