@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// fullImage returns the image that stands in for those of Apache, Confluent and Bitnami. The
-// Dockerfile takes its files from this program, and this program takes its settings from the
+// fullImage returns the image that stands in for those of Apache, Confluent, Bitnami and Strimzi.
+// The Dockerfile takes its files from this program, and this program takes its settings from the
 // Dockerfile, so both build the same image.
 func fullImage() (image, error) {
 	dockerfile, err := os.ReadFile("Dockerfile")

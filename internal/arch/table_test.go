@@ -127,13 +127,14 @@ var packages = []row{
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
+	{"internal/node/strimzi", live, "internal/node"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},
 	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview"},
-	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/node/format internal/node/container internal/quorum/salvage internal/transport/cut internal/transport/freeport internal/mirror/mirrorloop"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/node/format internal/node/strimzi internal/node/container internal/quorum/salvage internal/transport/cut internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
@@ -196,7 +197,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/transport/kube",
+	"internal/transport/kube", "internal/node/strimzi",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

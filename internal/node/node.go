@@ -29,6 +29,9 @@ type Options struct {
 	// Loggers holds the log levels that Log obeys and that tools can change. If it is nil, tools
 	// can still read and set levels, but this has no effect.
 	Loggers *logging.Loggers
+	// Following, if not nil, is called during the start, once the node follows the metadata log and
+	// a controller answers requests. Its argument may be called at any later time.
+	Following func(progress func() Progress)
 	// OpenFiles limits how many file descriptors the logs keep open. 0 means 1024. See FilesOf.
 	OpenFiles int
 	// Dial, if not nil, makes the connections to other nodes.

@@ -145,6 +145,9 @@ func (n *Node) startMetadata(context.Context) error {
 			return state
 		},
 	})
+	if n.opts.Following != nil {
+		n.opts.Following(func() Progress { return progressOf(n.broker, n.dirs) })
+	}
 	go func() {
 		select {
 		case err := <-n.quorum.Failed():

@@ -35,6 +35,7 @@ The start scripts of the full image take one step at a time:
   configure FILE   write the configuration
   format FILE      format new directories, and check the cluster id of the others
   launch FILE      run the node, and format it first if it is new
+  strimzi FILE     prepare the volumes and run the node, in a pod of Strimzi's operator
   family           print bitnami or apache, depending on the variables
   kafka-ready BROKERS SECONDS [-b SERVERS] [-c FILE]   wait until the cluster has that many brokers`
 
@@ -79,6 +80,8 @@ func RunContainer(e *tool.Env) int {
 	case "launch":
 		// A script may have formatted the node with an id of its own, as Testcontainers does.
 		err = formatContainer(e, c, file, false)
+	case "strimzi":
+		return runStrimzi(e, file)
 	case "family":
 		e.Println(map[bool]string{true: "bitnami", false: "apache"}[c.Bitnami()])
 	case "kafka-ready":

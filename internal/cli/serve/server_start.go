@@ -146,6 +146,8 @@ type runOptions struct {
 	logOptions
 	network *cut.Network         // nil without CutByInput
 	started func(*config.Broker) // may be nil
+	// following is node.Options.Following.
+	following func(func() node.Progress)
 }
 
 // RunNode runs a node like server-start, and calls started once it accepts requests.
@@ -199,7 +201,7 @@ func parseServerConfig(text []byte, overrides []string) (p *config.Properties, u
 		return nil, nil, err
 	}
 	p.Override(overrides)
-	return p, p.ResolveAll(config.Providers{Env: os.LookupEnv, File: os.ReadFile}), nil
+	return p, p.ResolveAll(tool.Providers), nil
 }
 
 // logIgnored logs the keys and variables that have no effect, and what is lost with them.
@@ -261,6 +263,7 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
 	if run.network != nil {
 		o.Dial = run.network.Dialer(0)
 	}
+	o.Following = run.following
 	n, err := node.Start(e.Context, o)
 	if err != nil {
 		if e.Context.Err() != nil { // a signal arrived during startup

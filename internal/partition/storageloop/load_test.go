@@ -43,12 +43,16 @@ func TestProgress(t *testing.T) {
 		}
 		dir = openDir(t, fsys, "d")
 		var first string
-		slow := false
+		slow, left := false, int64(logs)
 		fsys.SetFault(func(op vfs.Op) error {
 			if op.Kind == vfs.OpTruncate && strings.HasSuffix(op.Name, ".log") {
 				if first == "" {
 					first = op.Name
 				}
+				if l, s := dir.LogsToRecover.Load(), dir.SegmentsToRecover.Load(); l != left || s != 1 {
+					t.Errorf("%d logs and %d segments are left to recover, want %d and 1", l, s, left)
+				}
+				left--
 				slow = true
 				time.Sleep(100 * time.Millisecond)
 			}
