@@ -139,7 +139,7 @@ security: ## removes each guard against a known vulnerability; 10,000 unfinished
 containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
 	$(long) ./test/containers -campaign
 
-kubernetes: ## the Helm chart on a real Kubernetes, under load; needs micromamba; a quarter of an hour
+kubernetes: ## the Helm chart and pods like Strimzi's on a real Kubernetes, under load; needs micromamba; 20 minutes
 	$(long) ./test/kubernetes -cluster
 
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)

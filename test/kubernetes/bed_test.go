@@ -23,6 +23,9 @@ var withCluster = flag.Bool("cluster", false, "start a Kubernetes, and run all t
 // imagesVariable names the directory with the images' archives, once Kubernetes runs.
 const imagesVariable = "HIGHWATER_IMAGES"
 
+// jarsVariable names the directory with Kafka and Strimzi's provider of Secrets.
+const jarsVariable = "HIGHWATER_STRIMZI_JARS"
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	var err error
@@ -58,8 +61,14 @@ func restartInCluster() error {
 			return err
 		}
 	}
+	install := exec.Command(tree.Path("test/peer/install"), "4.3.1/secrets")
+	install.Stderr = os.Stderr
+	jars, err := install.Output()
+	if err != nil {
+		return err
+	}
 	again := exec.Command(tree.Path("test/kubernetes/cluster"), os.Args...)
-	again.Env = append(os.Environ(), imagesVariable+"="+dir)
+	again.Env = append(os.Environ(), imagesVariable+"="+dir, jarsVariable+"="+strings.TrimSpace(string(jars)))
 	return passOn(again)
 }
 

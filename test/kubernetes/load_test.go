@@ -35,6 +35,11 @@ func (b *bed) client(options ...kgo.Opt) *kgo.Client {
 
 func (b *bed) startLoad(topic string, options ...kgo.Opt) *load {
 	b.tool("topics --create --partitions 6 --topic " + topic)
+	return b.loadTopic(topic, options...)
+}
+
+// loadTopic is like startLoad, for a topic that exists.
+func (b *bed) loadTopic(topic string, options ...kgo.Opt) *load {
 	ctx, stop := context.WithCancel(b.Context())
 	l := &load{bed: b, topic: topic, options: options, stop: stop, done: make(chan error, 2)}
 	producer := b.client(append(options, kgo.DefaultProduceTopic(topic))...)
