@@ -146,8 +146,7 @@ func excludeUnshared(ours, kafka *exported) string {
 		bean, attribute, _ := strings.Cut(name, "\n")
 		excluded[bean] = append(excluded[bean], attribute)
 	}
-	only := slices.CompactFunc(without(a, b), func(x, y string) bool { return strings.Split(x, "\n")[0] == strings.Split(y, "\n")[0] })
-	ours.t.Logf("Highwater has %d attributes, Kafka %d, and both %d; only Highwater has %q", len(a), len(b), len(a)-len(without(a, b)), only)
+	ours.t.Logf("Highwater has %d attributes, Kafka %d, and both %d", len(a), len(b), len(a)-len(without(a, b)))
 	text, err := json.Marshal(excluded)
 	must(ours.t, err)
 	return "excludeObjectNameAttributes: " + string(text) + "\n"
@@ -155,6 +154,8 @@ func excludeUnshared(ours, kafka *exported) string {
 
 // TestRuleFiles expects equal series for the attributes that both brokers have. Those series must
 // also exist without the exclusion, because other MBeans can change a family's type and labels.
+//
+// It fails for 0.x if a file gives one name two types: that agent picks one by hash order.
 func TestRuleFiles(t *testing.T) {
 	if *ruleDir == "" {
 		return

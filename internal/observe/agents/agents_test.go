@@ -231,7 +231,8 @@ func TestProblems(t *testing.T) {
 	f("-javaagent:jmx_exporter.jar=9404:file", "", "highwater.http.listener=http://:9404", "highwater.http.listener has the port")
 	f("-javaagent:jmx_exporter.jar=9092:file", "", "", "PLAINTEXT has the port")
 	f(withExporter, "rules: [{name: x}]", "", "file: rule 1")
-	f(withExporter, "openTelemetry: {}", "", "in part: openTelemetry")
+	f(withExporter, "openTelemetry: {}", "", "in part: file: openTelemetry")
+	f(withExporter, "rules: [{pattern: x, name: '${HOST}'}]", "", "in part: file: rule 1")
 	for section, want := range map[string]string{
 		"ssl: ": "ssl is not", "ssl: {certificate: {alias: a}}": "key store", "ssl: {keyStore: {filename: missing, password: sesame}}": "missing",
 		"ssl: {keyStore: {filename: file}, mutualTLS: yes}": "trust store", "future: sesame": "future is not",

@@ -111,7 +111,10 @@ func (e *exporter) reload() {
 	}
 	e.mapper, e.warned = rulefile.NewMapper(file), false
 	e.reloads.Add(1)
-	e.node.Log.Info("reloaded a rule file", "file", e.path, "ignoredSections", file.Ignored)
+	e.node.Log.Info("reloaded a rule file", "file", e.path)
+	for _, problem := range file.Problems {
+		e.node.Log.Warn("a rule file applies only in part", "file", e.path, "reason", problem)
+	}
 	if !maps.Equal(file.Server, e.server) {
 		e.node.Log.Warn("httpServer has changed in a rule file; restart the node to apply its TLS and password", "file", e.path)
 	}

@@ -50,8 +50,8 @@ func configureExporter(p *Port, a config.JavaAgent, env environment) error {
 	if err := p.secureExporter(maps.Clone(file.Server), env); err != nil {
 		return fmt.Errorf("%s: httpServer: %w", e.path, err)
 	}
-	for _, section := range file.Ignored {
-		p.lacks = append(p.lacks, section+" in "+e.path+" is not supported")
+	for _, problem := range file.Problems {
+		p.lacks = append(p.lacks, e.path+": "+problem)
 	}
 	e.server, e.mapper = file.Server, rulefile.NewMapper(file)
 	p.handler = func(n Node) http.Handler { e.node = n; return onlyMetrics(e.scrape) }

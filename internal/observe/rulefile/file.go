@@ -26,8 +26,8 @@ const (
 type File struct {
 	// Server contains the values below httpServer, by paths such as ssl.keyStore.filename.
 	Server map[string]string
-	// Ignored names the sections that ask for something that isn't provided.
-	Ignored []string
+	// Problems describes the parts of the file that don't work. The others do.
+	Problems []string
 
 	version Version
 	switches
@@ -66,10 +66,10 @@ func Parse(text []byte, v Version) (*File, error) {
 	}
 	f.switches = d.Switches
 	if len(d.Customizers) > 0 {
-		f.Ignored = append(f.Ignored, "metricCustomizers")
+		f.Problems = append(f.Problems, "metricCustomizers is not supported")
 	}
 	if !d.OpenTelemetry.IsZero() {
-		f.Ignored = append(f.Ignored, "openTelemetry")
+		f.Problems = append(f.Problems, "openTelemetry is not supported")
 	}
 	if d.Rules == nil {
 		d.Rules = []ruleText{{}}
@@ -78,6 +78,9 @@ func Parse(text []byte, v Version) (*File, error) {
 		r, err := newRule(text)
 		if err != nil {
 			return nil, fmt.Errorf("rule %d: %w", i+1, err)
+		}
+		if err := r.checkReferences(); err != nil { // the agent only fails once the rule matches
+			f.Problems = append(f.Problems, fmt.Sprintf("rule %d: %v", i+1, err))
 		}
 		f.rules = append(f.rules, r)
 	}

@@ -24,6 +24,7 @@ var ErrSlow = errors.New("the pattern takes too long; write it without look-arou
 type Pattern struct {
 	linear       *regexp.Regexp
 	backtracking *regexp2.Regexp
+	groups       int // including the whole text
 }
 
 // intersection finds [a&&b], which both engines would take for a list of characters.
@@ -36,14 +37,14 @@ func Compile(text string) (*Pattern, error) {
 	}
 	text = `\A(?:` + text + `)\z`
 	if re, err := regexp.Compile(text); err == nil {
-		return &Pattern{linear: re}, nil
+		return &Pattern{linear: re, groups: re.NumSubexp() + 1}, nil
 	}
 	re, err := regexp2.Compile(text, regexp2.OptionMaintainCaptureOrder())
 	if err != nil {
 		return nil, err
 	}
 	re.MatchTimeout = matchTime
-	return &Pattern{backtracking: re}, nil
+	return &Pattern{backtracking: re, groups: len(re.GetGroupNumbers())}, nil
 }
 
 // Match returns the text and its groups, or nil if the pattern doesn't match. The error is ErrSlow.

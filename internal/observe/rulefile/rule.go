@@ -3,7 +3,6 @@ package rulefile
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -48,11 +47,32 @@ func newRule(text ruleText) (_ *rule, err error) {
 		pattern = *r.Pattern
 	}
 	r.outline = outlineOf(pattern)
-	if r.Name != nil && strings.Contains(fmt.Sprint(*r.Name, r.Help, r.Labels), "$0") {
+	if strings.Contains(strings.Join(r.templates(), " "), "$0") {
 		r.blind = false // that group is the whole text
 	}
 	r.pattern, err = Compile(".*(?:" + pattern + ").*")
 	return r, err
+}
+
+// templates returns the texts that may refer to groups.
+func (r *rule) templates() []string {
+	all := []string{r.Value, r.Help}
+	if r.Name != nil {
+		all = append(all, *r.Name)
+	}
+	for _, key := range r.labels {
+		all = append(all, key, r.Labels[key])
+	}
+	return all
+}
+
+func (r *rule) checkReferences() error {
+	for _, template := range r.templates() {
+		if _, err := r.pattern.expand(template, make([]string, r.pattern.groups)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // series is the result of a rule for an attribute.
