@@ -49,7 +49,8 @@ var packages = []row{
 	{"internal/security/tlsconf", live, "internal/security/principal"},
 	{"internal/security/tlsconf/tlstest", tool, ""},
 	{"internal/security/kerberos", live, "internal/security/principal internal/security/sasl"},
-	{"internal/security/saslconf", live, "internal/security/kerberos internal/security/tlsconf"},
+	{"internal/security/strimzi", pure, "internal/security/sasl"},
+	{"internal/security/saslconf", live, "internal/security/strimzi internal/security/kerberos internal/security/tlsconf"},
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
 	{"internal/client", live, "internal/client/clientconf internal/record"},
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
@@ -115,9 +116,10 @@ var packages = []row{
 	{"internal/maintenance/clusterview", live, "internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness"},
 	{"internal/observe/console", live, "internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
 	{"internal/observe/logging", live, ""},
+	{"internal/observe/cruisecontrol", live, "internal/client/clientconf internal/partition/replica internal/transport/meter"},
 	{"internal/observe/otlp", live, ""},
 	{"internal/node/container", live, "internal/config"},
-	{"internal/observe/monitor", live, "internal/api internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
+	{"internal/observe/monitor", live, "internal/api internal/observe/cruisecontrol internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
@@ -197,13 +199,13 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/transport/kube", "internal/node/strimzi",
+	"internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/dev", "internal/mirror/mirrorloop", "internal/maintenance/clusterview", "internal/observe/console"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/dev", "internal/mirror/mirrorloop", "internal/maintenance/clusterview", "internal/observe/console", "internal/observe/cruisecontrol"},
 	"github.com/twmb/franz-go/pkg/kadm":       {},
 	"github.com/dlclark/regexp2/v2":           {"internal/mirror", "internal/observe/rulefile"},
 	"go.yaml.in/yaml/v3":                      {"internal/observe/rulefile"},

@@ -117,7 +117,7 @@ func TestAdviceKeepsTokensSigned(t *testing.T) {
 	}
 	const prefix = onClient + "oauthbearer."
 	for _, plugin := range []string{
-		prefix + "sasl.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+		prefix + "sasl.server.callback.handler.class=com.acme.TokenValidator",
 		prefix + "sasl.jaas.config=" + oauthModule + `oauth.jwks.endpoint.uri="file:/keys";`,
 		prefix + "sasl.jaas.config=com.acme.TokenModule required;",
 		prefix + "sasl.jaas.config=",

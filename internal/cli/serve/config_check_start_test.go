@@ -70,7 +70,10 @@ func newBench(t *testing.T) *bench {
 
 func clearVariables(t *testing.T) {
 	for _, name := range config.VariableNames() {
-		t.Setenv(name, "")
+		t.Setenv(name, "") // restores it afterwards
+		if err := os.Unsetenv(name); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// maxToken limits the size of a JWT, which is parsed before its sender is known. Identity providers
+// MaxToken limits the size of a JWT, which is parsed before its sender is known. Identity providers
 // keep tokens below the 8 to 16 KB that HTTP servers allow for headers.
-const maxToken = 64 << 10
+const MaxToken = 64 << 10
 
 var errNoJWT = errors.New("the token is not a JWT")
 
@@ -25,7 +25,7 @@ type Claims map[string]any
 func ParseClaims(token string) (Claims, error) { return parsePart(token, 1) }
 
 func parsePart(token string, part int) (Claims, error) {
-	if len(token) > maxToken || strings.Count(token, ".") != 2 {
+	if len(token) > MaxToken || strings.Count(token, ".") != 2 {
 		return nil, errNoJWT
 	}
 	var c Claims
@@ -109,14 +109,23 @@ func (v *SignedTokens) Validate(now time.Time, token string) (Identity, error) {
 	return claims.identity(now, v.Subject, "nbf", v.Skew, "sasl.oauthbearer.clock.skew.seconds")
 }
 
-// verify returns the claims of a token that the provider has signed.
-func (v *SignedTokens) verify(token string) (Claims, error) {
-	if len(token) > maxToken {
+// ParseSigned parses a JWT that has one signature by a private key. It verifies nothing.
+func ParseSigned(token string) (*jose.JSONWebSignature, error) {
+	if len(token) > MaxToken {
 		return nil, errNoJWT
 	}
 	signed, err := jose.ParseSignedCompact(token, signatures)
 	if err != nil {
 		return nil, errors.New("the token is not a JWT with an RSA, ECDSA or EdDSA signature")
+	}
+	return signed, nil
+}
+
+// verify returns the claims of a token that the provider has signed.
+func (v *SignedTokens) verify(token string) (Claims, error) {
+	signed, err := ParseSigned(token)
+	if err != nil {
+		return nil, err
 	}
 	header := signed.Signatures[0].Header
 	for _, key := range v.Keys(header.KeyID) {

@@ -62,12 +62,12 @@ func (p Properties) check(build func(Properties) error) []error {
 func (p Properties) Weakness() (text, fix string) {
 	options, err := p.options()
 	switch ignored := strimziOptions(options); {
-	case p.Mechanism != oauth || err != nil:
+	case p.Mechanism != oauth || err != nil || p.namesStrimzi(serverHandlerKey):
 	case !p.wantsSignatures():
 		return "OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user", "In production, " + config.VerifyTokens
 	case ignored != "":
-		return "the JAAS options " + ignored + " have no effect, so the checks and user names that they ask for don't apply",
-			"Use the sasl.oauthbearer.* keys instead. They check the issuer and the audience, and take the user from sasl.oauthbearer.sub.claim.name."
+		return "the JAAS options " + ignored + " have no effect on this listener, so the checks and user names that they ask for don't apply",
+			"Name " + config.StrimziValidator + " as the handler, or use the sasl.oauthbearer.* keys instead. They check the issuer and the audience, and take the user from sasl.oauthbearer.sub.claim.name."
 	}
 	return "", ""
 }

@@ -27,7 +27,10 @@ const (
 // keySet caches the public keys of an identity provider (RFC 7517).
 type keySet struct {
 	from   *endpoint
+	login  func() (string, error) // returns the header Authorization; may be nil
 	maxAge time.Duration
+	expiry time.Duration // the age at which the keys are no longer used; 0 means never
+	pause  time.Duration // see keysPause
 	log    *slog.Logger
 
 	mu       sync.Mutex // guards the fields below
@@ -40,7 +43,7 @@ type keySet struct {
 }
 
 func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, error) {
-	k := &keySet{log: log.With("listener", p.Listener)}
+	k := &keySet{pause: keysPause, log: log.With("listener", p.Listener)}
 	var err error
 	if k.maxAge, err = p.duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", time.Millisecond); err != nil {
 		return nil, err
@@ -62,9 +65,9 @@ func (k *keySet) find(ctx context.Context, now time.Time, id string) []jsonKey {
 		if err := k.fetch(ctx, now); err != nil && k.endPause(now) {
 			k.warn(err)
 		}
-		return k.cached(id)
+		return k.cached(now, id)
 	}
-	known := len(k.cached(id)) > 0
+	known := len(k.cached(now, id)) > 0
 	done, started := k.refresh(ctx, now, known)
 	switch {
 	case !known && done != nil:
@@ -75,12 +78,15 @@ func (k *keySet) find(ctx context.Context, now time.Time, id string) []jsonKey {
 		case <-time.After(keysPatience):
 		}
 	}
-	return k.cached(id)
+	return k.cached(now, id)
 }
 
-func (k *keySet) cached(id string) []jsonKey {
+func (k *keySet) cached(now time.Time, id string) []jsonKey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.expiry > 0 && now.Sub(k.fetched) >= k.expiry {
+		return nil
+	}
 	return slices.DeleteFunc(slices.Clone(k.keys), func(key jsonKey) bool { return id != "" && key.KeyID != id })
 }
 
@@ -88,7 +94,7 @@ func (k *keySet) cached(id string) []jsonKey {
 func (k *keySet) endPause(now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if now.Sub(k.tried) < keysPause {
+	if now.Sub(k.tried) < k.pause {
 		return false
 	}
 	k.tried = now
@@ -99,7 +105,7 @@ func (k *keySet) endPause(now time.Time) bool {
 func (k *keySet) refresh(ctx context.Context, now time.Time, known bool) (done chan struct{}, started bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.running != nil || known && now.Sub(k.fetched) < k.maxAge || now.Sub(k.tried) < keysPause {
+	if k.running != nil || known && now.Sub(k.fetched) < k.maxAge || now.Sub(k.tried) < k.pause {
 		return k.running, false
 	}
 	k.running = make(chan struct{})
@@ -120,8 +126,14 @@ func (k *keySet) warn(err error) {
 	k.log.Warn("could not refresh the keys for OAUTHBEARER; using the previous ones", "error", err)
 }
 
-func (k *keySet) fetch(ctx context.Context, now time.Time) error {
-	data, err := k.from.read(ctx, nil, "", "")
+func (k *keySet) fetch(ctx context.Context, now time.Time) (err error) {
+	var q question
+	if k.login != nil {
+		if q.login, err = k.login(); err != nil {
+			return err
+		}
+	}
+	data, err := k.from.ask(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -144,7 +156,7 @@ func (k *keySet) parse(data []byte) (keys []jsonKey, err error) {
 	var set struct{ Keys []map[string]any }
 	_ = json.Unmarshal(config.DecodeText(data), &set) // an entry that is no object must not hide the others
 	if set.Keys == nil {
-		return nil, fmt.Errorf("%s: %s is not a JSON Web Key Set", keysKey, k.from.url.Redacted())
+		return nil, fmt.Errorf("%s: %s is not a JSON Web Key Set", k.from.key, k.from.url.Redacted())
 	}
 	for _, fields := range set.Keys {
 		if key, err := parseKey(fields); err != nil {

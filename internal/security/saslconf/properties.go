@@ -22,7 +22,7 @@ type Properties struct {
 	// Get returns the value of a property, or "" if it is not set and has no default.
 	Get func(key string) string
 	// Trusted reports whether a URL may be read although it isn't in Kafka's list of allowed URLs.
-	// nil trusts all of them.
+	// It is also asked about a JAAS entry that contains URLs. nil trusts all of them.
 	Trusted func(url string) bool
 
 	offline bool // don't ask the identity provider for its keys
@@ -66,7 +66,7 @@ func (p Properties) class(key string) string {
 func (p Properties) checkClasses(keys ...string) error {
 	for _, key := range keys {
 		name := p.Get(key)
-		if name != "" && (!strings.HasPrefix(name, kafkaPackage) || !slices.Contains(strings.Fields(builtIn[key]), p.class(key))) {
+		if name != "" && !p.namesStrimzi(key) && (!strings.HasPrefix(name, kafkaPackage) || !slices.Contains(strings.Fields(builtIn[key]), p.class(key))) {
 			return &PluginError{key, name, p.Mechanism}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,10 +23,23 @@ import (
 
 // endpoint is a URL of an identity provider, or a file that stands in for it.
 type endpoint struct {
-	key     string // the property with the URL
-	url     *url.URL
-	jaasKey string            // the property with the login module
-	tls     *tlsconf.Settings // nil for a file
+	key      string // the property with the URL
+	url      *url.URL
+	jaasKey  string            // the property with the login module
+	tls      *tlsconf.Settings // nil for a file
+	noAccept bool              // leave out the header Accept, which some providers refuse
+}
+
+// question is a request to an endpoint.
+type question struct {
+	form  url.Values // posted, unless it is nil
+	login string     // the header Authorization, or ""
+	// secret is hidden where an error quotes the provider's reason. Without it, nothing is quoted.
+	secret string
+}
+
+func basicLogin(user, password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 }
 
 const (
@@ -43,8 +57,8 @@ func (p Properties) endpoint(key string) (*endpoint, error) {
 	if err != nil || !slices.Contains([]string{"http", "https", "file"}, u.Scheme) {
 		return nil, fmt.Errorf("%s must be a URL that has the scheme http, https or file", key)
 	}
-	if p.Trusted != nil && !p.Trusted(text) && !slices.Contains(strings.Split(tlsconf.JavaOption(allowedURLs), ","), text) {
-		return nil, fmt.Errorf("%s: %s is not allowed in a dynamic config; add it to -D%s in KAFKA_OPTS", key, u.Redacted(), allowedURLs)
+	if !p.allows(text) {
+		return nil, notAllowed(key, u.Redacted())
 	}
 	e := &endpoint{key: key, url: u, jaasKey: p.jaasKey()}
 	if e.isFile() {
@@ -66,6 +80,16 @@ func (p Properties) endpoint(key string) (*endpoint, error) {
 	return e, nil
 }
 
+// allows reports whether a URL may be read.
+func (p Properties) allows(url string) bool {
+	dynamic := p.Trusted != nil && !p.Trusted(url)
+	return !dynamic || slices.Contains(strings.Split(tlsconf.JavaOption(allowedURLs), ","), url)
+}
+
+func notAllowed(key, url string) error {
+	return fmt.Errorf("%s: %s is not allowed in a dynamic config; add it to -D%s in KAFKA_OPTS", key, url, allowedURLs)
+}
+
 func (e *endpoint) isFile() bool { return e.url.Scheme == "file" }
 
 // where says which settings configure HTTPS, because those of the listener don't.
@@ -74,11 +98,18 @@ func (e *endpoint) where() string {
 }
 
 // read returns the endpoint's document. If form is not nil, read posts it as the given user.
-func (e *endpoint) read(ctx context.Context, form url.Values, user, password string) (data []byte, err error) {
+func (e *endpoint) read(ctx context.Context, form url.Values, user, password string) ([]byte, error) {
+	if form == nil {
+		return e.ask(ctx, question{})
+	}
+	return e.ask(ctx, question{form, basicLogin(user, password), password})
+}
+
+func (e *endpoint) ask(ctx context.Context, q question) (data []byte, err error) {
 	if e.isFile() {
 		data, err = readFile(cmp.Or(e.url.Path, e.url.Opaque))
 	} else {
-		data, err = e.request(ctx, form, user, password)
+		data, err = e.request(ctx, q)
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		err = fmt.Errorf("%w; %s", err, e.where())
@@ -100,41 +131,45 @@ func readFile(path string) ([]byte, error) {
 
 // request follows redirects itself, because each host needs its own TLS configuration. Like Java,
 // it never goes from https to http. It never sends a secret to another URL than the configured one.
-func (e *endpoint) request(ctx context.Context, form url.Values, user, password string) ([]byte, error) {
+func (e *endpoint) request(ctx context.Context, q question) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
 	for u, redirects := e.url, 0; ; redirects++ {
-		resp, data, err := e.exchange(ctx, u, form, user, password)
+		resp, data, err := e.exchange(ctx, u, q)
 		if err != nil || resp.StatusCode/100 == 2 {
 			return data, err
 		}
 		failure := &statusError{status: resp.StatusCode, text: fmt.Sprintf("%s responded with HTTP status %d", u.Redacted(), resp.StatusCode)}
 		next, err := resp.Location()
 		if err != nil || resp.StatusCode/100 != 3 {
-			if form != nil {
-				failure.text += reason(data, password)
+			if q.secret != "" {
+				failure.text += reason(data, q.secret)
 			}
 			return nil, failure
 		}
-		if form != nil || redirects == maxRedirects || next.Scheme != u.Scheme && next.Scheme != "https" {
+		if q.form != nil || redirects == maxRedirects || next.Scheme != u.Scheme && next.Scheme != "https" {
 			failure.text += fmt.Sprintf(" and redirects to %.200s; configure the final URL", next.Redacted())
 			return nil, failure
 		}
-		u = next
+		u, q.login = next, ""
 	}
 }
 
 // exchange sends one request, and returns the response with its body.
-func (e *endpoint) exchange(ctx context.Context, u *url.URL, form url.Values, user, password string) (*http.Response, []byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), strings.NewReader(form.Encode()))
+func (e *endpoint) exchange(ctx context.Context, u *url.URL, q question) (*http.Response, []byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), strings.NewReader(q.form.Encode()))
 	if err != nil {
 		return nil, nil, err
 	}
-	req.Header.Set("Accept", "application/json")
-	if form != nil {
+	if !e.noAccept {
+		req.Header.Set("Accept", "application/json")
+	}
+	if q.login != "" {
+		req.Header.Set("Authorization", q.login)
+	}
+	if q.form != nil {
 		req.Method = http.MethodPost
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		req.SetBasicAuth(user, password)
 	}
 	client := http.Client{
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: e.tls.Client(u.Hostname()), DisableKeepAlives: true},

@@ -5,12 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/kerberos"
 	"github.com/highwater/highwater/internal/security/sasl"
 )
@@ -24,6 +22,10 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 		return sasl.Mechanism{}, err
 	}
 	m := sasl.Mechanism{Name: p.Mechanism, MaxSession: session}
+	if p.namesStrimzi(serverHandlerKey) {
+		m.Begin, err = p.strimziServer(ctx, options, log)
+		return m, err
+	}
 	switch p.Mechanism {
 	case plain:
 		users := sasl.Plain(withPrefix(options, "user_"))
@@ -45,7 +47,7 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 // wantsSignatures reports whether any setting suggests that the operator expects signed tokens.
 func (p Properties) wantsSignatures() bool {
 	handler := p.class("sasl.server.callback.handler.class")
-	return handler != unsignedHandler &&
+	return p.namesStrimzi(serverHandlerKey) || handler != unsignedHandler &&
 		(handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator")
 }
 
@@ -62,8 +64,8 @@ func (p Properties) validator(ctx context.Context, options map[string]string, lo
 		}
 		return p.signedTokens(ctx, log)
 	}
-	if names := strimziOptions(options); names != "" && p.class("sasl.server.callback.handler.class") != unsignedHandler {
-		return nil, fmt.Errorf("only Strimzi's plug-in reads the JAAS options %s, so anyone could log in with an unsigned token; %s", names, config.VerifyTokens)
+	if err := p.checkStrimziLeftovers(options); err != nil {
+		return nil, err
 	}
 	log.Warn("OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user; set "+keysKey+" in production", "listener", p.Listener)
 	const skewOption = "unsecuredValidatorAllowableClockSkewMs"

@@ -30,6 +30,8 @@ func (p Properties) oauthClient(options map[string]string) (franz.Mechanism, err
 	newSource, prefix := unsignedTokens, "unsecuredLoginExtension_"
 	if handler := p.class("sasl.login.callback.handler.class"); handler == "OAuthBearerLoginCallbackHandler" || handler == "" && p.Get(tokenKey) != "" {
 		newSource, prefix = p.providerTokens, "extension_"
+	} else if p.namesStrimzi(loginHandlerKey) {
+		newSource, prefix = p.strimziTokens, "oauth.sasl.extension."
 	}
 	source, err := newSource(options)
 	if err != nil {
@@ -91,17 +93,7 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 		return nil, err
 	}
 	if from.isFile() {
-		return func(ctx context.Context, _ time.Time) (string, error) {
-			data, err := from.read(ctx, nil, "", "")
-			if err != nil {
-				return "", err
-			}
-			token := strings.TrimSpace(string(config.DecodeText(data)))
-			if _, err := sasl.ParseClaims(token); err != nil { // never send another kind of file
-				return "", fmt.Errorf("%s: %w", tokenKey, err)
-			}
-			return token, nil
-		}, nil
+		return fileTokens(from), nil
 	}
 	id := cmp.Or(p.Get("sasl.oauthbearer.client.credentials.client.id"), options["clientId"])
 	secret := cmp.Or(p.Get("sasl.oauthbearer.client.credentials.client.secret"), options["clientSecret"])
@@ -129,6 +121,21 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 		}
 		return resp.Token, nil
 	}), nil
+}
+
+// fileTokens reads a JWT from a file for each login.
+func fileTokens(from *endpoint) tokenSource {
+	return func(ctx context.Context, _ time.Time) (string, error) {
+		data, err := from.read(ctx, nil, "", "")
+		if err != nil {
+			return "", err
+		}
+		token := strings.TrimSpace(string(config.DecodeText(data)))
+		if _, err := sasl.ParseClaims(token); err != nil { // never send another kind of file
+			return "", fmt.Errorf("%s: %w", from.key, err)
+		}
+		return token, nil
+	}
 }
 
 // cachedTokens reuses a token for 80% of its lifetime, which is Kafka's default. While the provider

@@ -7,7 +7,7 @@ import "strings"
 // password.
 func (p Properties) User() (name string, listed bool) {
 	options, err := p.options()
-	if err != nil || !p.UsesPassword() {
+	if err != nil || !p.UsesPassword() || p.namesStrimzi(serverHandlerKey) {
 		return "", true
 	}
 	name = options["username"]
@@ -25,7 +25,7 @@ func (p Properties) Password() (user, password string) {
 func (p Properties) Refuses(client Properties) string {
 	for _, side := range []Properties{p, client} {
 		// The JAAS file and the variables of another node are unknown here.
-		if entry := side.Get("sasl.jaas.config"); side.Mechanism != plain || entry == "" || strings.Contains(entry, "${") {
+		if entry := side.Get("sasl.jaas.config"); side.Mechanism != plain || p.namesStrimzi(serverHandlerKey) || entry == "" || strings.Contains(entry, "${") {
 			return ""
 		}
 	}
