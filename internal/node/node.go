@@ -125,6 +125,10 @@ func (n *Node) steps() []step {
 		add("recover logs", n.recoverLogs, n.stopLogs)
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	}
+	if n.static.IsBroker && n.static.ReportsToCruiseControl() {
+		start, stop := n.monitor.CruiseControl(n.log)
+		add("report to Cruise Control", start, stop)
+	}
 	// This comes last, so that a start that is refused leaves no reserve file.
 	add("watch free space", n.dirs.startSpaceMonitor, n.dirs.stopSpaceMonitor)
 	return s

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/observe/otlp"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -405,6 +406,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 		r.Add(f)
 	}
 	r.Add(k.run(r.RolesValid())...)
+	r.Add(monitor.CheckCruiseControl(c)...)
 	if c.Migrates() {
 		for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
 			r.Ignore(key)
