@@ -34,7 +34,7 @@ import (
 	"github.com/highwater/highwater/internal/transport/server"
 )
 
-// Monitor is a node's HTTP listener and its agents' ports. If none is configured, it serves nothing.
+// Monitor is a node's HTTP listener and its agents' ports. Each one is optional.
 type Monitor struct {
 	id       kafka.BrokerID
 	static   *config.Broker
