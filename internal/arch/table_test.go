@@ -129,7 +129,7 @@ var packages = []row{
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
-	{"internal/node/strimzi", live, "internal/node"},
+	{"internal/node/strimzi", live, "internal/observe/monitor"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},
 	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},

@@ -79,3 +79,15 @@ func (m *clientMetrics) stop(ctx context.Context) error {
 
 // HTTPAddr returns the address of the HTTP listener, or "" if there is none.
 func (n *Node) HTTPAddr() string { return n.monitor.Addr() }
+
+func progressOf(b *brokerSide, dirs *logDirs) (p monitor.Progress) {
+	if b == nil {
+		return p
+	}
+	p.State, _ = b.uplink.State()
+	for _, d := range dirs.forPartitions() {
+		p.LogsToRecover += d.LogsToRecover.Load()
+		p.SegmentsToRecover += d.SegmentsToRecover.Load()
+	}
+	return p
+}

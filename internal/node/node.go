@@ -31,7 +31,7 @@ type Options struct {
 	Loggers *logging.Loggers
 	// Following, if not nil, is called during the start, once the node follows the metadata log and
 	// a controller answers requests. Its argument may be called at any later time.
-	Following func(progress func() Progress)
+	Following func(progress func() monitor.Progress)
 	// OpenFiles limits how many file descriptors the logs keep open. 0 means 1024. See FilesOf.
 	OpenFiles int
 	// Dial, if not nil, makes the connections to other nodes.

@@ -146,7 +146,7 @@ func (n *Node) startMetadata(context.Context) error {
 		},
 	})
 	if n.opts.Following != nil {
-		n.opts.Following(func() Progress { return progressOf(n.broker, n.dirs) })
+		n.opts.Following(func() monitor.Progress { return progressOf(n.broker, n.dirs) })
 	}
 	go func() {
 		select {

@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -147,7 +148,7 @@ type runOptions struct {
 	network *cut.Network         // nil without CutByInput
 	started func(*config.Broker) // may be nil
 	// following is node.Options.Following.
-	following func(func() node.Progress)
+	following func(func() monitor.Progress)
 }
 
 // RunNode runs a node like server-start, and calls started once it accepts requests.

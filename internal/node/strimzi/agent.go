@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
-	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/observe/monitor"
 )
 
 // The addresses of Strimzi's agent.
@@ -32,13 +32,13 @@ const (
 type Agent struct {
 	Broker bool // the node has the broker role
 
-	progress atomic.Pointer[func() node.Progress]
+	progress atomic.Pointer[func() monitor.Progress]
 	servers  []*http.Server
 	serving  sync.WaitGroup
 }
 
 // Following is node.Options.Following.
-func (a *Agent) Following(progress func() node.Progress) { a.progress.Store(&progress) }
+func (a *Agent) Following(progress func() monitor.Progress) { a.progress.Store(&progress) }
 
 // Listen serves an address, and returns it with its port. secure may be nil.
 func (a *Agent) Listen(address string, secure *tls.Config) (string, error) {
@@ -96,7 +96,7 @@ func (a *Agent) brokerState(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this node is not a broker", http.StatusNotFound)
 		return
 	}
-	var p node.Progress
+	var p monitor.Progress
 	if progress := a.progress.Load(); progress != nil {
 		p = (*progress)()
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
-	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
@@ -28,14 +28,14 @@ func get(url string, secure *tls.Config) string {
 }
 
 func TestAnswers(t *testing.T) {
-	f := func(broker bool, p *node.Progress, ready, state string) {
+	f := func(broker bool, p *monitor.Progress, ready, state string) {
 		t.Helper()
 		a := &Agent{Broker: broker}
 		defer a.Close()
 		address, err := a.Listen("127.0.0.1:0", nil)
 		must(t, err)
 		if p != nil {
-			a.Following(func() node.Progress { return *p })
+			a.Following(func() monitor.Progress { return *p })
 		}
 		for path, want := range map[string]string{"/v1/ready/": ready, "/v1/broker-state/": state} {
 			if got := get("http://"+address+path, nil); !strings.HasPrefix(got, want) {
@@ -44,12 +44,12 @@ func TestAnswers(t *testing.T) {
 		}
 	}
 	f(false, nil, "503", "404")
-	f(false, &node.Progress{}, "204", "404")
+	f(false, &monitor.Progress{}, "204", "404")
 	f(true, nil, "503", `200 {"brokerState":0}`)
-	f(true, &node.Progress{State: lifecycle.Recovery, LogsToRecover: 4, SegmentsToRecover: 9}, "503",
+	f(true, &monitor.Progress{State: lifecycle.Recovery, LogsToRecover: 4, SegmentsToRecover: 9}, "503",
 		`200 {"brokerState":2,"recoveryState":{"remainingLogsToRecover":4,"remainingSegmentsToRecover":9}}`)
-	f(true, &node.Progress{State: lifecycle.Running}, "204", `200 {"brokerState":3}`)
-	f(true, &node.Progress{State: lifecycle.PendingControlledShutdown}, "204", `200 {"brokerState":6}`)
+	f(true, &monitor.Progress{State: lifecycle.Running}, "204", `200 {"brokerState":3}`)
+	f(true, &monitor.Progress{State: lifecycle.PendingControlledShutdown}, "204", `200 {"brokerState":6}`)
 }
 
 func TestWhoMayAsk(t *testing.T) {
