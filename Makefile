@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters rule-files extremes security containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters rule-files extremes security oauth containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -135,6 +135,9 @@ extremes: ## a million requests with extreme values, and lists of 200,000 elemen
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
+
+oauth: ## asks Strimzi's OAuth library in Kafka again for its verdicts on tokens, and compares Highwater's
+	$(long) ./test/security -run StrimziOAuth -record-oauth
 
 containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
 	$(long) ./test/containers -campaign
