@@ -38,12 +38,13 @@ const (
 
 var requestNames = [...]string{"Produce", "FetchConsumer", "FetchFollower"}
 
-// traffic contains the IDs of each counter's rate.
+// traffic contains the IDs of each counter's rate. Kafka doesn't count replication by topic. If we
+// reported that, our brokers would seem to send more than Kafka's under the same load.
 var traffic = []struct {
 	counter       replica.Counter
 	broker, topic int
 }{
-	{replica.BytesIn, 0, 2}, {replica.BytesOut, 1, 3}, {replica.ReplicationBytesIn, 6, 11}, {replica.ReplicationBytesOut, 7, 12},
+	{replica.BytesIn, 0, 2}, {replica.BytesOut, 1, 3}, {replica.ReplicationBytesIn, 6, -1}, {replica.ReplicationBytesOut, 7, -1},
 	{replica.Produces, 8, 13}, {replica.Fetches, 9, 14}, {replica.MessagesIn, 10, 15},
 }
 
@@ -118,7 +119,7 @@ func (r *report) addTopics() {
 	}
 	for _, topic := range r.now.replicas.Topics {
 		for _, t := range traffic {
-			if count := topic.Counts[t.counter]; count > 0 {
+			if count := topic.Counts[t.counter]; count > 0 && t.topic >= 0 {
 				r.add(ofTopic, t.topic, kafka.TopicPartition{Topic: topic.Name}, r.rate(before[topic.Name][t.counter], count))
 			}
 		}
