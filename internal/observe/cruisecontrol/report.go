@@ -38,8 +38,8 @@ const (
 
 var requestNames = [...]string{"Produce", "FetchConsumer", "FetchFollower"}
 
-// traffic contains the IDs of each counter's rate. Kafka doesn't count replication by topic. If we
-// reported that, our brokers would seem to send more than Kafka's under the same load.
+// traffic contains the IDs of each counter's rate. As in Kafka, replication has none by topic.
+// Cruise Control derives it from the incoming bytes.
 var traffic = []struct {
 	counter       replica.Counter
 	broker, topic int
