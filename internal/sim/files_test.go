@@ -126,11 +126,3 @@ func TestLostFiles(t *testing.T) {
 	}
 	sweep(t, 30, losing(*kindsFlag, nil), reach...)
 }
-
-// In this seed, a replica that was never compacted loses a segment. The two others were compacted
-// to different offsets, and have a live record in a batch that lacks another.
-func TestRepairKeepsPartialBatch(t *testing.T) {
-	if _, err := losing("", nil)(NewWorld(4897)); err != nil {
-		t.Error(err)
-	}
-}

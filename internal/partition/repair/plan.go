@@ -125,8 +125,9 @@ func (r *Replicas) proves(d Range, all gathered) bool {
 
 // planUnproven implements Plan if no replica is known to have the batches that the range had.
 func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
+	partial := errors.Is(all.err, errPartial)
 	// The later transaction indexes may have been made without batches that the range never had.
-	thinned := r.Compacted || all.transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
+	thinned := r.Compacted || partial || all.transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
 	thinned = thinned || r.Lagging && all.complete() && !slices.Equal(all.Holders, []kafka.BrokerID{r.Leader})
 	if !thinned && r.HasCompactionGaps != nil && (all.Holders != nil || held.holders != nil) {
 		var err error
@@ -147,13 +148,11 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
 		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
-	case held.partial: // gather leaves such a batch out, but its records aren't lost
-		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
 	}
 	p, err := Plan{Verdict: Lost, Lost: all.Lost, Why: all.Why, Fill: all.Fill}, all.err
-	if r.Compacted || thinned && (d.Missing || all.complete()) { // a part could lack its tombstones
+	if !partial && (r.Compacted || thinned && (d.Missing || all.complete())) { // a part could lack its tombstones
 		whole := Span{max(d.First, r.Start), d.End}
 		p.Lost, p.Why, p.Fill, err = []Span{whole}, joined(held.refusals), nothing, r.heldInPart(whole)
 	}
@@ -227,7 +226,6 @@ type holding struct {
 	size     int64            // of the batches of the first holder
 	first    Fill             // the batches of the first holder
 	same     Fill             // the batches that the range had, if a holder has those
-	partial  bool             // a holder has a batch from which a cleaner has removed records
 	refusals []error          // of the others
 	unknown  error            // nil if all refusals are final
 
@@ -251,7 +249,6 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		case same.at == 0:
 			without = append(without, id)
 		default:
-			h.partial = h.partial || same.partial
 			if h.holders = append(h.holders, id); h.first == nil {
 				h.first, h.size = fill, same.at
 			}
@@ -377,16 +374,25 @@ func (r *Replicas) gather(s Span, add func(Batch) error) (holders []kafka.Broker
 	return holders, lost, why, nil
 }
 
+// errPartial says that the best copy of a batch lacks records. The others aren't lost. But a
+// cleaner was at work, so only a replica with the whole range can repair it.
+var errPartial = errors.New("a compacted copy must have all of these offsets")
+
 // complete returns batches without gaps, from the first replica that has one with offset. They lie
 // in [floor, end).
 func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.BrokerID, error) {
 	var answers []error
+	var partial error
 	for _, id := range r.Others {
 		batches, err := r.read(id, offset)
 		n := 0
 		for next := offset; n < len(batches); n++ {
 			b := batches[n]
-			if b.First > next || b.First < floor || b.Last >= end || !b.Full {
+			if b.First > next || b.First < floor || b.Last >= end {
+				break
+			}
+			if !b.Full {
+				partial = fmt.Errorf("broker %d has compacted the batch at offset %d, and %w", id, b.First, errPartial)
 				break
 			}
 			next = b.Last + 1
@@ -399,14 +405,17 @@ func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.Bro
 		}
 		answers = append(answers, err)
 	}
-	if allFinal(answers) {
-		return nil, kafka.NoBroker, final{joined(answers)}
+	if !allFinal(answers) {
+		return nil, kafka.NoBroker, joined(answers)
 	}
-	return nil, kafka.NoBroker, joined(answers)
+	if partial != nil {
+		return nil, kafka.NoBroker, partial
+	}
+	return nil, kafka.NoBroker, final{joined(answers)}
 }
 
 // singleSteps is the number of offsets that resumption tries one by one. Beyond them it bisects,
-// and may miss intact batches between two losses.
+// and may miss intact batches between two damaged ranges of another replica.
 const singleSteps = 64
 
 // resumption returns the first offset after lost that a replica has, or end.
@@ -417,14 +426,20 @@ func (r *Replicas) resumption(lost, end kafka.Offset) (kafka.Offset, error) {
 		if low-lost >= singleSteps {
 			try = low + (high-low)/2
 		}
-		switch batches, _, err := r.complete(low+1, try, end); {
-		case batches != nil:
-			high = batches[0].First
-		case IsFinal(err):
-			low = try
-		default:
-			return 0, err
+		var answers []error
+		for _, id := range r.Others {
+			if batches, err := r.read(id, try); len(batches) == 0 {
+				answers = append(answers, err)
+			} else if batches[0].First > low && batches[0].Last < end {
+				high = min(high, batches[0].First) // it may lie beyond a gap
+			}
 		}
+		if high > try {
+			if low = try; !allFinal(answers) {
+				return 0, joined(answers)
+			}
+		}
+
 	}
 	return high, nil
 }
@@ -435,12 +450,10 @@ type sameAs struct {
 	Range
 	at      int64
 	differs bool
-	partial bool
 	digest  uint64
 }
 
 func (s *sameAs) add(b Batch) {
-	s.partial = s.partial || !b.Full
 	if s.differs = s.differs || s.at+int64(len(b.Bytes)) > s.Size; !s.differs {
 		own := s.Bytes(s.at, len(b.Bytes))
 		s.differs = own == nil || !bytes.Equal(own[b.Body-4:b.Body], b.Bytes[b.Body-4:b.Body]) && !bytes.Equal(own[b.Body:], b.Bytes[b.Body:])

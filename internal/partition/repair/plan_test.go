@@ -63,13 +63,74 @@ func TestWhole(t *testing.T) {
 	}
 }
 
+// heldOffsets has the offset of the only batch that the other replica can read of the range 10 to
+// 899. It was compacted while this log was not, and it is damaged after that batch.
+var heldOffsets = map[string]struct {
+	offset kafka.Offset
+	full   bool
+}{"at the start": {10, false}, "LosePartialBatch": {20, false}, "LoseBatchAfterGap": {200, true}, "far": {200, false}}
+
+func keepsHeld(name string) error {
+	c := heldOffsets[name]
+	r := replicas(func(offset kafka.Offset) Answer {
+		if offset > c.offset {
+			return Answer{Err: kerr.CorruptMessage}
+		}
+		theirs := batches(c.offset)
+		theirs[0].Full = c.full
+		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
+	})
+	for _, thinned := range []bool{false, true} {
+		r.HasCompactionGaps = func() (bool, error) { return thinned, nil }
+		for _, s := range r.Plan(Range{Span: Span{10, 900}, Missing: true}).Lost {
+			if s.First <= c.offset && c.offset < s.End {
+				return fmt.Errorf("%v is lost, but a replica has offset %d", s, c.offset)
+			}
+		}
+	}
+	return nil
+}
+
+func TestHeldBatchIsNoLoss(t *testing.T) {
+	for name := range heldOffsets {
+		if err := keepsHeld(name); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestUnevenCompaction has two replicas that were compacted to different offsets. Both have a live
+// record in a batch that lacks another.
+func TestUnevenCompaction(t *testing.T) {
+	r := replicas(nil)
+	r.Others = []kafka.BrokerID{2, 3}
+	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
+		if from == 2 && offset > 10 {
+			offset = 14
+		}
+		theirs := batches(offset)
+		theirs[0].Full = offset != 10
+		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
+	}
+	if p := r.Plan(Range{Span: Span{10, 14}, Missing: true}); p.Verdict != Replace || p.Lost != nil {
+		t.Errorf("got verdict %d (%v), and %v is lost", p.Verdict, p.Why, p.Lost)
+	}
+}
+
 func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
 		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `a.Next; c.Next < end {`, `a.Next; false {`}}},
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
-	}, refuses)
+		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/plan.go", `if partial != nil {`, `if false {`}}},
+		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/plan.go", `batches[0].First > low &&`, `batches[0].First > low && batches[0].First <= try &&`}}},
+	}, func(name string, seed uint64) error {
+		if _, ok := heldOffsets[name]; ok {
+			return keepsHeld(name)
+		}
+		return refuses(name, seed)
+	})
 }
 
 // TestLostSpans tests which offsets count as lost if the only other replica is damaged too.
