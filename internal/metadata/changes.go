@@ -32,6 +32,8 @@ type TopicChange struct {
 	Name    string
 	Created bool // all its partitions are new
 	Deleted bool
+	// Former is set with Created if the previous image had this ID too. It is the name there.
+	Former string
 
 	partitions sortedSet[int32]
 }
@@ -144,14 +146,20 @@ func (c *Changes) Empty() bool {
 }
 
 func (c *Changes) topicCreated(id kafka.TopicID, name string) {
-	writing(&c.topics).Set(keyOf(id), &TopicChange{ID: id, Name: name, Created: true})
+	next := &TopicChange{ID: id, Name: name, Created: true}
+	if t := c.Topic(id); t != nil && t.Deleted {
+		next.Former = t.Name
+	}
+	writing(&c.topics).Set(keyOf(id), next)
 }
 
 func (c *Changes) topicDeleted(id kafka.TopicID, name string) {
 	c.last = nil
 	if t, ok := reading(&c.topics).Get(keyOf(id)); ok && t.Created {
-		writing(&c.topics).Delete(keyOf(id)) // no image has ever contained it
-		return
+		if name = t.Former; name == "" {
+			writing(&c.topics).Delete(keyOf(id)) // no image has ever contained it
+			return
+		}
 	}
 	writing(&c.topics).Set(keyOf(id), &TopicChange{ID: id, Name: name, Deleted: true})
 }
@@ -176,6 +184,9 @@ func (c *Changes) add(later *Changes) {
 	reading(&later.topics).Scan(func(_ idKey, t *TopicChange) bool {
 		switch {
 		case t.Created:
+			if t.Former != "" {
+				c.topicDeleted(t.ID, t.Former)
+			}
 			c.topicCreated(t.ID, t.Name)
 		case t.Deleted:
 			c.topicDeleted(t.ID, t.Name)

@@ -25,6 +25,9 @@ var (
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
+	KeptTopics      = field("AlterReplicaLogDirs", 18584)
+	Undelete        = field("AlterPartitionReassignments", 18584)
+	KeptOutcome     = field("AlterPartition", 18584)
 )
 
 // Names with a special meaning in Kafka's own fields.
