@@ -8,7 +8,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -32,6 +34,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	cordons := b.Image().MetadataVersion().Facts().CordonedLogDirsSupported
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
+	if s := safeguard.StatusOf(b.Image()); s.On != nil {
+		extension.Safeguards.SetJSON(&resp.UnknownTags, s)
+	}
 	for _, d := range b.Replicas().LogDirs(want) {
 		rd := kmsg.NewDescribeLogDirsResponseDir()
 		rd.Dir = d.Name

@@ -19,6 +19,8 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
 			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
 			"During highwater roll, a broker waits at least 1200 ms without this key."},
+	{Name: "highwater.deleted.topics.retention.ms", Type: Long, Default: "-1", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "How long the logs of a deleted topic are kept for highwater undelete. With -1 or 0 they are not. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},
@@ -34,6 +36,8 @@ var ownBrokerKeys = []*Key{
 			"It then serves only /livez, /readyz and /metrics, to anybody. Metrics contain the names of topics and groups."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
+	{Name: "highwater.leader.racks", Type: List, Default: "", Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "Leaders stay in these racks, in this order, while a replica there is in sync. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.log.dir.reserve.bytes", Type: Long, Default: "-1", Check: between(-1, 1<<50), Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The free space below which a log directory is full and refuses producers' records. The rest is kept for offsets, transactions and metadata. " +
 			"-1 means 1/32 of the disk, but at least 8 MiB and at most 1 GiB. With 0, a directory is full only when a write fails."},
@@ -43,6 +47,10 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.metadata.backup.dir", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "An existing directory, on another disk or host, in which this node keeps a copy of its newest metadata snapshot " +
 			"for highwater quorum-recover. Nodes can share it. Empty means no backup."},
+	{Name: "highwater.min.insync.racks", Type: Int, Default: "1", Check: atLeast(1), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "A record is committed only when in-sync replicas in so many racks have it, or in all of the partition's racks. Set it only as the cluster's dynamic default."},
+	{Name: "highwater.protected.topics", Type: List, Default: "", Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "Topics whose name matches one of these patterns can't be deleted. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
 			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
@@ -54,6 +62,8 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "The brokers for which a recovered quorum doesn't wait. Only the cluster's dynamic default counts, and it is removed when the recovery ends."},
 	{Name: "highwater.recovery.waiting.for", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Set by the controller, and not by hand: the brokers for which a recovered quorum still waits."},
+	{Name: "highwater.replace.lost.brokers.after.ms", Type: Long, Default: "-1", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "When a broker has been away for so long, its replicas are rebuilt on others. With -1 or 0 they are not. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.scrub.bytes.per.second", Type: Long, Default: "10485760", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The rate at which the scrub reads each log directory."},
 	{Name: "highwater.scrub.interval.ms", Type: Long, Default: "604800000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Ours: true,

@@ -516,6 +516,11 @@ func (b *Broker) HighwaterControlledShutdownLinger() time.Duration {
 	return millis(b.value("highwater.controlled.shutdown.linger.ms").Int)
 }
 
+// HighwaterDeletedTopicsRetention returns highwater.deleted.topics.retention.ms.
+func (b *Broker) HighwaterDeletedTopicsRetention() time.Duration {
+	return millis(b.value("highwater.deleted.topics.retention.ms").Int)
+}
+
 // HighwaterFailureDetectionEnable returns highwater.failure.detection.enable.
 func (b *Broker) HighwaterFailureDetectionEnable() bool {
 	return b.value("highwater.failure.detection.enable").Bool
@@ -524,6 +529,11 @@ func (b *Broker) HighwaterFailureDetectionEnable() bool {
 // HighwaterFailureDetectionSilence returns highwater.failure.detection.silence.ms.
 func (b *Broker) HighwaterFailureDetectionSilence() time.Duration {
 	return millis(b.value("highwater.failure.detection.silence.ms").Int)
+}
+
+// HighwaterLeaderRacks returns highwater.leader.racks.
+func (b *Broker) HighwaterLeaderRacks() []string {
+	return b.value("highwater.leader.racks").List
 }
 
 // HighwaterLogDirReserveBytes returns highwater.log.dir.reserve.bytes.
@@ -539,6 +549,16 @@ func (b *Broker) HighwaterLogWritebackBytes() int {
 // HighwaterMetadataBackupDir returns highwater.metadata.backup.dir.
 func (b *Broker) HighwaterMetadataBackupDir() string {
 	return b.value("highwater.metadata.backup.dir").Str
+}
+
+// HighwaterMinInsyncRacks returns highwater.min.insync.racks.
+func (b *Broker) HighwaterMinInsyncRacks() int {
+	return int(b.value("highwater.min.insync.racks").Int)
+}
+
+// HighwaterProtectedTopics returns highwater.protected.topics.
+func (b *Broker) HighwaterProtectedTopics() []string {
+	return b.value("highwater.protected.topics").List
 }
 
 // HighwaterQuorumAwaitAllVoters returns highwater.quorum.await.all.voters.ms.
@@ -564,6 +584,11 @@ func (b *Broker) HighwaterRecoveryLostBrokers() []string {
 // HighwaterRecoveryWaitingFor returns highwater.recovery.waiting.for.
 func (b *Broker) HighwaterRecoveryWaitingFor() []string {
 	return b.value("highwater.recovery.waiting.for").List
+}
+
+// HighwaterReplaceLostBrokersAfter returns highwater.replace.lost.brokers.after.ms.
+func (b *Broker) HighwaterReplaceLostBrokersAfter() time.Duration {
+	return millis(b.value("highwater.replace.lost.brokers.after.ms").Int)
 }
 
 // HighwaterScrubBytesPerSecond returns highwater.scrub.bytes.per.second.

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
@@ -123,7 +124,7 @@ func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range supportedFeatures(n.static.UnstableFeatureVersionsEnable()) {
+	for _, f := range append(supportedFeatures(n.static.UnstableFeatureVersionsEnable()), safeguard.Feature) {
 		rf := kmsg.NewControllerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)

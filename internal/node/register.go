@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -33,7 +34,7 @@ func (n *Node) createUplink(context.Context) error {
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range supportedFeatures(c.UnstableFeatureVersionsEnable()) {
+	for _, f := range append(supportedFeatures(c.UnstableFeatureVersionsEnable()), safeguard.Feature) {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)

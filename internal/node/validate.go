@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/observe/otlp"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -71,6 +72,11 @@ func validate(c *config.Broker, disk vfs.FS) []refusal {
 	if c.Migrates() {
 		_, _, err := migrationSettings(c)
 		v.add("", err)
+	}
+	for _, key := range safeguard.Keys {
+		if _, ok := c.Static(key); ok {
+			v.invalid(key, "all nodes must agree on it, so it can't be set in a file", "move it to kafka-configs.sh --alter --entity-type brokers --entity-default --add-config")
+		}
 	}
 	if err := salvage.CheckBackupDir(c.HighwaterMetadataBackupDir(), allDirs(c)); err != nil {
 		v.invalid("highwater.metadata.backup.dir", err.Error(), "")

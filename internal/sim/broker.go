@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -152,6 +153,10 @@ func (b *broker) register() {
 			f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, lo, hi
 			req.Features = append(req.Features, f)
 		}
+	}
+	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: safeguard.Feature.Name, MaxSupportedVersion: safeguard.Feature.Max})
+	if b.n.rack != "" {
+		req.Rack = new(b.n.rack)
 	}
 	if b.watch != nil {
 		liveness.AnnounceDetection(req, b.n.silence(), 1)

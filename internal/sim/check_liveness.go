@@ -207,7 +207,8 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if was.Leader == kafka.NoBroker && was.Incomplete(id) && now.Leader != kafka.NoBroker && now.CleanSince == now.LeaderEpoch {
 			continue // an election among incomplete replicas, after which the others save their tails
 		}
-		if len(now.ISR) < remain || !was.InISR(now.Leader) {
+		have, need := countRacks(c.image, replication.Partition{Replicas: now.Replicas, AddingReplicas: now.Adding}, now.ISR)
+		if len(now.ISR) < remain || have < need || !was.InISR(now.Leader) {
 			w.Fail("L3", "controller %d leaves %s with leader %d and ISR %v of %v; %d must remain", c.b.n.id, topic, now.Leader, now.ISR, was.ISR, remain)
 		}
 		n := cluster.registered(c.image, id)
@@ -263,7 +264,13 @@ func (b *broker) checkDrop(r *replica.Replica, c *replication.ISRChange) {
 	w := b.n.c.w
 	b.n.c.Stats["followers dropped"]++
 	isr, remain := b.isr(r)
-	if len(c.ISR) < remain {
+	var kept []kafka.BrokerID
+	for _, m := range c.ISR {
+		kept = append(kept, m.ID)
+	}
+	var have, need int
+	r.InspectLeader(func(l *replication.Leader) { have, need = countRacks(b.image, l.Partition(), kept) })
+	if len(c.ISR) < remain || have < need {
 		w.Fail("L3", "node %d proposes the ISR %v for %v; %d must remain", b.n.id, c.ISR, r.Partition(), remain)
 	}
 	for _, id := range isr {

@@ -192,6 +192,7 @@ func (k *partitionCheck) look(b *broker) {
 		}
 		if leads && p.leads == epoch && hw > p.highWatermark {
 			k.checkSynced(b, r)
+			k.checkRacks(b, r)
 		}
 		k.checkReaders(b, r)
 		p.highWatermark = hw

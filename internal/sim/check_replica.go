@@ -5,9 +5,11 @@ package sim
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 )
@@ -118,6 +120,36 @@ func (k *partitionCheck) checkSynced(b *broker, r *replica.Replica) {
 	if hw, synced := r.HighWatermark(), r.Log().RecoveryPoint(); k.c.data.cfg.Operations.Synced && hw > synced {
 		k.c.w.Fail("D26", "node %d commits %v up to %d, but has only synced it up to %d", b.n.id, r.Partition(), hw, synced)
 	}
+}
+
+// checkRacks checks that a leader which commits has its ISR in as many racks as its image asks for,
+// or in all of the partition's (G1).
+func (k *partitionCheck) checkRacks(b *broker, r *replica.Replica) {
+	r.InspectLeader(func(l *replication.Leader) {
+		if have, need := countRacks(b.image, l.Partition(), l.ISR()); have < need {
+			k.c.w.Fail("G1", "node %d commits %v with the ISR %v, which is in %d racks of %d", b.n.id, r.Partition(), l.ISR(), have, need)
+		}
+	})
+}
+
+// countRacks counts independently of kafka.RackRule. All simulated brokers have a rack, or none
+// has.
+func countRacks(image *metadata.Image, p replication.Partition, isr []kafka.BrokerID) (have, need int) {
+	text, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, safeguard.MinRacksKey)
+	if text == "" || text == "1" {
+		return 0, 0
+	}
+	count := func(ids []kafka.BrokerID) int {
+		racks := map[string]bool{}
+		for _, id := range ids {
+			if b := image.Broker(id); b != nil && !slices.Contains(p.AddingReplicas, id) {
+				racks[*b.Rack] = true
+			}
+		}
+		return len(racks)
+	}
+	n, _ := strconv.Atoi(text)
+	return count(isr), min(n, count(p.Replicas))
 }
 
 // online reports whether a replica answers requests.

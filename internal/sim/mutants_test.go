@@ -36,6 +36,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range lossMutants() {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
 	}
+	for _, m := range rackMutants {
+		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
+	}
 	for _, m := range rotMutants {
 		add(m.Name, m.Rule, m.Edits, rotted)
 	}

@@ -65,6 +65,8 @@ type DataConfig struct {
 	BusyEvery time.Duration
 	// WithoutELR turns eligible leader replicas off.
 	WithoutELR bool
+	// Assignment, if not nil, has the replicas of each partition.
+	Assignment [][]int32
 
 	Outages    OutagesConfig
 	Operations OperationsConfig
@@ -247,6 +249,10 @@ func (d *partitions) createTopic() {
 	req.TimeoutMillis = 5000
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topicName, int32(d.cfg.Partitions), int16(d.cfg.Replicas)
+	for i, replicas := range d.cfg.Assignment {
+		t.NumPartitions, t.ReplicationFactor = -1, -1
+		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
+	}
 	minISR := fmt.Sprint(d.cfg.MinISR)
 	if d.cfg.Operations.MinISR {
 		minISR = "3"

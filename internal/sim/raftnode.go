@@ -31,6 +31,8 @@ const clusterID = "simulated-cluster-0000"
 
 // raftNode is a machine: a disk and a process that stores a replica of the metadata log on it.
 type raftNode struct {
+	rack string // of its next registration
+
 	crowding
 	c   *RaftCluster
 	id  kafka.BrokerID

@@ -70,6 +70,10 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 	if len(states[clusterview.Offline]) > 0 && !m.recovering {
 		m.Env.Println(clusterview.OfflineAdvice)
 	}
+	for _, n := range x.SafeguardNotices() {
+		found = true
+		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
+	}
 	for _, v := range x.Voters {
 		if !v.Live {
 			found = true

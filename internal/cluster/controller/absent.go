@@ -137,7 +137,7 @@ func (c *Controller) withoutAbsent(t *metadata.Topic, id int32, p *metadata.Part
 	sure := slices.DeleteFunc(slices.Clone(isr), func(b kafka.BrokerID) bool {
 		return absent(b) || !c.mayLead(b, p) || absent(p.Leader) && !slices.Contains(witnesses[p.Leader], b)
 	})
-	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.leaderMinISR(t.Name, p)) {
+	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.leaderMinISR(t.Name, p)) || !c.spans(p, sure) {
 		return nil
 	}
 	ch := c.change(t, id, p)

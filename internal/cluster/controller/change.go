@@ -29,10 +29,11 @@ const noLeaderChange = -2
 //  1. A reassignment is complete when every added replica is in the ISR. If it removes more
 //     replicas than it adds, all remaining replicas must be in the ISR too. The replicas being
 //     removed are then dropped from the replica list and the ISR.
-//  2. With ELR: while the ISR is smaller than min.insync.replicas, a replica that leaves it becomes
-//     eligible, unless its broker went down uncleanly or it is no longer a replica. (Kafka keeps
-//     the latter.) When the ISR is large enough again, the ELR is cleared. A replica also leaves
-//     the ELR as soon as its broker may replace it with an empty one (see dirs.go).
+//  2. With ELR: while the ISR is smaller than min.insync.replicas or lacks a rack (see racks.go), a
+//     replica that leaves it becomes eligible, unless its broker went down uncleanly or it is no
+//     longer a replica. (Kafka keeps the latter.) When the ISR suffices again, the ELR is cleared.
+//     A replica also leaves the ELR as soon as its broker may replace it with an empty one (see
+//     dirs.go).
 //  3. The leader is kept if it is still valid. Otherwise the first valid replica becomes the
 //     leader because the replicas are listed in order of preference. A replica is valid if it is
 //     in the ISR, or in the ELR when the ISR has no whole replica, and if it is online.
@@ -49,10 +50,13 @@ type change struct {
 	facts     *metadata.VersionFacts
 	elr       bool
 	minISR    int
+	racks     kafka.RackRule
 	halted    bool // nothing may change
 	newEpoch  bool // begin a leader epoch even if the leader stays
 	waits     bool // no leader may be elected; see recovery.go
 	migrating bool // brokers may be in ZooKeeper mode
+	// obeys reports whether a broker obeys racks as a leader.
+	obeys func(kafka.BrokerID) bool
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
@@ -91,8 +95,8 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
-		defaultDir: c.defaultDir,
-		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
+		defaultDir: c.defaultDir, racks: c.racks, obeys: c.obeys,
+		replicas: p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).HasBetterPeer },
 		starting: func(b kafka.BrokerID) bool { return c.heart.starting(b) || c.heart.reviving(b, p) },
 		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.owner() == ownerZooKeeper, migrating: img.ZkMigration().Running(),
@@ -142,7 +146,7 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	if r.Leader == noLeaderChange && (b.newEpoch || !containsAll(b.replicas, b.now.Replicas)) {
 		r.Leader = int32(b.now.Leader)
 	}
-	if r.ISR != nil || !b.elr {
+	if r.ISR != nil || !b.elr || b.commits(leader) {
 		b.elrNext = nil
 	}
 	if !slices.Equal(b.elrNext, b.now.ELR) {
@@ -193,7 +197,7 @@ func (b *change) eligible() {
 	if !b.elr {
 		return
 	}
-	if len(b.isr) >= b.minISR {
+	if len(b.isr) >= b.minISR && b.racks.Met(b.replicas, b.adding, b.isr) {
 		b.elrNext = nil
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -57,7 +58,7 @@ func (c *Controller) IncrementalAlterConfigs(x Context, req *kmsg.IncrementalAlt
 		setError(&out.ErrorCode, &out.ErrorMessage, err)
 		resp.Resources = append(resp.Resources, out)
 	})
-	return together(req, records, resp, req.ValidateOnly)
+	return c.beforeLowerRacks(together(req, records, resp, req.ValidateOnly))
 }
 
 // alterEach alters those of the n resources that occur only once in the request and rejects the
@@ -168,7 +169,7 @@ func (c *Controller) AlterConfigs(x Context, req *kmsg.AlterConfigsRequest) Resu
 		setError(&out.ErrorCode, &out.ErrorMessage, err)
 		resp.Resources = append(resp.Resources, out)
 	})
-	return together(req, records, resp, req.ValidateOnly)
+	return c.beforeLowerRacks(together(req, records, resp, req.ValidateOnly))
 }
 
 func (c *Controller) replaceConfigs(x *Context, res metadata.Resource, configs []kmsg.AlterConfigsRequestResourceConfig) ([]Record, error) {
@@ -248,6 +249,10 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 		return err
 	}
 	img := c.Image()
+	others := without(c.opt.QuorumNodes, c.opt.NodeID)
+	if err := safeguard.CheckChange(img, others, res, ch.name, ch.value); err != nil {
+		return err
+	}
 	switch ch.name {
 	case minISRKey:
 		switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -174,6 +175,8 @@ type Controller struct {
 	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
 	// it.
 	topicDefaults []config.Entry
+	// racks is the rule in the image.
+	racks kafka.RackRule
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -183,6 +186,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
+	c.racks = safeguard.RackRule(base)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
 	c.recoverSoon()
@@ -218,18 +222,20 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			c.names.add(x.Name)
 		case *schema.ConfigRecord:
 			if metadata.ResourceType(x.ResourceType) == metadata.ResourceBroker {
-				c.topicDefaults = nil
+				c.topicDefaults, c.racks = nil, safeguard.RackRule(c.Image())
 			}
 			if x.Name == uncleanTopicKey.Name {
 				c.electSoon()
 			}
 		case *schema.RegisterBrokerRecord:
+			c.racks = safeguard.RackRule(c.Image())
 			if !c.heart.starting(kafka.BrokerID(x.BrokerID)) {
 				c.electSoon() // its registration has left the elections for later
 			}
 		case *schema.BrokerRegistrationChangeRecord:
 			c.recoverSoon()
 		case *schema.UnregisterBrokerRecord:
+			c.racks = safeguard.RackRule(c.Image())
 			c.electSoon() // an election may have been waiting for this broker
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -115,6 +116,8 @@ func (c *Controller) updateFeature(name string, level int16, kind int8, others f
 		return nil, refuse("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
 	case level > current && kind != upgradeOnly:
 		return nil, refuse("Can't downgrade to a newer version.")
+	case name == metadata.EligibleLeaderReplicasVersionFeature && level == 0 && c.racks.Min > 1:
+		return nil, refuse("%s=%d needs it. Delete that config first.", safeguard.MinRacksKey, c.racks.Min)
 	}
 	switch name {
 	case metadata.MetadataVersionFeature:

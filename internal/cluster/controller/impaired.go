@@ -75,9 +75,9 @@ func (c *Controller) bypass(t *metadata.Topic, id int32, p *metadata.Partition, 
 	ch := c.change(t, id, p)
 	ch.acceptable = func(o kafka.BrokerID) bool { return o != b && (o == p.Leader || slices.Contains(fit, o)) }
 	switch {
-	case len(fit) >= kafka.SafeISR(minISR):
+	case len(fit) >= kafka.SafeISR(minISR) && c.spans(p, fit):
 		ch.isr = without(p.ISR, b)
-	case b == p.Leader && bad.Full && len(fit) >= max(minISR, 1):
+	case b == p.Leader && bad.Full && len(fit) >= max(minISR, 1) && c.spans(p, fit):
 		// It takes no records anyway. It stays in the ISR until it lags.
 	default:
 		return nil

@@ -154,6 +154,9 @@ func (c *Controller) alterPartition(records []Record, req *kmsg.AlterPartitionRe
 			}
 			return records, kerr.FencedLeaderEpoch
 		}
+		if len(p.ELR) > 0 && !c.spans(&p, p.ISR) {
+			return records, kerr.InvalidUpdateVersion // so the leader waits for the record; see racks.go
+		}
 	}
 	out.LeaderID, out.LeaderEpoch, out.PartitionEpoch = int32(p.Leader), int32(p.LeaderEpoch), int32(p.PartitionEpoch)
 	out.ISR, out.LeaderRecoveryState = kafka.Int32s(p.ISR), int8(p.Recovery)

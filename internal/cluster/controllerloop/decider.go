@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -184,9 +185,13 @@ func (d *Decider) tick(now time.Time) error {
 	return nil
 }
 
-// logChanges logs which brokers can no longer lead partitions and which ones can do so again, and
-// the end of a migration.
+// logChanges logs which brokers can no longer lead partitions and which ones can do so again,
+// which partitions lack a rack, and the end of a migration.
 func (d *Decider) logChanges(records []controller.Record) {
+	if lacking := d.active.LackingRacks(records); lacking != nil {
+		d.log.Warn("partitions are in sync in too few racks, and refuse writes with acks=all", "partitions", len(lacking), "first", lacking[0],
+			"fix", "bring the other rack back, or lower "+safeguard.MinRacksKey)
+	}
 	for _, r := range records {
 		if m, ok := r.Message.(*schema.ZkMigrationStateRecord); ok && metadata.ZkMigration(m.ZkMigrationState) == metadata.PostMigration {
 			d.log.Info("completing the migration; ZooKeeper is no longer kept up to date")

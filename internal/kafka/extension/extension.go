@@ -23,6 +23,7 @@ var (
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
 	FullDir         = field("DescribeLogDirs, directory", 18535)
+	Safeguards      = field("DescribeLogDirs", 18600)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)
@@ -36,6 +37,8 @@ const (
 	// highest level. Controllers store a feature that they don't know, if its lowest level is 0.
 	SilenceFeature = "highwater.silence.ms"
 	MinISRFeature  = "highwater.min.insync.replicas"
+	// SafeguardsFeature says that a broker or controller obeys the settings of package safeguard.
+	SafeguardsFeature = "highwater.safeguards"
 	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
 	DisksRackPrefix = "highwater.disks:"
 	// RollSoftware is the client software name with which ApiVersions announces a restart. Unlike

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -144,6 +145,7 @@ func (s Reader) ReadBrokers(v *View) error {
 		s.Admin.Prefer(answered[:min(len(answered), 2)])
 	}
 	v.merge()
+	v.mergeSafeguards()
 	if again, err := s.readMoves(v); err != nil {
 		return err
 	} else if !reflect.DeepEqual(again, v.Ongoing) {
@@ -203,6 +205,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 		return NeedsACL("Describe", err)
 	}
 	r.Dirs, r.Sizes = dirs.Dirs, map[kafka.TopicPartition]int64{}
+	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	var open, free int64
 	for _, d := range r.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {

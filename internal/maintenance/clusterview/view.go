@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
 // View is a cluster as its brokers and its active controller describe it.
@@ -25,6 +26,8 @@ type View struct {
 	Quorum  *client.QuorumState
 	Ongoing map[kafka.TopicPartition]client.Reassignment
 	Configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
+	// Safeguards is the word of the broker that asks for the most racks.
+	Safeguards safeguard.Status
 	// Incomplete is the reason why no decision may be based on this view, or nil.
 	Incomplete error
 	// hidden is a topic that a broker stores but doesn't describe, or "".
@@ -42,6 +45,8 @@ type Report struct {
 	Metadata *kmsg.MetadataResponse // nil if the broker is fenced or didn't answer
 	Dirs     []kmsg.DescribeLogDirsResponseDir
 	Sizes    map[kafka.TopicPartition]int64
+
+	safeguards safeguard.Status
 }
 
 // Partition returns the state of a partition, if it exists.

@@ -17,6 +17,7 @@ type Cluster struct {
 	Voters []Voter
 	// StaticVoters is true at kraft.version 0, where voters can't be removed.
 	StaticVoters bool
+	Racks        kafka.RackRule
 }
 
 // Broker is a registered broker.
@@ -123,17 +124,22 @@ const (
 	writable
 )
 
-func (p Partition) serviceWith(inSync int) service {
-	switch {
-	case inSync <= 0:
+func (c *Cluster) serviceWith(p Partition, isr []kafka.BrokerID) service {
+	switch inSync := len(isr); {
+	case inSync == 0:
 		return offline
 	case inSync < p.Required():
+		return readable
+	case !c.Racks.Met(p.Replicas, p.Adding, isr):
 		return readable
 	}
 	return writable
 }
 
-func (c *Cluster) service(p Partition) service { return p.serviceWith(len(c.InSync(p))) }
+// LacksRack reports whether a partition's in-sync replicas are in too few racks.
+func (c *Cluster) LacksRack(p Partition) bool { return !c.Racks.Met(p.Replicas, p.Adding, c.InSync(p)) }
+
+func (c *Cluster) service(p Partition) service { return c.serviceWith(p, c.InSync(p)) }
 
 // settled returns a partition after its new replicas have caught up as far as they can.
 func (c *Cluster) settled(p Partition) Partition {

@@ -61,7 +61,7 @@ type trial struct {
 }
 
 func newTrial(c *Cluster) *trial {
-	after := &Cluster{Brokers: slices.Clone(c.Brokers), Partitions: slices.Clone(c.Partitions), Voters: slices.Clone(c.Voters)}
+	after := &Cluster{Brokers: slices.Clone(c.Brokers), Partitions: slices.Clone(c.Partitions), Voters: slices.Clone(c.Voters), Racks: c.Racks}
 	return &trial{before: c, after: after, moved: map[int]bool{}, reasons: []Reason{}}
 }
 
@@ -89,7 +89,11 @@ func (t *trial) checkPartition(i int) {
 	c, p := t.after, t.after.Partitions[i]
 	was, end := t.before.service(t.before.Partitions[i]), c.settled(p)
 	noWrites := func(p Partition, when string) {
-		t.refuseFor(p.ID, NoWrites, "would stop accepting writes%s: in sync %v, min.insync.replicas=%d", when, c.InSync(p), p.MinISR)
+		rule := fmt.Sprintf("min.insync.replicas=%d", p.MinISR)
+		if c.LacksRack(p) {
+			rule += fmt.Sprintf(", highwater.min.insync.racks=%d", c.Racks.Min)
+		}
+		t.refuseFor(p.ID, NoWrites, "would stop accepting writes%s: in sync %v, %s", when, c.InSync(p), rule)
 	}
 	switch now := c.service(p); {
 	case now < was && now == offline:
@@ -127,20 +131,19 @@ func (t *trial) risks() []Risk {
 		var listed []kafka.BrokerID
 		for _, p := range states {
 			isr := c.InSync(p)
-			next := p.serviceWith(len(isr) - 1)
-			if next == p.serviceWith(len(isr)) {
-				continue
-			}
 			for _, id := range without(isr, listed) {
+				next := c.serviceWith(p, without(isr, []kafka.BrokerID{id}))
+				if next == c.serviceWith(p, isr) {
+					continue
+				}
 				r := byNode[id]
 				if next == offline {
 					r.Offline = append(r.Offline, p.ID.String())
 				} else {
 					r.NoWrites = append(r.NoWrites, p.ID.String())
 				}
-				byNode[id] = r
+				byNode[id], listed = r, append(listed, id)
 			}
-			listed = isr
 		}
 	}
 	out := []Risk{}

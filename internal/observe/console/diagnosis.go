@@ -150,6 +150,9 @@ func (d *diagnosis) problems() []problem {
 			all = append(all, problem{Title: fmt.Sprintf("Broker %d needs attention", f.Broker), Causes: f.Lines})
 		}
 	}
+	for _, n := range d.SafeguardNotices() {
+		all = append(all, problem{Title: n.Title, Causes: []string{clusterview.FirstFew(n.Names)}, Advice: n.Advice})
+	}
 	for _, v := range d.Voters {
 		if !v.Live {
 			all = append(all, problem{Title: fmt.Sprintf("Controller %d is not in sync with the active controller %d", v.ID, d.Quorum.LeaderID), Causes: []string{},
@@ -193,6 +196,9 @@ func internal(p kafka.TopicPartition) bool { return strings.HasPrefix(p.Topic, "
 func (d *diagnosis) shortage(p safety.Partition) string {
 	if n := len(d.InSync(p)); n < p.Required() {
 		return fmt.Sprintf("%s has %d of %d replicas in sync, but min.insync.replicas is %d.", p.ID, n, len(p.Replicas), p.MinISR)
+	}
+	if d.LacksRack(p) {
+		return fmt.Sprintf("%s is in sync in the racks %v, but highwater.min.insync.racks is %d.", p.ID, d.Racks.Covered(p.Adding, d.InSync(p)), d.Racks.Min)
 	}
 	return fmt.Sprintf("%s waits for a replica that doesn't answer. Only an active controller can take it out of the ISR.", p.ID)
 }

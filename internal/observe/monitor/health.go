@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe"
 )
 
@@ -85,6 +86,7 @@ func (m *Monitor) health(_ context.Context, query url.Values) (any, bool, error)
 	}
 	note(&v.Problems, "partitions without a leader", c.offline)
 	note(&v.Problems, "partitions below min.insync.replicas", c.underMinISR)
+	note(&v.Problems, "partitions below "+safeguard.MinRacksKey, c.underMinRacks)
 	note(&v.Warnings, "under-replicated partitions", c.underReplicated)
 	note(&v.Warnings, "fenced brokers", c.fenced)
 	note(&v.Warnings, "offline log directories of this node", m.offlineDirs())
@@ -95,8 +97,8 @@ func (m *Monitor) health(_ context.Context, query url.Values) (any, bool, error)
 
 // clusterCounts contains the numbers of brokers and partitions in certain states.
 type clusterCounts struct {
-	active, fenced, shuttingDown                        int64
-	offline, underMinISR, underReplicated, notPreferred int64
+	active, fenced, shuttingDown                                       int64
+	offline, underMinISR, underMinRacks, underReplicated, notPreferred int64
 }
 
 func (m *Monitor) countCluster(image *metadata.Image) (c clusterCounts) {
@@ -105,6 +107,7 @@ func (m *Monitor) countCluster(image *metadata.Image) (c clusterCounts) {
 		c.fenced += oneIf(b.Fenced)
 		c.shuttingDown += oneIf(b.ShuttingDown)
 	}
+	racks := safeguard.RackRule(image)
 	for t := range image.Topics() {
 		minISR := 0 // only looked up if a replica is missing
 		for _, p := range t.Partitions() {
@@ -116,6 +119,7 @@ func (m *Monitor) countCluster(image *metadata.Image) (c clusterCounts) {
 					minISR = m.node.MinISR(image, t.Name)
 				}
 				c.underMinISR += oneIf(len(p.ISR) < minISR)
+				c.underMinRacks += oneIf(!racks.Met(p.Replicas, p.Adding, p.ISR))
 				c.underReplicated += oneIf(len(p.ISR) < len(p.Replicas)-len(p.Adding))
 			}
 		}

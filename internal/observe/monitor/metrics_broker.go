@@ -37,12 +37,13 @@ func (m *Monitor) replicaStats(set *replica.Set) *replica.Stats {
 }
 
 func writeReplicas(w *observe.Writer, s *replica.Stats, minFetchRate float64) {
-	var leaders, underReplicated, underMinISR, atMinISR, reassigning, lag int64
+	var leaders, underReplicated, underMinISR, underMinRacks, atMinISR, reassigning, lag int64
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		leaders += oneIf(p.Leads)
 		underReplicated += oneIf(p.UnderReplicated)
 		underMinISR += oneIf(p.UnderMinISR)
+		underMinRacks += oneIf(p.UnderMinRacks)
 		atMinISR += oneIf(p.AtMinISR)
 		reassigning += oneIf(p.Reassigning)
 		lag = max(lag, p.Lag)
@@ -61,6 +62,7 @@ func writeReplicas(w *observe.Writer, s *replica.Stats, minFetchRate float64) {
 	b, client := w.Beans("kafka.server", "ReplicaFetcherManager"), w.Label("clientId", "Replica")
 	b.Gauge("MaxLag").Int(lag, client)
 	b.Gauge("MinFetchRate").Float(minFetchRate, client)
+	w.Gauge("highwater_under_min_racks_partitions", "Partitions of this leader whose ISR has fewer racks than highwater.min.insync.racks.").Int(underMinRacks)
 	f := w.Gauge("highwater_follower_max_lag", "Most offsets by which a follower is behind this leader in a partition.")
 	for _, id := range slices.Sorted(maps.Keys(s.FollowerLag)) {
 		f.Int(s.FollowerLag[id], w.Label("follower", strconv.Itoa(int(id))))

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe"
 )
 
@@ -132,7 +133,7 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 }
 
 func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) (*safety.Cluster, error) {
-	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0}
+	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0, Racks: safeguard.RackRule(image)}
 	for _, v := range voters {
 		b := image.Broker(v.ID)
 		stopping := b != nil && b.ShuttingDown && !b.Fenced

@@ -146,7 +146,7 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 	r.mu.Lock()
 	if l := r.leader; l != nil && r.move == nil && !l.Pending() {
 		held := slices.ContainsFunc(holders, func(id kafka.BrokerID) bool { return slices.Contains(l.ISR(), id) })
-		spared = held && len(l.ISR()) > l.SafeISR() || stuck && len(l.ISR()) > 1
+		spared = held && l.Suffices(r.set.others(l.ISR())) || stuck && len(l.ISR()) > 1
 	}
 	r.mu.Unlock()
 	if !spared || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
@@ -234,7 +234,7 @@ type Membership struct {
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Alone      bool              // it leads, and no other replica is in sync
 	// OthersMeetMinISR is set if another broker leads, and the others in the ISR meet
-	// min.insync.replicas.
+	// min.insync.replicas. If this one is a member, they must also be in enough racks.
 	OthersMeetMinISR bool
 	// OutOfSync is set if another broker leads, and this one is outside the ISR and the ELR.
 	OutOfSync bool
@@ -254,8 +254,9 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 	}
 	return Membership{
 		Leader: p.Leader, ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
-		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)),
-		OutOfSync:        s.replaceable(&p) && !slices.Contains(p.ELR, id),
+		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)) &&
+			(!p.InISR(id) || s.spans(&p, s.others(p.ISR))),
+		OutOfSync: s.replaceable(&p) && !slices.Contains(p.ELR, id),
 	}
 }
 

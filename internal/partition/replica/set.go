@@ -90,6 +90,7 @@ type Options struct {
 type Set struct {
 	opts        Options
 	image       atomic.Pointer[metadata.Image]
+	racks       atomic.Pointer[kafka.RackRule] // of image
 	dirs        atomic.Pointer[dirList]
 	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
 
@@ -134,7 +135,7 @@ func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
 		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation), incomplete: make(map[*Replica]*incomplete)}
 	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
-	s.image.Store(metadata.Empty())
+	s.setImage(metadata.Empty())
 	return s
 }
 
@@ -251,7 +252,9 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	defer s.noteReplaced()
-	s.image.Store(image)
+	if s.setImage(image) {
+		defer s.applyRacks(now)
+	}
 	s.settleClaims()
 	for c := range changes.Topics() {
 		if c.Deleted {
@@ -292,7 +295,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	s.image.Store(image)
+	s.setImage(image)
 	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
 			if why := s.strayBecause(image, l); why != nil && !s.claimable(l) {
@@ -371,7 +374,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		r.considerPause(&p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
-			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering,
+			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering, Racks: *s.racks.Load(),
 		}
 		if p.Leader == s.opts.ID {
 			if config == nil {

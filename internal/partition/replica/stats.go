@@ -116,6 +116,8 @@ type PartitionStats struct {
 	// As in Kafka, the other fields are zero on a follower.
 	Replicas, InSync                                           int64
 	Leads, UnderReplicated, UnderMinISR, AtMinISR, Reassigning bool
+	// UnderMinRacks implies UnderMinISR, so that existing alerts fire.
+	UnderMinRacks bool
 }
 
 // Stats returns the current state. It holds only one lock at a time.
@@ -181,7 +183,7 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 	} else if !r.mu.TryLock() {
 		if state, ok := r.state(); ok && r.role.Load().leads {
 			minISR := r.set.opts.Config(r.set.Image(), r.partition.Topic).MinISR
-			p.setLeader(len(state.Replicas), len(state.ISR), len(state.Adding), len(state.Removing), minISR)
+			p.setLeader(len(state.Replicas), len(state.ISR), len(state.Adding), len(state.Removing), minISR, r.set.spans(&state, state.ISR))
 		}
 		return p
 	}
@@ -193,7 +195,7 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 		return p
 	}
 	state := r.leader.Partition()
-	p.setLeader(len(state.Replicas), len(state.ISR), len(state.AddingReplicas), len(state.RemovingReplicas), r.minISR)
+	p.setLeader(len(state.Replicas), len(state.ISR), len(state.AddingReplicas), len(state.RemovingReplicas), r.minISR, state.Racks.Met(state.Replicas, state.AddingReplicas, state.ISR))
 	for _, f := range r.leader.Followers() {
 		end := f.EndOffset
 		if end < 0 {
@@ -205,11 +207,12 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 }
 
 // setLeader sets the fields that only a leader has.
-func (p *PartitionStats) setLeader(replicas, inSync, adding, removing, minISR int) {
+func (p *PartitionStats) setLeader(replicas, inSync, adding, removing, minISR int, spans bool) {
 	p.Leads, p.Replicas, p.InSync = true, int64(replicas), int64(inSync)
 	// Replicas that a reassignment is still adding are not missing.
 	p.UnderReplicated = inSync < replicas-adding
-	p.UnderMinISR, p.AtMinISR = inSync < min(minISR, replicas), inSync == min(minISR, replicas)
+	p.UnderMinISR, p.AtMinISR = inSync < min(minISR, replicas) || !spans, inSync == min(minISR, replicas) && spans
+	p.UnderMinRacks = !spans
 	p.Reassigning = adding+removing > 0
 }
 

@@ -17,6 +17,6 @@
 //	    every member that a pending AlterPartition would add. So every replica that the controller
 //	    may elect has all committed records.
 //	I3  The high watermark doesn't advance while the ISR has fewer members than
-//	    min.insync.replicas (KIP-966).
+//	    min.insync.replicas (KIP-966), or fewer racks than highwater.min.insync.racks.
 //	I4  At most one AlterPartition is pending.
 package replication

@@ -22,6 +22,9 @@ type Partition struct {
 	// Recovering is the leader recovery state. It is true until a leader elected uncleanly has
 	// reported RECOVERED.
 	Recovering bool
+	// Racks must come from the same image as the other fields. With an older or a newer rule, the
+	// leader could commit without a member of the ELR.
+	Racks kafka.RackRule
 }
 
 // Broker contains the facts about a broker that determine whether it may join the ISR (KIP-841,
@@ -99,6 +102,7 @@ type Effects struct {
 type Leader struct {
 	opts      LeaderOptions
 	partition Partition
+	lacksRack bool // the ISR doesn't meet partition.Racks
 	// epochStart is the start offset of this leader's epoch. A follower must reach it before it may
 	// join the ISR. The latest offset isn't returned to clients until the high watermark has
 	// reached it.
@@ -145,6 +149,11 @@ func (l *Leader) setPartition(p Partition, now time.Time) {
 		l.followers = append(l.followers, f)
 	}
 	l.partition = p
+	l.lacksRack = !l.spans(p.ISR)
+}
+
+func (l *Leader) spans(isr []kafka.BrokerID) bool {
+	return l.partition.Racks.Met(l.partition.Replicas, l.partition.AddingReplicas, isr)
 }
 
 // NextEpoch advances to a newer leader epoch in which this broker is still the leader, for example
@@ -185,6 +194,13 @@ func (l *Leader) SetMinISR(n int, now time.Time) Effects {
 	return l.advance(now)
 }
 
+// SetRacks applies the rule of an image whose state of the partition has been applied.
+func (l *Leader) SetRacks(r kafka.RackRule, now time.Time) Effects {
+	p := l.partition
+	p.Racks = r
+	return l.Update(p, now)
+}
+
 // Epoch returns the current leader epoch.
 func (l *Leader) Epoch() kafka.LeaderEpoch { return l.partition.LeaderEpoch }
 
@@ -213,13 +229,17 @@ func (l *Leader) Pending() bool { return l.pending != nil }
 // than min.insync.replicas only requires all of its replicas.
 func (l *Leader) effectiveMinISR() int { return min(l.opts.MinISR, len(l.partition.Replicas)) }
 
-// UnderMinISR reports whether the ISR is too small for acks=all appends. In that case the high
-// watermark doesn't advance either.
-func (l *Leader) UnderMinISR() bool { return len(l.partition.ISR) < l.effectiveMinISR() }
+// UnderMinISR reports whether the ISR has too few replicas or racks for acks=all appends. In that
+// case the high watermark doesn't advance either.
+func (l *Leader) UnderMinISR() bool { return len(l.partition.ISR) < l.effectiveMinISR() || l.lacksRack }
 
 // CheckAppend returns NOT_ENOUGH_REPLICAS if an append with these acks must be rejected because the
 // ISR is too small for acks=all.
 func (l *Leader) CheckAppend(acks int16) error {
+	if p := &l.partition; acks == -1 && l.lacksRack {
+		return kerr.NotEnoughReplicas.With("The current ISR %v is in the racks %v, which is insufficient to satisfy highwater.min.insync.racks=%d.",
+			p.ISR, p.Racks.Covered(p.AddingReplicas, p.ISR), p.Racks.Min)
+	}
 	if acks == -1 && l.UnderMinISR() {
 		return kerr.NotEnoughReplicas.With("The size of the current ISR %v is insufficient to satisfy the min.isr requirement of %d for this partition.",
 			l.partition.ISR, l.effectiveMinISR())
@@ -318,7 +338,7 @@ func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 	low := start
 	for i := range l.followers {
 		f := &l.followers[i]
-		idle := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && len(l.partition.ISR) >= l.SafeISR()
+		idle := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && l.Suffices(l.partition.ISR)
 		if f.StartOffset < low && !idle {
 			if b, ok := l.opts.Cluster(f.ID); ok && !b.Fenced {
 				low = f.StartOffset
@@ -398,6 +418,11 @@ func (l *Leader) Tick(now time.Time) Effects {
 // SafeISR returns how many members must remain if others leave the ISR early.
 func (l *Leader) SafeISR() int { return kafka.SafeISR(l.effectiveMinISR()) }
 
+// Suffices reports whether all other members may leave the ISR early.
+func (l *Leader) Suffices(keep []kafka.BrokerID) bool {
+	return len(keep) >= l.SafeISR() && l.spans(keep)
+}
+
 // MaximalISR returns the committed ISR, or the pending one if that is larger. A change only adds or
 // only removes members. The caller must not modify the result.
 func (l *Leader) MaximalISR() []kafka.BrokerID {
@@ -432,7 +457,7 @@ func (l *Leader) DropSilent(now time.Time, silent []kafka.BrokerID) Effects {
 	if l.pending != nil || !slices.ContainsFunc(l.partition.ISR, isSilent) {
 		return e
 	}
-	if keep := slices.DeleteFunc(slices.Clone(l.partition.ISR), isSilent); len(keep) >= l.SafeISR() {
+	if keep := slices.DeleteFunc(slices.Clone(l.partition.ISR), isSilent); l.Suffices(keep) {
 		e.Alter = l.propose(keep)
 	}
 	return e

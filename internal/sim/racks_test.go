@@ -1,0 +1,157 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// The brokers 1 and 4 are one site, and 2 and 5 the other. Node 3 is the third voter.
+var sites = [2]nodeSet{0b01001, 0b10010}
+
+func newSites(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
+	cfg.Observers, data.Replicas = 2, 4
+	for range data.Partitions {
+		replicas := []int32{1, 2, 4, 5}
+		w.Rand("sites").Shuffle(4, func(i, j int) { replicas[i], replicas[j] = replicas[j], replicas[i] })
+		data.Assignment = append(data.Assignment, replicas)
+	}
+	c := NewDataCluster(w, cfg, data)
+	for i, n := range c.nodes {
+		n.rack = "abcab"[i : i+1]
+	}
+	return c
+}
+
+// setSafeguard sends the request once.
+func (d *partitions) setSafeguard(to *raftNode, key, value string) {
+	req := d.configRequest(key, value).(*kmsg.IncrementalAlterConfigsRequest)
+	req.Resources[0].ResourceType, req.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, ""
+	d.administer(to, req, func(m kmsg.Response) { d.countChange(key, m) })
+}
+
+// racked adds cuts between sites to the faults of TestOperations. The number of racks changes at
+// any moment, and brokers move to other racks.
+func racked(change func(*RaftConfig, *DataConfig)) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		cfg, data := DrawOperations(w)
+		data.MinISR = 1 + w.Rand("sites").IntN(2)
+		if change != nil {
+			change(&cfg, &data)
+		}
+		c, end := newSites(w, cfg, data), w.Now.Add(cfg.Chaos)
+		c.inject("racks", 200*time.Millisecond+upTo(w.Rand("sites"), 3*time.Second), end, func(r *rand.Rand) {
+			c.data.setSafeguard(c.anyNode(r), safeguard.MinRacksKey, []string{"1", "1", "2", "2", "3"}[r.IntN(5)])
+		})
+		c.inject("site", 6*time.Second, end, func(r *rand.Rand) {
+			i := r.IntN(2)
+			c.Stats["sites cut off"]++
+			c.separate(sites[i], []nodeSet{sites[1-i], c.everyone() &^ sites[i]}[r.IntN(2)], false, upTo(r, 2*longestFault))
+		})
+		c.inject("new-rack", rarely(w.Rand("sites")), end, func(r *rand.Rand) {
+			n := c.anyNode(r)
+			n.rack = c.anyNode(r).rack
+			n.restart()
+		})
+		return c, c.Run()
+	}
+}
+
+func TestRacks(t *testing.T) {
+	sweep(t, 15, racked(nil), "sites cut off", "changes of "+safeguard.MinRacksKey)
+}
+
+// lostSite cuts the link between the sites, and then loses one of them. The other must lead with
+// all committed records before the setting is lowered, and commit again afterwards (G2).
+func lostSite(w *World) (c *RaftCluster, err error) {
+	cfg, data := DrawData(w)
+	r := w.Rand("lost site")
+	data = DataConfig{
+		Partitions: data.Partitions, MinISR: 1 + r.IntN(2), Producers: 2, ProduceEvery: 100 * time.Millisecond, RecordSize: 10, PartitionBytes: 10_000,
+		SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
+	}
+	c = newSites(w, cfg, data)
+	s, d := script{c, r}, c.data
+	defer d.endTasks()
+	defer func() {
+		if p := recover(); w.Failed() != nil {
+			err = w.Failed()
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	c.net.Heal()
+	for _, n := range c.nodes {
+		n.start()
+	}
+	d.workload(w.Now.Add(time.Hour))
+	all := func(ok func(metadata.Partition) bool) bool {
+		for id := range int32(data.Partitions) {
+			if p, exists := d.partition(id); !exists || !ok(p) {
+				return false
+			}
+		}
+		return true
+	}
+	set := func(n int) {
+		s.until("the setting", func() bool {
+			d.setSafeguard(c.node(3), safeguard.MinRacksKey, strconv.Itoa(n))
+			s.pass(time.Second)
+			return safeguard.Of(d.newest).MinRacks == n
+		})
+	}
+	s.until("whole ISRs", func() bool { return all(func(p metadata.Partition) bool { return len(p.ISR) == 4 }) })
+	set(2)
+	i := r.IntN(2)
+	lost, left := sites[i], sites[1-i]
+	before := upTo(r, 20*time.Second) * time.Duration(min(r.IntN(4), 1))
+	c.separate(left, []nodeSet{lost, c.everyone() &^ left}[r.IntN(2)], false, before)
+	s.pass(before)
+	for _, n := range c.nodes {
+		if lost&n.bit() != 0 {
+			n.crashWith(true, true)
+		}
+	}
+	s.pass(40 * time.Second)
+	s.must(all(func(p metadata.Partition) bool {
+		return p.Leader != kafka.NoBroker && left&c.node(p.Leader).bit() != 0 && p.CleanSince == 0
+	}),
+		"G2", "the site that is left wasn't elected cleanly")
+	acks := d.acks
+	set(1)
+	s.until("writes", func() bool { return d.acks > acks+10 })
+	c.Stats["sites lost"]++
+	return c, nil
+}
+
+func TestLostSite(t *testing.T) { sweep(t, 10, lostSite, "sites lost") }
+
+// lateMetadata lets brokers apply the metadata long after the controller has answered them.
+func lateMetadata(c *RaftConfig, d *DataConfig) {
+	d.Timeouts, d.Operations.Stall, d.Operations.MinISR, d.MinISR = shortTimeouts, 4*time.Second, false, 1
+}
+
+var rackMutants = []struct {
+	name, rule string
+	edit       mutant.Edit
+	run        simulation
+}{
+	{"CommitInOneRack", "the high watermark waits for the racks", mutant.Edit{"partition/replication/leader.go", `l.lacksRack = !l.spans(p.ISR)`, ``}, lostSite},
+	{"ForgetOtherSite", "the last member in a needed rack stays eligible", mutant.Edit{"cluster/controller/change.go", `&& b.racks.Met(b.replicas, b.adding, b.isr) {`, `{`}, lostSite},
+	{"KeepOldRackRule", "leaders follow the setting", mutant.Edit{"partition/replica/set.go", `defer s.applyRacks(now)`, ``}, lostSite},
+	{"DropLastOfRack", "a leader keeps a silent follower whose rack it needs", mutant.Edit{"partition/replication/leader.go", `&& l.spans(keep)`, ``}, lostSite},
+	{"RemoveLastOfRack", "the controller keeps an absent broker whose rack is needed", mutant.Edit{"cluster/controller/absent.go", `|| !c.spans(p, sure)`, ``}, lostSite},
+	{"LowerKeepsELR", "a lower setting clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Min < c.racks.Min {`, `false {`}, racked(nil)},
+	{"NewRackKeepsELR", "a broker's new rack clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Racks[id] = *rack`, ``}, racked(lateMetadata)},
+	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `|| b.commits(leader) {`, `{`}, racked(lateMetadata)},
+	{"RaiseBeforeLeaderKnows", "a higher setting counts only once the leader obeys it", mutant.Edit{"cluster/controller/isr.go", `len(p.ELR) > 0 &&`, `false &&`}, racked(lateMetadata)},
+	{"CountAddedRack", "a replica that is being added doesn't count", mutant.Edit{"kafka/isr.go", `rack != "" && !slices.Contains(adding, id)`, `rack != ""`}, racked(nil)},
+}
