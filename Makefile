@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters rule-files extremes security oauth containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -101,6 +101,10 @@ faults: ## the same with 22 faults of each of the 17 kinds, and one of each for 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 20 minutes
 	$(long) ./test/chaos -seed 0 -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
 	$(long) ./test/chaos -seed 0 -run 'TestSilentClients$$' -silent-clients 10
+
+sites: ## loses a site, in the simulator and 40 times under load; half an hour
+	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$' -seeds 5000
+	$(long) ./test/chaos -seed 0 -run TestLostSite -lost-sites 40
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
