@@ -151,7 +151,7 @@ var rackMutants = []struct {
 	{"RemoveLastOfRack", "the controller keeps an absent broker whose rack is needed", mutant.Edit{"cluster/controller/absent.go", `|| !c.spans(p, sure)`, ``}, lostSite},
 	{"LowerKeepsELR", "a lower setting clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Min < c.racks.Min {`, `false {`}, racked(nil)},
 	{"NewRackKeepsELR", "a broker's new rack clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Racks[id] = *rack`, ``}, racked(lateMetadata)},
-	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `|| b.commits(leader) {`, `{`}, racked(lateMetadata)},
+	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `b.commits(leader) {`, `false {`}, racked(lateMetadata)},
 	{"RaiseBeforeLeaderKnows", "a higher setting counts only once the leader obeys it", mutant.Edit{"cluster/controller/isr.go", `len(p.ELR) > 0 &&`, `false &&`}, racked(lateMetadata)},
 	{"CountAddedRack", "a replica that is being added doesn't count", mutant.Edit{"kafka/isr.go", `rack != "" && !slices.Contains(adding, id)`, `rack != ""`}, racked(nil)},
 }

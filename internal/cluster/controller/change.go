@@ -55,7 +55,8 @@ type change struct {
 	newEpoch  bool // begin a leader epoch even if the leader stays
 	waits     bool // no leader may be elected; see recovery.go
 	migrating bool // brokers may be in ZooKeeper mode
-	// obeys reports whether a broker obeys racks as a leader.
+	// obeys, if not nil, reports whether a broker obeys racks as a leader. Kafka has no such rule,
+	// so it never needs to clear the ELR after an election.
 	obeys func(kafka.BrokerID) bool
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
@@ -146,7 +147,7 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	if r.Leader == noLeaderChange && (b.newEpoch || !containsAll(b.replicas, b.now.Replicas)) {
 		r.Leader = int32(b.now.Leader)
 	}
-	if r.ISR != nil || !b.elr || b.commits(leader) {
+	if r.ISR != nil || !b.elr || b.obeys != nil && b.commits(leader) {
 		b.elrNext = nil
 	}
 	if !slices.Equal(b.elrNext, b.now.ELR) {
