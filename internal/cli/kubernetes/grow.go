@@ -8,9 +8,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/balance"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 

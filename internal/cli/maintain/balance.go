@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/balance"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/balance"
 )
 
 // Cluster describes a cluster at one moment.

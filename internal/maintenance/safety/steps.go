@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/balance"
 )
 
 // Stop judges stopping these nodes at the same time. A node is a broker, a controller or both.
