@@ -76,7 +76,7 @@ seeds: ## 20,000 seeds of the simulator, and all of the log's models; about two 
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
-	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair -run Mutant -mutants 200
+	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
 
 rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -seeds 5000
@@ -103,7 +103,7 @@ failover: ## times the answer to silent and killed nodes, next to Kafka, and how
 	$(long) ./test/chaos -seed 0 -run 'TestSilentClients$$' -silent-clients 10
 
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
-	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$' -seeds 5000
+	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -seeds 5000
 	$(long) ./test/chaos -seed 0 -run TestLostSite -lost-sites 40
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour

@@ -35,6 +35,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	cordons := b.Image().MetadataVersion().Facts().CordonedLogDirsSupported
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if s := safeguard.StatusOf(b.Image()); s.On != nil {
+		s.Rolling = b.Rolling != nil && b.Rolling()
 		extension.Safeguards.SetJSON(&resp.UnknownTags, s)
 	}
 	for _, d := range b.Replicas().LogDirs(want) {

@@ -63,6 +63,8 @@ type Broker struct {
 	Sessions *Sessions // incremental fetch sessions
 	Limits   Limits
 	Quotas   *Quotas
+	// Rolling, if not nil, reports whether highwater roll is running.
+	Rolling func() bool
 }
 
 // Limits contains limits on requests, named as in server.properties.

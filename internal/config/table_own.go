@@ -64,6 +64,8 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "Set by the controller, and not by hand: the brokers for which a recovered quorum still waits."},
 	{Name: "highwater.replace.lost.brokers.after.ms", Type: Long, Default: "-1", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "When a broker has been away for so long, its replicas are rebuilt on others. With -1 or 0 they are not. Set it only as the cluster's dynamic default."},
+	{Name: "highwater.replace.lost.brokers.bytes.per.second", Type: Long, Default: "20971520", Check: atLeast(1024), Importance: Low, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "The rate at which each broker copies the replicas of a lost one. It must exceed the rate of the writes to them."},
 	{Name: "highwater.scrub.bytes.per.second", Type: Long, Default: "10485760", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The rate at which the scrub reads each log directory."},
 	{Name: "highwater.scrub.interval.ms", Type: Long, Default: "604800000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Ours: true,

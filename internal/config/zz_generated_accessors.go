@@ -591,6 +591,12 @@ func (b *Broker) HighwaterReplaceLostBrokersAfter() time.Duration {
 	return millis(b.value("highwater.replace.lost.brokers.after.ms").Int)
 }
 
+// HighwaterReplaceLostBrokersBytesPerSecond returns
+// highwater.replace.lost.brokers.bytes.per.second.
+func (b *Broker) HighwaterReplaceLostBrokersBytesPerSecond() int64 {
+	return b.value("highwater.replace.lost.brokers.bytes.per.second").Int
+}
+
 // HighwaterScrubBytesPerSecond returns highwater.scrub.bytes.per.second.
 func (b *Broker) HighwaterScrubBytesPerSecond() int64 {
 	return b.value("highwater.scrub.bytes.per.second").Int

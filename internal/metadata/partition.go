@@ -62,14 +62,6 @@ func (p *Partition) InISR(id kafka.BrokerID) bool { return slices.Contains(p.ISR
 // Reassigning reports whether a reassignment is in progress.
 func (p *Partition) Reassigning() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
 
-// PreferredLeader returns the first replica, or NoBroker if there are no replicas.
-func (p *Partition) PreferredLeader() kafka.BrokerID {
-	if len(p.Replicas) == 0 {
-		return kafka.NoBroker
-	}
-	return p.Replicas[0]
-}
-
 // Equal reports whether all fields except CleanSince are equal.
 func (p *Partition) Equal(q *Partition) bool {
 	return p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch && p.Recovery == q.Recovery &&

@@ -22,6 +22,7 @@ type redirect struct {
 
 	produced      atomic.Bool               // a Produce request has arrived since awaitQuiet last looked
 	rollAnnounced atomic.Pointer[time.Time] // when `highwater roll` last announced a restart, or nil
+	rollHeard     atomic.Pointer[time.Time] // when it last said that it is running, or nil
 }
 
 // observe wraps the handlers of the requests that decide how long a stop waits.
@@ -41,11 +42,20 @@ func (d *redirect) observe(routes []api.Route) []api.Route {
 				if r.Conn.Software == extension.RollSoftware && d.mayRoll(r.Conn) {
 					d.rollAnnounced.Store(new(time.Now()))
 				}
+				if r.Conn.Software == extension.RollingSoftware && d.mayRoll(r.Conn) {
+					d.rollHeard.Store(new(time.Now()))
+				}
 				return p
 			}
 		}
 	}
 	return routes
+}
+
+// rolling reports whether a roll is running.
+func (d *redirect) rolling() bool {
+	at := d.rollHeard.Load()
+	return at != nil && time.Since(*at) < 10*safety.RollHeartbeat
 }
 
 // mayRoll reports whether a client may alter the cluster, which a roll also needs for its

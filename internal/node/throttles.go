@@ -14,6 +14,7 @@ func (b *brokerSide) setThrottles(c *config.Broker) {
 	leader, follower := b.replicas.Throttles()
 	leader.SetRate(c.LeaderReplicationThrottledRate(), window)
 	follower.SetRate(c.FollowerReplicationThrottledRate(), window)
+	b.replicas.ReplacementThrottle().SetRate(c.HighwaterReplaceLostBrokersBytesPerSecond(), window)
 }
 
 // throttled returns this broker's partitions in a list of throttled replicas. The list is either

@@ -26,10 +26,10 @@ var livenessMutants = []struct {
 
 	// Slow disks.
 	{"BypassToOneReplica", "a bypass leaves two replicas in sync", []mutant.Edit{
-		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR):`, `len(fit) >= minISR:`},
+		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR) &&`, `len(fit) >= minISR &&`},
 	}, tried((*trial).slowDisk)},
 	{"BypassBelowMinISR", "a bypass leaves min.insync.replicas in sync", []mutant.Edit{
-		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR):`, `len(fit) >= 2:`},
+		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR) &&`, `len(fit) >= 2 &&`},
 	}, tried((*trial).slowDisk)},
 	{"BypassWithoutProof", "only a disk that has proved to be faster takes over", []mutant.Edit{
 		{"cluster/liveness/disks.go", `return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)`, `return !d.Impaired`},

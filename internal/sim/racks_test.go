@@ -2,7 +2,6 @@ package sim
 
 import (
 	"math/rand/v2"
-	"strconv"
 	"testing"
 	"time"
 
@@ -39,7 +38,7 @@ func (d *partitions) setSafeguard(to *raftNode, key, value string) {
 }
 
 // racked adds cuts between sites to the faults of TestOperations. The number of racks changes at
-// any moment, and brokers move to other racks.
+// any moment, and brokers move to other racks. Leaders are pinned, and absent brokers replaced.
 func racked(change func(*RaftConfig, *DataConfig)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		cfg, data := DrawOperations(w)
@@ -50,6 +49,12 @@ func racked(change func(*RaftConfig, *DataConfig)) simulation {
 		c, end := newSites(w, cfg, data), w.Now.Add(cfg.Chaos)
 		c.inject("racks", 200*time.Millisecond+upTo(w.Rand("sites"), 3*time.Second), end, func(r *rand.Rand) {
 			c.data.setSafeguard(c.anyNode(r), safeguard.MinRacksKey, []string{"1", "1", "2", "2", "3"}[r.IntN(5)])
+		})
+		c.inject("leader-racks", rarely(w.Rand("leader racks")), end, func(r *rand.Rand) {
+			c.data.setSafeguard(c.anyNode(r), safeguard.LeaderRacksKey, []string{"", "a", "b,a", "c,b"}[r.IntN(4)])
+		})
+		c.inject("replacing", 3*time.Second, end, func(r *rand.Rand) {
+			c.data.setSafeguard(c.anyNode(r), safeguard.ReplaceAfterKey, []string{"-1", "1", "1000"}[r.IntN(3)])
 		})
 		c.inject("site", 6*time.Second, end, func(r *rand.Rand) {
 			i := r.IntN(2)
@@ -69,68 +74,113 @@ func TestRacks(t *testing.T) {
 	sweep(t, 15, racked(nil), "sites cut off", "changes of "+safeguard.MinRacksKey)
 }
 
-// lostSite cuts the link between the sites, and then loses one of them. The other must lead with
-// all committed records before the setting is lowered, and commit again afterwards (G2).
-func lostSite(w *World) (c *RaftCluster, err error) {
-	cfg, data := DrawData(w)
-	r := w.Rand("lost site")
-	data = DataConfig{
-		Partitions: data.Partitions, MinISR: 1 + r.IntN(2), Producers: 2, ProduceEvery: 100 * time.Millisecond, RecordSize: 10, PartitionBytes: 10_000,
-		SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
-	}
-	c = newSites(w, cfg, data)
-	s, d := script{c, r}, c.data
-	defer d.endTasks()
-	defer func() {
-		if p := recover(); w.Failed() != nil {
-			err = w.Failed()
-		} else if p != nil {
-			panic(p)
-		}
-	}()
-	c.net.Heal()
-	for _, n := range c.nodes {
-		n.start()
-	}
-	d.workload(w.Now.Add(time.Hour))
-	all := func(ok func(metadata.Partition) bool) bool {
-		for id := range int32(data.Partitions) {
-			if p, exists := d.partition(id); !exists || !ok(p) {
-				return false
-			}
-		}
-		return true
-	}
-	set := func(n int) {
-		s.until("the setting", func() bool {
-			d.setSafeguard(c.node(3), safeguard.MinRacksKey, strconv.Itoa(n))
-			s.pass(time.Second)
-			return safeguard.Of(d.newest).MinRacks == n
+// siteScript drives two whole sites that require two racks.
+type siteScript struct{ script }
+
+func onSites(run func(siteScript)) simulation {
+	return func(w *World) (c *RaftCluster, err error) {
+		cfg, data := DrawData(w)
+		r := w.Rand("script")
+		c = newSites(w, cfg, DataConfig{
+			Partitions: data.Partitions, MinISR: 1 + r.IntN(2), Producers: 2, ProduceEvery: 200 * time.Millisecond, RecordSize: 10, PartitionBytes: 10_000,
+			SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
 		})
+		defer c.data.endTasks()
+		defer func() {
+			if p := recover(); w.Failed() != nil {
+				err = w.Failed()
+			} else if p != nil {
+				panic(p)
+			}
+		}()
+		c.net.Heal()
+		for _, n := range c.nodes {
+			n.start()
+		}
+		c.data.workload(w.Now.Add(time.Hour))
+		s := siteScript{script{c, r}}
+		s.until("whole ISRs", s.whole)
+		s.set(safeguard.MinRacksKey, "2")
+		run(s)
+		acks := c.data.acks
+		s.until("writes", func() bool { return c.data.acks > acks+10 })
+		return c, nil
 	}
-	s.until("whole ISRs", func() bool { return all(func(p metadata.Partition) bool { return len(p.ISR) == 4 }) })
-	set(2)
+}
+
+func (s siteScript) all(ok func(metadata.Partition) bool) bool {
+	for id := range int32(s.data.cfg.Partitions) {
+		if p, exists := s.data.partition(id); !exists || !ok(p) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s siteScript) whole() bool {
+	return s.all(func(p metadata.Partition) bool { return len(p.ISR) == 4 && len(p.Replicas) == 4 })
+}
+
+func (s siteScript) ledBy(site nodeSet) bool {
+	return s.all(func(p metadata.Partition) bool {
+		return p.Leader != kafka.NoBroker && site&s.node(p.Leader).bit() != 0 && p.CleanSince == 0
+	})
+}
+
+func (s siteScript) set(key, value string) {
+	s.until(key, func() bool {
+		s.data.setSafeguard(s.node(3), key, value)
+		s.pass(time.Second)
+		now, _ := s.data.newest.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
+		return now == value
+	})
+}
+
+// lostSite cuts the link between the sites, and then loses one of them. The other must lead with
+// all committed records before the setting is lowered (G2).
+var lostSite = onSites(func(s siteScript) {
+	r := s.rand
 	i := r.IntN(2)
 	lost, left := sites[i], sites[1-i]
 	before := upTo(r, 20*time.Second) * time.Duration(min(r.IntN(4), 1))
-	c.separate(left, []nodeSet{lost, c.everyone() &^ left}[r.IntN(2)], false, before)
+	s.separate(left, []nodeSet{lost, s.everyone() &^ left}[r.IntN(2)], false, before)
 	s.pass(before)
-	for _, n := range c.nodes {
+	for _, n := range s.nodes {
 		if lost&n.bit() != 0 {
 			n.crashWith(true, true)
 		}
 	}
-	s.pass(40 * time.Second)
-	s.must(all(func(p metadata.Partition) bool {
-		return p.Leader != kafka.NoBroker && left&c.node(p.Leader).bit() != 0 && p.CleanSince == 0
-	}),
-		"G2", "the site that is left wasn't elected cleanly")
-	acks := d.acks
-	set(1)
-	s.until("writes", func() bool { return d.acks > acks+10 })
-	c.Stats["sites lost"]++
-	return c, nil
-}
+	s.pass(30 * time.Second)
+	s.must(s.ledBy(left), "G2", "the site that is left wasn't elected cleanly")
+	s.set(safeguard.MinRacksKey, "1")
+	s.Stats["sites lost"]++
+})
+
+// lostBroker first runs without a fault (G3). It then loses a broker, whose replicas must go to
+// node 3. The leaders must stay in their rack (G4).
+var lostBroker = onSites(func(s siteScript) {
+	s.set(safeguard.LeaderRacksKey, "b")
+	s.until("the leaders' rack", func() bool { return s.ledBy(sites[1]) })
+	epochs := func() (sum kafka.PartitionEpoch) {
+		s.all(func(p metadata.Partition) bool { sum += p.PartitionEpoch; return true })
+		return sum
+	}
+	before := epochs()
+	s.set(safeguard.ReplaceAfterKey, "2000")
+	s.pass(8 * time.Second)
+	s.must(epochs() == before, "G3", "a partition has changed without a fault")
+	lost := s.node([]kafka.BrokerID{1, 2, 4, 5}[s.rand.IntN(4)])
+	lost.crashWith(true, true)
+	if s.pass(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {
+		s.leader().restart()
+	}
+	s.until("the replacement", func() bool {
+		return s.whole() && s.ledBy(sites[1]) && s.all(func(p metadata.Partition) bool { return !p.HasReplica(lost.id) })
+	})
+	s.Stats["brokers replaced"]++
+})
+
+func TestLostBroker(t *testing.T) { sweep(t, 10, lostBroker, "brokers replaced") }
 
 func TestLostSite(t *testing.T) { sweep(t, 10, lostSite, "sites lost") }
 

@@ -47,7 +47,7 @@ func balanceCommand(base *maintenance) error {
 	if slices.ContainsFunc(v.Brokers, func(b safety.Broker) bool { return !b.Live || b.Cordoned }) {
 		m.Env.Println("Brokers that are down or cordoned get nothing, and their partitions stay where they are. See `highwater help drain`.")
 	}
-	all := func(safety.Partition) bool { return true }
+	all := func(safety.Partition, kafka.BrokerID) bool { return true }
 	if n := len(v.awaitingElection(all)); n > 0 {
 		m.Env.Printf("The preferred leader will be elected in %s.\n", tool.Many(n, "partition"))
 	} else if len(moves) == 0 && len(m.throttledTopics(v)) == 0 {

@@ -95,7 +95,7 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 		for _, move := range moves {
 			moved[move.Partition] = true
 		}
-		if v, err = m.electPreferred(0, func(p safety.Partition) bool { return moved[p.ID] }); err != nil {
+		if v, err = m.electPreferred(0, func(p safety.Partition, _ kafka.BrokerID) bool { return moved[p.ID] }); err != nil {
 			return err
 		}
 		if more, stuck := safety.DrainPlan(&v.Cluster, ids...); len(more)+len(stuck) == 0 {

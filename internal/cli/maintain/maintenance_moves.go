@@ -294,9 +294,9 @@ func (m *mover) removeThrottle(v *clusterView) error {
 }
 
 // awaitingElection returns the wanted partitions whose preferred leader could lead, but doesn't.
-func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []kafka.TopicPartition) {
+func (v *clusterView) awaitingElection(wanted func(p safety.Partition, to kafka.BrokerID) bool) (keys []kafka.TopicPartition) {
 	for _, p := range v.Partitions {
-		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
+		if to := v.Preferred(p); p.Leader != to && slices.Contains(v.InSync(p), to) && wanted(p, to) {
 			keys = append(keys, clusterview.KeyOf(p.ID))
 		}
 	}
@@ -305,7 +305,7 @@ func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys
 
 // electPreferred gives partitions to their preferred leaders, and returns the view that shows it.
 // It may spend the time spread on pauses between the old leaders.
-func (m *maintenance) electPreferred(spread time.Duration, wanted func(safety.Partition) bool) (v *clusterView, err error) {
+func (m *maintenance) electPreferred(spread time.Duration, wanted func(p safety.Partition, to kafka.BrokerID) bool) (v *clusterView, err error) {
 	err = m.poll(func(waited time.Duration) (bool, error) {
 		if v, err = m.view(false); err != nil {
 			return false, err

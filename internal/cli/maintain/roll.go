@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
 const restartExample = `--restart 'ssh {host} sudo systemctl restart highwater'`
@@ -97,6 +99,7 @@ func rollCommand(m *maintenance) (err error) {
 	if err := m.confirm(); err != nil {
 		return err
 	}
+	defer r.holdReplacements()()
 	return r.roll(ids, commands)
 }
 
@@ -234,7 +237,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 // giveLeadersBack elects a restarted node where it is the preferred leader. Otherwise the nodes
 // that were restarted first would end up with all leaders.
 func (m *maintenance) giveLeadersBack(id kafka.BrokerID) (*clusterView, error) {
-	return m.electPreferred(safety.ElectionSpread, func(p safety.Partition) bool { return p.Replicas[0] == id })
+	return m.electPreferred(safety.ElectionSpread, func(_ safety.Partition, to kafka.BrokerID) bool { return to == id })
 }
 
 // announce tells a broker that its next stop is part of a roll. It then keeps its connections open
@@ -248,6 +251,26 @@ func (m *maintenance) announce(v *clusterView, id kafka.BrokerID) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = extension.RollSoftware, kafka.Release
 	_, _ = v.Reports[id].Link.Request(ctx, req)
+}
+
+// holdReplacements keeps telling all brokers that the roll is running, so that the controller
+// doesn't take a slow restart for a lost broker. It is enough if one of them hears it.
+func (r *roller) holdReplacements() (stop func()) {
+	if r.first.Safeguards.On[safeguard.ReplaceAfterKey] == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(r.Env.Context)
+	var wg sync.WaitGroup
+	for _, report := range r.first.Reports {
+		wg.Go(func() {
+			for ; ctx.Err() == nil; _ = client.Sleep(ctx, safety.RollHeartbeat) {
+				req := kmsg.NewPtrApiVersionsRequest()
+				req.ClientSoftwareName, req.ClientSoftwareVersion = extension.RollingSoftware, kafka.Release
+				_, _ = report.Link.Request(ctx, req)
+			}
+		})
+	}
+	return func() { cancel(); wg.Wait() }
 }
 
 // restart runs the operator's command and waits until the node's old process is gone.

@@ -66,7 +66,7 @@ func (s *Session) Move(moves []safety.Move) error {
 	if err := s.m.carryOut(s.last, moves); err != nil {
 		return err
 	}
-	v, err := s.m.electPreferred(0, func(safety.Partition) bool { return true })
+	v, err := s.m.electPreferred(0, func(safety.Partition, kafka.BrokerID) bool { return true })
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ package controller
 // And that happens only where it can't make things worse. Other partitions wait for the fencing.
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -52,7 +53,7 @@ func (c *Controller) SetSuspects(s liveness.Suspects) {
 
 // awayUntil makes the wait of a broker that has been absent lately begin again.
 func (c *Controller) awayUntil(id kafka.BrokerID, now time.Time) {
-	if a := c.absences[id]; now.Sub(a.last) <= forgiven*c.opt.LeaderImbalanceCheckInterval {
+	if a := c.absences[id]; now.Sub(a.last) <= forgiven*cmp.Or(c.opt.LeaderImbalanceCheckInterval, rackPatience) {
 		c.absences[id] = absences{a.count, now}
 	} else {
 		delete(c.absences, id)
@@ -76,9 +77,9 @@ func (h *heartbeats) absent(id kafka.BrokerID) bool {
 
 // unsteady reports whether a broker must still wait for its leaders. The wait is nothing after its
 // first absence, and then 1, 3, 7 and 15 intervals.
-func (c *Controller) unsteady(id kafka.BrokerID, now time.Time) bool {
+func (c *Controller) unsteady(id kafka.BrokerID, now time.Time, interval time.Duration) bool {
 	a, ok := c.absences[id]
-	return ok && now.Sub(a.last) < time.Duration(1<<min(a.count-1, maxDoublings)-1)*c.opt.LeaderImbalanceCheckInterval
+	return ok && now.Sub(a.last) < time.Duration(1<<min(a.count-1, maxDoublings)-1)*interval
 }
 
 // judgeAgain is how often the partitions are checked while a broker is absent. New ones may have

@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -51,6 +52,8 @@ type change struct {
 	elr       bool
 	minISR    int
 	racks     kafka.RackRule
+	leaders   safeguard.LeaderRacks
+	keepsOld  bool // a reassignment must not end; see replace.go
 	halted    bool // nothing may change
 	newEpoch  bool // begin a leader epoch even if the leader stays
 	waits     bool // no leader may be elected; see recovery.go
@@ -96,7 +99,7 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
-		defaultDir: c.defaultDir, racks: c.racks, obeys: c.obeys,
+		defaultDir: c.defaultDir, racks: c.racks, obeys: c.obeys, leaders: c.leaderRacks, keepsOld: c.keepsLostReplica(topic, id, p),
 		replicas: p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).HasBetterPeer },
 		starting: func(b kafka.BrokerID) bool { return c.heart.starting(b) || c.heart.reviving(b, p) },
@@ -180,7 +183,7 @@ func (b *change) build() *schema.PartitionChangeRecord {
 
 // completeReassignment completes a reassignment once all of its target replicas are in sync.
 func (b *change) completeReassignment() {
-	if len(b.removing) == 0 && len(b.adding) == 0 {
+	if len(b.removing) == 0 && len(b.adding) == 0 || b.keepsOld {
 		return
 	}
 	isr, replicas := withoutAll(b.isr, b.removing), withoutAll(b.replicas, b.removing)
@@ -222,15 +225,16 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		return kafka.NoBroker, false
 	}
 	present := func(id kafka.BrokerID) bool { return b.valid(id) && (b.absent == nil || !b.absent(id)) }
-	if b.election == electPreferred && len(b.replicas) > 0 && present(b.replicas[0]) {
-		return b.replicas[0], false
+	if to := b.leaders.Preferred(b.replicas, b.isr); b.election == electPreferred && present(to) {
+		return to, false
 	}
 	if b.valid(b.now.Leader) {
 		return b.now.Leader, false
 	}
+	order := b.leaders.Order(b.replicas)
 	for _, fits := range []func(kafka.BrokerID) bool{present, b.valid} {
-		if i := slices.IndexFunc(b.replicas, fits); i >= 0 {
-			return b.replicas[i], false
+		if i := slices.IndexFunc(order, fits); i >= 0 {
+			return order[i], false
 		}
 	}
 	if b.now.Incomplete(b.now.Leader) && slices.Contains(b.isr, b.now.Leader) {

@@ -115,12 +115,22 @@ type Result struct {
 	// decision. For a request, the records and the response all come from Then.
 	Query *unclean.LogEndQuery
 	Then  func() Result
+	// Survey, if not nil, takes the place of Query in a periodic decision.
+	Survey *unclean.Task
+	// Notices are to be logged once the records are written.
+	Notices []Notice
 	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
 	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
 	QueryTimeout time.Duration
 	// Recovery is set if the state of the recovery from a lost quorum has changed.
 	Recovery *RecoveryState
+}
+
+// Notice is a log line about a decision.
+type Notice struct {
+	Text string
+	Args []any
 }
 
 // Context contains the inputs of an operation other than its request.
@@ -175,8 +185,10 @@ type Controller struct {
 	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
 	// it.
 	topicDefaults []config.Entry
-	// racks is the rule in the image.
-	racks kafka.RackRule
+	// racks and leaderRacks are the rules in the image.
+	racks       kafka.RackRule
+	leaderRacks safeguard.LeaderRacks
+	replacement replacement
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -186,7 +198,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
-	c.racks = safeguard.RackRule(base)
+	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
 	c.recoverSoon()
@@ -222,25 +234,40 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			c.names.add(x.Name)
 		case *schema.ConfigRecord:
 			if metadata.ResourceType(x.ResourceType) == metadata.ResourceBroker {
-				c.topicDefaults, c.racks = nil, safeguard.RackRule(c.Image())
+				c.topicDefaults = nil
+				c.readSafeguards(now)
 			}
 			if x.Name == uncleanTopicKey.Name {
 				c.electSoon()
 			}
 		case *schema.RegisterBrokerRecord:
-			c.racks = safeguard.RackRule(c.Image())
+			c.readSafeguards(now)
 			if !c.heart.starting(kafka.BrokerID(x.BrokerID)) {
 				c.electSoon() // its registration has left the elections for later
 			}
 		case *schema.BrokerRegistrationChangeRecord:
 			c.recoverSoon()
+			delete(c.replacement.away, kafka.BrokerID(x.BrokerID))
 		case *schema.UnregisterBrokerRecord:
-			c.racks = safeguard.RackRule(c.Image())
+			c.readSafeguards(now)
 			c.electSoon() // an election may have been waiting for this broker
 		}
 	}
 	c.next = first + kafka.Offset(len(records))
 	return nil
+}
+
+// readSafeguards reads the settings and the racks, and starts the periodic decisions that they
+// need.
+func (c *Controller) readSafeguards(now time.Time) {
+	img, p := c.Image(), &c.periodic
+	c.racks, c.leaderRacks = safeguard.RackRule(img), safeguard.LeaderRacksOf(img)
+	if p.leaderRacks.IsZero() && c.leaderRacks != nil {
+		p.leaderRacks = now
+	}
+	if p.replace.IsZero() && (safeguard.Of(img).ReplaceAfter > 0 || safeguard.NoteKeys(img, safeguard.NotePrefix) != nil) {
+		p.replace = now
+	}
 }
 
 // atomic returns a Result with records that are written either all together or not at all.
@@ -403,14 +430,14 @@ func (c *Controller) randomID() kafka.TopicID {
 	}
 }
 
-// partitionRecord returns the record for a new partition. The first member of isr becomes the
-// leader.
+// partitionRecord returns the record for a new partition. The first member of isr in the best rack
+// becomes the leader.
 func (c *Controller) partitionRecord(topic kafka.TopicID, id int32, replicas, isr []kafka.BrokerID) Record {
 	r := schema.NewPartitionRecord()
 	r.PartitionID, r.TopicID = id, topic
 	r.Replicas, r.ISR = kafka.Int32s(replicas), kafka.Int32s(isr)
 	r.RemovingReplicas, r.AddingReplicas = []int32{}, []int32{}
-	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(isr[0]), int8(metadata.Recovered), 0, 0
+	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(c.leaderRacks.Order(isr)[0]), int8(metadata.Recovered), 0, 0
 	if c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		r.Directories = make([]kafka.DirectoryID, len(replicas))
 		for i, b := range replicas {

@@ -270,7 +270,7 @@ func (c *Controller) electLeader(records []Record, topic string, id int32, kind 
 	if !ok {
 		return records, kerr.UnknownTopicOrPartition.With("No such partition as %s-%d", topic, id)
 	}
-	if kind == electPreferred && p.Leader == p.PreferredLeader() || kind == electUnclean && p.Leader != kafka.NoBroker {
+	if kind == electPreferred && p.Leader == c.leaderRacks.Preferred(p.Replicas, p.ISR) || kind == electUnclean && p.Leader != kafka.NoBroker {
 		return records, kerr.ElectionNotNeeded
 	}
 	r := c.elect(t, id, &p, kind, b)

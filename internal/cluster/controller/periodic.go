@@ -13,7 +13,7 @@ const maxElections = 1000
 
 // periodic holds the times when the periodic decisions are due. Zero means never.
 type periodic struct {
-	judge, noOp, fence, balance, unclean, recovery, tokens time.Time
+	judge, noOp, fence, balance, leaderRacks, replace, unclean, recovery, tokens time.Time
 }
 
 func (p *periodic) begin(o *Options, now time.Time) {
@@ -37,7 +37,8 @@ func after(now time.Time, d time.Duration) time.Time {
 // Deadline returns when Tick must be called next, even if nothing else happens. Zero means never.
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
-	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.recovery, c.periodic.tokens} {
+	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.leaderRacks, c.periodic.replace,
+		c.periodic.unclean, c.periodic.recovery, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -48,7 +49,7 @@ func (c *Controller) Deadline() time.Time {
 // Tick makes one periodic decision, if one is due. Its Result has no Response. Call it repeatedly
 // until Deadline is in the future.
 //
-// There are eight kinds of decisions, checked in this order:
+// The decisions are checked in this order:
 //   - The migration from ZooKeeper ends.
 //   - The verdicts of package liveness take effect.
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
@@ -57,6 +58,8 @@ func (c *Controller) Deadline() time.Time {
 //   - A no-op record advances the log when nothing else happens, so that brokers and controllers
 //     can tell that they are up to date.
 //   - Leadership returns to the preferred replicas, a few partitions at a time.
+//   - Leadership returns to highwater.leader.racks.
+//   - A lost broker is replaced.
 //   - Leaderless partitions get a leader, if their topic permits losing records.
 //   - After the loss of a quorum, partitions get a leader once their replicas have reported.
 //   - Expired delegation tokens are removed.
@@ -88,12 +91,16 @@ func (c *Controller) Tick(now time.Time) Result {
 		p.noOp = after(now, c.opt.MaxIdleInterval)
 		return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}
 	case due(p.balance):
-		records, more := c.returnLeaders(now)
+		records, more := c.returnLeaders(now, c.opt.LeaderImbalanceCheckInterval, false)
 		p.balance = after(now, c.opt.LeaderImbalanceCheckInterval)
 		if more {
 			p.balance = now.Add(stepInterval)
 		}
 		return Result{Records: records}
+	case due(p.leaderRacks):
+		return c.returnToRacks(now)
+	case due(p.replace):
+		return c.reviewReplacement(now)
 	case due(p.unclean):
 		res, more := c.electByConfig(nil, maxElections)
 		p.unclean = after(now, c.opt.UncleanElectionCheckInterval)

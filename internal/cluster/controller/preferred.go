@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -20,20 +21,43 @@ const (
 	maxLaggingChecks = 3
 )
 
+const (
+	rackInterval = time.Second // between the checks for highwater.leader.racks
+	// rackPatience replaces leader.imbalance.check.interval.seconds in the waits for a broker
+	// there.
+	rackPatience = 10 * time.Second
+)
+
+// returnToRacks moves some leaders to better racks, also without auto.leader.rebalance.enable.
+func (c *Controller) returnToRacks(now time.Time) (res Result) {
+	if c.periodic.leaderRacks = (time.Time{}); c.leaderRacks == nil {
+		return res
+	}
+	records, more := c.returnLeaders(now, rackPatience, true)
+	if c.periodic.leaderRacks = now.Add(rackInterval); more {
+		c.periodic.leaderRacks = now.Add(stepInterval)
+	}
+	if res.Records = records; records != nil {
+		res.Notices = []Notice{{"moved leaders to the racks of " + safeguard.LeaderRacksKey, []any{"partitions", len(records)}}}
+	}
+	return res
+}
+
 // returnLeaders moves some leaders to their preferred replicas. more is set if others could follow.
-func (c *Controller) returnLeaders(now time.Time) (records []Record, more bool) {
+// patience is the unit of the waits for a broker.
+func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRacks bool) (records []Record, more bool) {
 	c.findLagging(now)
 	moved := map[kafka.BrokerID]int{}
 	records, full := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
-		to := p.PreferredLeader()
+		to := c.leaderRacks.Preferred(p.Replicas, p.ISR)
 		since, lags := c.lagging[to]
 		switch {
-		case p.Leader == to:
+		case p.Leader == to, onlyRacks && c.leaderRacks[to] >= c.leaderRacks[p.Leader]:
 			return nil
 		case p.Leader == kafka.NoBroker: // any leader is better than none
-		case c.unsteady(to, now):
+		case c.unsteady(to, now, patience):
 			return nil
-		case lags && now.Sub(since) < maxLaggingChecks*c.opt.LeaderImbalanceCheckInterval:
+		case lags && now.Sub(since) < maxLaggingChecks*patience:
 			return nil
 		case moved[to] >= leadersPerStep:
 			more = true

@@ -32,15 +32,21 @@ func (k *cluster) setSafeguard(key, value, refusal string) {
 	}
 }
 
-// twoSites has the brokers 1 and 2 in one rack, 3 and 4 in another, and topic t on all of them.
+// twoSites requires two racks, and has topic t on all brokers.
 func twoSites(t *testing.T) *cluster {
+	k := sitesWith(t, 1, 2, 3, 4)
+	k.setSafeguard(safeguard.MinRacksKey, "2", "")
+	return k
+}
+
+// sitesWith has the brokers 1 and 2 in rack a, 3 and 4 in rack b, and topic t with these replicas.
+func sitesWith(t testing.TB, replicas ...int32) *cluster {
 	k := newCluster(t, bootstrap(metadata.LatestProductionVersion, metadata.FeatureSetting{Name: metadata.EligibleLeaderReplicasVersionFeature, Level: 1}))
 	for i, rack := range []string{"a", "a", "b", "b"} {
 		k.register(int32(i+1), 1, inRack(rack))
 		k.heartbeat(int32(i + 1))
 	}
-	k.create("t", -1, -1, []int32{1, 2, 3, 4})
-	k.setSafeguard(safeguard.MinRacksKey, "2", "")
+	k.create("t", -1, -1, replicas)
 	return k
 }
 

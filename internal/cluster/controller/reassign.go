@@ -74,6 +74,7 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 	ch.removing = slices.Sorted(slices.Values(withoutAll(p.Replicas, target)))
 	ch.adding = slices.Sorted(slices.Values(withoutAll(target, withoutAll(p.Replicas, p.Adding))))
 	ch.replicas = append(slices.Clone(target), ch.removing...)
+	ch.keepsOld = false // an operator may give it up
 	return ch.build(), nil
 }
 

@@ -269,6 +269,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 			return false, nil
 		}
 	}
+	res = d.active.NoteUnclean(res)
 	records := res.Records
 	elected := d.active.UncleanElections(records)
 	for len(records) > 0 {
@@ -295,8 +296,11 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	}
 	d.logUnclean(res.Compared, elected)
 	d.logRecovery(res.Recovery)
+	for _, n := range res.Notices {
+		d.log.Info(n.Text, n.Args...)
+	}
 	d.repair(now, elected)
-	if res.Query != nil {
+	if res.Query != nil || res.Survey != nil && d.opt.Ask != nil {
 		d.runQuery(now, res, nil)
 	}
 	return true, nil

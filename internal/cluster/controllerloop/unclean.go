@@ -58,8 +58,14 @@ func (d *Decider) runQuery(now time.Time, res controller.Result, r *request) {
 	if r != nil && !r.deadline.IsZero() {
 		limit = min(limit, r.deadline.Sub(now)/2) // leaves time for the commit
 	}
-	res.Query.Start(now, limit)
-	d.tasks = append(d.tasks, &task{Task: &res.Query.Task, waiting: r, then: func(now time.Time) error {
+	questions := res.Survey
+	if questions != nil {
+		questions.Start(now, limit)
+	} else {
+		questions = &res.Query.Task
+		res.Query.Start(now, limit)
+	}
+	d.tasks = append(d.tasks, &task{Task: questions, waiting: r, then: func(now time.Time) error {
 		if r == nil {
 			_, err := d.write(res.Then(), now)
 			return err

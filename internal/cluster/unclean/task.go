@@ -107,6 +107,11 @@ func ask[R kmsg.Response](t *Task, to kafka.BrokerID, req kmsg.Request, then fun
 	}})
 }
 
+// DescribeLogDirs asks a broker about all its logs, once. then isn't called if the time is up.
+func (t *Task) DescribeLogDirs(of kafka.BrokerID, then func(*kmsg.DescribeLogDirsResponse, error)) {
+	ask(t, of, kmsg.NewPtrDescribeLogDirsRequest(), then)
+}
+
 // permanent reports whether it is useless to repeat a request after this error.
 func permanent(err error) bool {
 	return slices.ContainsFunc([]error{

@@ -44,6 +44,8 @@ const (
 	// RollSoftware is the client software name with which ApiVersions announces a restart. Unlike
 	// a dynamic config, an announcement expires by itself if the roll is interrupted.
 	RollSoftware = "highwater-roll"
+	// RollingSoftware tells every broker, again and again, that a roll is running.
+	RollingSoftware = "highwater-rolling"
 	// BackupLogger is the logger with which IncrementalAlterConfigs asks for a metadata backup.
 	BackupLogger = "highwater.metadata.backup"
 	// MirrorHeader is the key of the record header with our additions to MirrorMaker's records.

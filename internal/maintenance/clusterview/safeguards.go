@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
@@ -19,6 +20,12 @@ func (v *View) mergeSafeguards() {
 			v.Safeguards, v.Racks.Min = s, n
 		}
 	}
+	v.leaderRacks = safeguard.NewLeaderRacks(v.Safeguards.Value(safeguard.LeaderRacksKey).List, v.Racks.Racks)
+}
+
+// Preferred returns the replica that a preferred election chooses.
+func (v *View) Preferred(p safety.Partition) kafka.BrokerID {
+	return v.leaderRacks.Preferred(p.Replicas, p.ISR)
 }
 
 // Notice is a finding about the whole cluster.
@@ -28,21 +35,50 @@ type Notice struct {
 	Advice string
 }
 
-// SafeguardNotices says where a safeguard stops writes, or can't do what it was set for.
-func (v *View) SafeguardNotices() (all []Notice) {
-	add := func(names []string, title, advice string) {
-		if names != nil {
-			all = append(all, Notice{title, names, advice})
-		}
+type notices []Notice
+
+func (all *notices) add(names []string, title, advice string) {
+	if len(names) > 0 {
+		*all = append(*all, Notice{title, names, advice})
 	}
-	var ignoring, rackless, stopped, narrow []string
-	for _, id := range v.Safeguards.Ignoring {
+}
+
+// SafeguardNotices says where a safeguard is at work, or can't do what it was set for.
+func (v *View) SafeguardNotices() []Notice {
+	var all notices
+	var ignoring, away []string
+	s := v.Safeguards
+	if s.On == nil {
+		return nil
+	}
+	for _, id := range s.Ignoring {
 		ignoring = append(ignoring, fmt.Sprint(id))
 	}
-	add(ignoring, "Nodes that ignore "+strings.Join(slices.Sorted(maps.Keys(v.Safeguards.On)), ", "), safeguard.IgnoringAdvice)
-	if v.Racks.Min <= 1 {
-		return all
+	all.add(ignoring, "Nodes that ignore "+strings.Join(slices.Sorted(maps.Keys(s.On)), ", "), safeguard.IgnoringAdvice)
+	if v.Racks.Min > 1 {
+		v.noticeRacks(&all)
 	}
+	existing := slices.Collect(maps.Values(v.Racks.Racks))
+	all.add(slices.DeleteFunc(s.Value(safeguard.LeaderRacksKey).List, func(rack string) bool { return slices.Contains(existing, rack) }),
+		"Racks of "+safeguard.LeaderRacksKey+" without a broker", "Compare their spelling with broker.rack.")
+	for _, p := range v.Partitions {
+		for _, id := range p.Replicas {
+			if b, _ := v.Broker(id); !b.Live && !slices.Contains(away, fmt.Sprint(id)) {
+				away = append(away, fmt.Sprint(id))
+			}
+		}
+	}
+	if s.Moves > 0 {
+		all.add(away, "Lost brokers that are being replaced", fmt.Sprintf("The controller is moving %s.", Many(s.Moves, "partition")))
+	}
+	if s.Obstacle != "" {
+		all.add(away, "Lost brokers whose replacement waits", s.Obstacle)
+	}
+	return all
+}
+
+func (v *View) noticeRacks(all *notices) {
+	var rackless, stopped, narrow []string
 	for _, b := range v.Brokers {
 		if b.Rack == "" {
 			rackless = append(rackless, fmt.Sprint(b.ID))
@@ -58,9 +94,8 @@ func (v *View) SafeguardNotices() (all []Notice) {
 		}
 	}
 	rule := fmt.Sprintf("%s=%d", safeguard.MinRacksKey, v.Racks.Min)
-	add(stopped, "In sync in too few racks for "+rule, fmt.Sprintf("Bring the other rack back. Or go on without its copies: "+
+	all.add(stopped, "In sync in too few racks for "+rule, fmt.Sprintf("Bring the other rack back. Or go on without its copies: "+
 		"kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config %s=%d", safeguard.MinRacksKey, max(inSync, 1)))
-	add(narrow, "Replicas in fewer racks than "+rule, "They take writes with the racks that they have. Give them replicas in more racks with kafka-reassign-partitions.sh.")
-	add(rackless, "Brokers without broker.rack", "They don't count for "+rule+". Set it, and restart them.")
-	return all
+	all.add(narrow, "Replicas in fewer racks than "+rule, "They take writes with the racks that they have. Give them replicas in more racks with kafka-reassign-partitions.sh.")
+	all.add(rackless, "Brokers without broker.rack", "They don't count for "+rule+". Set it, and restart them.")
 }

@@ -16,3 +16,6 @@ const (
 	// RestartPause lets clients find the new leaders before the next node stops.
 	RestartPause = 5 * time.Second
 )
+
+// RollHeartbeat is how often a roll tells all brokers that it is running.
+const RollHeartbeat = 2 * time.Second

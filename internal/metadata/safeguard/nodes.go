@@ -40,6 +40,10 @@ func Ignoring(image *metadata.Image) (ids []kafka.BrokerID) {
 type Status struct {
 	On       map[string]string `json:"on"` // the keys that are switched on, and their values; or nil
 	Ignoring []kafka.BrokerID  `json:"ignoring,omitempty"`
+
+	Moves    int    `json:"moves,omitempty"`    // that rebuild replicas of a lost broker
+	Obstacle string `json:"obstacle,omitempty"` // see ObstacleNote
+	Rolling  bool   `json:"rolling,omitempty"`  // the broker has heard from a roll lately
 }
 
 // StatusOf returns the zero value if all safeguards are off.
@@ -53,7 +57,8 @@ func StatusOf(image *metadata.Image) Status {
 	if len(on) == 0 {
 		return Status{}
 	}
-	return Status{On: on, Ignoring: Ignoring(image)}
+	obstacle, _ := image.ConfigValue(Notes, ObstacleNote)
+	return Status{On: on, Ignoring: Ignoring(image), Moves: len(NoteKeys(image, MoveNote)), Obstacle: obstacle}
 }
 
 // Value returns the value of a key.

@@ -72,14 +72,20 @@ func exceeds(v, other config.Value) bool {
 func RackRule(image *metadata.Image) kafka.RackRule {
 	r := kafka.RackRule{Min: int(value(image, MinRacksKey).Int)}
 	if r.Min > 1 {
-		r.Racks = map[kafka.BrokerID]string{}
-		for b := range image.Brokers() {
-			if b.Rack != nil {
-				r.Racks[b.ID] = *b.Rack
-			}
-		}
+		r.Racks = Racks(image)
 	}
 	return r
+}
+
+// Racks returns the racks of the registered brokers that have one.
+func Racks(image *metadata.Image) map[kafka.BrokerID]string {
+	racks := map[kafka.BrokerID]string{}
+	for b := range image.Brokers() {
+		if b.Rack != nil {
+			racks[b.ID] = *b.Rack
+		}
+	}
+	return racks
 }
 
 // CheckChange returns why a broker config must not get a value, or nil. Lowering or removing a

@@ -97,8 +97,8 @@ func (m *Monitor) health(_ context.Context, query url.Values) (any, bool, error)
 
 // clusterCounts contains the numbers of brokers and partitions in certain states.
 type clusterCounts struct {
-	active, fenced, shuttingDown                                       int64
-	offline, underMinISR, underMinRacks, underReplicated, notPreferred int64
+	active, fenced, shuttingDown                                                     int64
+	offline, underMinISR, underMinRacks, underReplicated, notPreferred, outsideRacks int64
 }
 
 func (m *Monitor) countCluster(image *metadata.Image) (c clusterCounts) {
@@ -107,11 +107,12 @@ func (m *Monitor) countCluster(image *metadata.Image) (c clusterCounts) {
 		c.fenced += oneIf(b.Fenced)
 		c.shuttingDown += oneIf(b.ShuttingDown)
 	}
-	racks := safeguard.RackRule(image)
+	racks, leaders := safeguard.RackRule(image), safeguard.LeaderRacksOf(image)
 	for t := range image.Topics() {
 		minISR := 0 // only looked up if a replica is missing
 		for _, p := range t.Partitions() {
-			c.notPreferred += oneIf(p.Leader != p.PreferredLeader())
+			c.notPreferred += oneIf(p.Leader != leaders.Preferred(p.Replicas, p.ISR))
+			c.outsideRacks += oneIf(leaders != nil && p.Leader != kafka.NoBroker && leaders[p.Leader] == 0)
 			if p.Leader == kafka.NoBroker {
 				c.offline++
 			} else if len(p.ISR) < len(p.Replicas) {

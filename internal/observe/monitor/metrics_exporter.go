@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -51,11 +52,11 @@ func (m *Monitor) writeAssignments(w *observe.Writer, image *metadata.Image, exp
 		preferred             bool
 	}
 	all := make([]assignment, 0, expected)
-	leaderless := m.reportsCluster(image)
+	leaderless, leaders := m.reportsCluster(image), safeguard.LeaderRacksOf(image)
 	for t := range image.Topics() {
 		for id, p := range t.Partitions() {
 			if p.Leader == m.id || p.Leader == kafka.NoBroker && leaderless {
-				all = append(all, assignment{w.Partition(t.Name, id), int64(p.Leader), int64(len(p.Replicas)), int64(len(p.ISR)), p.Leader == p.PreferredLeader()})
+				all = append(all, assignment{w.Partition(t.Name, id), int64(p.Leader), int64(len(p.Replicas)), int64(len(p.ISR)), p.Leader == leaders.Preferred(p.Replicas, p.ISR)})
 			}
 		}
 	}

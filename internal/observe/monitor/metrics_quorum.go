@@ -6,6 +6,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/quorum/raft"
 )
@@ -82,6 +83,10 @@ func (m *Monitor) writeController(w *observe.Writer, image *metadata.Image, s ra
 	b.Gauge("ActiveBrokerCount").Int(c.active)
 	b.Gauge("FencedBrokerCount").Int(c.fenced)
 	b.Gauge("ControlledShutdownBrokerCount").Int(c.shuttingDown)
+	guards := safeguard.StatusOf(image)
+	w.Gauge("highwater_leaders_outside_racks", "Partitions whose leader is in none of highwater.leader.racks.").Int(c.outsideRacks)
+	w.Gauge("highwater_replacement_moves", "Partitions whose replica on a lost broker is being rebuilt.").Int(int64(guards.Moves))
+	w.Gauge("highwater_replacement_blocked", "1 if some replicas of a lost broker can't be rebuilt now.").Int(oneIf(guards.Obstacle != ""))
 	b.Gauge("LastCommittedRecordOffset").Int(max(s.HighWatermark-1, at.Offset))
 	b.Gauge("LastAppliedRecordOffset").Int(at.Offset)
 	b.Gauge("LastAppliedRecordTimestamp").Int(at.Timestamp)

@@ -31,6 +31,7 @@ type Replica struct {
 	fetchesFenced atomic.Bool // see fenceFetches
 
 	leaderThrottled, followerThrottled atomic.Bool
+	replacesLost                       atomic.Bool // the controller is adding it in place of a lost one
 
 	mu sync.Mutex
 	// leader is nil unless this broker leads the partition. It is guarded by mu, like all fields

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -94,8 +95,8 @@ type Set struct {
 	dirs        atomic.Pointer[dirList]
 	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
 
-	leaderThrottle, followerThrottle Throttle
-	failures                         failures
+	leaderThrottle, followerThrottle, replacementThrottle Throttle
+	failures                                              failures
 
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
@@ -371,6 +372,8 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			s.assign(r, s.dirOf(l), &p)
 		}
 		r.setAdding(p.Adding)
+		move, replacing := safeguard.MoveOf(image, t.ID, id, &p)
+		r.replacesLost.Store(replacing && move.To == s.opts.ID)
 		r.considerPause(&p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,

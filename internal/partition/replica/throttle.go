@@ -21,6 +21,10 @@ type Throttle struct {
 // Throttles returns the broker's two throttles.
 func (s *Set) Throttles() (leader, follower *Throttle) { return &s.leaderThrottle, &s.followerThrottle }
 
+// ReplacementThrottle returns the throttle for the replicas that replace those of a lost broker.
+// Kafka's throttles belong to the operator's tools, which set and remove them at will.
+func (s *Set) ReplacementThrottle() *Throttle { return &s.replacementThrottle }
+
 // SetRate sets the bytes per second. math.MaxInt64 means no limit. A new rate starts without debt.
 func (t *Throttle) SetRate(rate int64, w quota.Window) {
 	limit := float64(max(rate, 1))
@@ -77,6 +81,9 @@ func (r *Replica) LeaderThrottle() *Throttle {
 
 // FollowerThrottle returns the throttle for the records that this replica receives, or nil.
 func (r *Replica) FollowerThrottle() *Throttle {
+	if r.replacesLost.Load() {
+		return &r.set.replacementThrottle
+	}
 	if !r.followerThrottled.Load() {
 		return nil
 	}

@@ -196,9 +196,8 @@ func (l *Leader) SetMinISR(n int, now time.Time) Effects {
 
 // SetRacks applies the rule of an image whose state of the partition has been applied.
 func (l *Leader) SetRacks(r kafka.RackRule, now time.Time) Effects {
-	p := l.partition
-	p.Racks = r
-	return l.Update(p, now)
+	l.partition.Racks = r
+	return l.Update(l.partition, now)
 }
 
 // Epoch returns the current leader epoch.

@@ -1,0 +1,216 @@
+package controller
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/replace"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// This file implements highwater.replace.lost.brokers.after.ms. Its moves are ordinary
+// reassignments, each with a note in the same batch. The note tells the new replica to use the
+// throttle for replacements, and tells any controller which moves it may cancel.
+
+// These values are guesses.
+const (
+	replaceInterval  = time.Second
+	obstacleInterval = 5 * time.Second // between surveys that start no move
+	maxReplacements  = 200             // moves at a time
+)
+
+// replacement is the state that a new controller begins anew.
+type replacement struct {
+	away       map[kafka.BrokerID]time.Time // since when; only brokers with replicas
+	surveying  bool
+	nextSurvey time.Time
+}
+
+func note(key, value string) Record { return configRecord(safeguard.Notes, key, &value) }
+
+// reviewReplacement ends the moves and notes that have lost their reason, or else looks for a lost
+// broker.
+func (c *Controller) reviewReplacement(now time.Time) Result {
+	c.periodic.replace = time.Time{}
+	wait := safeguard.Of(c.Image()).ReplaceAfter
+	if wait == 0 && safeguard.NoteKeys(c.Image(), safeguard.NotePrefix) == nil {
+		c.replacement.away = nil
+		return Result{}
+	}
+	c.periodic.replace = now.Add(replaceInterval)
+	if res := c.endReplacements(); res.Records != nil {
+		c.periodic.replace = now
+		return res
+	}
+	r := &c.replacement
+	if lost, obstacle := c.lostBroker(now); lost == kafka.NoBroker {
+		return c.withObstacle(Result{}, obstacle)
+	}
+	if r.surveying || now.Before(r.nextSurvey) {
+		return Result{}
+	}
+	r.surveying = true
+	s := replace.NewSurvey(c.Image())
+	return Result{Survey: &s.Task, Then: func() Result {
+		r.surveying = false
+		return c.startReplacements(s, now)
+	}}
+}
+
+// lostBroker returns the broker to replace, or NoBroker. It updates replacement.away.
+func (c *Controller) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle string) {
+	img, away := c.Image(), map[kafka.BrokerID]time.Time{}
+	for t := range img.Topics() {
+		for _, p := range t.Partitions() {
+			for _, id := range p.Replicas {
+				if !c.active(id) {
+					away[id] = cmp.Or(c.replacement.away[id], now)
+				}
+			}
+		}
+	}
+	ids, wait := slices.Sorted(maps.Keys(away)), safeguard.Of(img).ReplaceAfter
+	// A broker that is starting or stopping isn't lost, but the others must wait for it.
+	maps.DeleteFunc(away, func(id kafka.BrokerID, _ time.Time) bool { h := c.heart.get(id); return h != nil && h.session })
+	c.replacement.away = away
+	switch {
+	case wait == 0 || !slices.ContainsFunc(ids, func(id kafka.BrokerID) bool { return !away[id].IsZero() && now.Sub(away[id]) >= wait }):
+	case len(ids) > 1:
+		obstacle = fmt.Sprintf("More than one broker is away: %v. Start them, or run highwater drain for those that are lost.", ids)
+	case img.ZkMigration().Running():
+		obstacle = "The migration from ZooKeeper is running."
+	case HoldsDeletions(img):
+		obstacle = "The metadata was recovered, and " + recoveryHoldKey + " is still set."
+	case safeguard.Ignoring(img) != nil:
+		obstacle = fmt.Sprintf("Nodes %v ignore the setting.", safeguard.Ignoring(img))
+	default:
+		return ids[0], ""
+	}
+	return kafka.NoBroker, obstacle
+}
+
+func (c *Controller) withObstacle(res Result, obstacle string) Result {
+	switch was, _ := c.Image().ConfigValue(safeguard.Notes, safeguard.ObstacleNote); obstacle {
+	case was:
+	case "":
+		res.Records = append(res.Records, configRecord(safeguard.Notes, safeguard.ObstacleNote, nil))
+	default:
+		res.Records = append(res.Records, note(safeguard.ObstacleNote, obstacle))
+		res.Notices = append(res.Notices, Notice{"a lost broker is not being replaced in full", []any{"reason", obstacle}})
+	}
+	return res
+}
+
+func (c *Controller) startReplacements(s *replace.Survey, began time.Time) Result {
+	img := c.Image()
+	lost, obstacle := c.lostBroker(began) // it may have returned during the survey
+	if lost == kafka.NoBroker {
+		return c.withObstacle(Result{}, obstacle)
+	}
+	moves, obstacle := s.Plan(img, lost, maxReplacements-len(safeguard.NoteKeys(img, safeguard.MoveNote)))
+	res := Result{Atomic: true}
+	for _, m := range moves {
+		t, id := img.Topic(m.Partition.Topic), m.Partition.Partition
+		p, _ := t.Partition(id)
+		ch := c.change(t, id, &p)
+		ch.adding, ch.removing, ch.replicas = withoutAll(m.Replicas, p.Replicas), []kafka.BrokerID{lost}, append(m.Replicas, lost)
+		text, _ := json.Marshal(safeguard.Move{From: lost, To: ch.adding[0], Before: p.Replicas}) // never fails for numbers
+		res.Records = append(res.Records, note(safeguard.NoteKey(safeguard.MoveNote, t.ID, id), string(text)), c.version(ch.build()))
+	}
+	if moves == nil {
+		c.replacement.nextSurvey = began.Add(obstacleInterval)
+	} else {
+		res.Notices = []Notice{{"rebuilding the replicas of a lost broker on others",
+			[]any{"broker", lost, "away", began.Sub(c.replacement.away[lost]).Round(time.Second), "partitions", len(moves)}}}
+	}
+	return c.withObstacle(res, obstacle)
+}
+
+// endReplacements cancels the moves whose old replica is in sync again, and deletes outdated notes.
+func (c *Controller) endReplacements() (res Result) {
+	img, needed := c.Image(), map[string]bool{safeguard.ObstacleNote: true}
+	keys := safeguard.NoteKeys(img, safeguard.NotePrefix)
+	if keys == nil {
+		return res
+	}
+	for t := range img.Topics() {
+		for id, p := range t.Partitions() {
+			if len(p.ISR) < len(p.Replicas) {
+				needed[safeguard.NoteKey(safeguard.UncleanNote, t.ID, id)] = true
+			}
+			switch m, ours := safeguard.MoveOf(img, t.ID, id, &p); {
+			case !ours:
+			case p.InISR(m.From) && c.mayLead(m.From, &p):
+				ch := c.change(t, id, &p)
+				ch.isr, ch.replicas, ch.removing, ch.adding = without(p.ISR, m.To), m.Before, nil, nil
+				if r := ch.build(); r != nil {
+					res.Records = append(res.Records, c.version(r))
+				}
+			default:
+				needed[safeguard.NoteKey(safeguard.MoveNote, t.ID, id)] = true
+			}
+		}
+	}
+	if n := len(res.Records); n > 0 {
+		res.Notices = []Notice{{"cancelled the replacement of replicas that are in sync again", []any{"partitions", n}}}
+	}
+	for _, key := range keys {
+		if !needed[key] {
+			res.Records = append(res.Records, configRecord(safeguard.Notes, key, nil))
+		}
+	}
+	return res
+}
+
+// keepsLostReplica reports whether the controller's own move must not end, because its old replica
+// may be the last with some record.
+func (c *Controller) keepsLostReplica(t *metadata.Topic, id int32, p *metadata.Partition) bool {
+	_, ours := safeguard.MoveOf(c.Image(), t.ID, id, p)
+	return ours && replace.MayBeLast(c.Image(), t.ID, id, p)
+}
+
+// NoteUnclean puts a note before each unclean election of a decision, because a snapshot forgets
+// them. If the decision switches the replacement on, the partitions that may have had one get it.
+func (c *Controller) NoteUnclean(res Result) Result {
+	var notes []Record
+	img := c.Image()
+	on := func() bool { return safeguard.Of(img).ReplaceAfter > 0 }
+	add := func(t *metadata.Topic, id int32) {
+		notes = append(notes, note(safeguard.NoteKey(safeguard.UncleanNote, t.ID, id), ""))
+	}
+	for _, r := range res.Records {
+		switch r := r.Message.(type) {
+		case *schema.PartitionChangeRecord:
+			if t := img.TopicByID(r.TopicID); t != nil && r.Leader >= 0 {
+				p, _ := t.Partition(r.PartitionID)
+				_, ours := safeguard.MoveOf(img, t.ID, r.PartitionID, &p)
+				if after, err := p.Changed(r); err == nil && after.CleanSince > p.CleanSince && len(p.Replicas) > 1 && (ours || on()) {
+					add(t, r.PartitionID)
+				}
+			}
+		case *schema.ConfigRecord:
+			if r.Name != safeguard.ReplaceAfterKey || on() || safeguard.Parse(r.Name, r.Value).Int <= 0 {
+				continue
+			}
+			for t := range img.Topics() {
+				for id, p := range t.Partitions() {
+					if p.CleanSince > 0 && len(p.ISR) < len(p.Replicas) {
+						add(t, id)
+					}
+				}
+			}
+		}
+	}
+	if notes != nil {
+		res.Records = append(notes, res.Records...)
+		res.Atomic = res.Atomic && len(res.Records) <= MaxRecords
+	}
+	return res
+}

@@ -1,0 +1,122 @@
+package replace
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/internal/cluster/balance"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+// MayBeLast reports whether a replica outside the ISR may have a record that the leader lacks.
+func MayBeLast(image *metadata.Image, topic kafka.TopicID, id int32, p *metadata.Partition) bool {
+	_, unclean := image.ConfigValue(safeguard.Notes, safeguard.NoteKey(safeguard.UncleanNote, topic, id))
+	return unclean || p.Leader == kafka.NoBroker || p.Incomplete(p.Leader)
+}
+
+// Plan returns at most limit moves away from the lost broker. obstacle says why some other replica
+// must stay, or is empty.
+func (s *Survey) Plan(image *metadata.Image, lost kafka.BrokerID, limit int) (moves []balance.Move, obstacle string) {
+	l := layout{image: image, lost: lost, racks: kafka.RackRule{Racks: safeguard.Racks(image)}, free: map[kafka.BrokerID]int64{}}
+	for b := range image.Brokers() {
+		switch r := s.of(b.ID); {
+		case !b.Active():
+		case r.err != nil:
+			return nil, fmt.Sprintf("The controller can't ask broker %d about its disks: %v. It needs the inter-broker listener, and Describe on the cluster.", b.ID, r.err)
+		case r.rolling:
+			return nil, "A roll is running."
+		default:
+			l.free[b.ID] = r.free
+		}
+	}
+	l.addPartitions(s)
+	moves = l.place(limit)
+	return moves, l.obstacle
+}
+
+// layout is the input for package balance.
+type layout struct {
+	image      *metadata.Image
+	lost       kafka.BrokerID
+	racks      kafka.RackRule
+	free       map[kafka.BrokerID]int64 // of the active brokers, after the moves so far
+	partitions []balance.Partition      // only those that may move have the lost broker
+	obstacle   string                   // the first one
+}
+
+func (l *layout) leave(p kafka.TopicPartition, why string) {
+	if l.obstacle == "" {
+		l.obstacle = fmt.Sprintf("%v stays on broker %d: %s.", p, l.lost, why)
+	}
+}
+
+func (l *layout) addPartitions(s *Survey) {
+	for t := range l.image.Topics() {
+		for id, p := range t.Partitions() {
+			key := kafka.TopicPartition{Topic: t.Name, Partition: id}
+			size, intact := s.of(p.Leader).intact[key]
+			for _, b := range p.Adding {
+				if _, active := l.free[b]; active {
+					l.free[b] -= max(size-s.of(b).intact[key], 0)
+				}
+			}
+			stays := true
+			switch {
+			case !p.HasReplica(l.lost):
+			case !intact || MayBeLast(l.image, t.ID, id, &p):
+				l.leave(key, "that may have its last copy of some records. Start it, or give that copy up with highwater drain")
+			case !p.Reassigning():
+				stays = false
+			case !slices.Contains(p.Removing, l.lost):
+				l.leave(key, "somebody else is moving it")
+			}
+			replicas := slices.DeleteFunc(slices.Clone(p.Replicas), func(b kafka.BrokerID) bool { return stays && b == l.lost || slices.Contains(p.Removing, b) })
+			l.partitions = append(l.partitions, balance.Partition{ID: key, Replicas: replicas, Size: size})
+		}
+	}
+}
+
+// place returns those moves of a drain that fit, and keep the racks.
+func (l *layout) place(limit int) (moves []balance.Move) {
+	var open, closed []balance.Broker
+	for b := range l.image.Brokers() {
+		free, active := l.free[b.ID]
+		if x := (balance.Broker{ID: b.ID, Rack: l.racks.Racks[b.ID], Free: free}); active && free > 0 {
+			open = append(open, x)
+		} else {
+			closed = append(closed, x)
+		}
+	}
+	const noSpace = "no other broker has free space for it. Add one"
+	planned, stuck := balance.Drain(open, closed, l.partitions, []kafka.BrokerID{l.lost})
+	for _, p := range stuck {
+		l.leave(p, noSpace)
+	}
+	before := l.partitions // the moves have the same order
+	for _, m := range planned {
+		before = before[slices.IndexFunc(before, func(p balance.Partition) bool { return p.ID == m.Partition }):]
+		p := before[0]
+		to := m.Replicas[slices.IndexFunc(m.Replicas, func(b kafka.BrokerID) bool { return !slices.Contains(p.Replicas, b) })]
+		switch {
+		case l.free[to] < p.Size:
+			l.leave(p.ID, noSpace)
+		case len(l.racks.Covered(nil, m.Replicas)) < l.racksOf(p.Replicas):
+			l.leave(p.ID, "it would be in fewer racks. Add a broker with free space to that rack")
+		case len(moves) < limit:
+			moves, l.free[to] = append(moves, m), l.free[to]-p.Size
+		}
+	}
+	return moves
+}
+
+// racksOf counts the racks of replicas. An unregistered broker may have been in any that exists.
+func (l *layout) racksOf(replicas []kafka.BrokerID) int {
+	n := len(l.racks.Covered(nil, replicas))
+	if l.image.Broker(l.lost) == nil {
+		return min(n+1, len(l.racks.Covered(nil, slices.Sorted(maps.Keys(l.racks.Racks)))))
+	}
+	return n
+}

@@ -1,0 +1,75 @@
+package replace
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/unclean"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+// Survey has what the active brokers say about their disks.
+type Survey struct {
+	unclean.Task
+	reports map[kafka.BrokerID]*report
+}
+
+type report struct {
+	err     error // if it is set, the rest is unknown
+	rolling bool
+	free    int64                          // bytes for new replicas; negative if it takes none
+	intact  map[kafka.TopicPartition]int64 // the sizes of its logs without damage
+}
+
+var errNoAnswer = errors.New("no answer")
+
+// NewSurvey returns a task that asks all active brokers.
+func NewSurvey(image *metadata.Image) *Survey {
+	s := &Survey{reports: map[kafka.BrokerID]*report{}}
+	for b := range image.Brokers() {
+		if b.Active() {
+			s.DescribeLogDirs(b.ID, func(resp *kmsg.DescribeLogDirsResponse, err error) { s.reports[b.ID] = reportOf(resp, err) })
+		}
+	}
+	return s
+}
+
+func (s *Survey) of(id kafka.BrokerID) *report {
+	return cmp.Or(s.reports[id], &report{err: errNoAnswer})
+}
+
+// headroom is the part of a disk that stays free: a twentieth. That is more than the default
+// reserve.
+const headroom = 20
+
+func reportOf(resp *kmsg.DescribeLogDirsResponse, err error) *report {
+	var status safeguard.Status
+	if err = cmp.Or(err, kerr.ForCode(resp.ErrorCode)); err == nil && !extension.Safeguards.GetJSON(&resp.UnknownTags, &status) {
+		err = errors.New("it hasn't read the setting yet")
+	}
+	r := &report{err: err, rolling: status.Rolling, free: -1, intact: map[kafka.TopicPartition]int64{}}
+	var free []int64
+	for _, d := range resp.Dirs {
+		if d.ErrorCode == 0 && !d.IsCordoned && extension.FullDir.Get(&d.UnknownTags) == nil {
+			free = append(free, d.UsableBytes-d.TotalBytes/headroom)
+		}
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				if !p.IsFuture && extension.DamagedOffsets.Get(&p.UnknownTags) == nil {
+					r.intact[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+				}
+			}
+		}
+	}
+	if free != nil {
+		r.free = slices.Min(free) // the broker may choose any of them
+	}
+	return r
+}
