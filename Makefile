@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth undelete containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -105,6 +105,10 @@ failover: ## times the answer to silent and killed nodes, next to Kafka, and how
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
 	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -seeds 5000
 	$(long) ./test/chaos -seed 0 -run TestLostSite -lost-sites 40
+
+undelete: ## deletes and restores topics: the model, its mutants, and 50 topics that Kafka then serves
+	$(long) ./internal/sim/keptsim -seeds 5000 -mutants 2000
+	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -102,7 +103,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			err = kerr.TopicAuthorizationFailed
 		case kafka.CheckTopicName(name) != "":
 			err = kerr.InvalidTopicException
-		case creates:
+		case creates && kept.Named(image, name) == nil:
 			create = append(create, name)
 		}
 		rt := kmsg.NewMetadataResponseTopic()

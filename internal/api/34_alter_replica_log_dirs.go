@@ -8,7 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -30,6 +32,15 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 			state = b.Revive(v)
 		}
 		respond(r, state.Response())
+		return nil
+	}
+	if q := (kept.Query{}); extension.KeptTopics.GetJSON(&req.UnknownTags, &q) {
+		report, resp := kept.Report{Denied: true}, kmsg.NewPtrAlterReplicaLogDirsResponse()
+		if b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) { // the console asks for every user
+			report = b.Replicas().Kept(q)
+		}
+		extension.KeptTopics.SetJSON(&resp.UnknownTags, report)
+		respond(r, resp)
 		return nil
 	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator/streams"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -74,6 +75,12 @@ func (g *Groups) createInternalTopics(r *rpc.Request, clientID string, now time.
 	if denied := g.notCreatable(r, topics); denied != nil {
 		explain("Unauthorized to CREATE on topics " + strings.Join(denied, ", "))
 		return
+	}
+	for _, t := range topics {
+		if kept.Named(g.Broker.Image(), t.Topic) != nil {
+			explain("Topic " + t.Topic + " was deleted and is kept: restore or purge it with highwater undelete")
+			return
+		}
 	}
 	timeout := g.Broker.Limits.RequestTimeout
 	due, failures := g.creations.start(now, now.Add(timeout), topics)

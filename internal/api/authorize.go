@@ -91,6 +91,11 @@ func (b *Broker) authorizeRecords(r *rpc.Request, op kmsg.ACLOperation, rep *rep
 		return nil
 	case rep != nil:
 		name = rep.Partition().Topic
+		if rep.Stopped() && r.Version >= 13 { // its topic may have been undeleted under another name
+			if t := b.Replicas().Image().TopicByID(id); t != nil {
+				name = t.Name
+			}
+		}
 	case r.Version >= 13:
 		t := b.Replicas().Image().TopicByID(id)
 		if t == nil {

@@ -71,6 +71,7 @@ func tasks() []task {
 			{Name: "roll", Summary: "restart one node after another", Run: maintain.RunRoll, Own: true},
 			{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
 			{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},
+			{Name: "undelete", Summary: "bring a deleted topic back", Run: maintain.RunUndelete, Own: true},
 			{Name: "reassign-partitions", Summary: "move partitions between brokers and log directories", Run: admin.RunReassignPartitions},
 			{Name: "leader-election", Summary: "elect preferred leaders, or any live replica", Run: admin.RunLeaderElection},
 			{Name: "cluster", Summary: "print a cluster's id, nodes and APIs; unregister nodes", Run: admin.RunCluster},

@@ -130,9 +130,10 @@ func (n *Node) createWorkers() {
 			}
 			n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
-		AwaitsReports: controller.AwaitsReports,
-		Unique:        randomBytes,
-		Count:         n.monitor.Enabled(),
+		AwaitsReports:  controller.AwaitsReports,
+		HoldsDeletions: controller.HoldsDeletions,
+		Unique:         randomBytes,
+		Count:          n.monitor.Enabled(),
 	})
 	b.mover = n.newMover()
 	b.disks = storageloop.New(storageloop.Options{

@@ -70,7 +70,7 @@ func newCoordinators(n *Node) *coordinators {
 	}
 	options := func(why purpose) txnloop.Options {
 		return txnloop.Options{
-			Shards: all.txns, Image: n.Image, Endpoint: n.brokerEndpoint, Timeout: c.RequestTimeout(),
+			Shards: all.txns, Image: n.Image, Ask: n.ask, Endpoint: n.brokerEndpoint, Timeout: c.RequestTimeout(),
 			Send: func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error)) {
 				n.peers.clients[why].SendVersion(to, req, versions, timeout, done)
 			},

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -60,4 +61,18 @@ func (n *collisions) collision(name string) (string, bool) {
 		return "", false
 	}
 	return list[0], true
+}
+
+// checkNew returns why no new topic can have a name, or nil.
+func (n *collisions) checkNew(img *metadata.Image, name string) error {
+	if img.Topic(name) != nil {
+		return kerr.TopicAlreadyExists.With("Topic '%s' already exists.", name)
+	}
+	if why := kafka.CheckTopicName(name); why != "" {
+		return kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
+	}
+	if other, ok := n.collision(name); ok {
+		return kerr.InvalidTopicException.With("Topic '%s' collides with existing topic: %s", name, other)
+	}
+	return nil
 }

@@ -121,6 +121,8 @@ type Result struct {
 	Notices []Notice
 	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
+	// TopicNotes are to be logged once the records are written.
+	TopicNotes []TopicNote
 	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
 	QueryTimeout time.Duration
 	// Recovery is set if the state of the recovery from a lost quorum has changed.
@@ -171,6 +173,7 @@ type Controller struct {
 
 	heart    heartbeats
 	names    collisions
+	keeper   keeper
 	periodic periodic
 	tokens   tokenIndex
 	recovery recovery
@@ -201,6 +204,8 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
+	c.keeper.c = c
+	c.keeper.watch(now)
 	c.recoverSoon()
 	return c
 }
@@ -237,6 +242,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 				c.topicDefaults = nil
 				c.readSafeguards(now)
 			}
+			c.keeper.watch(now)
 			if x.Name == uncleanTopicKey.Name {
 				c.electSoon()
 			}

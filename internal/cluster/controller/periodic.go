@@ -38,7 +38,7 @@ func after(now time.Time, d time.Duration) time.Time {
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
 	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.leaderRacks, c.periodic.replace,
-		c.periodic.unclean, c.periodic.recovery, c.periodic.tokens} {
+		c.periodic.unclean, c.periodic.recovery, c.keeper.due, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -62,6 +62,7 @@ func (c *Controller) Deadline() time.Time {
 //   - A lost broker is replaced.
 //   - Leaderless partitions get a leader, if their topic permits losing records.
 //   - After the loss of a quorum, partitions get a leader once their replicas have reported.
+//   - Deleted topics are erased when their time is up.
 //   - Expired delegation tokens are removed.
 func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
@@ -111,6 +112,8 @@ func (c *Controller) Tick(now time.Time) Result {
 	case due(p.recovery):
 		p.recovery = now.Add(recoveryInterval)
 		return c.electRecovered(nil)
+	case due(c.keeper.due):
+		return c.keeper.expire(now)
 	case due(p.tokens):
 		records, more := c.expiredTokens(now)
 		p.tokens = after(now, c.opt.Tokens.CheckInterval)

@@ -95,15 +95,8 @@ func together(req kmsg.Request, records []Record, resp kmsg.Response, validateOn
 var ErrTooLarge = kerr.PolicyViolation.With("Unable to perform excessively large batch operation.")
 
 func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, place *placer) ([]Record, error) {
-	img := c.Image()
-	if img.Topic(t.Topic) != nil {
-		return nil, kerr.TopicAlreadyExists.With("Topic '%s' already exists.", t.Topic)
-	}
-	if why := kafka.CheckTopicName(t.Topic); why != "" {
-		return nil, kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
-	}
-	if other, ok := c.names.collision(t.Topic); ok {
-		return nil, kerr.InvalidTopicException.With("Topic '%s' collides with existing topic: %s", t.Topic, other)
+	if err := c.names.checkNew(c.Image(), t.Topic); err != nil {
+		return nil, err
 	}
 	configs, configRecords, err := c.creationConfigs(t)
 	if err != nil {
@@ -111,6 +104,7 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 	}
 	id := c.randomID()
 	records := append([]Record{c.version(&schema.TopicRecord{Name: t.Topic, TopicID: id})}, configRecords...)
+	records = append(records, c.keeper.takeName(t.Topic, id)...)
 	n := len(records)
 	if len(t.ReplicaAssignment) > 0 {
 		records, err = c.assignedPartitions(records, id, t)
@@ -300,7 +294,7 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 			ids[a.id]++
 		}
 	}
-	var records []Record
+	deleted := newDeletions(c, &x)
 	reported := make(map[kafka.TopicID]bool) // duplicate IDs that already have an error
 	answer := func(name *string, id kafka.TopicID, err error) {
 		out := kmsg.NewDeleteTopicsResponseTopic()
@@ -308,14 +302,7 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 		setError(&out.ErrorCode, &out.ErrorMessage, err)
 		resp.Topics = append(resp.Topics, out)
 	}
-	remove := func(t *metadata.Topic) {
-		if err := x.admit(t.Len()); err != nil {
-			answer(new(t.Name), t.ID, err)
-			return
-		}
-		records = append(records, c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
-		answer(new(t.Name), t.ID, nil)
-	}
+	remove := func(t *metadata.Topic) { answer(new(t.Name), t.ID, deleted.add(t)) }
 	img := c.Image()
 	for _, a := range list {
 		switch {
@@ -369,10 +356,11 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 			}
 		}
 	}
-	if len(records) > MaxRecords {
+	if len(deleted.Records) > MaxRecords {
 		return Result{Response: schema.ErrorResponse(req, ErrTooLarge)}
 	}
-	return atomic(records, resp)
+	deleted.Atomic, deleted.Response = true, resp
+	return deleted.Result
 }
 
 // CreatePartitions handles API 37, versions 0 to 3.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 )
 
 // scheduleExpiry sets the timer for the next check for expired offsets.
@@ -14,6 +15,9 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 	every := s.opts.Config().OffsetsRetentionCheckInterval()
 	s.timers.Set(timer{kind: expireOffsets}, now.Add(every), func(now time.Time) coordinator.Result {
 		s.scheduleExpiry(now)
+		if moves := s.settleKept(); moves != nil { // an earlier write has failed
+			return coordinator.Result{Records: moves, Write: coordinator.Split{}}
+		}
 		return coordinator.Result{Records: s.expired(now), Write: coordinator.Split{}}
 	})
 }
@@ -30,7 +34,9 @@ func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 			topic := topics[i].name
 			used := since.never || g.subscribed(topic)
 			for n, p := range topics[i].all() {
-				if s.topicGone(topic, p) || !used && p.pending == nil && p.committed.expired(now.UnixMilli(), since.since, keep.Milliseconds()) {
+				if s.isKept(topic, p) {
+					left = true
+				} else if s.topicGone(topic, p) || !used && p.pending == nil && p.committed.expired(now.UnixMilli(), since.since, keep.Milliseconds()) {
 					out = append(out, offsetTombstone(name, topic, n))
 				} else {
 					left = true
@@ -81,7 +87,7 @@ func (o *offset) expired(now, since, keep int64) bool {
 func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Result {
 	var deleted []*metadata.TopicChange
 	for t := range changes.Topics() {
-		if t.Deleted {
+		if t.Deleted && !kept.Has(s.image, t.ID) {
 			deleted = append(deleted, t)
 		}
 	}

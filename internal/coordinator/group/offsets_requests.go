@@ -245,7 +245,7 @@ func (g groupOffsets) fetchAll(stable bool) []kmsg.OffsetFetchResponseGroupTopic
 	for i := range g {
 		t := kmsg.OffsetFetchResponseGroupTopic{Topic: g[i].name}
 		for n, p := range g[i].all() {
-			if p.has() {
+			if p.has() && !isSaved(t.Topic) {
 				t.Partitions = append(t.Partitions, p.answer(n, stable))
 			}
 		}

@@ -113,16 +113,23 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		s.groups[name].loaded(s, now, &out)
 	}
+	if moves := s.settleKept(); moves != nil {
+		out.Records, out.Write = append(out.Records, moves...), coordinator.Split{}
+	}
 	s.scheduleExpiry(now)
 	return out
 }
 
 // MetadataChanged makes the groups react to changed topics and partitions.
 func (s *Shard) MetadataChanged(now time.Time, image *metadata.Image, changes *metadata.Changes) coordinator.Result {
+	old := s.image
 	s.image = image
 	s.consumerMetadataChanged(now, changes)
 	out := s.deleteOffsetsOfTopics(changes)
-	out.Records = append(out.Records, s.forgetSharedTopics(changes)...)
+	out.Records = append(out.Records, s.forgetSharedTopics(old, changes)...)
+	if movesOffsets(image, changes) {
+		out.Records, out.Write = append(out.Records, s.settleKept()...), coordinator.Split{}
+	}
 	return out
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -182,12 +183,18 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 
 // forgetSharedTopics returns the records that remove deleted topics from all share groups. The
 // share coordinators delete their state on their own.
-func (s *Shard) forgetSharedTopics(changes *metadata.Changes) (out []coordinator.Record) {
+func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Changes) (out []coordinator.Record) {
 	var deleted []kafka.TopicID
 	for t := range changes.Topics() {
 		if t.Deleted {
 			deleted = append(deleted, t.ID)
 		}
+	}
+	if kept.Changed(changes) {
+		for t := range kept.All(old) {
+			deleted = append(deleted, t.ID)
+		}
+		deleted = slices.DeleteFunc(deleted, func(id kafka.TopicID) bool { return kept.Has(s.image, id) || s.image.TopicByID(id) != nil })
 	}
 	if len(deleted) == 0 {
 		return nil

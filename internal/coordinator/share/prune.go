@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 )
 
 // Loaded implements coordinator.Shard. The image is at least as new as the previous coordinator's,
@@ -20,6 +21,9 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 // MetadataChanged implements coordinator.Shard.
 func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *metadata.Changes) coordinator.Result {
 	s.image = image
+	if kept.Changed(changes) {
+		return s.dropDeletedTopics()
+	}
 	for t := range changes.Topics() {
 		if t.Deleted {
 			return s.dropDeletedTopics()
@@ -31,7 +35,7 @@ func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *met
 func (s *Shard) dropDeletedTopics() coordinator.Result {
 	res := coordinator.Result{Write: coordinator.Split{}}
 	for _, k := range s.keys() {
-		if s.image.TopicByID(k.Topic) == nil {
+		if s.image.TopicByID(k.Topic) == nil && !kept.Has(s.image, k.Topic) {
 			res.Records = append(res.Records, tombstone(k))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -118,6 +119,19 @@ func TestDeletedTopic(t *testing.T) {
 	r := newRig(t)
 	r.do(initializes, 0, State{}, nil)
 	metadatatest.Replay(t, r.delta, &schema.RemoveTopicRecord{TopicID: metadatatest.TopicID(1)})
+	r.SetImage(r.delta.Apply())
+	r.same(len(r.Rebuild().stored), 0)
+}
+
+func TestKeptTopic(t *testing.T) {
+	r := newRig(t)
+	r.do(initializes, 0, State{}, nil)
+	entry := kept.Topic{ID: metadatatest.TopicID(1), Name: "a"}
+	metadatatest.Replay(t, r.delta, entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
+	r.SetImage(r.delta.Apply())
+	r.Restart()
+	r.same(len(r.Rebuild().stored), 1)
+	metadatatest.Replay(t, r.delta, entry.Erase(r.delta.Image())[0])
 	r.SetImage(r.delta.Apply())
 	r.same(len(r.Rebuild().stored), 0)
 }

@@ -29,6 +29,8 @@ type Options struct {
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
 	// Send is Client.SendVersion of package peer.
 	Send func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error))
+	// Ask sends a request to the active controller. Only kept topics need it.
+	Ask func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error))
 	// Timeout is request.timeout.ms.
 	Timeout time.Duration
 	// ProducerID calls done with a new, unique producer id.
@@ -76,8 +78,7 @@ func (m *Markers) Turn(partition int32, s *txn.Shard) {
 	}
 }
 
-// route groups markers by the leader of their partitions. Partitions that no longer exist need no
-// marker.
+// route groups markers by the leader of their partitions.
 func (m *Markers) route(all marker) {
 	image := m.opts.Image()
 	var brokers []kafka.BrokerID
@@ -99,7 +100,7 @@ func (m *Markers) route(all marker) {
 		part.Partitions = by[b]
 		switch b {
 		case gone:
-			m.report(part, make([]error, len(part.Partitions)))
+			m.endGone(image, part)
 		case kafka.NoBroker:
 			m.report(part, same(kerr.LeaderNotAvailable, len(part.Partitions)))
 		default:

@@ -131,6 +131,9 @@ func (p *partition) run() {
 	p.readPartitionMetadata()
 	p.readEpochs()
 	if p.dir.Kind == logfile.Deleted {
+		if p.checkKept() {
+			return
+		}
 		p.findings.add(Note, p.path, "delete-dir", "removes it in the background after startup.", "a deleted partition that was not removed yet")
 		return
 	}
@@ -178,6 +181,7 @@ func (p *partition) list() bool {
 		switch {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
+		case name == logfile.KeptFile && p.dir.Kind == logfile.Deleted:
 		case name == logfile.SegmentListFile:
 			listed = true
 		case storage.IsMissingMark(name):

@@ -23,6 +23,8 @@ type clusterPage struct {
 	Moves      []moveRow      `json:"moves"`
 	Partitions []partitionRow `json:"partitions"` // of one topic, or of all on request
 	Topic      *topicPage     `json:"topic"`
+	// KeepsDeleted is highwater.deleted.topics.retention.ms, or 0.
+	KeepsDeleted int64 `json:"keepsDeleted"`
 	// Written is the sum of all end offsets at the time At, on request.
 	Written *int64 `json:"written"`
 	At      int64  `json:"at"`
@@ -74,6 +76,7 @@ type topicRow struct {
 	Bytes      int64  `json:"bytes"`  // -1 if unknown
 	State      state  `json:"state"`  // of its worst partition
 	Affected   int    `json:"affected"`
+	Protected  string `json:"protected"` // the pattern that forbids its deletion
 }
 
 type moveRow struct {
@@ -108,7 +111,7 @@ func clusterView(query url.Values) (view, error) {
 			return nil, 0, err
 		}
 		d := diagnose(k, x)
-		page := &clusterPage{Problems: d.problems(), Brokers: d.brokers(), Topics: d.topics(), Moves: d.moves(), Partitions: []partitionRow{}}
+		page := &clusterPage{Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Quorum != nil {
 			page.Quorum = describeQuorum(x.View)
 		}

@@ -49,6 +49,7 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		m.writeProducers(w, stats.Partitions)
 		m.writeDisks(w, b.Disks)
 		writeScrub(w, b)
+		writeKept(w, b.Replicas)
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
 		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)

@@ -136,6 +136,7 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 	defer s.changing.Unlock()
 	image := s.Image()
 	s.retireDir(d.Name)
+	s.keepFound(d)
 	s.sortOut(image, d, refused)
 	old := s.dirs.Load()
 	next := &dirList{slices.Clone(old.open), slices.DeleteFunc(slices.Clone(old.lost), func(name string) bool { return name == d.Name })}

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -83,6 +84,8 @@ type Options struct {
 	// AwaitsReports reports whether a recovered quorum has yet to elect a partition's first leader.
 	// Nil means never.
 	AwaitsReports func(*metadata.Image, *metadata.Partition) bool
+	// HoldsDeletions reports whether the metadata may be too old to erase kept logs. May be nil.
+	HoldsDeletions func(*metadata.Image) bool
 	// Count turns on the counters in Stats.
 	Count bool
 }
@@ -257,19 +260,11 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 		defer s.applyRacks(now)
 	}
 	s.settleClaims()
+	defer s.releaseKept()
+	s.removeRenamed(changes)
 	for c := range changes.Topics() {
 		if c.Deleted {
-			s.mu.RLock()
-			t := s.byID[c.ID]
-			s.mu.RUnlock()
-			if t != nil {
-				s.removeTopic(t)
-			}
-			for _, tp := range s.brokenPartitions() {
-				if tp.Topic == c.Name {
-					s.markStrayBroken(tp, errDeleted)
-				}
-			}
+			s.removeDeleted(c.ID, c.Name)
 			continue
 		}
 		t := image.TopicByID(c.ID)
@@ -297,7 +292,9 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.setImage(image)
+	defer s.releaseKept()
 	for _, d := range s.Dirs() {
+		s.keepFound(d)
 		for _, l := range d.Logs() {
 			if why := s.strayBecause(image, l); why != nil && !s.claimable(l) {
 				s.markStray("partition", d, l, why)
@@ -337,6 +334,8 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		s.removeTopic(have) // the topic was deleted and recreated between two images
 		have = nil
 	}
+	restoration := kept.RestorationOf(image, t.ID)
+	s.restoreKept(now, t, restoration, partitions)
 	var config *TopicConfig
 	for id, p := range partitions {
 		r := have.get(id)
@@ -351,7 +350,12 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 			continue
 		}
+		source, isSource := restoration.Awaits(s.opts.ID, id, &p)
 		if r == nil {
+			if isSource && !source.Missing && s.lacksKept(kafka.TopicPartition{Topic: t.Name, Partition: id}) {
+				s.reportLost(t, id, &p)
+				continue
+			}
 			if config == nil {
 				c := s.opts.Config(image, t.Name)
 				config = &c
@@ -383,6 +387,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			if config == nil {
 				c := s.opts.Config(image, t.Name)
 				config = &c
+			}
+			if isSource {
+				r.endKeptTransactions(now, restoration, source, p.LeaderEpoch)
 			}
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
@@ -506,12 +513,28 @@ func (s *Set) enter(t *metadata.Topic, r *Replica) {
 	e.partitions[id] = r
 }
 
+// removeDeleted removes the replicas of a deleted topic, also the broken ones.
+func (s *Set) removeDeleted(id kafka.TopicID, name string) {
+	s.mu.RLock()
+	t := s.byID[id]
+	s.mu.RUnlock()
+	if t != nil {
+		s.removeTopic(t)
+	}
+	for _, tp := range s.brokenPartitions() {
+		if tp.Topic == name {
+			s.markStrayBroken(tp, errDeleted)
+		}
+	}
+}
+
 func (s *Set) removeTopic(t *topic) {
 	s.mu.Lock()
 	t.counters.addTo(&s.removedCounts)
 	delete(s.byName, t.name)
 	delete(s.byID, t.id)
 	s.mu.Unlock()
+	s.syncToKeep(t)
 	for _, r := range t.partitions {
 		if r != nil {
 			s.deleteLog(r, kerr.UnknownTopicOrPartition)
@@ -540,11 +563,14 @@ func (s *Set) leave(r *Replica) {
 
 // deleteLog stops a replica and deletes its log. Pending appends fail with the error why.
 func (s *Set) deleteLog(r *Replica, why error) {
+	intact := !s.onProbation(r)
 	r.stop(why)
 	delete(s.returning, r.key())
 	s.endMove(r, false)
 	s.deleteCancelled(r)
-	s.deleteDir(s.dirOf(r.Log()), r.Log())
+	if d := s.dirOf(r.Log()); !s.keep(d, r.Log(), intact) {
+		s.deleteDir(d, r.Log())
+	}
 }
 
 // Configure applies a change to a topic's configuration.

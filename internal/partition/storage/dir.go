@@ -79,6 +79,7 @@ type Dir struct {
 	waits       Waits
 	pendingWork PendingWork
 	syncer      Syncer
+	kept        KeptLogs
 	space       *disk.Space
 
 	naming sync.Mutex // guards dirty; taken last
@@ -99,7 +100,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
 		refused: map[kafka.TopicPartition]error{},
 	}
-	d.checkpoints.dir, d.pendingWork.dir, d.syncer.dir = d, d, d
+	d.checkpoints.dir, d.pendingWork.dir, d.syncer.dir, d.kept.dir = d, d, d, d
 	d.space = o.Files.NewSpace(o.FS, path, o.Reserve, d)
 	d.settings.SetProducerExpiration(o.ProducerExpiration)
 	d.settings.SetVerification(o.Verification)
@@ -211,6 +212,7 @@ func (e *ForeignDirError) Error() string {
 // Partitions lists the partition directories by name. If there is any other directory, it returns a
 // *ForeignDirError. The only exception is lost+found, which every ext4 file system has in its root.
 // The list doesn't contain __cluster_metadata-0, since its log belongs to package raft.
+// Nor does it contain kept logs; see Kept.
 //
 // The list is cached until Loaded because listing 100,000 names takes a while. This is safe because
 // no other process may change a locked directory.
@@ -234,7 +236,7 @@ func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 		if !ok {
 			return nil, &ForeignDirError{Path: d.path + "/" + e.Name(), Name: e.Name()}
 		}
-		if p.Partition.Topic != kafka.ClusterMetadataTopic {
+		if p.Partition.Topic != kafka.ClusterMetadataTopic && (p.Kind != logfile.Deleted || !d.kept.find(p)) {
 			out = append(out, p)
 		}
 	}

@@ -353,6 +353,7 @@ func (d *dirLoop) keep() {
 			now = now.Add(afterAnyDelay)
 		}
 		d.removeDue(now)
+		d.giveUpKept()
 		for _, n := range d.dir.TakeNotes() {
 			d.o.Log.Warn(n.Text, n.Args...)
 		}

@@ -161,3 +161,19 @@ func (d *dirLoop) exhausted() bool {
 	r := d.dir.Space().Usage()
 	return r.Full && r.Free < checkpointSpace
 }
+
+// giveUpKept erases the logs of deleted topics while the disk is about to be full. With
+// enough space it waits for the next check, which may end the full state.
+func (d *dirLoop) giveUpKept() {
+	for space := d.dir.Space(); !d.stopping(); {
+		erased := d.dir.Kept().GiveUpOldest()
+		if erased == nil {
+			return
+		}
+		d.o.Log.Warn("erased the kept logs of a deleted topic, because the disk is nearly full",
+			"dir", d.dir.Path(), "topicId", erased[0].TopicID.String(), "first", erased[0].Name, "logs", len(erased))
+		if space.Free() >= space.Usage().Resume {
+			return
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package maintain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+const aboutUndelete = `Brings a deleted topic back, with its records, offsets, configs and the groups' commits.
+
+  highwater undelete --bootstrap-server HOST:PORT --list
+  highwater undelete --bootstrap-server HOST:PORT --topic NAME [--as NAME]
+  highwater undelete --bootstrap-server HOST:PORT --topic NAME --purge
+
+A cluster keeps deleted topics only with highwater.deleted.topics.retention.ms.
+It shows its plan and asks before it changes anything. The user needs Alter on the cluster.
+`
+
+// keptPatience is how long the tool waits for a broker that is in service, but doesn't answer or
+// doesn't know a deletion yet. The value is a guess.
+const keptPatience = 10 * time.Second
+
+// RunUndelete implements highwater undelete.
+func RunUndelete(e *tool.Env) int { return runMaintenance(e, undeleteCommand) }
+
+type undeleter struct {
+	*maintenance
+	kept.Report
+	silent []string // why brokers have not reported
+}
+
+func undeleteCommand(m *maintenance) error {
+	list := m.Flag("list", "Show the deleted topics that are kept.")
+	topicOption := m.Value("topic", "name", "The deleted topic.")
+	idOption := m.Value("topic-id", "id", "Which one, if several topics of that name are kept.")
+	asOption := m.Value("as", "name", "Restore it under this name.")
+	purge := m.Flag("purge", "Erase it now.")
+	m.addChangeOptions()
+	if err := m.parseArgs(aboutUndelete); err != nil {
+		return err
+	}
+	topic, badTopic := m.Get(topicOption)
+	id, badID := m.Get(idOption)
+	as, badAs := m.Get(asOption)
+	switch err := cmp.Or(badTopic, badID, badAs); {
+	case err != nil:
+		return err
+	case len(m.Rest) > 0:
+		return fmt.Errorf("unexpected argument %q; --help lists the options", m.Rest[0])
+	case m.Has(list) && (m.Has(purge) || m.Has(asOption)) || m.Has(purge) && m.Has(asOption):
+		return errors.New("use only one of --list, --as and --purge")
+	case !m.Has(list) && topic == "":
+		return errors.New("name a topic with --topic; --list shows those that are kept")
+	case m.Has(asOption) && kafka.CheckTopicName(as) != "":
+		return errors.New("--as: " + kafka.CheckTopicName(as))
+	}
+	if err := m.connect(); err != nil {
+		return err
+	}
+	u := &undeleter{maintenance: m}
+	if err := u.read(topic); err != nil {
+		return err
+	}
+	u.Topics = slices.DeleteFunc(u.Topics, func(f kept.Found) bool { return m.Has(idOption) && f.ID.String() != id })
+	switch {
+	case m.Has(list):
+		u.list()
+		return nil
+	case len(u.Topics) == 0:
+		u.Env.Printf("No such topic is kept: %s. --list shows those that are.\n", topic)
+		u.printRetention()
+		return tool.Exit(1)
+	case len(u.Topics) > 1:
+		u.list()
+		u.Env.Println("Several topics had this name. Choose one with --topic-id.")
+		return tool.Exit(1)
+	case m.Has(purge):
+		return u.purge(&u.Topics[0])
+	}
+	return u.restore(&u.Topics[0], cmp.Or(as, topic))
+}
+
+// read asks all brokers for the kept topics of a name, or for all.
+func (u *undeleter) read(name string) error {
+	return u.poll(func(waited time.Duration) (bool, error) {
+		c, err := u.Admin.DescribeCluster(true)
+		if err != nil {
+			return false, fmt.Errorf("list the brokers: %w", err)
+		}
+		var reports []kept.Report
+		settled := true
+		u.silent = nil
+		for _, b := range c.Brokers {
+			r, err := u.report(b, name)
+			if errors.Is(err, kept.ErrDenied) {
+				return false, err
+			} else if err != nil {
+				u.silent = append(u.silent, fmt.Sprintf("broker %d: %v", b.NodeID, err))
+				settled = settled && (b.IsFenced || errors.Is(err, kept.ErrUnsupported))
+			} else {
+				reports = append(reports, r)
+			}
+		}
+		u.Report = kept.Merge(reports)
+		settled = settled && !slices.ContainsFunc(u.Topics, func(f kept.Found) bool { return len(f.Answered) < len(reports) })
+		done := settled || waited > keptPatience
+		if done && reports == nil {
+			return false, fmt.Errorf("no broker reports its kept topics; %s", u.someOf(u.silent))
+		}
+		return done, nil
+	})
+}
+
+func (u *undeleter) report(b kmsg.DescribeClusterResponseBroker, name string) (kept.Report, error) {
+	if b.IsFenced {
+		return kept.Report{}, errors.New("it is down")
+	}
+	resp, err := u.ask(b.Host, b.Port, kept.Query{Name: name}.Request())
+	if err != nil {
+		return kept.Report{}, err
+	}
+	return kept.ReportOf(resp)
+}
+
+func (u *undeleter) ask(host string, port int32, req kmsg.Request) (kmsg.Response, error) {
+	link, err := u.LinkTo(client.JoinAddress(host, port))
+	if err != nil {
+		return nil, err
+	}
+	return u.AskOnce(link, req)
+}
+
+func moment(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+
+func (u *undeleter) list() {
+	if len(u.Topics) == 0 {
+		u.Env.Println("No deleted topics are kept.")
+		u.printRetention()
+		return
+	}
+	var rows [][]string
+	for _, f := range u.Topics {
+		state := "complete"
+		if _, n := f.Plan(); n > 0 {
+			state = tool.Many(n, "partition") + " incomplete"
+		}
+		rows = append(rows, []string{f.Name, f.ID.String(), moment(f.Deleted), moment(f.Deleted + u.Retention), fmt.Sprint(len(f.Partitions)), fmt.Sprint(f.Bytes()), state})
+	}
+	tool.PrintTable(u.Env, []string{"TOPIC", "TOPIC-ID", "DELETED", "KEPT-UNTIL", "PARTITIONS", "BYTES", "STATE"}, rows)
+	u.printSilent()
+}
+
+func (u *undeleter) printRetention() {
+	if u.Retention == 0 {
+		u.Env.Printf("The cluster keeps none, because %s is not set.\n", safeguard.KeepDeletedKey)
+	}
+}
+
+func (u *undeleter) printSilent() {
+	if u.silent != nil {
+		u.Env.Println("These brokers have not reported their copies:")
+		u.printList(u.silent)
+	}
+}
+
+func (u *undeleter) purge(f *kept.Found) error {
+	u.Env.Printf("Plan: erase %s, deleted at %s, for good: %d bytes on all brokers, its configs and the groups' commits.\n", f.Name, moment(f.Deleted), f.Bytes())
+	if u.printSilent(); u.silent != nil {
+		u.Env.Println("They erase them when they return. One that has missed the deletion too renames them to -stray; remove those yourself.")
+	}
+	if err := u.send(kept.Command{Deletion: f.Deletion(), Purge: true}); err != nil {
+		return err
+	}
+	u.Env.Printf("Purged %s.\n", f.Name)
+	return nil
+}
+
+// send passes a command to the controller, once the operator has confirmed it.
+func (u *undeleter) send(c kept.Command) error {
+	if err := u.confirm(); err != nil {
+		return err
+	}
+	u.resume = "--list shows whether the topic is still kept. If so, repeat the command."
+	r, err := u.Admin.Controller("undelete", c.Request())
+	if err != nil {
+		return err
+	}
+	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
+	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return clusterview.NeedsACL("Alter", err)
+	} else if extension.Undelete.Get(&resp.UnknownTags) == nil {
+		return fmt.Errorf("the active controller: %w", kept.ErrUnsupported)
+	}
+	u.resume = ""
+	return nil
+}

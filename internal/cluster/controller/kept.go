@@ -1,0 +1,262 @@
+package controller
+
+// This file protects topics from deletion, and maintains the entries of package kept.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// TopicNote is a log line about a protected or kept topic. Args are key-value pairs.
+type TopicNote struct {
+	Text string
+	Args []any
+}
+
+func keptNote(text string, t kept.Topic, args ...any) TopicNote {
+	return TopicNote{text, append([]any{"topic", t.Name, "topicId", t.ID.String()}, args...)}
+}
+
+func appendConfigs(records []Record, configs ...*schema.ConfigRecord) []Record {
+	for _, r := range configs {
+		records = append(records, Record{r, 0})
+	}
+	return records
+}
+
+// maxKeptPartitions leaves space for the configs and the entry in the batch that restores a topic.
+const maxKeptPartitions = MaxRecords - 200
+
+// deletions collects what one request deletes.
+type deletions struct {
+	Result
+	c          *Controller
+	x          *Context
+	keep       time.Duration
+	protection kept.Protection
+	invalid    error // of the patterns; Kafka's controller stores any
+}
+
+func newDeletions(c *Controller, x *Context) *deletions {
+	s := safeguard.Of(c.Image())
+	d := &deletions{c: c, x: x, keep: s.KeepDeleted}
+	d.protection, d.invalid = kept.NewProtection(s.ProtectedTopics)
+	return d
+}
+
+// add deletes a topic, unless it is protected or the client's quota is used up.
+func (d *deletions) add(t *metadata.Topic) error {
+	if d.invalid != nil {
+		return kerr.PolicyViolation.With("Topic '%s' may be protected. Correct %s: %v", t.Name, safeguard.ProtectedTopicsKey, d.invalid)
+	}
+	if pattern := d.protection.Match(t.Name); pattern != "" {
+		d.TopicNotes = append(d.TopicNotes, TopicNote{"refused to delete protected topic", []any{"topic", t.Name, "pattern", pattern, "principal", d.x.Principal}})
+		return kerr.PolicyViolation.With("Topic '%s' is protected: it matches '%s' in the cluster's %s. Change that config to delete it.", t.Name, pattern, safeguard.ProtectedTopicsKey)
+	}
+	img := d.c.Image()
+	// The coordinators must be able to create their topics again.
+	keeps := d.keep > 0 && !kafka.IsInternalTopic(t.Name) && !img.ZkMigration().Running()
+	if keeps && t.Len() > maxKeptPartitions {
+		return kerr.PolicyViolation.With("Topic '%s' has more than %d partitions, so it could not be undeleted. To delete it, remove %s, which erases all kept topics.",
+			t.Name, maxKeptPartitions, safeguard.KeepDeletedKey)
+	}
+	if err := d.x.admit(t.Len()); err != nil {
+		return err
+	}
+	if earlier, ok := kept.Get(img, t.ID); ok {
+		d.Records = appendConfigs(d.Records, earlier.Erase(img)...)
+	}
+	if keeps {
+		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
+		d.Records = appendConfigs(d.Records, k.Write(layout)...)
+		d.TopicNotes = append(d.TopicNotes, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
+	}
+	d.Records = append(d.Records, d.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
+	return nil
+}
+
+func checkProtection(ch configChange) error {
+	if ch.name == safeguard.ProtectedTopicsKey {
+		if _, err := kept.NewProtection(safeguard.Parse(ch.name, ch.value).List); err != nil {
+			return kerr.InvalidConfig.With("%s: %v", ch.name, err)
+		}
+	}
+	return nil
+}
+
+// keeper restores and erases kept topics.
+type keeper struct {
+	c   *Controller
+	due time.Time // of the next call of expire; zero while there is no entry
+}
+
+// takeName returns the records that go with giving a name to the topic id. From then on, that topic
+// gets the transaction markers for the name.
+func (k *keeper) takeName(name string, id kafka.TopicID) (records []Record) {
+	for _, t := range kept.Named(k.c.Image(), name) {
+		if t.ID != id && !t.Untracked {
+			t.Untracked = true
+			records = appendConfigs(records, t.Record())
+		}
+	}
+	return records
+}
+
+// entry returns the entry of a deletion that has been neither undone nor made final.
+func (k *keeper) entry(d kept.Deletion) (kept.Topic, bool) {
+	t, ok := kept.Get(k.c.Image(), d.ID)
+	return t, ok && t.Epoch == d.Epoch && !t.Restoring
+}
+
+// handle handles the requests that carry a message of package kept.
+func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
+	switch q := req.(type) {
+	case *kmsg.AlterPartitionAssignmentsRequest:
+		var command kept.Command
+		if ok = extension.Undelete.GetJSON(&q.UnknownTags, &command); ok {
+			resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+			var err error
+			res, err = k.undelete(x, command)
+			setError(&resp.ErrorCode, &resp.ErrorMessage, err)
+			extension.Undelete.Set(&resp.UnknownTags, []byte{1})
+			res.Response = resp
+		}
+	case *kmsg.AlterPartitionRequest:
+		if len(q.Topics) > 0 {
+			break
+		}
+		var e kept.Ending
+		if ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e); ok {
+			res = k.saveOutcome(q, e)
+		}
+	}
+	return res, ok
+}
+
+// saveOutcome refuses a coordinator whose metadata is outdated. It tries again, and then finds the
+// leaders of a restored topic.
+func (k *keeper) saveOutcome(req kmsg.Request, e kept.Ending) Result {
+	var records []Record
+	for _, d := range e.Topics {
+		t, ok := k.entry(d)
+		if !ok {
+			return Result{Response: schema.ErrorResponse(req, kerr.LeaderNotAvailable)}
+		}
+		if r := t.Ended(k.c.Image(), e.Outcome); r != nil {
+			records = appendConfigs(records, r)
+		}
+	}
+	return Result{Records: records, Response: req.ResponseKind()}
+}
+
+func (k *keeper) undelete(x *Context, command kept.Command) (Result, error) {
+	img := k.c.Image()
+	t, ok := k.entry(command.Deletion)
+	switch live := img.TopicByID(command.ID); {
+	case live != nil && !command.Purge && live.Name == command.Name, live == nil && command.Purge && !kept.Has(img, command.ID):
+		return Result{}, nil // a repetition
+	case live != nil:
+		return Result{}, kerr.TopicAlreadyExists.With("The topic has been restored as '%s'.", live.Name)
+	case !ok:
+		return Result{}, kerr.InvalidRequest.With("This deletion of the topic is no longer kept.")
+	case command.Purge:
+		return Result{Records: appendConfigs(nil, t.Erase(img)...), TopicNotes: []TopicNote{keptNote("purging deleted topic", t, "principal", x.Principal)}}, nil
+	}
+	return k.restore(x, t, command.Name, command.Sources)
+}
+
+// restore creates a kept topic again, in one batch with its configs.
+func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.Source) (Result, error) {
+	img := k.c.Image()
+	layout, ok := t.Layout(img)
+	if !ok || len(sources) != len(layout.Partitions) {
+		return Result{}, kerr.InvalidRequest.With("The plan doesn't fit the partitions of the topic.")
+	} else if kafka.IsInternalTopic(name) || name == kafka.ClusterMetadataTopic {
+		return Result{}, kerr.InvalidRequest.With("'%s' is the name of an internal topic.", name)
+	} else if err := k.c.names.checkNew(img, name); err != nil {
+		return Result{}, err
+	}
+	records := append(k.takeName(name, t.ID), k.c.version(&schema.TopicRecord{Name: name, TopicID: t.ID}))
+	for _, e := range layout.Configs {
+		records = append(records, configRecord(metadata.Resource{Type: metadata.ResourceTopic, Name: name}, e.Name, &e.Value))
+	}
+	incomplete := 0
+	for i, p := range layout.Partitions {
+		s := sources[i]
+		if !k.c.active(s.Broker) || !s.Missing && !slices.Contains(p.Replicas, s.Broker) {
+			return Result{}, kerr.InvalidReplicaAssignment.With("Broker %d can't lead partition %d now. Repeat the command.", s.Broker, i)
+		}
+		replicas := withoutAll(p.Replicas, p.Adding) // this cancels a reassignment
+		if !slices.Contains(replicas, s.Broker) {
+			replicas = append(replicas, s.Broker)
+		}
+		record := k.c.partitionRecord(t.ID, int32(i), replicas, []kafka.BrokerID{s.Broker})
+		r := record.Message.(*schema.PartitionRecord)
+		r.LeaderEpoch = int32(max(t.Epoch, s.LastEpoch+1))
+		r.PartitionEpoch, r.LeaderRecoveryState = r.LeaderEpoch, int8(metadata.Recovering)
+		if records = append(records, record); !s.Complete {
+			incomplete++
+		}
+	}
+	t.Untracked = t.Untracked || name != t.Name || k.mayLackOutcomes(x.Now, t)
+	t.Restoring, layout.Sources = true, sources
+	records = appendConfigs(records, t.Write(layout)...)
+	note := keptNote("restoring deleted topic", t, "as", name, "partitions", len(sources), "incomplete", incomplete, "principal", x.Principal)
+	return Result{Records: records, Atomic: true, TopicNotes: []TopicNote{note}}, nil
+}
+
+// mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.
+func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
+	return safeguard.Ignoring(k.c.Image()) != nil || k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
+}
+
+// keptInterval is how often the entries are checked while there are any. The value is a guess.
+const keptInterval = 5 * time.Second
+
+// watch starts these checks if there is an entry.
+func (k *keeper) watch(now time.Time) {
+	if k.due.IsZero() && kept.Any(k.c.Image()) {
+		k.due = now.Add(keptInterval)
+	}
+}
+
+// expire erases the entries whose time is up, and those of finished restorations.
+func (k *keeper) expire(now time.Time) (res Result) {
+	k.due = time.Time{}
+	k.watch(now)
+	img := k.c.Image()
+	keep := safeguard.Of(img).KeepDeleted
+	for t := range kept.All(img) {
+		switch {
+		case t.Restoring && !recovers(img.TopicByID(t.ID)):
+		case !t.Restoring && now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img):
+			res.TopicNotes = append(res.TopicNotes, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
+		default:
+			continue
+		}
+		res.Records = appendConfigs(res.Records, t.Erase(img)...)
+	}
+	return res
+}
+
+// recovers reports whether a leader of a topic has yet to report. t may be nil.
+func recovers(t *metadata.Topic) bool {
+	if t != nil {
+		for _, p := range t.Partitions() {
+			if p.Recovery == metadata.Recovering {
+				return true
+			}
+		}
+	}
+	return false
+}

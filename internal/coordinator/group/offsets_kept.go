@@ -1,0 +1,139 @@
+package group
+
+// The offsets of a kept topic stay where they are, so that a consumer finds them however soon it
+// learns of the restoration. But a new topic may take the name, and overwrite them. So they are
+// also saved under a name that no topic can have, and that OffsetFetch doesn't list.
+
+import (
+	"strings"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// savedPrefix and the ID of a kept topic form the name under which its offsets are saved.
+const savedPrefix = "deleted:"
+
+func isSaved(topic string) bool { return strings.HasPrefix(topic, savedPrefix) }
+
+// owner returns the ID of the topic that an offset belongs to. If the commit has none, that is the
+// kept topic of this name that was deleted next, or zero.
+func (s *Shard) owner(topic string, o *offset) (id kafka.TopicID) {
+	if !o.topic.IsZero() {
+		return o.topic
+	}
+	var first kept.Topic
+	for _, t := range kept.Named(s.image, topic) {
+		if (t.Deleted >= o.committed || !t.Untracked) && (first.ID.IsZero() || t.Deleted < first.Deleted) {
+			first = t
+		}
+	}
+	return first.ID
+}
+
+// isKept reports whether settleKept decides about offsets, instead of the expiry.
+func (s *Shard) isKept(topic string, p *partitionOffsets) bool {
+	o := &p.committed
+	if !p.has() {
+		o = &p.pending[0].offset
+	}
+	return isSaved(topic) || kept.Any(s.image) && kept.Has(s.image, s.owner(topic, o))
+}
+
+// movesOffsets reports whether settleKept may have work after a change of the metadata.
+func movesOffsets(image *metadata.Image, changes *metadata.Changes) bool {
+	for t := range changes.Topics() {
+		if t.Former != "" || t.Created && kept.Named(image, t.Name) != nil {
+			return true
+		}
+	}
+	return kept.Changed(changes)
+}
+
+// settleKept returns the records that save the offsets of kept topics, return them to restored
+// ones, and remove those of erased ones. It needs only the image, so a shard may miss any change.
+// Each copy precedes the tombstone of its original, because the records may span batches.
+func (s *Shard) settleKept() (out []coordinator.Record) {
+	for _, group := range sortedKeys(s.offsets.groups) {
+		m := offsetMoves{s: s, group: group}
+		topics := s.offsets.groups[group]
+		for _, saved := range []bool{false, true} { // originals may be newer than their copies
+			for i := range topics {
+				if isSaved(topics[i].name) == saved {
+					m.settle(&topics[i])
+				}
+			}
+		}
+		out = m.appendTo(out)
+	}
+	return out
+}
+
+// offsetMoves collects the changes of settleKept in one group.
+type offsetMoves struct {
+	s               *Shard
+	group           string
+	saves, restores []coordinator.Record
+	written         map[kafka.TopicPartition]bool
+	drop            []kafka.TopicPartition
+}
+
+func (m *offsetMoves) settle(t *topicOffsets) {
+	s := m.s
+	named := s.image.Topic(t.name)
+	for n, p := range t.all() {
+		o := p.committed
+		if !p.has() {
+			o = p.pending[0].offset
+		}
+		if o.topic = s.owner(t.name, &o); o.topic.IsZero() || named != nil && named.ID == o.topic {
+			continue
+		}
+		saved := savedPrefix + o.topic.String()
+		backup := s.offsets.get(m.group, saved, n)
+		switch live := s.image.TopicByID(o.topic); {
+		case live != nil:
+			there := s.offsets.get(m.group, live.Name, n)
+			if p.has() && (there == nil || !there.has() || s.owner(live.Name, &there.committed) != o.topic && !there.committed.topic.IsZero()) {
+				m.write(&m.restores, live.Name, n, &o)
+			}
+		case kept.Has(s.image, o.topic):
+			if p.has() && (backup == nil || backup.committed.offset != o.offset || backup.committed.committed != o.committed) {
+				m.write(&m.saves, saved, n, &o)
+			}
+			if named == nil {
+				continue
+			}
+		case backup == nil:
+			continue // nothing proves that the topic was deleted; see topicGone
+		}
+		m.drop = append(m.drop, kafka.TopicPartition{Topic: t.name, Partition: n})
+	}
+}
+
+func (m *offsetMoves) write(to *[]coordinator.Record, topic string, n int32, o *offset) {
+	key := kafka.TopicPartition{Topic: topic, Partition: n}
+	if m.written[key] {
+		return
+	} else if m.written == nil {
+		m.written = map[kafka.TopicPartition]bool{}
+	}
+	m.written[key] = true
+	*to = append(*to, coordinator.Record{
+		Key: &schema.OffsetCommitKey{Group: m.group, Topic: topic, Partition: n}, Version: offsetVersion,
+		Value: &schema.OffsetCommitValue{Offset: o.offset, LeaderEpoch: o.leaderEpoch, Metadata: o.metadata, CommitTimestamp: o.committed, ExpireTimestamp: -1, TopicID: o.topic},
+	})
+}
+
+func (m *offsetMoves) appendTo(out []coordinator.Record) []coordinator.Record {
+	out = append(append(out, m.saves...), m.restores...)
+	for _, p := range m.drop {
+		if !m.written[p] {
+			out = append(out, offsetTombstone(m.group, p.Topic, p.Partition))
+		}
+	}
+	return out
+}

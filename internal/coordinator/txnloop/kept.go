@@ -1,0 +1,33 @@
+package txnloop
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+)
+
+// endGone ends a transaction in partitions that no longer exist. They need no marker, but the
+// controller must save the outcome for kept topics.
+func (m *Markers) endGone(image *metadata.Image, t marker) {
+	e := kept.Ending{Outcome: kept.Outcome{Producer: t.Producer, Epoch: t.Epoch, CoordinatorEpoch: t.CoordinatorEpoch, Committed: t.Committed}}
+	for _, p := range t.Partitions {
+		if k, ok := kept.Tracking(image, p.Topic); ok && !slices.Contains(e.Topics, k.Deletion()) {
+			e.Topics = append(e.Topics, k.Deletion())
+		}
+	}
+	if e.Topics == nil {
+		m.report(t, make([]error, len(t.Partitions)))
+		return
+	}
+	m.opts.Ask(e.Request(), time.Now().Add(m.opts.Timeout), func(resp kmsg.Response, err error) {
+		if err == nil {
+			err = kerr.ForCode(resp.(*kmsg.AlterPartitionResponse).ErrorCode)
+		}
+		m.report(t, same(err, len(t.Partitions)))
+	})
+}

@@ -1,0 +1,68 @@
+package console
+
+import (
+	"errors"
+	"net/url"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+type deletedPage struct {
+	Topics []deletedRow `json:"topics"`
+	Notes  []string     `json:"notes"`
+}
+
+type deletedRow struct {
+	Name       string `json:"name"`
+	Deleted    int64  `json:"deleted"`
+	Until      int64  `json:"until"`
+	Partitions int    `json:"partitions"`
+	Incomplete int    `json:"incomplete"`
+	Bytes      int64  `json:"bytes"`
+}
+
+// deletedView lists the kept topics. It is empty for a user who may not restore them.
+func deletedView(url.Values) (view, error) {
+	return func(k *connection) (any, time.Duration, error) {
+		l, err := k.layout([]string{})
+		if err != nil {
+			return nil, 0, err
+		}
+		reports, notes := askAll(l, func(_ int32, link *kgo.Broker) ([]kept.Report, error) {
+			resp, err := k.AskOnce(link, kept.Query{}.Request())
+			if err != nil {
+				return nil, err
+			}
+			r, err := kept.ReportOf(resp)
+			if errors.Is(err, kept.ErrDenied) {
+				return nil, nil
+			}
+			return []kept.Report{r}, err
+		})
+		all, page, copies := kept.Merge(reports), &deletedPage{Topics: []deletedRow{}, Notes: notes}, 0
+		for _, f := range all.Topics {
+			_, incomplete := f.Plan()
+			page.Topics = append(page.Topics, deletedRow{f.Name, f.Deleted, f.Deleted + all.Retention, len(f.Partitions), incomplete, f.Bytes()})
+			copies += len(f.Copies)
+		}
+		return page, pauseFor(copies), nil
+	}, nil
+}
+
+// protect adds to each topic the pattern that protects it.
+func (d *diagnosis) protect(rows []topicRow) []topicRow {
+	p, _ := kept.NewProtection(d.Safeguards.Value(safeguard.ProtectedTopicsKey).List)
+	for i := range rows {
+		rows[i].Protected = p.Match(rows[i].Name)
+	}
+	return rows
+}
+
+// keepsDeleted returns for how many milliseconds a deleted topic is kept.
+func (d *diagnosis) keepsDeleted() int64 {
+	return max(d.Safeguards.Value(safeguard.KeepDeletedKey).Int, 0)
+}

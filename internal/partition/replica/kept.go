@@ -1,0 +1,221 @@
+package replica
+
+// This file keeps the logs of deleted topics, and makes replicas of them again. Package kept has
+// the rules. Unless noted, the caller must hold Set.changing.
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+var errNoKeptLog = errors.New("the topic was restored from this broker's kept log, which is gone; delete the topic and run highwater undelete again to use another copy")
+
+// mustKeep reports whether a log belongs to a kept topic, or to one that was restored under another
+// name.
+func (s *Set) mustKeep(l *storage.Log) bool {
+	if t := s.Image().TopicByID(l.TopicID()); t != nil {
+		return t.Name != l.Partition().Topic
+	}
+	return kept.Has(s.Image(), l.TopicID())
+}
+
+// keep keeps a log if it must be kept, and reports whether it has dealt with the log. intact is
+// false if the log may have lost its end unnoticed.
+func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
+	if !d.online() || !s.mustKeep(l) {
+		return false
+	}
+	t, _ := kept.Get(s.Image(), l.TopicID())
+	err := d.Kept().Keep(l, logfile.Kept{Deleted: t.Deleted, Deletion: t.Epoch, Intact: intact}, s.opts.Unique())
+	if err != nil {
+		s.opts.Note("log of a deleted topic could not be kept", l.Partition(), err)
+	}
+	switch {
+	case errors.Is(err, storage.ErrFull) || !d.online():
+		return false
+	case err != nil:
+		s.markStray("partition", d, l, errDeleted)
+	}
+	return true
+}
+
+// syncToKeep syncs the logs of a kept topic side by side, because the next image waits for that.
+func (s *Set) syncToKeep(t *topic) {
+	if s.opts.Parallel != nil && kept.Has(s.Image(), t.id) {
+		s.opts.Parallel(len(t.partitions), func(i int) {
+			if r := t.partitions[i]; r != nil && !r.Log().Dir().Space().Full() {
+				_ = r.Log().Flush(r.Log().EndOffset()) // keep meets the error again
+			}
+		})
+	}
+}
+
+// keepFound keeps the logs of topics that were deleted while a directory was not in use.
+func (s *Set) keepFound(d *Dir) {
+	clean, _ := d.Clean()
+	for _, l := range d.Logs() {
+		// Under any other name, it may be an operator's own copy.
+		if t, ok := kept.Get(s.Image(), l.TopicID()); ok && t.Name == l.Partition().Topic {
+			s.keep(d, l, clean)
+		}
+	}
+}
+
+// removeRenamed removes the topics that were deleted and restored under another name between two
+// images.
+func (s *Set) removeRenamed(changes *metadata.Changes) {
+	for c := range changes.Topics() {
+		if c.Former == "" || c.Former == c.Name {
+			continue
+		}
+		s.removeDeleted(c.ID, c.Former)
+	}
+}
+
+func (s *Set) copyOf(l storage.KeptLog) kept.Copy {
+	return kept.Copy{Broker: s.opts.ID, Partition: l.Partition, Deletion: l.Deletion, Start: l.Start, End: l.End, LastEpoch: l.LastEpoch, Bytes: l.Bytes, Intact: l.Intact}
+}
+
+// restoreKept opens the kept logs of those partitions that have no other log here.
+func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoration, partitions iter.Seq2[int32, metadata.Partition]) {
+	for _, d := range s.Dirs() {
+		logs := d.Kept().Of(t.ID)
+		if logs == nil || !d.online() {
+			continue
+		}
+		wanted := maps.Collect(partitions)
+		var use []storage.KeptLog
+		for _, l := range logs {
+			tp := kafka.TopicPartition{Topic: t.Name, Partition: l.Partition}
+			p, ok := wanted[l.Partition]
+			r, _ := s.LookupID(t.ID, l.Partition)
+			if ok && l.Usable() && r == nil && s.currentLog(tp) == nil && !s.isBroken(tp) && from.MayUse(s.copyOf(l), &p) {
+				use = append(use, l)
+				delete(wanted, l.Partition)
+			}
+		}
+		if use == nil {
+			continue
+		}
+		refused := d.Kept().Restore(use, t.Name, s.opts.Config(s.Image(), t.Name).Log, now)
+		for _, n := range slices.Sorted(maps.Keys(refused)) {
+			tp := kafka.TopicPartition{Topic: t.Name, Partition: n}
+			s.Broken(tp, refused[n])
+			s.opts.Note("kept log could not be opened", tp, refused[n])
+		}
+	}
+}
+
+// lacksKept reports whether the source of a restored partition has no log, and notes that.
+func (s *Set) lacksKept(tp kafka.TopicPartition) bool {
+	if s.currentLog(tp) != nil {
+		s.setAbsent(tp, nil)
+		return false
+	}
+	if !s.setAbsent(tp, errNoKeptLog) {
+		s.opts.Note("partition is offline", tp, errNoKeptLog)
+	}
+	return true
+}
+
+// releaseKept erases the kept logs that have no entry any more. Call it after restoreKept.
+func (s *Set) releaseKept() {
+	image := s.Image()
+	for _, d := range s.Dirs() {
+		for _, id := range d.Kept().Topics() {
+			if kept.Has(image, id) || !d.online() || s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image) {
+				continue
+			}
+			for _, l := range d.Kept().Of(id) {
+				if d.Kept().Release(l) {
+					s.opts.Removed(d.Dir, l.Name, 0)
+				}
+			}
+		}
+	}
+}
+
+// Kept returns the kept topics with this broker's copies. It takes Set.changing, so that it knows a
+// deletion only with all its logs.
+func (s *Set) Kept(q kept.Query) kept.Report {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	image := s.Image()
+	report := kept.Report{Broker: s.opts.ID, Offset: image.Provenance().Offset, Retention: safeguard.Of(image).KeepDeleted.Milliseconds()}
+	for t := range kept.All(image) {
+		if t.Restoring || q.Name != "" && q.Name != t.Name {
+			continue
+		}
+		f := kept.Found{Topic: t}
+		f.Layout, _ = t.Layout(image)
+		for _, d := range s.Dirs() {
+			for _, l := range d.Kept().Of(t.ID) {
+				if d.online() && l.Usable() {
+					f.Copies = append(f.Copies, s.copyOf(l))
+				}
+			}
+		}
+		report.Topics = append(report.Topics, f)
+	}
+	return report
+}
+
+// endKeptTransactions writes the markers that a source has missed. It runs before the replica
+// leads, so that no producer continues a transaction that has ended. It syncs them, because the
+// outcomes are erased once the partition has had a leader.
+func (r *Replica) endKeptTransactions(now time.Time, from kept.Restoration, source kept.Source, epoch kafka.LeaderEpoch) {
+	log := r.Log()
+	if ro := r.role.Load(); ro.leads || ro.offline != nil {
+		return
+	}
+	err := r.step(func(*after) error {
+		for _, p := range log.Producers() {
+			began, _ := log.EpochAt(p.CurrentTxnFirstOffset) // a copy may turn up after the plan
+			if p.CurrentTxnFirstOffset < 0 || p.CurrentTxnFirstOffset >= source.End && began >= from.Epoch {
+				continue
+			}
+			open := kept.Outcome{Producer: p.ProducerID, Epoch: p.ProducerEpoch, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
+			if o, ok := from.Marker(r.set.Image(), source, open); ok {
+				if err := r.appendOutcomeLocked(now, o, epoch); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	if err == nil && log.EndOffset() > source.End {
+		err = log.Flush(log.EndOffset())
+	}
+	if err != nil {
+		r.Fail(fmt.Errorf("end the transactions of a restored log: %w", err))
+	}
+}
+
+func (r *Replica) appendOutcomeLocked(now time.Time, o kept.Outcome, epoch kafka.LeaderEpoch) error {
+	m, did := record.Marker{Type: record.Abort, CoordinatorEpoch: o.CoordinatorEpoch}, "aborted"
+	if o.Committed {
+		m.Type, did = record.Commit, "committed"
+	}
+	check := r.Log().Config().Validation(r.partition, record.Coordinator, now)
+	v, err := record.Validate(record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), o.Producer, o.Epoch, m), &check)
+	if err != nil {
+		return err
+	}
+	defer v.Release()
+	if _, err = r.Log().AppendAsLeader(v, storage.LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Coordinator}); err == nil {
+		r.set.opts.Note(did+" a transaction that was open when its topic was deleted", r.partition, nil)
+	}
+	return err
+}
