@@ -170,7 +170,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 //
 // Such a log must be emptied. Moving its start isn't enough, because a crash can undo that.
 func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart kafka.Offset) bool {
-	if leaderStart != p.Offset || log.Size() == 0 {
+	// Nor can it check records below this log's own start, because their epochs are forgotten.
+	hidden := p.LastEpoch == kafka.NoLeaderEpoch && p.LogStart == p.Offset
+	if leaderStart != p.Offset && !hidden || log.Size() == 0 {
 		return false
 	}
 	if r.highWatermark.Load() >= p.Offset && !r.uncleanAfter(log, p.Offset) {
