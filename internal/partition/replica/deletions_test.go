@@ -429,6 +429,7 @@ func TestDeletions(t *testing.T) {
 			},
 		},
 	}
+	maps.Copy(rows, keptDeletions())
 	fixture.CompareRows(t, "internals/deletions.md", rows, "Directories of partitions")
 	headings := []string{"A log directory that returns", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
 	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "internals/deletions.md"))); !slices.Equal(got, headings) {
