@@ -77,6 +77,7 @@ export interface Topic {
   bytes: number;
   state: State;
   affected: number;
+  protected: string;
 }
 
 export interface Move {
@@ -112,7 +113,17 @@ export interface Config {
   own: boolean;
 }
 
+export interface DeletedTopic {
+  name: string;
+  deleted: number;
+  until: number;
+  partitions: number;
+  incomplete: number;
+  bytes: number;
+}
+
 export interface Cluster {
+  keepsDeleted: number;
   problems: Problem[];
   note: string;
   brokers: Broker[];

@@ -145,6 +145,22 @@ test("a topic's life, with the answers of safe", async () => {
   await page.getByRole("link", { name: "notes" }).waitFor({ state: "detached" });
 });
 
+test("a topic is protected, and a deleted one is kept", async () => {
+  await source.tool("configs --alter --entity-type brokers --entity-default --add-config", [
+    "highwater.deleted.topics.retention.ms=3600000,highwater.protected.topics=vault",
+  ]);
+  for (const name of ["vault", "drafts"]) await source.tool(`topics --create --topic ${name}`);
+  const other = await open(new URL("topics/vault", source.url).href);
+  await press(other, "Delete");
+  await see(other, "vault is protected");
+  await other.goto(new URL("topics/drafts", source.url).href);
+  await press(other, "Delete");
+  await other.getByLabel("Type the topic's name").fill("drafts");
+  await press(other, "Delete the topic");
+  await see(other, "1 deleted topic");
+  await other.close();
+});
+
 test("a table of 10,000 partitions draws only what is visible", async (t) => {
   const big = await open(dev.url);
   const partitions = Array.from({ length: 10_000 }, (_, partition) => ({
@@ -167,6 +183,7 @@ test("a table of 10,000 partitions draws only what is visible", async (t) => {
     partitions,
     topic: null,
     written: null,
+    keepsDeleted: 0,
     at: 0,
   };
   await big.route(/watch\/cluster/, (route) => route.fulfill({ body: `data: ${JSON.stringify({ data })}\n\n` }), { times: 1 });

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { change, useSession, useWatch } from "../api";
 import { Dialog, Field, type Judgement, Safety, useJudgement } from "../dialog";
-import { count, firstFew, many, size, sum } from "../format";
+import { count, duration, firstFew, many, size, sum } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
@@ -55,7 +55,7 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
         }
       </Page>
       {topic && open === "min-isr" && <SetMinISR topic={topic} onClose={close} />}
-      {topic && open === "delete" && <DeleteTopic topic={topic} onClose={close} />}
+      {topic && open === "delete" && <DeleteTopic topic={topic} keeps={watched.data?.keepsDeleted ?? 0} onClose={close} />}
       {typeof open === "object" && <Reassign partition={open} onClose={close} />}
     </>
   );
@@ -199,18 +199,28 @@ function Reassign({ partition: p, onClose }: { partition: Partition; onClose: ()
   );
 }
 
-function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) {
+function DeleteTopic({ topic, keeps, onClose }: { topic: Topic; keeps: number; onClose: () => void }) {
   const [typed, setTyped] = useState("");
   const run = () => change({ action: "delete-topic", topic: topic.name }).then(() => go("topics"));
+  const kept = keeps > 0 && !["__consumer_offsets", "__transaction_state", "__share_group_state"].includes(topic.name);
+  if (topic.protected) {
+    return (
+      <Dialog title={`${topic.name} is protected`} onClose={onClose}>
+        <p>
+          It matches <code>{topic.protected}</code> in <code>highwater.protected.topics</code>. Change that config to delete it.
+        </p>
+      </Dialog>
+    );
+  }
   return (
     <Dialog
       title={`Delete ${topic.name}`}
-      action={{ label: "Delete for good", danger: true, disabled: typed !== topic.name, run }}
+      action={{ label: kept ? "Delete the topic" : "Delete for good", danger: true, disabled: typed !== topic.name, run }}
       onClose={onClose}
     >
       <p class="notice bad">
         This deletes {topic.bytes > 0 ? `${size(topic.bytes)} of` : "all"} records in {many(topic.partitions, "partition")}, on all
-        replicas. It can't be undone.
+        replicas. {kept ? `For ${duration(keeps)}, highwater undelete can bring it back, unless a disk fills up.` : "It can't be undone."}
       </p>
       <Field label="Type the topic's name">
         <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />

@@ -5,7 +5,8 @@ import { count, many, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table } from "../table";
 import type { Cluster, Partition, Topic } from "../types";
-import { Answer, Card, matches, Notes, Page, Search, StateBadge, Switch } from "../ui";
+import { Answer, Badge, Card, matches, Notes, Page, Search, StateBadge, Switch } from "../ui";
+import { DeletedTopics } from "./topics_deleted";
 
 const topicColumns: Column<Topic>[] = [
   { title: "Topic", cell: (t) => <a href={topicAddress(t.name)}>{t.name}</a>, order: (t) => t.name, width: 36 },
@@ -13,7 +14,7 @@ const topicColumns: Column<Topic>[] = [
     title: "State",
     cell: (t) => (
       <>
-        <StateBadge state={t.state} />{" "}
+        <StateBadge state={t.state} /> {t.protected && <Badge tone="plain">Protected</Badge>}{" "}
         {t.affected > 0 && (
           <span class="muted">
             {count(t.affected)} of {count(t.partitions)}
@@ -67,6 +68,7 @@ export function Topics({ query }: { query: URLSearchParams }) {
                   empty={query.has("q") ? "No topic matches." : "There are no topics that you may see."}
                 />
               </Card>
+              {c.keepsDeleted > 0 && <DeletedTopics />}
             </>
           );
         }}
