@@ -48,7 +48,7 @@ func TestLostBroker(t *testing.T) {
 	running.progress("after the replacement")
 	running.end()
 
-	roll := m.operate("roll 2 --yes --restart true")
+	roll := m.operate("roll 2 --yes --restart", "true {id}")
 	roll.await("Restarting node 2")
 	m.Stop(m.Nodes[1])
 	m.awaitTool("doctor --watch 1ms", 1, "A roll is running.")
