@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"iter"
 	"path"
 	"regexp"
@@ -29,18 +30,43 @@ type JavaAgent struct {
 
 func (a JavaAgent) String() string { return "-javaagent:" + path.Base(a.Jar) + " in " + a.Variable }
 
-// JavaOptions yields each word of the variables that Kafka's scripts pass to the JVM, after the
-// variable's name.
+// JavaVariables lists the variables whose options reach Kafka's JVM. A later one wins.
+var JavaVariables = strings.Fields(`JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS KAFKA_HEAP_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_GC_LOG_OPTS
+	KAFKA_JMX_OPTS KAFKA_LOG4J_OPTS KAFKA_OPTS EXTRA_ARGS _JAVA_OPTIONS`)
+
+var (
+	javaWord   = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
+	javaQuotes = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
+)
+
+// JavaOptions yields each option in JavaVariables, after the variable's name.
 func JavaOptions(getenv func(string) string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		for _, name := range slices.Concat(unreadVariables, readVariables) {
-			for word := range strings.FieldsSeq(getenv(name)) {
-				if name != debugVariable && !yield(name, strings.Trim(word, `"'`)) {
+		for _, name := range JavaVariables {
+			words := strings.Fields(getenv(name))
+			if strings.Contains(name, "JAVA") { // Java splits these itself, and obeys quotes
+				words = javaWord.FindAllString(getenv(name), -1)
+				for i, word := range words {
+					words[i] = javaQuotes.ReplaceAllString(word, "$1$2")
+				}
+			}
+			for _, word := range words {
+				if !yield(name, strings.Trim(word, `"'`)) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// CheckOptionFiles fails if Java would read more options from a file. They may restrict access.
+func CheckOptionFiles(getenv func(string) string) error {
+	for name, option := range JavaOptions(getenv) {
+		if strings.HasPrefix(option, "@") || strings.HasPrefix(option, "-XX:VMOptionsFile=") {
+			return fmt.Errorf("%s names a file of Java options, which is not read; replace the file's name by its options", name)
+		}
+	}
+	return nil
 }
 
 // debugVariable only reaches a JVM that is being debugged.

@@ -39,6 +39,12 @@ func namesBuiltIn(name, text string) bool {
 	return slices.ContainsFunc(splitList(trim(text)), func(class string) bool { return builtIn(key, class) })
 }
 
+// builtInReporters returns the built-in classes in a value of metric.reporters, sorted.
+func builtInReporters(text string) []string {
+	classes := slices.Sorted(slices.Values(splitList(trim(text))))
+	return slices.DeleteFunc(classes, func(class string) bool { return !builtIn("metric.reporters", class) })
+}
+
 // ReportsToCruiseControl reports whether the file names Cruise Control's reporter.
 func (b *Broker) ReportsToCruiseControl() bool {
 	return slices.Contains(splitList(trim(b.static["metric.reporters"])), cruiseControlReporter)

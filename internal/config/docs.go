@@ -32,7 +32,7 @@ func Markdown() string {
 		for _, k := range t.table.Sorted() {
 			switch {
 			case k.Internal:
-			case k.Effect == NoEffect:
+			case k.Effect == NoEffect && builtInPlugins[k.Name] == nil:
 				ignored = append(ignored, k)
 			default:
 				used = append(used, k)
@@ -63,7 +63,9 @@ func writeUsedKeys(w *strings.Builder, keys []*Key, broker bool) {
 		if k.Deprecated {
 			doc = strings.TrimSpace("Deprecated. " + doc)
 		}
-		if k.Why != "" || k.Effect != InForce {
+		if builtInPlugins[k.Name] != nil && k.Effect != InForce {
+			doc += " Other classes: **" + k.Effect.String() + "**."
+		} else if k.Why != "" || k.Effect != InForce {
 			doc += " (**" + k.Effect.String() + ":** " + k.Why + ")"
 		}
 		fmt.Fprintf(w, "%s %s | %s |\n", keyCells(k), strings.Join(cell, ", "), doc)

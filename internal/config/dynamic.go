@@ -232,7 +232,7 @@ func (b *Broker) changeReporters(n *Broker) *Error {
 	const key = "metric.reporters"
 	if n.dynamic(key) && !slices.Equal(b.value(key).List, n.value(key).List) {
 		for _, class := range n.value(key).List {
-			if !knownClass(class) {
+			if !knownClass(class) && !slices.Contains(builtInReporters(b.static[key]), class) {
 				return configError(key, "Validation of dynamic config update of Set(%s) failed with class class kafka.server.DynamicMetricsReporters", key)
 			}
 		}
@@ -362,7 +362,13 @@ func (b *Broker) DynamicWithoutEffect() []Notice {
 		set = make(map[string]string)
 	}
 	maps.Copy(set, b.node)
-	out := withoutEffect(set)
+	var out []Notice
+	const key = "metric.reporters"
+	if text, ok := set[key]; ok && !slices.Equal(builtInReporters(text), builtInReporters(b.static[key])) {
+		out = append(out, Notice{key, text, "only the file turns a built-in reporter on or off; change it there, and restart the node"})
+		delete(set, key)
+	}
+	out = append(out, withoutEffect(set)...)
 	for _, k := range slices.Sorted(maps.Keys(set)) {
 		if brokerKey(k) == nil && !prefixed(k) {
 			why := hint(k)

@@ -37,3 +37,40 @@ func TestKubernetesProviders(t *testing.T) {
 		f("${s:"+path+":a.key}", "use NAMESPACE/NAME or NAME")
 	}
 }
+
+func TestDynamicReporters(t *testing.T) {
+	const key, jmx = "metric.reporters", "org.apache.kafka.common.metrics.JmxReporter"
+	f := func(file, dynamic string, accepted, warns bool) {
+		t.Helper()
+		b := base(t, key, file)
+		n, _ := b.WithDynamic(map[string]string{key: dynamic}, nil)
+		if err, notes := b.changeReporters(n), n.DynamicWithoutEffect(); (err == nil) != accepted || (len(notes) > 0) != warns {
+			t.Errorf("from %s to %s: %v, %v", file, dynamic, err, notes)
+		}
+	}
+	f(strimziReporter, jmx, true, true)
+	f(jmx, cruiseControlReporter, false, true)
+	f(cruiseControlReporter, jmx+","+cruiseControlReporter, true, false)
+}
+
+func TestReferenceKnowsBuiltInPlugins(t *testing.T) {
+	used, _, _ := strings.Cut(Markdown(), "### Without effect")
+	for key := range builtInPlugins {
+		_, rest, _ := strings.Cut(used, "\n| `"+key+"` |")
+		if row, _, _ := strings.Cut(rest, "\n"); !strings.Contains(row, "Strimzi's") {
+			t.Errorf("the row of %s is %q", key, row)
+		}
+	}
+}
+
+func TestJavaOptions(t *testing.T) {
+	env := map[string]string{"_JAVA_OPTIONS": "-last", "KAFKA_JMX_OPTS": "-a=it's -b=it's", debugVariable: "-unused",
+		"JAVA_TOOL_OPTIONS": `-javaagent:j=realm="a b",user=u '-Dc=d e'`}
+	got := ""
+	for _, option := range JavaOptions(func(name string) string { return env[name] }) {
+		got += option + "|"
+	}
+	if want := "-javaagent:j=realm=a b,user=u|-Dc=d e|-a=it's|-b=it's|-last|"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
