@@ -301,7 +301,7 @@ func (m *mixture) snapshotFrom(leader, id int) {
 // ordinary matches errors that Kafka's nodes also log if all nodes of a cluster are Kafka's: about
 // a change of leader, a node that stopped, and a slow machine.
 var ordinary = regexp.MustCompile(`NotController|NOT_CONTROLLER|NotLeaderOrFollower|Disconnect|Timeout|BrokerNotAvailable|ClosedChannel|Exceptionally slow|` +
-	`NotEnoughReplicas|OutOfOrderSequence|RequestMetrics|Connection to node|request thread|[Ss]hut ?down|event queue|Renouncing`)
+	`NotEnoughReplicas|OutOfOrderSequence|RequestMetrics|Connection to node|request thread|[Ss]hut ?down|event queue|Renouncing|channel manager timed out`)
 
 // ordinaryWarning matches the warnings that elections, restarts and new topics cause. Kafka takes a
 // new log for stray if it was killed before it wrote the log's topic ID. Highwater saves a tail
