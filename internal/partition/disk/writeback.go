@@ -35,8 +35,9 @@ const (
 	// granule is the smallest piece. Only an append that completes one takes the lock.
 	granule = 32 << 10
 	// maxBacklog is the total, in usual pieces, above which smaller ones are written too. Thousands
-	// of slow partitions would otherwise collect as much as the kernel does.
-	maxBacklog = 64
+	// of slow partitions would otherwise collect as much as the kernel does. With a fifth of this,
+	// the many small writes raised the p99 of 1,000 partitions by half.
+	maxBacklog = 320
 	// maxPassed is how many pieces may overtake a small one, which takes at least 40 s. By then the
 	// kernel has usually written it, and its file may be idle or deleted.
 	maxPassed = 10_000

@@ -24,7 +24,7 @@ type writebackTest struct {
 }
 
 func newWritebackTest(t *testing.T) *writebackTest {
-	w := &writebackTest{t: t, cache: NewCache(vfs.NewMem(), 1000), files: map[string]*File{}}
+	w := &writebackTest{t: t, cache: NewCache(vfs.NewMem(), 2000), files: map[string]*File{}}
 	w.Enable(256<<10, func() { w.woken = true })
 	return w
 }
@@ -72,7 +72,7 @@ func TestWritebackLeavesTheLastPage(t *testing.T) {
 
 func TestWritebackOfManySlowFiles(t *testing.T) {
 	w := newWritebackTest(t)
-	for i := range 255 {
+	for i := range 4*maxBacklog - 1 {
 		w.grow(strconv.Itoa(i), 0, 70)
 	}
 	w.starts()
