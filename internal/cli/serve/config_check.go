@@ -139,7 +139,7 @@ func explainNode(name string, p *config.Properties) *config.Report {
 	})
 	checkJAAS(r, p)
 	r.AddVariables(os.Getenv)
-	_, problems := agents.Find(c, os.Getenv)
+	_, problems := agents.Find(c, agents.Variables(name))
 	r.Add(problems...)
 	return r
 }

@@ -47,7 +47,7 @@ func runStrimzi(e *tool.Env, file string) int {
 		run.levels = append(run.levels, client.Property{Key: logger, Value: level})
 	}
 	e.Stoppable()
-	return runNode(e, c, run)
+	return runNode(e, file, c, run)
 }
 
 // prepareVolumes formats new volumes, and moves the metadata log if the operator asks for that.

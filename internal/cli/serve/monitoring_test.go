@@ -5,8 +5,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 )
@@ -83,5 +86,20 @@ func TestMonitoringThatIsNamed(t *testing.T) {
 		if !strings.Contains(findings, want) || !strings.Contains(log, want) {
 			t.Errorf("no %q in the findings, or in the log:\n%s", want, findings)
 		}
+	}
+}
+
+func TestJolokiaPolicyNearTheFile(t *testing.T) {
+	b := newBench(t)
+	t.Setenv("KAFKA_OPTS", fmt.Sprint("-javaagent:jolokia.jar=port=", b.ports[10]))
+	file := b.prepare(monitoredFile)
+	libs := fstest.MapFS{"libs/jolokia-access.xml": {Data: []byte("<restrict><remote><host>watcher</host></remote></restrict>")}}
+	if err := os.CopyFS(filepath.Dir(file), libs); err != nil {
+		t.Fatal(err)
+	}
+	_, _, findings := b.check(file)
+	started, log := b.start(file, func() { b.expectPage(b.ports[10], "/jolokia/version", "doesn't allow the client") })
+	if !started || !strings.Contains(findings, "watcher") || !strings.Contains(log, "policy=true") {
+		t.Errorf("started: %t\n%s%s", started, findings, log)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/transport/cut"
@@ -163,7 +164,7 @@ func startNode(e *tool.Env, file string, overrides []string, run runOptions) int
 		return fatalStart(inFormatOf(e, file, overrides), err, file)
 	}
 	e.Stoppable()
-	return runNode(e, c, run)
+	return runNode(e, file, c, run)
 }
 
 // ReadConfig reads a node's configuration file and applies the --override values.
@@ -230,7 +231,7 @@ func logIgnored(log *slog.Logger, c *config.Broker) {
 }
 
 // runNode runs a node until it fails or is asked to stop.
-func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
+func runNode(e *tool.Env, file string, c *config.Broker, run runOptions) int {
 	begin := time.Now()
 	logged, closeLog, err := run.open(e, c)
 	if err != nil {
@@ -260,7 +261,7 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
 		log.Warn(w)
 	}
 	logIgnored(log, c)
-	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers, Getenv: os.Getenv}
+	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers, Getenv: agents.Variables(file)}
 	if run.network != nil {
 		o.Dial = run.network.Dialer(0)
 	}

@@ -22,6 +22,7 @@ type Port struct {
 
 	ssl     map[string]string        // Kafka's ssl.* keys; nil without TLS
 	admits  func(*http.Request) bool // nil without a login
+	policy  bool                     // Jolokia's was found
 	handler func(Node) http.Handler
 	lacks   []string // what the settings ask for in vain, although the port opens
 }
@@ -130,7 +131,7 @@ func (p *Port) Listen(n Node) (*observe.Server, error) {
 		}),
 	})
 	if err == nil {
-		n.Log.Info("serving the port of an agent", "agent", p.Name, "address", s.Addr(), "tls", p.ssl != nil, "login", p.admits != nil)
+		n.Log.Info("serving the port of an agent", "agent", p.Name, "address", s.Addr(), "tls", p.ssl != nil, "login", p.admits != nil, "policy", p.policy)
 	}
 	return s, err
 }

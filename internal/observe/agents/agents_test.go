@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/observe"
@@ -136,7 +137,7 @@ func TestLogins(t *testing.T) {
 	for _, password := range []string{"password: sesame", "password: '${SECRET}'",
 		"algorithm: SHA-1, salt: s, passwordHash: 70151508bce06827200e05424c3943c986f798ae",
 		"algorithm: PBKDF2WithHmacSHA256, salt: s, iterations: 10, passwordHash: 'B5:8B:BE:9E:2C:22:A1:68:6C:A0:6A:6F:9C:D6:30:98'"} {
-		f(withExporter, "httpServer: {threads: {minimum: 1}, authentication: {basic: {username: ann, "+password+"}}}")
+		f(withExporter, "httpServer: {threads: {minimum: 1}, maximumRequestSeconds: 9, authentication: {basic: {username: ann, "+password+"}}}")
 	}
 	f(withJolokia+`,user=ann,password=ses\ame`, "")
 	f(withJolokia+",config=file,user=ann", "user=bob\npassword=${env:SECRET}")
@@ -201,6 +202,24 @@ func TestJolokia(t *testing.T) {
 	}
 }
 
+func TestPolicyAmongLibraries(t *testing.T) {
+	s := newSetup(t)
+	s.must(os.CopyFS(".", fstest.MapFS{
+		"kafka/libs/rules/jolokia-access.xml": {Data: []byte("<restrict><remote/></restrict>")}, "kafka/libs/README": {},
+		"other/jolokia-access.xml": {Data: []byte("<restrict/>")},
+	}))
+	for options, home := range map[string]string{"-javaagent:kafka/libs/jolokia.jar=port=0": "", "-javaagent:kafka/agents/jolokia.jar=port=0": "",
+		withJolokia: "kafka", withJolokia + " -Xbootclasspath/a:kafka/libs/rules": ""} {
+		s.env["KAFKA_HOME"] = home
+		s.serve(options, "", "")
+		s.get("", readCount, "403 Forbidden")
+	}
+	s.env["KAFKA_HOME"], s.env["CLASSPATH"] = "kafka", "other"
+	if ports, problems := s.find(withJolokia, "", ""); len(ports) > 0 || !strings.Contains(fmt.Sprint(problems), "differs in") {
+		t.Errorf("with two policies: %d ports, %v", len(ports), problems)
+	}
+}
+
 func TestReporter(t *testing.T) {
 	s := newSetup(t)
 	s.serve("", "", withReporter+"listener=http://127.0.0.1:0")
@@ -251,6 +270,7 @@ func TestProblems(t *testing.T) {
 	} {
 		f(withJolokia+","+option, "<restrict><remote><host>name</host></remote></restrict>", "", want)
 	}
+	f(withJolokia+" @file", "-Djolokia.user=ann", "", "file of Java options")
 	f("", "", withReporter+"listener=https://:1", "must be http://")
 	f("", "", withReporter+"allowlist=(", "allowlist")
 	f("", "", withReporter+"listener.password=sesame", "listener.password is not")

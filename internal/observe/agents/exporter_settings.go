@@ -61,6 +61,7 @@ func configureExporter(p *Port, a config.JavaAgent, env environment) error {
 // secureExporter applies the section httpServer.
 func (p *Port) secureExporter(o options, env environment) error {
 	o.takeAll("threads")
+	o.take("maximumRequestSeconds")
 	o.takeAll("metrics") // every path has the metrics
 	for key, value := range o {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(value), "${"); ok && strings.HasSuffix(name, "}") {

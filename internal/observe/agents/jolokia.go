@@ -14,7 +14,7 @@ import (
 
 func configureJolokia(p *Port, a config.JavaAgent, env environment) error {
 	o, err := jolokiaOptions(a.Arguments, env)
-	if err != nil {
+	if err := cmp.Or(err, config.CheckOptionFiles(env)); err != nil {
 		return err
 	}
 	host := cmp.Or(o.take("host"), "127.0.0.1")
@@ -25,6 +25,7 @@ func configureJolokia(p *Port, a config.JavaAgent, env environment) error {
 	if err != nil {
 		return fmt.Errorf("policy: %w", err)
 	}
+	p.policy = !policy.Empty()
 	if len(policy.Names) > 0 {
 		p.lacks = append(p.lacks, "its policy admits clients only by address, so write the addresses of "+strings.Join(policy.Names, ", "))
 	}

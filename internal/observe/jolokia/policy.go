@@ -130,8 +130,15 @@ func appendAttributes(list []attributes, bean element) (_ []attributes, err erro
 		}
 	}
 	a.beans, err = ParseName(name)
-	return append(list, a), err
+	// As in Jolokia, an entry replaces an earlier one with its name.
+	same := func(old attributes) bool {
+		return old.beans.more == a.beans.more && old.beans.Canonical() == a.beans.Canonical()
+	}
+	return append(slices.DeleteFunc(list, same), a), err
 }
+
+// Empty reports whether the policy has no sections.
+func (p *Policy) Empty() bool { return len(p.sections) == 0 }
 
 func (p *Policy) has(section string) bool { return slices.Contains(p.sections, section) }
 
@@ -167,6 +174,10 @@ func (p *Policy) mayRead(bean Name, attribute string) bool {
 	names := func(a attributes) bool { return a.beans.Matches(bean) && anyGlob(a.globs, attribute) }
 	if p.allows("read") {
 		return !slices.ContainsFunc(p.deny, names)
+	}
+	// Jolokia looks at one entry: that with the exact name, or else any that matches.
+	if i := slices.IndexFunc(p.allow, func(a attributes) bool { return !a.beans.IsPattern() && a.beans.Matches(bean) }); i >= 0 {
+		return names(p.allow[i])
 	}
 	return slices.ContainsFunc(p.allow, names)
 }

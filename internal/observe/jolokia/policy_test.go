@@ -37,6 +37,8 @@ func TestPolicy(t *testing.T) {
 	f("<commands><command>exec</command></commands>", "/exec/k:name=A/x", "403")
 	const bean = "<mbean><name>k:name=A,*</name><attribute>C*</attribute></mbean>"
 	f("<commands/><allow>"+bean+"</allow>", "/read/k:*", `{"k:name=A,type=T":{"Count":3}}`)
+	f("<commands/><allow><mbean><name>k:type=T,name=A</name></mbean>"+bean+"</allow>", count, "403")
+	f("<commands/><allow>"+bean+"<mbean><name>k:name=A,*</name></mbean></allow>", count, "403")
 	f("<deny>"+bean+"</deny>", all, `{"k:name=A,type=T":{"Value":null}}`)
 	f("<deny>"+bean+"</deny>", count, "403")
 	f("<filter><mbean>k:name=B</mbean></filter>", "/search/k:*", `["k:name=A,type=T"]`)
