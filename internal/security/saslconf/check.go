@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/security/strimzi"
 )
 
 // PluginError indicates that a key names a class that isn't built in.
@@ -61,15 +63,33 @@ func (p Properties) check(build func(Properties) error) []error {
 // to do about it. Both are "" if there is no such thing.
 func (p Properties) Weakness() (text, fix string) {
 	options, err := p.options()
-	switch ignored := strimziOptions(options); {
-	case p.Mechanism != oauth || err != nil || p.namesStrimzi(serverHandlerKey):
+	o, _ := strimzi.Merge(options, os.Environ()) // Strimzi's handler reports an error itself
+	switch ignored := p.ignoredOptions(o, options); {
+	case p.Mechanism != oauth || err != nil:
+	case p.namesStrimzi(serverHandlerKey):
+		if p.Get("sasl.oauthbearer.expected.audience") != "" && !o.Flag("check.audience", false) && !strings.Contains(o["custom.claim.check"], "aud") {
+			return "Strimzi's handler ignores sasl.oauthbearer.expected.audience, so tokens for any audience log in",
+				"In the JAAS entry, set oauth.check.audience=true, and the audience as oauth.client.id."
+		}
 	case !p.wantsSignatures():
 		return "OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user", "In production, " + config.VerifyTokens
 	case ignored != "":
-		return "the JAAS options " + ignored + " have no effect on this listener, so the checks and user names that they ask for don't apply",
+		return "the options " + ignored + " have no effect on this listener, so the checks and user names that they ask for don't apply",
 			"Name " + config.StrimziValidator + " as the handler, or use the sasl.oauthbearer.* keys instead. They check the issuer and the audience, and take the user from sasl.oauthbearer.sub.claim.name."
 	}
 	return "", ""
+}
+
+// ignoredOptions lists the oauth.* options that a listener with Kafka's handler has in vain. They
+// don't refuse the start, because Kafka ignores them too, and so admits the same tokens.
+func (p Properties) ignoredOptions(all strimzi.Options, entry map[string]string) string {
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if _, inEntry := entry["oauth."+name]; slices.Contains(strimzi.Deciding, name) || inEntry && !p.namesStrimzi(loginHandlerKey) {
+			names = append(names, "oauth."+name)
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // strimziOptions lists the names of the options that only Strimzi's handlers read.

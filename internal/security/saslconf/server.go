@@ -22,6 +22,9 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 		return sasl.Mechanism{}, err
 	}
 	m := sasl.Mechanism{Name: p.Mechanism, MaxSession: session}
+	if text, fix := p.Weakness(); text != "" && p.wantsSignatures() {
+		log.Warn("OAUTHBEARER ignores some settings", "listener", p.Listener, "reason", text, "fix", fix)
+	}
 	if p.namesStrimzi(serverHandlerKey) {
 		m.Begin, err = p.strimziServer(ctx, options, log)
 		return m, err
@@ -59,9 +62,6 @@ func (p Properties) validator(ctx context.Context, options map[string]string, lo
 		return nil, err
 	}
 	if p.wantsSignatures() {
-		if text, fix := p.Weakness(); text != "" {
-			log.Warn("OAUTHBEARER ignores some settings", "listener", p.Listener, "reason", text, "fix", fix)
-		}
 		return p.signedTokens(ctx, log)
 	}
 	if err := p.checkStrimziLeftovers(options); err != nil {

@@ -34,8 +34,10 @@ func (p Properties) strimziProvider(entry map[string]string) (*strimziProvider, 
 	if text := p.Get("sasl.jaas.config"); text == "" || p.Trusted != nil && p.Trusted(text) {
 		p.Trusted = nil // the entry is from a file
 	}
-	if path, ok := entry["oauth.server.bearer.token.location"]; ok && !p.allows("file:"+path) {
-		return nil, notAllowed("oauth.server.bearer.token.location", "file:"+path)
+	for _, key := range []string{"oauth.server.bearer.token.location", "oauth.access.token.location"} {
+		if path, ok := entry[key]; ok && !p.allows("file:"+path) {
+			return nil, notAllowed(key, "file:"+path)
+		}
 	}
 	settings, err := strimziTLS(o)
 	at := func(name string) *endpoint {

@@ -49,7 +49,8 @@ func TestStrimziRefusals(t *testing.T) {
 	contains(t, "anyone could log in", properties(oauth, "principal.builder.class="+config.StrimziPrincipalBuilder).CheckServer())
 	contains(t, "oauth.refresh.token is not supported", withStrimzi("oauth.refresh.token=hunter2").CheckClient())
 
-	for options, want := range map[string]string{valid: url, valid + "oauth.server.bearer.token.location=token": "file:token"} {
+	for options, want := range map[string]string{valid: url, valid + "oauth.server.bearer.token.location=token": "file:token",
+		"oauth.access.token.location=own": "file:own"} {
 		dynamic := withStrimzi(options)
 		dynamic.Trusted = func(string) bool { return false }
 		contains(t, want+" is not allowed in a dynamic config", dynamic.CheckServer())
@@ -70,6 +71,24 @@ func TestStrimziEnvironment(t *testing.T) {
 	f("-Doauth.tenant in _JAVA_OPTIONS is unknown", "_JAVA_OPTIONS=-Doauth.tenant")
 	f("quotes or spaces", `JAVA_TOOL_OPTIONS="-Doauth.custom.claim.check=@.a && @.b"`)
 	f("quotes or spaces", `KAFKA_OPTS=-Doauth.custom.claim.check=@.a && @.b`)
+	f("file of Java options", "JDK_JAVA_OPTIONS=@options")
+	f("file of Java options", "KAFKA_OPTS=-XX:VMOptionsFile=options")
+}
+
+func TestSettingsOfTheOtherHandler(t *testing.T) {
+	f := func(want, options string, lines ...string) {
+		t.Helper()
+		text, _ := properties(oauth, append(lines, keysKey+"=file:keys", "sasl.oauthbearer.expected.audience=kafka",
+			"sasl.jaas.config="+loginModules[oauth]+" required "+options+";")...).Weakness()
+		contains(t, want, "<"+text+">")
+	}
+	f("oauth.client.id have no effect", "oauth.client.id=a")
+	f("<>", "oauth.client.id=a", loginHandlerKey+"="+config.StrimziLogin)
+	f("any audience", "", serverHandlerKey+"="+config.StrimziValidator)
+	f("<>", "oauth.check.audience=true oauth.client.id=kafka", serverHandlerKey+"="+config.StrimziValidator)
+	t.Setenv("OAUTH_OF_ANOTHER_PROGRAM", "hunter2")
+	t.Setenv("OAUTH_CUSTOM_CLAIM_CHECK", "@.tenant")
+	f("options oauth.custom.claim.check have no effect", "")
 }
 
 func TestStrimziKeysExpire(t *testing.T) {

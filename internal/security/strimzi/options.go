@@ -34,11 +34,12 @@ var (
 		ssl.endpoint.identification.algorithm ssl.secure.random.implementation
 		config.id crypto.provider.bouncycastle crypto.provider.bouncycastle.position`))
 
+	// Deciding lists the options that decide who logs in, or under which name.
+	Deciding = strings.Fields(`jwks.endpoint.uri introspection.endpoint.uri userinfo.endpoint.uri valid.issuer.uri valid.token.type check.audience
+		check.access.token.type custom.claim.check username.claim username.prefix fallback.username.claim fallback.username.prefix`)
+
 	truth = map[string]bool{"true": true, "yes": true, "y": true, "1": true, "false": false, "no": false, "n": false, "0": false}
 
-	// javaVariables are those whose options reach Kafka's JVM. A later one wins.
-	javaVariables = strings.Fields(`JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS KAFKA_HEAP_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_GC_LOG_OPTS
-		KAFKA_JMX_OPTS KAFKA_LOG4J_OPTS KAFKA_OPTS EXTRA_ARGS _JAVA_OPTIONS`)
 	// serviceLink matches the variables that Kubernetes sets for a Service such as oauth-proxy.
 	// Creating one must not keep brokers from restarting.
 	serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?)?)$`)
@@ -66,7 +67,7 @@ func Merge(entry map[string]string, environ []string) (o Options, err error) {
 			set(strings.ToLower(strings.ReplaceAll(name, "_", ".")), variables[name], "the variable "+name)
 		}
 	}
-	for _, name := range javaVariables {
+	for _, name := range config.JavaVariables {
 		words := append(strings.Fields(variables[name]), "-")
 		for i, word := range words {
 			option, value, _ := strings.Cut(strings.TrimLeft(word, `"'`), "=")
@@ -80,7 +81,7 @@ func Merge(entry map[string]string, environ []string) (o Options, err error) {
 			set(option[len("-D"):], value, option+" in "+name)
 		}
 	}
-	return o, cmp.Or(err, o.checkTypes())
+	return o, cmp.Or(err, o.checkTypes(), config.CheckOptionFiles(func(name string) string { return variables[name] }))
 }
 
 func checkName(name, source string) error {
