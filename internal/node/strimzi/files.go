@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 
 	"golang.org/x/sys/unix"
 
@@ -20,12 +21,22 @@ import (
 // Strimzi's image has the user 1001, and ours 1000. Usually the pod's fsGroup makes the kubelet
 // open all files to both. A sample shows whether it has, because each run replaces the last two.
 func CheckOwner(dir string) error {
-	state := raftloop.Stored{LogDir: dir}.Path() + "/" + raftloop.QuorumStateFile
-	for _, name := range []string{dir, dir + "/" + logfile.LockFile, dir + "/" + logfile.HighWatermarksFile, state} {
+	log := raftloop.Stored{LogDir: dir}.Path()
+	sample := []string{dir, log, dir + "/" + logfile.LockFile, dir + "/" + logfile.HighWatermarksFile, log + "/" + raftloop.QuorumStateFile}
+	if _, err := os.Stat(dir); err != nil { // the volume is new, or closed to this user
+		sample = []string{path.Dir(dir)}
+	}
+	for _, name := range sample {
 		var info unix.Stat_t
-		if unix.Stat(name, &info) == nil && int(info.Uid) != os.Getuid() && errors.Is(unix.Access(name, unix.W_OK), unix.EACCES) {
-			return fmt.Errorf("user %d can't write to %s; set runAsUser: %d in the pool's template.pod.securityContext", os.Getuid(), name, info.Uid)
+		if unix.Stat(name, &info) != nil || int(info.Uid) == os.Getuid() || !errors.Is(unix.Access(name, unix.W_OK), unix.EACCES) {
+			continue
 		}
+		// Any securityContext replaces the operator's, whose fsGroup the pool's other volumes need.
+		remedy := fmt.Sprintf("set runAsUser: %d in the pool's template.pod.securityContext, and fsGroup: 0 unless it has one", info.Uid)
+		if info.Uid == 0 {
+			remedy = "it belongs to root; set fsGroup: 0 in the pool's template.pod.securityContext, or change the owner if the storage ignores that"
+		}
+		return fmt.Errorf("user %d can't write to %s; %s", os.Getuid(), name, remedy)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The command of a pod that Strimzi's operator has made.
 set -eu
+cd /opt/kafka # relative paths begin here in Strimzi's image
 config=/opt/kafka/custom-config
 
 # Users' properties may refer to the node's id by this name.
