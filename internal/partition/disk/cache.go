@@ -80,7 +80,7 @@ func (h *handle) Allocate(size int64) error {
 
 func (h *handle) Sync() error {
 	h.x.unsynced.Store(false)
-	err := cmp.Or(h.File.Sync(), h.x.failure()) // a writeback may have failed in the meantime
+	err := cmp.Or(h.File.Sync(), h.x.Err()) // a writeback may have failed in the meantime
 	if err != nil {
 		h.x.unsynced.Store(true)
 	}
@@ -335,7 +335,8 @@ func (c *Cache) close(victims []victim) {
 	}
 }
 
-func (x *File) failure() error {
+// Err returns the error of a writeback or an eviction that may have lost unsynced data, or nil.
+func (x *File) Err() error {
 	x.files.mu.Lock()
 	defer x.files.mu.Unlock()
 	return x.failed

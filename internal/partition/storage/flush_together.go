@@ -136,6 +136,9 @@ func (l *Log) noteSynced(m writtenMark) {
 	if s != m.active || l.generation.Load() != m.generation || l.writableLocked() != nil || l.recovery.Load() < s.Base {
 		return
 	}
+	if s.File.Err() != nil { // the sync of the file system may not have reported it again
+		return
+	}
 	if l.newDir.Load() || l.namesDirty.Load() || len(l.snapshots.unsynced) > 0 || s.IndexUnsynced.Load() || l.view.Load().sealedUnsynced() || !l.epochs.written(m.end) {
 		return
 	}

@@ -202,3 +202,17 @@ func TestIdleCheckpoint(t *testing.T) {
 	f(5)
 	f(0)
 }
+
+func TestFlushTogetherAfterFailedWriteback(t *testing.T) {
+	d, logs := writtenLogs(t, vfs.NewMem())
+	w := &d.PendingWork().Writeback
+	w.Enable(1, func() {})
+	w.Appended(logs[4].view.Load().active().File, 0, 1<<20)
+	piece, _ := w.Take()
+	piece.Start(func(vfs.File, int64, int64) error { return syscall.EIO })
+	d.Syncer().FlushTogether(logs)
+	wantRecoveryPoints(t, logs, 2, 2, 2, 2, 1)
+	if logs[4].Flush(2) == nil {
+		t.Error("Flush doesn't report the error")
+	}
+}
