@@ -112,7 +112,8 @@ func (b *broker) startReplicas() {
 	opened := b.dir().Logs()
 	b.replicas.Start(b.n.clock(), b.image)
 	for _, l := range opened {
-		if b.dir().Log(l.Partition()) != l && !b.hasOtherCopy(l) {
+		// A stray copy must count, or it would make up for a log that was deleted.
+		if b.dir().Log(l.Partition()) != l && (strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) || !b.hasOtherCopy(l)) {
 			aside++
 			b.n.c.Stats["stray logs"]++
 		}
