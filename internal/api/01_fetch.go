@@ -250,7 +250,9 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}, &out)
 	if err != nil {
 		countFailedRead(rep, err)
-		c.fail(p, q, err)
+		if c.fail(p, q, err); out.DamageEnd > 0 {
+			q.LastStableOffset = out.DamageEnd // see docs/internals/protocol-additions.md
+		}
 		return 0, false
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart

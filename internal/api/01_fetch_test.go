@@ -11,7 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -764,5 +766,31 @@ func TestFetchWithoutFiles(t *testing.T) {
 	}
 	if got, want := summary(t, answer(t, r, kmsg.NewPtrFetchResponse())), "a-0[1]1 a-1[]1"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRepairLearnsWhereDamageEnds(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	for range 3 {
+		w.produce(produceOf(9, 1, to{1, "a", 0, batchOf(t, "x", "y")}))
+	}
+	rep, err := w.set.Lookup("a", 0)
+	if err == nil {
+		err = w.fsys.FlipBit("/d/a-0/00000000000000000000.log", 8*40)
+	}
+	if err == nil {
+		_, err = rep.Log().Health().CheckSegment(0, w.now, func(int) error { return nil })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	rep.SetFindings([]repair.Finding{{Last: 1}}, false)
+	for id, want := range map[int32]int64{-1: -1, extension.RepairReplicaID: 2} {
+		req := fetchReq(12, from{topic: 1, name: "a"})
+		req.ReplicaID = id
+		if p := w.fetch(req).Topics[0].Partitions[0]; p.ErrorCode != kerr.CorruptMessage.Code || p.LastStableOffset != want {
+			t.Errorf("replica id %d gets error %d and offset %d", id, p.ErrorCode, p.LastStableOffset)
+		}
 	}
 }

@@ -13,7 +13,8 @@ type CorruptError struct {
 	Reason   string
 	Err      error // the error whose text is in Reason, or nil
 
-	Known bool // it is about a damaged range that was found before
+	Known bool  // it is about a damaged range that was found before
+	End   int64 // the offset after that range, or 0
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }

@@ -17,6 +17,8 @@ type Answer struct {
 	Batches       []Batch      // up to the first one that is damaged or incomplete
 	Damaged       bool         // a damaged batch follows them
 	Next          kafka.Offset // the base offset of an incomplete batch after them, or -1
+	// Resume, if it is above the requested offset, is where the damage ends or the log starts.
+	Resume kafka.Offset
 }
 
 // Batch is a batch with the right checksum.
@@ -52,6 +54,7 @@ func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
 		if first := r.Fetch(id, start); first.Err != nil || len(first.Batches) > 0 && first.Batches[0].First <= offset {
 			return first
 		}
+		a.Resume = start
 	}
 	return a
 }

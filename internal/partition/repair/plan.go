@@ -291,30 +291,6 @@ func (e *otherEpoch) plan() Plan {
 		"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", e.id, CopyAgain)}
 }
 
-// heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted
-// range is only dropped as a whole, and damaged replicas then copy the log that lacks it. So a
-// replica that has lost less must go first.
-func (r *Replicas) heldInPart(s Span) error {
-	if s.First >= s.End {
-		return nil
-	}
-	probes := []kafka.Offset{s.First}
-	for back := kafka.Offset(1); s.End-back > s.First; back *= 2 { // s may end with a gap
-		probes = append(probes, s.End-back)
-	}
-	for _, id := range r.Others {
-		for _, offset := range probes {
-			switch batches, err := r.read(id, offset); {
-			case len(batches) > 0 && batches[0].First < s.End:
-				return fmt.Errorf("the log is compacted, and broker %d has only some of these offsets; its copy must become whole first", id)
-			case len(batches) == 0 && !IsFinal(err):
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // Whole returns the batches of a holder from the log start up to end, which must be at or
 // above this log's cleaned offset.
 //
@@ -412,36 +388,6 @@ func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.Bro
 		return nil, kafka.NoBroker, partial
 	}
 	return nil, kafka.NoBroker, final{joined(answers)}
-}
-
-// singleSteps is the number of offsets that resumption tries one by one. Beyond them it bisects,
-// and may miss intact batches between two damaged ranges of another replica.
-const singleSteps = 64
-
-// resumption returns the first offset after lost that a replica has, or end.
-func (r *Replicas) resumption(lost, end kafka.Offset) (kafka.Offset, error) {
-	low, high := lost, end
-	for high-low > 1 {
-		try := low + 1
-		if low-lost >= singleSteps {
-			try = low + (high-low)/2
-		}
-		var answers []error
-		for _, id := range r.Others {
-			if batches, err := r.read(id, try); len(batches) == 0 {
-				answers = append(answers, err)
-			} else if batches[0].First > low && batches[0].Last < end {
-				high = min(high, batches[0].First) // it may lie beyond a gap
-			}
-		}
-		if high > try {
-			if low = try; !allFinal(answers) {
-				return 0, joined(answers)
-			}
-		}
-
-	}
-	return high, nil
 }
 
 // sameAs finds out whether batches are the ones that a range had. They must have its digest. Or

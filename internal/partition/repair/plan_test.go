@@ -124,8 +124,13 @@ func TestMutants(t *testing.T) {
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
 		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/plan.go", `if partial != nil {`, `if false {`}}},
-		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/plan.go", `batches[0].First > low &&`, `batches[0].First > low && batches[0].First <= try &&`}}},
+		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/search.go", `batches[0].Last < s.End {`, `batches[0].Last <= try {`}}},
+		{Name: "GuessDamageEnd", Rule: "a search goes on where the damage ends", Edits: []mutant.Edit{{"partition/repair/search.go", `case a.Resume > try:`, `case false:`}}},
+		{Name: "ProbeOnlyEnds", Rule: "the middle of a compacted range is searched", Edits: []mutant.Edit{{"partition/repair/search.go", `return first < s.End, err`, `return first < 0, err`}}},
 	}, func(name string, seed uint64) error {
+		if _, ok := heldBetween[name]; ok {
+			return keepsBetween(name)
+		}
 		if _, ok := heldOffsets[name]; ok {
 			return keepsHeld(name)
 		}

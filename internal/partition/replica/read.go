@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -51,6 +52,9 @@ type Read struct {
 	// NeedsFetch indicates that the partition needs more fetches of this follower, even if neither
 	// log changes.
 	NeedsFetch bool
+	// DamageEnd comes with an error for a repair. Unless it is 0, nothing can be read from the
+	// requested offset up to it.
+	DamageEnd kafka.Offset
 	// Log is the log from which Records were read.
 	Log *storage.Log
 }
@@ -149,6 +153,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	}
 	if err != nil {
+		if e, ok := errors.AsType[*logfile.CorruptError](err); ok && reader.Repairing {
+			out.DamageEnd = e.End
+		}
 		return err
 	}
 	if !reader.ProgressRecorded && out.Records.Len() > 0 {

@@ -91,6 +91,9 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 	}
 	p := &resp.Topics[0].Partitions[0]
 	a := repair.Answer{Err: kerr.ForCode(p.ErrorCode), HighWatermark: p.HighWatermark, Next: kafka.NoOffset}
+	if errors.Is(a.Err, kerr.CorruptMessage) {
+		a.Resume = p.LastStableOffset
+	}
 	for rest := p.RecordBatches; len(rest) > 0; {
 		b, after, err := record.Next(rest)
 		if err == nil && b == nil {

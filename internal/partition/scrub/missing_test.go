@@ -2,6 +2,8 @@ package scrub
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -107,6 +109,27 @@ func TestAllLackSegments(t *testing.T) {
 	f([3][]int{{0}, {0, 1}, {0, 1, 2}}, 7)
 }
 
+// Only one replica has a record, between two segments that all have lost. A log start beyond it
+// would make that replica delete it.
+func TestLastCopyBetweenMissingSegments(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		inWorld(t, compact, func(w *world, _ *node) {
+			long := strings.Repeat("x+", 80) + "x"
+			w.script(long+" | only | "+long+" | z", "", "", "")
+			for i, gone := range [][]int{{0, 1, 2}, {0, 1, 2}, {0, 2}} {
+				w.nodes[i].purge(i < 2, gone...) // without the list, the segments make one range
+			}
+			w.settle()
+			w.settle()
+			for _, n := range w.nodes {
+				if l := n.log(); !slices.Equal(n.keys(), []string{"only", "z"}) || l.LogStartOffset() > 81 || l.Damage() != nil {
+					w.failf("compact %v: node %d starts at %d with %v, and knows of %+v", compact, n.id, l.LogStartOffset(), n.keys(), n.replica().Findings())
+				}
+			}
+		})
+	}
+}
+
 // A release that didn't shorten the history before retention was killed. That is no loss.
 func TestLongHistoryAfterKill(t *testing.T) {
 	f := func(olderRelease bool, wantStart kafka.Offset) {
@@ -148,8 +171,8 @@ func TestReplicasDontSkipMissing(t *testing.T) {
 		var out replica.Read
 		err := n.replica().Read(n.now, replica.Reader{Follower: -1, AnyReplica: true, Repairing: true},
 			replica.ReadRequest{Offset: 2, MaxBytes: 1000, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
-		if !errors.Is(err, kerr.CorruptMessage) {
-			w.failf("a repair gets %d bytes (%v)", out.Records.Len(), err)
+		if !errors.Is(err, kerr.CorruptMessage) || out.DamageEnd != 4 {
+			w.failf("a repair gets %d bytes (%v), and the damage ends at %d", out.Records.Len(), err, out.DamageEnd)
 		}
 	})
 }

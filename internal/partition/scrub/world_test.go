@@ -214,8 +214,8 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 	if l := n.log(); l != nil {
 		s, err := l.Read(req.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset, 700, true, l.HighWatermark())
 		defer s.Release()
-		if errors.As(err, new(*logfile.CorruptError)) {
-			err = kerr.CorruptMessage
+		if e, ok := errors.AsType[*logfile.CorruptError](err); ok {
+			err, p.LastStableOffset = kerr.CorruptMessage, e.End
 		}
 		p.ErrorCode, p.HighWatermark, p.RecordBatches = kerr.Code(err), l.HighWatermark(), make([]byte, s.Len())
 		_, _ = s.ReadAt(p.RecordBatches, 0)

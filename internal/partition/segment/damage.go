@@ -47,7 +47,7 @@ func (k Kind) Readable() bool { return k >= Gap }
 
 // Err returns the error for a reader of the range.
 func (d *Damage) Err() error {
-	return &logfile.CorruptError{File: d.File, Position: d.From, Reason: d.Reason, Known: true}
+	return &logfile.CorruptError{File: d.File, Position: d.From, Reason: d.Reason, Known: true, End: d.End}
 }
 
 // Damages are the damaged ranges of a segment, in ascending order.

@@ -1,0 +1,92 @@
+package repair
+
+// A batch that a search misses counts as lost. If the log start then moves past it, its replica
+// deletes the last copy. So a search goes from one end of a replica's damage to the next.
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// A replica may not know or say where its damage ends. Then singleSteps offsets are tried one by
+// one, and each further step is 1/stepShare of the way so far. Shorter runs of intact batches can
+// be missed. Both values are guesses.
+const singleSteps, stepShare = 64, 8
+
+// firstHeld returns the offset of a replica's first batch that lies within s, or s.End. With an
+// error, it returns the offset from which that is unknown.
+func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
+	first, from := s.End, s.First
+	for low, high := s.First, s.End; low < high; {
+		try := low
+		if low-from >= singleSteps {
+			try += min((low-from)/stepShare, (high-low)/2)
+		}
+		a := r.fetchBatch(id, try)
+		switch batches, err := r.usable(id, &a, try); {
+		case len(batches) > 0 && batches[0].First >= s.First:
+			if high = min(try, batches[0].First); batches[0].Last < s.End {
+				first = min(first, batches[0].First) // it may lie beyond a gap
+			}
+		case len(batches) > 0:
+			low, from = batches[0].Last+1, batches[0].Last+1
+		case !IsFinal(err):
+			return low, err
+		case a.Resume > try:
+			low, from = a.Resume, a.Resume
+		default:
+			low = try + 1
+		}
+	}
+	return first, nil
+}
+
+// resumption returns the first offset after lost that a replica has, or end.
+func (r *Replicas) resumption(lost, end kafka.Offset) (first kafka.Offset, unknown error) {
+	first = end
+	for _, id := range r.Others {
+		if at, err := r.firstHeld(id, Span{lost + 1, end}); at < first || at == first && err == nil {
+			first, unknown = at, err
+		}
+		if unknown == nil {
+			end = first
+		}
+	}
+	return first, unknown
+}
+
+// heldInPart returns an error unless all replicas answer that they lack all of s. A compacted
+// range is only dropped as a whole, and damaged replicas then copy the log that lacks it. So a
+// replica that has lost less must go first.
+func (r *Replicas) heldInPart(s Span) error {
+	if s.First >= s.End {
+		return nil
+	}
+	for _, id := range r.Others {
+		if held, err := r.holdsAny(id, s); err != nil {
+			return err
+		} else if held {
+			return fmt.Errorf("the log is compacted, and broker %d has only some of these offsets; its copy must become whole first", id)
+		}
+	}
+	return nil
+}
+
+// holdsAny reports whether a replica has a batch within s, or across one of its ends.
+func (r *Replicas) holdsAny(id kafka.BrokerID, s Span) (bool, error) {
+	probes := []kafka.Offset{s.First}
+	for back := kafka.Offset(1); s.End-back > s.First; back *= 2 { // s may end with a gap
+		probes = append(probes, s.End-back)
+	}
+	for _, offset := range probes {
+		switch batches, err := r.read(id, offset); {
+		case len(batches) > 0 && batches[0].First < s.End:
+			return true, nil
+		case len(batches) == 0 && !IsFinal(err):
+			return false, err
+		}
+	}
+	first, err := r.firstHeld(id, s)
+	return first < s.End, err
+}
