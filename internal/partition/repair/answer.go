@@ -17,7 +17,8 @@ type Answer struct {
 	Batches       []Batch      // up to the first one that is damaged or incomplete
 	Damaged       bool         // a damaged batch follows them
 	Next          kafka.Offset // the base offset of an incomplete batch after them, or -1
-	// Resume, if it is above the requested offset, is where the damage ends or the log starts.
+	// Resume, if it is above the requested offset, is where the damage ends or the log starts. It
+	// is NoEnd beyond the end of the log.
 	Resume kafka.Offset
 }
 
@@ -50,7 +51,7 @@ func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
 	if err != nil {
 		return Answer{Err: err}
 	}
-	if start > offset {
+	if a.Resume = NoEnd; start > offset {
 		if first := r.Fetch(id, start); first.Err != nil || len(first.Batches) > 0 && first.Batches[0].First <= offset {
 			return first
 		}

@@ -30,6 +30,8 @@ type Replicas struct {
 	// HasCompactionGaps, if not nil, reads the log to find out whether it lacks records outside its
 	// damage. It may have copied the work of another replica's cleaner.
 	HasCompactionGaps func() (bool, error)
+
+	missing bool // Range.Missing of the current plan
 }
 
 // Range is a damaged range of the log.
@@ -93,6 +95,7 @@ func (r *Replicas) Plan(d Range) Plan {
 	if max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
+	r.missing = d.Missing
 	var all gathered
 	if !d.MayBeIntact {
 		if all = r.gatherAll(d); all.complete() && r.proves(d, all) {

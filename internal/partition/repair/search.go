@@ -10,9 +10,9 @@ import (
 )
 
 // A replica may not know or say where its damage ends. Then singleSteps offsets are tried one by
-// one, and each further step is 1/stepShare of the way so far. Shorter runs of intact batches can
-// be missed. Both values are guesses.
-const singleSteps, stepShare = 64, 8
+// one. If that isn't enough, a missing range waits, because it would be given up without an
+// operator. Otherwise each further step is 1/stepShare of the way so far. Both values are guesses.
+const singleSteps, stepShare = 1000, 8
 
 // firstHeld returns the offset of a replica's first batch that lies within s, or s.End. With an
 // error, it returns the offset from which that is unknown.
@@ -21,6 +21,9 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 	for low, high := s.First, s.End; low < high; {
 		try := low
 		if low-from >= singleSteps {
+			if r.missing {
+				return low, fmt.Errorf("broker %d doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", id, from)
+			}
 			try += min((low-from)/stepShare, (high-low)/2)
 		}
 		a := r.fetchBatch(id, try)

@@ -10,17 +10,17 @@ import (
 
 var corrupt = Answer{Err: kerr.CorruptMessage}
 
-// heldBetween has the only offsets that the other replica can read of the range 10 to 899, and its
+// heldBetween has the only offsets that the other replica can read of a missing range, and its
 // answers for the offsets before and after them.
 var heldBetween = map[string]struct {
 	held          Span
 	before, after Answer
 }{
-	"GuessDamageEnd":    {Span{300, 301}, Answer{Err: kerr.CorruptMessage, Resume: 300}, corrupt},
+	"GuessDamageEnd":    {Span{3000, 3001}, Answer{Err: kerr.CorruptMessage, Resume: 3000}, corrupt},
 	"ProbeOnlyEnds":     {Span{20, 21}, corrupt, corrupt},
 	"at its log start":  {Span{300, 301}, Answer{Err: kerr.OffsetOutOfRange}, corrupt},
 	"before a long gap": {Span{300, 301}, corrupt, Answer{Batches: batches(950), HighWatermark: 1000, Next: -1}},
-	"in unknown damage": {Span{300, 340}, corrupt, corrupt},
+	"in unknown damage": {Span{300, 301}, corrupt, corrupt},
 }
 
 func keepsBetween(name string) error {
@@ -32,11 +32,12 @@ func keepsBetween(name string) error {
 		case offset >= c.held.End:
 			return c.after
 		}
-		return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+		return Answer{Batches: batches(offset), HighWatermark: 5000, Next: -1}
 	})
 	r.StartOf = func(kafka.BrokerID) (kafka.Offset, error) { return c.held.First, nil }
-	d := Range{Span: Span{10, 900}, Missing: true}
-	if got, want := fmt.Sprint(r.Plan(d).Lost), fmt.Sprint([]Span{{10, c.held.First}, {c.held.End, 900}}); got != want {
+	d := Range{Span: Span{10, c.held.End + 599}, Missing: true}
+	r.HighWatermark = d.End
+	if got, want := fmt.Sprint(r.Plan(d).Lost), fmt.Sprint([]Span{{10, c.held.First}, {c.held.End, d.End}}); got != want {
 		return fmt.Errorf("%s is lost, want %s", got, want)
 	}
 	r.Compacted = true
@@ -52,4 +53,20 @@ func TestBatchesBetweenLosses(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// TestLongUnknownDamage has a replica that doesn't say where its damage ends. Only an operator may
+// give such a range up. One whose log ends earlier has answered for all of it.
+func TestLongUnknownDamage(t *testing.T) {
+	f := func(a Answer, missing bool, want Verdict) {
+		t.Helper()
+		r := replicas(func(kafka.Offset) Answer { return a })
+		r.HighWatermark, r.StartOf = 1e6, func(kafka.BrokerID) (kafka.Offset, error) { return 0, nil }
+		if p := r.Plan(Range{Span: Span{10, 1e6}, Missing: missing}); p.Verdict != want {
+			t.Errorf("%v, missing %v: got verdict %d (%v), want %d", a.Err, missing, p.Verdict, p.Why, want)
+		}
+	}
+	f(corrupt, true, Wait)
+	f(corrupt, false, Lost)
+	f(Answer{Err: kerr.OffsetOutOfRange}, true, Lost)
 }
