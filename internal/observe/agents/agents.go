@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/observe"
@@ -20,11 +21,12 @@ type Port struct {
 	Host   string // "" means all addresses
 	Number int
 
-	ssl     map[string]string        // Kafka's ssl.* keys; nil without TLS
-	admits  func(*http.Request) bool // nil without a login
-	policy  bool                     // Jolokia's was found
-	handler func(Node) http.Handler
-	lacks   []string // what the settings ask for in vain, although the port opens
+	ssl      map[string]string        // Kafka's ssl.* keys; nil without TLS
+	sslNames *strings.Replacer        // turns those keys into the agent's, for errors
+	admits   func(*http.Request) bool // nil without a login
+	policy   bool                     // Jolokia's was found
+	handler  func(Node) http.Handler
+	lacks    []string // what the settings ask for in vain, although the port opens
 }
 
 // Node holds the parts of a node that the ports use.
@@ -87,13 +89,16 @@ func (p *Port) checkTLS() error {
 	}
 	settings, err := tlsconf.Load(p.security)
 	if err != nil {
-		return err
+		return errors.New(p.sslNames.Replace(err.Error()))
 	}
 	server, err := settings.Server(p.ssl["ssl.client.auth"], "DEFAULT")
-	if err == nil && p.ssl[aliasKey] != "" && len(server.Config().Certificates) > 1 {
+	if err != nil {
+		return errors.New(p.sslNames.Replace(err.Error()))
+	}
+	if p.ssl[aliasKey] != "" && len(server.Config().Certificates) > 1 {
 		return errors.New("an alias can't choose among several keys; use a key store with only that key")
 	}
-	return err
+	return nil
 }
 
 func (p *Port) checkConflicts(c *config.Broker, earlier []*Port) error {

@@ -252,6 +252,15 @@ func TestProblems(t *testing.T) {
 	f(withExporter, "rules: [{name: x}]", "", "file: rule 1")
 	f(withExporter, "openTelemetry: {}", "", "in part: file: openTelemetry")
 	f(withExporter, "rules: [{pattern: x, name: '${HOST}'}]", "", "in part: file: rule 1")
+	f(withExporter, "rules: []\n---\nhttpServer: {authentication: {basic: {password: sesame}}}", "", "line 3: a second document")
+	f(withExporter, "httpServer:\nauthentication: {basic: {password: sesame}}", "", "in part: file: authentication protects nothing")
+	f(withExporter, "httpserver: {ssl: {}}", "", "in part: file: httpserver protects nothing")
+	f(withExporter, "ssl: {keyStore: {password: sesame}}", "", "in part: file: ssl protects nothing")
+	s.serve(withExporter, "---\nssl: false\n---\n", "") // this key is for RMI
+	s.serve(withExporter, "hostPort: h:1\nssl: {enabled: true}", "")
+	f(withExporter, "httpServer: {authentication: , basic: {password: sesame}}", "", "authentication is not a section")
+	f(withExporter, "httpServer: {ssl: {keyStore: {filename: missing}}}", "", ": httpServer.ssl.keyStore.filename=missing")
+	f(withJolokia+",protocol=https,keystore=missing", "", "", ": keystore=missing")
 	for section, want := range map[string]string{
 		"ssl: ": "ssl is not", "ssl: {certificate: {alias: a}}": "key store", "ssl: {keyStore: {filename: missing, password: sesame}}": "missing",
 		"ssl: {keyStore: {filename: file}, mutualTLS: yes}": "trust store", "future: sesame": "future is not",

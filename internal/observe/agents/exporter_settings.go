@@ -30,6 +30,11 @@ var (
 // aliasKey is set in Port.ssl if the settings choose a key by its alias.
 const aliasKey = "alias"
 
+var exporterSSLNames = strings.NewReplacer(
+	"ssl.keystore.location", "httpServer.ssl.keyStore.filename", "ssl.truststore.location", "httpServer.ssl.trustStore.filename",
+	"ssl.keystore.password", "httpServer.ssl.keyStore.password", "ssl.truststore.password", "httpServer.ssl.trustStore.password",
+	"ssl.enabled.protocols", "httpServer.ssl.protocols", "ssl.cipher.suites", "httpServer.ssl.ciphers")
+
 func configureExporter(p *Port, a config.JavaAgent, env environment) error {
 	m := exporterArguments.FindStringSubmatch(a.Arguments)
 	if m == nil {
@@ -70,7 +75,13 @@ func (p *Port) secureExporter(o options, env environment) error {
 			}
 		}
 	}
+	for _, section := range []string{"authentication", "ssl"} {
+		if _, ok := o[section]; ok {
+			return fmt.Errorf("%s is not a section with settings; indent them below it", section)
+		}
+	}
 	if len(o.below("ssl")) > 0 {
+		p.sslNames = exporterSSLNames
 		p.ssl = map[string]string{aliasKey: o.take("ssl.certificate.alias"),
 			"ssl.enabled.protocols": o.take("ssl.protocols"), "ssl.cipher.suites": o.take("ssl.ciphers")}
 		store := func(name string) {

@@ -56,7 +56,13 @@ func below(root string, agent *jolokia.Agent) http.HandlerFunc {
 	}
 }
 
+var jolokiaSSLNames = strings.NewReplacer(
+	"ssl.keystore.location", "keystore", "ssl.keystore.password", "keystorePassword", "ssl.truststore.location", "keystore or caCert",
+	"ssl.keystore.key", "serverKey", "ssl.keystore.certificate.chain", "serverCert",
+	"ssl.enabled.protocols", "sslProtocol", "ssl.cipher.suites", "sslCipherSuite")
+
 func (p *Port) setJolokiaTLS(o options) error {
+	p.sslNames = jolokiaSSLNames
 	ssl := map[string]string{
 		"ssl.keystore.location": o.take("keystore"), "ssl.keystore.password": o.take("keystorePassword"), "ssl.keystore.type": o.take("keyStoreType"),
 		"ssl.enabled.protocols": o.takeAll("sslProtocol"), "ssl.cipher.suites": o.takeAll("sslCipherSuite"),

@@ -1,9 +1,12 @@
 package rulefile
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -55,6 +58,20 @@ type document struct {
 	Server            yaml.Node           `yaml:"httpServer"`
 	Customizers       []any               `yaml:"metricCustomizers"`
 	OpenTelemetry     yaml.Node           `yaml:"openTelemetry"`
+	Others            map[string]any      `yaml:",inline"`
+}
+
+// misplaced returns the sections that look like TLS or a login, but are outside httpServer. The
+// agent ignores them too, so closing the port would end scrapes that work with Kafka.
+func (d *document) misplaced() (keys []string) {
+	remote := d.Others["hostPort"] != nil || d.Others["jmxUrl"] != nil // then ssl is for RMI
+	for _, key := range slices.Sorted(maps.Keys(d.Others)) {
+		_, section := d.Others[key].(map[string]any)
+		if section && (strings.EqualFold(key, "httpServer") || key == "authentication" || key == "ssl" && !remote) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // Parse parses a file in YAML or JSON. An error never quotes a password.
@@ -70,6 +87,9 @@ func Parse(text []byte, v Version) (*File, error) {
 	}
 	if !d.OpenTelemetry.IsZero() {
 		f.Problems = append(f.Problems, "openTelemetry is not supported")
+	}
+	for _, key := range d.misplaced() {
+		f.Problems = append(f.Problems, key+" protects nothing; ssl and authentication belong below httpServer")
 	}
 	if d.Rules == nil {
 		d.Rules = []ruleText{{}}
@@ -99,8 +119,8 @@ func Parse(text []byte, v Version) (*File, error) {
 var quoted = regexp.MustCompile("(?s)`.*`|'[^' ]{2,}'")
 
 func decode(text []byte, server map[string]string) (d document, err error) {
-	var root yaml.Node
-	if err := yaml.Unmarshal(text, &root); err != nil || root.IsZero() {
+	root, err := onlyDocument(text)
+	if err != nil || root.IsZero() {
 		return d, err
 	}
 	dropRepeatedKeys(&root)
@@ -109,6 +129,25 @@ func decode(text []byte, server map[string]string) (d document, err error) {
 		return d, err
 	}
 	return d, flatten(&d.Server, "", server)
+}
+
+// onlyDocument parses the one document that isn't empty. yaml.Unmarshal would ignore all but the
+// first, and with them a password.
+func onlyDocument(text []byte) (root yaml.Node, _ error) {
+	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var next yaml.Node
+		switch err := documents.Decode(&next); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return root, err
+		case len(next.Content) == 0 || next.Content[0].ShortTag() == "!!null":
+		case root.IsZero():
+			root = next
+		default:
+			return root, fmt.Errorf("line %d: a second document begins; remove the --- before it", next.Content[0].Line)
+		}
+	}
 }
 
 // dropRepeatedKeys keeps the last value of each key, as Java's parser does. Go's refuses the file.
