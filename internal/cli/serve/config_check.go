@@ -41,6 +41,8 @@ type checked struct {
 	Mistakes   int              `json:"mistakes"`
 	Advice     int              `json:"advice"` // includes the checklist items that don't hold
 	Unverified int              `json:"unverified,omitempty"`
+
+	AgentPorts map[string][]agents.Summary `json:"agentPorts,omitempty"` // by file
 }
 
 // RunConfig implements `highwater config`, which has only one command, check.
@@ -55,9 +57,9 @@ func RunConfig(e *tool.Env) int {
 		o.PrintHelp(e.Stderr)
 		return 2
 	}
-	all := checked{Together: []config.Finding{}}
+	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}}
 	for _, name := range p.Rest[1:] {
-		r, err := explainFile(name, p.All(override))
+		r, err := all.explainFile(name, p.All(override))
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)
 			return 2
@@ -101,7 +103,7 @@ func checkJAAS(r *config.Report, p *config.Properties) {
 
 // explainFile explains one file. It only fails if the file can't be read; mistakes in the file
 // become findings in the report.
-func explainFile(name string, overrides []string) (*config.Report, error) {
+func (c *checked) explainFile(name string, overrides []string) (*config.Report, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err
@@ -116,6 +118,11 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 		_, r = mirror.Load(name, p, mirrorloop.Checker{})
 	} else {
 		r = explainNode(name, p)
+		ports, problems := agents.Find(r.Broker(), agents.Variables(name))
+		r.Add(problems...)
+		for _, port := range ports {
+			c.AgentPorts[name] = append(c.AgentPorts[name], port.Summary())
+		}
 	}
 	for _, bad := range unresolved {
 		r.Add(config.Finding{Level: config.LevelError, Key: bad.Key, Line: p.Line(bad.Key), Text: bad.Text, Fix: config.FixOf(bad)})
@@ -139,8 +146,6 @@ func explainNode(name string, p *config.Properties) *config.Report {
 	})
 	checkJAAS(r, p)
 	r.AddVariables(os.Getenv)
-	_, problems := agents.Find(c, agents.Variables(name))
-	r.Add(problems...)
 	return r
 }
 
@@ -218,7 +223,7 @@ func (c *checked) print(e *tool.Env) {
 		if i > 0 {
 			e.Println()
 		}
-		printReport(e, r)
+		printReport(e, r, c.AgentPorts[r.File])
 	}
 	if len(c.Together) > 0 {
 		e.Println("\nThe files together")
@@ -252,7 +257,7 @@ func adviceText(n int) string {
 	return fmt.Sprintf("%d pieces of advice", n)
 }
 
-func printReport(e *tool.Env, r *config.Report) {
+func printReport(e *tool.Env, r *config.Report, ports []agents.Summary) {
 	title, loss := fmt.Sprintf("node %d, %s", r.NodeID, cmp.Or(strings.Join(r.Roles, " and "), "no role")), "machine"
 	if isMirror(r) {
 		title, loss = strings.Join(append([]string{"a mirror"}, r.Flows...), ", "), "cluster"
@@ -302,6 +307,12 @@ func printReport(e *tool.Env, r *config.Report) {
 	}
 	for _, v := range r.Variables {
 		e.Printf("  %s\n      no effect: %s\n", v, v.Why)
+	}
+	if len(ports) > 0 {
+		e.Println("\nPorts of agents")
+	}
+	for _, p := range ports {
+		e.Printf("  %s\n      address=%s tls=%t login=%t policy=%t\n", p.Agent, p.Address, p.TLS, p.Login, p.Policy)
 	}
 	if len(r.Checklist) > 0 {
 		e.Println("\nTo survive the loss of a " + loss)

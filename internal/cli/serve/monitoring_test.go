@@ -103,3 +103,17 @@ func TestJolokiaPolicyNearTheFile(t *testing.T) {
 		t.Errorf("started: %t\n%s%s", started, findings, log)
 	}
 }
+
+func TestCheckListsThePortsOfAgents(t *testing.T) {
+	b := newBench(t)
+	t.Setenv("KAFKA_OPTS", "-javaagent:jolokia.jar=host=*,user=ann,password=hunter2")
+	file := b.prepare(monitoredFile)
+	f := func(want string, args ...string) {
+		t.Helper()
+		if _, out, _ := tooltest.Call(t, RunConfig, args...); !strings.Contains(out, want) || strings.Contains(out, "hunter2") {
+			t.Errorf("no %q in:\n%s", want, out)
+		}
+	}
+	f("address=*:8778 tls=false login=true policy=false", "check", file)
+	f(`"address": "*:8778"`, "check", "--json", file)
+}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
@@ -72,6 +74,21 @@ func Find(c *config.Broker, getenv func(string) string) (ports []*Port, problems
 		add("Strimzi's metrics reporter", func(p *Port) error { return configureReporter(p, c) })
 	}
 	return ports, problems
+}
+
+// Summary says where a port will open, and what protects it.
+type Summary struct {
+	Agent   string `json:"agent"`
+	Address string `json:"address"`
+	TLS     bool   `json:"tls"`
+	Login   bool   `json:"login"`
+	Policy  bool   `json:"policy"`
+}
+
+// Summary describes the port without its secrets.
+func (p *Port) Summary() Summary {
+	address := net.JoinHostPort(cmp.Or(p.Host, "*"), strconv.Itoa(p.Number))
+	return Summary{Agent: p.Name, Address: address, TLS: p.ssl != nil, Login: p.admits != nil, Policy: p.policy}
 }
 
 func (p *Port) security(key string) string { return p.ssl[key] }
