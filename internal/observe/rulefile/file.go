@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,20 +57,6 @@ type document struct {
 	Server            yaml.Node           `yaml:"httpServer"`
 	Customizers       []any               `yaml:"metricCustomizers"`
 	OpenTelemetry     yaml.Node           `yaml:"openTelemetry"`
-	Others            map[string]any      `yaml:",inline"`
-}
-
-// misplaced returns the sections that look like TLS or a login, but are outside httpServer. The
-// agent ignores them too, so closing the port would end scrapes that work with Kafka.
-func (d *document) misplaced() (keys []string) {
-	remote := d.Others["hostPort"] != nil || d.Others["jmxUrl"] != nil // then ssl is for RMI
-	for _, key := range slices.Sorted(maps.Keys(d.Others)) {
-		_, section := d.Others[key].(map[string]any)
-		if section && (strings.EqualFold(key, "httpServer") || key == "authentication" || key == "ssl" && !remote) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }
 
 // Parse parses a file in YAML or JSON. An error never quotes a password.
@@ -87,9 +72,6 @@ func Parse(text []byte, v Version) (*File, error) {
 	}
 	if !d.OpenTelemetry.IsZero() {
 		f.Problems = append(f.Problems, "openTelemetry is not supported")
-	}
-	for _, key := range d.misplaced() {
-		f.Problems = append(f.Problems, key+" protects nothing; ssl and authentication belong below httpServer")
 	}
 	if d.Rules == nil {
 		d.Rules = []ruleText{{}}
@@ -121,6 +103,9 @@ var quoted = regexp.MustCompile("(?s)`.*`|'[^' ]{2,}'")
 func decode(text []byte, server map[string]string) (d document, err error) {
 	root, err := onlyDocument(text)
 	if err != nil || root.IsZero() {
+		return d, err
+	}
+	if err := checkPlaces(&root, ""); err != nil {
 		return d, err
 	}
 	dropRepeatedKeys(&root)
