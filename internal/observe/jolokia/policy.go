@@ -79,9 +79,13 @@ func (p *Policy) add(section string, e element) (err error) {
 		p.strictOrigins = true
 	case "cors ignore-scheme":
 	case "allow mbean", "mbeans mbean":
-		p.allow, err = appendAttributes(p.allow, e)
+		a, err := parseAttributes(e)
+		p.allow = append(slices.DeleteFunc(p.allow, a.sameName), a) // as in Jolokia, the last one wins
+		return err
 	case "deny mbean":
-		p.deny, err = appendAttributes(p.deny, e)
+		a, err := parseAttributes(e)
+		p.deny = append(p.deny, a) // unlike in Jolokia, a later entry lifts no denial
+		return err
 	case "filter mbean":
 		n := Name{domain: text}
 		if strings.Contains(text, ":") {
@@ -114,27 +118,26 @@ func (p *Policy) addHost(text string) error {
 	return err
 }
 
-func appendAttributes(list []attributes, bean element) (_ []attributes, err error) {
-	var a attributes
+func (a attributes) sameName(b attributes) bool {
+	return a.beans.more == b.beans.more && a.beans.Canonical() == b.beans.Canonical()
+}
+
+func parseAttributes(bean element) (a attributes, err error) {
 	var name string
 	for _, e := range bean.Children {
 		switch tag, text := e.XMLName.Local, strings.TrimSpace(e.Text); {
 		case tag == "name" && name == "":
 			name = text
 		case tag == "attribute" && strings.Contains(text, "*") && strings.ContainsAny(text, `.?+|\([{^$`):
-			return nil, fmt.Errorf("the attribute %s is a regular expression; use only *", text)
+			return a, fmt.Errorf("the attribute %s is a regular expression; use only *", text)
 		case tag == "attribute":
 			a.globs = append(a.globs, text)
 		case tag != "operation":
-			return nil, fmt.Errorf("<%s> is repeated or not supported", tag)
+			return a, fmt.Errorf("<%s> is repeated or not supported", tag)
 		}
 	}
 	a.beans, err = ParseName(name)
-	// As in Jolokia, an entry replaces an earlier one with its name.
-	same := func(old attributes) bool {
-		return old.beans.more == a.beans.more && old.beans.Canonical() == a.beans.Canonical()
-	}
-	return append(slices.DeleteFunc(list, same), a), err
+	return a, err
 }
 
 // Empty reports whether the policy has no sections.

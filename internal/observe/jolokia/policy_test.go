@@ -41,6 +41,7 @@ func TestPolicy(t *testing.T) {
 	f("<commands/><allow>"+bean+"<mbean><name>k:name=A,*</name></mbean></allow>", count, "403")
 	f("<deny>"+bean+"</deny>", all, `{"k:name=A,type=T":{"Value":null}}`)
 	f("<deny>"+bean+"</deny>", count, "403")
+	f("<deny>"+bean+"<mbean><name>k:name=A,*</name></mbean></deny>", count, "403")
 	f("<filter><mbean>k:name=B</mbean></filter>", "/search/k:*", `["k:name=A,type=T"]`)
 	f("<future/>", count, "<future> is not supported")
 	f("<deny><mbean><attribute>*</attribute></mbean></deny>", count, "<mbean> in <deny>")
