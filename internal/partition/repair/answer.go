@@ -53,6 +53,7 @@ func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
 	}
 	if a.Resume = NoEnd; start > offset {
 		if first := r.Fetch(id, start); first.Err != nil || len(first.Batches) > 0 && first.Batches[0].First <= offset {
+			first.Resume = max(first.Resume, start)
 			return first
 		}
 		a.Resume = start

@@ -70,3 +70,21 @@ func TestLongUnknownDamage(t *testing.T) {
 	f(corrupt, false, Lost)
 	f(Answer{Err: kerr.OffsetOutOfRange}, true, Lost)
 }
+
+// TestDamageAtLogStart has a replica with one damaged batch, far into the missing range.
+func TestDamageAtLogStart(t *testing.T) {
+	const start = 3 * singleSteps
+	r := replicas(func(offset kafka.Offset) Answer {
+		switch {
+		case offset < start:
+			return Answer{Err: kerr.OffsetOutOfRange}
+		case offset == start:
+			return corrupt
+		}
+		return Answer{Batches: batches(offset), HighWatermark: 1e6, Next: -1}
+	})
+	r.HighWatermark, r.StartOf = 1e6, func(kafka.BrokerID) (kafka.Offset, error) { return start, nil }
+	if p := r.Plan(Range{Span: Span{10, start + 5}, Missing: true}); len(p.Lost) != 1 || p.Lost[0] != (Span{10, start + 1}) {
+		t.Errorf("got verdict %d (%v), and %v is lost", p.Verdict, p.Why, p.Lost)
+	}
+}
