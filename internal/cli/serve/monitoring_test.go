@@ -5,8 +5,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 )
@@ -84,4 +87,33 @@ func TestMonitoringThatIsNamed(t *testing.T) {
 			t.Errorf("no %q in the findings, or in the log:\n%s", want, findings)
 		}
 	}
+}
+
+func TestJolokiaPolicyNearTheFile(t *testing.T) {
+	b := newBench(t)
+	t.Setenv("KAFKA_OPTS", fmt.Sprint("-javaagent:jolokia.jar=port=", b.ports[10]))
+	file := b.prepare(monitoredFile)
+	libs := fstest.MapFS{"libs/jolokia-access.xml": {Data: []byte("<restrict><remote><host>watcher</host></remote></restrict>")}}
+	if err := os.CopyFS(filepath.Dir(file), libs); err != nil {
+		t.Fatal(err)
+	}
+	_, _, findings := b.check(file)
+	started, log := b.start(file, func() { b.expectPage(b.ports[10], "/jolokia/version", "doesn't allow the client") })
+	if !started || !strings.Contains(findings, "watcher") || !strings.Contains(log, "policy=true") {
+		t.Errorf("started: %t\n%s%s", started, findings, log)
+	}
+}
+
+func TestCheckListsThePortsOfAgents(t *testing.T) {
+	b := newBench(t)
+	t.Setenv("KAFKA_OPTS", "-javaagent:jolokia.jar=host=*,user=ann,password=hunter2")
+	file := b.prepare(monitoredFile)
+	f := func(want string, args ...string) {
+		t.Helper()
+		if _, out, _ := tooltest.Call(t, RunConfig, args...); !strings.Contains(out, want) || strings.Contains(out, "hunter2") {
+			t.Errorf("no %q in:\n%s", want, out)
+		}
+	}
+	f("address=*:8778 tls=false login=true policy=false", "check", file)
+	f(`"address": "*:8778"`, "check", "--json", file)
 }

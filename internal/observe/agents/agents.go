@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/observe"
@@ -20,10 +23,12 @@ type Port struct {
 	Host   string // "" means all addresses
 	Number int
 
-	ssl     map[string]string        // Kafka's ssl.* keys; nil without TLS
-	admits  func(*http.Request) bool // nil without a login
-	handler func(Node) http.Handler
-	lacks   []string // what the settings ask for in vain, although the port opens
+	ssl      map[string]string        // Kafka's ssl.* keys; nil without TLS
+	sslNames *strings.Replacer        // turns those keys into the agent's, for errors
+	admits   func(*http.Request) bool // nil without a login
+	policy   bool                     // Jolokia's was found
+	handler  func(Node) http.Handler
+	lacks    []string // what the settings ask for in vain, although the port opens
 }
 
 // Node holds the parts of a node that the ports use.
@@ -71,6 +76,21 @@ func Find(c *config.Broker, getenv func(string) string) (ports []*Port, problems
 	return ports, problems
 }
 
+// Summary says where a port will open, and what protects it.
+type Summary struct {
+	Agent   string `json:"agent"`
+	Address string `json:"address"`
+	TLS     bool   `json:"tls"`
+	Login   bool   `json:"login"`
+	Policy  bool   `json:"policy"`
+}
+
+// Summary describes the port without its secrets.
+func (p *Port) Summary() Summary {
+	address := net.JoinHostPort(cmp.Or(p.Host, "*"), strconv.Itoa(p.Number))
+	return Summary{Agent: p.Name, Address: address, TLS: p.ssl != nil, Login: p.admits != nil, Policy: p.policy}
+}
+
 func (p *Port) security(key string) string { return p.ssl[key] }
 
 func (p *Port) checkTLS() error {
@@ -86,13 +106,16 @@ func (p *Port) checkTLS() error {
 	}
 	settings, err := tlsconf.Load(p.security)
 	if err != nil {
-		return err
+		return errors.New(p.sslNames.Replace(err.Error()))
 	}
 	server, err := settings.Server(p.ssl["ssl.client.auth"], "DEFAULT")
-	if err == nil && p.ssl[aliasKey] != "" && len(server.Config().Certificates) > 1 {
+	if err != nil {
+		return errors.New(p.sslNames.Replace(err.Error()))
+	}
+	if p.ssl[aliasKey] != "" && len(server.Config().Certificates) > 1 {
 		return errors.New("an alias can't choose among several keys; use a key store with only that key")
 	}
-	return err
+	return nil
 }
 
 func (p *Port) checkConflicts(c *config.Broker, earlier []*Port) error {
@@ -130,7 +153,7 @@ func (p *Port) Listen(n Node) (*observe.Server, error) {
 		}),
 	})
 	if err == nil {
-		n.Log.Info("serving the port of an agent", "agent", p.Name, "address", s.Addr(), "tls", p.ssl != nil, "login", p.admits != nil)
+		n.Log.Info("serving the port of an agent", "agent", p.Name, "address", s.Addr(), "tls", p.ssl != nil, "login", p.admits != nil, "policy", p.policy)
 	}
 	return s, err
 }

@@ -14,7 +14,7 @@ import (
 
 func configureJolokia(p *Port, a config.JavaAgent, env environment) error {
 	o, err := jolokiaOptions(a.Arguments, env)
-	if err != nil {
+	if err := cmp.Or(err, config.CheckOptionFiles(env)); err != nil {
 		return err
 	}
 	host := cmp.Or(o.take("host"), "127.0.0.1")
@@ -25,6 +25,7 @@ func configureJolokia(p *Port, a config.JavaAgent, env environment) error {
 	if err != nil {
 		return fmt.Errorf("policy: %w", err)
 	}
+	p.policy = !policy.Empty()
 	if len(policy.Names) > 0 {
 		p.lacks = append(p.lacks, "its policy admits clients only by address, so write the addresses of "+strings.Join(policy.Names, ", "))
 	}
@@ -55,7 +56,13 @@ func below(root string, agent *jolokia.Agent) http.HandlerFunc {
 	}
 }
 
+var jolokiaSSLNames = strings.NewReplacer(
+	"ssl.keystore.location", "keystore", "ssl.keystore.password", "keystorePassword", "ssl.truststore.location", "keystore or caCert",
+	"ssl.keystore.key", "serverKey", "ssl.keystore.certificate.chain", "serverCert",
+	"ssl.enabled.protocols", "sslProtocol", "ssl.cipher.suites", "sslCipherSuite")
+
 func (p *Port) setJolokiaTLS(o options) error {
+	p.sslNames = jolokiaSSLNames
 	ssl := map[string]string{
 		"ssl.keystore.location": o.take("keystore"), "ssl.keystore.password": o.take("keystorePassword"), "ssl.keystore.type": o.take("keyStoreType"),
 		"ssl.enabled.protocols": o.takeAll("sslProtocol"), "ssl.cipher.suites": o.takeAll("sslCipherSuite"),

@@ -1,9 +1,11 @@
 package rulefile
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -99,8 +101,11 @@ func Parse(text []byte, v Version) (*File, error) {
 var quoted = regexp.MustCompile("(?s)`.*`|'[^' ]{2,}'")
 
 func decode(text []byte, server map[string]string) (d document, err error) {
-	var root yaml.Node
-	if err := yaml.Unmarshal(text, &root); err != nil || root.IsZero() {
+	root, err := onlyDocument(text)
+	if err != nil || root.IsZero() {
+		return d, err
+	}
+	if err := checkPlaces(&root, ""); err != nil {
 		return d, err
 	}
 	dropRepeatedKeys(&root)
@@ -109,6 +114,25 @@ func decode(text []byte, server map[string]string) (d document, err error) {
 		return d, err
 	}
 	return d, flatten(&d.Server, "", server)
+}
+
+// onlyDocument parses the one document that isn't empty. yaml.Unmarshal would ignore all but the
+// first, and with them a password.
+func onlyDocument(text []byte) (root yaml.Node, _ error) {
+	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var next yaml.Node
+		switch err := documents.Decode(&next); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return root, err
+		case len(next.Content) == 0 || next.Content[0].ShortTag() == "!!null":
+		case root.IsZero():
+			root = next
+		default:
+			return root, fmt.Errorf("line %d: a second document begins; remove the --- before it", next.Content[0].Line)
+		}
+	}
 }
 
 // dropRepeatedKeys keeps the last value of each key, as Java's parser does. Go's refuses the file.
