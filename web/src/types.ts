@@ -131,6 +131,7 @@ export interface Cluster {
   topics: Topic[];
   moves: Move[];
   partitions: Partition[];
+  safeguards: Record<string, string> | null;
   topic: { configs: Config[]; note: string; denied: string[]; acls: string[][] } | null;
   written: number | null;
   at: number;

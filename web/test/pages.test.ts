@@ -158,6 +158,8 @@ test("a topic is protected, and a deleted one is kept", async () => {
   await other.getByLabel("Type the topic's name").fill("drafts");
   await press(other, "Delete the topic");
   await see(other, "1 deleted topic");
+  await other.goto(source.url);
+  await see(other, "highwater.protected.topics");
   await other.close();
 });
 
@@ -184,6 +186,7 @@ test("a table of 10,000 partitions draws only what is visible", async (t) => {
     topic: null,
     written: null,
     keepsDeleted: 0,
+    safeguards: null,
     at: 0,
   };
   await big.route(/watch\/cluster/, (route) => route.fulfill({ body: `data: ${JSON.stringify({ data })}\n\n` }), { times: 1 });

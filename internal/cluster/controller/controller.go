@@ -121,8 +121,6 @@ type Result struct {
 	Notices []Notice
 	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
-	// TopicNotes are to be logged once the records are written.
-	TopicNotes []TopicNote
 	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
 	QueryTimeout time.Duration
 	// Recovery is set if the state of the recovery from a lost quorum has changed.

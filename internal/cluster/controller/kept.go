@@ -17,14 +17,8 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 )
 
-// TopicNote is a log line about a protected or kept topic. Args are key-value pairs.
-type TopicNote struct {
-	Text string
-	Args []any
-}
-
-func keptNote(text string, t kept.Topic, args ...any) TopicNote {
-	return TopicNote{text, append([]any{"topic", t.Name, "topicId", t.ID.String()}, args...)}
+func keptNote(text string, t kept.Topic, args ...any) Notice {
+	return Notice{text, append([]any{"topic", t.Name, "topicId", t.ID.String()}, args...)}
 }
 
 func appendConfigs(records []Record, configs ...*schema.ConfigRecord) []Record {
@@ -60,7 +54,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 		return kerr.PolicyViolation.With("Topic '%s' may be protected. Correct %s: %v", t.Name, safeguard.ProtectedTopicsKey, d.invalid)
 	}
 	if pattern := d.protection.Match(t.Name); pattern != "" {
-		d.TopicNotes = append(d.TopicNotes, TopicNote{"refused to delete protected topic", []any{"topic", t.Name, "pattern", pattern, "principal", d.x.Principal}})
+		d.Notices = append(d.Notices, Notice{"refused to delete protected topic", []any{"topic", t.Name, "pattern", pattern, "principal", d.x.Principal}})
 		return kerr.PolicyViolation.With("Topic '%s' is protected: it matches '%s' in the cluster's %s. Change that config to delete it.", t.Name, pattern, safeguard.ProtectedTopicsKey)
 	}
 	img := d.c.Image()
@@ -79,7 +73,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 	if keeps {
 		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
 		d.Records = appendConfigs(d.Records, k.Write(layout)...)
-		d.TopicNotes = append(d.TopicNotes, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
+		d.Notices = append(d.Notices, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
 	}
 	d.Records = append(d.Records, d.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
 	return nil
@@ -170,7 +164,7 @@ func (k *keeper) undelete(x *Context, command kept.Command) (Result, error) {
 	case !ok:
 		return Result{}, kerr.InvalidRequest.With("This deletion of the topic is no longer kept.")
 	case command.Purge:
-		return Result{Records: appendConfigs(nil, t.Erase(img)...), TopicNotes: []TopicNote{keptNote("purging deleted topic", t, "principal", x.Principal)}}, nil
+		return Result{Records: appendConfigs(nil, t.Erase(img)...), Notices: []Notice{keptNote("purging deleted topic", t, "principal", x.Principal)}}, nil
 	}
 	return k.restore(x, t, command.Name, command.Sources)
 }
@@ -212,7 +206,7 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 	t.Restoring, layout.Sources = true, sources
 	records = appendConfigs(records, t.Write(layout)...)
 	note := keptNote("restoring deleted topic", t, "as", name, "partitions", len(sources), "incomplete", incomplete, "principal", x.Principal)
-	return Result{Records: records, Atomic: true, TopicNotes: []TopicNote{note}}, nil
+	return Result{Records: records, Atomic: true, Notices: []Notice{note}}, nil
 }
 
 // mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.
@@ -240,7 +234,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 		switch {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):
 		case !t.Restoring && now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img):
-			res.TopicNotes = append(res.TopicNotes, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
+			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
 			continue
 		}

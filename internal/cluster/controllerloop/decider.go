@@ -294,9 +294,6 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	if res.Appended != nil {
 		res.Appended(d.active.NextOffset() - 1)
 	}
-	for _, n := range res.TopicNotes {
-		d.log.Info(n.Text, n.Args...)
-	}
 	d.logUnclean(res.Compared, elected)
 	d.logRecovery(res.Recovery)
 	for _, n := range res.Notices {

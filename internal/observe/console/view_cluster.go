@@ -25,6 +25,8 @@ type clusterPage struct {
 	Topic      *topicPage     `json:"topic"`
 	// KeepsDeleted is highwater.deleted.topics.retention.ms, or 0.
 	KeepsDeleted int64 `json:"keepsDeleted"`
+	// Safeguards has the values of those that are on.
+	Safeguards map[string]string `json:"safeguards"`
 	// Written is the sum of all end offsets at the time At, on request.
 	Written *int64 `json:"written"`
 	At      int64  `json:"at"`
@@ -111,7 +113,7 @@ func clusterView(query url.Values) (view, error) {
 			return nil, 0, err
 		}
 		d := diagnose(k, x)
-		page := &clusterPage{Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
+		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Quorum != nil {
 			page.Quorum = describeQuorum(x.View)
 		}

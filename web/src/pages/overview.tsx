@@ -98,6 +98,19 @@ function Content({ cluster: c }: { cluster: Cluster }) {
           ]}
         />
       </Card>
+      {c.safeguards && (
+        <Card title="Safeguards">
+          <Table<[string, string]>
+            label="Table of safeguards"
+            rows={Object.entries(c.safeguards)}
+            empty="None is on."
+            columns={[
+              { title: "Config", cell: ([key]) => key },
+              { title: "Value", cell: ([, value]) => value },
+            ]}
+          />
+        </Card>
+      )}
       {lab && (
         <p class="muted">
           New to replication? <a href="lab">The lab</a> lets you kill one of these {many(c.brokers.length, "node")} and watch what follows.
