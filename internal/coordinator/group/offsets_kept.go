@@ -2,7 +2,7 @@ package group
 
 // The offsets of a kept topic stay where they are, so that a consumer finds them however soon it
 // learns of the restoration. But a new topic may take the name, and overwrite them. So they are
-// also saved under a name that no topic can have, and that OffsetFetch doesn't list.
+// also saved under a name that no topic can have.
 
 import (
 	"strings"
@@ -18,6 +18,11 @@ import (
 const savedPrefix = "deleted:"
 
 func isSaved(topic string) bool { return strings.HasPrefix(topic, savedPrefix) }
+
+// hides reports whether lists and metrics leave out the offsets under a name.
+func (s *Shard) hides(topic string) bool {
+	return isSaved(topic) || kept.Named(s.image, topic) != nil && s.image.Topic(topic) == nil
+}
 
 // owner returns the ID of the topic that an offset belongs to. If the commit has none, that is the
 // kept topic of this name that was deleted next, or zero.
@@ -90,6 +95,9 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 			o = p.pending[0].offset
 		}
 		if o.topic = s.owner(t.name, &o); o.topic.IsZero() || named != nil && named.ID == o.topic {
+			if !kept.Any(s.image) {
+				return // without kept topics, one partition speaks for all
+			}
 			continue
 		}
 		saved := savedPrefix + o.topic.String()

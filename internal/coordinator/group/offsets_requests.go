@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"time"
 	"unicode/utf16"
 
@@ -196,7 +197,7 @@ func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestG
 	case req.Topics == nil && !exists:
 		out.Topics = []kmsg.OffsetFetchResponseGroupTopic{}
 	case req.Topics == nil:
-		out.Topics = topics.fetchAll(stable)
+		out.Topics = slices.DeleteFunc(topics.fetchAll(stable), func(t kmsg.OffsetFetchResponseGroupTopic) bool { return s.hides(t.Topic) })
 	default:
 		out.Topics = make([]kmsg.OffsetFetchResponseGroupTopic, len(req.Topics))
 		for i := range req.Topics {
@@ -245,7 +246,7 @@ func (g groupOffsets) fetchAll(stable bool) []kmsg.OffsetFetchResponseGroupTopic
 	for i := range g {
 		t := kmsg.OffsetFetchResponseGroupTopic{Topic: g[i].name}
 		for n, p := range g[i].all() {
-			if p.has() && !isSaved(t.Topic) {
+			if p.has() {
 				t.Partitions = append(t.Partitions, p.answer(n, stable))
 			}
 		}

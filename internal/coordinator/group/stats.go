@@ -37,6 +37,9 @@ func (s *Shard) Stats() (all []Stats) {
 			stats.Members = len(g.members)
 		}
 		for _, t := range s.offsets.groups[name] {
+			if s.hides(t.name) {
+				continue
+			}
 			for partition, p := range t.all() {
 				if p.has() && p.committed.offset >= 0 {
 					stats.Commits = append(stats.Commits, Commit{kafka.TopicPartition{Topic: t.name, Partition: partition}, p.committed.offset})

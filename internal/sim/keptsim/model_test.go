@@ -261,7 +261,7 @@ func (m *model) check(s kept.Source, renamed bool) {
 // erase deletes the topic for good.
 func (m *model) erase() {
 	m.deleteTopic()
-	m.informGroups()
+	require(m.commits()[m.name] == 0, "the offsets of a deleted topic are listed")
 	if m.oneIn(2) {
 		for t := range kept.All(m.image) {
 			m.ask(kept.Command{Deletion: t.Deletion(), Purge: true}.Request())
