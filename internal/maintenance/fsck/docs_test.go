@@ -229,8 +229,8 @@ func TestFormatDocs(t *testing.T) {
 		}
 	}
 	for name := range pages {
-		// Kafka writes no scrub checkpoint and no list of segments. Their packages test those.
-		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" {
+		// Kafka writes none of the last three files. Their packages test those.
+		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" && name != "kept.md" {
 			t.Errorf("nothing decodes the examples of %s", name)
 		}
 	}
