@@ -76,6 +76,13 @@ func (c *Controller) beforeLowerRacks(res Result) Result {
 	return res
 }
 
+// keepsELRs reports whether a record only repeats the cluster's min.insync.replicas, as
+// AlterConfigs must. Kafka clears all ELRs even then, but here the other site needs them.
+func (c *Controller) keepsELRs(e *schema.ConfigRecord) bool {
+	was, ok := c.Image().ConfigValue(clusterDefaults, minISRKey)
+	return c.racks.Min > 1 && e.ResourceName == "" && ok && e.Value != nil && *e.Value == was
+}
+
 // beforeNewRack appends the records that must precede a registration with this rack.
 func (c *Controller) beforeNewRack(records []Record, id kafka.BrokerID, rack *string) []Record {
 	if c.racks.Min <= 1 || rack == nil || *rack == c.racks.Racks[id] {

@@ -77,6 +77,17 @@ func TestLowerRacksKeepsNeededELRs(t *testing.T) {
 	k.expect("offline", 0, "leader=3 epoch=2 replicas=[2 3] isr=[3]")
 }
 
+// AlterConfigs can't lower the setting without repeating min.insync.replicas.
+func TestRepeatedMinISRKeepsELR(t *testing.T) {
+	k := twoSites(t)
+	k.create("offline", -1, -1, []int32{2, 3})
+	k.gone(3)
+	k.gone(2)
+	k.do(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: minISRKey, Value: new("1")}}}}})
+	k.expect("offline", 0, "leader=-1 epoch=1 replicas=[2 3] isr=[] elr=[2 3] last=[2]")
+}
+
 func TestLowerRacksWithManyPartitions(t *testing.T) {
 	k := twoSites(t)
 	k.create("u", MaxRecords/2, 4)
