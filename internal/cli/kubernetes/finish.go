@@ -234,7 +234,8 @@ func (f *finisher) restartNext(v *view, members []member) error {
 func (f *finisher) restartIfSafe(v *view, m member) error {
 	c := *v.Cluster
 	fragile := func(p safety.Partition) bool {
-		return slices.Contains(p.Replicas, m.id) && len(p.Replicas) <= p.Required()
+		others := slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return id == m.id })
+		return slices.Contains(p.Replicas, m.id) && (len(others) < p.Required() || !c.Racks.Met(p.Replicas, p.Adding, others))
 	}
 	if f.goal.Nodes == 1 || f.goal.Restart == evenIfUnreplicated {
 		c.Partitions = slices.DeleteFunc(slices.Clone(c.Partitions), fragile)

@@ -39,6 +39,9 @@ func TestRestarts(t *testing.T) {
 	f(3, "lone-0 would go offline", "", func(w *world) { w.addTopic("lone", 1, 2) })
 	f(3, "upgrade.restart=evenIfUnreplicated", "", func(w *world) { w.addTopic("pair", 2, 1, 2) })
 	f(3, "", all, func(w *world) { w.addTopic("lone", 1, 2); w.goal.Restart = evenIfUnreplicated })
+	twoZones := kafka.RackRule{Min: 2, Racks: map[kafka.BrokerID]string{0: "a", 1: "a", 2: "b"}}
+	f(3, "upgrade.restart=evenIfUnreplicated", "", func(w *world) { w.cluster.Racks = twoZones })
+	f(3, "", all, func(w *world) { w.cluster.Racks, w.goal.Restart = twoZones, evenIfUnreplicated })
 	f(3, "not in sync", "restart k-2; restart k-1; restart k-0", func(w *world) { w.cluster.Partitions[0].ISR, w.goal.Restart = nil, allAtOnce })
 
 	// A pod that doesn't run goes first. One that is only not ready may still vote.
