@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -32,7 +33,7 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 					o.ErrorMessage = nil // like Kafka
 				}
 			} else if r != nil {
-				records = append(records, c.version(r))
+				records = append(c.disown(records, r), c.version(r))
 			}
 			out.Partitions = append(out.Partitions, o)
 		}
@@ -75,6 +76,8 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 	ch.adding = slices.Sorted(slices.Values(withoutAll(target, withoutAll(p.Replicas, p.Adding))))
 	ch.replicas = append(slices.Clone(target), ch.removing...)
 	ch.keepsOld = false // an operator may give it up
+	// A replacement gets a record even for the same target, so that its note and throttle end.
+	_, ch.newEpoch = safeguard.MoveOf(c.Image(), t.ID, q.Partition, &p)
 	return ch.build(), nil
 }
 

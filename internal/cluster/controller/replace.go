@@ -26,6 +26,10 @@ const (
 	maxReplacements  = 200             // moves at a time
 )
 
+// maxUncleanNotes is a guess too. Each new note copies all others on every node, so one for each
+// partition would stall a large cluster after a power cut.
+const maxUncleanNotes = 1000
+
 // replacement is the state that a new controller begins anew.
 type replacement struct {
 	away       map[kafka.BrokerID]time.Time // since when; only brokers with replicas
@@ -143,7 +147,7 @@ func (c *Controller) endReplacements() (res Result) {
 	for t := range img.Topics() {
 		for id, p := range t.Partitions() {
 			if len(p.ISR) < len(p.Replicas) {
-				needed[safeguard.NoteKey(safeguard.UncleanNote, t.ID, id)] = true
+				needed[safeguard.NoteKey(safeguard.UncleanNote, t.ID, id)], needed[safeguard.AnyUncleanNote] = true, true
 			}
 			switch m, ours := safeguard.MoveOf(img, t.ID, id, &p); {
 			case !ours:
@@ -167,6 +171,16 @@ func (c *Controller) endReplacements() (res Result) {
 		}
 	}
 	return res
+}
+
+// disown appends a record that deletes the note on a partition's move, if there is one. An operator
+// has reassigned the partition, and owns the move even if its target is the same.
+func (c *Controller) disown(records []Record, r *schema.PartitionChangeRecord) []Record {
+	key := safeguard.NoteKey(safeguard.MoveNote, r.TopicID, r.PartitionID)
+	if _, ok := c.Image().ConfigValue(safeguard.Notes, key); ok {
+		return append(records, configRecord(safeguard.Notes, key, nil))
+	}
+	return records
 }
 
 // keepsLostReplica reports whether the controller's own move must not end, because its old replica
@@ -209,6 +223,9 @@ func (c *Controller) NoteUnclean(res Result) Result {
 		}
 	}
 	if notes != nil {
+		if len(notes)+len(safeguard.NoteKeys(img, safeguard.UncleanNote)) > maxUncleanNotes {
+			notes = []Record{note(safeguard.AnyUncleanNote, "")}
+		}
 		res.Records = append(notes, res.Records...)
 		res.Atomic = res.Atomic && len(res.Records) <= MaxRecords
 	}

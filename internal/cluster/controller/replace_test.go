@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -242,6 +243,60 @@ var safeguardRules = []struct {
 func TestSafeguardRules(t *testing.T) {
 	for _, r := range safeguardRules {
 		t.Run(r.name, func(t *testing.T) { r.run(newLosing(t)) })
+	}
+}
+
+func TestOperatorTakesOverReplacement(t *testing.T) {
+	k := newLosing(t)
+	k.after(70, moving, "")
+	k.move("t", 1, 4)
+	k.heartbeat(3)
+	k.alterISR(1, "t", 0, 1, 3)
+	k.after(5, moving, "")
+}
+
+func TestReplacementsAreReportedWithoutSetting(t *testing.T) {
+	k := newLosing(t)
+	k.after(70, moving, "")
+	k.setSafeguard(safeguard.ReplaceAfterKey, "-1", "")
+	if s := safeguard.StatusOf(k.c.Image()); s.On == nil || s.Moves != 1 {
+		t.Errorf("got %+v", s)
+	}
+}
+
+func TestLastBrokerOfRackIsUnregistered(t *testing.T) {
+	k := newLosing(t)
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 3})
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 4})
+	k.after(70, unmoved, "fewer racks")
+}
+
+func TestLargePartitionBlocksNoOther(t *testing.T) {
+	k := newLosing(t)
+	k.create("large", -1, -1, []int32{1, 3})
+	k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) {
+		for _, t := range r.Dirs[0].Topics {
+			if t.Topic == "large" {
+				t.Partitions[0].Size = 5000
+			}
+		}
+	}
+	k.after(70, moving, "large-0 stays")
+}
+
+func TestManyUncleanElectionsShareOneNote(t *testing.T) {
+	k := newLosing(t)
+	k.create("u", -1, -1, slices.Repeat([][]int32{{1, 3}}, 1001)...)
+	k.crashLeader()
+	notes := func() int { return len(safeguard.NoteKeys(k.c.Image(), safeguard.UncleanNote)) }
+	if k.after(70, unmoved, "last copy"); notes() != 1 {
+		t.Errorf("got %d notes", notes())
+	}
+	k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("u")}}, Version: 6})
+	k.heartbeat(3)
+	k.alterISR(1, "t", 0, 1, 3)
+	if k.after(2, unmoved, ""); notes() != 0 {
+		t.Errorf("%d notes are left", notes())
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 // MayBeLast reports whether a replica outside the ISR may have a record that the leader lacks.
 func MayBeLast(image *metadata.Image, topic kafka.TopicID, id int32, p *metadata.Partition) bool {
 	_, unclean := image.ConfigValue(safeguard.Notes, safeguard.NoteKey(safeguard.UncleanNote, topic, id))
-	return unclean || p.Leader == kafka.NoBroker || p.Incomplete(p.Leader)
+	_, anyUnclean := image.ConfigValue(safeguard.Notes, safeguard.AnyUncleanNote)
+	return unclean || anyUnclean || p.Leader == kafka.NoBroker || p.Incomplete(p.Leader)
 }
 
 // Plan returns at most limit moves away from the lost broker. obstacle says why some other replica
@@ -90,33 +91,53 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 			closed = append(closed, x)
 		}
 	}
-	const noSpace = "no other broker has free space for it. Add one"
-	planned, stuck := balance.Drain(open, closed, l.partitions, []kafka.BrokerID{l.lost})
-	for _, p := range stuck {
-		l.leave(p, noSpace)
+	// A drain also places a partition that fits nowhere, and then finds no space for the others.
+	for i, p := range l.partitions {
+		if at := slices.Index(p.Replicas, l.lost); at >= 0 {
+			if why := l.refusal(p, slices.Sorted(maps.Keys(l.free))...); why != "" {
+				l.leave(p.ID, why)
+				l.partitions[i].Replicas = slices.Delete(p.Replicas, at, at+1)
+			}
+		}
 	}
+	planned, _ := balance.Drain(open, closed, l.partitions, []kafka.BrokerID{l.lost})
 	before := l.partitions // the moves have the same order
 	for _, m := range planned {
 		before = before[slices.IndexFunc(before, func(p balance.Partition) bool { return p.ID == m.Partition }):]
 		p := before[0]
 		to := m.Replicas[slices.IndexFunc(m.Replicas, func(b kafka.BrokerID) bool { return !slices.Contains(p.Replicas, b) })]
-		switch {
-		case l.free[to] < p.Size:
-			l.leave(p.ID, noSpace)
-		case len(l.racks.Covered(nil, m.Replicas)) < l.racksOf(p.Replicas):
-			l.leave(p.ID, "it would be in fewer racks. Add a broker with free space to that rack")
-		case len(moves) < limit:
+		if why := l.refusal(p, to); why != "" {
+			l.leave(p.ID, why)
+		} else if len(moves) < limit {
 			moves, l.free[to] = append(moves, m), l.free[to]-p.Size
 		}
 	}
 	return moves
 }
 
-// racksOf counts the racks of replicas. An unregistered broker may have been in any that exists.
+// refusal says why none of these brokers can take the lost replica of a partition, or is empty.
+func (l *layout) refusal(p balance.Partition, brokers ...kafka.BrokerID) string {
+	why, after := "no other broker has free space for it. Add one", slices.Clone(p.Replicas)
+	for _, to := range brokers {
+		switch after[slices.Index(p.Replicas, l.lost)] = to; {
+		case slices.Contains(p.Replicas, to), l.free[to] <= 0, l.free[to] < p.Size:
+		case len(l.racks.Covered(nil, after)) < l.racksOf(p.Replicas):
+			why = "it would be in fewer racks. Add a broker with free space to that rack"
+			if l.image.Broker(l.lost) == nil {
+				why = "it might be in fewer racks, because an unregistered broker's rack is unknown. Run highwater drain"
+			}
+		default:
+			return ""
+		}
+	}
+	return why
+}
+
+// racksOf counts the racks of replicas. An unregistered broker may have had one of its own.
 func (l *layout) racksOf(replicas []kafka.BrokerID) int {
 	n := len(l.racks.Covered(nil, replicas))
-	if l.image.Broker(l.lost) == nil {
-		return min(n+1, len(l.racks.Covered(nil, slices.Sorted(maps.Keys(l.racks.Racks)))))
+	if n > 0 && l.image.Broker(l.lost) == nil {
+		n++
 	}
 	return n
 }

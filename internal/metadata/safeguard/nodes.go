@@ -46,7 +46,7 @@ type Status struct {
 	Rolling  bool   `json:"rolling,omitempty"`  // the broker has heard from a roll lately
 }
 
-// StatusOf returns the zero value if all safeguards are off.
+// StatusOf returns the zero value if all safeguards are off, and their moves have ended.
 func StatusOf(image *metadata.Image) Status {
 	on := map[string]string{}
 	for _, key := range Keys {
@@ -54,11 +54,15 @@ func StatusOf(image *metadata.Image) Status {
 			on[key] = text
 		}
 	}
-	if len(on) == 0 {
+	moves := len(NoteKeys(image, MoveNote))
+	switch {
+	case len(on) == 0 && moves == 0:
 		return Status{}
+	case len(on) == 0:
+		return Status{On: on, Moves: moves}
 	}
 	obstacle, _ := image.ConfigValue(Notes, ObstacleNote)
-	return Status{On: on, Ignoring: Ignoring(image), Moves: len(NoteKeys(image, MoveNote)), Obstacle: obstacle}
+	return Status{On: on, Ignoring: Ignoring(image), Moves: moves, Obstacle: obstacle}
 }
 
 // Value returns the value of a key.

@@ -16,7 +16,7 @@ import (
 // Notes is the resource with the notes.
 var Notes = metadata.Resource{Type: metadata.ResourceBroker, Name: "-1"}
 
-// The keys of the notes. NoteKey adds a partition to the last two.
+// The keys of the notes. NoteKey adds a partition to MoveNote and UncleanNote.
 const (
 	NotePrefix = "highwater.replace."
 	// ObstacleNote says why some replicas of a lost broker aren't rebuilt.
@@ -25,6 +25,8 @@ const (
 	MoveNote = NotePrefix + "move/"
 	// UncleanNote says that a replica outside the ISR may have records that the leader lacks.
 	UncleanNote = NotePrefix + "unclean/"
+	// AnyUncleanNote stands for an UncleanNote on every partition.
+	AnyUncleanNote = UncleanNote + "any"
 )
 
 // NoteKey returns the key of a note on a partition.
