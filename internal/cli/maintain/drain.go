@@ -61,6 +61,7 @@ func drainCommand(base *maintenance) error {
 }
 
 func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
+	m.drains = true
 	moves, err := m.planDrain(v, ids)
 	if err != nil {
 		return err

@@ -29,6 +29,7 @@ type mover struct {
 	parallel  int             // the number of partitions that are copied at the same time
 	throttled map[string]bool // topics
 	resizes   bool            // the moves may change the number of replicas
+	drains    bool            // it takes over the controller's moves away from a lost broker
 }
 
 // perRequest limits the partitions in a request, far below the controller's limit of 10,000.
@@ -52,7 +53,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	if err != nil || n < 1 || n > perRequest {
 		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
 	}
-	return &mover{m, rate, n, map[string]bool{}, false}, nil
+	return &mover{m, rate, n, map[string]bool{}, false, false}, nil
 }
 
 // steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
@@ -211,6 +212,12 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		}
 		if err := admin.ThrottleMoves(quiet(), m.Admin, liveNodes(v), all, m.rate); err != nil {
 			return fmt.Errorf("set the throttle: %w", clusterview.NeedsACL("AlterConfigs", client.Cause(err)))
+		}
+	}
+	if m.drains && v.Safeguards.Moves > 0 {
+		// The controller may hold or cancel its own move, until somebody else asks for it.
+		for _, move := range moves {
+			target[clusterview.KeyOf(move.Partition)] = clusterview.ConvertIDs[int32](move.Replicas)
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
