@@ -355,7 +355,7 @@ func (c *Controller) clearELRs(records []Record) []Record {
 	}
 	var out []Record
 	for _, r := range records {
-		if e, ok := r.Message.(*schema.ConfigRecord); ok && e.Name == minISRKey && !c.keepsELRs(e) {
+		if e, ok := r.Message.(*schema.ConfigRecord); ok && e.Name == minISRKey && !keepsELRs(c.Image(), e) {
 			clear := &schema.ClearElrRecord{}
 			if metadata.ResourceType(e.ResourceType) == metadata.ResourceTopic {
 				clear.TopicName = e.ResourceName

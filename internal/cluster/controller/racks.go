@@ -78,9 +78,9 @@ func (c *Controller) beforeLowerRacks(res Result) Result {
 
 // keepsELRs reports whether a record only repeats the cluster's min.insync.replicas, as
 // AlterConfigs must. Kafka clears all ELRs even then, but here the other site needs them.
-func (c *Controller) keepsELRs(e *schema.ConfigRecord) bool {
-	was, ok := c.Image().ConfigValue(clusterDefaults, minISRKey)
-	return c.racks.Min > 1 && e.ResourceName == "" && ok && e.Value != nil && *e.Value == was
+func keepsELRs(img *metadata.Image, e *schema.ConfigRecord) bool {
+	was, ok := img.ConfigValue(clusterDefaults, minISRKey)
+	return safeguard.Of(img).MinRacks > 1 && e.ResourceName == "" && ok && e.Value != nil && *e.Value == was
 }
 
 // beforeNewRack appends the records that must precede a registration with this rack.

@@ -33,7 +33,7 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 					o.ErrorMessage = nil // like Kafka
 				}
 			} else if r != nil {
-				records = append(c.disown(records, r), c.version(r))
+				records = append(disown(c.Image(), records, r), c.version(r))
 			}
 			out.Partitions = append(out.Partitions, o)
 		}

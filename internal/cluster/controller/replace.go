@@ -175,9 +175,9 @@ func (c *Controller) endReplacements() (res Result) {
 
 // disown appends a record that deletes the note on a partition's move, if there is one. An operator
 // has reassigned the partition, and owns the move even if its target is the same.
-func (c *Controller) disown(records []Record, r *schema.PartitionChangeRecord) []Record {
+func disown(img *metadata.Image, records []Record, r *schema.PartitionChangeRecord) []Record {
 	key := safeguard.NoteKey(safeguard.MoveNote, r.TopicID, r.PartitionID)
-	if _, ok := c.Image().ConfigValue(safeguard.Notes, key); ok {
+	if _, ok := img.ConfigValue(safeguard.Notes, key); ok {
 		return append(records, configRecord(safeguard.Notes, key, nil))
 	}
 	return records
