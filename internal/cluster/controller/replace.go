@@ -126,7 +126,9 @@ func (c *Controller) startReplacements(s *replace.Survey, began time.Time) Resul
 		ch := c.change(t, id, &p)
 		ch.adding, ch.removing, ch.replicas = withoutAll(m.Replicas, p.Replicas), []kafka.BrokerID{lost}, append(m.Replicas, lost)
 		text, _ := json.Marshal(safeguard.Move{From: lost, To: ch.adding[0], Before: p.Replicas}) // never fails for numbers
-		res.Records = append(res.Records, note(safeguard.NoteKey(safeguard.MoveNote, t.ID, id), string(text)), c.version(ch.build()))
+		if r := ch.build(); r != nil {
+			res.Records = append(res.Records, note(safeguard.NoteKey(safeguard.MoveNote, t.ID, id), string(text)), c.version(r))
+		}
 	}
 	if moves == nil {
 		c.replacement.nextSurvey = began.Add(obstacleInterval)

@@ -177,8 +177,10 @@ var safeguardRules = []struct {
 	}},
 	{"CancelOnlyOwnMoves", mutant.Edit{"metadata/safeguard/replacement.go", `ok && len(p.Replicas) == len(m.Before)+1 &&`, `true || ok &&`}, func(k *losing) {
 		k.after(70, moving, "")
+		stale := k.c.Image().Config(safeguard.Notes).Entries[0]
 		k.move("t")
 		k.move("t", 1, 2)
+		k.apply(Result{Records: []Record{note(stale.Name, stale.Value)}}) // Kafka's controller keeps it
 		k.heartbeat(3)
 		k.alterISR(1, "t", 0, 1, 3)
 		k.after(5, "[1 2 3]", "")
