@@ -99,12 +99,13 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
-		defaultDir: c.defaultDir, racks: c.racks, obeys: c.obeys, leaders: c.leaderRacks, keepsOld: c.keepsLostReplica(topic, id, p),
+		defaultDir: c.defaultDir, racks: c.racks, leaders: c.leaderRacks, keepsOld: keepsLostReplica(img, topic, id, p),
 		replicas: p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).HasBetterPeer },
 		starting: func(b kafka.BrokerID) bool { return c.heart.starting(b) || c.heart.reviving(b, p) },
 		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.owner() == ownerZooKeeper, migrating: img.ZkMigration().Running(),
 		waits: c.awaitsReports(p),
+		obeys: func(id kafka.BrokerID) bool { b := img.Broker(id); return b != nil && safeguard.Obeys(b.Features) },
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone

@@ -67,7 +67,7 @@ func newCluster(t testing.TB, boot []Record, more ...string) *cluster {
 // apply writes a decision's records to the log. Every record must be encodable at its version.
 func (k *cluster) apply(res Result) Result {
 	k.t.Helper()
-	res = k.c.NoteUnclean(res)
+	res = NoteUnclean(k.c.Image(), res)
 	for _, r := range res.Records {
 		if _, err := schema.AppendFrame(nil, r.Message, r.Version); err != nil {
 			k.t.Fatalf("%s version %d: %v", r.Message.Info().Name, r.Version, err)

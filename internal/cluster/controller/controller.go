@@ -189,7 +189,7 @@ type Controller struct {
 	// racks and leaderRacks are the rules in the image.
 	racks       kafka.RackRule
 	leaderRacks safeguard.LeaderRacks
-	replacement replacement
+	replacer    replacer
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -199,6 +199,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
+	c.replacer.c = c
 	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
@@ -251,7 +252,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			}
 		case *schema.BrokerRegistrationChangeRecord:
 			c.recoverSoon()
-			delete(c.replacement.away, kafka.BrokerID(x.BrokerID))
+			delete(c.replacer.away, kafka.BrokerID(x.BrokerID))
 		case *schema.UnregisterBrokerRecord:
 			c.readSafeguards(now)
 			c.electSoon() // an election may have been waiting for this broker

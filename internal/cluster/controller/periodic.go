@@ -101,7 +101,7 @@ func (c *Controller) Tick(now time.Time) Result {
 	case due(p.leaderRacks):
 		return c.returnToRacks(now)
 	case due(p.replace):
-		return c.reviewReplacement(now)
+		return c.replacer.review(now)
 	case due(p.unclean):
 		res, more := c.electByConfig(nil, maxElections)
 		p.unclean = after(now, c.opt.UncleanElectionCheckInterval)

@@ -21,11 +21,6 @@ func (b *change) commits(leader kafka.BrokerID) bool {
 	return leader != kafka.NoBroker && len(b.isr) >= b.minISR && (b.racks.Met(b.replicas, b.adding, b.isr) || !b.obeys(leader))
 }
 
-func (c *Controller) obeys(id kafka.BrokerID) bool {
-	b := c.registration(id)
-	return b != nil && safeguard.Obeys(b.Features)
-}
-
 // spans reports whether some replicas of a partition are in enough racks.
 func (c *Controller) spans(p *metadata.Partition, members []kafka.BrokerID) bool {
 	return c.racks.Met(p.Replicas, p.Adding, members)

@@ -30,8 +30,9 @@ const (
 // partition would stall a large cluster after a power cut.
 const maxUncleanNotes = 1000
 
-// replacement is the state that a new controller begins anew.
-type replacement struct {
+// replacer has the state that a new controller starts without.
+type replacer struct {
+	c          *Controller
 	away       map[kafka.BrokerID]time.Time // since when; only brokers with replicas
 	surveying  bool
 	nextSurvey time.Time
@@ -39,51 +40,50 @@ type replacement struct {
 
 func note(key, value string) Record { return configRecord(safeguard.Notes, key, &value) }
 
-// reviewReplacement ends the moves and notes that have lost their reason, or else looks for a lost
+// review ends the moves and notes that have lost their reason, or else looks for a lost
 // broker.
-func (c *Controller) reviewReplacement(now time.Time) Result {
-	c.periodic.replace = time.Time{}
-	wait := safeguard.Of(c.Image()).ReplaceAfter
-	if wait == 0 && safeguard.NoteKeys(c.Image(), safeguard.NotePrefix) == nil {
-		c.replacement.away = nil
+func (x *replacer) review(now time.Time) Result {
+	x.c.periodic.replace = time.Time{}
+	wait := safeguard.Of(x.c.Image()).ReplaceAfter
+	if wait == 0 && safeguard.NoteKeys(x.c.Image(), safeguard.NotePrefix) == nil {
+		x.away = nil
 		return Result{}
 	}
-	c.periodic.replace = now.Add(replaceInterval)
-	if res := c.endReplacements(); res.Records != nil {
-		c.periodic.replace = now
+	x.c.periodic.replace = now.Add(replaceInterval)
+	if res := x.endMoves(); res.Records != nil {
+		x.c.periodic.replace = now
 		return res
 	}
-	r := &c.replacement
-	if lost, obstacle := c.lostBroker(now); lost == kafka.NoBroker {
-		return c.withObstacle(Result{}, obstacle)
+	if lost, obstacle := x.lostBroker(now); lost == kafka.NoBroker {
+		return x.withObstacle(Result{}, obstacle)
 	}
-	if r.surveying || now.Before(r.nextSurvey) {
+	if x.surveying || now.Before(x.nextSurvey) {
 		return Result{}
 	}
-	r.surveying = true
-	s := replace.NewSurvey(c.Image())
+	x.surveying = true
+	s := replace.NewSurvey(x.c.Image())
 	return Result{Survey: &s.Task, Then: func() Result {
-		r.surveying = false
-		return c.startReplacements(s, now)
+		x.surveying = false
+		return x.startMoves(s, now)
 	}}
 }
 
 // lostBroker returns the broker to replace, or NoBroker. It updates replacement.away.
-func (c *Controller) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle string) {
-	img, away := c.Image(), map[kafka.BrokerID]time.Time{}
+func (x *replacer) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle string) {
+	img, away := x.c.Image(), map[kafka.BrokerID]time.Time{}
 	for t := range img.Topics() {
 		for _, p := range t.Partitions() {
 			for _, id := range p.Replicas {
-				if !c.active(id) {
-					away[id] = cmp.Or(c.replacement.away[id], now)
+				if !x.c.active(id) {
+					away[id] = cmp.Or(x.away[id], now)
 				}
 			}
 		}
 	}
 	ids, wait := slices.Sorted(maps.Keys(away)), safeguard.Of(img).ReplaceAfter
 	// A broker that is starting or stopping isn't lost, but the others must wait for it.
-	maps.DeleteFunc(away, func(id kafka.BrokerID, _ time.Time) bool { h := c.heart.get(id); return h != nil && h.session })
-	c.replacement.away = away
+	maps.DeleteFunc(away, func(id kafka.BrokerID, _ time.Time) bool { h := x.c.heart.get(id); return h != nil && h.session })
+	x.away = away
 	switch {
 	case wait == 0 || !slices.ContainsFunc(ids, func(id kafka.BrokerID) bool { return !away[id].IsZero() && now.Sub(away[id]) >= wait }):
 	case len(ids) > 1:
@@ -100,8 +100,8 @@ func (c *Controller) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle st
 	return kafka.NoBroker, obstacle
 }
 
-func (c *Controller) withObstacle(res Result, obstacle string) Result {
-	switch was, _ := c.Image().ConfigValue(safeguard.Notes, safeguard.ObstacleNote); obstacle {
+func (x *replacer) withObstacle(res Result, obstacle string) Result {
+	switch was, _ := x.c.Image().ConfigValue(safeguard.Notes, safeguard.ObstacleNote); obstacle {
 	case was:
 	case "":
 		res.Records = append(res.Records, configRecord(safeguard.Notes, safeguard.ObstacleNote, nil))
@@ -112,36 +112,36 @@ func (c *Controller) withObstacle(res Result, obstacle string) Result {
 	return res
 }
 
-func (c *Controller) startReplacements(s *replace.Survey, began time.Time) Result {
-	img := c.Image()
-	lost, obstacle := c.lostBroker(began) // it may have returned during the survey
+func (x *replacer) startMoves(s *replace.Survey, began time.Time) Result {
+	img := x.c.Image()
+	lost, obstacle := x.lostBroker(began) // it may have returned during the survey
 	if lost == kafka.NoBroker {
-		return c.withObstacle(Result{}, obstacle)
+		return x.withObstacle(Result{}, obstacle)
 	}
 	moves, obstacle := s.Plan(img, lost, maxReplacements-len(safeguard.NoteKeys(img, safeguard.MoveNote)))
 	res := Result{Atomic: true}
 	for _, m := range moves {
 		t, id := img.Topic(m.Partition.Topic), m.Partition.Partition
 		p, _ := t.Partition(id)
-		ch := c.change(t, id, &p)
+		ch := x.c.change(t, id, &p)
 		ch.adding, ch.removing, ch.replicas = withoutAll(m.Replicas, p.Replicas), []kafka.BrokerID{lost}, append(m.Replicas, lost)
 		text, _ := json.Marshal(safeguard.Move{From: lost, To: ch.adding[0], Before: p.Replicas}) // never fails for numbers
 		if r := ch.build(); r != nil {
-			res.Records = append(res.Records, note(safeguard.NoteKey(safeguard.MoveNote, t.ID, id), string(text)), c.version(r))
+			res.Records = append(res.Records, note(safeguard.NoteKey(safeguard.MoveNote, t.ID, id), string(text)), x.c.version(r))
 		}
 	}
 	if moves == nil {
-		c.replacement.nextSurvey = began.Add(obstacleInterval)
+		x.nextSurvey = began.Add(obstacleInterval)
 	} else {
 		res.Notices = []Notice{{"rebuilding the replicas of a lost broker on others",
-			[]any{"broker", lost, "away", began.Sub(c.replacement.away[lost]).Round(time.Second), "partitions", len(moves)}}}
+			[]any{"broker", lost, "away", began.Sub(x.away[lost]).Round(time.Second), "partitions", len(moves)}}}
 	}
-	return c.withObstacle(res, obstacle)
+	return x.withObstacle(res, obstacle)
 }
 
-// endReplacements cancels the moves whose old replica is in sync again, and deletes outdated notes.
-func (c *Controller) endReplacements() (res Result) {
-	img, needed := c.Image(), map[string]bool{safeguard.ObstacleNote: true}
+// endMoves cancels the moves whose old replica is in sync again, and deletes outdated notes.
+func (x *replacer) endMoves() (res Result) {
+	img, needed := x.c.Image(), map[string]bool{safeguard.ObstacleNote: true}
 	keys := safeguard.NoteKeys(img, safeguard.NotePrefix)
 	if keys == nil {
 		return res
@@ -153,11 +153,11 @@ func (c *Controller) endReplacements() (res Result) {
 			}
 			switch m, ours := safeguard.MoveOf(img, t.ID, id, &p); {
 			case !ours:
-			case p.InISR(m.From) && c.mayLead(m.From, &p):
-				ch := c.change(t, id, &p)
+			case p.InISR(m.From) && x.c.mayLead(m.From, &p):
+				ch := x.c.change(t, id, &p)
 				ch.isr, ch.replicas, ch.removing, ch.adding = without(p.ISR, m.To), m.Before, nil, nil
 				if r := ch.build(); r != nil {
-					res.Records = append(res.Records, c.version(r))
+					res.Records = append(res.Records, x.c.version(r))
 				}
 			default:
 				needed[safeguard.NoteKey(safeguard.MoveNote, t.ID, id)] = true
@@ -187,16 +187,15 @@ func disown(img *metadata.Image, records []Record, r *schema.PartitionChangeReco
 
 // keepsLostReplica reports whether the controller's own move must not end, because its old replica
 // may be the last with some record.
-func (c *Controller) keepsLostReplica(t *metadata.Topic, id int32, p *metadata.Partition) bool {
-	_, ours := safeguard.MoveOf(c.Image(), t.ID, id, p)
-	return ours && replace.MayBeLast(c.Image(), t.ID, id, p)
+func keepsLostReplica(img *metadata.Image, t *metadata.Topic, id int32, p *metadata.Partition) bool {
+	_, ours := safeguard.MoveOf(img, t.ID, id, p)
+	return ours && replace.MayBeLast(img, t.ID, id, p)
 }
 
 // NoteUnclean puts a note before each unclean election of a decision, because a snapshot forgets
 // them. If the decision switches the replacement on, the partitions that may have had one get it.
-func (c *Controller) NoteUnclean(res Result) Result {
+func NoteUnclean(img *metadata.Image, res Result) Result {
 	var notes []Record
-	img := c.Image()
 	on := func() bool { return safeguard.Of(img).ReplaceAfter > 0 }
 	add := func(t *metadata.Topic, id int32) {
 		notes = append(notes, note(safeguard.NoteKey(safeguard.UncleanNote, t.ID, id), ""))

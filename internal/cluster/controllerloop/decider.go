@@ -269,7 +269,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 			return false, nil
 		}
 	}
-	res = d.active.NoteUnclean(res)
+	res = controller.NoteUnclean(d.active.Image(), res)
 	records := res.Records
 	elected := d.active.UncleanElections(records)
 	for len(records) > 0 {
