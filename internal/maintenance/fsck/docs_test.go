@@ -40,7 +40,7 @@ func formatPages(t *testing.T) map[string]string {
 	return pages
 }
 
-// formatExample is a hex dump on a page.
+// formatExample is a hex dump on a page, or a text whose line breaks are spelled out.
 type formatExample struct {
 	archive, file string
 	from          int
@@ -58,18 +58,23 @@ func formatExamples(t *testing.T, page, text string) []formatExample {
 	t.Helper()
 	var out []formatExample
 	var source []string
-	in := false
+	in, plain := false, false
 	for i, l := range strings.Split(text, "\n") {
 		switch {
-		case l == "```hex":
+		case l == "```hex" || l == "```text":
 			if source == nil {
 				t.Fatalf("%s, line %d: an example of nothing", page, i+1)
 			}
-			in = true
+			in, plain = true, l == "```text"
 			out = append(out, formatExample{archive: source[1], file: source[2], from: -1})
 			source = nil
 		case in && l == "```":
 			in = false
+		case in && plain:
+			e := &out[len(out)-1]
+			e.from = 0
+			e.data = append(e.data, strings.ReplaceAll(l, `\n`, "\n")...)
+			e.comments = append(e.comments, l)
 		case in && l != "":
 			e := &out[len(out)-1]
 			m := formatLine.FindStringSubmatch(l)
