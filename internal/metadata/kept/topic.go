@@ -37,6 +37,8 @@ type Topic struct {
 	// Epoch is above all leader and partition epochs at the deletion. It also tells two deletions
 	// of one topic apart.
 	Epoch kafka.LeaderEpoch
+	// BrokerEpoch is the highest at the deletion. A process with a higher one has started later.
+	BrokerEpoch kafka.BrokerEpoch
 	// Untracked is set once a transaction may end without an Outcome, and without a marker.
 	Untracked bool `json:",omitempty"`
 	// Restoring is set from the restoration until every partition has had a leader.
@@ -63,6 +65,9 @@ func Of(img *metadata.Image, t *metadata.Topic, now int64) (Topic, Layout) {
 	if c := img.Config(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}); c != nil {
 		l.Configs = c.Entries
 	}
+	for b := range img.Brokers() {
+		k.BrokerEpoch = max(k.BrokerEpoch, b.Epoch)
+	}
 	earlier, _ := Get(img, t.ID)
 	for _, p := range t.Partitions() {
 		k.Epoch = max(k.Epoch, p.LeaderEpoch+1, kafka.LeaderEpoch(p.PartitionEpoch)+1)
@@ -73,10 +78,10 @@ func Of(img *metadata.Image, t *metadata.Topic, now int64) (Topic, Layout) {
 	return k, l
 }
 
-// Any reports whether there is an entry.
-func Any(img *metadata.Image) bool { return img.Config(Resource) != nil }
+// Any reports whether there is an entry. Resource has other configs too.
+func Any(img *metadata.Image) bool { return len(under(img, topicKeys)) > 0 }
 
-// Changed reports whether an entry has changed.
+// Changed reports whether an entry may have changed.
 func Changed(changes *metadata.Changes) bool {
 	for r := range changes.Configs() {
 		if r == Resource {

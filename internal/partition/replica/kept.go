@@ -64,10 +64,12 @@ func (s *Set) syncToKeep(t *topic) {
 
 // keepFound keeps the logs of topics that were deleted while a directory was not in use.
 func (s *Set) keepFound(d *Dir) {
-	clean, _ := d.Clean()
+	clean, epoch := d.Clean()
 	for _, l := range d.Logs() {
 		// Under any other name, it may be an operator's own copy.
 		if t, ok := kept.Get(s.Image(), l.TopicID()); ok && t.Name == l.Partition().Topic {
+			// A later process may have recovered the log after a crash, and then stopped cleanly.
+			clean := clean && epoch >= 0 && epoch <= t.BrokerEpoch
 			s.keep(d, l, clean)
 		}
 	}

@@ -5,9 +5,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -81,5 +83,44 @@ func keptDeletions() map[string]deletion {
 				}
 			},
 		},
+	}
+}
+
+// A process may recover the logs after a crash, and stop cleanly before it has seen the deletion.
+func TestCleanStopHidesNoCrash(t *testing.T) {
+	for epoch, intact := range map[kafka.BrokerEpoch]bool{-1: false, 5: true, 6: false} {
+		m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
+		m.must(m.open())
+		for _, d := range m.dirs {
+			m.must(d.Close(epoch))
+		}
+		m.replay(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
+		m.must(m.open())
+		if c := m.set.Kept(kept.Query{}).Topics[0].Copies[0]; c.Intact != intact {
+			t.Errorf("after a stop in broker epoch %d, the copy is %+v", epoch, c)
+		}
+	}
+}
+
+// The source is lost before it has led, and an unclean election takes another copy.
+func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
+	m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
+	m.must(m.open())
+	o := record.DefaultBatchOptions(0)
+	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 9, 0, 0, true
+	b := record.NewBuilder(o)
+	b.Append(t0.UnixMilli(), []byte("k"), nil)
+	raw, err := b.Build()
+	m.must(errors.Join(err, appendTo(t, m.replica(0), 1, raw).err))
+	m.commit(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
+	entry.Restoring = true
+	for _, r := range entry.Write(kept.Layout{Sources: []kept.Source{{Broker: self + 1, End: 1, Complete: true}}}) {
+		m.replay(r)
+	}
+	p := m.partition(0, "/a").(*schema.PartitionRecord)
+	p.LeaderEpoch, p.LeaderRecoveryState = int32(entry.Epoch)+1, int8(metadata.Recovering)
+	m.commit(metadatatest.Topic(1, "t"), p)
+	if producer := m.replica(0).Log().Producers()[0]; producer.CurrentTxnFirstOffset >= 0 {
+		t.Errorf("the transaction is still open: %+v", producer)
 	}
 }

@@ -390,6 +390,8 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 			if isSource {
 				r.endKeptTransactions(now, restoration, source, p.LeaderEpoch)
+			} else if restoration.Restoring && state.Recovering { // an unclean election took this copy
+				r.endKeptTransactions(now, restoration, kept.Source{}, p.LeaderEpoch)
 			}
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
