@@ -3,11 +3,13 @@ package controller
 // This file protects topics from deletion, and maintains the entries of package kept.
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -79,9 +81,16 @@ func (d *deletions) add(t *metadata.Topic) error {
 	return nil
 }
 
-func checkProtection(ch configChange) error {
-	if ch.name == safeguard.ProtectedTopicsKey {
-		if _, err := kept.NewProtection(safeguard.Parse(ch.name, ch.value).List); err != nil {
+// checkProtection checks only new patterns, so that any can be removed.
+func checkProtection(ch configChange, before string) error {
+	if ch.name != safeguard.ProtectedTopicsKey {
+		return nil
+	} else if ch.value != nil && len(*ch.value) > maxConfigValue {
+		return errConfigTooLong
+	}
+	old := safeguard.Parse(ch.name, &before).List
+	for _, pattern := range safeguard.Parse(ch.name, ch.value).List {
+		if err := kept.CheckPattern(pattern); err != nil && !slices.Contains(old, pattern) {
 			return kerr.InvalidConfig.With("%s: %v", ch.name, err)
 		}
 	}
@@ -187,6 +196,9 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 	incomplete := 0
 	for i, p := range layout.Partitions {
 		s := sources[i]
+		if !s.Possible(t, p) {
+			return Result{}, kerr.InvalidRequest.With("The plan doesn't fit partition %d.", i)
+		}
 		if !k.c.active(s.Broker) || !s.Missing && !slices.Contains(p.Replicas, s.Broker) {
 			return Result{}, kerr.InvalidReplicaAssignment.With("Broker %d can't lead partition %d now. Repeat the command.", s.Broker, i)
 		}
@@ -230,6 +242,11 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	k.watch(now)
 	img := k.c.Image()
 	keep := safeguard.Of(img).KeepDeleted
+	if text, ok := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey); ok {
+		if _, err := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text); err != nil {
+			keep = math.MaxInt64 // Kafka's controller stores any value, and this one may mean longer
+		}
+	}
 	for t := range kept.All(img) {
 		switch {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):

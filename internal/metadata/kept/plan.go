@@ -2,6 +2,7 @@ package kept
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -63,6 +64,15 @@ func Plan(t Topic, l Layout, answered []kafka.BrokerID, copies []Copy) []Source 
 		sources[i] = best
 	}
 	return sources
+}
+
+// Possible reports whether Plan can have chosen a source for a partition. A leader epoch near the
+// maximum would overflow at the next elections.
+func (s Source) Possible(t Topic, p Partition) bool {
+	if s.Complete && (s.Missing || !slices.Contains(p.InSync, s.Broker)) {
+		return false
+	}
+	return s.LastEpoch < max(t.Epoch, math.MaxInt32/2)
 }
 
 func (s Source) beats(o Source) bool {

@@ -1,0 +1,72 @@
+package controller
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+// withKeptTopic has deleted t, whose replica on broker 2 was out of sync.
+func withKeptTopic(t *testing.T) (*cluster, kept.Topic) {
+	k := sitesWith(t, 1, 2)
+	k.alterISR(1, "t", 0, 1)
+	k.setSafeguard(safeguard.KeepDeletedKey, "60000", "")
+	k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
+	return k, kept.Named(k.c.Image(), "t")[0]
+}
+
+// storeAsKafka sets a config of the cluster without any check.
+func (k *cluster) storeAsKafka(key, value string) {
+	k.apply(Result{Records: []Record{configRecord(clusterDefaults, key, &value)}})
+}
+
+func TestImpossibleSources(t *testing.T) {
+	f := func(s kept.Source, restored bool) {
+		t.Helper()
+		k, entry := withKeptTopic(t)
+		k.do(kept.Command{Deletion: entry.Deletion(), Name: "t", Sources: []kept.Source{s}}.Request())
+		if got := k.c.Image().Topic("t") != nil; got != restored {
+			t.Errorf("%+v: restored is %t", s, got)
+		}
+	}
+	f(kept.Source{Broker: 1, Complete: true}, true)
+	f(kept.Source{Broker: 2, LastEpoch: 1000}, true)
+	f(kept.Source{Broker: 2, Complete: true}, false)
+	f(kept.Source{Broker: 1, Complete: true, Missing: true}, false)
+	f(kept.Source{Broker: 1, LastEpoch: math.MaxInt32 - 1}, false)
+}
+
+func TestInvalidRetentionErasesNothing(t *testing.T) {
+	k, entry := withKeptTopic(t)
+	for _, value := range []string{"7d", "0"} {
+		k.storeAsKafka(safeguard.KeepDeletedKey, value)
+		k.apply(k.c.keeper.expire(k.now.Add(time.Second)))
+		if got := kept.Has(k.c.Image(), entry.ID); got != (value == "7d") {
+			t.Errorf("with %s, kept is %t", value, got)
+		}
+	}
+}
+
+func TestMistakenPatterns(t *testing.T) {
+	k, key := sitesWith(t, 1), safeguard.ProtectedTopicsKey
+	k.setSafeguard(key, `a,b-.*,c[0-9]*,d\w*,e\d{4},(f-)*`, "")
+	k.setSafeguard(key, "orders-*", ".*")
+	k.setSafeguard(key, "orders*", ".*")
+	k.setSafeguard(key, `t\d{1,3}`, "comma")
+	k.setSafeguard(key, "a b", "comma")
+	k.setSafeguard(key, "(", "not a regular expression")
+	k.storeAsKafka(key, "(,a")
+	k.setSafeguard(key, "(", "") // lowering is always allowed
+}
+
+func TestNotesAreNoKeptTopics(t *testing.T) {
+	k := sitesWith(t, 1)
+	if k.apply(Result{Records: []Record{note(safeguard.ObstacleNote, "x")}}); !k.c.keeper.due.IsZero() {
+		t.Error("the controller checks entries, although there is none")
+	}
+}
