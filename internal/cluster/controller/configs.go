@@ -245,7 +245,7 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 	if res.Type != metadata.ResourceBroker {
 		return nil
 	}
-	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name])); err != nil {
+	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name]), checkSafeguardTypo(ch)); err != nil {
 		return err
 	}
 	img := c.Image()
