@@ -37,7 +37,7 @@ func balanceCommand(base *maintenance) error {
 	if err != nil {
 		return err
 	}
-	moves, err := balancePlan(&v.Cluster, m.Has(leadersOnly), m.Has(ignoreRacks))
+	moves, err := balancePlan(v, m.Has(leadersOnly), m.Has(ignoreRacks))
 	if err != nil {
 		return err
 	}
@@ -70,10 +70,11 @@ func balanceCommand(base *maintenance) error {
 }
 
 // balancePlan returns the ongoing moves, which an interrupted run may have left, and the new ones.
-func balancePlan(c *safety.Cluster, leadersOnly, ignoreRacks bool) (moves []safety.Move, err error) {
-	open, partitions := c.Layout()
+func balancePlan(v *clusterView, leadersOnly, ignoreRacks bool) (moves []safety.Move, err error) {
+	open, partitions := v.Layout()
 	var rackless []kafka.BrokerID
 	for i, b := range open {
+		open[i].LeaderRank = v.LeaderRacks[b.ID]
 		if ignoreRacks || b.Rack == "" {
 			open[i].Rack, rackless = "", append(rackless, b.ID)
 		}
@@ -88,7 +89,7 @@ func balancePlan(c *safety.Cluster, leadersOnly, ignoreRacks bool) (moves []safe
 	for _, move := range more {
 		planned[move.Partition] = true
 	}
-	for _, p := range c.Partitions {
+	for _, p := range v.Partitions {
 		if p.Moving() && !planned[p.ID] {
 			moves = append(moves, safety.Move{Partition: p.ID, Replicas: p.Target()})
 		}

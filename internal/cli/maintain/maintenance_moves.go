@@ -98,7 +98,7 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
 	for _, p := range v.Partitions {
 		add := func(to map[kafka.BrokerID]load, replicas []kafka.BrokerID) {
-			for i, id := range replicas {
+			for i, id := range v.LeaderRacks.Order(replicas) {
 				l := to[id]
 				if i == 0 {
 					l.leaders++

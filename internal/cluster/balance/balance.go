@@ -12,6 +12,9 @@ type Broker struct {
 	ID   kafka.BrokerID
 	Rack string // brokers without a rack count as one rack
 	Free int64  // how many more bytes it can store
+	// LeaderRank stands for highwater.leader.racks. Even and Leaders choose a partition's leader
+	// among its replicas with the lowest rank.
+	LeaderRank int
 }
 
 // Partition is a partition and its replicas.

@@ -19,7 +19,7 @@ type cluster struct {
 // grown returns a cluster whose partitions are all on its first used brokers.
 func grown(r *rand.Rand, brokers, used, racks, partitions, factor int, size int64) (c cluster) {
 	for i := range brokers {
-		c.open = append(c.open, Broker{kafka.BrokerID(i), fmt.Sprint(r.IntN(racks)), 1 << 60})
+		c.open = append(c.open, Broker{ID: kafka.BrokerID(i), Rack: fmt.Sprint(r.IntN(racks)), Free: 1 << 60})
 	}
 	for i := range partitions {
 		p := Partition{ID: kafka.TopicPartition{Topic: fmt.Sprint(i / 12), Partition: int32(i)}, Size: r.Int64N(size+1) >> r.IntN(6)}
@@ -210,5 +210,24 @@ func BenchmarkEven(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		Even(c.open, c.partitions)
+	}
+}
+
+func TestLeadersStayInTheirRacks(t *testing.T) {
+	open := []Broker{{ID: 1}, {ID: 2}, {ID: 3, LeaderRank: -1}, {ID: 4, LeaderRank: -1}}
+	var partitions []Partition
+	for i := range int32(8) {
+		partitions = append(partitions, Partition{ID: kafka.TopicPartition{Partition: i}, Replicas: []kafka.BrokerID{1, 3, 4, 2}})
+	}
+	leaders := map[kafka.BrokerID]int{}
+	for _, m := range Leaders(open, partitions) {
+		partitions[m.Partition.Partition].Replicas = m.Replicas
+		leaders[m.Replicas[0]]++
+	}
+	if leaders[3] != 4 || leaders[4] != 4 {
+		t.Errorf("new leaders: %v, want four each on 3 and 4", leaders)
+	}
+	if moves := Even(open, partitions); moves != nil {
+		t.Errorf("a second run moves %v", moves)
 	}
 }

@@ -156,6 +156,9 @@ func exchange(from, to *broker) bool {
 func (l *layout) spreadLeaders() {
 	h := handovers{}
 	for _, p := range l.partitions {
+		if !p.pinned {
+			p.prefer(slices.MinFunc(p.on, func(a, b *broker) int { return a.LeaderRank - b.LeaderRank }))
+		}
 		h.add(p)
 	}
 	order := slices.Clone(l.open)
@@ -174,8 +177,10 @@ func (h handovers) add(p *partition) {
 		return
 	}
 	for _, b := range p.on[1:] {
-		pair := [2]*broker{p.on[0], b}
-		h[pair] = append(h[pair], p)
+		if b.LeaderRank == p.on[0].LeaderRank {
+			pair := [2]*broker{p.on[0], b}
+			h[pair] = append(h[pair], p)
+		}
 	}
 }
 

@@ -20,12 +20,12 @@ func (v *View) mergeSafeguards() {
 			v.Safeguards, v.Racks.Min = s, n
 		}
 	}
-	v.leaderRacks = safeguard.NewLeaderRacks(v.Safeguards.Value(safeguard.LeaderRacksKey).List, v.Racks.Racks)
+	v.LeaderRacks = safeguard.NewLeaderRacks(v.Safeguards.Value(safeguard.LeaderRacksKey).List, v.Racks.Racks)
 }
 
 // Preferred returns the replica that a preferred election chooses.
 func (v *View) Preferred(p safety.Partition) kafka.BrokerID {
-	return v.leaderRacks.Preferred(p.Replicas, p.ISR)
+	return v.LeaderRacks.Preferred(p.Replicas, p.ISR)
 }
 
 // Notice is a finding about the whole cluster.

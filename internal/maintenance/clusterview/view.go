@@ -28,7 +28,7 @@ type View struct {
 	Configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
 	// Safeguards is the word of the broker that asks for the most racks.
 	Safeguards  safeguard.Status
-	leaderRacks safeguard.LeaderRacks
+	LeaderRacks safeguard.LeaderRacks
 	// Incomplete is the reason why no decision may be based on this view, or nil.
 	Incomplete error
 	// hidden is a topic that a broker stores but doesn't describe, or "".
