@@ -179,9 +179,11 @@ func (p *partition) inRack(b *broker) (n int) {
 	return n
 }
 
-// compareTargets orders brokers by how well they suit a new replica, the best one first.
+// compareTargets orders brokers by how well they suit a new replica, the best one first. A broker
+// without a rack may stand beside any other, so a known rack wins a tie.
 func (p *partition) compareTargets(a, b *broker) int {
-	return cmp.Or(count(a.Free < p.Size)-count(b.Free < p.Size), p.inRack(a)-p.inRack(b), len(a.replicas)-len(b.replicas),
+	return cmp.Or(count(a.Free < p.Size)-count(b.Free < p.Size), p.inRack(a)-p.inRack(b),
+		count(a.Rack == "")-count(b.Rack == ""), len(a.replicas)-len(b.replicas),
 		a.topics[p.ID.Topic]-b.topics[p.ID.Topic], compareBytes(a, b))
 }
 

@@ -231,3 +231,11 @@ func TestLeadersStayInTheirRacks(t *testing.T) {
 		t.Errorf("a second run moves %v", moves)
 	}
 }
+
+func TestDrainPrefersAKnownRack(t *testing.T) {
+	open := []Broker{{ID: 1, Rack: "a"}, {ID: 2}, {ID: 3, Rack: "b"}, {ID: 4, Rack: "b"}}
+	moves, _ := Drain(open, nil, []Partition{{Replicas: []kafka.BrokerID{1, 3}}}, []kafka.BrokerID{3})
+	if len(moves) != 1 || !slices.Equal(moves[0].Replicas, []kafka.BrokerID{1, 4}) {
+		t.Errorf("got %v, want a move to [1 4]", moves)
+	}
+}

@@ -88,6 +88,7 @@ func (t *trial) reassign(moves []Move) {
 			t.refuseFor(m.Partition, Invalid, "is named twice")
 		case t.checkReplicas(m):
 			p := t.before.Partitions[i]
+			t.noteLostRack(p, m)
 			for _, id := range without(m.Replicas, p.Replicas) {
 				incoming[id] += p.Size
 			}
@@ -173,4 +174,13 @@ func SetMinISR(c *Cluster, minISR int, topics ...string) Verdict {
 		}
 	}
 	return t.verdict()
+}
+
+// noteLostRack names a move after which highwater.min.insync.racks protects a partition less. That
+// is no reason for a no, because the operator may be giving a site up.
+func (t *trial) noteLostRack(p Partition, m Move) {
+	rule := t.before.Racks
+	if rule.Min > 1 && len(rule.Covered(nil, m.Replicas)) < min(rule.Min, len(rule.Covered(p.Adding, p.Replicas))) {
+		t.unchecked = append(t.unchecked, fmt.Sprintf("%s would be in fewer known racks than highwater.min.insync.racks=%d", p.ID, rule.Min))
+	}
 }

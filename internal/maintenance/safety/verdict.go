@@ -14,7 +14,8 @@ type Verdict struct {
 	Reasons []Reason `json:"reasons"` // empty if the step is safe
 	// Risks lists the nodes whose failure after the step would hurt. They don't make it unsafe.
 	Risks []Risk `json:"risks"`
-	// Unchecked names what the verdict doesn't cover, because the cluster doesn't reveal it.
+	// Unchecked names what the verdict doesn't cover, because the cluster doesn't reveal it or
+	// only the operator can judge it.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 
