@@ -19,8 +19,8 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
 			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
 			"During highwater roll, a broker waits at least 1200 ms without this key."},
-	{Name: "highwater.deleted.topics.retention.ms", Type: Long, Default: "-1", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
-		Effect: InForce, Doc: "How long the logs of a deleted topic are kept for highwater undelete. With -1 or 0 they are not. Set it only as the cluster's dynamic default."},
+	{Name: "highwater.deleted.topics.retention.ms", Type: Long, Default: "0", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "How long the logs of a deleted topic are kept for highwater undelete. 0 keeps none, and -1 sets no limit. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},

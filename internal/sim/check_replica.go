@@ -123,11 +123,11 @@ func (k *partitionCheck) checkSynced(b *broker, r *replica.Replica) {
 }
 
 // checkRacks checks that a leader which commits has its ISR in as many racks as its image asks for,
-// or in all of the partition's (G1).
+// or in all of the partition's (W1).
 func (k *partitionCheck) checkRacks(b *broker, r *replica.Replica) {
 	r.InspectLeader(func(l *replication.Leader) {
 		if have, need := countRacks(b.image, l.Partition(), l.ISR()); have < need {
-			k.c.w.Fail("G1", "node %d commits %v with the ISR %v, which is in %d racks of %d", b.n.id, r.Partition(), l.ISR(), have, need)
+			k.c.w.Fail("W1", "node %d commits %v with the ISR %v, which is in %d racks of %d", b.n.id, r.Partition(), l.ISR(), have, need)
 		}
 	})
 }

@@ -137,7 +137,7 @@ func (s siteScript) set(key, value string) {
 }
 
 // lostSite cuts the link between the sites, and then loses one of them. The other must lead with
-// all committed records before the setting is lowered (G2).
+// all committed records before the setting is lowered (W2).
 var lostSite = onSites(func(s siteScript) {
 	r := s.rand
 	i := r.IntN(2)
@@ -151,13 +151,13 @@ var lostSite = onSites(func(s siteScript) {
 		}
 	}
 	s.pass(30 * time.Second)
-	s.must(s.ledBy(left), "G2", "the site that is left wasn't elected cleanly")
+	s.must(s.ledBy(left), "W2", "the site that is left wasn't elected cleanly")
 	s.set(safeguard.MinRacksKey, "1")
 	s.Stats["sites lost"]++
 })
 
-// lostBroker first runs without a fault (G3). It then loses a broker, whose replicas must go to
-// node 3. The leaders must stay in their rack (G4).
+// lostBroker first runs without a fault (W3). It then loses a broker, whose replicas must go to
+// node 3. The leaders must stay in their rack (W4).
 var lostBroker = onSites(func(s siteScript) {
 	s.set(safeguard.LeaderRacksKey, "b")
 	s.until("the leaders' rack", func() bool { return s.ledBy(sites[1]) })
@@ -168,7 +168,7 @@ var lostBroker = onSites(func(s siteScript) {
 	before := epochs()
 	s.set(safeguard.ReplaceAfterKey, "2000")
 	s.pass(8 * time.Second)
-	s.must(epochs() == before, "G3", "a partition has changed without a fault")
+	s.must(epochs() == before, "W3", "a partition has changed without a fault")
 	lost := s.node([]kafka.BrokerID{1, 2, 4, 5}[s.rand.IntN(4)])
 	lost.crashWith(true, true)
 	if s.pass(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {

@@ -41,12 +41,12 @@ func TestImpossibleSources(t *testing.T) {
 	f(kept.Source{Broker: 1, LastEpoch: math.MaxInt32 - 1}, false)
 }
 
-func TestInvalidRetentionErasesNothing(t *testing.T) {
+func TestOnlyValidRetentionErases(t *testing.T) {
 	k, entry := withKeptTopic(t)
-	for _, value := range []string{"7d", "0"} {
+	for _, value := range []string{"7d", "-1", "0"} {
 		k.storeAsKafka(safeguard.KeepDeletedKey, value)
 		k.apply(k.c.keeper.expire(k.now.Add(time.Second)))
-		if got := kept.Has(k.c.Image(), entry.ID); got != (value == "7d") {
+		if got := kept.Has(k.c.Image(), entry.ID); got != (value != "0") {
 			t.Errorf("with %s, kept is %t", value, got)
 		}
 	}

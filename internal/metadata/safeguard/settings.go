@@ -33,10 +33,12 @@ type Settings struct {
 	ProtectedTopics []string
 }
 
+// century is the longest time, in milliseconds, so that sums don't overflow.
+const century = 100 * 365 * 24 * 3600 * 1000
+
 // Of parses the settings in an image. Don't call it for each partition.
 func Of(image *metadata.Image) Settings {
 	duration := func(key string) time.Duration {
-		const century = 100 * 365 * 24 * 3600 * 1000 // so that sums don't overflow
 		return time.Duration(min(max(value(image, key).Int, 0), century)) * time.Millisecond
 	}
 	return Settings{
@@ -57,6 +59,9 @@ func Parse(key string, text *string) config.Value {
 	k := config.BrokerTable.Lookup(key)
 	if text != nil {
 		if v, err := k.Parse(*text); err == nil {
+			if key == KeepDeletedKey && v.Int == -1 { // no limit, as for retention.ms
+				v.Int = century
+			}
 			return v
 		}
 	}
@@ -97,11 +102,10 @@ func CheckChange(image *metadata.Image, voters []kafka.BrokerID, of metadata.Res
 	if of != clusterDefaults {
 		return kerr.InvalidConfig.With("Set %s for the whole cluster, with --entity-default.", key)
 	}
-	v, err := config.BrokerTable.Lookup(key).Parse(*text)
-	if err != nil {
+	if _, err := config.BrokerTable.Lookup(key).Parse(*text); err != nil {
 		return kerr.InvalidConfig.With("%v", err)
 	}
-	if !exceeds(v, value(image, key)) {
+	if !exceeds(Parse(key, text), value(image, key)) {
 		return nil
 	}
 	if ids := Ignoring(image); ids != nil {
