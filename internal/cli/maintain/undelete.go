@@ -65,6 +65,8 @@ func undeleteCommand(m *maintenance) error {
 		return errors.New("name a topic with --topic; --list shows those that are kept")
 	case m.Has(asOption) && kafka.CheckTopicName(as) != "":
 		return errors.New("--as: " + kafka.CheckTopicName(as))
+	case kafka.IsInternalTopic(as) || as == kafka.ClusterMetadataTopic:
+		return fmt.Errorf("--as: %s is the name of an internal topic", as)
 	}
 	if err := m.connect(); err != nil {
 		return err
@@ -156,7 +158,7 @@ func (u *undeleter) list() {
 		if _, n := f.Plan(); n > 0 {
 			state = tool.Many(n, "partition") + " incomplete"
 		}
-		rows = append(rows, []string{f.Name, f.ID.String(), moment(f.Deleted), moment(f.Deleted + u.Retention), fmt.Sprint(len(f.Partitions)), fmt.Sprint(f.Bytes()), state})
+		rows = append(rows, []string{f.Name, f.ID.String(), moment(f.Deleted), moment(u.Until(f.Topic)), fmt.Sprint(len(f.Partitions)), fmt.Sprint(f.Bytes()), state})
 	}
 	tool.PrintTable(u.Env, []string{"TOPIC", "TOPIC-ID", "DELETED", "KEPT-UNTIL", "PARTITIONS", "BYTES", "STATE"}, rows)
 	u.printSilent()
@@ -164,7 +166,7 @@ func (u *undeleter) list() {
 
 func (u *undeleter) printRetention() {
 	if u.Retention == 0 {
-		u.Env.Printf("The cluster keeps none, because %s is not set.\n", safeguard.KeepDeletedKey)
+		u.Env.Printf("New deletions are final, because %s is not set, or is 0.\n", safeguard.KeepDeletedKey)
 	}
 }
 

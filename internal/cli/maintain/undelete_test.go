@@ -33,6 +33,7 @@ func TestUndelete(t *testing.T) {
 	f(admin.RunTopics, "--delete --topic a", 0, "")
 	f(RunUndelete, "--list", 0, id)
 	f(RunUndelete, "--topic a --dry-run", 0, "everybody, because there is no authorizer")
+	f(RunUndelete, "--topic a --dry-run --as __transaction_state", 2, "internal topic")
 	f(RunUndelete, "--topic a --purge", 1, "Nothing was changed")
 	v.Create("a")
 	f(RunUndelete, "--topic a --yes", 1, "--as NAME")

@@ -3,7 +3,6 @@ package controller
 // This file protects topics from deletion, and maintains the entries of package kept.
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -63,7 +62,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 	// The coordinators must be able to create their topics again.
 	keeps := d.keep > 0 && !kafka.IsInternalTopic(t.Name) && !img.ZkMigration().Running()
 	if keeps && t.Len() > maxKeptPartitions {
-		return kerr.PolicyViolation.With("Topic '%s' has more than %d partitions, so it could not be undeleted. To delete it, remove %s, which erases all kept topics.",
+		return kerr.PolicyViolation.With("Topic '%s' has more than %d partitions, so it could not be undeleted. To delete it, remove %s for a moment.",
 			t.Name, maxKeptPartitions, safeguard.KeepDeletedKey)
 	}
 	if err := d.x.admit(t.Len()); err != nil {
@@ -74,6 +73,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 	}
 	if keeps {
 		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
+		k.Retention = d.keep.Milliseconds()
 		d.Records = appendConfigs(d.Records, k.Write(layout)...)
 		d.Notices = append(d.Notices, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
 	}
@@ -242,17 +242,23 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	k.watch(now)
 	img := k.c.Image()
 	keep := safeguard.Of(img).KeepDeleted
-	if text, ok := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey); ok {
-		if _, err := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text); err != nil {
-			keep = math.MaxInt64 // Kafka's controller stores any value, and this one may mean longer
-		}
-	}
+	text, set := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey)
+	_, invalid := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text)
 	for t := range kept.All(img) {
+		if !set { // AlterConfigs removes every key that it doesn't repeat
+			keep = time.Duration(t.Retention) * time.Millisecond
+		}
 		switch {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):
-		case !t.Restoring && now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img):
+		case t.Restoring, set && invalid != nil: // Kafka stores any value, and it may mean longer
+			continue
+		case now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img):
 			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
+			if t.Retention != keep.Milliseconds() {
+				t.Retention = keep.Milliseconds()
+				res.Records = appendConfigs(res.Records, t.Record())
+			}
 			continue
 		}
 		res.Records = appendConfigs(res.Records, t.Erase(img)...)

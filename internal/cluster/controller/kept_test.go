@@ -70,3 +70,33 @@ func TestNotesAreNoKeptTopics(t *testing.T) {
 		t.Error("the controller checks entries, although there is none")
 	}
 }
+
+func TestKeptTopicOutlivesItsConfig(t *testing.T) {
+	for _, keep := range []time.Duration{time.Minute, time.Hour} {
+		k, entry := withKeptTopic(t)
+		if keep == time.Hour {
+			k.setSafeguard(safeguard.KeepDeletedKey, "3600000", "")
+			k.apply(k.c.keeper.expire(k.now))
+		}
+		k.do(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: minISRKey, Value: new("1")}}}}})
+		if safeguard.Of(k.c.Image()).KeepDeleted != 0 {
+			t.Fatal("the config wasn't removed")
+		}
+		for _, age := range []time.Duration{keep - time.Second, keep} {
+			k.apply(k.c.keeper.expire(k.now.Add(age)))
+			if got := kept.Has(k.c.Image(), entry.ID); got != (age < keep) {
+				t.Errorf("after %v of %v, kept is %t", age, keep, got)
+			}
+		}
+	}
+}
+
+func TestNoRestorationAsInternalTopic(t *testing.T) {
+	const name = "__consumer_offsets"
+	k, entry := withKeptTopic(t)
+	k.do(kept.Command{Deletion: entry.Deletion(), Name: name, Sources: []kept.Source{{Broker: 1}}}.Request())
+	if k.c.Image().Topic(name) != nil {
+		t.Error("it was restored")
+	}
+}

@@ -35,6 +35,9 @@ type Report struct {
 	Topics    []Found
 }
 
+// Until returns when a topic's time is up, in milliseconds.
+func (r Report) Until(t Topic) int64 { return t.Deleted + cmp.Or(r.Retention, t.Retention) }
+
 // Found is a kept topic with its copies.
 type Found struct {
 	Topic

@@ -34,6 +34,8 @@ type Topic struct {
 	ID      kafka.TopicID
 	Name    string
 	Deleted int64 // in milliseconds, by the controller's clock
+	// Retention is the cluster's latest, in milliseconds. It applies once that config is removed.
+	Retention int64
 	// Epoch is above all leader and partition epochs at the deletion. It also tells two deletions
 	// of one topic apart.
 	Epoch kafka.LeaderEpoch

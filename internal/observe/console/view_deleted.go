@@ -46,7 +46,7 @@ func deletedView(url.Values) (view, error) {
 		all, page, copies := kept.Merge(reports), &deletedPage{Topics: []deletedRow{}, Notes: notes}, 0
 		for _, f := range all.Topics {
 			_, incomplete := f.Plan()
-			page.Topics = append(page.Topics, deletedRow{f.Name, f.Deleted, f.Deleted + all.Retention, len(f.Partitions), incomplete, f.Bytes()})
+			page.Topics = append(page.Topics, deletedRow{f.Name, f.Deleted, all.Until(f.Topic), len(f.Partitions), incomplete, f.Bytes()})
 			copies += len(f.Copies)
 		}
 		return page, pauseFor(copies), nil
