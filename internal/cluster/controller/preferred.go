@@ -50,6 +50,12 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 	moved := map[kafka.BrokerID]int{}
 	records, full := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		to := c.leaderRacks.Preferred(p.Replicas, p.ISR)
+		betterRack := p.Leader != kafka.NoBroker && c.leaderRacks[to] < c.leaderRacks[p.Leader]
+		if onlyRacks && betterRack {
+			absent := c.change(t, id, p).absent
+			unfit := func(b kafka.BrokerID) bool { return !c.mayLead(b, p) || absent(b) || c.unsteady(b, now, patience) }
+			to = c.leaderRacks.Preferred(p.Replicas, slices.DeleteFunc(slices.Clone(p.ISR), unfit))
+		}
 		since, lags := c.lagging[to]
 		switch {
 		case p.Leader == to, onlyRacks && c.leaderRacks[to] >= c.leaderRacks[p.Leader]:
@@ -63,7 +69,11 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 			more = true
 			return nil
 		}
-		r := c.elect(t, id, p, electPreferred, nil)
+		ch := c.change(t, id, p)
+		if ch.election = electPreferred; betterRack {
+			ch.leaders = safeguard.LeaderRacks{to: -1} // it may not be the first of its rack
+		}
+		r := ch.build()
 		if r != nil {
 			moved[to]++
 		}

@@ -163,3 +163,20 @@ func TestSafeguardRefusals(t *testing.T) {
 	}
 	k.setSafeguard(safeguard.MinRacksKey, "2", "needs eligible leader replicas")
 }
+
+func TestLeaderReturnsToSecondOfRack(t *testing.T) {
+	f := func(spoil func(*cluster)) {
+		t.Helper()
+		k := sitesWith(t, 1, 3, 4)
+		k.setSafeguard(safeguard.LeaderRacksKey, "b", "")
+		spoil(k)
+		for range 2 {
+			k.apply(k.c.returnToRacks(k.now))
+			k.expect("t", 0, "leader=4 epoch=1 replicas=[1 3 4] isr=[1 3 4]")
+		}
+	}
+	f(func(k *cluster) { k.c.absences[3] = absences{3, k.now} })
+	f(func(k *cluster) {
+		k.c.SetSuspects(liveness.Suspects{At: k.now, Brokers: []liveness.Suspect{{ID: 3, Epoch: kafka.BrokerEpoch(k.epoch(3)), Absent: true}}})
+	})
+}
