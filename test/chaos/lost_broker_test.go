@@ -47,6 +47,7 @@ func TestLostBroker(t *testing.T) {
 	})
 	running.progress("after the replacement")
 	running.end()
+	m.awaitTool("doctor --watch 1ms", 1, "down and have no replicas: 3")
 
 	roll := m.operate("roll 2 --yes --restart", "true {id}")
 	roll.await("Restarting node 2")

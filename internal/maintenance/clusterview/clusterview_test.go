@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
@@ -141,4 +142,18 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 	f([]int32{1}, []int32{3}, 1, "Under-replicated, but writable")
 	f([]int32{1}, []int32{2, 3}, 2, "Refusing writes with acks=all")
 	f(nil, nil, 1, "Offline")
+}
+
+func TestReplacedBrokerIsNamed(t *testing.T) {
+	v := laggingView()
+	v.merge()
+	v.Brokers[2].Live = false
+	v.Brokers = append(v.Brokers, safety.Broker{ID: 4})
+	if got := v.SafeguardNotices(); got != nil {
+		t.Errorf("with the setting off, got %v", got)
+	}
+	v.Safeguards.On = map[string]string{safeguard.ReplaceAfterKey: "1"}
+	if got := fmt.Sprint(v.SafeguardNotices()); !strings.Contains(got, "[4] If one is gone for good") {
+		t.Errorf("got %s", got)
+	}
 }

@@ -46,7 +46,7 @@ func (all *notices) add(names []string, title, advice string) {
 // SafeguardNotices says where a safeguard is at work, or can't do what it was set for.
 func (v *View) SafeguardNotices() []Notice {
 	var all notices
-	var ignoring, away []string
+	var ignoring, away, empty []string
 	s := v.Safeguards
 	if s.On == nil {
 		return nil
@@ -74,6 +74,15 @@ func (v *View) SafeguardNotices() []Notice {
 	if s.Obstacle != "" {
 		all.add(away, "Lost brokers whose replacement waits", s.Obstacle)
 	}
+	// An incomplete view may lack replicas, whose moves need the broker's rack.
+	if s.On[safeguard.ReplaceAfterKey] != "" && v.Incomplete == nil {
+		for _, b := range v.Brokers {
+			if id := fmt.Sprint(b.ID); !b.Live && !slices.Contains(away, id) {
+				empty = append(empty, id)
+			}
+		}
+	}
+	all.add(empty, "Brokers that are down and have no replicas", "If one is gone for good, run kafka-cluster.sh unregister --bootstrap-server … --id ID.")
 	return all
 }
 
