@@ -75,7 +75,12 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 	ch.removing = slices.Sorted(slices.Values(withoutAll(p.Replicas, target)))
 	ch.adding = slices.Sorted(slices.Values(withoutAll(target, withoutAll(p.Replicas, p.Adding))))
 	ch.replicas = append(slices.Clone(target), ch.removing...)
-	ch.keepsOld = false // an operator may give it up
+	// Only the same target gives a held replica up. Other plans take the move for completed.
+	if same := withoutAll(p.Replicas, p.Removing); ch.keepsOld && !containsAll(target, p.Removing) && !slices.Equal(target, same) {
+		return nil, kerr.InvalidReplicaAssignment.With("Broker %d may have the last copy of some records of %s:%d. Start it, or give that copy up by reassigning to %v first.",
+			p.Removing[0], topic, q.Partition, same)
+	}
+	ch.keepsOld = false
 	// A replacement gets a record even for the same target, so that its note and throttle end.
 	_, ch.newEpoch = safeguard.MoveOf(c.Image(), t.ID, q.Partition, &p)
 	return ch.build(), nil

@@ -221,6 +221,12 @@ var safeguardRules = []struct {
 		k.move("t", 1, 4)
 		k.after(10, "[1 4]", "")
 	}},
+	{"OtherPlanKeepsLastCopy", mutant.Edit{"cluster/controller/reassign.go", `ch.keepsOld && !containsAll`, `false && !containsAll`}, func(k *losing) {
+		k.after(70, moving, "")
+		k.crashLeader()
+		k.move("t", 4, 1)
+		k.after(10, moving, "last copy")
+	}},
 
 	{"LeadersReturnToRack", mutant.Edit{"metadata/safeguard/leaders.go", `l[id] < rank &&`, `l[id] < rank && false &&`}, func(k *losing) {
 		k.create("u", -1, -1, []int32{1, 3, 4})
