@@ -483,7 +483,7 @@ func TestMutants(t *testing.T) {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
 	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
-	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `OutOfSync:        s.replaceable(&p) &&`, `OutOfSync:`)
+	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `OutOfSync: s.replaceable(&p) &&`, `OutOfSync:`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
