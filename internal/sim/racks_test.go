@@ -184,6 +184,34 @@ func TestLostBroker(t *testing.T) { sweep(t, 10, lostBroker, "brokers replaced")
 
 func TestLostSite(t *testing.T) { sweep(t, 10, lostSite, "sites lost") }
 
+// raisedUnnoticed cuts the link between the sites before the leaders have read a higher setting.
+var raisedUnnoticed = onSites(func(s siteScript) {
+	s.set(safeguard.MinRacksKey, "1")
+	s.data.cfg.Operations.Stall = 20 * time.Second
+	s.pass(2 * time.Second)
+	s.set(safeguard.MinRacksKey, "2")
+	s.separate(sites[0], sites[1], false, 10*time.Second)
+	s.pass(10 * time.Second)
+	s.data.cfg.Operations.Stall = 0
+})
+
+// loweredWithoutLeader lowers the setting while both replicas of a partition are away. One of them
+// returns long before the other.
+var loweredWithoutLeader = onSites(func(s siteScript) {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topicName, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{4, 5}}}}}
+	s.data.administer(s.node(3), req, func(kmsg.Response) {})
+	s.pass(time.Second)
+	s.node(4).isolate(20 * time.Second)
+	s.node(5).isolate(40 * time.Second)
+	s.until("no leader", func() bool { p, _ := s.data.partition(0); return p.Leader == kafka.NoBroker })
+	s.set(safeguard.MinRacksKey, "1")
+	s.pass(30 * time.Second)
+})
+
+func TestRacksRaisedUnnoticed(t *testing.T)      { sweep(t, 5, raisedUnnoticed) }
+func TestRacksLoweredWithoutLeader(t *testing.T) { sweep(t, 5, loweredWithoutLeader) }
+
 // lateMetadata lets brokers apply the metadata long after the controller has answered them.
 func lateMetadata(c *RaftConfig, d *DataConfig) {
 	d.Timeouts, d.Operations.Stall, d.Operations.MinISR, d.MinISR = shortTimeouts, 4*time.Second, false, 1
@@ -201,7 +229,7 @@ var rackMutants = []struct {
 	{"RemoveLastOfRack", "the controller keeps an absent broker whose rack is needed", mutant.Edit{"cluster/controller/absent.go", `|| !c.spans(p, sure)`, ``}, lostSite},
 	{"LowerKeepsELR", "a lower setting clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Min < c.racks.Min {`, `false {`}, racked(nil)},
 	{"NewRackKeepsELR", "a broker's new rack clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Racks[id] = *rack`, ``}, racked(lateMetadata)},
-	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `b.commits(leader) {`, `false {`}, racked(lateMetadata)},
-	{"RaiseBeforeLeaderKnows", "a higher setting counts only once the leader obeys it", mutant.Edit{"cluster/controller/isr.go", `len(p.ELR) > 0 &&`, `false &&`}, racked(lateMetadata)},
+	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `b.commits(leader) {`, `false {`}, loweredWithoutLeader},
+	{"RaiseBeforeLeaderKnows", "a higher setting counts only once the leader obeys it", mutant.Edit{"cluster/controller/isr.go", `len(p.ELR) > 0 &&`, `false &&`}, raisedUnnoticed},
 	{"CountAddedRack", "a replica that is being added doesn't count", mutant.Edit{"kafka/isr.go", `rack != "" && !slices.Contains(adding, id)`, `rack != ""`}, racked(nil)},
 }

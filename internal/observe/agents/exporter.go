@@ -30,7 +30,7 @@ type exporter struct {
 
 	reloads, failedReloads atomic.Int64
 
-	turn   chan struct{} // has capacity 1; whoever fills it may use the fields below
+	turn   chan struct{} // has capacity 1; its holder may use the fields below
 	text   []byte        // of the file when it was last read, even if it is invalid
 	mapper *rulefile.Mapper
 	stream jolokia.Stream

@@ -16,7 +16,7 @@ import (
 )
 
 // maxQuestions limits the concurrent requests for one listener's logins, because any stranger can
-// cause one. Kafka has one for each network thread, of which there are 3 by default.
+// cause one. Kafka has one for each network thread, so 3 by default.
 const maxQuestions = 16
 
 // strimziProvider is the identity provider that the options of Strimzi's library describe.
