@@ -172,7 +172,10 @@ var lostBroker = onSites(func(s siteScript) {
 	lost := s.node([]kafka.BrokerID{1, 2, 4, 5}[s.rand.IntN(4)])
 	lost.crashWith(true, true)
 	if s.pass(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {
-		s.leader().restart()
+		n := s.leader()
+		n.stop()
+		s.until("the stop", func() bool { return !n.up })
+		n.start()
 	}
 	s.until("the replacement", func() bool {
 		return s.whole() && s.ledBy(sites[1]) && s.all(func(p metadata.Partition) bool { return !p.HasReplica(lost.id) })
