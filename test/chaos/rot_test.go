@@ -174,7 +174,7 @@ func TestMissingSegments(t *testing.T) {
 	c.must(errors.Join(os.Remove(files[1]), os.Remove(files[2]), os.Truncate(files[4], 0)))
 	_, err := n.Start()
 	c.must(err)
-	wait.Until(c.t, "two repairs", func() bool { return strings.Count(n.Output(), "repaired damaged records") == 2 })
+	wait.Until(c.t, "three repairs", func() bool { return strings.Count(n.Output(), "repaired damaged records") == 3 })
 	l.finish()
 }
 
