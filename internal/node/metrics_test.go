@@ -241,7 +241,8 @@ func TestMetricsShowTransactions(t *testing.T) {
 	n := start(t, format(t, withHTTP, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1",
 		"transaction.state.log.min.isr=1", "compression.type=gzip"))
 	defer stop(t, n)
-	cl := client(t, n, kgo.TransactionalID("a"), kgo.TransactionTimeout(10*time.Minute), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
+	cl := client(t, n, kgo.TransactionalID("a"), kgo.TransactionTimeout(10*time.Minute), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.UnknownTopicRetries(-1))
 	defer cl.Close()
 	if err := cl.BeginTransaction(); err != nil {
 		t.Fatal(err)

@@ -131,9 +131,7 @@ func stop(t testing.TB, n *node.Node) {
 
 func client(t testing.TB, n *node.Node, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	// With frequent refreshes, the usual four retries can end before a new topic has arrived.
-	usual := []kgo.Opt{kgo.SeedBrokers(n.Addr("PLAINTEXT")), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(1000)}
-	cl, err := kgo.NewClient(append(usual, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.Addr("PLAINTEXT")), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
