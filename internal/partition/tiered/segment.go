@@ -1,0 +1,50 @@
+package tiered
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Segment is the catalogue's entry for one upload. A published value never changes.
+type Segment struct {
+	Partition Partition
+	ID        kafka.UUID // drawn for each attempt
+	Start     kafka.Offset
+	Last      kafka.Offset // the base offset of the next local segment, minus 1
+	Epochs    []Epoch      // ascending; the first one begins at Start
+	Size      int32        // of the segment file
+	State     State
+
+	MaxTimestamp  int64 // milliseconds
+	EventTime     int64 // milliseconds
+	Broker        kafka.BrokerID
+	Custom        []byte // what the store returned for the upload, or nil
+	TxnIndexEmpty bool   // false if unknown
+}
+
+// Partition names a partition. A topic that is created again has another id.
+type Partition struct {
+	Topic   string
+	TopicID kafka.UUID
+	Index   int32
+}
+
+func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
+
+// Epoch is a leader epoch with its first offset.
+type Epoch struct {
+	Epoch kafka.LeaderEpoch
+	Start kafka.Offset
+}
+
+// State says how far the upload or the deletion of a segment has come. The numbers are Kafka's.
+type State int8
+
+// The states of a segment.
+const (
+	CopyStarted State = iota
+	CopyFinished
+	DeleteStarted
+	DeleteFinished
+)

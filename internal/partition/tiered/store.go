@@ -1,0 +1,44 @@
+package tiered
+
+import (
+	"context"
+	"errors"
+	"io"
+)
+
+// Store keeps segments in remote storage. It has the job of Kafka's RemoteStorageManager. Its
+// methods may be called concurrently, and return soon after their context has ended. A call that
+// returned an error may still take effect later.
+type Store interface {
+	// Copy uploads a segment durably, and returns its custom metadata or nil.
+	Copy(ctx context.Context, s *Segment, u Upload) ([]byte, error)
+	// Read fills into with the bytes of the segment file from a position on. The range lies within
+	// s.Size.
+	Read(ctx context.Context, s *Segment, position int64, into []byte) error
+	// Part returns one of the small files. A transaction index that was never uploaded is empty.
+	Part(ctx context.Context, s *Segment, p Part) ([]byte, error)
+	// Delete removes all objects of a segment. It succeeds if they don't exist.
+	Delete(ctx context.Context, s *Segment) error
+}
+
+// ErrMissing means that the store has answered, and an object doesn't exist.
+var ErrMissing = errors.New("the object does not exist")
+
+// Upload is the content of a segment.
+type Upload struct {
+	Log   io.ReaderAt   // the segment file
+	Parts [Parts][]byte // the transaction index is nil if the segment has none
+}
+
+// Part is one of the small files that go with a segment.
+type Part int
+
+// The parts, each in the format of Kafka's local file.
+const (
+	OffsetIndex Part = iota
+	TimeIndex
+	ProducerSnapshot
+	EpochHistory
+	TransactionIndex
+	Parts // their number
+)
