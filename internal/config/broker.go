@@ -325,7 +325,7 @@ type Unknown struct {
 func (b *Broker) Unknown() []Unknown {
 	var out []Unknown
 	for _, k := range slices.Sorted(maps.Keys(b.static)) {
-		if BrokerTable.Lookup(k) == nil && !prefixed(k) && !(b.Migrates() && ofMigration(k)) {
+		if BrokerTable.Lookup(k) == nil && !prefixed(k) && !b.ofTiers(k) && !(b.Migrates() && ofMigration(k)) {
 			out = append(out, Unknown{shownKey(k, b.static[k]), hint(k)})
 		}
 	}

@@ -368,7 +368,7 @@ func (b *Broker) DynamicWithoutEffect() []Notice {
 		out = append(out, Notice{key, text, "only the file turns a built-in reporter on or off; change it there, and restart the node"})
 		delete(set, key)
 	}
-	out = append(out, withoutEffect(set)...)
+	out = append(out, b.withoutEffect(set)...)
 	for _, k := range slices.Sorted(maps.Keys(set)) {
 		if brokerKey(k) == nil && !prefixed(k) {
 			why := hint(k)

@@ -41,12 +41,12 @@ func shownText(k *Key, text string) string {
 
 // WithoutEffect returns the keys in the file that have no effect here although their values differ
 // from the default, sorted, with the reasons.
-func (b *Broker) WithoutEffect() []Notice { return withoutEffect(b.static) }
+func (b *Broker) WithoutEffect() []Notice { return b.withoutEffect(b.static) }
 
-func withoutEffect(set map[string]string) []Notice {
+func (b *Broker) withoutEffect(set map[string]string) []Notice {
 	var out []Notice
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if why, k := noEffect(name, set[name]); why != "" {
+		if why, k := b.noEffect(name, set[name]); why != "" {
 			out = append(out, Notice{name, shownText(k, set[name]), why})
 		}
 	}
@@ -55,7 +55,13 @@ func withoutEffect(set map[string]string) []Notice {
 
 // noEffect returns the reason why a broker's key has no effect with this value, or "" if the key
 // has an effect or the value is the default.
-func noEffect(name, text string) (why string, k *Key) {
+func (b *Broker) noEffect(name, text string) (why string, k *Key) {
+	if b.ofTiers(name) {
+		if !Secret(name) {
+			k = &Key{Type: String}
+		}
+		return b.unusedByTiers(name), k
+	}
 	if _, mechanism, base := splitListenerKey(name); mechanism == "" && cmp.Or(base, name) == "sasl.jaas.config" && trim(text) != "" {
 		return "as in Kafka, a node only reads listener.name.LISTENER.MECHANISM.sasl.jaas.config", nil
 	}
@@ -112,8 +118,6 @@ var prefixes = []struct{ prefix, why string }{
 	{"config.providers.", ""},
 	{"cruise.control.metrics.", ""},
 	{ReporterPrefix, ""},
-	{"rsm.config.", noTiers},
-	{"rlmm.config.", noTiers},
 	{"metrics.context.", noMetrics},
 	{"super.users", ""},
 	{"allow.everyone.if.no.acl.found", ""},
@@ -121,7 +125,10 @@ var prefixes = []struct{ prefix, why string }{
 
 // Reasons why several keys have no effect.
 const (
-	noTiers          = "tiered storage is not supported yet"
+	builtInTiers     = "the plug-ins of tiered storage are built in"
+	noIndexFiles     = "indexes from remote storage are kept in a small cache in memory"
+	tierRetries      = "a failed task runs again after remote.log.manager.task.interval.ms"
+	noFollowerPool   = "followers need no threads to learn what is in remote storage"
 	inlineAssignors  = "assignments are computed immediately, while the heartbeat that requires them is handled"
 	oneAssignor      = "there is only Kafka's built-in assignor"
 	noWarmups        = "as in Kafka 4.4, streams groups get no warm-up tasks"
@@ -167,13 +174,6 @@ func (b *Broker) Refuse() error {
 // Refusals returns all reasons for which Refuse fails.
 func (b *Broker) Refusals() (out []*RefuseError) {
 	out = append(out, b.authorizerRefusals()...)
-	if b.RemoteLogStorageSystemEnable() {
-		out = append(out, &RefuseError{
-			Key:  "remote.log.storage.system.enable",
-			Text: "Invalid value true for configuration remote.log.storage.system.enable: this version does not support tiered storage, and records that are only in remote storage could not be read",
-			Hint: "If a topic has remote.storage.enable=true, keep this node on Kafka, and leave the key as it is. Otherwise set remote.log.storage.system.enable=false.",
-		})
-	}
 	if v := b.ReplicaSelectorClass(); v != "" && v != RackAwareReplicaSelector {
 		out = append(out, &RefuseError{
 			Key:  "replica.selector.class",
@@ -197,7 +197,7 @@ func (b *Broker) Refusals() (out []*RefuseError) {
 // Secret reports whether the name of a key suggests that its value is secret.
 func Secret(key string) bool {
 	key = strings.TrimPrefix(strings.ToLower(key), "cruise.control.metrics.reporter.")
-	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private", "keystore.key"} {
+	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private", "keystore.key", "access.key", "account.key", "connection.string"} {
 		if strings.Contains(key, word) {
 			return true
 		}

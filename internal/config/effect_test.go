@@ -178,8 +178,7 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 // of this package.
 func TestTopicFieldsAreRead(t *testing.T) {
 	unread := map[string]bool{ // their keys have no effect, or the controller reads the key itself
-		"UncleanLeaderElection": true, "RemoteStorage": true,
-		"LocalRetentionMs": true, "LocalRetentionBytes": true,
+		"UncleanLeaderElection": true,
 	}
 	f, err := parser.ParseFile(token.NewFileSet(), "topic.go", nil, parser.SkipObjectResolution)
 	if err != nil {

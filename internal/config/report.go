@@ -295,14 +295,14 @@ func (r *Report) explainKeys() {
 			if namesBuiltIn(name, text) {
 				e.Effect, e.Why = InForce.String(), ""
 			}
-			if why, _ := noEffect(name, text); why != "" {
+			if why, _ := r.node.broker.noEffect(name, text); why != "" {
 				e.Effect, e.Why = NoEffect.String(), why
 			}
 			if k.Deprecated {
 				e.Doc = strings.TrimSpace("Deprecated. " + e.Doc)
 			}
-		case knownPrefix(name):
-			why, _ := noEffect(name, text)
+		case knownPrefix(name), r.node.broker.ofTiers(name):
+			why, _ := r.node.broker.noEffect(name, text)
 			e.Value, e.Effect, e.Why = text, InForce.String(), why
 			if why != "" {
 				e.Effect = NoEffect.String()
@@ -392,7 +392,7 @@ func (r *Report) checkKeys() {
 		}
 		k := BrokerTable.Lookup(name)
 		switch {
-		case k == nil && !prefixed(name):
+		case k == nil && !prefixed(name) && !l.broker.ofTiers(name):
 			r.checkUnknown(name)
 		case k == nil || !k.Deprecated:
 		case name == "broker.id":

@@ -100,8 +100,11 @@ type Topic struct {
 	LeaderThrottled        []string
 	FollowerThrottled      []string
 	RemoteStorage          bool
-	LocalRetentionMs       int64
-	LocalRetentionBytes    int64
+	RemoteCopyDisable      bool
+	LocalRetentionMs       int64 // -1 means no limit
+	LocalRetentionBytes    int64 // -1 means no limit
+	RemoteCopyLagMs        int64 // 0 means at once, and -1 that age never starts an upload
+	RemoteCopyLagBytes     int64 // 0 means at once, and -1 that size never starts an upload
 }
 
 // Topic returns the configuration of a topic with the given overrides.
@@ -113,6 +116,14 @@ func (b *Broker) Topic(overrides map[string]string) Topic {
 	if v := get("internal.segment.bytes"); !v.Null {
 		segment = v.Int
 	}
+	inherit := func(key string, unset, from int64) int64 {
+		if v := n(key); v != unset {
+			return v
+		}
+		return max(from, -1)
+	}
+	localMs := inherit("local.retention.ms", -2, n("retention.ms"))
+	localBytes := inherit("local.retention.bytes", -2, n("retention.bytes"))
 	return Topic{
 		Compact: indexOf(policy, "compact") >= 0, Delete: indexOf(policy, "delete") >= 0,
 		CompressionType:        get("compression.type").Str,
@@ -144,8 +155,11 @@ func (b *Broker) Topic(overrides map[string]string) Topic {
 		LeaderThrottled:        get("leader.replication.throttled.replicas").List,
 		FollowerThrottled:      get("follower.replication.throttled.replicas").List,
 		RemoteStorage:          get("remote.storage.enable").Bool,
-		LocalRetentionMs:       n("local.retention.ms"),
-		LocalRetentionBytes:    n("local.retention.bytes"),
+		RemoteCopyDisable:      get("remote.log.copy.disable").Bool,
+		LocalRetentionMs:       localMs,
+		LocalRetentionBytes:    localBytes,
+		RemoteCopyLagMs:        inherit("remote.copy.lag.ms", -1, localMs),
+		RemoteCopyLagBytes:     inherit("remote.copy.lag.bytes", -1, localBytes),
 	}
 }
 
@@ -276,21 +290,21 @@ func validateRemote(before map[string]string, values map[string]Value, enabled b
 			return invalid(k.local, strconv.FormatInt(local, 10), "Value must not be more than "+k.all+" property value: "+strconv.FormatInt(all, 10))
 		}
 	}
+	for _, k := range kinds {
+		lag, local := n(k.lag), n(k.local)
+		if local == -2 {
+			local = n(k.all)
+		}
+		if lag > 0 && local >= 0 && lag > local {
+			return invalid(k.lag, strconv.FormatInt(lag, 10), "Value must not exceed "+k.local+" (effective value: "+strconv.FormatInt(local, 10)+")")
+		}
+	}
 	if values["remote.log.copy.disable"].Bool {
 		for _, k := range kinds {
 			if local := n(k.local); local != -2 && local != n(k.all) {
 				return &Error{InvalidConfiguration, k.local, "When `remote.log.copy.disable` is set to true, the `" + k.local + "` and `" + k.all +
 					"` must be set to the identical value because there will be no more logs copied to the remote storage."}
 			}
-		}
-	}
-	for _, k := range []int{1, 0} {
-		lag, local := n(kinds[k].lag), n(kinds[k].local)
-		if local == -2 {
-			local = n(kinds[k].all)
-		}
-		if lag > 0 && local != -1 && lag > local {
-			return invalid(kinds[k].lag, strconv.FormatInt(lag, 10), "Value must not exceed "+kinds[k].local+" (effective value: "+strconv.FormatInt(local, 10)+")")
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func (b *Broker) unusedSecurity(name string) unused {
 	} else {
 		u = b.unusedOn(listener, mechanism, key, tls, users)
 	}
-	switch why, _ := noEffect(name, text); {
+	switch why, _ := b.noEffect(name, text); {
 	case u.why == "" && why != "" && users:
 		u = unused{why, "Add the names of the listener and the mechanism to the key, if these users should be able to log in."}
 	case !login:

@@ -200,6 +200,11 @@ func (b *Broker) FetchMaxBytes() int {
 	return int(b.value("fetch.max.bytes").Int)
 }
 
+// FollowerFetchLastTieredOffsetEnable returns follower.fetch.last.tiered.offset.enable.
+func (b *Broker) FollowerFetchLastTieredOffsetEnable() bool {
+	return b.value("follower.fetch.last.tiered.offset.enable").Bool
+}
+
 // GroupConsumerAssignmentInterval returns group.consumer.assignment.interval.ms.
 func (b *Broker) GroupConsumerAssignmentInterval() time.Duration {
 	return millis(b.value("group.consumer.assignment.interval.ms").Int)
@@ -737,6 +742,16 @@ func (b *Broker) LogIndexSizeMaxBytes() int {
 	return int(b.value("log.index.size.max.bytes").Int)
 }
 
+// LogLocalRetentionBytes returns log.local.retention.bytes.
+func (b *Broker) LogLocalRetentionBytes() int64 {
+	return b.value("log.local.retention.bytes").Int
+}
+
+// LogLocalRetention returns log.local.retention.ms.
+func (b *Broker) LogLocalRetention() time.Duration {
+	return millis(b.value("log.local.retention.ms").Int)
+}
+
 // LogMessageTimestampAfterMax returns log.message.timestamp.after.max.ms.
 func (b *Broker) LogMessageTimestampAfterMax() time.Duration {
 	return millis(b.value("log.message.timestamp.after.max.ms").Int)
@@ -755,6 +770,16 @@ func (b *Broker) LogMessageTimestampType() string {
 // LogPreallocate returns log.preallocate.
 func (b *Broker) LogPreallocate() bool {
 	return b.value("log.preallocate").Bool
+}
+
+// LogRemoteCopyLagBytes returns log.remote.copy.lag.bytes.
+func (b *Broker) LogRemoteCopyLagBytes() int64 {
+	return b.value("log.remote.copy.lag.bytes").Int
+}
+
+// LogRemoteCopyLag returns log.remote.copy.lag.ms.
+func (b *Broker) LogRemoteCopyLag() time.Duration {
+	return millis(b.value("log.remote.copy.lag.ms").Int)
 }
 
 // LogRetentionBytes returns log.retention.bytes.
@@ -947,6 +972,103 @@ func (b *Broker) QuotaWindowNum() int {
 // QuotaWindowSizeSeconds returns quota.window.size.seconds.
 func (b *Broker) QuotaWindowSizeSeconds() int {
 	return int(b.value("quota.window.size.seconds").Int)
+}
+
+// RemoteFetchMaxWait returns remote.fetch.max.wait.ms.
+func (b *Broker) RemoteFetchMaxWait() time.Duration {
+	return millis(b.value("remote.fetch.max.wait.ms").Int)
+}
+
+// RemoteListOffsetsRequestTimeout returns remote.list.offsets.request.timeout.ms.
+func (b *Broker) RemoteListOffsetsRequestTimeout() time.Duration {
+	return millis(b.value("remote.list.offsets.request.timeout.ms").Int)
+}
+
+// RemoteLogManagerCopierThreadPoolSize returns remote.log.manager.copier.thread.pool.size.
+func (b *Broker) RemoteLogManagerCopierThreadPoolSize() int {
+	return int(b.value("remote.log.manager.copier.thread.pool.size").Int)
+}
+
+// RemoteLogManagerCopyMaxBytesPerSecond returns remote.log.manager.copy.max.bytes.per.second.
+func (b *Broker) RemoteLogManagerCopyMaxBytesPerSecond() int64 {
+	return b.value("remote.log.manager.copy.max.bytes.per.second").Int
+}
+
+// RemoteLogManagerCopyQuotaWindowNum returns remote.log.manager.copy.quota.window.num.
+func (b *Broker) RemoteLogManagerCopyQuotaWindowNum() int {
+	return int(b.value("remote.log.manager.copy.quota.window.num").Int)
+}
+
+// RemoteLogManagerCopyQuotaWindowSizeSeconds returns
+// remote.log.manager.copy.quota.window.size.seconds.
+func (b *Broker) RemoteLogManagerCopyQuotaWindowSizeSeconds() int {
+	return int(b.value("remote.log.manager.copy.quota.window.size.seconds").Int)
+}
+
+// RemoteLogManagerExpirationThreadPoolSize returns remote.log.manager.expiration.thread.pool.size.
+func (b *Broker) RemoteLogManagerExpirationThreadPoolSize() int {
+	return int(b.value("remote.log.manager.expiration.thread.pool.size").Int)
+}
+
+// RemoteLogManagerFetchMaxBytesPerSecond returns remote.log.manager.fetch.max.bytes.per.second.
+func (b *Broker) RemoteLogManagerFetchMaxBytesPerSecond() int64 {
+	return b.value("remote.log.manager.fetch.max.bytes.per.second").Int
+}
+
+// RemoteLogManagerFetchQuotaWindowNum returns remote.log.manager.fetch.quota.window.num.
+func (b *Broker) RemoteLogManagerFetchQuotaWindowNum() int {
+	return int(b.value("remote.log.manager.fetch.quota.window.num").Int)
+}
+
+// RemoteLogManagerFetchQuotaWindowSizeSeconds returns
+// remote.log.manager.fetch.quota.window.size.seconds.
+func (b *Broker) RemoteLogManagerFetchQuotaWindowSizeSeconds() int {
+	return int(b.value("remote.log.manager.fetch.quota.window.size.seconds").Int)
+}
+
+// RemoteLogManagerTaskInterval returns remote.log.manager.task.interval.ms.
+func (b *Broker) RemoteLogManagerTaskInterval() time.Duration {
+	return millis(b.value("remote.log.manager.task.interval.ms").Int)
+}
+
+// RemoteLogMetadataCustomMetadataMaxBytes returns remote.log.metadata.custom.metadata.max.bytes.
+func (b *Broker) RemoteLogMetadataCustomMetadataMaxBytes() int {
+	return int(b.value("remote.log.metadata.custom.metadata.max.bytes").Int)
+}
+
+// RemoteLogMetadataManagerClassName returns remote.log.metadata.manager.class.name.
+func (b *Broker) RemoteLogMetadataManagerClassName() string {
+	return b.value("remote.log.metadata.manager.class.name").Str
+}
+
+// RemoteLogMetadataManagerImplPrefix returns remote.log.metadata.manager.impl.prefix.
+func (b *Broker) RemoteLogMetadataManagerImplPrefix() string {
+	return b.value("remote.log.metadata.manager.impl.prefix").Str
+}
+
+// RemoteLogMetadataManagerListenerName returns remote.log.metadata.manager.listener.name.
+func (b *Broker) RemoteLogMetadataManagerListenerName() string {
+	return b.value("remote.log.metadata.manager.listener.name").Str
+}
+
+// RemoteLogReaderMaxPendingTasks returns remote.log.reader.max.pending.tasks.
+func (b *Broker) RemoteLogReaderMaxPendingTasks() int {
+	return int(b.value("remote.log.reader.max.pending.tasks").Int)
+}
+
+// RemoteLogReaderThreads returns remote.log.reader.threads.
+func (b *Broker) RemoteLogReaderThreads() int {
+	return int(b.value("remote.log.reader.threads").Int)
+}
+
+// RemoteLogStorageManagerClassName returns remote.log.storage.manager.class.name.
+func (b *Broker) RemoteLogStorageManagerClassName() string {
+	return b.value("remote.log.storage.manager.class.name").Str
+}
+
+// RemoteLogStorageManagerImplPrefix returns remote.log.storage.manager.impl.prefix.
+func (b *Broker) RemoteLogStorageManagerImplPrefix() string {
+	return b.value("remote.log.storage.manager.impl.prefix").Str
 }
 
 // RemoteLogStorageSystemEnable returns remote.log.storage.system.enable.

@@ -21,6 +21,7 @@ var (
 	DiskHealth      = field("BrokerHeartbeat", 18520)
 	MigrationStatus = field("DescribeCluster", 18519)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
+	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
 	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	Safeguards      = field("DescribeLogDirs", 18600)

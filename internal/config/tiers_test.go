@@ -1,0 +1,46 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestKeysOfTiers(t *testing.T) {
+	b := base(t, "remote.log.storage.system.enable", "true", "remote.log.storage.manager.impl.prefix", "store.",
+		"store.chunk.size", "5 ", "store.fetch.chunk.cache.size", "9", "rlmm.config.a", "b", "rsm.config.chunk.size", "6")
+	if got := fmt.Sprint(b.Refuse(), b.RemoteStoreKeys(), b.RemoteCatalogKeys(), b.Unknown()); got != "<nil> map[chunk.size:5] map[a:b] [{rsm.config.chunk.size }]" {
+		t.Error(got)
+	}
+	if got := b.WithoutEffect(); len(got) != 1 || got[0].Key != "store.fetch.chunk.cache.size" {
+		t.Error(got)
+	}
+}
+
+func TestSecretsOfTiersAreHidden(t *testing.T) {
+	for _, key := range strings.Fields(`aws.access.key.id aws.secret.access.key aws.session.token gcs.credentials.json
+		azure.account.key azure.sas.token azure.connection.string proxy.password`) {
+		b := base(t, "rsm.config.storage."+key, "geheim")
+		if got := b.WithoutEffect(); len(got) != 1 || got[0].Value != Hidden {
+			t.Error(got)
+		}
+		for _, e := range b.Describe() {
+			if e.Value != nil && *e.Value == "geheim" {
+				t.Errorf("%s is described", e.Name)
+			}
+		}
+	}
+}
+
+func TestLocalRetentionAndCopyLagInherit(t *testing.T) {
+	f := func(overrides map[string]string, want [4]int64) {
+		t.Helper()
+		c := base(t, "log.retention.ms", "100").Topic(overrides)
+		if got := [4]int64{c.LocalRetentionMs, c.LocalRetentionBytes, c.RemoteCopyLagMs, c.RemoteCopyLagBytes}; got != want {
+			t.Errorf("%v: got %v, want %v", overrides, got, want)
+		}
+	}
+	f(nil, [4]int64{100, -1, 0, -1})
+	f(map[string]string{"retention.bytes": "7", "remote.copy.lag.ms": "-1"}, [4]int64{100, 7, 100, 7})
+	f(map[string]string{"local.retention.ms": "5", "local.retention.bytes": "6", "remote.copy.lag.ms": "-1", "remote.copy.lag.bytes": "2"}, [4]int64{5, 6, 5, 2})
+}
