@@ -12,7 +12,7 @@ type Segment struct {
 	ID        kafka.UUID // drawn for each attempt
 	Start     kafka.Offset
 	Last      kafka.Offset // the base offset of the next local segment, minus 1
-	Epochs    []Epoch      // ascending; the first one begins at Start
+	Epochs    []Epoch      // ascending; the first one begins at Start, or at the log start
 	Size      int32        // of the segment file
 	State     State
 

@@ -1,0 +1,56 @@
+package tiered
+
+import (
+	"sort"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// History has the leader epochs of a log or a segment. A leader writes each offset once in its
+// epoch. So two histories with the same epoch at an offset have the same records up to there.
+type History struct {
+	Epochs []Epoch // ascending
+	End    kafka.Offset
+}
+
+func (s *Segment) history() History { return History{s.Epochs, s.Last + 1} }
+
+// At returns the epoch of an offset.
+func (h History) At(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
+	n := sort.Search(len(h.Epochs), func(i int) bool { return h.Epochs[i].Start > offset })
+	if n == 0 || offset >= h.End {
+		return kafka.NoLeaderEpoch, false
+	}
+	return h.Epochs[n-1].Epoch, true
+}
+
+// Between returns the epochs with offsets in [from, end). None begins below from.
+func (h History) Between(from, end kafka.Offset) (out []Epoch) {
+	for i, e := range h.Epochs {
+		if e.Start = max(e.Start, from); e.Start < min(h.endOf(i), end) {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+func (h History) endOf(i int) kafka.Offset {
+	if i+1 < len(h.Epochs) {
+		return min(h.Epochs[i+1].Start, h.End)
+	}
+	return h.End
+}
+
+// commonEnd returns the offset after the last record that both are known to have, or 0.
+func (h History) commonEnd(o History) kafka.Offset {
+	for j := len(o.Epochs) - 1; j >= 0; j-- {
+		i := sort.Search(len(h.Epochs), func(i int) bool { return h.Epochs[i].Epoch >= o.Epochs[j].Epoch })
+		if i == len(h.Epochs) || h.Epochs[i].Epoch != o.Epochs[j].Epoch {
+			continue
+		}
+		if end := min(h.endOf(i), o.endOf(j)); end > max(h.Epochs[i].Start, o.Epochs[j].Start) {
+			return end
+		}
+	}
+	return 0
+}

@@ -1,0 +1,81 @@
+package tiered
+
+// Retention never deletes a remote segment. It only moves the log start offset, and a segment goes
+// once it lies below that. So no reader can be promised a record that is being deleted.
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Retention has a topic's limits for both tiers together. -1 means no limit.
+type Retention struct{ Millis, Bytes int64 }
+
+// Start returns the log start offset that a leader should have. pending is the size of the local
+// records from Covered(m.LocalStart) on, and now is in milliseconds.
+func (v *View) Start(m Marks, r Retention, pending, now int64) kafka.Offset {
+	start, uploaded := v.afterDeleted(m), v.Covered(m.LocalStart)
+	needed := kafka.NoOffset
+	if r.Bytes >= 0 {
+		needed = v.newestBytes(uploaded, r.Bytes-pending)
+	}
+	for _, p := range v.After(start) {
+		old := r.Millis >= 0 && p.MaxTimestamp < now-r.Millis
+		if p.End > min(uploaded, m.HighWatermark) || !old && p.End > needed {
+			break
+		}
+		start = p.End
+	}
+	return start
+}
+
+// afterDeleted passes over the first offsets if an earlier leader has deleted them. The catalogue
+// must say so. That it lacks them is no evidence, because it may have been lost.
+func (v *View) afterDeleted(m Marks) kafka.Offset {
+	deleted := m.Start
+	for i, e := range v.History.Epochs {
+		if end := v.deleted[e.Epoch]; end > e.Start {
+			deleted = max(deleted, min(end, v.History.endOf(i)))
+		}
+	}
+	readable := m.LocalStart
+	if spans := v.After(m.Start); len(spans) > 0 {
+		readable = min(readable, spans[0].From)
+	}
+	return max(m.Start, min(deleted, readable))
+}
+
+// newestBytes returns an offset from which the records below end have at least n bytes, or -1. The
+// catalogue doesn't say how many bytes two segments share, so only the later one counts.
+func (v *View) newestBytes(end kafka.Offset, n int64) kafka.Offset {
+	for _, p := range slices.Backward(v.Spans) {
+		if n > 0 && p.Whole() && p.End <= end {
+			end, n = p.Start, n-int64(p.Size)
+		}
+	}
+	if n > 0 {
+		return kafka.NoOffset
+	}
+	return end
+}
+
+// Obsolete returns the segments that the leader of an epoch may delete, oldest first. It holds even
+// if that leader has been replaced, or the view is out of date.
+func (v *View) Obsolete(start kafka.Offset, leader kafka.LeaderEpoch) (out []*Segment) {
+	for _, s := range v.Segments {
+		// After an unclean election, a later leader may use the offsets below start again.
+		expired := s.Last < start && s.Epochs[len(s.Epochs)-1].Epoch <= leader
+		if expired || s.State == DeleteStarted || s.State == CopyStarted && v.replaced(s, start) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// replaced reports whether finished segments have all records of an unfinished one. Until then it
+// must stay: it may finish at any moment, and replicas then delete their copies.
+func (v *View) replaced(s *Segment, start kafka.Offset) bool {
+	p := v.History.spanOf(s)
+	return p.Whole() && v.Covered(max(p.From, start)) >= p.End
+}
