@@ -1,0 +1,233 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+)
+
+// Dir is a Bucket in a directory, with keys as paths. Several processes may share it. A context
+// can't interrupt a call that hangs in the kernel.
+//
+// A mount point without its file system is an empty directory. So that a store in use never looks
+// like that, every change leaves the empty directory .highwater in the root.
+type Dir struct {
+	root   string
+	marked atomic.Bool // this process has seen the marker
+}
+
+const (
+	marker     = ".highwater"
+	unfinished = ".part"
+	// syncEvery is a guess. It bounds the dirty pages behind which the logs' writes may queue.
+	syncEvery = 32 << 20
+)
+
+// NewDir returns the store in a directory, which it never creates.
+func NewDir(root string) *Dir { return &Dir{root: filepath.Clean(root)} }
+
+func (d *Dir) path(ctx context.Context, key string) (string, error) {
+	if !filepath.IsLocal(key) {
+		return "", fmt.Errorf("the key leads out of %s", d.root)
+	}
+	return filepath.Join(d.root, key), ctx.Err()
+}
+
+// mounted returns an error unless the root exists and has an entry.
+func (d *Dir) mounted() error {
+	f, err := os.Open(d.root)
+	if err != nil {
+		return fmt.Errorf("the store is not available: %w", err)
+	}
+	defer f.Close()
+	if _, err = f.Readdirnames(1); errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s is empty: mount its file system, or create the directory %s in it if the store really is empty", d.root, marker)
+	}
+	return err
+}
+
+// mark prepares a change. An empty root is only accepted if mayBeNew is set.
+func (d *Dir) mark(mayBeNew bool) error {
+	if !mayBeNew {
+		if err := d.mounted(); err != nil {
+			return err
+		}
+	}
+	if err := os.Mkdir(filepath.Join(d.root, marker), 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("the store is not available: %w", err)
+	}
+	d.marked.Store(true)
+	return nil
+}
+
+// Put implements Bucket.
+func (d *Dir) Put(ctx context.Context, key string, content io.Reader) error {
+	path, err := d.path(ctx, key)
+	if err != nil {
+		return err
+	}
+	if err := d.mark(!d.marked.Load()); err != nil {
+		return err
+	}
+	f, err := create(path + unfinished)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(fill(ctx, f, content), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, remove(f.Name()))
+	}
+	// Another process may have created a directory, and not synced its parent yet.
+	for dir := key; dir != "." && err == nil; {
+		dir = filepath.Dir(dir)
+		err = syncDir(filepath.Join(d.root, dir))
+	}
+	return err
+}
+
+// create creates a file with its directories, which a concurrent Delete removes while they are
+// empty.
+func create(path string) (f *os.File, err error) {
+	for range 5 {
+		if err = os.MkdirAll(filepath.Dir(path), 0o777); err == nil {
+			f, err = os.Create(path)
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return f, err
+}
+
+func fill(ctx context.Context, f *os.File, content io.Reader) error {
+	buffer := make([]byte, 256<<10)
+	for ctx.Err() == nil {
+		// The wrapper hides File.ReadFrom, which would use a small buffer of its own.
+		n, err := io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, syncEvery), buffer)
+		if err == nil {
+			err = f.Sync()
+		}
+		if err != nil || n < syncEvery {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func syncDir(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+func remove(path string) error { return unlessAbsent(os.Remove(path)) }
+
+func unlessAbsent(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func (d *Dir) open(ctx context.Context, key string) (*os.File, error) {
+	path, err := d.path(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = d.mounted(); err == nil {
+			err = ErrMissing
+		}
+	}
+	return f, err
+}
+
+// Read implements Bucket.
+func (d *Dir) Read(ctx context.Context, key string, position int64, into []byte) error {
+	f, err := d.open(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err = f.ReadAt(into, position); errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// ReadAll implements Bucket.
+func (d *Dir) ReadAll(ctx context.Context, key string, limit int64) ([]byte, error) {
+	f, err := d.open(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return readAtMost(f, limit)
+}
+
+// Delete implements Bucket. It also removes the directories that become empty.
+func (d *Dir) Delete(ctx context.Context, key string) error {
+	path, err := d.path(ctx, key)
+	if err != nil {
+		return err
+	}
+	if err := d.mark(false); err != nil {
+		return err
+	}
+	if err := errors.Join(remove(path+unfinished), remove(path), unlessAbsent(syncDir(filepath.Dir(path)))); err != nil {
+		return err
+	}
+	for dir := filepath.Dir(key); dir != "."; dir = filepath.Dir(dir) {
+		path := filepath.Join(d.root, dir)
+		// Remove would also delete a link to a directory that has objects.
+		if info, err := os.Lstat(path); err != nil || !info.IsDir() || os.Remove(path) != nil {
+			break
+		}
+	}
+	return nil
+}
+
+// List implements Bucket.
+func (d *Dir) List(ctx context.Context, prefix string, each func(Object)) error {
+	if err := d.mounted(); err != nil {
+		return err
+	}
+	return d.list(ctx, "", prefix, each)
+}
+
+// list follows links, as Read does. dir is empty, or ends with a slash.
+func (d *Dir) list(ctx context.Context, dir, prefix string, each func(Object)) error {
+	entries, err := os.ReadDir(filepath.Join(d.root, dir))
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		key := dir + e.Name()
+		if key == "lost+found" || !strings.HasPrefix(key, prefix) && !strings.HasPrefix(prefix, key+"/") {
+			continue
+		}
+		info, err := os.Stat(filepath.Join(d.root, key))
+		switch {
+		case err != nil:
+		case info.IsDir():
+			err = d.list(ctx, key+"/", prefix, each)
+		default:
+			each(Object{key, info.Size(), info.ModTime()})
+		}
+		if unlessAbsent(err) != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}

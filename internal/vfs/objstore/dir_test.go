@@ -1,0 +1,42 @@
+package objstore
+
+import (
+	"os"
+	"testing"
+)
+
+func TestDir(t *testing.T) {
+	root := t.TempDir()
+	checkContract(t, NewDir(root))
+	if left, _ := os.ReadDir(root); len(left) != 1 || left[0].Name() != marker {
+		t.Errorf("left: %v", left)
+	}
+	unknown(t, NewDir(root+"/"+marker).Put(t.Context(), "../a", Bytes(nil)), "leads out")
+}
+
+func TestUnmountedDirIsNotMissingObjects(t *testing.T) {
+	root, ctx := t.TempDir(), t.Context()
+	d := NewDir(root)
+	must(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
+	f := func(want string) {
+		t.Helper()
+		unknown(t, d.Put(ctx, "a/c", Bytes(nil)), want)
+		unknown(t, NewDir(root).Read(ctx, "a/b", 0, make([]byte, 1)), want)
+		unknown(t, NewDir(root).Delete(ctx, "a/b"), want)
+		unknown(t, NewDir(root).List(ctx, "", nil), want)
+	}
+	must(t, os.RemoveAll(root))
+	unknown(t, NewDir(root).Put(ctx, "a/c", Bytes(nil)), "not available")
+	f("not available")
+	must(t, os.Mkdir(root, 0o777))
+	f("mount its file system")
+}
+
+func TestDeleteKeepsLinkedDirectories(t *testing.T) {
+	root, ctx := t.TempDir(), t.Context()
+	must(t, os.Symlink(t.TempDir(), root+"/a"))
+	d := NewDir(root)
+	must(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
+	must(t, d.Delete(ctx, "a/c"))
+	must(t, d.Read(ctx, "a/b", 0, make([]byte, 1)))
+}
