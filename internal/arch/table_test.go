@@ -36,6 +36,7 @@ var packages = []row{
 	{"internal/config", pure, "internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},
 	{"internal/vfs/osfs", live, ""},
+	{"internal/vfs/objstore", live, ""},
 	{"internal/transport/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
@@ -53,6 +54,8 @@ var packages = []row{
 	{"internal/security/saslconf", live, "internal/security/strimzi internal/security/kerberos internal/security/tlsconf"},
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
 	{"internal/client", live, "internal/client/clientconf internal/record"},
+	{"internal/partition/aiven", live, "internal/partition/tiered internal/vfs/objstore"},
+	{"internal/partition/storeconf", live, "internal/partition/aiven"},
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
@@ -162,6 +165,8 @@ var packages = []row{
 	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
+	{"internal/vfs/objstore/objstoretest", tool, "internal/vfs/objstore"},
+	{"internal/partition/tiered/tieredtest", tool, "internal/partition/tiered internal/vfs/objstore"},
 	{"internal/transport/znode/znodetest", tool, "internal/transport/znode internal/testkit/fixture"},
 	{"internal/record/recordtest", tool, "internal/record"},
 	{"internal/partition/replica/replicatest", tool, "internal/partition/replica internal/metadata/metadatatest"},
@@ -203,7 +208,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
+	"internal/vfs/objstore", "internal/partition/storeconf", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
@@ -220,7 +225,8 @@ var outside = map[string][]string{
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
 	"github.com/go-zookeeper/zk":              {"internal/transport/zookeeper"},
-	"github.com/klauspost/compress":           {"internal/codec", "internal/observe"},
+	"github.com/klauspost/compress":           {"internal/codec", "internal/observe", "internal/partition/aiven"},
+	"github.com/minio/minio-go/v7":            {"internal/vfs/objstore"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }
 

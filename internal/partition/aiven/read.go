@@ -1,0 +1,133 @@
+package aiven
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+type segmentID struct {
+	partition tiered.Partition
+	id        kafka.UUID
+}
+
+func idOf(seg *tiered.Segment) segmentID { return segmentID{seg.Partition, seg.ID} }
+
+type chunkID struct {
+	layout uint64
+	index  int64
+}
+
+var layoutSerial atomic.Uint64
+
+// maxRequest bounds the bytes for which small chunks are fetched together.
+const maxRequest = 4 << 20
+
+func (s *Store) layout(ctx context.Context, seg *tiered.Segment) (l *layout, err error) {
+	if s.layouts.use(idOf(seg), func(cached *layout) { l = cached }) {
+		return l, nil
+	}
+	stem, err := s.stem(seg)
+	if err != nil {
+		return nil, err
+	}
+	b, err := s.bucket.ReadAll(ctx, stem+manifestSuffix, maxManifestSize)
+	if err == nil {
+		l, err = decodeManifest(b, seg.Size, s.opt.KeyPairs)
+	}
+	if err != nil {
+		return nil, s.failed("read", stem+manifestSuffix, err)
+	}
+	l.logKey, l.indexesKey, l.serial = stem+logSuffix, stem+indexesSuffix, layoutSerial.Add(1)
+	const keysAndCipher = 2048
+	s.layouts.put(idOf(seg), l, keysAndCipher+8*len(l.starts))
+	return l, nil
+}
+
+// Read implements tiered.Store.
+func (s *Store) Read(ctx context.Context, seg *tiered.Segment, position int64, into []byte) error {
+	l, err := s.layout(ctx, seg)
+	switch {
+	case err != nil:
+		return err
+	case position < 0 || position > l.size-int64(len(into)):
+		err = fmt.Errorf("%d bytes at %d are outside of the segment", len(into), position)
+	case l.starts == nil && l.sealer == nil:
+		err = s.bucket.Read(ctx, l.logKey, position, into)
+	default:
+		for n := 0; len(into) > 0 && err == nil; position, into = position+int64(n), into[n:] {
+			if !s.chunks.use(chunkID{l.serial, position / l.chunkSize}, func(c *buffer) { n = copy(into, c.b[position%l.chunkSize:]) }) {
+				n, err = s.readChunks(ctx, l, position, into)
+			}
+		}
+	}
+	return s.failed("read", l.logKey, err)
+}
+
+// readChunks fills the first n bytes of into with one request. It caches a chunk whose end wasn't
+// needed, because the consumer asks for that next.
+func (s *Store) readChunks(ctx context.Context, l *layout, position int64, into []byte) (n int, err error) {
+	first := position / l.chunkSize
+	from, end := l.start(first), first+1
+	for end*l.chunkSize < position+int64(len(into)) && l.start(end+1)-from <= maxRequest {
+		end++
+	}
+	stored := newBuffer(int(l.start(end) - from))
+	defer stored.release()
+	if err := s.bucket.Read(ctx, l.logKey, from, stored.b); err != nil {
+		return 0, err
+	}
+	skip := int(position % l.chunkSize)
+	for i := first; i < end; i, skip = i+1, 0 {
+		chunk := newBuffer(l.length(i))
+		if err := l.decode(chunk.b, stored.b[l.start(i)-from:l.start(i+1)-from]); err != nil {
+			return 0, fmt.Errorf("chunk %d: %w", i, err)
+		}
+		used := copy(into[n:], chunk.b[skip:])
+		if n += used; skip+used < len(chunk.b) {
+			s.chunks.put(chunkID{l.serial, i}, chunk, cap(chunk.b))
+		} else {
+			chunk.release()
+		}
+	}
+	return n, nil
+}
+
+// decode fills chunk from its stored form, which it overwrites.
+func (l *layout) decode(chunk, stored []byte) error {
+	b, err := l.sealer.open(stored)
+	if err == nil && l.starts != nil {
+		b, err = decompress(chunk, b)
+	}
+	if err == nil && len(b) != len(chunk) {
+		return fmt.Errorf("%d bytes instead of %d", len(b), len(chunk))
+	}
+	copy(chunk, b) // free if it was decompressed in place
+	return err
+}
+
+// Part implements tiered.Store.
+func (s *Store) Part(ctx context.Context, seg *tiered.Segment, p tiered.Part) ([]byte, error) {
+	l, err := s.layout(ctx, seg)
+	if err != nil || l.parts[p] == nil || l.parts[p].Size == 0 {
+		return nil, err
+	}
+	b, err := s.readPart(ctx, l, int64(l.parts[p].Position), int64(l.parts[p].Size))
+	return b, s.failed("read", l.indexesKey, err)
+}
+
+func (s *Store) readPart(ctx context.Context, l *layout, position, size int64) ([]byte, error) {
+	if size > maxRequest { // only allocate that much if the object is that long
+		if err := s.bucket.Read(ctx, l.indexesKey, position+size-1, make([]byte, 1)); err != nil {
+			return nil, err
+		}
+	}
+	b := make([]byte, size)
+	if err := s.bucket.Read(ctx, l.indexesKey, position, b); err != nil {
+		return nil, err
+	}
+	return l.sealer.open(b)
+}

@@ -1,0 +1,137 @@
+package aiven
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/vfs/objstore"
+)
+
+// Options says how segments are stored.
+type Options struct {
+	Prefix     string
+	MaskPrefix bool // errors don't show the prefix
+	ChunkSize  int
+	UploadRate int64              // bytes per second for all uploads; 0 means no limit
+	Custom     [CustomFields]bool // the fields of the custom metadata
+
+	Compress       bool
+	SkipCompressed bool // don't compress a segment whose first batch is compressed
+
+	KeyPairs    map[string]*rsa.PrivateKey
+	EncryptWith string // one of KeyPairs, or "" for no encryption
+}
+
+// Store is a tiered.Store in a bucket.
+type Store struct {
+	bucket  objstore.Bucket
+	opt     Options
+	pace    pace
+	layouts cache[segmentID, *layout]
+	chunks  cache[chunkID, *buffer]
+}
+
+// The suffixes of a segment's objects.
+const (
+	logSuffix      = ".log"
+	indexesSuffix  = ".indexes"
+	manifestSuffix = ".rsm-manifest"
+)
+
+const (
+	layoutCacheBytes = 8 << 20  // some thousand segments
+	chunkCacheBytes  = 40 << 20 // at the advised 4 MiB, nearly one chunk for each reader thread
+)
+
+// New returns a store. It does no I/O.
+func New(bucket objstore.Bucket, opt Options) *Store {
+	s := &Store{bucket: bucket, opt: opt}
+	s.pace.rate = opt.UploadRate
+	s.layouts.limit = layoutCacheBytes
+	s.chunks.limit, s.chunks.evicted = chunkCacheBytes, (*buffer).release
+	return s
+}
+
+// Close closes the connections to the bucket.
+func (s *Store) Close() error {
+	if c, ok := s.bucket.(io.Closer); ok {
+		return c.Close()
+	}
+	return nil
+}
+
+// name returns the key of a segment's objects without prefix and suffix.
+func name(seg *tiered.Segment) string {
+	p := seg.Partition
+	return fmt.Sprintf("%s-%s/%d/%020d-%s", p.Topic, p.TopicID, p.Index, seg.Start, seg.ID)
+}
+
+// stem returns the key of a segment's objects without suffix. It always ends with the segment's id,
+// so no custom metadata can lead a deletion to the objects of another segment.
+func (s *Store) stem(seg *tiered.Segment) (string, error) {
+	c := custom{prefix: s.opt.Prefix, name: name(seg)}
+	if !c.decode(seg.Custom) || !strings.HasSuffix(c.name, seg.ID.String()) {
+		return "", fmt.Errorf("segment %s has custom metadata that is not from Aiven's plug-in", name(seg))
+	}
+	return c.prefix + c.name, nil
+}
+
+// Keys returns the keys of a segment's objects.
+func (s *Store) Keys(seg *tiered.Segment) ([]string, error) {
+	stem, err := s.stem(seg)
+	if err != nil {
+		return nil, err
+	}
+	return []string{stem + logSuffix, stem + indexesSuffix, stem + manifestSuffix}, nil
+}
+
+// Delete implements tiered.Store.
+func (s *Store) Delete(ctx context.Context, seg *tiered.Segment) error {
+	keys, err := s.Keys(seg)
+	for _, key := range keys {
+		if err := s.bucket.Delete(ctx, key); err != nil {
+			return s.failed("delete", key, err)
+		}
+	}
+	s.layouts.remove(idOf(seg)) // its chunks can't be found without it
+	return err
+}
+
+// Probe tests that the bucket allows writing, reading and deleting below the prefix.
+func (s *Store) Probe(ctx context.Context) error {
+	return s.masked(objstore.Probe(ctx, s.bucket, s.opt.Prefix+"highwater-probe-"+rand.Text()))
+}
+
+// failed adds the operation and its object to an error, unless that is nil.
+func (s *Store) failed(op, key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, objstore.ErrMissing) {
+		err = tiered.ErrMissing
+	}
+	return s.masked(fmt.Errorf("%s %s: %w", op, key, err))
+}
+
+func (s *Store) masked(err error) error {
+	if err == nil || !s.opt.MaskPrefix || s.opt.Prefix == "" {
+		return err
+	}
+	return &maskedError{err, s.opt.Prefix}
+}
+
+type maskedError struct {
+	cause  error
+	prefix string
+}
+
+func (e *maskedError) Error() string {
+	return strings.ReplaceAll(e.cause.Error(), e.prefix, "<prefix>/")
+}
+func (e *maskedError) Unwrap() error { return e.cause }

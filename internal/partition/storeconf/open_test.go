@@ -1,0 +1,113 @@
+package storeconf
+
+import (
+	"errors"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/partition/aiven"
+	"github.com/highwater/highwater/internal/testkit/fixture"
+)
+
+const (
+	node = "process.roles=broker node.id=1 controller.quorum.voters=2@127.0.0.1:1 controller.listener.names=CONTROLLER " +
+		"remote.log.storage.system.enable=true remote.log.storage.manager.class.name=" + managerClass + " *chunk.size=1024 "
+	inDir = "*storage.backend.class=" + dirClass + " *storage.root=DIR/absent "
+	inS3  = "*storage.backend.class=" + s3Class + " *storage.s3.bucket.name=bucket *storage.s3.region=test *storage.s3.endpoint.url=http://127.0.0.1:1 "
+	login = "*storage.aws.access.key.id=me *storage.aws.secret.access.key=geheim "
+	pair  = "*encryption.enabled=true *encryption.key.pair.id=a *encryption.key.pairs=a " +
+		"*encryption.key.pairs.a.public.key.file=DIR/keys/test-public.pem *encryption.key.pairs.a.private.key.file=DIR/keys/test-private.pem "
+)
+
+// open opens the store of a node with more lines, in which * stands for the plug-in's prefix.
+func open(t *testing.T, dir, lines string) (*aiven.Store, error) {
+	t.Helper()
+	p, err := config.ParseProperties([]byte(strings.NewReplacer(" ", "\n", "*", "rsm.config.", "DIR", dir).Replace(node + lines)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.NewBroker(p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return OpenObjects(cfg)
+}
+
+func TestRefusals(t *testing.T) {
+	dir := fixture.Unpack(t, "tiered-aiven-4.3")
+	f := func(lines, want string) {
+		t.Helper()
+		_, err := open(t, dir, lines)
+		got := "accepted"
+		if e, ok := errors.AsType[*config.RefuseError](err); ok {
+			got = e.Text + ". " + e.Hint
+		}
+		if !strings.Contains(got, want) || strings.Contains(got, "geheim") {
+			t.Errorf("%s:\ngot  %s\nwant %s", lines, got, want)
+		}
+	}
+	f(inDir+pair+"*fetch.chunk.cache.size=5 *segment.format=kafka *compression.enabled=TRUE", "accepted")
+	f(inDir+pair+"*encryption.enabled=false", "accepted")
+	f(inS3+login, "accepted")
+	f("remote.log.storage.system.enable=false *what=ever", "accepted")
+	f("", "rsm.config.storage.backend.class is not set")
+	f("remote.log.storage.manager.class.name=com.acme.Store", "com.acme.Store, which")
+	f("remote.log.metadata.manager.class.name=com.acme.Catalog", "keep this broker on Kafka")
+	f("*storage.backend.class=io.aiven.kafka.tieredstorage.storage.gcs.GcsStorage", "GcsStorage, which")
+	f(inDir+"*segment.format=iceberg *iceberg.namespace=a", "iceberg, which")
+	f(inDir+"*encryption.enable=true", "Did you mean rsm.config.encryption.enabled?")
+	f(inDir+"*encryption.enabled=", "true or false")
+	f(inDir+"*encryption.enabled=true", "names none")
+	f(inDir+"*chunk.size=4M", "Use a number")
+	f(inDir+"*key.prefix=../", "plain path")
+	f(inDir+"*custom.metadata.fields.include=SIZE", "unknown field SIZE")
+	f(inDir+pair+"*chunk.size=1000000000", "128 MiB")
+	f(inDir+pair+"*encryption.key.pairs.a.private.key.file=DIR/keys/test-public.pem", "no RSA key")
+	f(inDir+pair+"*encryption.key.pairs.a.private.key.file=-----BEGINgeheim", "instead of a path")
+	f(inDir+pair+"*encryption.key.pairs.a.public.key.file=DIR/keys/test-private.pem", "public half")
+	f(inS3+login+"*storage.proxy.host=127.0.0.1", "storage.proxy.host is unknown")
+	f(inS3+login+"*storage.s3.bucket.name=s3://a/b", "only the name")
+	f(inS3+login+"*storage.s3.storage.class=GLACIER", "consumers can read")
+	f(inS3+login+"*storage.s3.endpoint.url=http://me:geheim@127.0.0.1:1", "without a user")
+	f(inS3+login+"*storage.s3.endpoint.url=", "not the URL")
+	f(inS3+login+"*storage.aws.credentials.file=DIR", "can't be combined")
+	f(inS3+"*storage.aws.secret.access.key=geheim", "access.key.id is not set")
+	f(inS3+"*storage.aws.credentials.provider.class=com.acme.Keys", "com.acme.Keys")
+	if _, err := open(t, dir, inS3+"*storage.aws.credentials.file=DIR/absent"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a missing file: %v", err)
+	}
+}
+
+func TestKeysReachTheRequest(t *testing.T) {
+	requests := make(chan string, 10)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests <- r.URL.Path + r.Header.Get("Authorization") + r.Header.Get("X-Amz-Storage-Class") + r.Header.Get("X-Amz-Security-Token")
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer server.Close()
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/login", []byte("\ufeffaws.access.key.id=me\r\nrsm.config.storage.aws.secret.access.key=s\r\naws.session.token=ticket"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, check := range []string{"true", "false"} {
+		s, err := open(t, dir, inS3+"*storage.aws.credentials.file=DIR/login *key.prefix=p/ *storage.s3.storage.class=STANDARD_IA "+
+			"*storage.s3.endpoint.url="+server.URL+" *storage.aws.certificate.check.enabled="+check)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Probe(t.Context()); err == nil || (len(requests) == 1) != (check == "false") {
+			t.Fatalf("certificate check %s: %d requests, %v", check, len(requests), err)
+		}
+	}
+	got := <-requests
+	for _, want := range []string{"/bucket/p/highwater-probe-", "Credential=me/", "/test/s3/", "STANDARD_IA", "ticket"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,2 @@
+// Package tieredtest has remote stores that exist only in tests.
+package tieredtest
