@@ -105,6 +105,7 @@ export interface Partition {
   end?: number | null;
   ends?: (number | null)[];
   why?: string[];
+  tier?: { localStart: number; pending: number; stalled: boolean };
 }
 
 export interface Config {

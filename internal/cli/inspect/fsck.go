@@ -12,9 +12,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/fsck"
+	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -30,6 +33,7 @@ Exit status: 0 if no finding would lose data or prevent Kafka from starting, 1 i
 func RunFsck(e *tool.Env) int {
 	var o tool.Options
 	configFile := o.Value("config", "server.properties", "Check the log.dirs, metadata.log.dir and node.id of this configuration file.")
+	remote := o.Flag("remote", "With --config: compare the objects in tiered storage with this node's partitions of __remote_log_metadata.")
 	asJSON := o.Flag("json", "Print one JSON object.")
 	force := o.Flag("force", "Also check directories that a running broker has open. Findings may then be about files that are changing.")
 	shallow := o.Flag("shallow", "Only verify the checksums of batches, not their contents.")
@@ -67,9 +71,15 @@ func RunFsck(e *tool.Env) int {
 		if err == nil {
 			paths, err = fsckConfigure(c, file, paths)
 		}
+		if err == nil && p.Has(remote) {
+			c.Store, err = fsckStore(file)
+		}
 		if err != nil {
 			return fail(err)
 		}
+	}
+	if p.Has(remote) && c.Store == nil {
+		return fail(errors.New("--remote needs --config with the file of a broker that has remote.log.storage.system.enable=true"))
 	}
 	missing := 0
 	if p.Has(configFile) { // if one disk is not mounted, still check the others
@@ -178,6 +188,22 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 	c.NoCleaner = strings.EqualFold(strings.TrimSpace(props["log.cleaner.enable"]), "false")
 	c.Complete = true
 	return paths, nil
+}
+
+// fsckStore returns the remote store of a node, or nil if it has none.
+func fsckStore(file string) (*aiven.Store, error) {
+	p, err := tool.LoadProperties(file)
+	if err != nil {
+		return nil, err
+	}
+	if unresolved := p.ResolveAll(tool.Providers); len(unresolved) > 0 {
+		return nil, unresolved[0]
+	}
+	cfg, err := config.NewBroker(p)
+	if err != nil {
+		return nil, err
+	}
+	return storeconf.OpenObjects(cfg)
 }
 
 // fsckPaths returns the absolute paths of directories, without duplicates.

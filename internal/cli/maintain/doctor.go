@@ -12,7 +12,7 @@ import (
 )
 
 const aboutDoctor = `Finds what is wrong with a cluster, and shows the evidence: brokers that are down or lag, full or failed disks,
-damaged records, offline and under-replicated partitions, and a quorum without a leader. Changes nothing.
+damaged records, offline and under-replicated partitions, stalled uploads, and a quorum without a leader. Changes nothing.
 
   highwater doctor --bootstrap-server HOST:PORT
 
@@ -70,7 +70,11 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 	if len(states[clusterview.Offline]) > 0 && !m.recovering {
 		m.Env.Println(clusterview.OfflineAdvice)
 	}
-	for _, n := range x.SafeguardNotices() {
+	if lines := x.TierLines(); len(lines) > 0 {
+		m.Env.Println("In tiered storage:")
+		m.printList(lines)
+	}
+	for _, n := range append(x.SafeguardNotices(), x.TierNotices()...) {
 		found = true
 		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}

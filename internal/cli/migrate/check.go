@@ -197,7 +197,7 @@ func (k *checker) checkTopicConfigs(image *metadata.Image) {
 	for t := range image.Topics() {
 		if c := image.Config(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}); c != nil {
 			for _, e := range c.Entries {
-				if config.ValidateTopic(nil, map[string]string{e.Name: e.Value}, config.Layers{}, false) != nil {
+				if config.ValidateTopic(nil, map[string]string{e.Name: e.Value}, config.Layers{}, k.file.RemoteLogStorageSystemEnable()) != nil {
 					topics[e.Name] = append(topics[e.Name], t.Name)
 				}
 			}

@@ -135,14 +135,13 @@ var controllerKeys = []string{
 	"auto.leader.rebalance.enable", "leader.imbalance.check.interval.seconds",
 	"delegation.token.max.lifetime.ms", "delegation.token.expiry.time.ms", "delegation.token.expiry.check.interval.ms",
 	"controller.quota.window.num", "controller.quota.window.size.seconds",
-	"ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules",
+	"ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules", "remote.log.storage.system.enable",
 }
 
 // lostKeys are like controllerKeys, but the controllers have nothing with the same name.
 var lostKeys = []struct{ key, text string }{
 	{"create.topic.policy.class.name", cannotLoad}, {"alter.config.policy.class.name", cannotLoad},
 	{"principal.builder.class", cannotLoad}, {"client.quota.callback.class", cannotLoad},
-	{"remote.log.storage.system.enable", "The controllers have no tiered storage, so from the copy on, no topic can begin to use it"},
 	{"leader.imbalance.per.broker.percentage", "From the copy on, leaders go back to their preferred brokers at any imbalance"},
 	{"zookeeper.session.timeout.ms", "From the copy on, the controllers' broker.session.timeout.ms decides when a broker has failed"},
 }

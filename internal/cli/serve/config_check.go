@@ -24,7 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
-const configUsage = `usage: highwater config check [--json] [--strict] [--override KEY=VALUE]… FILE…
+const configUsage = `usage: highwater config check [--json] [--strict] [--remote] [--override KEY=VALUE]… FILE…
 Explains each FILE, a node's server.properties: the meaning and effect of every key, mistakes and how to fix them, and
 what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
 contradictions between them. It validates as a start does, with the stores, the JAAS file and this command's
@@ -43,6 +43,7 @@ type checked struct {
 	Unverified int              `json:"unverified,omitempty"`
 
 	AgentPorts map[string][]agents.Summary `json:"agentPorts,omitempty"` // by file
+	StoreWorks []string                    `json:"storeWorks,omitempty"` // the files that passed --remote
 }
 
 // RunConfig implements `highwater config`, which has only one command, check.
@@ -50,6 +51,7 @@ func RunConfig(e *tool.Env) int {
 	var o tool.Options
 	asJSON := o.Flag("json", "Print one JSON object.")
 	strict := o.Flag("strict", "Treat advice and the checklist as mistakes.")
+	remote := o.Flag("remote", "Test the store of tiered storage: write one small object, read it and delete it.")
 	override := o.Value("override", "KEY=VALUE", "Like kafka-server-start's option, applied to every file.")
 	p, err := o.Parse(e.Args)
 	if err != nil || len(p.Rest) < 2 || p.Rest[0] != "check" {
@@ -63,6 +65,9 @@ func RunConfig(e *tool.Env) int {
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)
 			return 2
+		}
+		if p.Has(remote) && probeStore(e.Context, r) {
+			all.StoreWorks = append(all.StoreWorks, name)
 		}
 		all.Files = append(all.Files, r)
 	}
@@ -224,6 +229,9 @@ func (c *checked) print(e *tool.Env) {
 			e.Println()
 		}
 		printReport(e, r, c.AgentPorts[r.File])
+		if slices.Contains(c.StoreWorks, r.File) {
+			e.Println("\nRemote storage\n  ok  An object was written, read and deleted.")
+		}
 	}
 	if len(c.Together) > 0 {
 		e.Println("\nThe files together")

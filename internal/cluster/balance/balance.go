@@ -22,7 +22,13 @@ type Partition struct {
 	ID       kafka.TopicPartition
 	Replicas []kafka.BrokerID // the preferred leader first
 	Size     int64            // of one replica, in bytes
+	// Skipped is the part of Size that a new replica leaves in remote storage. It grows to Size
+	// later, so even disks are still planned by that.
+	Skipped int64
 }
+
+// Copied returns the bytes that a new replica copies.
+func (p *Partition) Copied() int64 { return p.Size - p.Skipped }
 
 // Move gives a partition new replicas, or the same ones in a new order.
 type Move struct {
@@ -155,8 +161,8 @@ func (p *partition) move(from, to *broker) {
 	if i == 0 {
 		from.leaders--
 	}
-	from.Free += p.Size
-	to.Free -= p.Size
+	from.Free += p.Copied()
+	to.Free -= p.Copied()
 	p.place(i, to)
 }
 
@@ -182,7 +188,7 @@ func (p *partition) inRack(b *broker) (n int) {
 // compareTargets orders brokers by how well they suit a new replica, the best one first. A broker
 // without a rack may stand beside any other, so a known rack wins a tie.
 func (p *partition) compareTargets(a, b *broker) int {
-	return cmp.Or(count(a.Free < p.Size)-count(b.Free < p.Size), p.inRack(a)-p.inRack(b),
+	return cmp.Or(count(a.Free < p.Copied())-count(b.Free < p.Copied()), p.inRack(a)-p.inRack(b),
 		count(a.Rack == "")-count(b.Rack == ""), len(a.replicas)-len(b.replicas),
 		a.topics[p.ID.Topic]-b.topics[p.ID.Topic], compareBytes(a, b))
 }

@@ -57,7 +57,7 @@ func (l *layout) spreadRacks() (changed bool) {
 
 // mayMove reports whether a replica can move without being spread worse over the racks.
 func (p *partition) mayMove(from, to *broker) bool {
-	return !p.pinned && p.lacks(to) && p.Size <= to.Free && (from.Rack == to.Rack || p.inRack(to) < p.inRack(from))
+	return !p.pinned && p.lacks(to) && p.Copied() <= to.Free && (from.Rack == to.Rack || p.inRack(to) < p.inRack(from))
 }
 
 // level calls improve for pairs of brokers, the fullest and the emptiest first, until it has failed

@@ -156,9 +156,18 @@ var safeguardRules = []struct {
 		}
 		k.after(70, unmoved, "can't ask broker 1")
 	}},
-	{"FreeSpace", mutant.Edit{planFile, `l.free[to] < p.Size:`, `false:`}, func(k *losing) {
+	{"FreeSpace", mutant.Edit{planFile, `l.free[to] < p.Copied():`, `false:`}, func(k *losing) {
 		k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) { r.Dirs[0].UsableBytes = 550 }
 		k.after(70, unmoved, "no other broker has free space")
+	}},
+	{"UploadedBytesNeedNoSpace", mutant.Edit{planFile, `Skipped: skipped`, `Skipped: 0`}, func(k *losing) {
+		k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) {
+			r.Dirs[0].UsableBytes = 550
+			for _, t := range r.Dirs[0].Topics {
+				extension.BytesToCopy.Set(&t.Partitions[0].UnknownTags, []byte(`{"bytes":100,"only":true}`))
+			}
+		}
+		k.after(70, moving, "")
 	}},
 	{"RunningMovesNeedSpace", mutant.Edit{planFile, `l.free[b] -= max(`, `_ = max(`}, func(k *losing) {
 		k.create("u", -1, -1, []int32{1})

@@ -59,9 +59,10 @@ func (l *layout) addPartitions(s *Survey) {
 		for id, p := range t.Partitions() {
 			key := kafka.TopicPartition{Topic: t.Name, Partition: id}
 			size, intact := s.of(p.Leader).intact[key]
+			skipped := min(s.of(p.Leader).skipped[key], size)
 			for _, b := range p.Adding {
 				if _, active := l.free[b]; active {
-					l.free[b] -= max(size-s.of(b).intact[key], 0)
+					l.free[b] -= max(size-skipped-s.of(b).intact[key], 0)
 				}
 			}
 			stays := true
@@ -75,7 +76,7 @@ func (l *layout) addPartitions(s *Survey) {
 				l.leave(key, "somebody else is moving it")
 			}
 			replicas := slices.DeleteFunc(slices.Clone(p.Replicas), func(b kafka.BrokerID) bool { return stays && b == l.lost || slices.Contains(p.Removing, b) })
-			l.partitions = append(l.partitions, balance.Partition{ID: key, Replicas: replicas, Size: size})
+			l.partitions = append(l.partitions, balance.Partition{ID: key, Replicas: replicas, Size: size, Skipped: skipped})
 		}
 	}
 }
@@ -109,7 +110,7 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 		if why := l.refusal(p, to); why != "" {
 			l.leave(p.ID, why)
 		} else if len(moves) < limit {
-			moves, l.free[to] = append(moves, m), l.free[to]-p.Size
+			moves, l.free[to] = append(moves, m), l.free[to]-p.Copied()
 		}
 	}
 	return moves
@@ -120,7 +121,7 @@ func (l *layout) refusal(p balance.Partition, brokers ...kafka.BrokerID) string 
 	why, after := "no other broker has free space for it. Add one", slices.Clone(p.Replicas)
 	for _, to := range brokers {
 		switch after[slices.Index(p.Replicas, l.lost)] = to; {
-		case slices.Contains(p.Replicas, to), l.free[to] <= 0, l.free[to] < p.Size:
+		case slices.Contains(p.Replicas, to), l.free[to] <= 0, l.free[to] < p.Copied():
 		case len(l.racks.Covered(nil, after)) < l.racksOf(p.Replicas):
 			why = "it would be in fewer racks. Add a broker with free space to that rack"
 			if l.image.Broker(l.lost) == nil {

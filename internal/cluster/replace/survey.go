@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -26,6 +27,7 @@ type report struct {
 	rolling bool
 	free    int64                          // bytes for new replicas; negative if it takes none
 	intact  map[kafka.TopicPartition]int64 // the sizes of its logs without damage
+	skipped map[kafka.TopicPartition]int64 // see balance.Partition
 }
 
 var errNoAnswer = errors.New("no answer")
@@ -54,7 +56,7 @@ func reportOf(resp *kmsg.DescribeLogDirsResponse, err error) *report {
 	if err = cmp.Or(err, kerr.ForCode(resp.ErrorCode)); err == nil && !extension.Safeguards.GetJSON(&resp.UnknownTags, &status) {
 		err = errors.New("it hasn't read the setting yet")
 	}
-	r := &report{err: err, rolling: status.Rolling, free: -1, intact: map[kafka.TopicPartition]int64{}}
+	r := &report{err: err, rolling: status.Rolling, free: -1, intact: map[kafka.TopicPartition]int64{}, skipped: map[kafka.TopicPartition]int64{}}
 	var free []int64
 	for _, d := range resp.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned && extension.FullDir.Get(&d.UnknownTags) == nil {
@@ -62,8 +64,12 @@ func reportOf(resp *kmsg.DescribeLogDirsResponse, err error) *report {
 		}
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
+				key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				if !p.IsFuture && extension.DamagedOffsets.Get(&p.UnknownTags) == nil {
-					r.intact[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+					r.intact[key] = p.Size
+				}
+				if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
+					r.skipped[key] = backlog.Skipped(p.Size)
 				}
 			}
 		}

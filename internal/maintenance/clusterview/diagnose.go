@@ -2,6 +2,7 @@ package clusterview
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net"
 	"slices"
@@ -35,6 +36,7 @@ type brokerProbe struct {
 	slowest      time.Duration                     // of its answers to requests that need no work
 	ends         [2]map[kafka.TopicPartition]int64 // two samples of its log end offsets
 	rates        map[string]int64                  // its replication throttles
+	tiers        map[kafka.TopicPartition]*Tier    // of the partitions that it leads
 }
 
 // answerTimeout limits the wait for a connection to a broker that doesn't answer. It is a guess.
@@ -57,8 +59,13 @@ func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 		p := &brokerProbe{}
 		x.probes[id] = p
 		wg.Go(func() { s.probeBroker(x, id, p) })
+		wg.Go(func() { p.tiers = s.probeTiers(x, id) })
 	}
 	wg.Wait()
+	x.Tiers = map[kafka.TopicPartition]*Tier{}
+	for _, p := range x.probes {
+		maps.Copy(x.Tiers, p.tiers)
+	}
 	return x, nil
 }
 

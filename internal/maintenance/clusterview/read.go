@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -204,7 +205,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	if err := client.CodeError(dirs.ErrorCode, nil); err != nil && !s.Lenient {
 		return NeedsACL("Describe", err)
 	}
-	r.Dirs, r.Sizes = dirs.Dirs, map[kafka.TopicPartition]int64{}
+	r.Dirs, r.Sizes, r.backlogs = dirs.Dirs, map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]balance.Backlog{}
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	var open, free int64
 	for _, d := range r.Dirs {
@@ -216,8 +217,12 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 		}
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
+				key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				if !p.IsFuture {
-					r.Sizes[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+					r.Sizes[key] = p.Size
+				}
+				if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
+					r.backlogs[key] = *backlog
 				}
 			}
 		}
@@ -235,6 +240,7 @@ func (s Reader) readConfigs(v *View) error {
 	const minISR = "min.insync.replicas"
 	v.Configs = map[string]map[string]string{}
 	byTopic := map[string]map[kafka.BrokerID]int{}
+	names := append([]string{minISR, client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
 	for id, r := range v.Reports {
 		if r.Metadata == nil || len(r.Metadata.Topics) == 0 {
 			continue
@@ -242,7 +248,7 @@ func (s Reader) readConfigs(v *View) error {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, t := range r.Metadata.Topics {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: text(t.Topic),
-				ConfigNames: []string{minISR, client.LeaderReplicas, client.FollowerReplicas}})
+				ConfigNames: names})
 		}
 		resp, err := s.AskOnce(r.Link, req)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -26,6 +27,8 @@ type View struct {
 	Quorum  *client.QuorumState
 	Ongoing map[kafka.TopicPartition]client.Reassignment
 	Configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
+	// Tiers has the tiered partitions whose leaders have answered. Only Diagnose sets it.
+	Tiers map[kafka.TopicPartition]*Tier
 	// Safeguards is the word of the broker that asks for the most racks.
 	Safeguards  safeguard.Status
 	LeaderRacks safeguard.LeaderRacks
@@ -48,6 +51,7 @@ type Report struct {
 	Sizes    map[kafka.TopicPartition]int64
 
 	safeguards safeguard.Status
+	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
 }
 
 // Partition returns the state of a partition, if it exists.
@@ -78,7 +82,7 @@ func (v *View) BytesLeft(moves ...safety.Move) (n int64) {
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
 		for _, id := range CopyTargets(p, move) {
-			n += max(p.Size-v.Size(p.ID, id), 0)
+			n += max(p.Size-p.Skipped-v.Size(p.ID, id), 0)
 		}
 	}
 	return n
@@ -134,6 +138,9 @@ func (v *View) merge() {
 		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Leader: kafka.BrokerID(n.Leader),
 			Replicas: ids(n.Replicas), ISR: ids(isr), Adding: ids(v.Ongoing[k].Adding), Removing: ids(v.Ongoing[k].Removing)}
 		p.Size = v.Size(p.ID, p.Leader)
+		if r := v.Reports[p.Leader]; r != nil {
+			p.Skipped = r.backlogs[k].Skipped(p.Size)
+		}
 		v.Partitions, v.Index[k] = append(v.Partitions, p), i
 	}
 	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.

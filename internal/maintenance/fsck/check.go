@@ -1,6 +1,7 @@
 package fsck
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -36,6 +38,8 @@ type Check struct {
 	// OnlyController indicates that this node is the only voter, according to
 	// controller.quorum.voters or to the checkpoint from the format command.
 	OnlyController bool
+	// Store, if set, is compared with the catalogue of tiered storage.
+	Store *aiven.Store
 
 	bytesRead atomic.Int64
 	parts     atomic.Int64 // partitions finished
@@ -59,7 +63,7 @@ func (c *Check) Progress() Progress {
 	return Progress{Partitions: c.parts.Load(), Total: c.total.Load(), Bytes: c.bytesRead.Load()}
 }
 
-// Run performs the check and returns an error only if a directory can't be listed.
+// Run performs the check and returns an error only if a directory or the store can't be listed.
 func (c *Check) Run() (*Report, error) {
 	for _, path := range c.Paths {
 		d, err := c.open(path)
@@ -78,11 +82,16 @@ func (c *Check) Run() (*Report, error) {
 		c.total.Add(int64(len(d.dirs)))
 	}
 	c.metadata()
+	catalog := c.readCatalog()
 	c.partitions()
 	c.cross()
+	remote, err := catalog.run(context.Background())
+	if err != nil {
+		return nil, err
+	}
 	start := c.rehearse()
 	r := c.report()
-	r.Highwater = start
+	r.Highwater, r.Remote = start, remote
 	return r, nil
 }
 
@@ -217,7 +226,7 @@ func (c *Check) partitions() {
 			scan := scanner{progress: func(n int64) { c.bytesRead.Add(n) }}
 			for p := range work {
 				p.scan = scan
-				p.policy = c.policyOf(p.dir.Partition.Topic)
+				p.policy, p.tiered = c.policyOf(p.dir.Partition.Topic), c.enabled(p.dir.Partition.Topic, "remote.storage.enable")
 				p.run()
 				scan = p.scan // keep its buffer for the next partition
 				p.scan, p.walk, p.segments = scanner{}, walkState{}, nil
@@ -234,6 +243,15 @@ func (c *Check) partitions() {
 	}
 	close(work)
 	wg.Wait()
+}
+
+// enabled reports whether the metadata sets a topic's config to true.
+func (c *Check) enabled(topic, key string) bool {
+	if c.image == nil {
+		return false
+	}
+	value, _ := c.image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+	return strings.EqualFold(strings.TrimSpace(value), "true")
 }
 
 // policyOf returns whether a topic is compacted, if the metadata or the configuration specify it.

@@ -121,6 +121,8 @@ func TestArchives(t *testing.T) {
 		{"single-4.4", "1", []string{"data"}, "offsets.jsonl", 3},
 		{"single-4.4-unclean", "1", []string{"data"}, "offsets.jsonl", 1},
 		{"jbod-4.4", "1", []string{"a", "b"}, "offsets.jsonl", 1},
+		{"tiered-local-4.4", "1", []string{"data"}, "offsets.jsonl", 2},
+		{"tiered-local-4.4", "2", []string{"data"}, "", 2},
 		{"cluster-4.4", "1", []string{"data"}, "", 0},
 		{"cluster-4.4", "2", []string{"data"}, "", 7},
 		{"cluster-4.4", "3", []string{"data"}, "", 1},

@@ -304,11 +304,10 @@ func (p *partition) finish() {
 	if p.kafkasEnd >= 0 && w.truncation == nil {
 		p.forecast.EndOffset = p.kafkasEnd
 	}
-	first := kafka.Offset(0)
-	if len(p.segments) > 0 {
-		first = p.segments[0].base
+	p.forecast.StartOffset = max(p.logStart, 0)
+	if len(p.segments) > 0 && !p.tiered {
+		p.forecast.StartOffset = max(p.segments[0].base, p.logStart)
 	}
-	p.forecast.StartOffset = max(first, p.logStart)
 	for _, o := range p.snapshots[min(w.snapshot, len(p.snapshots)):] {
 		if o > end {
 			p.findings.add(Note, p.snapshotName(o), "producer-snapshot", "removes it at startup.", "it is for offset %d, beyond the log's end %d", o, end)
@@ -347,7 +346,7 @@ func (p *partition) finishEpochs(end kafka.Offset) {
 	if len(p.epochs) > 0 && len(p.segments) > 0 && !p.meta {
 		// Retention truncates the history, too. The history can only contain older epochs if the
 		// process was killed between these two steps.
-		if start := max(p.segments[0].base, p.logStart); p.clean && p.epochs[0].Start < start {
+		if start := p.forecast.StartOffset; p.clean && p.epochs[0].Start < start {
 			p.findings.add(Warning, name, "leader-epochs", "removes the part of the history before the log's start.", "it begins at offset %d, but the log at %d. Unless retention has deleted the records in between, segments are missing", p.epochs[0].Start, start).at(-1, p.epochs[0].Start).
 				Highwater = "copies the missing records from another replica, if one has them."
 		}

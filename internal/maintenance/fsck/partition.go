@@ -47,6 +47,9 @@ type partition struct {
 	policy                                        cleanupPolicy
 	newestSnapshot                                kafka.Offset // metadata log: its end, or 0
 
+	// tiered is set if the log may start below its first segment.
+	tiered bool
+
 	// eachBatch, if set, is called for each batch that will be in the log after Kafka's next start.
 	eachBatch func(record.Batch)
 
@@ -384,6 +387,9 @@ func (p *partition) readEpochs() {
 		f := p.findings.add(Error, name, "leader-epochs", "does not start if a number can't be read. Any other fault takes the whole log directory offline, and the broker stops if it was the last one or has the metadata log. It does not detect entries that are merely out of order.", "%v", err)
 		f.Highwater = "rebuilds it from the batches."
 		f.WayOut = "remove this file and the clean-shutdown mark, " + logfile.CleanShutdownFile + ", while the broker is stopped. The next start writes a new one."
+		if p.tiered {
+			f.WayOut = "copy the file from a replica that was in sync. If Kafka rebuilds it from the local segments, it loses the remote records."
+		}
 	}
 }
 

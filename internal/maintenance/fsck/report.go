@@ -74,6 +74,10 @@ func (l *findings) add(severity Severity, file, check, kafka, format string, arg
 	return f
 }
 
+func (l *findings) has(s Severity) bool {
+	return slices.ContainsFunc(l.list, func(f *Finding) bool { return f.Severity == s })
+}
+
 // closed returns the list. If findings of one kind were omitted, the last one in the list mentions
 // their number.
 func (l *findings) closed() []*Finding {
@@ -152,7 +156,8 @@ type Report struct {
 	Warnings  int        `json:"warnings"`
 	Notes     int        `json:"notes"`
 	// Live indicates that a running broker may have modified files while they were read.
-	Live bool `json:"live,omitempty"`
+	Live   bool    `json:"live,omitempty"`
+	Remote *Remote `json:"remote,omitempty"`
 }
 
 func (r *Report) finish() {
@@ -232,6 +237,9 @@ func (r *Report) WriteText(w io.Writer, least Severity, verbose bool) {
 		}
 		fmt.Fprintf(w, "%s: %s; %d partitions, %d segments, %d batches, %d records, %d files, %d bytes\n",
 			d.Path, state, d.Partitions, d.Segments, d.Batches, d.Records, d.Files, d.Bytes)
+	}
+	if x := r.Remote; x != nil {
+		fmt.Fprintf(w, "remote storage: %s, %s, %d of them not judged\n", plural(x.Segments, "segment"), plural(x.Objects, "object"), x.Unjudged)
 	}
 	fmt.Fprintf(w, "%s, %s, %s\n", plural(r.Errors, "error"), plural(r.Warnings, "warning"), plural(r.Notes, "note"))
 }

@@ -47,6 +47,7 @@ type Partition struct {
 	Adding, Removing []kafka.BrokerID
 	MinISR           int   // the topic's min.insync.replicas, as its leader sees it
 	Size             int64 // of one replica in bytes; 0 if unknown
+	Skipped          int64 // the part of Size that a new replica leaves in remote storage
 	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
 	// ELR, each broker can have a default of its own.
 	NextMinISR int
@@ -89,7 +90,7 @@ func (c *Cluster) Layout() (open []balance.Broker, partitions []balance.Partitio
 		}
 	}
 	for _, p := range c.Partitions {
-		partitions = append(partitions, balance.Partition{ID: p.ID, Replicas: p.Target(), Size: p.Size})
+		partitions = append(partitions, balance.Partition{ID: p.ID, Replicas: p.Target(), Size: p.Size, Skipped: p.Skipped})
 	}
 	return open, partitions
 }

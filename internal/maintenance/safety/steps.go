@@ -90,7 +90,7 @@ func (t *trial) reassign(moves []Move) {
 			p := t.before.Partitions[i]
 			t.noteLostRack(p, m)
 			for _, id := range without(m.Replicas, p.Replicas) {
-				incoming[id] += p.Size
+				incoming[id] += p.Size - p.Skipped
 			}
 			p.Adding, p.Removing = without(m.Replicas, without(p.Replicas, p.Adding)), without(p.Replicas, m.Replicas)
 			p.Replicas = slices.Concat(m.Replicas, p.Removing)
@@ -101,7 +101,7 @@ func (t *trial) reassign(moves []Move) {
 	for _, p := range t.before.Partitions {
 		for _, id := range without(p.Adding, p.ISR) {
 			if incoming[id] > 0 {
-				incoming[id] += p.Size
+				incoming[id] += p.Size - p.Skipped
 			}
 		}
 	}

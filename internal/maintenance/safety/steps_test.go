@@ -53,6 +53,9 @@ func TestSteps(t *testing.T) {
 	c.Partitions[0].MinISR, c.Partitions[0].NextMinISR = 2, 0
 	c.Brokers[3].Free = new(int64(99))
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
+	c.Partitions[0].Size, c.Partitions[0].Skipped = 1000, 900
+	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
+	c.Partitions[0].Size, c.Partitions[0].Skipped = 100, 0
 	c.Brokers[3].Cordoned = true
 	f(move(1, 2, 4), "cordoned")
 	// With one replica, min.insync.replicas=2 has no effect, until a move adds a second one.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
 type topicPage struct {
@@ -32,8 +33,9 @@ type partitionDetail struct {
 	Start *int64 `json:"start"`
 	End   *int64 `json:"end"` // the high watermark
 	// Ends has the log end offset of each replica.
-	Ends []*int64 `json:"ends"`
-	Why  []string `json:"why"`
+	Ends []*int64          `json:"ends"`
+	Why  []string          `json:"why"`
+	Tier *clusterview.Tier `json:"tier,omitempty"`
 }
 
 // describeTopic adds the details to the partitions of one topic, and reads its configs.
@@ -70,7 +72,7 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 	}
 	starts, ends := l.offsets(keys, earliest), l.offsets(keys, latest)
 	for i, key := range keys {
-		detail := &partitionDetail{Epoch: epochs[key.Partition], Start: known(starts, key), End: known(ends, key), Why: d.why(key)}
+		detail := &partitionDetail{Epoch: epochs[key.Partition], Start: known(starts, key), End: known(ends, key), Why: d.why(key), Tier: d.Tiers[key]}
 		for _, id := range rows[i].Replicas {
 			detail.Ends = append(detail.Ends, known(logEnds, replica{key, int32(id)}))
 		}

@@ -55,19 +55,34 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
         }
       </Page>
       {topic && open === "min-isr" && <SetMinISR topic={topic} onClose={close} />}
-      {topic && open === "delete" && <DeleteTopic topic={topic} keeps={watched.data?.keepsDeleted ?? 0} onClose={close} />}
+      {topic && open === "delete" && (
+        <DeleteTopic
+          topic={topic}
+          tiered={!!watched.data?.partitions.some((p) => p.tier)}
+          keeps={watched.data?.keepsDeleted ?? 0}
+          onClose={close}
+        />
+      )}
       {typeof open === "object" && <Reassign partition={open} onClose={close} />}
     </>
   );
 }
 
+const tierColumns: Column<Partition>[] = [
+  numberColumn("First on disk", (p) => p.tier?.localStart, count),
+  numberColumn("Next upload", (p) => p.tier?.pending, count),
+];
+
 function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: Topic; move?: (p: Partition) => void }) {
+  const tiered = c.partitions.some((p) => p.tier);
+  const stalled = c.partitions.filter((p) => p.tier?.stalled);
   const columns: Column<Partition>[] = [
     numberColumn("Partition", (p) => p.partition, String),
     stateColumn,
     replicasColumn,
     numberColumn("Leader epoch", (p) => p.epoch, count),
     numberColumn("First offset", (p) => p.start, count),
+    ...(tiered ? tierColumns : []),
     { ...numberColumn("High watermark", (p) => p.end, count), width: 18 },
     numberColumn("Size", (p) => p.bytes, size),
   ];
@@ -105,6 +120,11 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
           The ACLs don't allow you to {c.topic.denied.join(" or ")} this topic's records. Clients with your identity are refused too.
         </p>
       )}
+      {stalled.length > 0 && (
+        <p class="notice warn">
+          Uploads to remote storage are behind, and did not advance: {firstFew(stalled.map((p) => `${p.topic}-${p.partition}`))}.
+        </p>
+      )}
       <div class="stats">
         <Stat label="Partitions" value={count(topic.partitions)} />
         <Stat
@@ -117,7 +137,7 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
           value={complete ? count(sum(c.partitions.map((p) => (p.end ?? 0) - (p.start ?? 0)))) : "–"}
           detail="records, markers and gaps"
         />
-        <Stat label="Size" value={size(topic.bytes)} detail="without copies" />
+        <Stat label="Size" value={size(topic.bytes)} detail={tiered ? "without copies and remote storage" : "without copies"} />
       </div>
       <Card title="Partitions">
         <Table label="Table of partitions" rows={c.partitions} columns={columns} empty="" />
@@ -190,7 +210,7 @@ function Reassign({ partition: p, onClose }: { partition: Partition; onClose: ()
     <Dialog title={`Reassign ${p.topic}-${p.partition}`} action={judged("Reassign", step, judgement)} onClose={onClose}>
       <Field
         label="Brokers"
-        hint={`Their ids, the preferred leader first. Each new one copies ${p.bytes > 0 ? size(p.bytes) : "the log"}, without a throttle.`}
+        hint={`Their ids, the preferred leader first. Each new one copies ${p.tier ? "at most " : ""}${p.bytes > 0 ? size(p.bytes) : "the log"}, without a throttle.`}
       >
         <input value={text} onInput={(e) => setText(e.currentTarget.value)} />
       </Field>
@@ -199,7 +219,7 @@ function Reassign({ partition: p, onClose }: { partition: Partition; onClose: ()
   );
 }
 
-function DeleteTopic({ topic, keeps, onClose }: { topic: Topic; keeps: number; onClose: () => void }) {
+function DeleteTopic({ topic, tiered, keeps, onClose }: { topic: Topic; tiered: boolean; keeps: number; onClose: () => void }) {
   const [typed, setTyped] = useState("");
   const run = () => change({ action: "delete-topic", topic: topic.name }).then(() => go("topics"));
   const kept = keeps > 0 && !["__consumer_offsets", "__transaction_state", "__share_group_state"].includes(topic.name);
@@ -219,8 +239,9 @@ function DeleteTopic({ topic, keeps, onClose }: { topic: Topic; keeps: number; o
       onClose={onClose}
     >
       <p class="notice bad">
-        This deletes {topic.bytes > 0 ? `${size(topic.bytes)} of` : "all"} records in {many(topic.partitions, "partition")}, on all
-        replicas. {kept ? `For ${duration(keeps)}, highwater undelete can bring it back, unless a disk fills up.` : "It can't be undone."}
+        This deletes {topic.bytes > 0 ? `${size(topic.bytes)} of` : "all"} records in {many(topic.partitions, "partition")}, on all replicas
+        {tiered && ", and all records in remote storage"}.{" "}
+        {kept ? `For ${duration(keeps)}, highwater undelete can bring it back, unless a disk fills up.` : "It can't be undone."}
       </p>
       <Field label="Type the topic's name">
         <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />

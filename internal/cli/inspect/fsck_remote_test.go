@@ -1,0 +1,41 @@
+package inspect
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/fixture"
+)
+
+func TestFsckRemote(t *testing.T) {
+	dir := fixture.Unpack(t, "tiered-aiven-4.3")
+	file := dir + "/1/server.properties"
+	f := func(change error, wantStatus int, wants ...string) {
+		t.Helper()
+		if change != nil {
+			t.Fatal(change)
+		}
+		status, out, errs := fsckTool("--config", file, "--remote")
+		for _, want := range wants {
+			if status != wantStatus || !strings.Contains(out+errs, want) {
+				t.Fatalf("status %d; want %d and %q in\n%s%s", status, wantStatus, want, out, errs)
+			}
+		}
+	}
+	properties := bytes.ReplaceAll(fixture.Archive(t, "tiered-aiven-4.3")["1/server.properties"], []byte("{DIR}"), []byte(dir))
+	f(os.WriteFile(file, properties, 0o644), 0, "0 errors, 0 warnings", "15 segments, 45 objects, 0 of them")
+	const stem = "kafka/modes-I7FUrR0cTKq6Fgx6xyJ8Ng/0/00000000000000000000-"
+	const listed, other = stem + "iNoqlrk8SfS0uGbOKvX0ow.log", stem + "AAAAAAAAAAAAAAAAAAAAAQ.log"
+	f(os.Rename(dir+"/remote/"+listed, dir+"/remote/"+other), 1, "1 error, 1 warning",
+		listed+": error: the object is missing, but the catalogue lists it for the offsets 0 to 54 of modes-0", other+": warning: the catalogue does not name")
+	f(os.WriteFile(dir+"/remote/kafka/notes", nil, 0o644), 1, "1 error, 1 warning", `"kafka/notes" is not an object of a segment`)
+	parts, err := filepath.Glob(dir + "/1/data/__remote_log_metadata-*")
+	for i := 0; i < len(parts) && err == nil; i++ {
+		err = os.RemoveAll(parts[i])
+	}
+	f(err, 1, "not whole: 0, 1, 2, 3, 4.", "45 of them not judged")
+	f(os.RemoveAll(dir+"/remote"), 2, "the store is not available")
+}

@@ -1,0 +1,130 @@
+package clusterview
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+// Tier says where the records of a tiered partition are.
+type Tier struct {
+	Start      int64 `json:"-"`
+	LocalStart int64 `json:"localStart"`
+	// Pending is the first offset that is not uploaded.
+	Pending int64 `json:"pending"`
+	Stalled bool  `json:"stalled"`
+}
+
+const (
+	catalogTopic = "__remote_log_metadata"
+
+	// The timestamps of ListOffsets. The one for the first pending offset has no answer for an idle
+	// partition, so Pending is derived.
+	earliest, earliestLocal, latestTiered = -2, -4, -5
+
+	// backlogSegments allows for the active segment, one being uploaded, and one that waits.
+	backlogSegments = 3
+)
+
+// tierKeys returns the topic configs that this file reads. It is empty without tiered storage.
+func (v *View) tierKeys() []string {
+	if _, ok := v.Index[kafka.TopicPartition{Topic: catalogTopic}]; !ok {
+		return nil
+	}
+	return []string{"remote.storage.enable", "remote.log.copy.disable", "remote.copy.lag.ms", "remote.copy.lag.bytes",
+		"segment.bytes", "retention.ms", "retention.bytes", "cleanup.policy"}
+}
+
+// probeTiers asks a broker about the tiered partitions that it leads, and watches those whose
+// uploads are behind.
+func (s Reader) probeTiers(x *Diagnosis, id kafka.BrokerID) map[kafka.TopicPartition]*Tier {
+	var led, behind []kafka.TopicPartition
+	r, tiers := x.Reports[id], map[kafka.TopicPartition]*Tier{}
+	for _, p := range x.Partitions {
+		if p.Leader == id && r.Metadata != nil && x.Configs[p.ID.Topic]["remote.storage.enable"] == "true" {
+			led = append(led, KeyOf(p.ID))
+		}
+	}
+	ask := func(keys []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]int64 {
+		return s.Offsets(r.Link, keys, client.DebuggingReplica, timestamp)
+	}
+	starts, locals, uploaded := ask(led, earliest), ask(led, earliestLocal), ask(led, latestTiered)
+	for _, key := range led {
+		start, ok1 := starts[key]
+		local, ok2 := locals[key]
+		if last, ok3 := uploaded[key]; ok1 && ok2 && ok3 {
+			tiers[key] = &Tier{Start: start, LocalStart: local, Pending: max(last+1, start)}
+			if x.behind(x.Partitions[x.Index[key]], tiers[key]) {
+				behind = append(behind, key)
+			}
+		}
+	}
+	if len(behind) > 0 && client.Sleep(s.Admin.Context, x.interval) == nil {
+		later := ask(behind, latestTiered)
+		for _, key := range behind {
+			last, ok := later[key]
+			tiers[key].Stalled = ok && last == uploaded[key]
+		}
+	}
+	return tiers
+}
+
+// behind reports whether more of a partition waits for its upload than its configs explain.
+func (v *View) behind(p safety.Partition, t *Tier) bool {
+	configs := v.Configs[p.ID.Topic]
+	number := func(key string) int64 {
+		n, _ := strconv.ParseInt(configs[key], 10, 64) // an older Kafka has no lags, which is like 0
+		return n
+	}
+	if configs["remote.log.copy.disable"] == "true" || number("remote.copy.lag.ms") != 0 && number("remote.copy.lag.bytes") != 0 {
+		return false
+	}
+	backlog, known := v.Reports[p.Leader].backlogs[KeyOf(p.ID)]
+	if !known && t.Pending <= t.LocalStart {
+		backlog.Bytes = p.Size
+	}
+	return backlog.Bytes > backlogSegments*number("segment.bytes")
+}
+
+// TierLines describes each tiered partition.
+func (v *View) TierLines() (lines []string) {
+	for _, key := range client.SortedPartitions(v.Tiers) {
+		t, uploaded := v.Tiers[key], "nothing is known to be uploaded"
+		if t.Pending > t.Start {
+			uploaded = fmt.Sprint("uploaded through ", t.Pending-1)
+		}
+		lines = append(lines, fmt.Sprintf("%v starts at offset %d, and on its leader's disk at %d; %s", key, t.Start, t.LocalStart, uploaded))
+	}
+	return lines
+}
+
+// TierNotices names stalled uploads, and settings with which the catalogue forgets segments.
+func (v *View) TierNotices() []Notice {
+	var all notices
+	var stalled, harmful []string
+	for _, key := range client.SortedPartitions(v.Tiers) {
+		if v.Tiers[key].Stalled {
+			stalled = append(stalled, key.String())
+		}
+	}
+	all.add(stalled, fmt.Sprintf("Uploads that are over %d segments behind, and did not advance", backlogSegments),
+		"The disks keep these records meanwhile. Test the store on the leader's machine with highwater config check --remote FILE. "+
+			"An open transaction, the quota for copying and an offline partition of "+catalogTopic+" also hold uploads back.")
+	configs := v.Configs[catalogTopic]
+	policy := configs["cleanup.policy"]
+	if strings.Contains(policy, "compact") {
+		harmful = append(harmful, "cleanup.policy="+policy)
+	}
+	for _, key := range []string{"retention.ms", "retention.bytes"} {
+		if n, err := strconv.ParseInt(configs[key], 10, 64); err == nil && n >= 0 && strings.Contains(policy, "delete") {
+			harmful = append(harmful, key+"="+configs[key])
+		}
+	}
+	all.add(harmful, "Settings with which "+catalogTopic+" can lose entries", "A remote segment without its entry can be neither read nor deleted. Keep all entries: "+
+		"kafka-configs.sh --bootstrap-server … --alter --topic "+catalogTopic+" --add-config cleanup.policy=delete,retention.ms=-1,retention.bytes=-1")
+	return all
+}

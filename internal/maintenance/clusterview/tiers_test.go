@@ -1,0 +1,68 @@
+package clusterview
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/cluster/balance"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+// tieredView has a-0 with 1000 bytes. Its leader reports the backlog, unless that is nil.
+func tieredView(backlog *balance.Backlog, topic, configs string) *View {
+	v, key := laggingView(), kafka.TopicPartition{Topic: "a"}
+	v.Reports[1].Sizes = map[kafka.TopicPartition]int64{key: 1000}
+	if backlog != nil {
+		v.Reports[1].backlogs = map[kafka.TopicPartition]balance.Backlog{key: *backlog}
+	}
+	v.merge()
+	v.Configs = map[string]map[string]string{topic: {}}
+	for pair := range strings.FieldsSeq(configs) {
+		key, value, _ := strings.Cut(pair, "=")
+		v.Configs[topic][key] = value
+	}
+	return v
+}
+
+func TestUploadsBehind(t *testing.T) {
+	f := func(backlog *balance.Backlog, pending int64, configs string, want bool) {
+		t.Helper()
+		v := tieredView(backlog, "a", "segment.bytes=100 remote.copy.lag.bytes=-1 "+configs)
+		if got := v.behind(v.Partitions[0], &Tier{LocalStart: 5, Pending: pending}); got != want {
+			t.Errorf("got %t", got)
+		}
+	}
+	f(&balance.Backlog{Bytes: 300}, 9, "", false)
+	f(&balance.Backlog{Bytes: 301}, 9, "", true)
+	f(nil, 9, "", false)
+	f(nil, 5, "", true)
+	f(nil, 5, "remote.log.copy.disable=true", false)
+	f(nil, 5, "remote.copy.lag.ms=-1", false)
+}
+
+func TestCatalogSettings(t *testing.T) {
+	for configs, want := range map[string]string{
+		"": "",
+		"cleanup.policy=delete retention.ms=-1 retention.bytes=-1": "",
+		"cleanup.policy=delete retention.ms=5 retention.bytes=0":   "retention.ms=5 retention.bytes=0",
+		"cleanup.policy=compact retention.ms=5":                    "cleanup.policy=compact",
+	} {
+		got := ""
+		for _, n := range tieredView(nil, catalogTopic, configs).TierNotices() {
+			got += strings.Join(n.Names, " ")
+		}
+		if got != want {
+			t.Errorf("%s: got %q", configs, got)
+		}
+	}
+}
+
+func TestMovesCountOnlyTheBacklog(t *testing.T) {
+	for only, want := range map[bool]int64{true: 70, false: 1000} {
+		v := tieredView(&balance.Backlog{Bytes: 70, Only: only}, "a", "")
+		if got := v.BytesLeft(safety.Move{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{1, 2, 4}}); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+	}
+}
