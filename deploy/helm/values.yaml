@@ -28,6 +28,16 @@ storage:
   size: 10Gi
   className: null # null means the default class
 
+tieredStorage:
+  # An existing S3 bucket. Topics with remote.storage.enable=true then keep old segments there.
+  # Neither it nor the prefix may change afterwards. More keys of the plug-in go into config.
+  bucket: ""
+  prefix: ""
+  region: ""
+  endpoint: "" # a URL, unless the bucket is on AWS
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, AWS's default chain applies.
+  secret: ""
+
 resources:
   requests: {cpu: 100m, memory: 256Mi}
 

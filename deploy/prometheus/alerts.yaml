@@ -207,3 +207,30 @@ groups:
           summary: "Logins keep failing on listener {{ $labels.listener }} of {{ $labels.instance }}."
           action: "The node's log has the client's address and the reason. Check its password or certificate."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/logins-failing.md
+
+      - alert: HighwaterUploadsStalled
+        expr: highwater_remote_copy_stalled_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads from {{ $labels.instance }} have stalled for {{ $value | humanizeDuration }}, so its disks are filling."
+          action: "Run highwater config check --remote on that node."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
+
+      - alert: HighwaterRemoteReadsFailing
+        expr: sum by (job, instance) (rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to read old records from remote storage."
+          action: "The node's log names the object and the reason."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
+
+      - alert: HighwaterRemoteCatalogDamaged
+        expr: increase(highwater_remote_catalog_bad_records_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has skipped records of __remote_log_metadata."
+          action: "Find out who writes to that topic, and run highwater fsck --remote."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md

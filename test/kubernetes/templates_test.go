@@ -40,6 +40,12 @@ func TestTemplates(t *testing.T) {
 	f("template a", "config.a=$(B)", true, "$$(B)")
 	f("template a", "extraVolumeMounts[0].name=more", true, "- name: more\n      containers:")
 
+	f("template a", `tieredStorage.bucket=old tieredStorage.region=r tieredStorage.secret=s3 config.rsm\.config\.chunk\.size=1024`, true,
+		`s3.bucket.name\":\"old\"`, `chunk.size\":1024`, `{"secretKeyRef":{"key":"AWS_SECRET_ACCESS_KEY","name":"s3"}}`)
+	f("template a", "tieredStorage=null", true, `\"config\":{}`)
+	f("template a", "tieredStorage.bucket=old", false, "needs tieredStorage.region")
+	f("template a", "tieredStorage.secret=s3", false, "need tieredStorage.bucket")
+
 	// Argo CD runs check before anything else exists.
 	f("template a -s templates/jobs.yaml", "", true, "serviceAccountName: a-highwater-check", "activeDeadlineSeconds: 600", "activeDeadlineSeconds: 4200",
 		"action: Ignore, onPodConditions: [{type: DisruptionTarget", "backoffLimit: 6")

@@ -21,14 +21,37 @@ highwater/cluster: {{ include "highwater.name" . }}
 {{- sub $n (mod (add1 $n) 2) -}}
 {{- end }}
 
+{{/* The properties for the values of tieredStorage, as YAML. */}}
+{{- define "highwater.tieredConfig" -}}
+remote.log.storage.system.enable: "true"
+remote.log.storage.manager.class.name: io.aiven.kafka.tieredstorage.RemoteStorageManager
+remote.log.metadata.manager.listener.name: INTERNAL
+rsm.config.chunk.size: "4194304"
+rsm.config.key.prefix: {{ default "" .prefix | quote }}
+rsm.config.storage.backend.class: io.aiven.kafka.tieredstorage.storage.s3.S3Storage
+rsm.config.storage.s3.bucket.name: {{ quote .bucket }}
+rsm.config.storage.s3.region: {{ required "tieredStorage.bucket needs tieredStorage.region; use us-east-1 if the server has none" .region | quote }}
+{{- with .endpoint }}
+rsm.config.storage.s3.endpoint.url: {{ quote . }}
+{{- end }}
+{{- if .secret }}
+rsm.config.storage.aws.credentials.provider.class: software.amazon.awssdk.auth.credentials.EnvironmentVariableCredentialsProvider
+{{- end }}
+{{- end }}
+
 {{/* The type release of internal/cli/kubernetes, as the value of a variable. */}}
 {{- define "highwater.release" -}}
 {{- $v := .Values -}}
+{{- $config := $v.config -}}
+{{- if ($v.tieredStorage).bucket -}}
+{{- $config = include "highwater.tieredConfig" $v.tieredStorage | fromYaml -}}
+{{- range $key, $value := $v.config }}{{ $_ := set $config $key $value }}{{ end -}}
+{{- end -}}
 {{- dict "cluster" (include "highwater.name" .) "namespace" .Release.Namespace "domain" $v.clusterDomain
       "separate" $v.controllers.separate "voters" (include "highwater.voters" . | int) "replicas" (min 3 $v.nodes)
       "tls" (ne $v.tls.secret "") "clientAuth" $v.tls.clientAuth "admin" (ternary $v.sasl.admin "" (ne $v.sasl.secret ""))
       "rackLabel" (ternary $v.racks.label "" $v.racks.enabled) "externalType" $v.external.type "externalHost" $v.external.host
-      "config" $v.config | toJson | replace "$" "$$" | quote -}}
+      "config" $config | toJson | replace "$" "$$" | quote -}}
 {{- end }}
 
 {{- define "highwater.container" -}}

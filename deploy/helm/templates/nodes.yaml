@@ -30,8 +30,8 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: highwater
         {{- /* A pod reads its secrets once. With this, the next upgrade restarts it for a change. */}}
-        {{- range $kind := list "tls" "sasl" }}
-        {{- with (get $v $kind).secret }}
+        {{- range $kind := list "tls" "sasl" "tieredStorage" }}
+        {{- with (default dict (get $v $kind)).secret }}
         highwater/{{ $kind }}-version: {{ lookup "v1" "Secret" $.Release.Namespace . | dig "metadata" "resourceVersion" "" | quote }}
         {{- end }}
         {{- end }}
@@ -78,7 +78,13 @@ spec:
           {{- include "highwater.container" $top | nindent 10 }}
           command: [/opt/kafka/bin/highwater, server-start, /etc/highwater/server.properties]
           resources: {{ toJson $v.resources }}
-          {{- with $v.extraEnv }}
+          {{- $env := default list $v.extraEnv }}
+          {{- if and ($v.tieredStorage).secret (eq $set.role "broker") }}
+          {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+          {{- $env = append $env (dict "name" $key "valueFrom" (dict "secretKeyRef" (dict "name" $v.tieredStorage.secret "key" $key))) }}
+          {{- end }}
+          {{- end }}
+          {{- with $env }}
           env: {{ toJson . }}
           {{- end }}
           ports:

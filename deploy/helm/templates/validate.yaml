@@ -25,3 +25,6 @@
 {{- if and (eq $v.external.type "LoadBalancer") $v.external.host (not (contains "{id}" $v.external.host)) (gt (int $v.nodes) 1) }}
 {{- fail "each broker has a load balancer of its own, so external.host must contain {id}" }}
 {{- end }}
+{{- if and (default dict $v.tieredStorage | values | compact) (not ($v.tieredStorage).bucket) }}
+{{- fail "the values of tieredStorage need tieredStorage.bucket" }}
+{{- end }}

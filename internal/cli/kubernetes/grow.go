@@ -9,7 +9,6 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/balance"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -51,7 +50,7 @@ func (f *finisher) addReplicas(v *view, grownFrom int) error {
 		return progress(v.conn.Cordon(cordoned, false))
 	}
 	internal, others := map[string]int{}, f.number("default.replication.factor")
-	for _, t := range config.InternalTopics {
+	for _, t := range internalTopics {
 		internal[t.Name] = f.number(t.ReplicationFactorKey)
 	}
 	moves := moreReplicas(v.Cluster, func(p safety.Partition) int {
@@ -123,7 +122,7 @@ func moreReplicas(c *safety.Cluster, wanted func(safety.Partition) int) (moves [
 // setMinISR applies the settings that a node's file only determines when the cluster or the topic
 // is created. It leaves a default alone that an operator has set since the value last changed.
 func (f *finisher) setMinISR(v *view, s state) error {
-	for _, t := range config.InternalTopics {
+	for _, t := range internalTopics {
 		n := f.number(t.MinISRKey)
 		if n > 0 && slices.ContainsFunc(v.Partitions, func(p safety.Partition) bool {
 			return p.ID.Topic == t.Name && (p.MinISR < n || p.MinISR > max(n, f.goal.Nodes))

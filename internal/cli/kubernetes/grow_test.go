@@ -35,6 +35,15 @@ func TestGrowth(t *testing.T) {
 	w.job("finish", "", "")
 }
 
+func TestCatalogHasTheClustersReplicas(t *testing.T) {
+	for enabled, want := range map[any]string{true: "21", "true": "21", nil: ""} {
+		p := (&release{Replicas: 2, Config: map[string]any{"remote.log.storage.system.enable": enabled}}).settings()
+		if got := p[catalog.ReplicationFactorKey] + p[catalog.MinISRKey]; got != want {
+			t.Errorf("%v: got %q, want %q", enabled, got, want)
+		}
+	}
+}
+
 func TestMoreReplicas(t *testing.T) {
 	var c safety.Cluster
 	for i, rack := range []string{"a", "a", "b", "b", "c"} {

@@ -161,12 +161,21 @@ func (r *release) protocol() string {
 	return protocol
 }
 
+// catalog is the topic of tiered storage. It grows with the cluster, like the internal ones.
+var catalog = config.InternalTopic{Name: "__remote_log_metadata",
+	ReplicationFactorKey: "rlmm.config.remote.log.metadata.topic.replication.factor", MinISRKey: "rlmm.config.remote.log.metadata.topic.min.isr"}
+
+var internalTopics = append([]config.InternalTopic{catalog}, config.InternalTopics...)
+
 // settings returns the user's config, and defaults that suit the number of nodes.
 func (r *release) settings() map[string]string {
 	replicas, minISR := strconv.Itoa(r.Replicas), strconv.Itoa(max(r.Replicas-1, 1))
 	p := map[string]string{"default.replication.factor": replicas, minISRKey: minISR}
 	for key, n := range config.InternalReplication(replicas, minISR) {
 		p[key] = n
+	}
+	if strings.EqualFold(fmt.Sprint(r.Config["remote.log.storage.system.enable"]), "true") {
+		p[catalog.ReplicationFactorKey], p[catalog.MinISRKey] = replicas, minISR
 	}
 	for key, value := range r.Config {
 		p[key] = fmt.Sprint(value)
