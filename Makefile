@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth undelete containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth undelete tiered containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -25,6 +25,7 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -mirror
+	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -tiered
 
 record: ## asks the real Kafka again for the answers that test/compat expects
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
@@ -109,6 +110,10 @@ sites: ## loses a site, in the simulator and 40 times under load; half an hour
 undelete: ## deletes and restores topics: the model, its mutants, and 50 topics that Kafka then serves
 	$(long) ./internal/sim/keptsim -seeds 5000 -mutants 2000
 	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
+
+tiered: ## tiered storage: next to Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
+	$(long) ./test/tiered
+	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [suites, stress, seeds, mutants, chaos, history, faults, rot, failover, calm, mixed, mirror, migration, guides, extremes, security, oauth, undelete, containers, kubernetes, counters, rule-files, fuzz, vulnerabilities]
+        campaign: [suites, stress, seeds, mutants, chaos, history, faults, rot, failover, calm, mixed, mirror, migration, guides, extremes, security, oauth, undelete, tiered, containers, kubernetes, counters, rule-files, fuzz, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -27,7 +27,6 @@ jobs:
         with:
           go-version: 1.26.x # go.mod names the first release, without its patches
           check-latest: true
-      - if: matrix.campaign == 'kubernetes'
-        uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v2
       - run: make setup
       - run: sudo --preserve-env=HOME env "PATH=$PATH" make ${{ matrix.campaign }}

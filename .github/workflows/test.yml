@@ -31,6 +31,7 @@ jobs:
         with:
           go-version: 1.26.x # go.mod names the first release, without its patches
           check-latest: true
+      - uses: mamba-org/setup-micromamba@v2
       - run: make setup
       - if: matrix.tier != 'system'
         run: make ${{ matrix.tier }}

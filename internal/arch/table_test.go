@@ -196,6 +196,7 @@ var packages = []row{
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
 	{"test/migration", tool, "test/peer"},
+	{"test/tiered", tool, "test/peer internal/testkit/fixture"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},

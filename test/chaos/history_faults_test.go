@@ -41,8 +41,12 @@ func TestHistory(t *testing.T) {
 	for _, name := range groups {
 		topics = append(topics, "out-"+name)
 	}
+	configs := []string{"segment.bytes=1048576"}
+	if s.store != nil {
+		configs = tieredTopics
+	}
 	for _, name := range topics {
-		createReplicated(t, s.Nodes[0].Addr(), name, partitions, 3, "segment.bytes=1048576")
+		createReplicated(t, s.Nodes[0].Addr(), name, partitions, 3, configs...)
 	}
 	s.topics = topics
 	s.await(3)
@@ -68,6 +72,7 @@ func TestHistory(t *testing.T) {
 		s.awaitCommitted("copy-"+name, map[int32]int64{0: 1})
 	}
 	planned, happened := schedule(s.rng), map[string]int{}
+	healStore := s.troubleStore()
 	for _, f := range planned {
 		begin := time.Now()
 		what := f.happen(s)
@@ -76,6 +81,7 @@ func TestHistory(t *testing.T) {
 		pause(time.Duration(s.rng.IntN(2000)) * time.Millisecond)
 		s.committed("copy-" + groups[s.rng.IntN(len(groups))])
 	}
+	healStore()
 	s.await(3) // a disk that was slow or full must prove itself first
 
 	s.stop("write", "transact")
@@ -114,7 +120,11 @@ func TestHistory(t *testing.T) {
 		t.Logf("%4d %s", happened[k.name], k.name)
 	}
 	s.Stop()
-	s.compare()
+	if s.store != nil {
+		s.checkStore() // the local logs begin at different offsets
+	} else {
+		s.compare()
+	}
 }
 
 // coordinator returns the node that coordinates a random group or transactional ID.

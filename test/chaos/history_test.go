@@ -72,7 +72,8 @@ type scene struct {
 	admin   *kadm.Client
 	direct  *kgo.Client // the client of admin, for requests to one node
 	clients map[string]*process
-	started int // numbers the client processes
+	started int      // numbers the client processes
+	store   *peer.S3 // nil without -tiered
 
 	mu         sync.Mutex // guards the fields below
 	recording  history.Recording
@@ -87,7 +88,12 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	if peer.Software(*brokerFlag) == peer.Highwater {
 		properties = slices.Concat(properties, shortSessions, historySessions)
 	}
-	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}}
+	var store *peer.S3
+	if *tieredHistory {
+		store = startStore(t)
+		properties = append(properties, store.Properties(3)...)
+	}
+	s := &scene{store: store, cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}}
 	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.Addrs()...))...)
 	if err != nil {
 		t.Fatal(err)

@@ -105,13 +105,13 @@ func TestAlerts(t *testing.T) {
 	disk := t.TempDir()
 	run(t, exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", diskBytes), "tmpfs", disk))
 	t.Cleanup(func() { run(t, exec.Command("umount", "--lazy", disk)) })
-	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: disk, Properties: []string{
+	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: disk, Properties: append(peer.TieredInDir(t.TempDir(), 3),
 		"replica.fetch.max.bytes=1", "group.initial.rebalance.delay.ms=0", "highwater.log.dir.reserve.bytes=1048576",
-	}}, "")
+	)}, "")
 	p, cl := startPrometheus(t, c.http), c.client()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
-	c.create(cl, "orders", []int32{1, 2})
+	c.create(cl, "orders", []int32{1, 2}, "remote.storage.enable=true")
 	c.create(cl, "throttled", []int32{1, 2, 3}, "leader.replication.throttled.replicas=*")
 	startLoad(c)
 	transactional := c.client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))

@@ -30,6 +30,7 @@ type options struct {
 	noNode bool // omits Highwater, to test the benchmark itself
 	nodes  int
 	mirror bool
+	tiered bool
 	apps   bool
 	steady bool
 	rate   int
@@ -52,6 +53,7 @@ func main() {
 	flag.BoolVar(&o.noNode, "no-highwater", false, "measure the null broker (and Kafka) alone")
 	flag.IntVar(&o.nodes, "nodes", 1, "3: clusters of three nodes, with acks=all")
 	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
+	flag.BoolVar(&o.tiered, "tiered", false, "measure tiered storage in a directory instead; -only old or -only move chooses a part")
 	flag.BoolVar(&o.apps, "apps", false, "run applications' loads with real clients on three nodes instead")
 	flag.BoolVar(&o.steady, "steady", false, "measure the latency in rounds of a minute instead, and find the highest rate with a p99 below 100 ms")
 	flag.IntVar(&o.rate, "rate", 15, "with -steady: the MB/s of the loads steady, wide and upkeep")
@@ -123,6 +125,9 @@ func run(o options, out io.Writer) (*report, error) {
 	}
 	if o.mirror {
 		return mirrors(&o, out)
+	}
+	if o.tiered {
+		return tiers(&o, out)
 	}
 	if o.steady {
 		return steady(&o, out)

@@ -58,6 +58,12 @@ var goals = map[string]goal{
 	failRow(killedActive, "worst"):  {own: 2000},
 	failRow(killedTopics, "median"): {own: 1000},
 
+	oldCPURow:     {share: 0.5},
+	pacedRow:      {own: 10},
+	unpacedRow:    {own: 10},
+	oldMemoryRow:  {own: 256},
+	tieredMoveRow: {own: 0.1},
+
 	perCPURow + ", 100 B":              {times: 3},
 	perCPURow + ", 1 KB":               {times: 3},
 	perCPURow + ", 1 KB lz4":           {times: 3},
@@ -70,6 +76,7 @@ var goals = map[string]goal{
 
 // units maps prefixes of row names to units. The first match counts.
 var units = [][2]string{
+	{oldCPURow, "CPU-s/GB"}, {oldRateRow, "GB/s"}, {aloneRow, "ms"}, {pacedRow, "%"}, {unpacedRow, "%"}, {oldMemoryRow, "MB"},
 	{commitRow, "µs CPU"}, {txnRow, "s"}, {txnCostRow, "µs CPU"}, {"join", "s"}, {"CPU: join", "CPU-s"}, {loadOffsetsRow, "s"}, {groupMemoryRow, "MB"},
 	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"}, {"copy", "s"}, {"reassign", "s"},
 	{"create", "s"}, {"idle", "% of a core, MB"}, {"clean", "s"}, {compactRow, "CPU-s/GB"}, {compactWall, "s/GB"}, {"memory", "MB"}, {"descriptors", ""}, {uncleanRow, ""}, {"start", "s"}, {"reading", "s"},
