@@ -68,6 +68,7 @@ type fetchCall struct {
 	absent []absentPartition // last in the response, unknown IDs first, as in Kafka
 
 	throttled throttledReads
+	remote    remoteReads
 	wakeups   replica.Wakeups
 }
 
@@ -133,6 +134,9 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	// There is no notification when a follower becomes the preferred replica.
 	quiet := c.near == nil
 	n := c.look(r, r.Received, quiet)
+	if c.awaitsRemote() {
+		return c.waitRemote(r.Received.Add(b.Config().RemoteFetchMaxWait()), quiet)
+	}
 	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent {
 		c.respond(r)
 		return nil
@@ -168,7 +172,7 @@ func (b *Broker) nearby(rack, listener string) func(kafka.BrokerID) bool {
 func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 	c.resp.Reset()
 	c.size, c.urgent, c.open, c.seen, c.absent = 0, false, c.open[:0], c.seen[:0], c.absent[:0]
-	c.throttled = throttledReads{}
+	c.throttled, c.remote = throttledReads{}, remoteReads{}
 	left, minOne := c.maxSize, true
 	valid := c.session.Each(func(p *SessionPartition) {
 		n++
@@ -246,12 +250,20 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	err = rep.Read(now, c.reader, replica.ReadRequest{
 		Offset: p.FetchOffset, MaxBytes: min(int(p.MaxBytes), left), MinOneBatch: minOne, LeaderEpoch: epoch,
-		LastFetchedEpoch: p.LastFetchedEpoch, LogStart: p.LogStartOffset,
+		LastFetchedEpoch: p.LastFetchedEpoch, LogStart: p.LogStartOffset, Download: c.download(p),
 	}, &out)
+	if w, ok := err.(*replica.Wait); ok {
+		c.remote.waits, c.remote.bytes = append(c.remote.waits, w), c.remote.bytes+c.download(p)
+		out.Records.FirstEntryIncomplete, err = true, nil // the next fetch must come back to it
+	} else if out.Records.Remote() {
+		c.remote.bytes, c.urgent = c.remote.bytes+out.Records.Len(), true
+	}
 	if err != nil {
 		countFailedRead(rep, err)
 		if c.fail(p, q, err); out.DamageEnd > 0 {
 			q.LastStableOffset = out.DamageEnd // see docs/internals/protocol-additions.md
+		} else if q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code {
+			q.HighWatermark, q.LogStartOffset = out.HighWatermark, out.LogStart
 		}
 		return 0, false
 	}

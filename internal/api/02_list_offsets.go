@@ -4,6 +4,8 @@ package api
 // 405 and 1005 tiered, 1023).
 
 import (
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -45,6 +47,7 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 		}
 	}
 	resp := kmsg.NewPtrListOffsetsResponse()
+	var queries []offsetQuery
 	at := make(map[string]int, len(req.Topics)) // a topic listed twice is answered once
 	for _, t := range req.Topics {
 		i, ok := at[t.Topic]
@@ -70,17 +73,49 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 			case seen[tp] > 1:
 				err, seen[tp] = kerr.InvalidRequest, 0
 			default:
-				err = b.listOffset(r.Version, reader, t.Topic, &p, &rp)
-			}
-			if err == kerr.OffsetNotAvailable && r.Version < 5 {
-				err = kerr.LeaderNotAvailable
+				queries = append(queries, offsetQuery{p, i, len(rt.Partitions)})
 			}
 			rp.ErrorCode = kerr.Code(err)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 	}
-	respond(r, resp)
-	return nil
+	return b.listOffsets(r, &req, reader, queries, resp, false)
+}
+
+// offsetQuery is a partition of a request, and its place in the response.
+type offsetQuery struct {
+	kmsg.ListOffsetsRequestTopicPartition
+	topic, index int
+}
+
+// listOffsets answers queries. It repeats those that wait for remote storage.
+func (b *Broker) listOffsets(r *rpc.Request, req *kmsg.ListOffsetsRequest, reader replica.Reader, queries []offsetQuery, resp *kmsg.ListOffsetsResponse, expired bool) *rpc.Pending {
+	var waits []*replica.Wait
+	again := queries[:0]
+	for _, q := range queries {
+		t := &resp.Topics[q.topic]
+		err := b.listOffset(r.Version, reader, t.Topic, &q.ListOffsetsRequestTopicPartition, &t.Partitions[q.index])
+		if w, ok := err.(*replica.Wait); ok {
+			waits, again, err = append(waits, w), append(again, q), kerr.RequestTimedOut
+		} else if err == kerr.OffsetNotAvailable && r.Version < 5 {
+			err = kerr.LeaderNotAvailable
+		}
+		t.Partitions[q.index].ErrorCode = kerr.Code(err)
+	}
+	if expired {
+		b.RemoteTimeouts.ListOffsets.Add(int64(len(waits)))
+	}
+	if expired || len(waits) == 0 {
+		respond(r, resp)
+		return nil
+	}
+	timeout := b.Config().RemoteListOffsetsRequestTimeout()
+	if r.Version >= 10 && req.TimeoutMillis > 0 {
+		timeout = time.Duration(req.TimeoutMillis) * time.Millisecond
+	}
+	return afterRemote(waits, r.Received.Add(timeout), func(r *rpc.Request, expired bool) *rpc.Pending {
+		return b.listOffsets(r, req, reader, again, resp, expired)
+	})
 }
 
 func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, p *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition) error {

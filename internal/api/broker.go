@@ -56,6 +56,8 @@ type Broker struct {
 	// OutOfFiles reports whether more log files are in use than the logs may keep open. It may be
 	// nil.
 	OutOfFiles func() bool
+	// RemoteTimeouts may be nil without tiered storage.
+	RemoteTimeouts *RemoteTimeouts
 
 	// Random returns a random number from 0 to n-1. It may be called from any goroutine.
 	Random func(n int) int

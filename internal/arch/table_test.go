@@ -69,6 +69,7 @@ var packages = []row{
 	{"internal/partition/logmove", deterministic, "internal/partition/storage"},
 	{"internal/partition/replication", pure, "internal/schema"},
 	{"internal/partition/repair", pure, "internal/schema"},
+	{"internal/partition/tiered", pure, "internal/schema"},
 	{"internal/quorum/raft", pure, "internal/schema"},
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/cluster/lifecycle", pure, "internal/schema"},
@@ -96,6 +97,7 @@ var packages = []row{
 	{"internal/mirror", pure, ""},
 	{"internal/partition/wire", deterministic, "internal/partition/storage internal/transport/rpc"},
 	{"internal/partition/replica", deterministic, "internal/metadata/kept internal/partition/logmove internal/partition/replication internal/partition/repair internal/metadata/safeguard internal/quota"},
+	{"internal/partition/remote", deterministic, "internal/partition/tiered internal/partition/replica internal/transport/meter"},
 	{"internal/partition/restore", deterministic, "internal/partition/storage internal/partition/siphash"},
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
@@ -103,6 +105,7 @@ var packages = []row{
 	{"internal/api", deterministic, "internal/transport/telemetry internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
 
 	{"internal/partition/storageloop", live, "internal/partition/compaction internal/partition/scrub"},
+	{"internal/partition/tieredloop", live, "internal/partition/remote"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
 	{"internal/quorum/raftloop", live, "internal/quorum/raft internal/partition/storage internal/transport/peer"},
 	{"internal/cluster/controllerloop", live, "internal/cluster/controller internal/cluster/migration internal/transport/meter"},
@@ -125,13 +128,13 @@ var packages = []row{
 	{"internal/observe/cruisecontrol", live, "internal/client/clientconf internal/partition/replica internal/transport/meter"},
 	{"internal/observe/otlp", live, ""},
 	{"internal/node/container", live, "internal/config"},
-	{"internal/observe/monitor", live, "internal/api internal/observe/cruisecontrol internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
+	{"internal/observe/monitor", live, "internal/partition/remote internal/api internal/observe/cruisecontrol internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
-	{"internal/node", live, "internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
@@ -154,6 +157,7 @@ var packages = []row{
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest"},
+	{"internal/sim/tiersim", tool, "internal/sim internal/partition/remote"},
 	{"internal/sim/keptsim", tool, "internal/sim"},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 

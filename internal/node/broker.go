@@ -36,6 +36,7 @@ type brokerSide struct {
 	creation     autoCreation
 	readback     readback
 	redirect     redirect
+	tiers        tiers
 
 	found logdirs.Start // until the logs are recovered
 
@@ -65,6 +66,9 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	if err := n.refuseTiered(n.Image()); err != nil {
 		return err
 	}
+	if err := b.tiers.create(n); err != nil {
+		return err
+	}
 	n.betweenImages(n.createWorkers)
 	image := n.Image()
 	b.found.RecoverShortLogs(image, n.id, n.log.Warn)
@@ -83,7 +87,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	b.mover.Start()
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
-		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate,
+		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
 		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint,
 	})
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
@@ -111,6 +115,7 @@ func (n *Node) createWorkers() {
 		Following: func(r *replica.Replica) {
 			b.fetchers.Update(r)
 			b.coordinators.update(r)
+			b.tiers.update(r)
 		},
 		Failed:   n.replicaFailed,
 		Assigned: b.uplink.Assign,
@@ -133,6 +138,7 @@ func (n *Node) createWorkers() {
 		AwaitsReports:  controller.AwaitsReports,
 		HoldsDeletions: controller.HoldsDeletions,
 		Unique:         randomBytes,
+		Remote:         b.tiers.remote(),
 		Count:          n.monitor.Enabled(),
 	})
 	b.mover = n.newMover()
@@ -178,6 +184,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 			return epoch
 		},
 		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
+		SkipUploaded:   func() bool { return n.Config().FollowerFetchLastTieredOffsetEnable() },
 		Fetchers:       c.NumReplicaFetchers(),
 		MaxWait:        c.ReplicaFetchWaitMax(),
 		MinBytes:       int32(c.ReplicaFetchMinBytes()),
@@ -191,6 +198,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 func (n *Node) stopLogs(context.Context) error {
 	b := n.broker
 	n.offline.revivals.stop()
+	b.tiers.stop()
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()
@@ -226,6 +234,7 @@ func (n *Node) serveClients(ctx context.Context) error {
 		return err
 	}
 	n.authorizer.caughtUp.Store(true) // otherwise the controller would not have unfenced this broker
+	defer n.broker.tiers.start()
 	return n.serveListeners(ctx)
 }
 
@@ -268,6 +277,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Revive:               n.offline.revive,
 		Quotas:               n.quotas,
 		OutOfFiles:           n.dirs.outOfFiles,
+		RemoteTimeouts:       &b.tiers.timeouts,
 		Random:               mathrand.IntN,
 		Sessions:             api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), newRand()),
 		Limits: api.Limits{

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
+	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/server"
@@ -38,6 +39,8 @@ type Options struct {
 	Dial peer.Dial
 	// Getenv, if not nil, looks up the variables that name agents, such as KAFKA_OPTS.
 	Getenv func(string) string
+	// RemoteStore, if not nil, takes the place of the store that Config names.
+	RemoteStore tiered.Store
 }
 
 // FilesOf returns how many file descriptors the logs should keep open in a process limited to limit
@@ -137,7 +140,7 @@ func (n *Node) steps() []step {
 // Start starts a node and returns once it is serving. If a step fails, Start undoes the earlier
 // steps and returns the error.
 func Start(ctx context.Context, o Options) (*Node, error) {
-	if found := validate(o.Config, o.FS); len(found) > 0 {
+	if found := validate(o.Config, o.FS, o.RemoteStore); len(found) > 0 {
 		return nil, found[0].err
 	}
 	if o.Loggers == nil {

@@ -36,6 +36,7 @@ const (
 	forDeadLetters                 // records for the dead letter queues of share groups
 	forMigration                   // the controller's requests to brokers in ZooKeeper mode
 	forScrub                       // good copies of damaged records
+	forCatalog                     // records of __remote_log_metadata
 	purposes
 )
 
@@ -82,7 +83,7 @@ func newPeers(n *shared, s *security, dial peer.Dial, answered func(raft.Node, t
 			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub, forCatalog:
 			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))

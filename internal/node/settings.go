@@ -55,6 +55,7 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 			log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
 		}
 	}
+	configureTier(&log, &t, image, topic)
 	if t.LogAppendTime {
 		log.TimestampType = record.LogAppendTime
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/otlp"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/security/sasl"
@@ -50,7 +51,7 @@ type validation struct {
 //
 // The start and `config check` both call it, so a new check of a setting belongs here. A later step
 // of the start may only fail because of the data, the ports or other machines.
-func validate(c *config.Broker, disk vfs.FS) []refusal {
+func validate(c *config.Broker, disk vfs.FS, store tiered.Store) []refusal {
 	v := &validation{c: c, disk: disk}
 	for _, r := range c.Refusals() {
 		v.add(r.Key, &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: r})
@@ -68,6 +69,8 @@ func validate(c *config.Broker, disk vfs.FS) []refusal {
 		v.checkNesting()
 		_, err := otlp.EndpointOf(c)
 		v.add("", err)
+		_, key, err := tierOptions(c, store)
+		v.add(key, err)
 	}
 	if c.Migrates() {
 		_, _, err := migrationSettings(c)
@@ -384,7 +387,7 @@ func readHTTPStores(h *config.HTTP) (*tlsconf.Settings, error) {
 func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	c := r.Broker()
 	here, elsewhere := whoseMachine(disk, c)
-	v := &validation{c: c, disk: disk, found: validate(c, disk)}
+	v := &validation{c: c, disk: disk, found: validate(c, disk, nil)}
 	k := &securityCheck{c: c, elsewhere: elsewhere}
 	if r.RolesValid() {
 		r.Add(v.inspectDirs(elsewhere)...)
@@ -438,4 +441,35 @@ func findingOf(not refusal) (f config.Finding, cause string) {
 		f.Key, f.Fix = e.Key, config.FixOf(e)
 	}
 	return f, cause
+}
+
+// StartError explains why a node could not start, in Kafka's words, and how to fix it.
+type StartError struct {
+	Class string // name of the exception; "" means java.lang.RuntimeException
+	Text  string
+	// Fatal is what Kafka logs before the exception. "" means "Exiting Kafka due to fatal
+	// exception".
+	Fatal string
+	Hint  string // how to fix it
+	Err   error
+}
+
+func (e *StartError) Error() string { return e.Text }
+
+func (e *StartError) Unwrap() error { return e.Err }
+
+// storedImage returns the metadata on the disk, or nil if it can't be read. It changes nothing.
+func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
+	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
+	var bad error
+	err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
+		if at.Offset++; bad == nil {
+			bad = delta.ReplayBytes(at, value)
+		}
+	})
+	if err != nil || bad != nil {
+		return nil
+	}
+	image, _ := delta.Apply()
+	return image
 }

@@ -23,6 +23,7 @@ const (
 	Liveness
 	Storage
 	Fetchers
+	Tiers
 	Groups
 	GroupShards
 	Transactions
@@ -65,6 +66,7 @@ var components = [numComponents]struct {
 	Liveness:          {"highwater.liveness", ""},
 	Storage:           {"highwater.storageloop", "kafka.log org.apache.kafka.storage"},
 	Fetchers:          {"highwater.fetchloop", "kafka.server.ReplicaFetcher"},
+	Tiers:             {"highwater.tieredloop", "org.apache.kafka.server.log.remote"},
 	Groups:            {"highwater.group", groupLoggers},
 	GroupShards:       {"highwater.coordloop", groupLoggers + shardLoggers},
 	Transactions:      {"highwater.txn", transactionLoggers},

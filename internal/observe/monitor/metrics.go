@@ -50,6 +50,9 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		m.writeDisks(w, b.Disks)
 		writeScrub(w, b)
 		writeKept(w, b.Replicas)
+		if b.Remote != nil {
+			writeTiered(w, b.Remote.Stats(), b.RemoteTimeouts)
+		}
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
 		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)

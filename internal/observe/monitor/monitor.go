@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
@@ -108,6 +109,9 @@ type Broker struct {
 	Transactions *coordloop.Loop[*txn.Shard]
 	Shares       *sharing.Set
 	MinFetchRate func(now time.Time) float64
+	// Remote is nil without tiered storage.
+	Remote         *remote.Manager
+	RemoteTimeouts *api.RemoteTimeouts
 	// Client and Endpoint reach the other brokers, whose high watermarks the consumer lag needs.
 	Client   *peer.Client
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)

@@ -136,6 +136,8 @@ type partition struct {
 	listed   bool // contained in lagging
 	failures int  // consecutive failures
 	retry    time.Time
+	// copiesAll is set once a new replica has found nothing to skip in remote storage.
+	copiesAll bool
 	// truncation identifies the truncation that the partition waits for, or is nil. Only the
 	// pointer is compared.
 	truncation *replica.Position
@@ -217,7 +219,7 @@ func leaderIsLate(err error) bool {
 // failed removes a partition from the session for a while after an error.
 func (c *Copier) failed(now time.Time, p *partition, err error) {
 	level := slog.LevelDebug
-	if p.failures == 0 && !leaderIsLate(err) {
+	if p.failures == 0 && !leaderIsLate(err) && !errors.As(err, new(*replica.Wait)) {
 		p.failures = lastQuick
 	}
 	if p.failures == lastQuick && !errors.Is(err, storage.ErrFull) { // the node logs that once
@@ -389,7 +391,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		}
 	}
 	request := c.requests - int64(c.unanswered) // number of the request for this response
-	var outOfRange []*partition
+	var outOfRange, remote []*partition
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
@@ -402,6 +404,10 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 				outOfRange = append(outOfRange, p)
 				continue
 			}
+			if c.skips(p, q) {
+				remote = append(remote, p)
+				continue
+			}
 			if len(q.Records) > 0 {
 				p.served = request
 			}
@@ -410,7 +416,10 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			}
 		}
 	}
-	if err := c.fetchAhead(now, c.unanswered == 0 && c.epoch > 0 && len(outOfRange) == 0); err != nil {
+	if err := c.fetchAhead(now, c.unanswered == 0 && c.epoch > 0 && len(outOfRange) == 0 && len(remote) == 0); err != nil {
+		return err
+	}
+	if err := c.skipRemote(now, remote, ask); err != nil {
 		return err
 	}
 	if len(outOfRange) > 0 {
@@ -469,11 +478,7 @@ func (c *Copier) settle(now time.Time, p *partition, err error) {
 // repair handles OFFSET_OUT_OF_RANGE. It requests the range of the leader's logs and adjusts the
 // replicas accordingly.
 func (c *Copier) repair(now time.Time, ps []*partition, ask Ask) error {
-	if c.unanswered > 0 {
-		c.draining = true
-		for _, p := range ps {
-			c.queue(p) // the next response will report it again
-		}
+	if c.drain(ps) {
 		return nil
 	}
 	ends, err := c.offsets(ask, ps, latest)
@@ -500,6 +505,17 @@ func (c *Copier) repair(now time.Time, ps []*partition, ask Ask) error {
 	return nil
 }
 
+// drain reports whether a question about some partitions must wait until no request is in flight.
+func (c *Copier) drain(ps []*partition) bool {
+	if c.unanswered > 0 {
+		c.draining = true
+		for _, p := range ps {
+			c.queue(p) // the next response will report it again
+		}
+	}
+	return c.unanswered > 0
+}
+
 // Ask sends a request to the leader and waits for the response.
 type Ask func(kmsg.Request) (kmsg.Response, error)
 
@@ -511,8 +527,11 @@ const (
 
 type leaderOffset struct {
 	offset kafka.Offset
+	epoch  kafka.LeaderEpoch
 	err    error
 }
+
+var errUnanswered = kerr.UnknownServerError.With("the partition is missing from the leader's response")
 
 // offsets requests one offset of each partition from the leader.
 func (c *Copier) offsets(ask Ask, ps []*partition, timestamp int64) (map[kafka.TopicIDPartition]leaderOffset, error) {
@@ -528,7 +547,7 @@ func (c *Copier) offsets(ask Ask, ps []*partition, timestamp int64) (map[kafka.T
 		t.Partitions = append(t.Partitions, q)
 		req.Topics = append(req.Topics, t)
 		byName[p.replica.Partition()] = p
-		out[p.id] = leaderOffset{err: kerr.UnknownServerError.With("the partition is missing from the leader's response")}
+		out[p.id] = leaderOffset{err: errUnanswered}
 	}
 	m, err := ask(req)
 	if err != nil {
@@ -537,7 +556,7 @@ func (c *Copier) offsets(ask Ask, ps []*partition, timestamp int64) (map[kafka.T
 	for _, t := range m.(*kmsg.ListOffsetsResponse).Topics {
 		for _, q := range t.Partitions {
 			if p := byName[kafka.TopicPartition{Topic: t.Topic, Partition: q.Partition}]; p != nil {
-				out[p.id] = leaderOffset{q.Offset, kerr.ForCode(q.ErrorCode)}
+				out[p.id] = leaderOffset{q.Offset, kafka.LeaderEpoch(q.LeaderEpoch), kerr.ForCode(q.ErrorCode)}
 			}
 		}
 	}

@@ -27,7 +27,9 @@ type Options struct {
 	// Answered, if not nil, is called for each response from a leader, and with the error that ends
 	// a connection to it.
 	Answered func(leader kafka.BrokerID, err error)
-	Log      *slog.Logger
+	// SkipUploaded returns follower.fetch.last.tiered.offset.enable. Nil means false.
+	SkipUploaded func() bool
+	Log          *slog.Logger
 
 	Fetchers       int           // num.replica.fetchers
 	MaxWait        time.Duration // replica.fetch.wait.max.ms

@@ -137,3 +137,11 @@ const (
 	Deleted                         // -delete: to be removed
 	Stray                           // -stray: not in the metadata; kept
 )
+
+// Empty files in the directory of a tiered partition.
+const (
+	// TieredFile says that the log may start below its first segment.
+	TieredFile = "highwater-tiered"
+	// LostEpochsFile says that EpochsFile may not reach back to the log start offset.
+	LostEpochsFile = "highwater-tiered-epochs-lost"
+)

@@ -200,7 +200,7 @@ func appendCopy(now time.Time, log *storage.Log, v *record.Validated) (storage.A
 // followHighWatermarkLocked applies the high watermark reported by the leader. It may decrease
 // because a new leader can be behind the previous one, and the log can be truncated below it.
 func (r *Replica) followHighWatermarkLocked(log *storage.Log, reported kafka.Offset) (moved bool) {
-	hw := replication.FollowerHighWatermark(reported, log.LogStartOffset(), log.EndOffset())
+	hw := replication.FollowerHighWatermark(reported, log.LocalStartOffset(), log.EndOffset())
 	if hw == r.highWatermark.Load() && hw == log.HighWatermark() { // a truncation lowers the log's
 		return false
 	}

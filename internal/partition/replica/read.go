@@ -36,6 +36,9 @@ type ReadRequest struct {
 	LeaderEpoch      kafka.LeaderEpoch // expected by the reader, or -1
 	LastFetchedEpoch kafka.LeaderEpoch // epoch of a follower's last record, or -1
 	LogStart         kafka.Offset      // log start offset of a follower
+	// Download is how many remote bytes a reader wants that will consume all it gets. With 0, it
+	// takes whatever is at hand.
+	Download int
 }
 
 // Read is a partition's response to a fetch. The caller must release Records.
@@ -153,12 +156,15 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	}
 	if err != nil {
+		out.Records, err = r.readRemote(log, reader, q, limit, err)
+	}
+	if err != nil {
 		if e, ok := errors.AsType[*logfile.CorruptError](err); ok && reader.Repairing {
 			out.DamageEnd = e.End
 		}
 		return err
 	}
-	if !reader.ProgressRecorded && out.Records.Len() > 0 {
+	if !reader.ProgressRecorded && out.Records.Len() > 0 && !out.Records.Remote() {
 		r.noteRead(log, reader, q.Offset)
 	}
 	if follower && !reader.ProgressRecorded {
@@ -292,16 +298,16 @@ func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoc
 		t = log.Latest(limit)
 		t.Epoch = ro.epoch // as in Kafka, even if the latest record has an earlier epoch
 		return t, true, nil
-	case EarliestTimestamp, EarliestLocalTimestamp:
+	case EarliestTimestamp:
 		return log.Earliest(), true, nil
-	case MaxTimestamp:
-		t, found, err = log.OffsetOfMaxTimestamp()
+	case EarliestLocalTimestamp:
+		t.Offset, t.Timestamp = log.LocalStartOffset(), -1
+		t.Epoch, _ = log.EpochAt(t.Offset)
+		return t, true, nil
 	case LatestTieredTimestamp, EarliestPendingUpload:
-		return segment.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
-	default:
-		t, found, err = log.OffsetForTimestamp(timestamp, limit)
+		settling = settling && log.Tier().On()
 	}
-	if err != nil {
+	if t, found, err = r.findOffset(log, timestamp, limit); err != nil {
 		return t, false, err
 	}
 	if !found || t.Offset >= limit {

@@ -86,6 +86,8 @@ type Options struct {
 	AwaitsReports func(*metadata.Image, *metadata.Partition) bool
 	// HoldsDeletions reports whether the metadata may be too old to erase kept logs. May be nil.
 	HoldsDeletions func(*metadata.Image) bool
+	// Remote is nil unless the broker has tiered storage.
+	Remote Remote
 	// Count turns on the counters in Stats.
 	Count bool
 }

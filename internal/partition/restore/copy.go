@@ -58,6 +58,11 @@ func (c *Copy) StartAt(offset kafka.Offset, now time.Time) error {
 	return c.log.TruncateFullyAndStartAt(offset, kafka.NoOffset, now)
 }
 
+// StartAfter empties the copy, and lets it continue records that are in remote storage.
+func (c *Copy) StartAfter(p *storage.Prefix, now time.Time) error {
+	return c.log.Tier().StartAfter(p, now)
+}
+
 // Append adds a committed batch of the leader.
 func (c *Copy) Append(b record.Batch, now time.Time) error {
 	if space := c.Dir.Space(); space.Full() || !space.CanSpare(len(b)) {
@@ -129,7 +134,7 @@ func (c *Copy) TakeOver(now time.Time) error {
 }
 
 // derived matches the files of a log that have no records.
-var derived = regexp.MustCompile(`(index|\.snapshot|\.deleted|\.cleaned|\.swap|\.tmp|^` + logfile.EpochsFile + `|^` + logfile.PartitionMetadataFile + `)$`)
+var derived = regexp.MustCompile(`(index|\.snapshot|\.deleted|\.cleaned|\.swap|\.tmp|^` + logfile.EpochsFile + `|^` + logfile.PartitionMetadataFile + `|^` + logfile.TieredFile + `.*)$`)
 
 // Prune removes the next old segment, if it is intact and the new log l has all of its batches.
 // Once it is done with all of them, it returns those that stay.

@@ -74,7 +74,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 	for _, d := range damage {
 		a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
 		began := a.o.Now()
-		p := a.others.Plan(a.rangeOf(d))
+		p := a.sourcesFor(d).Plan(a.rangeOf(d))
 		if a.pauseAfter(began); a.settle(d, p) {
 			return nil, false
 		}
@@ -111,6 +111,17 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 		a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
 	}
 	return findingsOf(damage, plans, err), false
+}
+
+// sourcesFor adds this broker to the replicas if the damaged records are uploaded. It then serves
+// them from remote storage.
+func (a *attempt) sourcesFor(d segment.Damage) *repair.Replicas {
+	if d.Kind.Readable() || d.End > a.log.Tier().Uploaded() {
+		return a.others
+	}
+	sources := *a.others
+	sources.Others = append(slices.Clone(sources.Others), a.o.ID)
+	return &sources
 }
 
 func lostIn(plans []repair.Plan) (lost []repair.Span) {
@@ -169,6 +180,9 @@ func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 		if needed.First == a.log.LocalStartOffset() {
 			p.Start = p.Lost[0].End
 		}
+	}
+	if a.log.Tier().HasRemoteOnly() { // the records before the missing ones exist
+		return false
 	}
 	if moved, _ := a.log.AdvanceStartOffset(p.Start); moved && p.Verdict != repair.Lost {
 		a.noteGivenUp(repair.Span{First: needed.First, End: p.Start})

@@ -9,8 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -36,6 +39,8 @@ type copier struct {
 // copying is a copy in steps 1 to 3.
 type copying struct {
 	*restore.Copy
+	tiered bool // it has yet to skip the uploaded records
+
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
 	cursor     repair.Cursor
@@ -124,7 +129,7 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 		c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
 		return false
 	}
-	c.current = &copying{Copy: to, job: j, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: standing.Leader}}
+	c.current = &copying{Copy: to, job: j, tiered: config.Tier.Mode == storage.TierOn, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: standing.Leader}}
 	if config.Compact {
 		c.current.hurry = c.o.Now().Add(config.DeleteRetention / 4)
 	}
@@ -188,6 +193,11 @@ func (c *copier) stall(k *copying, why error) error {
 
 // read copies for at most a Tick, and reports whether it has reached the leader's high watermark.
 func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
+	if k.tiered {
+		if err := c.skipUploaded(k, others); err != nil {
+			return false, c.stall(k, err)
+		}
+	}
 	began := c.o.Now()
 
 	for c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
@@ -221,6 +231,30 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 		}
 	}
 	return false, nil
+}
+
+// skipUploaded lets a copy begin after the records in remote storage. They may not fit on the disk.
+func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
+	req := startRequest(k.Partition)
+	req.Topics[0].Partitions[0].Timestamp = replica.LatestTieredTimestamp
+	m, err := c.o.Ask(k.cursor.From, req)
+	if err != nil {
+		return err
+	}
+	q, resp := replica.PrefixQuery{Partition: k.Partition, TopicID: k.TopicID, Gone: kafka.OffsetAndEpoch{Offset: kafka.NoOffset}}, m.(*kmsg.ListOffsetsResponse)
+	if q.Uploaded.Offset, err = startOf(resp); err != nil {
+		return err
+	}
+	q.Uploaded.Epoch = kafka.LeaderEpoch(resp.Topics[0].Partitions[0].LeaderEpoch)
+	if q.Start, err = others.StartOf(k.cursor.From); err != nil {
+		return err
+	}
+	prefix, err := c.o.Replicas.Remote().Prefix(q)
+	if prefix != nil {
+		k.cursor.Next, err = prefix.End, k.StartAfter(prefix, c.o.Now())
+	}
+	k.tiered = err != nil
+	return err
 }
 
 // prune does a part of step 4, and reports whether it is complete.

@@ -47,7 +47,7 @@ func (l *Log) SetCleanedTo(offset kafka.Offset) { l.cleaned.Store(offset) }
 func (l *Log) raiseCleaned(old kafka.Offset) {
 	if l.flushing.TryLock() {
 		defer l.flushing.Unlock()
-		l.cleaned.CompareAndSwap(old, l.start.Load())
+		l.cleaned.CompareAndSwap(old, l.LocalStartOffset())
 	}
 }
 
@@ -62,7 +62,7 @@ func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 	generation := l.generation.Load()
 	v, c := l.view.Load(), l.config.Load()
-	start, end := l.start.Load(), v.active().Next()
+	start, end := l.LocalStartOffset(), v.active().Next()
 	r := CleanRange{FirstDirty: l.cleaned.Load(), generation: generation}
 	switch {
 	case r.FirstDirty < 0:

@@ -25,6 +25,8 @@ type Config struct {
 
 	FileDeleteDelay time.Duration // file.delete.delay.ms
 
+	Tier TierConfig
+
 	// FlushMessages is flush.messages, the number of records after which an append must be synced.
 	// MaxInt64 means never.
 	FlushMessages int64

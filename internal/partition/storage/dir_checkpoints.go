@@ -116,7 +116,7 @@ func (c *Checkpoints) restore(l *Log) (o openOptions) {
 	point, listed := c.get(recoveryPoints, l.partition)
 	o.recoveryPoint = point
 	l.listed.Store(listed)
-	o.startOffset, _ = c.get(startOffsets, l.partition)
+	o.startOffset, o.startListed = c.get(startOffsets, l.partition)
 	o.highWatermark, _ = c.get(highWatermarks, l.partition)
 	if cleaned, ok := c.get(cleanedOffsets, l.partition); ok {
 		l.cleaned.Store(max(cleaned, 0))

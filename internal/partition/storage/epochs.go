@@ -202,3 +202,19 @@ func (h *EpochHistory) inherit(entries []logfile.EpochStart) {
 		h.entries, h.dirty = entries, true
 	}
 }
+
+// prepend puts older epochs before the entries. The last of them may be the first entry's.
+func (h *EpochHistory) prepend(older []logfile.EpochStart) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, e := range slices.Backward(older) {
+		rest := h.entries
+		if len(rest) > 0 && (e.Start >= rest[0].Start || e.Epoch > rest[0].Epoch) {
+			continue
+		}
+		if len(rest) > 0 && e.Epoch == rest[0].Epoch {
+			rest = rest[1:]
+		}
+		h.entries, h.dirty = append([]logfile.EpochStart{e}, rest...), true
+	}
+}

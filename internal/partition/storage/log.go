@@ -60,6 +60,7 @@ type Log struct {
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
 	health    Health
+	tier      Tier
 	list      segmentList
 
 	epochs EpochHistory
@@ -139,8 +140,13 @@ func (l *Log) SetTopicID(id kafka.TopicID) error {
 func (l *Log) LogStartOffset() kafka.Offset { return l.start.Load() }
 
 // LocalStartOffset returns the first offset that can be read from this disk. Use it for work on the
-// files. It equals LogStartOffset, because all segments are local.
-func (l *Log) LocalStartOffset() kafka.Offset { return l.start.Load() }
+// files. Only with tiered storage can it lie above LogStartOffset.
+func (l *Log) LocalStartOffset() kafka.Offset {
+	if first := l.view.Load().segments[0].Base; l.tier.marked.Load() {
+		return max(first, l.start.Load())
+	}
+	return l.start.Load()
+}
 
 // EndOffset returns the log end offset, the offset of the next record.
 func (l *Log) EndOffset() kafka.Offset { return l.view.Load().active().Next() }
@@ -202,6 +208,7 @@ func (l *Log) Config() *Config { return l.config.Load() }
 // SetConfig changes the configuration. It may be called while the log is in use.
 func (l *Log) SetConfig(c Config) {
 	l.config.Store(l.dir.settings.shared(&c))
+	l.tier.configured(c.Tier.Mode)
 	l.dir.pendingWork.enlist(l)
 }
 

@@ -114,7 +114,7 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
 	var gone []*segment.Segment
-	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() {
+	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.tier.HasRemoteOnly() {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
 		gone = v.segments[:1]
@@ -211,8 +211,11 @@ func (l *opening) findMissingSegments(names []string) error {
 	if l.isReplica() && len(l.segments) > 0 {
 		proven := l.emptiedSegments()
 		for _, name := range l.orphans {
-			base, _, _ := logfile.ParseSegmentName(name)
-			proven = append(proven, base)
+			// Local retention leaves the history as it is, so only the list shows what it has
+			// deleted.
+			if base, _, _ := logfile.ParseSegmentName(name); base > l.segments[0].Base || !l.mayBeTiered() {
+				proven = append(proven, base)
+			}
 		}
 		proven = slices.DeleteFunc(append(proven, marks...), l.isListedGap)
 		bases, first := slices.Clone(proven), l.segments[0].Base
@@ -265,7 +268,7 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 		return bases
 	case history[0].Start >= first:
 		return bases[n:]
-	case n > 0 && bases[0] <= history[0].Start:
+	case n > 0 && bases[0] <= history[0].Start, l.mayBeTiered():
 		return bases
 	case !l.dir.clean && !l.hasList && l.config.Load().Delete: // older releases shorten it at their stop
 		return bases

@@ -166,6 +166,13 @@ func (l *Log) FailCopy(why error) error { return l.fail(why) }
 // have all their batches below offset. Those batches won't be copied, so StartCopyAt copies the
 // state of these producers and writes it to a snapshot.
 func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
+	if from.tier.HasRemoteOnly() {
+		p, err := from.tier.prefix()
+		if err != nil {
+			return err
+		}
+		return l.tier.StartAfter(p, now)
+	}
 	if err := l.TruncateFullyAndStartAt(offset, offset, now); err != nil {
 		return err
 	}
@@ -191,7 +198,7 @@ func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 
 // SkipCopyTo advances a future replica's log end offset to end, without adding records.
 func (l *Log) SkipCopyTo(from *Log, end kafka.Offset, now time.Time) error {
-	if l.Size() == 0 {
+	if l.Size() == 0 && !from.tier.HasRemoteOnly() {
 		return l.StartCopyAt(from, end, now)
 	}
 	l.mu.Lock()

@@ -18,6 +18,7 @@ type Slice struct {
 	// was false. In that case a fetch of version 3 or later returns no records.
 	FirstEntryIncomplete bool
 
+	remote *Downloaded // if it is set, only pos and n are too
 	log    *Log
 	view   *view // list of segments in which seg was found
 	seg    *segment.Segment
@@ -68,7 +69,9 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 		p = p[:int64(s.n)-off]
 	}
 	n, err := len(p), error(nil)
-	if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
+	if s.remote != nil {
+		copy(p, s.remote.Bytes[s.pos+off:])
+	} else if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
 		n, err = s.f.ReadAt(p, s.pos+off)
 	}
 	switch {
@@ -84,6 +87,8 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 func (s *Slice) Release() {
 	if s.f != nil {
 		s.seg.File.Release()
+	} else if s.remote != nil {
+		s.remote.Release()
 	}
 	*s = Slice{}
 }
@@ -114,7 +119,7 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 		if err != nil && logfile.IsNotExist(err) && l.view.Load() != v {
 			continue // retention removed the segment in the meantime
 		}
-		if err != nil {
+		if err != nil && err != ErrRemote {
 			err = l.health.noteRemoved(err)
 			l.reportCorruption(err)
 			err = l.readFailed(err)
@@ -124,8 +129,8 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 }
 
 func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
-	if start := l.LocalStartOffset(); offset < start {
-		return l.readBelowLocalStart(offset, start)
+	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.tier.On() {
+		return l.readBelowLocalStart(offset)
 	}
 	if next := v.active().Next(); offset > next {
 		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments upto %d.", offset, l.partition, next)
@@ -162,9 +167,12 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 	return Slice{}, nil
 }
 
-// readBelowLocalStart answers every read below start, the local start offset. No segment is stored
-// elsewhere, so the records are gone.
-func (l *Log) readBelowLocalStart(offset, start kafka.Offset) (Slice, error) {
+// readBelowLocalStart answers every read below the local start offset.
+func (l *Log) readBelowLocalStart(offset kafka.Offset) (Slice, error) {
+	start := l.start.Load()
+	if offset >= start {
+		return Slice{}, ErrRemote
+	}
 	return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments starting from offset: %d.", offset, l.partition, start)
 }
 
@@ -220,6 +228,9 @@ type AbortedTxn struct {
 // segments that existed when s was read because the new index of a segment compacted since may lack
 // transactions whose records are still in s.
 func (l *Log) AbortedTxns(dst []AbortedTxn, s *Slice) ([]AbortedTxn, error) {
+	if s.remote != nil {
+		return append(dst, s.remote.Aborted...), nil
+	}
 	if s.seg == nil {
 		return dst, nil
 	}

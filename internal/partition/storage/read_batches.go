@@ -12,6 +12,14 @@ func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
 	if s.n == 0 {
 		return nil
 	}
+	if s.remote != nil {
+		for rest := s.remote.Bytes[s.pos:][:s.n]; ; {
+			b, after, err := record.Next(rest)
+			if rest = after; b == nil || !f(b, len(b)) {
+				return err
+			}
+		}
+	}
 	scan := segment.ScanHeaders(s.f, s.pos, s.seg.Size())
 	defer scan.Close()
 	for end := s.pos + int64(s.n); scan.Pos < end; {

@@ -34,6 +34,7 @@ type openOptions struct {
 	clean         bool
 	recoveryPoint kafka.Offset
 	startOffset   kafka.Offset // from the checkpoint; 0 if it has no entry
+	startListed   bool
 	highWatermark kafka.Offset
 	now           time.Time
 	entries       []fs.DirEntry // directory entries; nil if not listed yet
@@ -62,6 +63,7 @@ func (l *opening) open() error {
 	if err != nil {
 		return err
 	}
+	l.tier.marked.Store(slices.Contains(files, logfile.TieredFile))
 	if err := l.findSegments(files); err != nil {
 		return err
 	}
@@ -144,7 +146,10 @@ func (l *opening) open() error {
 	l.created, l.jitter = l.now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	l.view.Store(&view{l.segments})
 	l.epochs.truncateEnd(end)
-	start := max(l.startOffset, l.segments[0].Base)
+	start, err := l.findStart(files)
+	if err != nil {
+		return err
+	}
 	l.start.Store(start)
 	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
 	if l.epochs.truncateStart(start); longer && l.isReplica() {
@@ -152,7 +157,7 @@ func (l *opening) open() error {
 			return err
 		}
 	}
-	l.hw.Store(max(start, min(l.highWatermark, end)))
+	l.hw.Store(max(l.LocalStartOffset(), min(l.highWatermark, end)))
 	if err := l.settleList(); err != nil {
 		return err
 	}

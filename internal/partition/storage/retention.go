@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +16,7 @@ import (
 type DeletedSegment struct {
 	BaseOffset kafka.Offset
 	Size       int64
-	Reason     string // "retention.ms", "retention.bytes" or "log start offset"
+	Reason     string // such as "retention.ms" or "log start offset"
 }
 
 // DeleteOldSegments deletes segments based on their age, the size of the log and the log start
@@ -34,6 +35,12 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
+	return deleted, cmp.Or(l.list.deleteFiles(old, now), err)
+}
+
+// deleteFiles deletes the first segments of a log, which have left its view.
+func (t *segmentList) deleteFiles(old []*segment.Segment, now time.Time) error {
+	l := t.log
 	var removals []segment.Removal
 	rerr := l.list.tryWrite() // or the next start would take these segments for missing
 	if rerr == nil {
@@ -43,9 +50,9 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	defer l.mu.Unlock()
 	l.forgetSegmentsLocked(old, removals)
 	if rerr != nil {
-		return deleted, l.fail(rerr)
+		return l.fail(rerr)
 	}
-	return deleted, err
+	return nil
 }
 
 // learnAges reads the timestamps that retention.ms needs, before appends are blocked. After a start
@@ -71,6 +78,9 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment.Segment, deleted 
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
 		return nil, nil, err
+	}
+	if l.tier.HasRemoteOnly() { // the older records must expire first, which the leader decides
+		return nil, nil, nil
 	}
 	c := l.config.Load()
 	start := l.start.Load()

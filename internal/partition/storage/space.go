@@ -31,6 +31,8 @@ var errFull error = fullError{kerr.KafkaStorageError.With("The disk of this repl
 // vital reports whether an append may use the reserve.
 func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 	switch {
+	case l.partition.Topic == kafka.RemoteLogMetadata && !l.future: // uploads free the disk
+		return len(v.Bytes) <= catalogSlack || l.dir.space.CanSpare(len(v.Bytes))
 	case l.future || a.Origin == record.Client:
 		return false
 	case !l.hasCheckpoints(): // the metadata log
@@ -45,6 +47,9 @@ func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 // copySlack is how many vital bytes a follower copies at once, however full the disk is. A larger
 // fetch belongs to a replica that is far behind, and would use up the reserve. It is a guess.
 const copySlack = 256 << 10
+
+// catalogSlack is the same for the catalogue of remote segments: about a hundred records.
+const catalogSlack = 16 << 10
 
 // AppendMarkers is for a follower whose AppendAsFollower was refused. It appends the batches up to
 // the last transaction marker among them, so that the marker can commit.

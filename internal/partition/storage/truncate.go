@@ -112,7 +112,11 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		return l.truncateEpochs(end) // this broker may have led an epoch without appending
 	}
 	if offset < v.segments[0].Base {
-		return l.restartLocked(offset, min(offset, l.start.Load()), now)
+		start := min(offset, l.start.Load())
+		if l.tier.HasRemoteOnly() { // the producers at offset are unknown, so it begins like a new replica
+			offset = start
+		}
+		return l.restartLocked(&Prefix{Start: start, End: offset}, now)
 	}
 	writers, err := l.tailWritersLocked(offset)
 	if err != nil {
@@ -174,19 +178,21 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 		logStart = offset
 	}
 	return l.truncate(offset, func() error {
-		if err := l.restartLocked(offset, logStart, now); err != nil {
+		if err := l.restartLocked(&Prefix{Start: logStart, End: offset}, now); err != nil {
 			return fmt.Errorf("truncate %v fully: %w", l.partition, err)
 		}
 		return nil
 	})
 }
 
-// restartLocked replaces all segments with an empty one at offset.
-func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error {
+// restartLocked replaces all segments with an empty one after a prefix.
+func (l *Log) restartLocked(p *Prefix, now time.Time) error {
+	offset, logStart := p.End, p.Start
 	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
-	if len(l.snapshots.offsets) > 0 {
-		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
+	// The one that stands for remote records goes with its segment.
+	if first, remote := l.LocalStartOffset(), l.tier.HasRemoteOnly(); len(l.snapshots.offsets) > 0 {
+		if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o != first || !remote }); err != nil {
 			return err
 		}
 		if err := l.fs.SyncDir(l.path); err != nil {
@@ -203,13 +209,22 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
 		return err
 	}
+	ps := producer.NewState(offset)
+	if logStart < offset && (len(p.Epochs) > 0 || l.tier.On()) {
+		if err := l.tier.storeLocked(p); err != nil {
+			return err
+		}
+		ps = producer.FromSnapshot(p.Producers, offset)
+	} else if err := l.tier.unmark(); err != nil {
+		return err
+	}
 	s, err := l.newSegmentLocked(offset, now)
 	if err != nil {
 		return err
 	}
 	l.view.Store(&view{[]*segment.Segment{s}})
 	l.start.Store(logStart)
-	l.producers, l.noProducers = producer.NewState(offset), nil
+	l.producers, l.noProducers = ps, nil
 	l.publishUnstableLocked()
 	l.namesDirty.Store(true)
 	if err := l.syncNamesLocked(); err != nil {

@@ -12,9 +12,9 @@ import (
 // Retention has a topic's limits for both tiers together. -1 means no limit.
 type Retention struct{ Millis, Bytes int64 }
 
-// Start returns the log start offset that a leader should have. pending is the size of the local
+// NewStart returns the log start offset that a leader should have. pending is the size of the local
 // records from Covered(m.LocalStart) on, and now is in milliseconds.
-func (v *View) Start(m Marks, r Retention, pending, now int64) kafka.Offset {
+func (v *View) NewStart(m Marks, r Retention, pending, now int64) kafka.Offset {
 	start, uploaded := v.afterDeleted(m), v.Covered(m.LocalStart)
 	needed := kafka.NoOffset
 	if r.Bytes >= 0 {

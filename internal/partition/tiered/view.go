@@ -82,6 +82,16 @@ func (v *View) Covered(offset kafka.Offset) kafka.Offset {
 	return offset
 }
 
+// LastWhole returns the finished segment that ends last within the log, or nil.
+func (v *View) LastWhole() (last *Segment) {
+	for _, s := range v.Segments {
+		if s.State == CopyFinished && v.History.spanOf(s).Whole() && (last == nil || s.Last > last.Last) {
+			last = s
+		}
+	}
+	return last
+}
+
 // Marks are the offsets of a log.
 type Marks struct{ Start, LocalStart, HighWatermark kafka.Offset }
 

@@ -63,6 +63,10 @@ func (p *Partition) Acquire(f *Fetch) (acquired []share.Batch, records storage.S
 			Offset: from, MaxBytes: f.MaxBytes, MinOneBatch: f.MinOneBatch,
 			LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
 		}, &read)
+		if w, ok := err.(*replica.Wait); ok {
+			w.Then(func() { p.locked(p.wakeLocked) })
+			return nil, storage.Slice{}, nil
+		}
 		if err == nil {
 			acquired, err = p.acquireFrom(f, &read, from, length)
 		}

@@ -39,6 +39,10 @@ func (p *Partition) load() {
 // Otherwise, a new leader would choose again, and "latest" would skip the records in between.
 func (p *Partition) chooseStart(state share.State) {
 	t, found, err := p.at.Offset(consumer(false), kafka.NoLeaderEpoch, p.set.resetTimestamp(p.group))
+	if w, ok := err.(*replica.Wait); ok {
+		w.Then(func() { p.set.opts.After(0, func() { p.chooseStart(state) }) })
+		return
+	}
 	if err == nil && !found {
 		t, _, err = p.at.Offset(consumer(false), kafka.NoLeaderEpoch, replica.LatestTimestamp)
 	}

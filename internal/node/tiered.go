@@ -1,0 +1,156 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storeconf"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/partition/tieredloop"
+)
+
+// tiers is a broker's tiered storage. The zero value has none, and starts nothing.
+type tiers struct {
+	loop     *tieredloop.Loop
+	manager  *remote.Manager
+	store    tiered.Store
+	timeouts api.RemoteTimeouts
+}
+
+// tierOptions reads the settings of tiered storage. It contacts nobody. store replaces the
+// configured one, unless it is nil.
+func tierOptions(c *config.Broker, store tiered.Store) (o tieredloop.Options, key string, err error) {
+	var bad *config.Error
+	if o.Catalog, bad = tieredloop.ReadCatalogSettings(c); bad != nil {
+		return o, bad.Key, &StartError{Class: bad.Class, Text: bad.Text}
+	}
+	if o.Store = store; store == nil {
+		o.Store, err = storeconf.Open(c)
+	}
+	if r, ok := errors.AsType[*config.RefuseError](err); ok {
+		return o, r.Key, &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: err}
+	}
+	return o, "", err
+}
+
+func (t *tiers) create(n *Node) error {
+	o, _, err := tierOptions(n.static, n.opts.RemoteStore)
+	if err != nil || o.Store == nil {
+		return err
+	}
+	o.ID, o.Config, o.Replicas, o.HoldsDeletions = n.id, n.Config, func() *replica.Set { return n.broker.replicas }, controller.HoldsDeletions
+	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, logging.Named(n.log, logging.Tiers)
+	t.loop = tieredloop.New(o)
+	t.manager, t.store = t.loop.Manager, o.Store
+	return nil
+}
+
+func (t *tiers) remote() replica.Remote {
+	if t.manager == nil {
+		return nil
+	}
+	return t.manager
+}
+
+// update must be called after a replica's role has changed.
+func (t *tiers) update(r *replica.Replica) {
+	if t.manager != nil && r.Log().Tier().On() {
+		t.manager.Wake()
+	}
+}
+
+func (t *tiers) start() {
+	if t.loop != nil {
+		t.loop.Start()
+	}
+}
+
+func (t *tiers) stop() {
+	if t.loop != nil {
+		t.loop.Stop()
+	}
+	if c, ok := t.store.(io.Closer); ok {
+		_ = c.Close() // it only has idle connections
+	}
+}
+
+// configureTier adds the settings for tiered storage to a log's configuration.
+func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, topic string) {
+	switch log.Tier.Mode = remote.ModeOf(image, topic); {
+	case topic == kafka.RemoteLogMetadata:
+		// Replicas delete old records because of these, so they must outlast a power failure.
+		log.FlushMessages = 1
+	case log.Tier.Mode == storage.TierOn:
+		log.Tier = storage.TierConfig{
+			Mode: storage.TierOn, CopyDisabled: t.RemoteCopyDisable || t.Compact,
+			LocalTime: milliseconds(t.LocalRetentionMs), LocalBytes: t.LocalRetentionBytes,
+			LagTime: milliseconds(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
+		}
+	case controller.HoldsDeletions(image):
+		log.Tier.Mode = storage.TierUnknown
+	}
+}
+
+// refuseTiered returns an error if this broker couldn't serve the remote records of its replicas.
+func (n *Node) refuseTiered(image *metadata.Image) error {
+	if n.static.RemoteLogStorageSystemEnable() {
+		catalog, _ := tieredloop.ReadCatalogSettings(n.static) // validate has checked them
+		if err := catalog.Check(image); err != nil {
+			return &StartError{Class: config.ConfigException, Text: err.Error(), Hint: "Set the key to the number of partitions with which the topic was created."}
+		}
+		return nil
+	}
+	var names []string
+	for t := range image.Topics() {
+		if remote.ModeOf(image, t.Name) != storage.TierOn {
+			continue
+		}
+		for _, p := range t.Partitions() {
+			if p.HasReplica(n.id) {
+				names = append(names, t.Name)
+				break
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &StartError{
+		Class: config.ConfigException,
+		Text:  fmt.Sprintf("remote.log.storage.system.enable is false, but this broker has replicas of topics with remote.storage.enable=true: %s", strings.Join(names, ", ")),
+		Hint: "Their logs were not changed. Give this broker the settings for tiered storage that the cluster has used. To do without them, first move these topics to other brokers, " +
+			"or delete their remote records with remote.storage.enable=false,remote.log.delete.on.disable=true.",
+	}
+}
+
+// refuseStoredTiered calls refuseTiered with the metadata on the disk, before any file is changed.
+// That reads the metadata a second time, so it is done only if there are signs of tiered
+// storage. The check of the current metadata follows in any case, before the logs are opened.
+func (n *Node) refuseStoredTiered() error {
+	hasSigns := func(dir string) bool {
+		return slices.ContainsFunc([]string{logfile.RemoteIndexCacheDir, "__remote_log_metadata-0"}, func(name string) bool {
+			_, err := n.opts.FS.Stat(dir + "/" + name)
+			return err == nil
+		})
+	}
+	if !n.static.IsBroker || n.static.RemoteLogStorageSystemEnable() || !slices.ContainsFunc(n.static.LogDirs, hasSigns) {
+		return nil
+	}
+	if image := storedImage(n.opts.FS, n.static); image != nil {
+		return n.refuseTiered(image)
+	}
+	return nil // opening the metadata log reports it
+}

@@ -1,0 +1,143 @@
+package remote
+
+import (
+	"context"
+	"maps"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+// quietFailures is how many rounds may fail to read the catalogue without a warning. Its topic has
+// no leaders while a cluster starts.
+const quietFailures = 10
+
+// round reads a shard, and looks after its replicas. It leaves uploads and deletions to the pools,
+// so that retention goes on while the store hangs.
+func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
+	if err := s.sync(ctx, 0); err != nil {
+		if s.failures++; s.failures > quietFailures {
+			m.warn("could not read the catalogue; uploads and retention wait for it", s.id(), err)
+		}
+		for _, t := range tasks {
+			log := t.replica.Log()
+			m.noteBacklog(t, log.Tier().Backlog(log.Tier().Uploaded(), m.o.Now()))
+		}
+		m.Wake()
+		return
+	}
+	s.failures = 0
+	s.keepViews(tasks)
+	for _, t := range tasks {
+		if t.replica.Log().Tier().On() && t.replica.Log().Err() == nil {
+			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t))
+		}
+	}
+	s.beginSweep()
+}
+
+// keepViews drops the views of replicas that are gone, and notes which ones lead.
+func (s *shard) keepViews(tasks []*task) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	views := make(map[kafka.TopicIDPartition]*tiered.View, len(tasks))
+	for _, t := range tasks {
+		if views[t.id.Key()] = s.views[t.id.Key()]; !t.replica.Stopped() {
+			s.led[t.id.Key()], _ = t.replica.Leads()
+		}
+	}
+	s.views = views
+	maps.DeleteFunc(s.led, func(p kafka.TopicIDPartition, led bool) bool {
+		return !led || len(s.catalog.List(tiered.Partition{TopicID: p.TopicID, Index: p.Partition}).Segments) == 0
+	})
+}
+
+// leading returns the leader epoch, and whether this broker leads a partition that is tiered.
+func (t *task) leading() (kafka.LeaderEpoch, bool) {
+	leads, epoch := t.replica.Leads()
+	return epoch, leads && t.replica.Log().Tier().On()
+}
+
+// upkeep applies both kinds of retention, and begins a leader's uploads and deletions.
+func (m *Manager) upkeep(ctx context.Context, t *task) error {
+	epoch, leads := t.leading()
+	k, err := m.lookWhole(ctx, t.replica.Log())
+	if err != nil {
+		return err
+	}
+	now, uploaded := m.o.Now(), k.uploaded()
+	k.log.Tier().SetUploaded(uploaded)
+	backlog := k.log.Tier().Backlog(uploaded, now)
+	m.noteBacklog(t, backlog)
+	if leads && backlog.Due && backlog.Stable {
+		m.beginUpload(t)
+	}
+	if leads {
+		m.expire(t, k, epoch, backlog.Bytes)
+	}
+	deleted, err := k.log.Tier().DeleteUploaded(uploaded, k.revision, now)
+	for _, s := range deleted {
+		m.o.Info("deleted local copy of segment", "partition", t.id.String(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
+	}
+	return err
+}
+
+// expire moves the log start offset, and begins to delete the segments below it.
+func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending int64) {
+	c, now, limits := k.log.Config(), m.o.Now(), tiered.Retention{Millis: -1, Bytes: -1}
+	if c.Delete {
+		if limits.Bytes = c.RetentionBytes; c.RetentionTime >= 0 {
+			limits.Millis = c.RetentionTime.Milliseconds()
+		}
+	}
+	start := k.NewStart(k.Marks, limits, pending, now.UnixMilli())
+	if t.replica.AdvanceStart(epoch, start) != nil {
+		return
+	}
+	if start > k.Start {
+		m.o.Info("remote records have expired", "partition", t.id.String(), "from", k.Start, "logStartOffset", start)
+	}
+	obsolete := k.Obsolete(start, epoch)
+	m.noteSizes(t, k, obsolete, pending, m.o.Now().Sub(now))
+	if len(obsolete) > 0 && !m.o.HoldsDeletions(m.o.Replicas().Image()) {
+		m.beginDeletion(t, k.log, obsolete)
+	}
+}
+
+// lookWhole is like look. If the log has lost its leader-epoch-checkpoint, it first restores the
+// older epochs from the copy that each upload has.
+func (m *Manager) lookWhole(ctx context.Context, log *storage.Log) (*outlook, error) {
+	k, err := m.look(log)
+	if err != nil {
+		return nil, err
+	}
+	first := tiered.Epoch{Epoch: math.MaxInt32, Start: k.LocalStart}
+	if len(k.epochs.Epochs) > 0 {
+		first = k.epochs.Epochs[0]
+	}
+	if first.Start <= k.Start || first.Start > k.LocalStart {
+		return k, nil
+	}
+	// A segment with a local record is certain. Otherwise two may fit after an unclean election.
+	own, _ := k.Find(first.Start)
+	before, _ := k.Holding(kafka.OffsetAndEpoch{Offset: first.Start - 1, Epoch: first.Epoch})
+	for _, s := range []*tiered.Segment{own.Segment, before} {
+		if s == nil || before == nil {
+			continue
+		}
+		h, err := m.source.history(ctx, s, first.Start)
+		if err != nil {
+			return nil, err
+		}
+		if older := h.Between(k.Start, first.Start); len(older) > 0 {
+			if err := log.Tier().RestoreEpochs(toFile(older), k.revision); err != nil {
+				return nil, err
+			}
+			m.o.Info("restored leader epochs from remote storage", "partition", k.id.String(), "from", older[0].Start)
+			return m.look(log)
+		}
+	}
+	return k, nil
+}

@@ -1,0 +1,234 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// source reads and checks the content of remote segments.
+type source struct {
+	store   tiered.Store
+	indexes cache[kafka.UUID, []logfile.OffsetEntry]
+	aborts  cache[kafka.UUID, []logfile.AbortedEntry]
+	// ends has the positions where downloads have ended. A consumer goes on there, without an
+	// index.
+	ends cache[place, int64]
+}
+
+type place struct {
+	id     kafka.UUID
+	offset kafka.Offset
+}
+
+const (
+	// indexStep is the distance between the entries of an offset index that are kept in memory.
+	indexStep = 64 << 10
+	// scanBytes is how much a search downloads at a time.
+	scanBytes = 256 << 10
+	// maxBatch bounds the memory for a batch whose length is damaged. It is above Kafka's default
+	// for socket.request.max.bytes.
+	maxBatch = 256 << 20
+)
+
+func failed(s *tiered.Segment, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("remote segment %d (%v): %w", s.Start, s.ID, err)
+}
+
+// read downloads the batches of a span in [offset, end) into buf. It leaves out a damaged batch and
+// all after it. transactional is set if any of the batches is.
+func (s *source) read(ctx context.Context, p tiered.Span, offset, end kafka.Offset, buf []byte) (_ *batches, transactional bool, _ error) {
+	position, err := s.locate(ctx, p.Segment, offset)
+	if err != nil || position == int64(p.Size) {
+		return &batches{next: end}, false, err
+	}
+	buf = buf[:min(int64(len(buf)), int64(p.Size)-position)]
+	if err := s.store.Read(ctx, p.Segment, position, buf); err != nil {
+		return nil, false, failed(p.Segment, err)
+	}
+	c, out := cursor{segment: p.Segment, position: position, rest: buf}, &batches{bytes: buf}
+	for {
+		whole := c.position - position
+		b, err := c.next()
+		switch cut := errors.As(err, new(needsBuffer)); {
+		case err != nil && whole == 0:
+			return nil, false, err
+		case b != nil && b.LastOffset() < offset:
+			return nil, false, failed(p.Segment, fmt.Errorf("the batch for offset %d ends at %d", offset, b.LastOffset()))
+		case b != nil && b.LastOffset() < end:
+			out.next, transactional = b.NextOffset(), transactional || b.Transactional()
+			continue
+		case whole == 0:
+			return &batches{next: end}, false, nil
+		case !cut || out.next >= end:
+			out.bytes = buf[:whole]
+		}
+		s.ends.put(place{p.ID, out.next}, position+whole, 0)
+		return out, transactional, nil
+	}
+}
+
+// cursor checks downloaded batches.
+type cursor struct {
+	segment  *tiered.Segment
+	position int64
+	rest     []byte       // from position on
+	floor    kafka.Offset // after the last batch
+}
+
+// next returns the next batch, or nil at the end of the segment. The error is needsBuffer if rest
+// has only a part of it. A batch that fails its check is passed over, if its length is possible.
+func (c *cursor) next() (record.Batch, error) {
+	at, left := c.position, int64(c.segment.Size)-c.position
+	if left == 0 {
+		return nil, nil
+	}
+	size, known, err := record.PeekSize(c.rest)
+	if !known {
+		size = record.PeekHeader
+	}
+	switch {
+	case err != nil:
+	case int64(size) > min(left, maxBatch):
+		err = fmt.Errorf("it claims %d bytes", size)
+	case size > len(c.rest):
+		return nil, needsBuffer(size)
+	default:
+		b := record.Batch(c.rest[:size])
+		c.position, c.rest = at+int64(size), c.rest[size:]
+		if err = c.check(b); err == nil {
+			c.floor = b.NextOffset()
+			return b, nil
+		}
+	}
+	return nil, failed(c.segment, fmt.Errorf("the batch at position %d is damaged: %v", at, err))
+}
+
+// check also compares the fields that no checksum covers with the neighbors and the catalogue.
+func (c *cursor) check(b record.Batch) error {
+	if err := b.Check(); err != nil {
+		return err
+	}
+	s := c.segment
+	floor, end := max(c.floor, s.Start), s.Last+1
+	if b.BaseOffset() > floor && len(c.rest) >= record.LogOverhead {
+		end = min(end, record.Batch(c.rest).BaseOffset())
+	}
+	if b.BaseOffset() < floor || b.LastOffset() < b.BaseOffset() || b.LastOffset() >= end {
+		return fmt.Errorf("it has the offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), floor, end-1)
+	}
+	if want, ok := (tiered.History{Epochs: s.Epochs, End: end}).At(b.LastOffset()); ok && b.Magic() >= 2 && b.PartitionLeaderEpoch() != want {
+		return fmt.Errorf("it has leader epoch %d, but the catalogue has %d", b.PartitionLeaderEpoch(), want)
+	}
+	return nil
+}
+
+// scan passes the batches that end at or after an offset to f, until that returns false.
+func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Offset, f func(b record.Batch, position int64) bool) error {
+	position, err := s.indexed(ctx, seg, offset)
+	if err != nil {
+		return err
+	}
+	var buf []byte
+	var damage error // before the first batch for f
+	for c, begun := (cursor{segment: seg, position: position}), false; ; {
+		at := c.position
+		b, err := c.next()
+		size, more := errors.AsType[needsBuffer](err)
+		switch {
+		case more:
+			n := min(max(int(size), scanBytes), int(seg.Size)-int(at))
+			buf = slices.Grow(buf[:0], n)[:n]
+			if c.rest, err = buf, s.store.Read(ctx, seg, at, buf); err != nil {
+				return failed(seg, err)
+			}
+		case at == position && at > 0 && (b == nil || b.BaseOffset() > offset): // the index is wrong
+			c, position = cursor{segment: seg}, 0
+		case err != nil && (begun || c.position == at):
+			return err
+		case err != nil:
+			damage = err
+		case b == nil, damage != nil && b.BaseOffset() > offset:
+			return damage
+		default:
+			if damage, begun = nil, b.LastOffset() >= offset; begun && !f(b, at) {
+				return nil
+			}
+		}
+	}
+}
+
+// locate returns the position of the first batch that ends at or after an offset, or the size.
+func (s *source) locate(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (int64, error) {
+	position, ok := s.ends.get(place{seg.ID, offset})
+	if ok || offset <= seg.Start {
+		return position, nil
+	}
+	position = int64(seg.Size)
+	err := s.scan(ctx, seg, offset, func(_ record.Batch, at int64) bool {
+		position = at
+		return false
+	})
+	return position, err
+}
+
+// indexed returns a position at or before the batch with an offset.
+func (s *source) indexed(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (int64, error) {
+	if offset <= seg.Start || seg.Size <= scanBytes {
+		return 0, nil
+	}
+	index, ok := s.indexes.get(seg.ID)
+	if !ok {
+		b, err := s.store.Part(ctx, seg, tiered.OffsetIndex)
+		if err != nil {
+			return 0, failed(seg, err)
+		}
+		for index = []logfile.OffsetEntry{{}}; len(b) >= logfile.OffsetEntrySize; b = b[logfile.OffsetEntrySize:] {
+			if e, last := logfile.DecodeOffsetEntry(b), index[len(index)-1]; e.Position >= last.Position+indexStep && e.Position < uint32(seg.Size) && e.Relative > last.Relative {
+				index = append(index, e)
+			}
+		}
+		s.indexes.put(seg.ID, index, cap(index)*logfile.OffsetEntrySize)
+	}
+	n := sort.Search(len(index), func(i int) bool { return seg.Start+int64(index[i].Relative) > offset })
+	return int64(index[n-1].Position), nil
+}
+
+// aborted returns a segment's transaction index.
+func (s *source) aborted(ctx context.Context, seg *tiered.Segment) ([]logfile.AbortedEntry, error) {
+	if seg.TxnIndexEmpty {
+		return nil, nil
+	}
+	if entries, ok := s.aborts.get(seg.ID); ok {
+		return entries, nil
+	}
+	b, err := s.store.Part(ctx, seg, tiered.TransactionIndex)
+	if err != nil {
+		return nil, failed(seg, err)
+	}
+	entries, err := logfile.DecodeAborted(b, seg.Start)
+	if err == nil {
+		s.aborts.put(seg.ID, entries, len(b))
+	}
+	return entries, failed(seg, err)
+}
+
+// history returns the leader epochs below end that a segment's uploader had.
+func (s *source) history(ctx context.Context, seg *tiered.Segment, end kafka.Offset) (tiered.History, error) {
+	b, err := s.store.Part(ctx, seg, tiered.EpochHistory)
+	if err != nil {
+		return tiered.History{}, failed(seg, err)
+	}
+	epochs, err := logfile.DecodeEpochs(b)
+	return tiered.History{Epochs: fromFile(epochs), End: end}, failed(seg, err)
+}

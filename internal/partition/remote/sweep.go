@@ -1,0 +1,100 @@
+package remote
+
+// A sweep deletes the segments of topics that are gone, or whose tiering was switched off. Their
+// replicas may be gone too. So the leader of the catalogue's partition sweeps, and because that may
+// run Kafka, also each partition's last leader.
+//
+// To a broker with old metadata, a new topic looks like a deleted one. So a sweep first lists the
+// segments, and then waits for metadata that is newer than all of them.
+
+import (
+	"context"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+// unwanted reports whether an image says that a partition's remote segments must go.
+func (m *Manager) unwanted(image *metadata.Image, p tiered.Partition) bool {
+	if m.o.HoldsDeletions(image) {
+		return false
+	}
+	t := image.TopicByID(p.TopicID)
+	if t == nil {
+		return !kept.Has(image, p.TopicID)
+	}
+	return ModeOf(image, t.Name) == storage.TierDeleted
+}
+
+// ModeOf returns what a topic's own configs say about remote storage.
+func ModeOf(image *metadata.Image, topic string) storage.TierMode {
+	set := func(key string) bool {
+		value, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+		return strings.EqualFold(strings.TrimSpace(value), "true")
+	}
+	switch {
+	case kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadata:
+	case set("remote.storage.enable"):
+		return storage.TierOn
+	case set("remote.log.delete.on.disable"):
+		return storage.TierDeleted
+	}
+	return storage.TierOff
+}
+
+func (s *shard) leads() bool {
+	t := s.m.o.Replicas().Image().Topic(kafka.RemoteLogMetadata)
+	if t == nil {
+		return false
+	}
+	p, ok := t.Partition(s.number)
+	return ok && p.Leader == s.m.o.ID
+}
+
+// sweeps reports whether the shard needs rounds even without replicas.
+func (s *shard) sweeps() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.led) > 0 || s.leads()
+}
+
+// beginSweep queues a sweep, if one seems to be needed.
+func (s *shard) beginSweep() {
+	m := s.m
+	candidates := s.candidates()
+	if len(candidates) == 0 || s.inSweep.Swap(true) {
+		return
+	}
+	m.deleters.add(func(ctx context.Context) {
+		defer s.inSweep.Store(false)
+		if err := m.o.AwaitMetadata(ctx); err != nil {
+			m.warn("could not confirm that remote segments must be deleted; retrying", candidates[0][0].Partition, err)
+			return
+		}
+		for _, segments := range candidates {
+			m.deleteAll(ctx, segments, func() bool { return m.unwanted(m.o.Replicas().Image(), segments[0].Partition) })
+		}
+	})
+}
+
+// candidates returns the segments of each partition that this broker should sweep.
+func (s *shard) candidates() (all [][]*tiered.Segment) {
+	image, leads := s.m.o.Replicas().Image(), s.leads()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.catalog.Partitions() {
+		if !s.m.unwanted(image, p) {
+			continue
+		}
+		if segments := s.catalog.List(p).Segments; len(segments) > 0 && (leads || s.led[p.Key()]) {
+			all = append(all, segments)
+		} else if image.TopicByID(p.TopicID) == nil {
+			s.catalog.Forget(p)
+		}
+	}
+	return all
+}

@@ -1,0 +1,237 @@
+package storage
+
+// With tiered storage, the log start offset may lie below the first segment. The leader epoch
+// history still reaches back to it, because remote segments are found by epoch and offset.
+//
+// That looks like the loss of the first segments. The configuration can't tell the two apart: the
+// topic may have been deleted, or its tiering switched off, while the broker was down. So an empty
+// file says that the log has remote records. Kafka ignores it.
+//
+// The leader deletes remote segments below its log start offset. So nothing here may raise that
+// offset only because a record isn't on this disk.
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// TierConfig has a topic's settings for tiered storage. In the limits, -1 means none.
+type TierConfig struct {
+	Mode         TierMode
+	CopyDisabled bool          // remote.log.copy.disable
+	LocalTime    time.Duration // local.retention.ms
+	LocalBytes   int64         // local.retention.bytes
+	LagTime      time.Duration // remote.copy.lag.ms
+	LagBytes     int64         // remote.copy.lag.bytes
+}
+
+// TierMode says whether a log uses remote storage.
+type TierMode int8
+
+// The modes.
+const (
+	TierOff     TierMode = iota
+	TierOn               // remote.storage.enable
+	TierDeleted          // off, with remote.log.delete.on.disable
+	TierUnknown          // the metadata may be too old, so remote records stay
+)
+
+// Tier is the part of a log that deals with remote storage.
+type Tier struct {
+	log *Log
+	// marked is set if the directory has a logfile.TieredFile. Only then may the log start below
+	// its first segment.
+	marked   atomic.Bool
+	uploaded atomic.Int64 // see SetUploaded
+}
+
+// Tier returns the part of the log that deals with remote storage.
+func (l *Log) Tier() *Tier { return &l.tier }
+
+// ErrRemote is the answer to a read between the log start and the local start.
+var ErrRemote = errors.New("the offset is only in remote storage")
+
+// On reports whether the topic is tiered.
+func (t *Tier) On() bool { return t.log.config.Load().Tier.Mode == TierOn }
+
+// HasRemoteOnly reports whether the log starts with records that aren't on this disk.
+func (t *Tier) HasRemoteOnly() bool {
+	return t.marked.Load() && t.log.view.Load().segments[0].Base > t.log.start.Load()
+}
+
+// mark must be called before the log comes to start below its first segment. The caller holds mu
+// or flushing.
+func (t *Tier) mark() error {
+	if t.marked.Load() {
+		return nil
+	}
+	err := t.create(logfile.TieredFile)
+	t.marked.Store(err == nil)
+	return err
+}
+
+func (t *Tier) unmark() error {
+	if !t.marked.Swap(false) {
+		return nil
+	}
+	return errors.Join(t.remove(logfile.LostEpochsFile), t.remove(logfile.TieredFile))
+}
+
+func (t *Tier) create(name string) error {
+	l := t.log
+	if _, err := segment.SizeOrCreate(l.owner(), l.path+"/"+name); err != nil {
+		return fmt.Errorf("create %s/%s: %w", l.path, name, err)
+	}
+	return l.fs.SyncDir(l.path)
+}
+
+func (t *Tier) remove(name string) error {
+	l := t.log
+	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.path+"/"+name)), l.fs.SyncDir(l.path))
+}
+
+// configured gives up the remote records if tiering is off. An error fails the log.
+func (t *Tier) configured(mode TierMode) {
+	if l := t.log; t.marked.Load() && (mode == TierOff || mode == TierDeleted) {
+		l.flushing.Lock()
+		defer l.flushing.Unlock()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.writableLocked() != nil {
+			return
+		}
+		l.advanceStartLocked(l.LocalStartOffset())
+		err := l.epochs.write(l.fs, l.path, math.MaxInt64)
+		if err == nil {
+			err = t.unmark()
+		}
+		if err != nil && !vfs.NoSpace(err) {
+			_ = l.fail(err)
+		}
+	}
+}
+
+// mayBeTiered reports whether the records below the first segment may have been uploaded.
+func (l *opening) mayBeTiered() bool {
+	mode := l.config.Load().Tier.Mode
+	return l.tier.marked.Load() || mode == TierOn || mode == TierDeleted
+}
+
+// findStart returns the log start offset. The history is written before segments are deleted, so
+// it is more recent than the checkpoint. But one that was rebuilt from the segments says nothing.
+func (l *opening) findStart(names []string) (kafka.Offset, error) {
+	first, history := l.segments[0].Base, l.epochs.stored
+	if !l.mayBeTiered() || l.startOffset >= first {
+		return max(l.startOffset, first), nil
+	}
+	lost := len(history) == 0 && (l.tier.marked.Load() || l.startListed && l.segments[0].Size() > 0)
+	switch {
+	case lost || slices.Contains(names, logfile.LostEpochsFile):
+		return l.startOffset, errors.Join(l.tier.mark(), l.tier.create(logfile.LostEpochsFile))
+	case len(history) == 0 || history[0].Start >= first:
+		return first, nil
+	}
+	return max(l.startOffset, history[0].Start), l.tier.mark()
+}
+
+// RestoreEpochs extends a history that doesn't reach back to the log start offset, unless the log
+// has changed since it had a revision. older must end where the history begins.
+func (t *Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error {
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := t.unchangedLocked(revision); err != nil {
+		return err
+	}
+	l.epochs.prepend(older)
+	l.epochs.truncateStart(l.start.Load())
+	err := l.epochs.write(l.fs, l.path, math.MaxInt64)
+	if _, whole := l.epochs.at(l.start.Load()); err == nil && whole {
+		err = t.remove(logfile.LostEpochsFile)
+	}
+	return err
+}
+
+func (t *Tier) unchangedLocked(revision uint64) error {
+	if t.log.generation.Load() != revision || !t.On() {
+		return ErrChanged
+	}
+	return t.log.writableLocked()
+}
+
+// Prefix is what a log must know about the records in [Start, End), if they are only remote.
+type Prefix struct {
+	Start, End kafka.Offset
+	Epochs     []logfile.EpochStart
+	Producers  []logfile.SnapshotEntry // at End
+}
+
+// StartAfter empties the log, and lets it continue a prefix. A crash leaves that, or a part of the
+// old log.
+func (t *Tier) StartAfter(p *Prefix, now time.Time) error {
+	l := t.log
+	return l.truncate(p.End, func() error {
+		if err := l.restartLocked(p, now); err != nil {
+			return fmt.Errorf("start %v after its remote records: %w", l.partition, err)
+		}
+		l.hw.Store(p.End)
+		return nil
+	})
+}
+
+// storeLocked writes a prefix into a directory without segments, where a start would ignore it.
+func (t *Tier) storeLocked(p *Prefix) error {
+	l := t.log
+	l.epochs.inherit(slices.Clone(p.Epochs))
+	l.epochs.truncateStart(p.Start)
+	err := errors.Join(t.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64), t.saveProducers(p.End, p.Producers))
+	if _, whole := l.epochs.at(p.Start); err == nil && !whole {
+		err = t.create(logfile.LostEpochsFile)
+	}
+	l.snapshots.offsets = []kafka.Offset{p.End}
+	return err
+}
+
+func (t *Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) error {
+	return vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentName(at, logfile.SnapshotSuffix), logfile.EncodeSnapshot(entries))
+}
+
+// prefix describes the records below the first segment.
+func (t *Tier) prefix() (p *Prefix, err error) {
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset()}
+	p.Epochs = below(l.epochs.list(), p.End)
+	p.Producers, err = t.producersAt(l.view.Load(), 0)
+	return p, err
+}
+
+// producersAt returns the producers at the base offset of segment i. If its snapshot is missing or
+// damaged, it reads the log from an earlier one. The caller holds flushing.
+func (t *Tier) producersAt(v *view, i int) ([]logfile.SnapshotEntry, error) {
+	for from := i; ; from-- {
+		base := v.segments[from].Base
+		entries, err := t.log.snapshots.read(base)
+		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil || err == nil && from == i {
+			return entries, err
+		}
+		if err == nil || from == 0 {
+			ps := producer.FromSnapshot(entries, base)
+			_, err := v.replayProducers(ps, v.segments[i].Base)
+			return ps.Entries(), err
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package tieredloop
+
+import (
+	"context"
+	"time"
+
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+// A call of the store may take callTime, and the time for its bytes at slowestRate. A store may
+// give up earlier. Both values are guesses.
+const (
+	callTime    = time.Minute
+	slowestRate = 64 << 10 // bytes per second
+)
+
+// timedStore keeps a call that hangs from stalling its partition for ever.
+type timedStore struct{ store tiered.Store }
+
+func within(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, callTime+time.Duration(bytes/slowestRate)*time.Second)
+}
+
+func (t timedStore) Copy(ctx context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {
+	ctx, cancel := within(ctx, int(s.Size))
+	defer cancel()
+	return t.store.Copy(ctx, s, u)
+}
+
+func (t timedStore) Read(ctx context.Context, s *tiered.Segment, position int64, into []byte) error {
+	ctx, cancel := within(ctx, len(into))
+	defer cancel()
+	return t.store.Read(ctx, s, position, into)
+}
+
+func (t timedStore) Part(ctx context.Context, s *tiered.Segment, p tiered.Part) ([]byte, error) {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return t.store.Part(ctx, s, p)
+}
+
+func (t timedStore) Delete(ctx context.Context, s *tiered.Segment) error {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return t.store.Delete(ctx, s)
+}
