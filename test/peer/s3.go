@@ -20,7 +20,7 @@ import (
 
 // S3 is a SeaweedFS on 127.0.0.1 with one bucket, behind a proxy that misbehaves on request.
 type S3 struct {
-	// Reads counts the ranges that the server was asked for, and Spoiled the requests that met a fault.
+	// Reads counts the requests for ranges, and Spoiled those that met a fault.
 	Reads, Spoiled atomic.Int64
 
 	endpoint string
