@@ -234,3 +234,12 @@ groups:
           summary: "{{ $labels.instance }} has skipped records of __remote_log_metadata."
           action: "Find out who writes to that topic, and run highwater fsck --remote."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
+
+      - alert: HighwaterRemoteRecordsUnlisted
+        expr: highwater_remote_incomplete_partitions > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} leads partitions with records that are neither local nor in __remote_log_metadata."
+          action: "Run highwater doctor, which checks that topic's retention. Delete no objects."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md

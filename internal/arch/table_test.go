@@ -136,7 +136,7 @@ var packages = []row{
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
 	{"internal/node", live, "internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
-	{"internal/maintenance/fsck", live, "internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
+	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/node/strimzi", live, "internal/observe/monitor"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},

@@ -14,7 +14,8 @@ import (
 // TestS3 follows tiered topics from an empty bucket through the store's faults to their deletion.
 func TestS3(t *testing.T) {
 	store := peer.StartS3(t, "")
-	c := newCluster(t, 3, peer.Options{Properties: slices.Concat(store.Properties(3), keyPair(t),
+	// With two replicas of the catalogue, a broker can be drained.
+	c := newCluster(t, 3, peer.Options{Properties: slices.Concat(store.Properties(2), keyPair(t),
 		[]string{"rsm.config.storage.s3.multipart.upload.part.size=5242880", "follower.fetch.last.tiered.offset.enable=true"})})
 	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.setMode(two, true, true)
@@ -53,6 +54,7 @@ func TestS3(t *testing.T) {
 	c.awaitOutput("Completed", "configs", connect, "--alter", "--topic", "small", "--add-config", "local.retention.bytes=-2")
 	c.write("small", 5*perSegment)
 	c.awaitOutput("disk at 90; uploaded through 139", "doctor", connect, "--watch=100ms")
+	c.awaitOutput("small-0: [1 2] -> [1 3] (1.0 MB)", "drain", "2", connect, "--dry-run") // of 6 MB
 	c.addReplica("small", 1, 2, 3)
 	c.awaitRemote(three, "small", 139)
 	c.read(three, "small", 0)

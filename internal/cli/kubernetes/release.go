@@ -162,7 +162,7 @@ func (r *release) protocol() string {
 }
 
 // catalog is the topic of tiered storage. It grows with the cluster, like the internal ones.
-var catalog = config.InternalTopic{Name: "__remote_log_metadata",
+var catalog = config.InternalTopic{Name: kafka.RemoteLogMetadata,
 	ReplicationFactorKey: "rlmm.config.remote.log.metadata.topic.replication.factor", MinISRKey: "rlmm.config.remote.log.metadata.topic.min.isr"}
 
 var internalTopics = append([]config.InternalTopic{catalog}, config.InternalTopics...)

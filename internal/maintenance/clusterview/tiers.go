@@ -20,7 +20,7 @@ type Tier struct {
 }
 
 const (
-	catalogTopic = "__remote_log_metadata"
+	catalogTopic = kafka.RemoteLogMetadata
 
 	// The timestamps of ListOffsets. The one for the first pending offset has no answer for an idle
 	// partition, so Pending is derived.

@@ -12,6 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -85,13 +87,13 @@ func (c *Check) Run() (*Report, error) {
 	catalog := c.readCatalog()
 	c.partitions()
 	c.cross()
-	remote, err := catalog.run(context.Background())
+	compared, err := catalog.run(context.Background())
 	if err != nil {
 		return nil, err
 	}
 	start := c.rehearse()
 	r := c.report()
-	r.Highwater, r.Remote = start, remote
+	r.Highwater, r.Remote = start, compared
 	return r, nil
 }
 
@@ -226,7 +228,7 @@ func (c *Check) partitions() {
 			scan := scanner{progress: func(n int64) { c.bytesRead.Add(n) }}
 			for p := range work {
 				p.scan = scan
-				p.policy, p.tiered = c.policyOf(p.dir.Partition.Topic), c.enabled(p.dir.Partition.Topic, "remote.storage.enable")
+				p.policy, p.tiered = c.policyOf(p.dir.Partition.Topic), c.tierOf(p.dir.Partition.Topic) == storage.TierOn
 				p.run()
 				scan = p.scan // keep its buffer for the next partition
 				p.scan, p.walk, p.segments = scanner{}, walkState{}, nil
@@ -245,13 +247,11 @@ func (c *Check) partitions() {
 	wg.Wait()
 }
 
-// enabled reports whether the metadata sets a topic's config to true.
-func (c *Check) enabled(topic, key string) bool {
+func (c *Check) tierOf(topic string) storage.TierMode {
 	if c.image == nil {
-		return false
+		return storage.TierUnknown
 	}
-	value, _ := c.image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
-	return strings.EqualFold(strings.TrimSpace(value), "true")
+	return remote.ModeOf(c.image, topic)
 }
 
 // policyOf returns whether a topic is compacted, if the metadata or the configuration specify it.

@@ -174,6 +174,15 @@ func TestArchives(t *testing.T) {
 	}
 }
 
+func TestStartKeepsRemoteRecords(t *testing.T) {
+	logs := runCheck(t, unpack(t, "tiered-local-4.4", "1/data"), "1/data").Highwater.logs()
+	for name, want := range map[string]int64{"plain-0": 0, "trimmed-0": 72} {
+		if l := logs["1/data/"+name]; l == nil || l.StartOffset != want {
+			t.Errorf("%s: got %+v, want the start %d", name, l, want)
+		}
+	}
+}
+
 // kafkaRecovery contains what Kafka logged about a recovery.
 type kafkaRecovery struct {
 	recovered map[string][]int64 // by partition

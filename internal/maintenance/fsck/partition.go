@@ -185,6 +185,11 @@ func (p *partition) list() bool {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
 		case name == logfile.KeptFile && p.dir.Kind == logfile.Deleted:
+		case name == logfile.TieredFile:
+			p.tiered = true
+		case name == logfile.LostEpochsFile:
+			p.findings.add(Warning, p.name(name), "leader-epochs", "can't find the remote records of the lost epochs, and may delete them.", "the epoch history of this tiered log may not reach back to its start").
+				Highwater = "restores it from remote storage."
 		case name == logfile.SegmentListFile:
 			listed = true
 		case storage.IsMissingMark(name):

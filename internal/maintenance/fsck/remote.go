@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-const catalogTopic = "__remote_log_metadata"
+const catalogTopic = kafka.RemoteLogMetadata
 
 // Remote says how much of the remote store was compared with the catalogue.
 type Remote struct {

@@ -254,6 +254,7 @@ func (h *rehearsal) partitions() error {
 func (h *rehearsal) config(topic string) storage.Config {
 	c := storage.DefaultConfig()
 	c.Compact = h.c.policyOf(topic) == policyCompacted
+	c.Tier.Mode = h.c.tierOf(topic)
 	return c
 }
 
