@@ -313,6 +313,7 @@ func (s *Set) resumeMove(r *Replica) {
 		if why := s.strayBecause(s.Image(), l); why != nil {
 			s.markStray("future replica", d, l, why)
 		} else if d.Dir != r.Log().Dir() && r.movesTo() == nil {
+			_ = l.SetTopicID(r.topicID) // a power failure may have lost it; an error ends the move
 			l.SetConfig(*r.Log().Config())
 			r.beginMove(l, d)
 		}
