@@ -1,0 +1,57 @@
+package tiersim
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+func TestMutants(t *testing.T) {
+	const (
+		view      = "partition/tiered/view.go"
+		history   = "partition/tiered/history.go"
+		retention = "partition/tiered/retention.go"
+		tier      = "partition/storage/tier.go"
+		local     = "partition/storage/tier_upload.go"
+		upload    = "partition/remote/upload.go"
+		sweep     = "partition/remote/sweep.go"
+		prefix    = "partition/remote/prefix.go"
+		read      = "partition/remote/read.go"
+	)
+	var all []mutant.Mutant
+	f := func(name, rule, file, from, to string) {
+		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, from, to}}})
+	}
+	f("uploaded", "a local segment goes only if it is uploaded", local, "min(uploaded, l.hw.Load())", "l.hw.Load()")
+	f("finished", "an unfinished upload covers nothing", view, "s.State == CopyFinished && p.From", "s.State <= CopyFinished && p.From")
+	f("live", "a deleted segment covers nothing", view, "s.State == CopyFinished && p.From", "s.State >= CopyFinished && p.From")
+	f("gap", "uploads count only up to a gap", view, "if p.From > offset {", "if false {")
+	f("lineage", "another leader's records cover nothing", view, "h.commonEnd(s.history())", "min(s.Last+1, h.End)")
+	f("diverged", "a segment counts only as far as the log has it", history, "return end", "return min(o.End, h.End)")
+	f("order", "local records don't expire before remote ones", "partition/storage/retention.go", "if l.tier.HasRemoteOnly() {", "if false {")
+	f("time", "a segment expires with its newest record", retention, "p.MaxTimestamp < now-r.Millis", "p.EventTime < now-r.Millis")
+	f("overlap", "each remote byte counts once", retention, "end, n = p.Start, ", "end, n = p.End-1, ")
+	f("pending", "uploaded bytes don't count as local too", "partition/remote/round.go", "epoch, backlog.Bytes", "epoch, k.log.Size()")
+	f("evidence", "an empty catalogue moves no log start", retention, "min(deleted, readable)", "readable")
+	f("catch-up", "a new leader passes what its predecessor has deleted", retention, "min(deleted, readable)", "min(0, deleted, readable)")
+	f("below-start", "a remote segment goes only if it lies below the log start", retention, "s.Last < start &&", "s.Start < start &&")
+	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")
+	f("replaced", "an unfinished upload stays until it is replaced", retention, " && v.replaced(s, start)", "")
+	f("abandoned", "an unfinished upload goes once it is replaced", retention, "v.replaced(s, start)", "false")
+	f("resume", "a deletion is resumed", retention, " || s.State == DeleteStarted", "")
+	f("announce", "the catalogue changes before the objects go", "partition/remote/delete.go", "s.write(ctx, *seg, tiered.DeleteStarted)", "seg, m.o.Store.Delete(ctx, seg)")
+	f("failed", "a failed upload doesn't finish", upload, "cmp.Or(u.unchanged(), err)", "u.unchanged()")
+	f("new-topic", "a sweep waits for current metadata", sweep, "m.o.AwaitMetadata(ctx)", "ctx.Err()")
+	f("kept", "a kept topic keeps its segments", sweep, "!kept.Has(image, p.TopicID)", "true")
+	f("held", "recovered metadata deletes nothing", sweep, "m.o.HoldsDeletions(image)", "false")
+	f("no-replica", "a sweep needs no replica", sweep, "p.Leader == s.m.o.ID", "p.Leader < 0")
+	f("mark", "a log stays tiered without its config", tier, "l.tier.marked.Load() || mode", "mode")
+	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
+	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.tier.HasRemoteOnly() {", "if false {")
+	f("truncation", "a truncation into remote records begins again", "partition/storage/truncate.go", "offset = start", "")
+	f("snapshot", "a missing snapshot is rebuilt", tier, "v.segments[i].Base)", "base)")
+	f("producers", "a new follower learns of open transactions", prefix, "ps.Apply(&facts)", "_ = facts")
+	f("aborted", "an abort may be in a local segment", read, "k.log.Tier().EachAborted(from, add)", "nil")
+	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
+	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+}
