@@ -111,7 +111,8 @@ undelete: ## deletes and restores topics: the model, its mutants, and 50 topics 
 	$(long) ./internal/sim/keptsim -seeds 5000 -mutants 2000
 	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
-tiered: ## tiered storage: next to Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
+tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
+	$(long) ./internal/sim/tiersim -seeds 5000 -mutants 2000
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
 

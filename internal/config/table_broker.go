@@ -17,7 +17,7 @@ var brokerKeys = []*Key{
 	{Name: "remote.log.metadata.manager.class.path", Type: String, Null: true, Importance: Medium, Update: ReadOnly,
 		Effect: NoEffect, Why: builtInTiers, Doc: "Class path of the remote metadata plug-in."},
 	{Name: "remote.log.metadata.manager.listener.name", Type: String, Null: true, Check: nonEmpty{}, Importance: Medium, Update: ReadOnly,
-		Effect: InForce, Doc: "Listener that the remote metadata plug-in connects to."},
+		Effect: NoEffect, Why: catalogAsBroker, Doc: "Listener that the remote metadata plug-in connects to."},
 	{Name: "remote.log.metadata.custom.metadata.max.bytes", Type: Int, Default: "128", Check: atLeast(0), Importance: Low, Update: ReadOnly,
 		Effect: InForce, Doc: "Maximum size of the metadata that a remote storage plug-in can attach to a segment."},
 	{Name: "remote.log.index.file.cache.total.size.bytes", Type: Long, Default: "1073741824", Check: atLeast(1), Importance: Low, Update: ClusterWide,

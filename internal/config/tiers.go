@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // RemoteStoreKeys returns the keys of the remote storage plug-in that have an effect, without their
 // prefix. Like Kafka's plug-ins, it only reads the file.
@@ -39,12 +42,22 @@ func (b *Broker) unusedByTiers(name string) string {
 	if !b.RemoteLogStorageSystemEnable() {
 		return "remote.log.storage.system.enable is false"
 	}
+	if key, ok := strings.CutPrefix(name, b.catalogPrefix()); ok && !strings.HasPrefix(name, b.storePrefix()) && !slices.Contains(catalogKeys, key) {
+		return catalogAsBroker
+	}
 	for _, u := range unusedStoreKeys {
 		if strings.HasPrefix(name, b.storePrefix()+u.prefix) {
 			return u.why
 		}
 	}
 	return ""
+}
+
+const catalogAsBroker = "brokers reach __remote_log_metadata through the inter-broker listener, with their own login and timeouts"
+
+// catalogKeys lists the keys of the remote metadata plug-in that have an effect.
+var catalogKeys = []string{
+	"remote.log.metadata.topic.num.partitions", "remote.log.metadata.topic.replication.factor", "remote.log.metadata.topic.min.isr", "remote.log.metadata.topic.retention.ms",
 }
 
 const fixedCaches = "the caches for remote storage are in memory, and have a fixed size"

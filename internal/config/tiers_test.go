@@ -8,8 +8,8 @@ import (
 
 func TestKeysOfTiers(t *testing.T) {
 	b := base(t, "remote.log.storage.system.enable", "true", "remote.log.storage.manager.impl.prefix", "store.",
-		"store.chunk.size", "5 ", "store.fetch.chunk.cache.size", "9", "rlmm.config.a", "b", "rsm.config.chunk.size", "6")
-	if got := fmt.Sprint(b.Refuse(), b.RemoteStoreKeys(), b.RemoteCatalogKeys(), b.Unknown()); got != "<nil> map[chunk.size:5] map[a:b] [{rsm.config.chunk.size }]" {
+		"store.chunk.size", "5 ", "store.fetch.chunk.cache.size", "9", "rlmm.config.remote.log.metadata.topic.min.isr", "1", "rsm.config.chunk.size", "6")
+	if got := fmt.Sprint(b.Refuse(), b.RemoteStoreKeys(), b.RemoteCatalogKeys(), b.Unknown()); got != "<nil> map[chunk.size:5] map[remote.log.metadata.topic.min.isr:1] [{rsm.config.chunk.size }]" {
 		t.Error(got)
 	}
 	if got := b.WithoutEffect(); len(got) != 1 || got[0].Key != "store.fetch.chunk.cache.size" {

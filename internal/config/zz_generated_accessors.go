@@ -1046,11 +1046,6 @@ func (b *Broker) RemoteLogMetadataManagerImplPrefix() string {
 	return b.value("remote.log.metadata.manager.impl.prefix").Str
 }
 
-// RemoteLogMetadataManagerListenerName returns remote.log.metadata.manager.listener.name.
-func (b *Broker) RemoteLogMetadataManagerListenerName() string {
-	return b.value("remote.log.metadata.manager.listener.name").Str
-}
-
 // RemoteLogReaderMaxPendingTasks returns remote.log.reader.max.pending.tasks.
 func (b *Broker) RemoteLogReaderMaxPendingTasks() int {
 	return int(b.value("remote.log.reader.max.pending.tasks").Int)

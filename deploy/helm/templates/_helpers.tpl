@@ -25,7 +25,6 @@ highwater/cluster: {{ include "highwater.name" . }}
 {{- define "highwater.tieredConfig" -}}
 remote.log.storage.system.enable: "true"
 remote.log.storage.manager.class.name: io.aiven.kafka.tieredstorage.RemoteStorageManager
-remote.log.metadata.manager.listener.name: INTERNAL
 rsm.config.chunk.size: "4194304"
 rsm.config.key.prefix: {{ default "" .prefix | quote }}
 rsm.config.storage.backend.class: io.aiven.kafka.tieredstorage.storage.s3.S3Storage

@@ -48,7 +48,7 @@ func failed(s *tiered.Segment, err error) error {
 // read downloads the batches of a span in [offset, end) into buf. It leaves out a damaged batch and
 // all after it. transactional is set if any of the batches is.
 func (s *source) read(ctx context.Context, p tiered.Span, offset, end kafka.Offset, buf []byte) (_ *batches, transactional bool, _ error) {
-	position, err := s.locate(ctx, p.Segment, offset)
+	position, floor, err := s.locate(ctx, p.Segment, offset)
 	if err != nil || position == int64(p.Size) {
 		return &batches{next: end}, false, err
 	}
@@ -56,7 +56,7 @@ func (s *source) read(ctx context.Context, p tiered.Span, offset, end kafka.Offs
 	if err := s.store.Read(ctx, p.Segment, position, buf); err != nil {
 		return nil, false, failed(p.Segment, err)
 	}
-	c, out := cursor{segment: p.Segment, position: position, rest: buf}, &batches{bytes: buf}
+	c, out := cursor{segment: p.Segment, position: position, rest: buf, floor: floor}, &batches{bytes: buf}
 	for {
 		whole := c.position - position
 		b, err := c.next()
@@ -70,12 +70,17 @@ func (s *source) read(ctx context.Context, p tiered.Span, offset, end kafka.Offs
 			continue
 		case whole == 0:
 			return &batches{next: end}, false, nil
-		case !cut || out.next >= end:
+		case !cut || out.next >= end || isWhole(c.rest):
 			out.bytes = buf[:whole]
 		}
 		s.ends.put(place{p.ID, out.next}, position+whole, 0)
 		return out, transactional, nil
 	}
+}
+
+func isWhole(b []byte) bool {
+	first, _, _ := record.Next(b)
+	return first != nil
 }
 
 // cursor checks downloaded batches.
@@ -103,6 +108,8 @@ func (c *cursor) next() (record.Batch, error) {
 		err = fmt.Errorf("it claims %d bytes", size)
 	case size > len(c.rest):
 		return nil, needsBuffer(size)
+	case record.Batch(c.rest).BaseOffset() > c.floor && int64(len(c.rest)) < min(int64(size)+record.LogOverhead, left):
+		return nil, needsBuffer(size + record.LogOverhead) // only the next batch can confirm a gap
 	default:
 		b := record.Batch(c.rest[:size])
 		c.position, c.rest = at+int64(size), c.rest[size:]
@@ -168,21 +175,22 @@ func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Off
 	}
 }
 
-// locate returns the position of the first batch that ends at or after an offset, or the size.
-func (s *source) locate(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (int64, error) {
+// locate returns the position of the first batch that ends at or after an offset, or the size. The
+// batch must not begin below floor.
+func (s *source) locate(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (position int64, floor kafka.Offset, err error) {
 	position, ok := s.ends.get(place{seg.ID, offset})
 	if ok || offset <= seg.Start {
-		return position, nil
+		return position, offset, nil
 	}
 	position = int64(seg.Size)
-	err := s.scan(ctx, seg, offset, func(_ record.Batch, at int64) bool {
-		position = at
+	err = s.scan(ctx, seg, offset, func(b record.Batch, at int64) bool {
+		position, floor = at, b.BaseOffset()
 		return false
 	})
-	return position, err
+	return position, floor, err
 }
 
-// indexed returns a position at or before the batch with an offset.
+// indexed returns 0, or a position before the batch with an offset.
 func (s *source) indexed(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (int64, error) {
 	if offset <= seg.Start || seg.Size <= scanBytes {
 		return 0, nil
@@ -200,7 +208,7 @@ func (s *source) indexed(ctx context.Context, seg *tiered.Segment, offset kafka.
 		}
 		s.indexes.put(seg.ID, index, cap(index)*logfile.OffsetEntrySize)
 	}
-	n := sort.Search(len(index), func(i int) bool { return seg.Start+int64(index[i].Relative) > offset })
+	n := sort.Search(len(index), func(i int) bool { return seg.Start+int64(index[i].Relative) >= offset })
 	return int64(index[n-1].Position), nil
 }
 

@@ -1,0 +1,78 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+)
+
+// oneSegment is a store with batches of two records each.
+type oneSegment struct {
+	tiered.Store
+	log, index []byte
+	read       int
+}
+
+func (s *oneSegment) Read(_ context.Context, _ *tiered.Segment, position int64, into []byte) error {
+	s.read += copy(into, s.log[position:])
+	return nil
+}
+
+func (s *oneSegment) Part(context.Context, *tiered.Segment, tiered.Part) ([]byte, error) {
+	return s.index, nil
+}
+
+func newSegment(t *testing.T, batches int64, size int) (*oneSegment, tiered.Span) {
+	s := new(oneSegment)
+	for i := range batches {
+		b := recordtest.Batch(t, record.DefaultBatchOptions(2*i), 1, strings.Repeat("x", size), "y")
+		b.SetPartitionLeaderEpoch(0)
+		s.index, s.log = logfile.OffsetEntry{Relative: uint32(2*i + 1), Position: uint32(len(s.log))}.Append(s.index), append(s.log, b...)
+	}
+	return s, tiered.Span{End: 2 * batches, Segment: &tiered.Segment{Last: 2*batches - 1, Size: int32(len(s.log)), Epochs: []tiered.Epoch{{}}}}
+}
+
+// A reader gets the right batch or an error, whichever bit is flipped, and wherever its fetch ends.
+func TestFlippedBits(t *testing.T) {
+	store, p := newSegment(t, 4, 1)
+	good, size := slices.Clone(store.log), int64(len(store.log)/4)
+	for bit := range 8 * len(good) {
+		store.log[bit/8] ^= 1 << (bit % 8)
+		for n := int64(1); n <= 4; n++ {
+			s := source{store: store}
+			for offset := range p.End {
+				b, _, err := s.read(t.Context(), p, offset, p.End, make([]byte, n*size))
+				if err == nil && (b.next <= offset || !bytes.HasPrefix(b.bytes, good[offset/2*size:b.next/2*size])) || err != nil && int64(bit/8)/size > offset/2 {
+					t.Fatalf("bit %d, %d batches from offset %d: %+v, %v", bit, n, offset, b, err)
+				}
+			}
+		}
+		copy(store.log, good)
+	}
+}
+
+func TestIndex(t *testing.T) {
+	store, p := newSegment(t, 300, 10_000)
+	f := func(s *source, offset kafka.Offset, most int) {
+		t.Helper()
+		store.read = 0
+		if b, _, err := s.read(t.Context(), p, offset, p.End, make([]byte, 15_000)); err != nil || b.next != offset+2 || store.read > most {
+			t.Errorf("offset %d: %v, after %d bytes", offset, err, store.read)
+		}
+	}
+	s := &source{store: store}
+	f(s, 400, scanBytes+15_000)
+	f(s, 402, 15_000)
+	for _, wrong := range []uint32{uint32(p.Size / 2), 100_001} {
+		store.index = logfile.OffsetEntry{Relative: 1, Position: wrong}.Append(nil)
+		f(&source{store: store}, 100, len(store.log))
+	}
+}

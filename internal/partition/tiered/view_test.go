@@ -1,0 +1,74 @@
+package tiered
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// upload adds a segment with 10 bytes for each offset, whose newest timestamp is its end. It then
+// applies further states.
+func upload(c *Catalog, start, end kafka.Offset, epoch kafka.LeaderEpoch, states ...State) {
+	s := Segment{ID: kafka.UUID{byte(start), byte(end), byte(epoch)}, Start: start, Last: end - 1, Size: int32(end-start) * 10, MaxTimestamp: end, Epochs: []Epoch{{epoch, start}}}
+	for _, s.State = range append([]State{CopyStarted}, states...) {
+		c.Apply(Record{Segment: s})
+	}
+}
+
+// viewOf returns the view of a log with 100 records.
+func viewOf(c *Catalog, later ...Epoch) *View {
+	return NewView(c.List(Partition{}), History{append([]Epoch{{}}, later...), 100}, nil)
+}
+
+func TestStates(t *testing.T) {
+	f := func(covered kafka.Offset, listed int, states ...State) {
+		t.Helper()
+		var c Catalog
+		upload(&c, 0, 10, 0, states...)
+		if v := viewOf(&c); v.Covered(0) != covered || len(v.Segments) != listed {
+			t.Errorf("%d segments cover up to %d", len(v.Segments), v.Covered(0))
+		}
+	}
+	f(0, 1)
+	f(10, 1, CopyFinished, CopyFinished, CopyStarted)
+	f(10, 1, CopyFinished, DeleteFinished)
+	f(0, 1, DeleteStarted, CopyFinished)
+	f(0, 0, CopyFinished, DeleteStarted, DeleteFinished, CopyFinished)
+}
+
+func TestNewStart(t *testing.T) {
+	var c Catalog
+	f := func(r Retention, want kafka.Offset) {
+		t.Helper()
+		if got := viewOf(&c).NewStart(Marks{0, 40, 100}, r, 500, 100); got != want {
+			t.Errorf("%+v gives %d, want %d", r, got, want)
+		}
+	}
+	f(Retention{0, 0}, 0) // the catalogue is empty
+	for _, s := range [][2]kafka.Offset{{0, 10}, {10, 20}, {20, 30}, {20, 40}, {40, 50}, {60, 70}} {
+		upload(&c, s[0], s[1], 0, CopyFinished)
+	}
+	f(Retention{-1, -1}, 0)
+	f(Retention{80, -1}, 10)
+	f(Retention{79, -1}, 20)
+	f(Retention{0, -1}, 50) // the next ones are only local
+	f(Retention{-1, 901}, 0)
+	f(Retention{-1, 900}, 10)
+	f(Retention{-1, 601}, 20)
+	upload(&c, 0, 10, 0, DeleteStarted)
+	f(Retention{-1, -1}, 10)
+}
+
+func TestObsolete(t *testing.T) {
+	var c Catalog
+	upload(&c, 0, 10, 0, CopyFinished)
+	upload(&c, 1, 10, 3, CopyFinished) // of a later leader
+	upload(&c, 10, 30, 0, CopyFinished)
+	upload(&c, 11, 20, 0)
+	upload(&c, 12, 30, 0) // the log lacks its end
+	upload(&c, 25, 40, 2)
+	v := viewOf(&c, Epoch{2, 25})
+	if got := v.Obsolete(15, 2); len(got) != 2 || got[0].Start != 0 || got[1].Start != 11 || v.Covered(0) != 25 {
+		t.Errorf("%v, covered up to %d", got, v.Covered(0))
+	}
+}
