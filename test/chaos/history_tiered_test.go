@@ -16,7 +16,7 @@ var tieredHistory = flag.Bool("tiered", false, "TestHistory uses tiered topics, 
 
 // tieredTopics makes local segments go so soon that a client or follower finds its next records
 // only in the store after a fault.
-var tieredTopics = []string{"remote.storage.enable=true", "internal.segment.bytes=32768", "local.retention.bytes=1"}
+var tieredTopics = []string{"remote.storage.enable=true", "internal.segment.bytes=8192", "local.retention.bytes=1"}
 
 // startStore starts the S3 server. Its proxy listens on the bridge of the test's own network.
 func startStore(t *testing.T) *peer.S3 {

@@ -71,11 +71,14 @@ func startSeaweed(t testing.TB) string {
 		t.Fatal(err)
 	}
 	command := []string{weed, "-logtostderr", "server", "-s3", "-dir=" + home, "-s3.config=" + home + "/users.json", "-ip=" + loopback, "-ip.bind=" + loopback,
-		"-master.telemetry=false", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256", "-volume.max=100"}
+		"-master.telemetry=false", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256", "-volume.max=100", "-master.peers=none",
+		"-filer.localSocket=" + home + "/filer", "-s3.localSocket=" + home + "/s3"}
 	for i, part := range []string{"s3", "filer", "master", "volume"} {
 		command = append(command, fmt.Sprintf("-%s.port=%d", part, ports[i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[4+i]))
 	}
-	Adopt(t, Open(t, Existing{Software: "seaweedfs", Home: home, Command: command, Env: []string{"AWS_EC2_METADATA_DISABLED=true"}})).Start()
+	// A new master waits ten seconds before it adds a second volume.
+	env := []string{"AWS_EC2_METADATA_DISABLED=true", "WEED_MASTER_VOLUME_GROWTH_COPY_1=1"}
+	Adopt(t, Open(t, Existing{Software: "seaweedfs", Home: home, Command: command, Env: env})).Start()
 	await := func(method string, port int, path, body string) {
 		wait.For(t, "SeaweedFS", func() error {
 			req, _ := http.NewRequest(method, fmt.Sprintf("http://%s:%d%s", loopback, port, path), strings.NewReader(body)) // valid
@@ -90,7 +93,8 @@ func startSeaweed(t testing.TB) string {
 			return nil
 		})
 	}
-	await("PUT", ports[1], "/buckets/bucket/first", "This creates the bucket and its volumes.")
+	await("GET", ports[2], "/vol/grow?collection=bucket&count=1", "")
+	await("PUT", ports[1], "/buckets/bucket/first", "This creates the bucket.")
 	await("GET", ports[0], "/status", "")
 	return fmt.Sprint(loopback, ":", ports[0])
 }
