@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
@@ -110,7 +109,7 @@ func TestBadNight(t *testing.T) {
 	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", "test-cluster-AAAAAAAAA", "-c", file, "--add-scram", "SCRAM-SHA-256=[name=planted,password=planted]"); status != 0 {
 		t.Fatal(out, errs)
 	}
-	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
 	v := &clitest.Node{T: t, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0])}
 	printed := make(chan string, 1)

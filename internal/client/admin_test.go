@@ -101,7 +101,7 @@ func twoBrokers(t *testing.T, answer kmsg.Response, keys ...int16) *Admin {
 		return addr
 	}
 	start(2)
-	a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", start(1)}, {"request.timeout.ms", "5000"}, {"default.api.timeout.ms", "10000"}})
+	a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", start(1)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,9 +152,10 @@ func TestUnreadableOffsetIsNotMissing(t *testing.T) {
 
 // TestUnreachable checks both timeouts of the AdminClient.
 func TestUnreachable(t *testing.T) {
-	f := func(addr, want string) {
+	short := []Property{{"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}}
+	f := func(addr, want string, timeouts ...Property) {
 		t.Helper()
-		a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", addr}, {"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}})
+		a, err := NewAdmin(t.Context(), io.Discard, append(timeouts, Property{"bootstrap.servers", addr}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,8 +166,8 @@ func TestUnreachable(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	f("127.0.0.1:1", "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics")
-	f(fakeBroker(t, 3), "org.apache.kafka.common.errors.TimeoutException: Call(callName=listTopics, deadlineMs=")
+	f("127.0.0.1:1", "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics", short...)
+	f(fakeBroker(t, 3), "org.apache.kafka.common.errors.TimeoutException: Call(callName=listTopics, deadlineMs=", short...)
 	f(fakeBroker(t), "org.apache.kafka.common.errors.UnsupportedVersionException: ")
 	if _, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", "nonsense"}}); err == nil || err.Error() != "Failed to create new KafkaAdminClient" || Cause(err).Error() != "Invalid url in bootstrap.servers: nonsense" {
 		t.Errorf("%v", err)

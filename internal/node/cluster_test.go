@@ -5,6 +5,7 @@ package node_test
 // when it returns.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,6 +80,7 @@ func startAll(t *testing.T, cs []*config.Broker) []*node.Node {
 		wg.Go(func() { nodes[i] = start(t, c) })
 	}
 	wg.Wait()
+	awaitRegistrations(t, nodes...)
 	return nodes
 }
 
@@ -97,6 +99,7 @@ func TestCluster(t *testing.T) {
 	if _, err := adm.CreateTopic(ctx, 3, 3, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, nodes...)
 	produce := func(n int) {
 		t.Helper()
 		for i := range n {
@@ -175,6 +178,18 @@ func createOn(t *testing.T, cl *kgo.Client, replicas ...int32) {
 	}
 }
 
+// disableELR turns eligible leader replicas off.
+func disableELR(t *testing.T, cl *kgo.Client) {
+	t.Helper()
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}
+	resp, err := req.RequestWith(t.Context(), cl)
+	noError(t, err)
+	if resp.ErrorCode != 0 {
+		t.Fatalf("disable ELR: error %d: %s", resp.ErrorCode, *cmp.Or(resp.ErrorMessage, new("")))
+	}
+}
+
 // TestRemovedReplicaIsNotEligible stops both replicas of a partition, and removes the files of the
 // follower. If it became the leader, the other replica would truncate all records.
 func TestRemovedReplicaIsNotEligible(t *testing.T) {
@@ -212,14 +227,13 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 // The follower has all of its records and more, and should lead.
 func TestShortLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
-	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
-	wait.Equal(t, "2 [2 1], 136 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
+	wait.Equal(t, "2 [2 1], 136 and 136 bytes", restartPair(t, 0, cutLastBatch, disableELR))
 }
 
 // restartPair writes two batches to the nodes 0 and 1, after some requests. It stops the follower
 // and the leader, changes the victim's replica, and starts both. The result describes the
 // partition.
-func restartPair(t *testing.T, victim int, change func(dir string) error, first ...kmsg.Request) func() string {
+func restartPair(t *testing.T, victim int, change func(dir string) error, first ...func(*testing.T, *kgo.Client)) func() string {
 	cs := formatCluster(t, 5, "min.insync.replicas=2")
 	nodes := startAll(t, cs)
 	t.Cleanup(func() {
@@ -228,10 +242,8 @@ func restartPair(t *testing.T, victim int, change func(dir string) error, first 
 		}
 	})
 	cl := client(t, nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
-	for _, req := range first {
-		if _, err := cl.Request(t.Context(), req); err != nil {
-			t.Fatal(err)
-		}
+	for _, request := range first {
+		request(t, cl)
 	}
 	createOn(t, cl, 1, 2)
 	settle(t, nodes...)
@@ -264,7 +276,6 @@ func TestLingeringStop(t *testing.T) {
 	defer hurry()
 	addr, stopped := nodes[0].Addr("PLAINTEXT"), make(chan struct{})
 	serving := func(b *metadata.Broker) bool { return b != nil && !b.Fenced }
-	wait.Until(t, "two brokers to know each other", func() bool { return serving(nodes[0].Image().Broker(2)) && serving(nodes[1].Image().Broker(1)) })
 	go func() { _ = nodes[0].Stop(stop); close(stopped) }()
 	wait.Until(t, "the fencing", func() bool { return !serving(nodes[1].Image().Broker(1)) })
 	<-time.After(500 * time.Millisecond) // longer than a stop without the key keeps its listeners

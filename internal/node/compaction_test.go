@@ -26,6 +26,7 @@ func TestReadCompacted(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, map[string]*string{"cleanup.policy": val("compact"), "segment.ms": val("1000"), "min.cleanable.dirty.ratio": val("0.0")}, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, n)
 	// The records' timestamps make each round start a new segment. All rounds except the last use
 	// the same two keys.
 	begin := time.Now().Add(-30 * time.Minute)
@@ -90,6 +91,7 @@ func TestReadCompactedTransactions(t *testing.T) {
 	}, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, n)
 	for i, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryAbort} {
 		if err := cl.BeginTransaction(); err != nil {
 			t.Fatal(err)

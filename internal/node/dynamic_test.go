@@ -166,6 +166,7 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 	wait.Equal(t, "222/2 false [222/2 111/3 333/4 168/5]", is("log.retention.ms"))
 	wait.Equal(t, "1000/2 false [1000/2]", is("leader.replication.throttled.rate"))
 	wait.Equal(t, "null/2 true [null/2]", is("listener.name.plaintext.ssl.keystore.password"))
+	settle(t, n)
 	if lines.count("has no effect", "key=num.io.threads") != 1 || lines.count("changed dynamic config", "key=log.retention.ms", "value=222", "was=111") != 1 {
 		t.Error("the log does not show what changed")
 	}

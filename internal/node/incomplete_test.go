@@ -58,6 +58,15 @@ func (b *bereaved) remove(base int64) {
 	b.must(os.Remove(filepath.Join(b.dir(0), logfile.SegmentName(base, ".log"))))
 }
 
+// electUncleanly starts node 0, which has lost a segment, and makes it the leader.
+func (b *bereaved) electUncleanly() {
+	b.t.Helper()
+	b.nodes[0] = start(b.t, b.cs[0])
+	awaitRegistrations(b.t, b.nodes[0], b.nodes[2], b.nodes[3], b.nodes[4])
+	wait.Equal(b.t, "leader -1, 69+0 incomplete, 138+0", b.state)
+	ask[*kmsg.ElectLeadersResponse](b.t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
+}
+
 func (b *bereaved) state() string {
 	p, _ := b.nodes[2].Image().Topic("t").Partition(0)
 	return fmt.Sprint("leader ", p.Leader, ", ", b.sizes())
@@ -119,9 +128,7 @@ func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 			t.Parallel()
 			b := newBereaved(t)
 			b.remove(base)
-			b.nodes[0] = start(t, b.cs[0])
-			wait.Equal(t, "leader -1, 69+0 incomplete, 138+0", b.state)
-			ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
+			b.electUncleanly()
 			reader := client(t, b.nodes[2], kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
 			defer reader.Close()
 			for reader.PollFetches(t.Context()).NumRecords() == 0 { // it must not wait for the follower
@@ -141,9 +148,7 @@ func TestHolderIsLostForGood(t *testing.T) {
 	t.Parallel()
 	b := newBereaved(t)
 	b.remove(0)
-	b.nodes[0] = start(t, b.cs[0])
-	wait.Equal(t, "leader -1, 69+0 incomplete, 138+0", b.state)
-	ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
+	b.electUncleanly()
 	reader := client(t, b.nodes[2], kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
 	wait.Until(t, "a record", func() bool { return reader.PollFetches(t.Context()).NumRecords() > 0 })
 	reader.Close()

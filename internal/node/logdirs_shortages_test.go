@@ -74,6 +74,7 @@ func TestLastLogDirWaitsForSpace(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 2, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, n)
 	write := func() {
 		t.Helper()
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t", Partition: 1}).FirstErr(); err != nil {

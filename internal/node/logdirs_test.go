@@ -191,6 +191,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 8, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, n)
 	for p := range int32(8) {
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
 			t.Fatal(err)

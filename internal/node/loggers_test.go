@@ -34,6 +34,7 @@ func TestFetchersLogger(t *testing.T) {
 	leader := others[1]
 	follower, out := startWithLogger(t, configs[2], "kafka.server.ReplicaFetcherManager")
 	defer killAll(others[0], follower)
+	awaitRegistrations(t, others[0], leader, follower)
 	createOn(t, client(t, follower), 2, 3)
 	settle(t, follower, leader)
 	stop(t, leader)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/node"
@@ -38,4 +40,20 @@ func settle(t *testing.T, nodes ...*node.Node) {
 		all = append(all, probe.Node{Addr: cmp.Or(n.Addr("PLAINTEXT"), n.Addr("CONTROLLER")), Applied: n.Applied})
 	}
 	probe.Settle(t, all...)
+}
+
+// awaitRegistrations waits until the nodes know each other. A start only waits until a broker knows
+// itself. A client may thus miss a broker, and a change of features is refused until every
+// controller has registered.
+func awaitRegistrations(t *testing.T, nodes ...*node.Node) {
+	t.Helper()
+	if slices.Contains(nodes, nil) {
+		return // its start has failed the test
+	}
+	for _, n := range nodes {
+		for _, other := range nodes {
+			what := fmt.Sprintf("node %d to know node %d", n.Config().NodeID, other.Config().NodeID)
+			wait.Until(t, what, func() bool { return n.Knows(other) })
+		}
+	}
 }

@@ -221,7 +221,7 @@ func TestControllerKeepsDamagedMetadata(t *testing.T) {
 					change(t, c)
 				}
 				wg.Go(func() {
-					log, err := startFor(t.Context(), c, osfs.New(""), time.Minute)
+					log, err := startFor(t.Context(), c, osfs.New(""), wait.Patience)
 					var s *node.StartError
 					if !errors.As(err, &s) || !strings.Contains(s.Hint, "move nothing") || !strings.Contains(log, reason) {
 						t.Errorf("%v; want %q in\n%s", err, reason, log)
@@ -281,7 +281,7 @@ func TestDamagedControllerKeepsItsHistory(t *testing.T) {
 	defer killAll(nodes...)
 	wait.Equal(t, "true", func() string { return fmt.Sprint(electionOf(t, cs[1]).Committed >= old.Committed) })
 
-	log, err := startFor(t.Context(), cs[0], osfs.New(""), time.Minute)
+	log, err := startFor(t.Context(), cs[0], osfs.New(""), wait.Patience)
 	if strays := metadataStrays(t, cs[0]); err == nil || len(strays) > 0 || !strings.Contains(log, "another history") {
 		t.Errorf("the start: %v, strays: %v\n%s", err, strays, log)
 	}
@@ -321,7 +321,7 @@ func TestPowerCutWhileMetadataIsSetAside(t *testing.T) {
 			}
 			return nil
 		})
-		if _, err := startFor(t.Context(), c, fsys, time.Minute); err == nil || left != 0 {
+		if _, err := startFor(t.Context(), c, fsys, wait.Patience); err == nil || left != 0 {
 			t.Fatalf("step %d: no cut: %v", step, err)
 		}
 		for seed := range uint64(6) {

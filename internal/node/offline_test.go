@@ -57,6 +57,7 @@ func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*vfs.Me
 	if t.Failed() {
 		t.FailNow()
 	}
+	awaitRegistrations(t, nodes...)
 	return nodes, disks
 }
 
@@ -99,6 +100,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 		if _, err := adm.CreateTopic(ctx, partitions, 3, nil, topic); err != nil {
 			t.Fatal(err)
 		}
+		settle(t, nodes...)
 		write()
 		where, _ := placed(t, ctx, cl)
 		for p, leader := range leaders() {

@@ -40,6 +40,7 @@ func TestConsumerReadsInItsRack(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, nodes...)
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, "t")
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -27,7 +28,7 @@ func frames(t *testing.T, address string, requests ...kmsg.Request) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(wait.Patience)); err != nil {
 		t.Fatal(err)
 	}
 	var all []byte
@@ -122,8 +123,8 @@ func TestIncompleteHeaders(t *testing.T) {
 		if _, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), header[:size]...)); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := read(c); err == nil {
-			t.Errorf("%d bytes of a header: response %d", size, got)
+		if got, _, err := read(c); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%d bytes of a header: response %d, %v", size, got, err)
 		}
 	}
 	if got := metadataOf(t, client(t, n), 12, false, "t"); got.ErrorCode != fkerr.UnknownTopicOrPartition.Code {

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
@@ -65,10 +64,8 @@ func TestSafeWithOwnMinISR(t *testing.T) {
 	defer cl.Close()
 	createOn(t, cl, 1, 2)
 	settle(t, nodes...)
-	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
-	if resp, err := noELR.RequestWith(t.Context(), cl); err != nil || resp.ErrorCode != 0 {
-		t.Fatal(resp, err)
-	}
+	disableELR(t, cl)
+	settle(t, nodes...)
 	if resp, err := kadm.NewClient(cl).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("1")}}, 1); err != nil || resp[0].Err != nil {
 		t.Fatal(resp, err)
 	}

@@ -50,12 +50,6 @@ func TestCertificateRotation(t *testing.T) {
 	conf := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own}}
 	cl := client(t, nodes[0], kgo.DialTLSConfig(conf), kgo.MetadataMinAge(10*time.Millisecond))
 	defer cl.Close()
-	allBrokers := func() {
-		wait.Equal(t, "3 <nil>", func() string {
-			brokers, err := kadm.NewClient(cl).ListBrokers(ctx)
-			return fmt.Sprint(len(brokers), err)
-		})
-	}
 	issuer := func(i int, listener string) string {
 		c, err := tls.Dial("tcp", nodes[i].Addr(listener), conf)
 		if err != nil {
@@ -64,8 +58,6 @@ func TestCertificateRotation(t *testing.T) {
 		defer c.Close()
 		return c.ConnectionState().PeerCertificates[0].Issuer.CommonName
 	}
-	allBrokers()
-
 	const set = "listener.name.plaintext.ssl.keystore.location="
 	for _, bad := range []string{newCA.Issue(t, "other subject").File, tlstest.Authority(t, "broker").File, trust, keys + ".missing"} {
 		if code := alter(t, cl, onBroker, "1", false, set+bad); code != fkerr.InvalidRequest.Code || issuer(0, "PLAINTEXT") != "old" {
@@ -93,9 +85,12 @@ func TestCertificateRotation(t *testing.T) {
 	stop(t, nodes[2])
 	write(trust, newCA.CertPEM)
 	nodes[2] = start(t, cs[2])
-	allBrokers()
+	awaitRegistrations(t, nodes...)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 3, 3, map[string]*string{"min.insync.replicas": new("3")}, "t"); err != nil {
 		t.Fatal(err)
+	}
+	for _, n := range nodes { // settle has no TLS
+		wait.Until(t, "the topic", func() bool { return n.Image().Topic("t") != nil })
 	}
 	for p := range int32(3) {
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr(); err != nil {

@@ -77,6 +77,7 @@ func TestOneDirectoryHangs(t *testing.T) {
 		wg.Go(func() { nodes[i] = startOn(t, c, disk) })
 	}
 	wg.Wait()
+	awaitRegistrations(t, nodes...)
 	release := sync.OnceFunc(func() { close(disk.released) })
 	context.AfterFunc(ctx, release) // a write doesn't end with its context
 	defer func() {
@@ -93,6 +94,7 @@ func TestOneDirectoryHangs(t *testing.T) {
 	if _, err := create.RequestWith(ctx, cl); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, nodes...)
 	write := func(partition int32) {
 		t.Helper()
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: partition}).FirstErr(); err != nil {

@@ -184,6 +184,7 @@ func TestExpiredPartition(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, map[string]*string{"retention.ms": value("1000"), "segment.ms": value("1000"), "file.delete.delay.ms": value("0")}, "t"); err != nil {
 		t.Fatal(err)
 	}
+	settle(t, n)
 	for i := range 10 {
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i), Timestamp: time.Now().Add(-time.Hour)}).FirstErr(); err != nil {
 			t.Fatal(err)

@@ -33,6 +33,7 @@ func TestParallelTransaction(t *testing.T) {
 		if _, err := kadm.NewClient(cl).CreateTopic(ctx, partitions, 1, nil, name); err != nil {
 			t.Fatal(err)
 		}
+		settle(t, n)
 		want := 0
 		for round := range rounds {
 			if err := cl.BeginTransaction(); err != nil {

@@ -6,11 +6,11 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestVerificationWarnsAboutUnreadableReplicas deletes one of two topics while the tool runs.
@@ -19,7 +19,7 @@ func TestVerificationWarnsAboutUnreadableReplicas(t *testing.T) {
 	v := clitest.Start(t)
 	v.Create("kept")
 	v.Create("deleted")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	r, w := io.Pipe()
 	go func() {

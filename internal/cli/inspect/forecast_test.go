@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/fsck"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -149,7 +149,7 @@ offsets.retention.minutes=2147483647
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	n, err := node.Start(ctx, node.Options{Config: c, FS: d.disk(t), OpenFiles: 100, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // advice returns what both the refused start and `config check` say about a file.
@@ -70,7 +71,7 @@ func (b *bench) ask(file string, req kmsg.Request, login ...kgo.Opt) (kmsg.Respo
 		b.t.Fatal(err)
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(b.t.Context(), wait.Patience)
 	defer cancel()
 	return cl.SeedBrokers()[0].Request(ctx, req)
 }

@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -99,7 +98,7 @@ func (b *bench) awaitLoad(file string) {
 		b.t.Fatal(err)
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(b.t.Context(), wait.Patience)
 	defer cancel()
 	zero := map[byte]string{2: "bytes in", 3: "bytes out", 4: "size", 5: "CPU", 16: "produces", 17: "fetches", 28: "time"}
 	for len(zero) > 0 && ctx.Err() == nil {

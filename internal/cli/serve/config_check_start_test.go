@@ -14,13 +14,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
@@ -143,7 +143,7 @@ func (b *bench) start(file string, running func()) (started bool, log string) {
 	if c, err := ReadConfig(file, nil); err == nil && !b.alone(c) {
 		out.text = "back up metadata"
 	}
-	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(b.t.Context(), wait.Patience)
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 func TestNotifySystemd(t *testing.T) {
@@ -22,7 +24,7 @@ func TestNotifySystemd(t *testing.T) {
 	if err := notifySystemd("READY=1"); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := l.SetReadDeadline(time.Now().Add(wait.Patience)); err != nil {
 		t.Fatal(err)
 	}
 	b := make([]byte, 100)

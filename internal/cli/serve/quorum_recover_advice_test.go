@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -23,7 +24,7 @@ import (
 // TestOldControllerKeepsItsRecords follows quorum-recover's advice on a node that was a controller,
 // and has the only copy of a partition.
 func TestOldControllerKeepsItsRecords(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	check := func(err error) {
 		t.Helper()

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // notFormatted is the output of a node with an unformatted directory.
@@ -73,7 +73,7 @@ var startDeviations = map[string]struct {
 // startRun runs the tool in this process. If the node starts, it is stopped after a timeout.
 func startRun(t *testing.T, args []string) (status int, stdout, stderr string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	var out, errs bytes.Buffer
 	e := &tool.Env{Name: "kafka-server-start", Args: args, Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Context: ctx, Stoppable: func() {}}

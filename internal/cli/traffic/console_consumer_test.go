@@ -3,6 +3,7 @@ package traffic
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -69,7 +70,7 @@ func TestNoOffsetReset(t *testing.T) {
 	v.Create("a")
 	v.Expect("", RunVerifiableProducer, "--topic", "a", "--max-messages", "3")
 	for _, protocol := range []string{"classic", "consumer"} {
-		args := []string{"--topic", "a", "--group", protocol, "--timeout-ms", "20000", "--command-property", "group.protocol=" + protocol}
+		args := []string{"--topic", "a", "--group", protocol, "--timeout-ms", fmt.Sprint(wait.Patience.Milliseconds()), "--command-property", "group.protocol=" + protocol}
 		v.Expect("NoOffsetForPartitionException: Undefined offset with no reset policy for partitions: [a-0]", RunConsoleConsumer, append(args, "--command-property", "auto.offset.reset=none")...)
 		v.Expect("total of 3 messages", RunConsoleConsumer, append(args, "--from-beginning", "--max-messages", "3")...)
 	}

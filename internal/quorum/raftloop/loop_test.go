@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -293,7 +294,7 @@ func TestAnswerWhileLoading(t *testing.T) {
 			if p := m.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LeaderID != 1 {
 				t.Errorf("DescribeQuorum: %+v", p)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(wait.Patience):
 			t.Error("no answer while a snapshot is loaded")
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -43,14 +44,9 @@ type node struct {
 	wait     sync.WaitGroup
 }
 
-func newNode(t *testing.T) *node {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := &node{t: t, listener: l, versions: map[int16][2]int16{18: {0, 5}, 3: {0, 13}, 60: {0, 2}, 1: {4, 18}, 54: {0, 1}}}
-	n.to = Endpoint{Host: "127.0.0.1", Port: uint16(l.Addr().(*net.TCPAddr).Port)}
+// newPipedNode returns a node that can only be reached with pipe, so it works in a bubble.
+func newPipedNode(t *testing.T) *node {
+	n := &node{t: t, to: Endpoint{Host: "pipe", Port: 1}, versions: map[int16][2]int16{18: {0, 5}, 3: {0, 13}, 60: {0, 2}, 1: {4, 18}, 54: {0, 1}}}
 	n.handle = func(_ *node, _ net.Conn, req kmsg.Request, _ int32) []byte {
 		resp := req.ResponseKind()
 		resp.SetVersion(req.GetVersion())
@@ -59,25 +55,48 @@ func newNode(t *testing.T) *node {
 		}
 		return resp.AppendTo(nil)
 	}
+	t.Cleanup(n.stop)
+	return n
+}
+
+func (n *node) pipe(context.Context, string, string) (net.Conn, error) {
+	here, there := net.Pipe()
+	n.accept(there)
+	return here, nil
+}
+
+func newNode(t *testing.T) *node {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := newPipedNode(t)
+	n.listener, n.to = l, Endpoint{Host: "127.0.0.1", Port: uint16(l.Addr().(*net.TCPAddr).Port)}
 	n.wait.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			n.accepted.Add(1)
-			n.mu.Lock()
-			n.conns = append(n.conns, conn)
-			n.mu.Unlock()
-			n.wait.Go(func() { n.serve(conn) })
+			n.accept(conn)
 		}
 	})
-	t.Cleanup(n.stop)
 	return n
 }
 
+func (n *node) accept(conn net.Conn) {
+	n.accepted.Add(1)
+	n.mu.Lock()
+	n.conns = append(n.conns, conn)
+	n.mu.Unlock()
+	n.wait.Go(func() { n.serve(conn) })
+}
+
 func (n *node) stop() {
-	n.listener.Close()
+	if n.listener != nil {
+		n.listener.Close()
+	}
 	n.dropAll()
 	n.wait.Wait()
 }
@@ -154,7 +173,7 @@ func newClient(t *testing.T, cfg Config) *Client {
 
 func ask(t *testing.T, c *Client, to Endpoint) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	resp, err := c.Request(ctx, to, kmsg.NewPtrDescribeClusterRequest())
 	if err != nil {
@@ -239,7 +258,7 @@ func TestPipelined(t *testing.T) {
 		topic.Topic = &name
 		req.Topics = append(req.Topics, topic)
 		wait.Add(1)
-		c.Send(n.to, req, 10*time.Second, func(r kmsg.Response, err error) {
+		c.Send(n.to, req, wait.Patience, func(r kmsg.Response, err error) {
 			defer wait.Done()
 			if err != nil || *r.(*kmsg.MetadataResponse).ClusterID != name {
 				t.Errorf("%s: %v", name, err)
@@ -252,8 +271,11 @@ func TestPipelined(t *testing.T) {
 	}
 }
 
-func TestTimeoutCostsTheConnection(t *testing.T) {
-	n := newNode(t)
+// The bubble's clock keeps the timeout from passing before both requests are sent.
+func TestTimeoutCostsTheConnection(t *testing.T) { synctest.Test(t, timeoutCostsTheConnection) }
+
+func timeoutCostsTheConnection(t *testing.T) {
+	n := newPipedNode(t)
 	var mute atomic.Bool
 	mute.Store(true)
 	usual := n.handle
@@ -263,10 +285,10 @@ func TestTimeoutCostsTheConnection(t *testing.T) {
 		}
 		return usual(n, conn, req, id)
 	}
-	c := newClient(t, Config{})
+	c := newClient(t, Config{Dial: n.pipe})
 	results := make(chan error, 2)
 	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), 50*time.Millisecond, func(_ kmsg.Response, err error) { results <- err })
-	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), 20*time.Second, func(_ kmsg.Response, err error) { results <- err })
+	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), wait.Patience, func(_ kmsg.Response, err error) { results <- err })
 	if err := <-results; !errors.Is(err, ErrTimeout) {
 		t.Errorf("%v", err)
 	}
@@ -322,7 +344,7 @@ func TestHangUp(t *testing.T) {
 	}
 	c := newClient(t, Config{})
 	old := make(chan error, 1)
-	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), time.Minute, func(_ kmsg.Response, err error) { old <- err })
+	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), wait.Patience, func(_ kmsg.Response, err error) { old <- err })
 	<-asked
 	c.HangUp(n.to)
 	if _, err := c.Request(t.Context(), n.to, kmsg.NewPtrMetadataRequest()); err != nil {

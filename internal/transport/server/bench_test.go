@@ -10,9 +10,11 @@ import (
 	"net"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/transport/rpc"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -29,6 +31,10 @@ func TestNoAllocations(t *testing.T) {
 		t.Helper()
 		in := make([]byte, answers*12)
 		turn := func() {
+			// Thousands of turns wait for a timer, so the limit is for each one.
+			if err := c.SetDeadline(time.Now().Add(wait.Patience)); err != nil {
+				t.Fatal(err)
+			}
 			if _, err := c.Write(b); err != nil {
 				t.Fatal(err)
 			}

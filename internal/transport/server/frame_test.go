@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -119,7 +120,7 @@ func FuzzConnection(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		_ = nc.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = nc.SetDeadline(time.Now().Add(wait.Patience))
 		go func() {
 			_, _ = nc.Write(b)
 			_ = nc.(*net.TCPConn).CloseWrite()

@@ -101,7 +101,7 @@ func start(t testing.TB, cfg Config, handlers map[int16]rpc.Handler) *world {
 	}
 	w.Server = s
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Patience)
 		defer cancel()
 		if err := s.Stop(ctx); err != nil {
 			t.Error(err)
@@ -123,7 +123,7 @@ func (w *world) dialTo(listener string) *client {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(func() { nc.Close() })
-	if err := nc.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(wait.Patience)); err != nil {
 		w.t.Fatal(err)
 	}
 	return &client{Conn: nc, t: w.t}

@@ -98,9 +98,9 @@ func TestAnswersInOrder(t *testing.T) {
 }
 
 func TestDeadline(t *testing.T) {
-	ws := newWaits()
-	ws.deadline = 30 * time.Millisecond
-	w := start(t, Config{}, map[int16]rpc.Handler{waitKey: ws.handle})
+	ws, distant := newWaits(), newWaits()
+	ws.deadline, distant.deadline = 30*time.Millisecond, time.Hour
+	w := start(t, Config{}, map[int16]rpc.Handler{waitKey: ws.handle, zeroKey: distant.handle})
 	c := w.dial()
 	begun := time.Now()
 	c.send(frame(waitKey, 0, 1, false, []byte("a")), frame(waitKey, 0, 2, false, []byte("b")))
@@ -109,8 +109,8 @@ func TestDeadline(t *testing.T) {
 	if d := time.Since(begun); d < 30*time.Millisecond {
 		t.Errorf("expired after %v", d)
 	}
-	c.send(frame(waitKey, 0, 3, false, []byte("c")))
-	ws.complete(t, "c")
+	c.send(frame(zeroKey, 0, 3, false, []byte("c")))
+	distant.complete(t, "c")
 	c.expect(3, "c")
 	ws.seen("a").Complete() // too late, and harmless
 	c.send(frame(echoKey, 0, 4, false, nil))
@@ -424,9 +424,7 @@ func TestFiles(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	if made.Load() != released.Load() {
-		t.Errorf("%d ranges, %d released", made.Load(), released.Load())
-	}
+	wait.Equal(t, made.Load(), released.Load) // a range is released after it was sent
 	wait.Until(t, "counted", func() bool { return w.Metrics("PLAINTEXT").FileBytesOut.Load() > 0 || !canRaw })
 }
 
