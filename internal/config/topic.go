@@ -99,7 +99,6 @@ type Topic struct {
 	UncleanLeaderElection  bool
 	LeaderThrottled        []string
 	FollowerThrottled      []string
-	RemoteStorage          bool
 	RemoteCopyDisable      bool
 	LocalRetentionMs       int64 // -1 means no limit
 	LocalRetentionBytes    int64 // -1 means no limit
@@ -154,7 +153,6 @@ func (b *Broker) Topic(overrides map[string]string) Topic {
 		UncleanLeaderElection:  get("unclean.leader.election.enable").Bool,
 		LeaderThrottled:        get("leader.replication.throttled.replicas").List,
 		FollowerThrottled:      get("follower.replication.throttled.replicas").List,
-		RemoteStorage:          get("remote.storage.enable").Bool,
 		RemoteCopyDisable:      get("remote.log.copy.disable").Bool,
 		LocalRetentionMs:       localMs,
 		LocalRetentionBytes:    localBytes,
