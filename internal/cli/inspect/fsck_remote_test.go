@@ -29,6 +29,16 @@ func TestFsckRemote(t *testing.T) {
 	f(os.WriteFile(file, properties, 0o644), 0, "0 errors, 0 warnings", "15 segments, 45 objects, 0 of them")
 	const stem = "kafka/modes-I7FUrR0cTKq6Fgx6xyJ8Ng/0/00000000000000000000-"
 	const listed, other = stem + "iNoqlrk8SfS0uGbOKvX0ow.log", stem + "AAAAAAAAAAAAAAAAAAAAAQ.log"
+	for _, key := range []string{listed, strings.TrimSuffix(listed, "log") + "indexes"} {
+		whole := fixture.Archive(t, "tiered-aiven-4.3")["remote/"+key]
+		f(os.Truncate(dir+"/remote/"+key, int64(len(whole)-1)), 1, "1 error,", "0 to 54 of modes-0 can't be read: its "+filepath.Ext(key))
+		f(os.WriteFile(dir+"/remote/"+key, whole, 0o644), 0, "0 errors")
+	}
+	f(os.WriteFile(file, bytes.ReplaceAll(properties, []byte("rsm.config.encryption"), []byte("#")), 0o644), 1, "is encrypted with the key pair")
+	f(os.WriteFile(file, properties, 0o644), 0, "0 errors")
+	onlyCopy := dir + "/remote/" + strings.Replace(other, "0000-", "9000-", 1)
+	f(os.WriteFile(onlyCopy, nil, 0o644), 0, "Keep it: its topic exists, and no listed segment has offset 9000")
+	f(os.Remove(onlyCopy), 0, "0 warnings")
 	f(os.Rename(dir+"/remote/"+listed, dir+"/remote/"+other), 1, "1 error, 1 warning",
 		listed+": error: the object is missing, but the catalogue lists it for the offsets 0 to 54 of modes-0", other+": warning: the catalogue does not name")
 	f(os.WriteFile(dir+"/remote/kafka/notes", nil, 0o644), 1, "1 error, 1 warning", `"kafka/notes" is not an object of a segment`)

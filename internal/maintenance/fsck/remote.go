@@ -1,9 +1,12 @@
 package fsck
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -82,7 +85,7 @@ func (k *remoteCheck) run(ctx context.Context) (*Remote, error) {
 	if k.Store == nil {
 		return nil, nil
 	}
-	count, listed := k.countParts(), map[string]bool{} // has the keys that the catalogue names
+	count, named, sizes := k.countParts(), map[string]bool{}, map[string]int64{}
 	var finished []*tiered.Segment
 	for n := range count {
 		for _, s := range k.parts[n].segments() {
@@ -91,29 +94,31 @@ func (k *remoteCheck) run(ctx context.Context) (*Remote, error) {
 				k.findings.add(Error, k.parts[n].log.path, "remote-catalog", "can't read the segment.", "%v", err)
 			}
 			for _, key := range keys {
-				listed[key] = false
+				named[key] = true
 			}
 			if s.State == tiered.CopyFinished {
 				finished = append(finished, s)
 			}
 		}
 	}
-	err := k.Store.List(ctx, func(o objstore.Object, p *tiered.Partition) {
+	err := k.Store.List(ctx, func(o objstore.Object, s *tiered.Segment) {
 		k.counts.Objects++
-		switch _, named := listed[o.Key]; {
-		case named:
-			listed[o.Key] = true
-		case p == nil:
+		switch {
+		case named[o.Key]:
+			sizes[o.Key] = o.Size
+		case s == nil:
 			k.findings.add(Note, "remote storage", "remote-foreign", "ignores it.", "%q is not an object of a segment", o.Key)
-		case count == 0 || !k.parts[tiered.CatalogPartition(*p, count)].whole():
+		case count == 0 || !k.parts[tiered.CatalogPartition(s.Partition, count)].whole():
 			k.counts.Unjudged++
 		default:
 			k.findings.add(Warning, o.Key, "remote-unlisted", "neither reads nor deletes it.", "the catalogue does not name this object of %d bytes, written at %s", o.Size, o.Modified.UTC().Format("2006-01-02 15:04 UTC")).
-				WayOut = maybeStale + "Delete it only if no other cluster uses this prefix, and " + catalogTopic + " has never lost records."
+				WayOut = maybeStale + k.adviseUnlisted(s, count)
 		}
 	})
-	for i := 0; i < len(finished) && err == nil; i++ {
-		err = k.findObjects(ctx, finished[i], listed)
+	for some := range slices.Chunk(finished, parallelRequests) {
+		if err == nil {
+			err = k.examine(ctx, some, sizes)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("examine the remote store: %w", err)
@@ -150,21 +155,60 @@ func (k *remoteCheck) countParts() (count int32) {
 	return count
 }
 
-// findObjects reports the missing objects of a finished segment. It asks for those that weren't
-// listed, because custom metadata may name another prefix.
-func (k *remoteCheck) findObjects(ctx context.Context, s *tiered.Segment, listed map[string]bool) error {
-	k.counts.Segments++
+// adviseUnlisted says what to do with an object without an entry. A catalogue that was deleted and
+// created again looks whole, so that alone doesn't make the object garbage.
+func (k *remoteCheck) adviseUnlisted(o *tiered.Segment, count int32) string {
+	covered := slices.ContainsFunc(k.parts[tiered.CatalogPartition(o.Partition, count)].List(o.Partition).Segments, func(s *tiered.Segment) bool {
+		return s.State == tiered.CopyFinished && s.Start <= o.Start && o.Start <= s.Last
+	})
+	if !covered && k.image.TopicByID(o.Partition.TopicID) != nil {
+		return fmt.Sprintf("Keep it: its topic exists, and no listed segment has offset %d, so it may be the only copy.", o.Start)
+	}
+	return "Delete it only if no other cluster uses this prefix, and " + catalogTopic + " has never lost records."
+}
+
+// parallelRequests is a guess. It hides the store's latency.
+const parallelRequests = 16
+
+// examine reports the finished segments that this node couldn't read.
+func (k *remoteCheck) examine(ctx context.Context, segments []*tiered.Segment, sizes map[string]int64) error {
+	found, errs := make([]findings, len(segments)), make([]error, len(segments))
+	var wg sync.WaitGroup
+	for i, s := range segments {
+		wg.Go(func() { found[i], errs[i] = k.examineOne(ctx, s, sizes) })
+	}
+	wg.Wait()
+	for _, f := range found {
+		k.findings.list = append(k.findings.list, f.list...)
+	}
+	k.counts.Segments += len(segments)
+	return cmp.Or(errs...)
+}
+
+// examineOne asks for the objects that weren't listed, because custom metadata may name another
+// prefix.
+func (k *remoteCheck) examineOne(ctx context.Context, s *tiered.Segment, sizes map[string]int64) (found findings, _ error) {
+	const does = "fails the fetches that need it."
 	keys, _ := k.Store.Keys(s) // run has reported the error
 	for _, key := range keys {
-		if listed[key] {
+		if _, listed := sizes[key]; listed {
 			continue
 		}
 		if has, err := k.Store.Has(ctx, key); err != nil {
-			return err
+			return found, err
 		} else if !has {
-			k.findings.add(Error, key, "remote-missing", "fails the fetches that need it.", "the object is missing, but the catalogue lists it for the offsets %d to %d of %v", s.Start, s.Last, s.Partition).
-				WayOut = maybeStale + "Check key.prefix and the bucket's lifecycle rules, and restore the object from a version or a backup."
+			found.add(Error, key, "remote-missing", does, "the object is missing, but the catalogue lists it for the offsets %d to %d of %v", s.Start, s.Last, s.Partition).
+				WayOut = maybeStale + fmt.Sprintf("Look for it in the bucket, key.prefix or directory that broker %d used. ", s.Broker) +
+				"Otherwise check the bucket's lifecycle rules, and restore the object from a version or a backup."
 		}
 	}
-	return nil
+	if len(keys) == 0 || found.has(Error) {
+		return found, nil
+	}
+	flaw, err := k.Store.Examine(ctx, s, sizes)
+	if flaw != nil {
+		found.add(Error, keys[0], "remote-unreadable", does, "the segment with the offsets %d to %d of %v can't be read: %v", s.Start, s.Last, s.Partition, flaw).
+			WayOut = fmt.Sprintf("if a key pair is named, give this broker the one that broker %d used. Otherwise restore the objects from a version or a backup.", s.Broker)
+	}
+	return found, err
 }

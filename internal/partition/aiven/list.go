@@ -3,6 +3,7 @@ package aiven
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -12,19 +13,20 @@ import (
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-// List calls each for every object below the prefix, with the partition that its key names. That is
-// nil if the key is not a segment's.
-func (s *Store) List(ctx context.Context, each func(objstore.Object, *tiered.Partition)) error {
-	form := regexp.MustCompile(`^([\w.-]+)-([\w-]{22})/(\d{1,9})/\d{20}-[\w-]{22}\.[^/]+$`)
+// List calls each for every object below the prefix, with the partition and the start offset that
+// its key names. The segment is nil if the key has another form.
+func (s *Store) List(ctx context.Context, each func(objstore.Object, *tiered.Segment)) error {
+	form := regexp.MustCompile(`^([\w.-]+)-([\w-]{22})/(\d{1,9})/0(\d{19})-[\w-]{22}\.[^/]+$`)
 	return s.failed("list", s.opt.Prefix+"*", s.bucket.List(ctx, s.opt.Prefix, func(o objstore.Object) {
-		var p *tiered.Partition
+		var seg *tiered.Segment
 		if m := form.FindStringSubmatch(strings.TrimPrefix(o.Key, s.opt.Prefix)); m != nil {
 			index, _ := strconv.Atoi(m[3]) // only digits
+			start, _ := strconv.ParseInt(m[4], 10, 64)
 			if id, err := kafka.ParseUUID(m[2]); err == nil {
-				p = &tiered.Partition{Topic: m[1], TopicID: id, Index: int32(index)}
+				seg = &tiered.Segment{Partition: tiered.Partition{Topic: m[1], TopicID: id, Index: int32(index)}, Start: start}
 			}
 		}
-		each(o, p)
+		each(o, seg)
 	}))
 }
 
@@ -35,4 +37,35 @@ func (s *Store) Has(ctx context.Context, key string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, s.failed("read", key, err)
+}
+
+// Examine returns the flaw that makes a segment unreadable, as far as its manifest and the listed
+// sizes of its objects show one. err means that the store gave no answer.
+func (s *Store) Examine(ctx context.Context, seg *tiered.Segment, sizes map[string]int64) (flaw, err error) {
+	stem, flaw := s.stem(seg)
+	if flaw != nil {
+		return flaw, nil
+	}
+	b, err := s.bucket.ReadAll(ctx, stem+manifestSuffix, maxManifestSize)
+	if err = s.failed("read", stem+manifestSuffix, err); errors.Is(err, tiered.ErrMissing) {
+		return err, nil
+	} else if err != nil {
+		return nil, err
+	}
+	l, flaw := decodeManifest(b, seg.Size, s.opt.KeyPairs)
+	if flaw != nil {
+		return fmt.Errorf("its manifest can't be used: %w", flaw), nil
+	}
+	needed := map[string]int64{logSuffix: l.start((l.size + l.chunkSize - 1) / l.chunkSize)}
+	for _, p := range l.parts {
+		if p != nil {
+			needed[indexesSuffix] = max(needed[indexesSuffix], int64(p.Position)+int64(p.Size))
+		}
+	}
+	for _, suffix := range []string{logSuffix, indexesSuffix} {
+		if size, listed := sizes[stem+suffix]; listed && size < needed[suffix] {
+			return fmt.Errorf("its %s has %d of %d bytes", suffix, size, needed[suffix]), nil
+		}
+	}
+	return nil, nil
 }
