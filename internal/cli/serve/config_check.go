@@ -74,6 +74,7 @@ func RunConfig(e *tool.Env) int {
 	if nodes := slices.DeleteFunc(slices.Clone(all.Files), func(r *config.Report) bool { return r.Broker() == nil }); len(nodes) > 1 {
 		all.Together = append(all.Together, config.CheckTogether(nodes)...)
 		all.Together = append(all.Together, node.CheckSecurityTogether(nodes)...)
+		all.Together = append(all.Together, checkTiersTogether(nodes)...)
 	}
 	all.count()
 	if p.Has(asJSON) {
@@ -150,6 +151,7 @@ func explainNode(name string, p *config.Properties) *config.Report {
 		return append(errs, checkLogFile(c.HighwaterServerLogFile()))
 	})
 	checkJAAS(r, p)
+	checkCatalogRetention(r, p)
 	r.AddVariables(os.Getenv)
 	return r
 }

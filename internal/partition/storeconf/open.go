@@ -3,6 +3,7 @@ package storeconf
 import (
 	"io/fs"
 	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -51,7 +52,7 @@ func OpenObjects(cfg *config.Broker) (*aiven.Store, error) {
 	if backend == s3Class {
 		bucket = k.s3()
 	} else {
-		bucket = objstore.NewDir(k.required("storage.root", "a directory that all brokers share"))
+		bucket = objstore.NewDir(k.root(cfg))
 		if !fs.ValidPath(opt.Prefix + "topic") {
 			k.fail("key.prefix", "is not a plain path below storage.root", "Move its directories to the end of storage.root, so that the files keep their paths.")
 		}
@@ -60,6 +61,17 @@ func OpenObjects(cfg *config.Broker) (*aiven.Store, error) {
 		return nil, k.err
 	}
 	return aiven.New(bucket, opt), nil
+}
+
+// root returns the directory of the objects. In a log directory, they would fail the next start.
+func (k *keys) root(cfg *config.Broker) string {
+	root := k.required("storage.root", "a directory that all brokers share")
+	for _, dir := range cfg.LogDirs {
+		if rel, err := filepath.Rel(dir, root); err == nil && filepath.IsLocal(rel) {
+			k.fail("storage.root", "is in the log directory "+dir, "Name a directory outside of it that all brokers share, and move any objects there.")
+		}
+	}
+	return root
 }
 
 // supported refuses a plug-in or format other than the given ones.

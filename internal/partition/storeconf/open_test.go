@@ -63,6 +63,8 @@ func TestRefusals(t *testing.T) {
 	f(inDir+"*encryption.enable=true", "Did you mean rsm.config.encryption.enabled?")
 	f(inDir+"*encryption.enabled=", "true or false")
 	f(inDir+"*encryption.enabled=true", "names none")
+	f(inDir+"log.dirs=DIR", "is in the log directory")
+	f(inDir+"log.dirs=DIR/abs", "accepted")
 	f(inDir+"*chunk.size=4M", "Use a number")
 	f(inDir+"*key.prefix=../", "plain path")
 	f(inDir+"*custom.metadata.fields.include=SIZE", "unknown field SIZE")
