@@ -74,7 +74,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 		m.Env.Println("In tiered storage:")
 		m.printList(lines)
 	}
-	for _, n := range append(x.SafeguardNotices(), x.TierNotices()...) {
+	for _, n := range slices.Concat(x.SafeguardNotices(), x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
 		found = true
 		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}

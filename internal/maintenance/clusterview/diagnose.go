@@ -103,11 +103,22 @@ func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
 // Offsets returns the offsets that a broker reports for a timestamp, or for its log ends with -1.
 // It leaves out the partitions without an answer. It is safe for concurrent use.
 func (s Reader) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64) map[kafka.TopicPartition]int64 {
-	req, ends := kmsg.NewPtrListOffsetsRequest(), map[kafka.TopicPartition]int64{}
+	offsets := map[kafka.TopicPartition]int64{}
+	s.listOffsets(link, keys, replica, timestamp, func(key kafka.TopicPartition, p kmsg.ListOffsetsResponseTopicPartition) {
+		if p.ErrorCode == 0 {
+			offsets[key] = p.Offset
+		}
+	})
+	return offsets
+}
+
+func (s Reader) listOffsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64, each func(kafka.TopicPartition, kmsg.ListOffsetsResponseTopicPartition)) {
 	if len(keys) == 0 {
-		return ends
+		return
 	}
-	req.ReplicaID = replica
+	req := kmsg.NewPtrListOffsetsRequest()
+	// A broker whose remote store hangs must answer before the request is given up.
+	req.ReplicaID, req.TimeoutMillis = replica, int32(s.Admin.Config.Duration("request.timeout.ms").Milliseconds()/2)
 	client.ByTopic(keys, func(topic string, partitions []int32) {
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range partitions {
@@ -118,26 +129,32 @@ func (s Reader) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica i
 	if resp, err := s.AskOnce(link, req); err == nil {
 		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
-				if p.ErrorCode == 0 {
-					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Offset
-				}
+				each(kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p)
 			}
 		}
 	}
-	return ends
 }
 
 func (s Reader) throttleRates(r *Report, id kafka.BrokerID) map[string]int64 {
-	req, rates := kmsg.NewPtrDescribeConfigsRequest(), map[string]int64{}
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(id), ConfigNames: []string{client.LeaderRate, client.FollowerRate}}}
-	if resp, err := s.AskOnce(r.Link, req); err == nil {
-		for _, resource := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-			for _, c := range resource.Configs {
-				if n, err := strconv.ParseInt(text(c.Value), 10, 64); err == nil && n < math.MaxInt64 {
-					rates[c.Name] = n
-				}
-			}
+	rates := map[string]int64{}
+	for name, value := range s.brokerConfigs(r, id, client.LeaderRate, client.FollowerRate) {
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil && n < math.MaxInt64 {
+			rates[name] = n
 		}
 	}
 	return rates
+}
+
+// brokerConfigs returns the values that a broker reports, or none if it doesn't answer.
+func (s Reader) brokerConfigs(r *Report, id kafka.BrokerID, names ...string) map[string]string {
+	req, values := kmsg.NewPtrDescribeConfigsRequest(), map[string]string{}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(id), ConfigNames: names}}
+	if resp, err := s.AskOnce(r.Link, req); err == nil {
+		for _, resource := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			for _, c := range resource.Configs {
+				values[c.Name] = text(c.Value)
+			}
+		}
+	}
+	return values
 }

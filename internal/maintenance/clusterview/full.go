@@ -19,5 +19,5 @@ func fullDir(subject string, d *kmsg.DescribeLogDirsResponseDir) string {
 		need = fmt.Sprintf("The disk has %s free, so check its quota and its inodes.", SizeText(d.UsableBytes))
 	}
 	return fmt.Sprintf("%s has a full log directory, which refuses records: %s. %s "+
-		"Enlarge the disk, delete a topic, or lower retention.ms of a large one. Writes then resume by themselves.", subject, d.Dir, need)
+		"Enlarge the disk, delete a topic, or lower retention.ms of a large one that isn't tiered. Writes then resume by themselves.", subject, d.Dir, need)
 }

@@ -30,13 +30,22 @@ const (
 	backlogSegments = 3
 )
 
-// tierKeys returns the topic configs that this file reads. It is empty without tiered storage.
+// tierKeys returns the topic configs that this file reads.
 func (v *View) tierKeys() []string {
-	if _, ok := v.Index[kafka.TopicPartition{Topic: catalogTopic}]; !ok {
-		return nil
+	if !v.hasCatalog() {
+		return []string{"remote.storage.enable"}
 	}
 	return []string{"remote.storage.enable", "remote.log.copy.disable", "remote.copy.lag.ms", "remote.copy.lag.bytes",
 		"segment.bytes", "retention.ms", "retention.bytes", "cleanup.policy"}
+}
+
+func (v *View) hasCatalog() bool {
+	_, ok := v.Index[kafka.TopicPartition{Topic: catalogTopic}]
+	return ok
+}
+
+func (v *View) tiered(topic string) bool {
+	return v.Configs[topic]["remote.storage.enable"] == "true" && topic != catalogTopic && !kafka.IsInternalTopic(topic)
 }
 
 // probeTiers asks a broker about the tiered partitions that it leads, and watches those whose
@@ -45,7 +54,7 @@ func (s Reader) probeTiers(x *Diagnosis, id kafka.BrokerID) map[kafka.TopicParti
 	var led, behind []kafka.TopicPartition
 	r, tiers := x.Reports[id], map[kafka.TopicPartition]*Tier{}
 	for _, p := range x.Partitions {
-		if p.Leader == id && r.Metadata != nil && x.Configs[p.ID.Topic]["remote.storage.enable"] == "true" {
+		if p.Leader == id && r.Metadata != nil && x.tiered(p.ID.Topic) {
 			led = append(led, KeyOf(p.ID))
 		}
 	}
@@ -58,7 +67,7 @@ func (s Reader) probeTiers(x *Diagnosis, id kafka.BrokerID) map[kafka.TopicParti
 		local, ok2 := locals[key]
 		if last, ok3 := uploaded[key]; ok1 && ok2 && ok3 {
 			tiers[key] = &Tier{Start: start, LocalStart: local, Pending: max(last+1, start)}
-			if x.behind(x.Partitions[x.Index[key]], tiers[key]) {
+			if x.hasCatalog() && x.behind(x.Partitions[x.Index[key]], tiers[key]) {
 				behind = append(behind, key)
 			}
 		}
@@ -113,7 +122,7 @@ func (v *View) TierNotices() []Notice {
 	}
 	all.add(stalled, fmt.Sprintf("Uploads that are over %d segments behind, and did not advance", backlogSegments),
 		"The disks keep these records meanwhile. Test the store on the leader's machine with highwater config check --remote FILE. "+
-			"An open transaction, the quota for copying and an offline partition of "+catalogTopic+" also hold uploads back.")
+			"An open transaction, the quota for copying, and missing ACLs or an offline partition of "+catalogTopic+" also hold uploads back.")
 	configs := v.Configs[catalogTopic]
 	policy := configs["cleanup.policy"]
 	if strings.Contains(policy, "compact") {
