@@ -94,7 +94,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When it is full, the directory refuses records."
-          action: "Enlarge the disk, lower retention.ms of the largest topics, or move replicas with highwater balance. Don't delete files by hand."
+          action: "Enlarge the disk, lower retention.ms of the largest topics (local.retention.ms if they are tiered), or move replicas with highwater balance. Don't delete files by hand."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-full.md
 
       - alert: HighwaterDiskFull
@@ -102,7 +102,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.directory }} on {{ $labels.instance }} is full, and refuses records."
-          action: "Enlarge the disk, delete a topic, or lower retention.ms of a large one. Writes then resume by themselves. highwater doctor says how much is needed."
+          action: "Enlarge the disk, delete a topic, or lower retention.ms of a large one that isn't tiered. Writes then resume by themselves. highwater doctor says how much is needed."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-full.md
 
       - alert: HighwaterDiskFillingUp
@@ -224,6 +224,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps failing to read old records from remote storage."
           action: "The node's log names the object and the reason."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
+
+      - alert: HighwaterRemoteDeletionsFailing
+        expr: sum by (job, instance) (rate(kafka_server_brokertopicmetrics_remotedeleteerrors_total[15m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to delete objects, so records outlast their retention."
+          action: "Run highwater config check --remote on that node."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
 
       - alert: HighwaterRemoteCatalogDamaged
