@@ -69,14 +69,14 @@ func (s Reader) failingReads(v *View, id kafka.BrokerID) (names []string) {
 			names = append(names, name+" (waiting for "+catalogTopic+")")
 		case 0:
 			if p.Offset != start && s.unlisted(v.Reports[id], key, start) {
-				names = append(names, name+" (not in "+catalogTopic+")")
+				names = append(names, name+" (probably not in "+catalogTopic+")")
 			}
 		}
 	})
 	return names
 }
 
-// unlisted reports whether a broker calls the start of its log out of range. A search that skips
+// unlisted reports whether a broker refuses a fetch at the start of its log. A search that skips
 // the start is no proof: it also skips compacted records, and those without a timestamp.
 func (s Reader) unlisted(r *Report, key kafka.TopicPartition, start int64) bool {
 	i := slices.IndexFunc(r.Metadata.Topics, func(t kmsg.MetadataResponseTopic) bool { return text(t.Topic) == key.Topic })
@@ -89,7 +89,7 @@ func (s Reader) unlisted(r *Report, key kafka.TopicPartition, start int64) bool 
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: key.Topic, TopicID: r.Metadata.Topics[i].TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, err := s.AskOnce(r.Link, req)
 	if err != nil || !slices.ContainsFunc(resp.(*kmsg.FetchResponse).Topics, func(t kmsg.FetchResponseTopic) bool {
-		return len(t.Partitions) == 1 && t.Partitions[0].ErrorCode == kerr.OffsetOutOfRange.Code
+		return len(t.Partitions) == 1 && slices.Contains([]int16{kerr.OffsetOutOfRange.Code, kerr.KafkaStorageError.Code}, t.Partitions[0].ErrorCode)
 	}) {
 		return false
 	}
