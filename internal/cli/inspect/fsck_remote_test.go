@@ -42,6 +42,11 @@ func TestFsckRemote(t *testing.T) {
 	f(os.Rename(dir+"/remote/"+listed, dir+"/remote/"+other), 1, "1 error, 1 warning",
 		listed+": error: the object is missing, but the catalogue lists it for the offsets 0 to 54 of modes-0", other+": warning: the catalogue does not name")
 	f(os.WriteFile(dir+"/remote/kafka/notes", nil, 0o644), 1, "1 error, 1 warning", `"kafka/notes" is not an object of a segment`)
+	starts := "0\n5\n"
+	for _, n := range "01234" {
+		starts += "__remote_log_metadata " + string(n) + " 1\n"
+	}
+	f(os.WriteFile(dir+"/1/data/log-start-offset-checkpoint", []byte(starts), 0o644), 1, "the entries below offset 1 were deleted", "Delete no objects")
 	parts, err := filepath.Glob(dir + "/1/data/__remote_log_metadata-*")
 	for i := 0; i < len(parts) && err == nil; i++ {
 		err = os.RemoveAll(parts[i])

@@ -144,7 +144,11 @@ func (k *remoteCheck) countParts() (count int32) {
 	}
 	var lacking []string
 	for n := range k.image.Topic(catalogTopic).Partitions() {
-		if count++; !k.parts[n].whole() {
+		count++
+		if part := k.parts[n]; part != nil && part.log.forecast.StartOffset > 0 {
+			k.findings.add(Warning, part.log.path, "remote-incomplete", "can't read the segments that they listed.", "the entries below offset %d were deleted. Its objects were not judged", part.log.forecast.StartOffset).
+				WayOut = "set retention.ms and retention.bytes of this topic to -1. Delete no objects: they may be the only copy."
+		} else if !part.whole() {
 			lacking = append(lacking, fmt.Sprint(n))
 		}
 	}
