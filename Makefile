@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm mixed mirror migration guides counters rule-files extremes security oauth undelete tiered containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -118,6 +118,12 @@ tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the histor
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
+
+soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
+	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)
+
+size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 20 minutes
+	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
 	$(long) ./test/chaos -seed 0 -run Mixed -mixtures

@@ -199,6 +199,7 @@ var packages = []row{
 	{"internal/testkit/history", pure, ""},
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
+	{"test/growth", tool, "test/peer internal/transport/freeport"},
 	{"test/migration", tool, "test/peer"},
 	{"test/tiered", tool, "test/peer internal/testkit/fixture"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/transport/freeport"},
