@@ -25,7 +25,9 @@ func tiered(backend string, nodes int) []string {
 }
 
 // TieredInDir returns the properties of a cluster whose remote store is a directory.
+// It marks the directory as a store.
 func TieredInDir(root string, nodes int) []string {
+	_ = os.MkdirAll(root+"/.highwater", 0o777) // a node reports a root without it
 	return append(tiered("filesystem.FileSystemStorage", nodes), "rsm.config.storage.root="+root)
 }
 
