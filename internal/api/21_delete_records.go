@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -81,6 +82,9 @@ func (b *Broker) deletable(r *rpc.Request, topic string, partition int32) (*repl
 	}
 	if kafka.IsInternalTopic(topic) {
 		return nil, kerr.InvalidTopicException.With("Cannot delete records of internal topic %s", topic)
+	}
+	if err := safeguard.CheckCatalog(b.Image(), topic); err != nil {
+		return nil, err
 	}
 	return b.Replicas().Lookup(topic, partition)
 }

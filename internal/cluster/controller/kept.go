@@ -59,6 +59,9 @@ func (d *deletions) add(t *metadata.Topic) error {
 		return kerr.PolicyViolation.With("Topic '%s' is protected: it matches '%s' in the cluster's %s. Change that config to delete it.", t.Name, pattern, safeguard.ProtectedTopicsKey)
 	}
 	img := d.c.Image()
+	if err := safeguard.CheckCatalog(img, t.Name); err != nil {
+		return err
+	}
 	// The coordinators must be able to create their topics again.
 	keeps := d.keep > 0 && !kafka.IsInternalTopic(t.Name) && !img.ZkMigration().Running()
 	if keeps && t.Len() > maxKeptPartitions {

@@ -426,6 +426,9 @@ func (c *Controller) createPartitions(x *Context, t *kmsg.CreatePartitionsReques
 		// Kafka accepts this, and loses the state at the next restart.
 		return nil, kerr.InvalidPartitions.With("The internal topic %s must keep its %d partition(s). "+
 			"With another number, groups and transactions would no longer find their state.", t.Topic, start)
+	case t.Topic == kafka.RemoteLogMetadata:
+		return nil, kerr.InvalidPartitions.With("The topic %s must keep its %d partition(s). "+
+			"With another number, brokers would no longer find their remote segments.", t.Topic, start)
 	}
 	n := int(t.Count) - start
 	if t.Assignment != nil && len(t.Assignment) != n {
