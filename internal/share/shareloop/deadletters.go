@@ -78,15 +78,20 @@ func (d *DeadLetters) Write(group string, from *replica.Replica, letters []deliv
 
 // writeAll returns the letters that it could not write.
 func (d *DeadLetters) writeAll(group string, from *replica.Replica, letters []delivery.DeadLetter) ([]delivery.DeadLetter, error) {
+	var waited time.Duration // for remote storage
 	for began := time.Now(); len(letters) > 0; {
 		rest, err := d.writeBatch(group, from, letters)
 		if err == nil {
-			letters, began = rest, time.Now()
+			letters, began, waited = rest, time.Now(), 0
 			continue
 		}
 		var known *kerr.Error
 		paused := make(chan struct{})
-		if !errors.As(err, &known) || !known.Retriable || !retry(began, func() { close(paused) }) {
+		if leads, _ := from.Leads(); leads && errors.Is(err, sharing.ErrOriginalRemote) {
+			// The queue isn't at fault, so this doesn't count towards giving up.
+			time.AfterFunc(min(5*time.Millisecond+waited/4, time.Second), func() { close(paused) })
+			waited, began = waited+time.Since(began), time.Now()
+		} else if !errors.As(err, &known) || !known.Retriable || !retry(began, func() { close(paused) }) {
 			return letters, err
 		}
 		select {

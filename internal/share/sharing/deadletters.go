@@ -13,6 +13,9 @@ import (
 	"github.com/highwater/highwater/internal/share/delivery"
 )
 
+// ErrOriginalRemote means that a dead letter must wait for remote storage.
+var ErrOriginalRemote = errors.New("the original record is not downloaded yet")
+
 // DeadLetterBatch builds a batch of at most limit bytes for a dead letter queue, and returns the
 // letters that didn't fit. Headers name each record's origin. If copies is set, the records also
 // have the original key and value, unless these have been deleted or are too large.
@@ -25,7 +28,11 @@ func DeadLetterBatch(now time.Time, group string, from *replica.Replica, letters
 		var key, value []byte
 		if copies {
 			r, err := source.find(now, l.First)
-			if err != nil {
+			if err != nil && b.Len() > 0 { // so that their downloads aren't needed again
+				break
+			} else if err != nil && l.First < from.Log().LocalStartOffset() {
+				return nil, nil, fmt.Errorf("%w: %v", ErrOriginalRemote, err)
+			} else if err != nil {
 				return nil, nil, err
 			}
 			if r != nil && record.HeaderSize+size+len(r.Key)+len(r.Value) <= limit {
