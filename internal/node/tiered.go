@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
@@ -28,6 +30,8 @@ type tiers struct {
 	manager  *remote.Manager
 	store    tiered.Store
 	timeouts api.RemoteTimeouts
+	log      *slog.Logger
+	warned   atomic.Bool
 }
 
 // tierOptions reads the settings of tiered storage. It contacts nobody. store replaces the
@@ -47,12 +51,13 @@ func tierOptions(c *config.Broker, store tiered.Store) (o tieredloop.Options, ke
 }
 
 func (t *tiers) create(n *Node) error {
+	t.log = logging.Named(n.log, logging.Tiers)
 	o, _, err := tierOptions(n.static, n.opts.RemoteStore)
 	if err != nil || o.Store == nil {
 		return err
 	}
 	o.ID, o.Config, o.Replicas, o.HoldsDeletions = n.id, n.Config, func() *replica.Set { return n.broker.replicas }, controller.HoldsDeletions
-	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, logging.Named(n.log, logging.Tiers)
+	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
 	return nil
@@ -67,8 +72,12 @@ func (t *tiers) remote() replica.Remote {
 
 // update must be called after a replica's role has changed.
 func (t *tiers) update(r *replica.Replica) {
-	if t.manager != nil && r.Log().Tier().On() {
+	switch {
+	case !r.Log().Tier().On():
+	case t.manager != nil:
 		t.manager.Wake()
+	case t.log != nil && !t.warned.Swap(true):
+		t.log.Warn("this broker has a tiered partition, but lacks remote.log.storage.system.enable=true; it uploads nothing, and will refuse its next start", "partition", r.Partition().String())
 	}
 }
 
@@ -93,6 +102,8 @@ func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, 
 	case topic == kafka.RemoteLogMetadata:
 		// Replicas delete old records because of these, so they must outlast a power failure.
 		log.FlushMessages = 1
+		// Retention would lose live entries, and compaction all of them, because they have no key.
+		log.RetentionTime, log.RetentionBytes, log.Compact = -1, -1, false
 	case log.Tier.Mode == storage.TierOn:
 		log.Tier = storage.TierConfig{
 			Mode: storage.TierOn, CopyDisabled: t.RemoteCopyDisable || t.Compact,
@@ -109,7 +120,7 @@ func (n *Node) refuseTiered(image *metadata.Image) error {
 	if n.static.RemoteLogStorageSystemEnable() {
 		catalog, _ := tieredloop.ReadCatalogSettings(n.static) // validate has checked them
 		if err := catalog.Check(image); err != nil {
-			return &StartError{Class: config.ConfigException, Text: err.Error(), Hint: "Set the key to the number of partitions with which the topic was created."}
+			return &StartError{Class: config.ConfigException, Text: err.Error(), Hint: "Set the key to the topic's number of partitions. If some were added, most segments that were uploaded before can't be found; their objects stay."}
 		}
 		return nil
 	}

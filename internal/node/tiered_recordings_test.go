@@ -157,7 +157,7 @@ func compareFetches(t *testing.T, cl *kgo.Client, file string) {
 		// Kafka estimates where a response ends, and may list transactions without a batch in it.
 		for _, f := range []*fetched{&got, &want} {
 			slices.SortFunc(f.Aborted, func(a, b [2]int64) int { return slices.Compare(a[:], b[:]) })
-f.Aborted = slices.DeleteFunc(f.Aborted, func(a [2]int64) bool {
+			f.Aborted = slices.DeleteFunc(f.Aborted, func(a [2]int64) bool {
 				return !slices.ContainsFunc(batches, func(b record.Batch) bool { return b.ProducerID() == a[0] && b.LastOffset() >= a[1] })
 			})
 		}

@@ -2,18 +2,24 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storeconf"
@@ -26,15 +32,20 @@ import (
 type tieredTopic struct {
 	*testing.T
 	tiered.Store
-	node    *node.Node
-	cl      *kgo.Client
-	disk    *vfs.Mem
-	log     *logLines
-	objects string       // a pattern
-	slow    sync.RWMutex // reads of the store wait for it
+	node     *node.Node
+	stop     func()
+	cl       *kgo.Client
+	disk     *vfs.Mem
+	log      *logLines
+	objects  string       // a pattern
+	slow     sync.RWMutex // reads of the store wait for it
+	failures atomic.Int64 // so many reads fail
 }
 
 func (t *tieredTopic) Read(ctx context.Context, s *tiered.Segment, position int64, into []byte) error {
+	if t.failures.Add(-1) >= 0 {
+		return errors.New("connection refused")
+	}
 	t.slow.RLock()
 	defer t.slow.RUnlock()
 	return t.Store.Read(ctx, s, position, into)
@@ -44,23 +55,32 @@ func startTiered(t *testing.T, more ...string) *tieredTopic {
 	t.Parallel()
 	const plugIn, catalog = "io.aiven.kafka.tieredstorage.", "rlmm.config.remote.log.metadata.topic."
 	root := t.TempDir()
+	if err := os.Mkdir(root+"/.highwater", 0o777); err != nil {
+		t.Fatal(err)
+	}
 	c, disk := inMemory(t, append(more, withHTTP, "log.dirs=/m/a", "remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=50",
 		"remote.log.storage.manager.class.name="+plugIn+"RemoteStorageManager", "rsm.config.chunk.size=65536", "rsm.config.storage.root="+root,
 		"rsm.config.storage.backend.class="+plugIn+"storage.filesystem.FileSystemStorage", catalog+"num.partitions=2", catalog+"replication.factor=1",
 		"remote.fetch.max.wait.ms=20", "controller.quorum.fetch.timeout.ms=200", "log.segment.bytes=1048576")...)
 	w := &tieredTopic{T: t, disk: disk, log: &logLines{t: t}, objects: root + "/t-*/0/*.log"}
 	var err error
-	if w.Store, err = storeconf.Open(c); err == nil {
-		w.node, err = node.Start(patient(t), node.Options{Config: c, FS: disk, Log: slog.New(slog.NewTextHandler(w.log, nil)), RemoteStore: w})
-	}
-	if err != nil {
+	if w.Store, err = storeconf.Open(c); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { stop(t, w.node) })
-	w.cl = client(t, w.node, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(20*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	w.start(c)
 	createOn(t, w.cl, 1)
 	w.set("remote.storage.enable=true")
 	return w
+}
+
+func (t *tieredTopic) start(c *config.Broker) {
+	n, err := node.Start(patient(t.T), node.Options{Config: c, FS: t.disk, Log: slog.New(slog.NewTextHandler(t.log, nil)), RemoteStore: t})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.node, t.stop = n, sync.OnceFunc(func() { stop(t.T, n) })
+	t.Cleanup(t.stop)
+	t.cl = client(t.T, n, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(20*time.Millisecond), kgo.UnknownTopicRetries(-1))
 }
 
 func (t *tieredTopic) set(changes ...string) {
@@ -109,6 +129,7 @@ func (t *tieredTopic) awaitRecord(offset int64) {
 // Kafka loses these records, and their date in the future would keep them on its disk.
 func TestTieringOffAndOn(t *testing.T) {
 	w := startTiered(t)
+	w.set("retention.ms=-1") // files in memory look very old
 	w.write(3, time.Now().Add(30*time.Minute))
 	w.awaitOffset(replica.LatestTieredTimestamp, 1)
 	w.set("remote.storage.enable=false", "remote.log.delete.on.disable=true")
@@ -174,9 +195,11 @@ func TestFullDiskGivesUpUploadedSegments(t *testing.T) {
 	w.awaitRecord(0)
 }
 
+var oneShareCoordinator = []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+	"share.coordinator.state.topic.replication.factor=1", "group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=100"}
+
 func TestShareGroupReadsRemoteRecords(t *testing.T) {
-	w := startTiered(t, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
-		"share.coordinator.state.topic.replication.factor=1", "group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=100")
+	w := startTiered(t, oneShareCoordinator...)
 	w.set("local.retention.ms=1")
 	w.write(1, time.Now().Add(-2*time.Hour))
 	w.write(2, time.Now())
@@ -189,5 +212,59 @@ func TestShareGroupReadsRemoteRecords(t *testing.T) {
 	}
 	if !slices.Equal(got, []int64{1, 2}) {
 		t.Errorf("offsets %v", got)
+	}
+}
+
+// Only a member whose record has left the disk since it got it makes the broker download one.
+func TestDeadLetterWaitsForTheStore(t *testing.T) {
+	w := startTiered(t, append([]string{"errors.deadletterqueue.auto.create.topics.enable=true"}, oneShareCoordinator...)...)
+	w.write(1, time.Now())
+	alter(t, w.cl, kmsg.ConfigResourceTypeGroupConfig, "g", false, "errors.deadletterqueue.topic.name=dlq.t", "errors.deadletterqueue.copy.record.enable=true", "share.auto.offset.reset=earliest")
+	ctx, member := patient(t), client(t, w.node, kgo.ShareGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(200*time.Millisecond))
+	var got []*kgo.Record
+	wait.Until(t, "a record", func() bool { got = member.PollFetches(ctx).Records(); return len(got) > 0 })
+	w.set("local.retention.ms=1")
+	w.awaitOffset(replica.EarliestLocalTimestamp, 1)
+	w.failures.Store(3)
+	got[0].Ack(kgo.AckReject)
+	if err := member.FlushAcks(ctx); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, "a dead letter", func() bool {
+		letter, _ := fetchOnce(t, w.cl, 1, fetched{T: "dlq.t", MaxBytes: 1 << 20})
+		return letter.Bytes > 600_000
+	})
+}
+
+// The only replica loses two segments. The uploaded one returns, and the other is given up.
+func TestMissingSegmentComesFromTheStore(t *testing.T) {
+	w := startTiered(t)
+	w.set("retention.ms=-1", "remote.copy.lag.ms=-1", "remote.copy.lag.bytes=1500000")
+	w.write(4, time.Now())
+	w.awaitOffset(replica.LatestTieredTimestamp, 0)
+	w.stop()
+	if err := errors.Join(w.disk.Remove("/m/a/t-0/00000000000000000000.log"), w.disk.Remove("/m/a/t-0/00000000000000000002.log")); err != nil {
+		t.Fatal(err)
+	}
+	w.start(w.node.Config())
+	wait.Until(t, "a repair", func() bool {
+		return w.log.count("repaired damaged records") == 1 && w.log.count("readers skip them") == 1
+	})
+	w.awaitRecord(0)
+}
+
+func TestCatalogIsProtected(t *testing.T) {
+	w, name := startTiered(t), kafka.RemoteLogMetadata
+	w.write(2, time.Now())
+	w.awaitOffset(replica.LatestTieredTimestamp, 0)
+	remove := func() int16 {
+		return ask[*kmsg.DeleteTopicsResponse](t, w.cl, &kmsg.DeleteTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}}).Topics[0].ErrorCode
+	}
+	grow := &kmsg.CreatePartitionsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: 3}}}
+	trim := &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}}}}
+	got := []int16{remove(), ask[*kmsg.CreatePartitionsResponse](t, w.cl, grow).Topics[0].ErrorCode, ask[*kmsg.DeleteRecordsResponse](t, w.cl, trim).Topics[0].Partitions[0].ErrorCode}
+	w.set("remote.storage.enable=false", "remote.log.delete.on.disable=true")
+	if got = append(got, remove()); !slices.Equal(got, []int16{kerr.PolicyViolation.Code, kerr.InvalidPartitions.Code, kerr.PolicyViolation.Code, 0}) {
+		t.Errorf("errors %v", got)
 	}
 }

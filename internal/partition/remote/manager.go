@@ -45,6 +45,7 @@ type Manager struct {
 	planned time.Time // only Tick uses it
 
 	copiers, deleters     pool
+	confirmers            pool
 	copyQuota, fetchQuota limiter
 	downloads             downloads
 	source                source
@@ -61,9 +62,11 @@ type task struct {
 	id      tiered.Partition
 
 	copying, deleting bool
-	failures          int       // of uploads, in a row
-	retry             time.Time // no upload begins earlier
-	waiting           time.Time // since when an upload is due without one finishing, or zero
+	confirming        bool
+	found             map[kafka.UUID]bool // the uploads of local records that this broker has read
+	failures          int                 // of uploads, in a row
+	retry             time.Time           // no upload begins earlier
+	waiting           time.Time           // since when an upload is due without one finishing, or zero
 	stats             PartitionStats
 }
 
@@ -75,6 +78,7 @@ func New(o Options) *Manager {
 	}
 	m.copiers.start, m.copiers.size = o.Go, func() int { return o.Config().RemoteLogManagerCopierThreadPoolSize() }
 	m.deleters.start, m.deleters.size = o.Go, func() int { return o.Config().RemoteLogManagerExpirationThreadPoolSize() }
+	m.confirmers.start, m.confirmers.size = o.Go, m.deleters.size
 	m.copyQuota.limit, m.fetchQuota.limit = copyLimit, fetchLimit
 	m.downloads.o, m.downloads.turn, m.source.store = &m.o, new(replica.Wait), o.Store
 	return m

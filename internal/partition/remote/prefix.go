@@ -56,8 +56,8 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 	}
 	// The replica drops its records, and passes over some that the leader could send.
 	end := last.Offset + 1
-	for _, r := range [][2]kafka.Offset{{q.Has, q.At.Offset}, {q.Gone.Offset + 1, end}} {
-		if missing := v.Covered(max(r[0], q.Start)); missing < r[1] {
+	for _, r := range [][2]kafka.Offset{{v.Covered(max(q.Has, q.Start)), q.At.Offset}, {v.Uploaded(max(q.Gone.Offset+1, q.Start)), end}} {
+		if missing := r[0]; missing < r[1] {
 			return nil, fmt.Errorf("%s lists no segment with offset %d", kafka.RemoteLogMetadata, missing)
 		}
 	}

@@ -170,11 +170,12 @@ func (k *outlook) lacks(offset kafka.Offset) error {
 	if offset >= k.LocalStart { // it is damaged on this disk
 		return kerr.KafkaStorageError
 	}
-	next := k.LocalStart
-	if later := k.After(offset); len(later) > 0 {
-		next = min(next, later[0].From)
+	// The objects may exist. A consumer that reset its offset would skip all later records too.
+	code := kerr.KafkaStorageError
+	if offset < k.DeletedEnd() {
+		code = kerr.OffsetOutOfRange
 	}
-	return kerr.OffsetOutOfRange.With("%s lists no segment with the offsets %d to %d", kafka.RemoteLogMetadata, offset, next-1)
+	return code.With("%s lists no segment with the offsets %d to %d", kafka.RemoteLogMetadata, offset, k.HoleEnd(offset, k.Marks)-1)
 }
 
 // aborted returns the aborted transactions with records in [from, to). Each is in the index of the

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -17,6 +18,10 @@ const quietFailures = 10
 // round reads a shard, and looks after its replicas. It leaves uploads and deletions to the pools,
 // so that retention goes on while the store hangs.
 func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
+	configs := make([]storage.TierConfig, len(tasks))
+	for i, t := range tasks {
+		configs[i] = t.replica.Log().Config().Tier
+	}
 	if err := s.sync(ctx, 0); err != nil {
 		if s.failures++; s.failures > quietFailures {
 			m.warn("could not read the catalogue; uploads and retention wait for it", s.id(), err)
@@ -30,8 +35,10 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 	}
 	s.failures = 0
 	s.keepViews(tasks)
-	for _, t := range tasks {
-		if t.replica.Log().Tier().On() && t.replica.Log().Err() == nil {
+	for i, t := range tasks {
+		if log := t.replica.Log(); log.Config().Tier != configs[i] {
+			m.Wake() // a sweep may have been announced in between
+		} else if log.Tier().On() && log.Err() == nil {
 			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t))
 		}
 	}
@@ -77,7 +84,7 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	if leads {
 		m.expire(t, k, epoch, backlog.Bytes)
 	}
-	deleted, err := k.log.Tier().DeleteUploaded(uploaded, k.revision, now)
+	deleted, err := k.log.Tier().DeleteUploaded(m.confirm(t, k, leads), k.revision, now)
 	for _, s := range deleted {
 		m.o.Info("deleted local copy of segment", "partition", t.id.String(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
 	}
@@ -99,16 +106,37 @@ func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending i
 	if start > k.Start {
 		m.o.Info("remote records have expired", "partition", t.id.String(), "from", k.Start, "logStartOffset", start)
 	}
-	obsolete := k.Obsolete(start, epoch)
+	obsolete := k.Obsolete(start, k.LocalStart, epoch)
 	m.noteSizes(t, k, obsolete, pending, m.o.Now().Sub(now))
 	if len(obsolete) > 0 && !m.o.HoldsDeletions(m.o.Replicas().Image()) {
 		m.beginDeletion(t, k.log, obsolete)
 	}
 }
 
-// lookWhole is like look. If the log has lost its leader-epoch-checkpoint, it first restores the
-// older epochs from the copy that each upload has.
+// lookWhole is like look, but first restores the lost files that describe remote records.
 func (m *Manager) lookWhole(ctx context.Context, log *storage.Log) (*outlook, error) {
+	k, err := m.lookWithEpochs(ctx, log)
+	if err != nil || !log.Tier().LacksProducers() {
+		return k, err
+	}
+	below := tiered.NewView(k.Listing, tiered.History{Epochs: k.epochs.Epochs, End: k.LocalStart}, nil)
+	var producers []logfile.SnapshotEntry
+	if _, ok := below.Find(k.LocalStart - 1); ok { // or no reader gets an outcome across the hole
+		producers, err = m.source.producers(ctx, below)
+	}
+	if err == nil {
+		err = log.Tier().RestoreProducers(k.LocalStart, producers, k.revision, m.o.Now())
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.o.Info("restored producer snapshot from remote storage", "partition", k.id.String(), "offset", k.LocalStart)
+	return m.look(log)
+}
+
+// lookWithEpochs is like look. If the log has lost its leader-epoch-checkpoint, it first restores
+// the older epochs from the copy that each upload has.
+func (m *Manager) lookWithEpochs(ctx context.Context, log *storage.Log) (*outlook, error) {
 	k, err := m.look(log)
 	if err != nil {
 		return nil, err

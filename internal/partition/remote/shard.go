@@ -58,10 +58,12 @@ type shard struct {
 	loaded  bool // it has reached the end once
 	views   map[kafka.TopicIDPartition]*tiered.View
 	led     map[kafka.TopicIDPartition]bool // the partitions with segments that this broker led last
+	// seen has the last epoch of the quorum in which a partition with segments has existed.
+	seen map[kafka.TopicIDPartition]kafka.LeaderEpoch
 }
 
 func newShard(m *Manager, n int32) *shard {
-	return &shard{m: m, number: n, views: map[kafka.TopicIDPartition]*tiered.View{}, led: map[kafka.TopicIDPartition]bool{}}
+	return &shard{m: m, number: n, views: map[kafka.TopicIDPartition]*tiered.View{}, led: map[kafka.TopicIDPartition]bool{}, seen: map[kafka.TopicIDPartition]kafka.LeaderEpoch{}}
 }
 
 func (s *shard) id() tiered.Partition {
@@ -189,7 +191,7 @@ func (m *Manager) lookAgain(ctx context.Context, k *outlook) (*outlook, error) {
 }
 
 // uploaded returns where the next upload begins.
-func (k *outlook) uploaded() kafka.Offset { return k.Covered(k.LocalStart) }
+func (k *outlook) uploaded() kafka.Offset { return k.Uploaded(k.LocalStart) }
 
 func (k *outlook) unchanged() error {
 	if k.log.Revision() != k.revision {

@@ -6,9 +6,15 @@ package remote
 //
 // To a broker with old metadata, a new topic looks like a deleted one. So a sweep first lists the
 // segments, and then waits for metadata that is newer than all of them.
+//
+// Tiering may be on again before a deletion arrives, and replicas would then drop records because
+// of a segment that is about to go. So a sweep first announces itself in the catalogue, which dooms
+// the segments. It deletes them if tiering is still off afterwards. A replica that sees it on
+// again, and then reads the catalogue, can't miss the announcement.
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -16,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // unwanted reports whether an image says that a partition's remote segments must go.
@@ -76,9 +83,44 @@ func (s *shard) beginSweep() {
 			return
 		}
 		for _, segments := range candidates {
-			m.deleteAll(ctx, segments, func() bool { return m.unwanted(m.o.Replicas().Image(), segments[0].Partition) })
+			s.sweep(ctx, segments)
 		}
 	})
+}
+
+// sweep deletes the segments of one partition, or dooms them for the next sweep.
+func (s *shard) sweep(ctx context.Context, segments []*tiered.Segment) {
+	m, p := s.m, segments[0].Partition
+	doomed := !slices.ContainsFunc(segments, func(s *tiered.Segment) bool { return !s.Doomed })
+	due := func() (due bool) {
+		s.locked(func() { due = s.dueLocked(m.o.Replicas().Image(), p) })
+		return due
+	}
+	if doomed || !exists(m.o.Replicas().Image(), p) {
+		m.deleteAll(ctx, segments, due)
+	} else if due() {
+		_, err := s.write(ctx, tiered.Segment{Partition: p, ID: tiered.SweepID}, tiered.DeleteStarted)
+		m.warn("could not delete remote segment; retrying", p, err)
+		m.Wake()
+	}
+}
+
+func exists(image *metadata.Image, p tiered.Partition) bool {
+	return image.TopicByID(p.TopicID) != nil || kept.Has(image, p.TopicID)
+}
+
+// noteLocked updates seen.
+func (s *shard) noteLocked(image *metadata.Image, p tiered.Partition) {
+	if exists(image, p) {
+		s.seen[p.Key()] = image.Provenance().Epoch
+	}
+}
+
+// dueLocked is like unwanted. But a quorum that was recovered from an old copy lacks topics that
+// nobody has deleted. So this broker must have seen the topic since the last recovery.
+func (s *shard) dueLocked(image *metadata.Image, p tiered.Partition) bool {
+	s.noteLocked(image, p)
+	return s.m.unwanted(image, p) && image.Provenance().Epoch-s.seen[p.Key()] <= raft.RecoveryEpochStep/2
 }
 
 // candidates returns the segments of each partition that this broker should sweep.
@@ -87,13 +129,14 @@ func (s *shard) candidates() (all [][]*tiered.Segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.catalog.Partitions() {
-		if !s.m.unwanted(image, p) {
+		if !s.dueLocked(image, p) {
 			continue
 		}
 		if segments := s.catalog.List(p).Segments; len(segments) > 0 && (leads || s.led[p.Key()]) {
 			all = append(all, segments)
-		} else if image.TopicByID(p.TopicID) == nil {
+		} else if len(segments) == 0 && !exists(image, p) {
 			s.catalog.Forget(p)
+			delete(s.seen, p.Key())
 		}
 	}
 	return all

@@ -105,7 +105,10 @@ func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 		Size: int32(u.Size), MaxTimestamp: u.MaxTimestamp, TxnIndexEmpty: len(u.Aborted) == 0,
 	}
 	s := m.shardOf(u.id)
-	s.locked(func() { s.led[u.id.Key()] = true })
+	s.locked(func() {
+		s.led[u.id.Key()] = true
+		s.noteLocked(m.o.Replicas().Image(), u.id)
+	})
 	if _, err := s.write(ctx, seg, tiered.CopyStarted); err != nil {
 		return err
 	}

@@ -66,13 +66,17 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		s.lacking = append(s.lacking, r.partition)
 		return
 	}
-	if log.EndOffset() > 0 { // noteMissing has the others
+	// The missing segments of a tiered log may be uploaded. A repair fetches them or gives them up.
+	tiered := log.Tier().On()
+	if log.EndOffset() > 0 && (!tiered || log.Health().MissingEnd() > 0) { // noteMissing has the others
 		s.opts.Note("the only replica lacks records, and goes on without them", r.partition,
 			errors.New("to get them back, stop the node and restore the files from a backup; a missing end can only be restored before the next write"))
 	}
 	_ = log.Health().AcceptEnd() // errors take the directory offline
 	for _, d := range log.Health().MissingSegments() {
-		_ = log.Health().Accept(d, now)
+		if !tiered {
+			_ = log.Health().Accept(d, now)
+		}
 	}
 }
 

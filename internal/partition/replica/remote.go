@@ -117,7 +117,7 @@ func (r *Replica) readRemote(log *storage.Log, reader Reader, q ReadRequest, end
 	switch {
 	case reader.Follower >= 0 && gone:
 		return storage.Slice{}, kerr.OffsetMovedToTieredStorage
-	case reader.Follower < 0 && (gone || damaged && q.Offset < log.Tier().Uploaded()):
+	case reader.Follower < 0 && (gone || damaged && log.Tier().MayBeUploaded(q.Offset)):
 		return r.set.Remote().Read(log, q, reader.Committed, end)
 	}
 	return storage.Slice{}, err
@@ -152,6 +152,15 @@ func (r *Replica) AdvanceStart(epoch kafka.LeaderEpoch, to kafka.Offset) error {
 		}
 		return err
 	})
+}
+
+// giveUpIfOff prepares the log for leading. The mode may be newer than its configuration.
+func (r *Replica) giveUpIfOff(mode storage.TierMode) {
+	if r.Log().Tier().HasRemoteOnly() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.Log().Tier().GiveUpIfOff(mode, true)
+	}
 }
 
 // FindPrefix completes a query with what this replica knows, and passes it to Remote.Prefix.

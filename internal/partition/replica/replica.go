@@ -240,6 +240,7 @@ func (r *Replica) configure(c storage.Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Log().SetConfig(c)
+	r.Log().Tier().GiveUpIfOff(c.Tier.Mode, r.role.Load().leads)
 	if r.move != nil {
 		r.move.log.SetConfig(c)
 	}

@@ -395,6 +395,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			} else if restoration.Restoring && state.Recovering { // an unclean election took this copy
 				r.endKeptTransactions(now, restoration, kept.Source{}, p.LeaderEpoch)
 			}
+			r.giveUpIfOff(config.Log.Tier.Mode)
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
 			r.Follow(state)

@@ -113,10 +113,10 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 	return findingsOf(damage, plans, err), false
 }
 
-// sourcesFor adds this broker to the replicas if the damaged records are uploaded. It then serves
-// them from remote storage.
+// sourcesFor adds this broker to the replicas if the damaged records may be uploaded. It then
+// serves them from remote storage.
 func (a *attempt) sourcesFor(d segment.Damage) *repair.Replicas {
-	if d.Kind.Readable() || d.End > a.log.Tier().Uploaded() {
+	if d.Kind.Readable() || !a.log.Tier().MayBeUploaded(max(d.First, a.log.LocalStartOffset())) {
 		return a.others
 	}
 	sources := *a.others
@@ -307,7 +307,7 @@ func (a *attempt) stepDown(holders []kafka.BrokerID, stuck bool) {
 // readers must not wait for brokers that may never return. The repair goes on if they do.
 func (a *attempt) skipWhileStopped() bool {
 	missing := a.log.Health().MissingSegments()
-	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && slices.ContainsFunc(a.others.Others, func(id kafka.BrokerID) bool {
+	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, func(id kafka.BrokerID) bool {
 		b := a.o.Replicas.Image().Broker(id)
 		return b == nil || b.Fenced
 	})

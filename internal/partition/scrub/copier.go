@@ -235,26 +235,39 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 
 // skipUploaded lets a copy begin after the records in remote storage. They may not fit on the disk.
 func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
-	req := startRequest(k.Partition)
-	req.Topics[0].Partitions[0].Timestamp = replica.LatestTieredTimestamp
-	m, err := c.o.Ask(k.cursor.From, req)
+	local, err := c.leaderOffset(k, replica.EarliestLocalTimestamp)
 	if err != nil {
 		return err
 	}
-	q, resp := replica.PrefixQuery{Partition: k.Partition, TopicID: k.TopicID, Gone: kafka.OffsetAndEpoch{Offset: kafka.NoOffset}}, m.(*kmsg.ListOffsetsResponse)
-	if q.Uploaded.Offset, err = startOf(resp); err != nil {
+	q := replica.PrefixQuery{Partition: k.Partition, TopicID: k.TopicID, Gone: kafka.OffsetAndEpoch{Offset: local.Offset - 1, Epoch: kafka.NoLeaderEpoch}}
+	if q.Uploaded, err = c.leaderOffset(k, replica.LatestTieredTimestamp); err != nil {
 		return err
 	}
-	q.Uploaded.Epoch = kafka.LeaderEpoch(resp.Topics[0].Partitions[0].LeaderEpoch)
 	if q.Start, err = others.StartOf(k.cursor.From); err != nil {
 		return err
 	}
 	prefix, err := c.o.Replicas.Remote().Prefix(q)
 	if prefix != nil {
 		k.cursor.Next, err = prefix.End, k.StartAfter(prefix, c.o.Now())
+	} else if err == nil && local.Offset > q.Start {
+		err = errors.New("the records in remote storage can't be skipped yet")
 	}
 	k.tiered = err != nil
 	return err
+}
+
+func (c *copier) leaderOffset(k *copying, timestamp int64) (o kafka.OffsetAndEpoch, _ error) {
+	req := startRequest(k.Partition)
+	req.Topics[0].Partitions[0].Timestamp = timestamp
+	m, err := c.o.Ask(k.cursor.From, req)
+	if err != nil {
+		return o, err
+	}
+	resp := m.(*kmsg.ListOffsetsResponse)
+	if o.Offset, err = startOf(resp); err == nil {
+		o.Epoch = kafka.LeaderEpoch(resp.Topics[0].Partitions[0].LeaderEpoch)
+	}
+	return o, err
 }
 
 // prune does a part of step 4, and reports whether it is complete.

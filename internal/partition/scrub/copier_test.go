@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -125,4 +127,33 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 		}
 	}
 	return nil
+}
+
+// uploads is a replica.Remote. Its prefix is nil while the store is down.
+type uploads struct {
+	replica.Remote
+	prefix *storage.Prefix
+}
+
+func (u *uploads) Prefix(replica.PrefixQuery) (*storage.Prefix, error) { return u.prefix, nil }
+
+func TestCopySkipsRemoteRecords(t *testing.T) {
+	w, store := newWorld(t, 1, false), new(uploads)
+	w.run(func() {
+		w.remote, w.offsets = store, map[int64]int64{replica.EarliestLocalTimestamp: 1, replica.LatestTieredTimestamp: 0}
+		w.nodes[0].config.Tier.Mode = storage.TierOn
+		w.nodes[0].restart()
+		n := w.beyondRepair()
+		n.log().Tier().SetUploaded(1)
+		w.setISR(2, 3)
+		if n.steps(12); len(n.files(isAside)) > 0 {
+			w.failf("the remote records were copied to the disk")
+		}
+		store.prefix = &storage.Prefix{End: 1, Epochs: w.nodes[1].log().Epochs()[:1]}
+		n.steps(40)
+		n.crash()
+		if l := n.log(); l.LogStartOffset() != 0 || l.LocalStartOffset() != 1 || l.EndOffset() != w.end() || l.Damage() != nil {
+			w.failf("the copy starts at %d, and has the offsets %d to %d and %v", l.LogStartOffset(), l.LocalStartOffset(), l.EndOffset(), l.Damage())
+		}
+	})
 }

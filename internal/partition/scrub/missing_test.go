@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // removedModel removes segments of a compacted log, also the oldest one, after a stop or a crash.
@@ -173,6 +174,29 @@ func TestReplicasDontSkipMissing(t *testing.T) {
 			replica.ReadRequest{Offset: 2, MaxBytes: 1000, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
 		if !errors.Is(err, kerr.CorruptMessage) || out.DamageEnd != 4 {
 			w.failf("a repair gets %d bytes (%v), and the damage ends at %d", out.Records.Len(), err, out.DamageEnd)
+		}
+	})
+}
+
+// Giving the first segment up would move the log start, and so delete its upload.
+func TestMissingSegmentMayBeUploaded(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("a b | c d | e", "", "", "")
+		for _, n := range w.nodes {
+			n.config.Tier.Mode = storage.TierOn
+			w.must(errors.Join(n.dir.Close(1), n.disk.Remove(n.segments()[0])))
+			n.start()
+		}
+		n := w.nodes[0]
+		// A broker that hasn't read the catalogue answers like this.
+		w.asked = func(asked *node) error { return map[*node]error{n: kerr.ReplicaNotAvailable}[asked] }
+		if n.steps(4); n.log().LogStartOffset() != 0 {
+			w.failf("the records were given up before the catalogue was read")
+		}
+		n.log().Tier().SetUploaded(0)
+		if n.steps(4); n.log().LogStartOffset() != 2 {
+			w.failf("the log starts at %d", n.log().LogStartOffset())
 		}
 	})
 }

@@ -44,6 +44,9 @@ type world struct {
 	history []record.Batch // all that was written
 	// asked is called before a node answers a fetch. An error becomes that of the request.
 	asked func(*node) error
+	// offsets has the answers to ListOffsets that differ from the log start.
+	offsets map[int64]kafka.Offset
+	remote  replica.Remote
 
 	epoch     kafka.LeaderEpoch
 	sequences map[kafka.ProducerID]int32
@@ -145,6 +148,7 @@ func (n *node) start() {
 			accepted()
 		}
 	}
+	o.Remote = n.remote
 	set := replica.NewSet(o)
 	dirs, err := n.dir.Partitions()
 	n.must(errors.Join(err, n.dir.Begin()))
@@ -208,6 +212,9 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 	}
 	if req.Key() == int16(kmsg.ListOffsets) {
 		start := kmsg.ListOffsetsResponseTopicPartition{Offset: n.log().LogStartOffset()}
+		if offset, ok := w.offsets[req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp]; ok {
+			start.Offset = offset
+		}
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{start}}}}, nil
 	}
 	p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}

@@ -208,7 +208,6 @@ func (l *Log) Config() *Config { return l.config.Load() }
 // SetConfig changes the configuration. It may be called while the log is in use.
 func (l *Log) SetConfig(c Config) {
 	l.config.Store(l.dir.settings.shared(&c))
-	l.tier.configured(c.Tier.Mode)
 	l.dir.pendingWork.enlist(l)
 }
 

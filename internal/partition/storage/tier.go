@@ -53,6 +53,10 @@ type Tier struct {
 	// its first segment.
 	marked   atomic.Bool
 	uploaded atomic.Int64 // see SetUploaded
+	known    atomic.Bool  // SetUploaded was called
+	// hasProducers is set once the first segment's producer snapshot was found intact.
+	hasProducers atomic.Bool
+	carried      atomic.Int64 // the base offset for which checkCarried has last passed
 }
 
 // Tier returns the part of the log that deals with remote storage.
@@ -100,14 +104,15 @@ func (t *Tier) remove(name string) error {
 	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.path+"/"+name)), l.fs.SyncDir(l.path))
 }
 
-// configured gives up the remote records if tiering is off. An error fails the log.
-func (t *Tier) configured(mode TierMode) {
+// GiveUpIfOff lets a leader start at its first segment if tiering is off. A follower waits for its
+// leader's log start: that may have kept more, and upload it again. An error fails the log.
+func (t *Tier) GiveUpIfOff(mode TierMode, leads bool) {
 	if l := t.log; t.marked.Load() && (mode == TierOff || mode == TierDeleted) {
 		l.flushing.Lock()
 		defer l.flushing.Unlock()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.writableLocked() != nil {
+		if l.writableLocked() != nil || !leads && t.HasRemoteOnly() {
 			return
 		}
 		l.advanceStartLocked(l.LocalStartOffset())
@@ -164,6 +169,51 @@ func (t *Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error 
 	return err
 }
 
+// LacksProducers reports whether the producer snapshot that stands for the remote records is lost.
+func (t *Tier) LacksProducers() bool {
+	if t.hasProducers.Load() || !t.HasRemoteOnly() {
+		return false
+	}
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	_, err := l.snapshots.read(l.view.Load().segments[0].Base)
+	t.hasProducers.Store(err == nil)
+	return err != nil
+}
+
+// RestoreProducers writes the snapshot of the first segment, unless the log has changed since it
+// had a revision. It corrects the state and the files that were made without it.
+func (t *Tier) RestoreProducers(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
+	if err := t.replaceSnapshots(base, entries, revision, now); err != nil {
+		return err
+	}
+	return t.checkCarried(base)
+}
+
+func (t *Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := t.unchangedLocked(revision); err != nil {
+		return err
+	}
+	if l.view.Load().segments[0].Base != base {
+		return ErrChanged
+	}
+	l.generation.Add(1)
+	if err := errors.Join(l.snapshots.dropLocked(func(kafka.Offset) bool { return true }), l.fs.SyncDir(l.path)); err != nil {
+		return err
+	}
+	l.snapshots.offsets = []kafka.Offset{base}
+	if err := t.saveProducers(base, entries); err != nil {
+		return err
+	}
+	return l.loadProducersLocked(l.EndOffset(), now, false, new(Recovery))
+}
+
 func (t *Tier) unchangedLocked(revision uint64) error {
 	if t.log.generation.Load() != revision || !t.On() {
 		return ErrChanged
@@ -176,6 +226,8 @@ type Prefix struct {
 	Start, End kafka.Offset
 	Epochs     []logfile.EpochStart
 	Producers  []logfile.SnapshotEntry // at End
+
+	lacksProducers bool
 }
 
 // StartAfter empties the log, and lets it continue a prefix. A crash leaves that, or a part of the
@@ -196,7 +248,10 @@ func (t *Tier) storeLocked(p *Prefix) error {
 	l := t.log
 	l.epochs.inherit(slices.Clone(p.Epochs))
 	l.epochs.truncateStart(p.Start)
-	err := errors.Join(t.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64), t.saveProducers(p.End, p.Producers))
+	err := errors.Join(t.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64))
+	if t.hasProducers.Store(!p.lacksProducers); err == nil && !p.lacksProducers {
+		err = t.saveProducers(p.End, p.Producers)
+	}
 	if _, whole := l.epochs.at(p.Start); err == nil && !whole {
 		err = t.create(logfile.LostEpochsFile)
 	}
@@ -210,10 +265,10 @@ func (t *Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) e
 
 // prefix describes the records below the first segment.
 func (t *Tier) prefix() (p *Prefix, err error) {
-	l := t.log
+	l, lacks := t.log, t.LacksProducers()
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset()}
+	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks}
 	p.Epochs = below(l.epochs.list(), p.End)
 	p.Producers, err = t.producersAt(l.view.Load(), 0)
 	return p, err

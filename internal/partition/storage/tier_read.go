@@ -3,6 +3,7 @@ package storage
 import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // Downloaded are checked batches from remote storage. The last one may be cut off.
@@ -25,6 +26,9 @@ func (t *Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool)
 	if from < v.segments[0].Base {
 		return ErrRemote
 	}
+	if err := t.checkOutcomes(v.segments[v.floor(from)].Base, from); err != nil {
+		return err
+	}
 	for _, s := range v.segments[v.floor(from):] {
 		if ds := s.Damages(); ds != nil && s.Size() == 0 { // its index may be gone too
 			return ds[0].Err()
@@ -39,6 +43,90 @@ func (t *Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool)
 			if !f(e) {
 				return nil
 			}
+		}
+	}
+	return nil
+}
+
+// checkOutcomes makes sure that the transaction indexes, from the segment at base on, list every
+// aborted transaction that has begun below end.
+func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
+	if t.LacksProducers() { // until RestoreProducers
+		return ErrChanged
+	}
+	if err := t.checkCarried(base); err != nil {
+		return err
+	}
+	return t.log.checkedTxns.checkAborted(base, end)
+}
+
+// checkCarried is like checkAborted, for the transactions that are open where a segment begins.
+// Their batches may be only remote, so the producer snapshot names them.
+func (t *Tier) checkCarried(base kafka.Offset) error {
+	if t.carried.Load() == base {
+		return nil
+	}
+	l, wrong := t.log, map[*segment.Segment]bool{}
+	v, open, err := t.openAt(base)
+	if err == nil && len(open) > 0 {
+		err = t.compareCarried(v, base, open, wrong)
+	}
+	if logfile.IsNotExist(err) && l.view.Load() != v {
+		return ErrChanged
+	}
+	// Behind a damaged batch only the index is left.
+	if err = logfile.UnlessCorrupt(err); err == nil && len(wrong) > 0 {
+		err = l.checkedTxns.repairAborted(wrong)
+	}
+	if err == nil {
+		t.carried.Store(base)
+	}
+	return err
+}
+
+// openAt returns the first offset of each transaction that is open where a segment begins.
+func (t *Tier) openAt(base kafka.Offset) (*view, map[kafka.ProducerID]kafka.Offset, error) {
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	v, open := l.view.Load(), map[kafka.ProducerID]kafka.Offset{}
+	if v.segments[v.floor(base)].Base != base || l.isClosed() {
+		return v, nil, ErrChanged
+	}
+	entries, err := t.producersAt(v, v.floor(base))
+	for _, e := range entries {
+		if e.TxnFirstOffset >= 0 {
+			open[e.ProducerID] = e.TxnFirstOffset
+		}
+	}
+	return v, open, err
+}
+
+// compareCarried reads up to the markers of the open transactions, and adds the segments whose
+// index contradicts them to wrong.
+func (t *Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.ProducerID]kafka.Offset, wrong map[*segment.Segment]bool) error {
+	r := t.log.batchesIn(v, base)
+	defer r.Close()
+	for len(open) > 0 {
+		b, err := r.Next()
+		if b == nil || err != nil {
+			return err
+		}
+		id := b.ProducerID()
+		first, known := open[id]
+		if !known || !b.Control() {
+			continue
+		}
+		ends, right, err := r.compareMarker(first)
+		if err != nil {
+			return err
+		}
+		if ends {
+			delete(open, id)
+		}
+		// Earlier entries may have too high a last stable offset, which ends a search.
+		for i := v.floor(base); !right && i <= v.floor(r.seg.Base); i++ {
+			wrong[v.segments[i]] = true
 		}
 	}
 	return nil

@@ -14,7 +14,16 @@ import (
 )
 
 // SetUploaded notes where the next upload begins. Nothing is deleted because of it.
-func (t *Tier) SetUploaded(end kafka.Offset) { t.uploaded.Store(end) }
+func (t *Tier) SetUploaded(end kafka.Offset) {
+	t.uploaded.Store(end)
+	t.known.Store(true)
+}
+
+// MayBeUploaded reports whether remote storage may have a local record. Until the catalogue is
+// read, it may have any.
+func (t *Tier) MayBeUploaded(offset kafka.Offset) bool {
+	return t.On() && (!t.known.Load() || offset < t.uploaded.Load())
+}
 
 // Uploaded returns the last value of SetUploaded, or 0 if the log isn't tiered.
 func (t *Tier) Uploaded() kafka.Offset {
@@ -141,7 +150,7 @@ func (t *Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
 		return nil, ds[0].Err()
 	}
 	if err == nil {
-		err = l.checkedTxns.checkAborted(s.Base, c.Next)
+		err = t.checkOutcomes(s.Base, c.Next)
 	}
 	if err == nil {
 		err = c.readIndexes()

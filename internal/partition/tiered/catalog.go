@@ -44,6 +44,13 @@ func (c *Catalog) Apply(r Record) {
 		if r.State == DeleteFinished {
 			delete(c.partitions, r.Partition.Key())
 		}
+	case r.ID == SweepID:
+		if e := c.partitions[r.Partition.Key()]; e != nil {
+			for id, s := range e.segments { // any order
+				doomed := *s
+				doomed.Doomed, e.segments[id], e.listing = true, &doomed, nil
+			}
+		}
 	case old == nil && r.State == CopyStarted:
 		c.add(r.Segment)
 	case old != nil && r.State > old.State && (r.State != DeleteFinished || old.State == DeleteStarted):

@@ -13,9 +13,9 @@ import (
 type Retention struct{ Millis, Bytes int64 }
 
 // NewStart returns the log start offset that a leader should have. pending is the size of the local
-// records from Covered(m.LocalStart) on, and now is in milliseconds.
+// records from Uploaded(m.LocalStart) on, and now is in milliseconds.
 func (v *View) NewStart(m Marks, r Retention, pending, now int64) kafka.Offset {
-	start, uploaded := v.afterDeleted(m), v.Covered(m.LocalStart)
+	start, uploaded := v.afterDeleted(m), v.Uploaded(m.LocalStart)
 	needed := kafka.NoOffset
 	if r.Bytes >= 0 {
 		needed = v.newestBytes(uploaded, r.Bytes-pending)
@@ -30,20 +30,33 @@ func (v *View) NewStart(m Marks, r Retention, pending, now int64) kafka.Offset {
 	return start
 }
 
-// afterDeleted passes over the first offsets if an earlier leader has deleted them. The catalogue
-// must say so. That it lacks them is no evidence, because it may have been lost.
+// afterDeleted passes over the offsets in neither tier, if an earlier leader or a sweep has deleted
+// them. The catalogue must say so. That it lacks them is no evidence, because it may have been
+// lost.
 func (v *View) afterDeleted(m Marks) kafka.Offset {
-	deleted := m.Start
+	start, deleted := m.Start, v.DeletedEnd()
+	for hole := v.Covered(start); hole < min(deleted, m.LocalStart); hole = v.Covered(start) {
+		start = min(deleted, v.HoleEnd(hole, m))
+	}
+	return start
+}
+
+// DeletedEnd returns the offset after the log's last record in a segment that was deleted, or 0.
+func (v *View) DeletedEnd() (deleted kafka.Offset) {
 	for i, e := range v.History.Epochs {
 		if end := v.deleted[e.Epoch]; end > e.Start {
 			deleted = max(deleted, min(end, v.History.endOf(i)))
 		}
 	}
-	readable := m.LocalStart
-	if spans := v.After(m.Start); len(spans) > 0 {
-		readable = min(readable, spans[0].From)
+	return deleted
+}
+
+// HoleEnd returns the first readable offset after one that is in neither tier.
+func (v *View) HoleEnd(offset kafka.Offset, m Marks) kafka.Offset {
+	if later := v.After(offset); len(later) > 0 {
+		return min(m.LocalStart, later[0].From)
 	}
-	return max(m.Start, min(deleted, readable))
+	return m.LocalStart
 }
 
 // newestBytes returns an offset from which the records below end have at least n bytes, or -1. The
@@ -62,11 +75,11 @@ func (v *View) newestBytes(end kafka.Offset, n int64) kafka.Offset {
 
 // Obsolete returns the segments that the leader of an epoch may delete, oldest first. It holds even
 // if that leader has been replaced, or the view is out of date.
-func (v *View) Obsolete(start kafka.Offset, leader kafka.LeaderEpoch) (out []*Segment) {
+func (v *View) Obsolete(start, localStart kafka.Offset, leader kafka.LeaderEpoch) (out []*Segment) {
 	for _, s := range v.Segments {
 		// After an unclean election, a later leader may use the offsets below start again.
 		expired := s.Last < start && s.Epochs[len(s.Epochs)-1].Epoch <= leader
-		if expired || s.State == DeleteStarted || s.State == CopyStarted && v.replaced(s, start) {
+		if expired || s.State == DeleteStarted || s.State == CopyStarted && v.replaced(s, start, localStart) {
 			out = append(out, s)
 		}
 	}
@@ -75,7 +88,9 @@ func (v *View) Obsolete(start kafka.Offset, leader kafka.LeaderEpoch) (out []*Se
 
 // replaced reports whether finished segments have all records of an unfinished one. Until then it
 // must stay: it may finish at any moment, and replicas then delete their copies.
-func (v *View) replaced(s *Segment, start kafka.Offset) bool {
+func (v *View) replaced(s *Segment, start, localStart kafka.Offset) bool {
 	p := v.History.spanOf(s)
-	return p.Whole() && v.Covered(max(p.From, start)) >= p.End
+	from := max(p.From, start)
+	from = max(from, min(v.Covered(from), localStart)) // doomed segments there get no replacement
+	return p.Whole() && v.Uploaded(from) >= p.End
 }

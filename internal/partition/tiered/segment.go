@@ -21,7 +21,14 @@ type Segment struct {
 	Broker        kafka.BrokerID
 	Custom        []byte // what the store returned for the upload, or nil
 	TxnIndexEmpty bool   // false if unknown
+	// Doomed is set if a sweep was announced after the upload began. The segment can be read, but
+	// may go at any moment.
+	Doomed bool
 }
+
+// SweepID is the id in a record with the state DeleteStarted that dooms all segments of its
+// partition. No segment has it, so Kafka ignores the record with a warning.
+var SweepID = kafka.UUID([]byte("highwater: sweep"))
 
 // Partition names a partition. A topic that is created again has another id.
 type Partition struct {

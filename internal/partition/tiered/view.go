@@ -17,6 +17,8 @@ type View struct {
 	History History
 	// Spans ascend in both offsets. Neighbors overlap if replicas have rolled at different places.
 	Spans []Span
+	// lasting is like Spans, without the doomed segments.
+	lasting []Span
 }
 
 // Span is the part of a finished segment that belongs to a log: the offsets in [From, End). After
@@ -40,13 +42,22 @@ func NewView(l *Listing, h History, old *View) *View {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Span) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(b.End, a.End)) })
-	v := &View{Listing: l, History: h, Spans: all[:0]}
-	for _, p := range all {
-		if n := len(v.Spans); n == 0 || p.End > v.Spans[n-1].End {
-			v.Spans = append(v.Spans, p)
-		}
+	v := &View{Listing: l, History: h, Spans: outermost(all)}
+	v.lasting = v.Spans
+	if rest := slices.DeleteFunc(all, func(p Span) bool { return p.Doomed }); len(rest) < len(all) {
+		v.lasting = outermost(rest)
 	}
 	return v
+}
+
+// outermost returns those of the sorted spans that no earlier one contains.
+func outermost(all []Span) (out []Span) {
+	for _, p := range all {
+		if n := len(out); n == 0 || p.End > out[n-1].End {
+			out = append(out, p)
+		}
+	}
+	return out
 }
 
 func (h History) spanOf(s *Segment) Span {
@@ -70,8 +81,7 @@ func (v *View) Find(offset kafka.Offset) (Span, bool) {
 	return v.Spans[n-1], true
 }
 
-// Covered returns the first offset, from the given one on, that isn't in remote storage. From the
-// local start, that is where the next upload begins, and up to where local segments may go.
+// Covered returns the first offset, from the given one on, that isn't in remote storage.
 func (v *View) Covered(offset kafka.Offset) kafka.Offset {
 	for _, p := range v.After(offset) {
 		if p.From > offset {
@@ -80,6 +90,22 @@ func (v *View) Covered(offset kafka.Offset) kafka.Offset {
 		offset = p.End
 	}
 	return offset
+}
+
+// Uploaded is like Covered, without the doomed segments. From the local start, that is where the
+// next upload begins.
+func (v *View) Uploaded(offset kafka.Offset) kafka.Offset {
+	return (&View{Spans: v.lasting}).Covered(offset)
+}
+
+// Replacing returns the spans because of which a replica may drop local records. A leader can't
+// upload again what it doesn't have. So a follower also takes the doomed segments that its leader
+// has passed over; otherwise its disk would fill.
+func (v *View) Replacing(leads bool) []Span {
+	if n := len(v.lasting); n > 0 && !leads {
+		return v.Spans[:len(v.Spans)-len(v.After(v.lasting[n-1].End))]
+	}
+	return v.lasting
 }
 
 // LastWhole returns the finished segment that ends last within the log, or nil.
@@ -98,7 +124,7 @@ type Marks struct{ Start, LocalStart, HighWatermark kafka.Offset }
 // Highest returns the offset before the next upload if that was ever uploaded, or else -1. It
 // answers ListOffsets.
 func (v *View) Highest(m Marks) kafka.Offset {
-	last := v.Covered(m.LocalStart) - 1
+	last := v.Uploaded(m.LocalStart) - 1
 	if _, ok := v.Find(last); ok {
 		return last
 	}

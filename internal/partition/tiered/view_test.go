@@ -68,7 +68,7 @@ func TestObsolete(t *testing.T) {
 	upload(&c, 12, 30, 0) // the log lacks its end
 	upload(&c, 25, 40, 2)
 	v := viewOf(&c, Epoch{2, 25})
-	if got := v.Obsolete(15, 2); len(got) != 2 || got[0].Start != 0 || got[1].Start != 11 || v.Covered(0) != 25 {
+	if got := v.Obsolete(15, 15, 2); len(got) != 2 || got[0].Start != 0 || got[1].Start != 11 || v.Covered(0) != 25 {
 		t.Errorf("%v, covered up to %d", got, v.Covered(0))
 	}
 }

@@ -79,8 +79,21 @@ func (l *Loop) Stop() {
 	l.mu.Lock()
 	l.cancel()
 	l.mu.Unlock()
-	l.wait.Wait()
+	done := make(chan struct{})
+	go func() {
+		l.wait.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(stopPatience):
+		l.o.Log.Warn("remote storage doesn't answer; closing the logs without waiting for it")
+	}
 }
+
+// stopPatience is a guess. No context ends a call that hangs in a network file system, and that
+// must not cost the broker its clean shutdown. If the call returns, it finds its context ended.
+const stopPatience = 10 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)

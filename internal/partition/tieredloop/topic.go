@@ -54,7 +54,7 @@ func (t topic) create(ctx context.Context) error {
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: kafka.RemoteLogMetadata, NumPartitions: c.Partitions, ReplicationFactor: int16(c.Replicas), Configs: []kmsg.CreateTopicsRequestTopicConfig{
 		{Name: "cleanup.policy", Value: new("delete")},
 		{Name: "retention.ms", Value: new(fmt.Sprint(c.RetentionMs))},
-		{Name: "min.insync.replicas", Value: new(fmt.Sprint(c.MinISR))},
+		{Name: "min.insync.replicas", Value: new(fmt.Sprint(min(c.MinISR, c.Replicas)))},
 		{Name: "remote.storage.enable", Value: new("false")},
 		// Kafka leaves these to the broker's defaults, which could lose records.
 		{Name: "retention.bytes", Value: new("-1")},

@@ -44,6 +44,8 @@ type broker struct {
 	segmentBytes int32
 	skips        bool // follower.fetch.last.tiered.offset.enable
 	doomed       bool // the power fails soon
+	otherStore   bool // it finds no object
+	cutOff       bool // it hears of no metadata, and copies nothing
 	seen         marks
 	*process     // nil while it is down
 }
@@ -105,7 +107,7 @@ func (b *broker) start() {
 	}
 	replicas, conf := func() *replica.Set { return p.set }, func() *config.Broker { return w.config }
 	p.manager = remote.New(remote.Options{
-		ID: b.id, Replicas: replicas, Config: conf, Store: store{w}, Topic: topic{b}, Partitions: 1, Info: note, Warn: note,
+		ID: b.id, Replicas: replicas, Config: conf, Store: store{w, b}, Topic: topic{b}, Partitions: 1, Info: note, Warn: note,
 		AwaitMetadata: func(context.Context) error {
 			w.wait()
 			b.update()

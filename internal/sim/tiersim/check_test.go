@@ -25,6 +25,8 @@ type batch struct {
 	record.Batch
 	before *batch // nil if the leader had deleted it
 	aborts bool
+	// dropped is the newest offset of the metadata with which a leader has deleted its copy.
+	dropped kafka.Offset
 }
 
 // oracle knows all batches, and which ones may be deleted.
@@ -34,6 +36,9 @@ type oracle struct {
 	content map[kafka.UUID]map[*batch]bool  // of each upload
 	// expired is the highest log start offset that retention or an operator has allowed.
 	expired kafka.Offset
+	// given is like expired, but switching tiering off only counts as far as a leader has acted.
+	given   kafka.Offset
+	lastOff kafka.Offset // the last offset of the metadata with tiering off
 	// released has, for each leader epoch, the log start offset that its leader has reached.
 	released map[kafka.LeaderEpoch]kafka.Offset
 }
@@ -70,6 +75,7 @@ func (b *batch) from(offset kafka.Offset) (all []*batch) {
 // releaseUnwanted allows the deletion of all segments while tiering is off, or the topic is gone.
 func (w *world) releaseUnwanted() {
 	if remote.ModeOf(w.image, "t") != storage.TierOn && !kept.Has(w.image, topicID) {
+		w.lastOff = w.image.Provenance().Offset
 		for _, s := range w.listed.List(partition).Segments {
 			epoch := s.Epochs[len(s.Epochs)-1].Epoch
 			w.expired, w.released[epoch] = max(w.expired, s.Last+1), max(w.released[epoch], s.Last+1)
@@ -100,6 +106,8 @@ func (w *world) checkStep(before, after *tiered.Segment) {
 	case after.State == tiered.DeleteStarted:
 		for b := range w.content[before.ID] {
 			require(before.State != tiered.CopyFinished || w.isReleased(b) || w.finished(&w.listed, b), "T4: offset %d goes with %+v", b.LastOffset(), before)
+			require(before.State != tiered.CopyFinished || b.dropped <= w.lastOff || b.LastOffset() < w.given || w.finished(&w.listed, b),
+				"T4: offset %d goes, although it was local when tiering came on again", b.LastOffset())
 		}
 	}
 }
@@ -118,6 +126,10 @@ func (w *world) check(b *broker) {
 	}
 	if leads, epoch := r.Leads(); leads {
 		w.released[epoch] = max(w.released[epoch], now.start)
+		w.given = max(w.given, now.start)
+	} else if now.start > w.given {
+		w.given = max(w.given, w.retained(was.last.from(w.given), log.Config()))
+		require(now.start <= w.given, "T3: the follower b%d starts at %d, but its leaders have kept %d", b.id, now.start, w.given)
 	}
 	if b.seen = now; now == was || log.Err() != nil {
 		return
@@ -130,9 +142,12 @@ func (w *world) check(b *broker) {
 			// A follower's answer may be older than its copy of the catalogue.
 			skipped := now.revision != was.revision && (w.isReleased(x) || w.finished(&w.listed, x))
 			require(x.LastOffset() >= now.local || skipped || w.finished(&b.listed, x), "T2: b%d has dropped offset %d, which isn't uploaded", b.id, x.LastOffset())
+			if leads, _ := r.Leads(); leads && x.LastOffset() < now.local && now.revision == was.revision {
+				x.dropped = max(x.dropped, b.set.Image().Provenance().Offset)
+			}
 		}
 	}
-	if now.log != was.log || now.revision != was.revision {
+	if (now.log != was.log || now.revision != was.revision) && !log.Tier().LacksProducers() {
 		w.checkProducers(b, log, now.last.from(max(now.start, w.expired)))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
@@ -43,6 +45,7 @@ func TestModel(t *testing.T) {
 	for _, name := range []string{
 		"read a remote batch", "remote records have expired", "skipped records that are in remote storage", "truncated log to match leader",
 		"restored leader epochs from remote storage", "skipping an invalid record of the catalogue", "moved",
+		"restored producer snapshot from remote storage",
 	} {
 		if t.Log(name, events[name]); events[name] == 0 && *only < 0 {
 			t.Errorf("never happened: %s", name)
@@ -71,7 +74,7 @@ func run(t *testing.T, seed uint64) (err error) {
 		}
 	}
 	w.heal()
-	[]func(){w.deleteTopic, w.deleteTopic, w.loseCatalog, w.loseStore}[w.rng.IntN(4)]()
+	[]func(){w.deleteTopic, w.forgetTopic, w.switchOffAndOn, w.loseCatalog, w.loseStore, w.splitStore, w.reuseOffsets}[w.rng.IntN(7)]()
 	return nil
 }
 
@@ -83,7 +86,7 @@ func (w *world) step() {
 			b.stop(false)
 		}
 		// For some seconds, each broker in turn hears of no metadata and copies nothing.
-		if w.faults == 0 || w.now.Unix()/5%6 != int64(i) && i < 3 {
+		if w.faults == 0 && !b.cutOff || w.faults > 0 && w.now.Unix()/5%6 != int64(i) && i < 3 {
 			if w.faults == 0 || w.oneIn(4) {
 				b.update()
 			}
@@ -99,7 +102,7 @@ func (w *world) step() {
 	for range min(8*len(w.jobs), 25) {
 		w.work()
 	}
-	if w.oneIn(20) {
+	if w.oneIn(20) && !w.slowDeletions {
 		w.arrive()
 	}
 	if p, b := w.state(), w.brokers[w.rng.IntN(3)]; p.Leader == kafka.NoBroker && b.process != nil {
@@ -149,13 +152,12 @@ func (w *world) produce(r *replica.Replica, id kafka.ProducerID, ends bool) {
 	if b.before == nil && log.EndOffset() > log.LogStartOffset() { // its epochs aren't restored yet
 		return
 	}
-	if m := (record.Marker{Type: record.Commit}); open && ends {
+	// In the end, a follower may know of a transaction that has begun below the leader's start.
+	if m := (record.Marker{Type: record.Commit}); ends && (open || w.faults == 0 && id < 2) {
 		if b.aborts = w.oneIn(2); b.aborts {
 			m.Type = record.Abort
 		}
 		b.Batch, origin = record.MarkerBatch(0, kafka.NoLeaderEpoch, ms, id, 0, m), record.Coordinator
-	} else if w.faults == 0 && id < 2 {
-		return
 	}
 	v := recordtest.Validate(w.t, slices.Clone(b.Batch), log.Config().Validation(r.Partition(), origin, w.now))
 	defer v.Release()
@@ -215,13 +217,17 @@ func (w *world) restart(b *broker) {
 		return
 	}
 	log := r.Log()
-	b.stop(w.oneIn(2))
+	clean := w.oneIn(2)
+	// Only then does the log alone show the producers at its end.
+	settled := clean && !w.unclean && log.LastStableOffset(log.HighWatermark()) > log.LocalStartOffset()
+	b.stop(clean)
 	entries, _ := b.disk.List(log.Path())
-	loss := w.rng.IntN(5)
+	loss := w.rng.IntN(6)
 	w.log("b%d has loss %d", b.id, loss)
 	for _, e := range entries {
 		base, suffix, _ := logfile.ParseSegmentName(e.Name())
-		if loss == 0 && !w.unclean && e.Name() == logfile.EpochsFile || loss == 1 && suffix == logfile.SnapshotSuffix && base > log.LocalStartOffset() {
+		if loss == 0 && !w.unclean && e.Name() == logfile.EpochsFile || loss == 1 && suffix == logfile.SnapshotSuffix && base > log.LocalStartOffset() ||
+			loss == 3 && suffix == logfile.TxnIndexSuffix || loss == 4 && settled && (suffix == logfile.SnapshotSuffix || strings.HasSuffix(suffix, "index")) {
 			must(b.disk.Remove(log.Path() + "/" + e.Name()))
 		}
 	}
@@ -321,6 +327,42 @@ func (w *world) loseCatalog() {
 	w.catalog, w.catalogID, w.listed = nil, w.newID(), tiered.Catalog{}
 	w.elect(w.brokers[w.rng.IntN(3)])
 	w.pass(2 * time.Second)
+	w.begin(w.leader(), func(context.Context) { w.read(w.leader(), w.expired, 0) })
+	w.pass(0)
+}
+
+// forgetTopic recovers the quorum from a copy that lacks the topic.
+func (w *world) forgetTopic() {
+	w.pass(0)
+	for _, b := range w.brokers[:3+w.rng.IntN(2)] {
+		b.stop(true)
+	}
+	before := w.listed.List(partition)
+	w.quorumEpoch += raft.RecoveryEpochStep
+	w.write(&schema.RemoveTopicRecord{TopicID: topicID})
+	w.pass(3 * time.Second)
+	require(w.listed.List(partition) == before, "T4: the segments of a forgotten topic are deleted")
+}
+
+// switchOffAndOn lets a sweep's deletions arrive after tiering is on again.
+func (w *world) switchOffAndOn() {
+	w.set("local.retention.bytes", -1)
+	w.pass(time.Second)
+	r := w.leader().replica()
+	w.deleteRecords()
+	for range 12 {
+		w.produce(r, 2, false)
+	}
+	w.pass(3 * time.Second)
+	w.slowDeletions = true
+	w.set("remote.storage.enable", false)
+	w.until("a deletion is on its way", func() bool { return len(w.late) > 0 })
+	w.set("remote.storage.enable", true)
+	w.set("local.retention.bytes", 0)
+	w.until("all records are only remote", func() bool { return r.Log().Size() == 0 })
+	for w.slowDeletions = false; len(w.late) > 0; {
+		w.arrive()
+	}
 }
 
 // loseStore checks that retention goes on without uploads.
@@ -331,4 +373,44 @@ func (w *world) loseStore() {
 	w.set("retention.ms", 1000)
 	w.now = w.now.Add(time.Minute)
 	w.until("all records expire", func() bool { return r.Log().LogStartOffset() == r.Log().EndOffset() && r.Log().Size() == 0 })
+}
+
+// splitStore gives a follower another store. It must keep its records.
+func (w *world) splitStore() {
+	r, b := w.leader().replica(), w.brokers[w.leader().id%3]
+	b.otherStore = true
+	w.produce(r, 2, false)
+	w.until("the leader drops the record", func() bool { return r.Log().Size() == 0 })
+	w.pass(3 * time.Second)
+	require(b.replica().Log().Size() > 0, "T2: b%d has dropped a record that its store lacks", b.id)
+}
+
+// deleteRecords deletes all committed records.
+func (w *world) deleteRecords() {
+	r := w.leader().replica()
+	acks := new(replica.Acks)
+	acks.Reset(1, func() {})
+	w.expired = max(w.expired, r.HighWatermark())
+	_, err := r.DeleteRecords(w.now, r.HighWatermark(), acks.Add())
+	must(err)
+	w.check(w.leader())
+}
+
+// reuseOffsets lets an unclean leader upload offsets that its predecessor, which still runs, has
+// deleted.
+func (w *world) reuseOffsets() {
+	old, next := w.leader(), w.brokers[w.leader().id%3]
+	next.cutOff = true
+	w.change(old.id, old.id)
+	w.pass(time.Second)
+	for range 5 {
+		w.produce(old.replica(), 2, false)
+	}
+	w.pass(time.Second)
+	w.deleteRecords()
+	old.cutOff, next.cutOff = true, false
+	w.change(next.id, next.id)
+	next.update()
+	w.produce(next.replica(), 2, false)
+	w.pass(3 * time.Second)
 }

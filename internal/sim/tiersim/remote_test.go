@@ -18,7 +18,10 @@ type object struct {
 }
 
 // store implements tiered.Store.
-type store struct{ *world }
+type store struct {
+	*world
+	of *broker
+}
 
 func (w store) call(effect func()) error {
 	if w.storeDown {
@@ -44,7 +47,7 @@ func (w store) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload) ([]by
 }
 
 func (w store) get(s *tiered.Segment) (o *object, err error) {
-	if err = w.call(func() { o = w.objects[s.ID] }); err == nil && o == nil {
+	if err = w.call(func() { o = w.objects[s.ID] }); err == nil && (o == nil || w.of.otherStore) {
 		err = tiered.ErrMissing
 	}
 	return o, err
@@ -118,6 +121,10 @@ func (t topic) Append(_ context.Context, _ int32, value []byte) (offset kafka.Of
 	}
 	if r.State == tiered.DeleteStarted {
 		require(!w.held, "T4: a deletion begins while the metadata may be too old")
+		if w.slowDeletions && w.listed.Segment(partition, r.ID) != nil {
+			w.late = append(w.late, commit)
+			return 0, context.DeadlineExceeded
+		}
 	}
 	if err = w.call(commit); w.oneIn(4 * w.faults) {
 		w.late = append(w.late, commit)

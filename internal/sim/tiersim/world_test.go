@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -49,6 +50,9 @@ type world struct {
 	held      bool                // the metadata may be too old
 	storeDown bool
 
+	slowDeletions bool // their first records time out, and arrive later
+	quorumEpoch   kafka.LeaderEpoch
+
 	objects   map[kafka.UUID]*object
 	catalog   [][]byte
 	catalogID kafka.TopicID
@@ -71,6 +75,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	must(err)
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), config: c, now: time.Unix(1<<31, 0), objects: map[kafka.UUID]*object{}, catalogID: metadatatest.TopicID(2)}
 	w.batches, w.released = map[kafka.OffsetAndEpoch]*batch{}, map[kafka.LeaderEpoch]kafka.Offset{}
+	w.quorumEpoch = 1 + kafka.LeaderEpoch(seed%2)*raft.RecoveryEpochStep
 	w.content = map[kafka.UUID]map[*batch]bool{}
 	w.image, _ = metadatatest.NewDelta(t).Apply()
 	for id := int32(1); id <= 4; id++ {
@@ -99,7 +104,7 @@ func (w *world) log(format string, args ...any) {
 func (w *world) write(records ...schema.Record) {
 	d := metadata.NewDelta(w.image)
 	for _, r := range records {
-		must(d.Replay(metadata.Provenance{Offset: d.At().Offset + 1, Epoch: 1, Timestamp: w.now.UnixMilli()}, r))
+		must(d.Replay(metadata.Provenance{Offset: d.At().Offset + 1, Epoch: w.quorumEpoch, Timestamp: w.now.UnixMilli()}, r))
 	}
 	w.image, _ = d.Apply()
 	w.releaseUnwanted()
@@ -144,7 +149,7 @@ func (w *world) expel(id kafka.BrokerID) {
 // control lets a real controller decide.
 func (w *world) control(decide func(*controller.Controller) []controller.Record) {
 	var records []schema.Record
-	for _, r := range decide(controller.New(controller.Options{Rand: w.rng, Config: w.config, DeleteTopicEnable: true}, w.image, 1, w.image.Provenance().Offset+1, w.now)) {
+	for _, r := range decide(controller.New(controller.Options{Rand: w.rng, Config: w.config, DeleteTopicEnable: true}, w.image, w.quorumEpoch, w.image.Provenance().Offset+1, w.now)) {
 		records = append(records, r.Message)
 	}
 	w.write(records...)
