@@ -97,7 +97,7 @@ var packages = []row{
 	{"internal/mirror", pure, ""},
 	{"internal/partition/wire", deterministic, "internal/partition/storage internal/transport/rpc"},
 	{"internal/partition/replica", deterministic, "internal/metadata/kept internal/partition/logmove internal/partition/replication internal/partition/repair internal/metadata/safeguard internal/quota"},
-	{"internal/partition/remote", deterministic, "internal/partition/tiered internal/partition/replica internal/quorum/raft internal/transport/meter"},
+	{"internal/partition/remote", deterministic, "internal/partition/tiered internal/partition/replica internal/transport/meter"},
 	{"internal/partition/restore", deterministic, "internal/partition/storage internal/partition/siphash"},
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/partition/tieredloop"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // tiers is a broker's tiered storage. The zero value has none, and starts nothing.
@@ -58,6 +59,7 @@ func (t *tiers) create(n *Node) error {
 	}
 	o.ID, o.Config, o.Replicas, o.HoldsDeletions = n.id, n.Config, func() *replica.Set { return n.broker.replicas }, controller.HoldsDeletions
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
+	o.RecoveryEpochStep = raft.RecoveryEpochStep
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
 	return nil

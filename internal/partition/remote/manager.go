@@ -29,6 +29,8 @@ type Options struct {
 	AwaitMetadata func(context.Context) error
 	// HoldsDeletions reports whether the metadata may be too old to delete anything.
 	HoldsDeletions func(*metadata.Image) bool
+	// RecoveryEpochStep is by how much a recovery raises the epoch of the quorum.
+	RecoveryEpochStep kafka.LeaderEpoch
 
 	Go         func(func(context.Context)) // must not wait for the function
 	Sleep      func(context.Context, time.Duration) error

@@ -22,7 +22,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
-	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // unwanted reports whether an image says that a partition's remote segments must go.
@@ -120,7 +119,7 @@ func (s *shard) noteLocked(image *metadata.Image, p tiered.Partition) {
 // nobody has deleted. So this broker must have seen the topic since the last recovery.
 func (s *shard) dueLocked(image *metadata.Image, p tiered.Partition) bool {
 	s.noteLocked(image, p)
-	return s.m.unwanted(image, p) && image.Provenance().Epoch-s.seen[p.Key()] <= raft.RecoveryEpochStep/2
+	return s.m.unwanted(image, p) && image.Provenance().Epoch-s.seen[p.Key()] <= s.m.o.RecoveryEpochStep/2
 }
 
 // candidates returns the segments of each partition that this broker should sweep.

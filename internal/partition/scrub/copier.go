@@ -194,8 +194,8 @@ func (c *copier) stall(k *copying, why error) error {
 // read copies for at most a Tick, and reports whether it has reached the leader's high watermark.
 func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
 	if k.tiered {
-		if err := c.skipUploaded(k, others); err != nil {
-			return false, c.stall(k, err)
+		if why := c.skipUploaded(k, others); why != nil {
+			return false, c.stall(k, why)
 		}
 	}
 	began := c.o.Now()

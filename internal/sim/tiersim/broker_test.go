@@ -27,6 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs"
@@ -107,7 +108,7 @@ func (b *broker) start() {
 	}
 	replicas, conf := func() *replica.Set { return p.set }, func() *config.Broker { return w.config }
 	p.manager = remote.New(remote.Options{
-		ID: b.id, Replicas: replicas, Config: conf, Store: store{w, b}, Topic: topic{b}, Partitions: 1, Info: note, Warn: note,
+		ID: b.id, Replicas: replicas, Config: conf, Store: store{w, b}, Topic: topic{b}, Partitions: 1, Info: note, Warn: note, RecoveryEpochStep: raft.RecoveryEpochStep,
 		AwaitMetadata: func(context.Context) error {
 			w.wait()
 			b.update()

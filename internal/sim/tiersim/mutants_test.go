@@ -55,7 +55,7 @@ func TestMutants(t *testing.T) {
 	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
 	f("doomed", "a doomed segment lets no local one go", view, "return p.Doomed", "return false")
 	f("doom", "a sweep announces itself", sweep, "if doomed ||", "if true || doomed ||")
-	f("forgotten", "a topic that a recovery forgot keeps its segments", sweep, "<= raft.RecoveryEpochStep/2", ">= 0")
+	f("forgotten", "a topic that a recovery forgot keeps its segments", sweep, "<= s.m.o.RecoveryEpochStep/2", ">= 0")
 	f("follower-off", "only a leader gives up the remote records", tier, " || !leads && t.HasRemoteOnly()", "")
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
 	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "t.carried.Load() == base", "true")
