@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -148,7 +149,9 @@ func BenchmarkRead(b *testing.B) {
 	seg, _, u := sample(64 << 20)
 	for mode, opt := range modes(b, 4<<20) {
 		b.Run(mode, func(b *testing.B) {
-			s, into := New(objstore.NewDir(b.TempDir()), opt), make([]byte, 1<<20)
+			root := b.TempDir()
+			must(0, os.Mkdir(root+"/.highwater", 0o777))
+			s, into := New(objstore.NewDir(root), opt), make([]byte, 1<<20)
 			must(s.Copy(b.Context(), seg, u))
 			b.SetBytes(1 << 20)
 			b.ReportAllocs()

@@ -9,18 +9,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 )
 
 // Dir is a Bucket in a directory, with keys as paths. Several processes may share it. A context
 // can't interrupt a call that hangs in the kernel.
 //
-// A mount point without its file system is an empty directory. So that a store in use never looks
-// like that, every change leaves the empty directory .highwater in the root.
-type Dir struct {
-	root   string
-	marked atomic.Bool // this process has seen the marker
-}
+// A mount point without its file system is an empty directory, so every call refuses an empty root.
+// Only the operator knows that a store is new, and says so by creating the directory .highwater in
+// it. Every change creates that too, so that a store from Kafka never becomes empty.
+type Dir struct{ root string }
 
 const (
 	marker     = ".highwater"
@@ -52,17 +49,14 @@ func (d *Dir) mounted() error {
 	return err
 }
 
-// mark prepares a change. An empty root is only accepted if mayBeNew is set.
-func (d *Dir) mark(mayBeNew bool) error {
-	if !mayBeNew {
-		if err := d.mounted(); err != nil {
-			return err
-		}
+// mark prepares a change.
+func (d *Dir) mark() error {
+	if err := d.mounted(); err != nil {
+		return err
 	}
 	if err := os.Mkdir(filepath.Join(d.root, marker), 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("the store is not available: %w", err)
 	}
-	d.marked.Store(true)
 	return nil
 }
 
@@ -72,7 +66,7 @@ func (d *Dir) Put(ctx context.Context, key string, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := d.mark(!d.marked.Load()); err != nil {
+	if err := d.mark(); err != nil {
 		return err
 	}
 	f, err := create(path + unfinished)
@@ -182,7 +176,7 @@ func (d *Dir) Delete(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	if err := d.mark(false); err != nil {
+	if err := d.mark(); err != nil {
 		return err
 	}
 	if err := errors.Join(remove(path+unfinished), remove(path), unlessAbsent(syncDir(filepath.Dir(path)))); err != nil {

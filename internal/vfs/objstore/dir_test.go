@@ -5,8 +5,14 @@ import (
 	"testing"
 )
 
-func TestDir(t *testing.T) {
+func newRoot(t *testing.T) string {
 	root := t.TempDir()
+	must(t, os.Mkdir(root+"/"+marker, 0o777))
+	return root
+}
+
+func TestDir(t *testing.T) {
+	root := newRoot(t)
 	checkContract(t, NewDir(root))
 	if left, _ := os.ReadDir(root); len(left) != 1 || left[0].Name() != marker {
 		t.Errorf("left: %v", left)
@@ -15,18 +21,19 @@ func TestDir(t *testing.T) {
 }
 
 func TestUnmountedDirIsNotMissingObjects(t *testing.T) {
-	root, ctx := t.TempDir(), t.Context()
+	root, ctx := newRoot(t), t.Context()
 	d := NewDir(root)
 	must(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
 	f := func(want string) {
 		t.Helper()
 		unknown(t, d.Put(ctx, "a/c", Bytes(nil)), want)
+		unknown(t, NewDir(root).Put(ctx, "a/c", Bytes(nil)), want) // after a restart
+		unknown(t, Probe(ctx, NewDir(root), "probe"), want)
 		unknown(t, NewDir(root).Read(ctx, "a/b", 0, make([]byte, 1)), want)
 		unknown(t, NewDir(root).Delete(ctx, "a/b"), want)
 		unknown(t, NewDir(root).List(ctx, "", nil), want)
 	}
 	must(t, os.RemoveAll(root))
-	unknown(t, NewDir(root).Put(ctx, "a/c", Bytes(nil)), "not available")
 	f("not available")
 	must(t, os.Mkdir(root, 0o777))
 	f("mount its file system")
