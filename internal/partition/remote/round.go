@@ -145,7 +145,7 @@ func (m *Manager) lookWithEpochs(ctx context.Context, log *storage.Log) (*outloo
 	if len(k.epochs.Epochs) > 0 {
 		first = k.epochs.Epochs[0]
 	}
-	if first.Start <= k.Start || first.Start > k.LocalStart {
+	if first.Start <= k.Start {
 		return k, nil
 	}
 	// A segment with a local record is certain. Otherwise two may fit after an unclean election.

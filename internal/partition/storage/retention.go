@@ -35,6 +35,9 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
+	if l.tier.On() { // if the history were lost, an older start would make these records seem remote
+		err = cmp.Or(err, l.dir.checkpoints.WriteStartOffsets())
+	}
 	return deleted, cmp.Or(l.list.deleteFiles(old, now), err)
 }
 

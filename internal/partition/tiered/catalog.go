@@ -12,7 +12,13 @@ import (
 // its queries aren't safe for concurrent use.
 type Catalog struct {
 	partitions map[kafka.TopicIDPartition]*entries
+	// gone has the segments that were deleted last. Late repetitions of their first records must
+	// not bring them back without objects.
+	gone []kafka.UUID
 }
+
+// maxGone is a guess. A record is late by minutes at most.
+const maxGone = 1024
 
 type entries struct {
 	partition Partition
@@ -51,10 +57,13 @@ func (c *Catalog) Apply(r Record) {
 				doomed.Doomed, e.segments[id], e.listing = true, &doomed, nil
 			}
 		}
-	case old == nil && r.State == CopyStarted:
+	case old == nil && r.State == CopyStarted && !slices.Contains(c.gone, r.ID):
 		c.add(r.Segment)
 	case old != nil && r.State > old.State && (r.State != DeleteFinished || old.State == DeleteStarted):
 		c.partitions[r.Partition.Key()].update(*old, &r)
+		if r.State == DeleteFinished {
+			c.gone = append(c.gone[max(len(c.gone)+1-maxGone, 0):], r.ID)
+		}
 	}
 }
 

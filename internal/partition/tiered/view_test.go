@@ -34,6 +34,7 @@ func TestStates(t *testing.T) {
 	f(10, 1, CopyFinished, DeleteFinished)
 	f(0, 1, DeleteStarted, CopyFinished)
 	f(0, 0, CopyFinished, DeleteStarted, DeleteFinished, CopyFinished)
+	f(0, 0, DeleteStarted, DeleteFinished, CopyStarted, CopyFinished)
 }
 
 func TestNewStart(t *testing.T) {
