@@ -315,7 +315,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
-			LogStartOffset: at.LogStart, MaxBytes: o.PartitionBytes, HighWatermark: noHighWatermark,
+			LogStartOffset: p.readableStart(at), MaxBytes: o.PartitionBytes, HighWatermark: noHighWatermark,
 		})
 		c.ids = append(c.ids, p.id.TopicID)
 	}

@@ -114,3 +114,12 @@ func (c *Copier) recordsBefore(ask Ask, ps []*partition, of map[kafka.TopicIDPar
 	}
 	return out, nil
 }
+
+// readableStart returns the log start offset to report. Once tiering is off, the leader must not
+// send consumers here for records that were only remote.
+func (p *partition) readableStart(at replica.Position) kafka.Offset {
+	if log := p.replica.Log(); log.Tier().HasRemoteOnly() && !log.Tier().On() {
+		return log.LocalStartOffset()
+	}
+	return at.LogStart
+}

@@ -126,6 +126,8 @@ func (w *world) check(b *broker) {
 	}
 	if leads, epoch := r.Leads(); leads {
 		w.released[epoch] = max(w.released[epoch], now.start)
+	}
+	if p, _ := b.set.Image().Topic("t").Partition(0); p.Leader == b.id { // its disk may have failed first
 		w.given = max(w.given, now.start)
 	} else if now.start > w.given {
 		w.given = max(w.given, w.retained(was.last.from(w.given), log.Config()))
