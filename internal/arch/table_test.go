@@ -201,7 +201,7 @@ var packages = []row{
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
 	{"test/growth", tool, "test/peer internal/transport/freeport"},
 	{"test/migration", tool, "test/peer"},
-	{"test/tiered", tool, "test/peer internal/testkit/fixture"},
+	{"test/tiered", tool, "test/peer internal/partition/tiered internal/testkit/fixture"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},

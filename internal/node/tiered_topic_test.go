@@ -268,3 +268,10 @@ func TestCatalogIsProtected(t *testing.T) {
 		t.Errorf("errors %v", got)
 	}
 }
+
+func TestCatalogNeedsNoMoreReplicasThanItHas(t *testing.T) {
+	w := startTiered(t)
+	wait.Equal(t, "1/1", func() string { // set on the topic
+		return strings.Fields(describe(t, w.cl, kmsg.ConfigResourceTypeTopic, kafka.RemoteLogMetadata, "min.insync.replicas"))[0]
+	})
+}

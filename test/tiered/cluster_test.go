@@ -82,6 +82,18 @@ func (c *cluster) create(name string, segmentBytes int, replicas ...int32) {
 	})
 }
 
+func (c *cluster) alter(topic string, changes ...string) {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+	for _, change := range changes {
+		key, value, _ := strings.Cut(change, "=")
+		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+	}
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
+	resp, err := req.RequestWith(c.t.Context(), c.client)
+	must(c.t, err)
+	must(c.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+}
+
 // addReplica begins a reassignment.
 func (c *cluster) addReplica(topic string, replicas ...int32) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()

@@ -5,9 +5,16 @@ package tiered
 import (
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -27,8 +34,41 @@ func (c *cluster) assign(i int, s peer.Software) peer.Node {
 	return c.Nodes[i]
 }
 
+// sweepOnce lets Highwater upload segments that also stay local, and switches tiering off and on.
+func (c *cluster) sweepOnce(n peer.Node, topic string) {
+	awaitState := func(state tiered.State, sweep bool) {
+		wait.Until(c.t, fmt.Sprint("a record with the state ", state), func() bool {
+			return slices.ContainsFunc(catalog(n), func(r tiered.Record) bool { return r.State == state && (r.ID == tiered.SweepID) == sweep })
+		})
+	}
+	c.alter(topic, "local.retention.bytes=-2", "remote.log.delete.on.disable=true")
+	c.write(topic, perSegment+1)
+	awaitState(tiered.CopyFinished, false)
+	c.alter(topic, "remote.storage.enable=false")
+	awaitState(tiered.DeleteStarted, true)
+	awaitState(tiered.DeleteFinished, false)
+	c.alter(topic, "remote.storage.enable=true", "local.retention.bytes=524288")
+}
+
+// catalog returns the records of the catalogue that are on a node's disk so far.
+func catalog(n peer.Node) (all []tiered.Record) {
+	names, _ := filepath.Glob(n.Data() + "/__remote_log_metadata-*/*.log")
+	for _, name := range names {
+		var p kmsg.FetchResponseTopicPartition
+		p.RecordBatches, _ = os.ReadFile(name)
+		got, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &p, kgo.DefaultDecompressor(), nil)
+		for _, r := range got.Records {
+			if decoded, err := tiered.Decode(r.Value); err == nil {
+				all = append(all, decoded)
+			}
+		}
+	}
+	return all
+}
+
 // TestEachOthersObjects lets the two take turns on one node. Each reads all segments, and uploads
-// more in each of the four modes.
+// more in each of the four modes. The first turn leaves a sweep's record in the catalogue, which
+// Kafka must get past to find any segment.
 func TestEachOthersObjects(t *testing.T) {
 	c := newMixedCluster(t, 1)
 	for turn := range 9 {
@@ -36,6 +76,9 @@ func TestEachOthersObjects(t *testing.T) {
 		c.setMode(n, mode&1 != 0, mode&2 != 0)
 		c.Start()
 		c.create("a", 1<<20, 1)
+		if turn == 0 {
+			c.sweepOnce(n, "a")
+		}
 		c.awaitRemote(n, "a", c.write("a", 3*perSegment))
 		c.read(n, "a", 0)
 		c.Stop()
