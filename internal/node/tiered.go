@@ -79,7 +79,7 @@ func (t *tiers) update(r *replica.Replica) {
 	case t.manager != nil:
 		t.manager.Wake()
 	case t.log != nil && !t.warned.Swap(true):
-		t.log.Warn("this broker has a tiered partition, but lacks remote.log.storage.system.enable=true; it uploads nothing, and will refuse its next start", "partition", r.Partition().String())
+		t.log.Warn("this broker has a tiered partition, but lacks remote.log.storage.system.enable=true; it neither uploads nor reads remote records, and may refuse its next start", "partition", r.Partition().String())
 	}
 }
 
@@ -113,6 +113,9 @@ func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, 
 			LagTime: milliseconds(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
 		}
 	case controller.HoldsDeletions(image):
+		log.Tier.Mode = storage.TierUnknown
+	case log.Tier.Mode == storage.TierOff && image.Provenance().Epoch > raft.RecoveryEpochStep/2:
+		// A controller switches tiering off only with deletion, but a recovery can forget the key.
 		log.Tier.Mode = storage.TierUnknown
 	}
 }

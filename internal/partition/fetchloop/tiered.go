@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 )
 
@@ -118,7 +119,7 @@ func (c *Copier) recordsBefore(ask Ask, ps []*partition, of map[kafka.TopicIDPar
 // readableStart returns the log start offset to report. Once tiering is off, the leader must not
 // send consumers here for records that were only remote.
 func (p *partition) readableStart(at replica.Position) kafka.Offset {
-	if log := p.replica.Log(); log.Tier().HasRemoteOnly() && !log.Tier().On() {
+	if log := p.replica.Log(); log.Tier().HasRemoteOnly() && log.Config().Tier.Mode != storage.TierOn {
 		return log.LocalStartOffset()
 	}
 	return at.LogStart

@@ -132,7 +132,7 @@ func (m *Manager) plan(now time.Time) [][]*task {
 	maps.DeleteFunc(m.warned, func(_ string, at time.Time) bool { return now.Sub(at).Abs() > time.Minute })
 	tasks, byShard := map[*replica.Replica]*task{}, make([][]*task, len(m.shards))
 	for _, r := range replicas {
-		if mode := r.Log().Config().Tier.Mode; mode == storage.TierOn || mode == storage.TierDeleted {
+		if log := r.Log(); log.Tier().On() || log.Config().Tier.Mode == storage.TierDeleted {
 			t := m.tasks[r]
 			if t == nil {
 				t = &task{replica: r, id: partitionOf(r.Partition(), r.TopicID())}

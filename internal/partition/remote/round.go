@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 
@@ -67,6 +68,8 @@ func (t *task) leading() (kafka.LeaderEpoch, bool) {
 	return epoch, leads && t.replica.Log().Tier().On()
 }
 
+var errForgotten = errors.New("the recovery of the quorum may have lost configs; check its retention and set remote.storage.enable=true, or delete them with remote.log.delete.on.disable=true")
+
 // upkeep applies both kinds of retention, and begins a leader's uploads and deletions.
 func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	epoch, leads := t.leading()
@@ -83,6 +86,9 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	}
 	if leads {
 		m.expire(t, k, epoch, backlog.Bytes)
+	}
+	if leads && k.log.Config().Tier.Mode == storage.TierUnknown && k.log.Tier().HasRemoteOnly() {
+		m.warn("keeping the remote records of a topic that isn't tiered; nothing is uploaded", t.id, errForgotten)
 	}
 	deleted, err := k.log.Tier().DeleteUploaded(m.confirm(t, k, leads), k.revision, now)
 	for _, s := range deleted {

@@ -49,7 +49,7 @@ type upload struct {
 
 // check returns an error once the upload should end.
 func (u *upload) check() error {
-	if _, leads := u.task.leading(); !leads || u.log.Config().Tier.CopyDisabled || u.task.replica.Log() != u.log {
+	if _, leads := u.task.leading(); !leads || !u.log.Config().Tier.Copies() || u.task.replica.Log() != u.log {
 		return storage.ErrChanged
 	}
 	return u.unchanged()

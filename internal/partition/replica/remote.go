@@ -175,8 +175,8 @@ func (r *Replica) StartAfter(now time.Time, p Position, prefix *storage.Prefix) 
 		if !r.isAt(p) {
 			return ErrSuperseded
 		}
-		if !log.Tier().On() { // one of the two brokers has older metadata
-			return kerr.OffsetMovedToTieredStorage
+		if mode := log.Config().Tier.Mode; mode != storage.TierOn && mode != storage.TierUnknown {
+			return kerr.OffsetMovedToTieredStorage // one of the two brokers has older metadata
 		}
 		return log.Tier().StartAfter(prefix, now)
 	})

@@ -35,7 +35,8 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
-	if l.tier.On() { // if the history were lost, an older start would make these records seem remote
+	// If the history were lost, an older start would make these records seem remote.
+	if l.tier.On() || l.tier.marked.Load() {
 		err = cmp.Or(err, l.dir.checkpoints.WriteStartOffsets())
 	}
 	return deleted, cmp.Or(l.list.deleteFiles(old, now), err)

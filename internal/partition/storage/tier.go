@@ -35,6 +35,9 @@ type TierConfig struct {
 	LagBytes     int64         // remote.copy.lag.bytes
 }
 
+// Copies reports whether segments are uploaded, and local retention applies.
+func (c TierConfig) Copies() bool { return c.Mode == TierOn && !c.CopyDisabled }
+
 // TierMode says whether a log uses remote storage.
 type TierMode int8
 
@@ -43,7 +46,7 @@ const (
 	TierOff     TierMode = iota
 	TierOn               // remote.storage.enable
 	TierDeleted          // off, with remote.log.delete.on.disable
-	TierUnknown          // the metadata may be too old, so remote records stay
+	TierUnknown          // the metadata may be too old, so remote records stay until they expire
 )
 
 // Tier is the part of a log that deals with remote storage.
@@ -65,8 +68,12 @@ func (l *Log) Tier() *Tier { return &l.tier }
 // ErrRemote is the answer to a read between the log start and the local start.
 var ErrRemote = errors.New("the offset is only in remote storage")
 
-// On reports whether the topic is tiered.
-func (t *Tier) On() bool { return t.log.config.Load().Tier.Mode == TierOn }
+// On reports whether the log is tiered. If the metadata may have forgotten that, the log's remote
+// records say so.
+func (t *Tier) On() bool {
+	mode := t.log.config.Load().Tier.Mode
+	return mode == TierOn || mode == TierUnknown && t.log.view.Load() != nil && t.HasRemoteOnly()
+}
 
 // HasRemoteOnly reports whether the log starts with records that aren't on this disk.
 func (t *Tier) HasRemoteOnly() bool {

@@ -64,7 +64,7 @@ func (t *Tier) Backlog(from kafka.Offset, now time.Time) (b Backlog) {
 	s := v.segments[i]
 	later := b.ClosedBytes + v.active().Size() - s.Size()
 	b.Bytes = later + bytesFrom(s, from)
-	if b.ClosedSegments > 0 && !c.CopyDisabled {
+	if b.ClosedSegments > 0 && c.Copies() {
 		b.Stable = v.segments[i+1].Base <= l.LastStableOffset(l.hw.Load())
 		b.Due = c.LagTime == 0 || c.LagBytes >= 0 && later >= c.LagBytes || c.LagTime > 0 && age(s, now) >= c.LagTime || l.dir.space.Full()
 	}
@@ -257,7 +257,7 @@ func (t *Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []Dele
 		case l.dir.space.Full() && 2*i < v.floor(limit):
 			d.Reason = "the disk is full, and the segment is uploaded"
 		}
-		if d.Reason == "" || c.CopyDisabled {
+		if d.Reason == "" || !c.Copies() {
 			break
 		}
 		if s == v.active() {

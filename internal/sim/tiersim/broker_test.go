@@ -78,6 +78,9 @@ func (b *broker) config(image *metadata.Image, name string) replica.TopicConfig 
 	c.SegmentBytes, c.SegmentIndexBytes, c.IndexIntervalBytes, c.FileDeleteDelay = b.segmentBytes, 1024, 100, 0
 	c.RetentionTime, c.RetentionBytes = storage.Millis(number("retention.ms")), number("retention.bytes")
 	c.Tier = storage.TierConfig{Mode: remote.ModeOf(image, name), LocalTime: -1, LocalBytes: number("local.retention.bytes")}
+	if c.Tier.Mode == storage.TierOff && b.w.forgotConfigs {
+		c.Tier = storage.TierConfig{Mode: storage.TierUnknown}
+	}
 	return replica.TopicConfig{Log: c, MinISR: 1}
 }
 

@@ -74,7 +74,7 @@ func (b *batch) from(offset kafka.Offset) (all []*batch) {
 
 // releaseUnwanted allows the deletion of all segments while tiering is off, or the topic is gone.
 func (w *world) releaseUnwanted() {
-	if remote.ModeOf(w.image, "t") != storage.TierOn && !kept.Has(w.image, topicID) {
+	if remote.ModeOf(w.image, "t") != storage.TierOn && !kept.Has(w.image, topicID) && !w.forgotConfigs {
 		w.lastOff = w.image.Provenance().Offset
 		for _, s := range w.listed.List(partition).Segments {
 			epoch := s.Epochs[len(s.Epochs)-1].Epoch

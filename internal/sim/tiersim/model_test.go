@@ -74,7 +74,7 @@ func run(t *testing.T, seed uint64) (err error) {
 		}
 	}
 	w.heal()
-	[]func(){w.deleteTopic, w.forgetTopic, w.switchOffAndOn, w.loseCatalog, w.loseStore, w.splitStore, w.reuseOffsets}[w.rng.IntN(7)]()
+	[]func(){w.deleteTopic, w.forgetTopic, w.switchOffAndOn, w.loseCatalog, w.loseStore, w.splitStore, w.reuseOffsets, w.forgetConfigs}[w.rng.IntN(8)]()
 	return nil
 }
 
@@ -342,6 +342,33 @@ func (w *world) forgetTopic() {
 	w.write(&schema.RemoveTopicRecord{TopicID: topicID})
 	w.pass(3 * time.Second)
 	require(w.listed.List(partition) == before, "T4: the segments of a forgotten topic are deleted")
+}
+
+// forgetConfigs recovers the quorum from a copy in which the topic isn't tiered yet.
+func (w *world) forgetConfigs() {
+	r, b := w.leader().replica(), w.brokers[w.leader().id%3]
+	start := r.Log().LogStartOffset()
+	w.forgotConfigs = true
+	w.set("remote.log.delete.on.disable", false)
+	w.set("remote.storage.enable", false)
+	w.pass(time.Second)
+	w.produce(r, 2, false)
+	b.stop(true)
+	b.disk = newDisk()
+	w.until("an empty replica catches up", func() bool { return len(w.state().ISR) == 3 })
+	w.elect(b)
+	w.pass(2 * time.Second)
+	log := b.replica().Log()
+	require(log.LogStartOffset() == start, "T3: a forgotten config has moved the log start")
+	w.begin(b, func(context.Context) {
+		for w.read(b, start, 0) == start {
+			w.wait()
+		}
+	})
+	w.pass(0)
+	w.set("retention.ms", 1000)
+	w.now = w.now.Add(time.Minute)
+	w.until("all records expire", func() bool { return log.LogStartOffset() == log.EndOffset() })
 }
 
 // switchOffAndOn lets a sweep's deletions arrive after tiering is on again.

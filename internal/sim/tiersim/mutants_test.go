@@ -57,6 +57,7 @@ func TestMutants(t *testing.T) {
 	f("doom", "a sweep announces itself", sweep, "if doomed ||", "if true || doomed ||")
 	f("forgotten", "a topic that a recovery forgot keeps its segments", sweep, "<= s.m.o.RecoveryEpochStep/2", ">= 0")
 	f("follower-off", "only a leader gives up the remote records", tier, " || !leads && t.HasRemoteOnly()", "")
+	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
 	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "t.carried.Load() == base", "true")
 	f("first-snapshot", "a lost first snapshot is restored", tier, "return err != nil", "return false")

@@ -51,6 +51,7 @@ type world struct {
 	storeDown bool
 
 	slowDeletions bool // their first records time out, and arrive later
+	forgotConfigs bool
 	quorumEpoch   kafka.LeaderEpoch
 
 	objects   map[kafka.UUID]*object
