@@ -56,7 +56,7 @@ func tiers(o *options, out io.Writer) (*report, error) {
 
 func withTiers(s peer.Software, n int, o *options, use func(*rival) error) error {
 	home := filepath.Join(o.dir, "tiered")
-	if err := errors.Join(os.MkdirAll(o.dir, 0o755), os.Mkdir(home, 0o755), os.Mkdir(home+"/remote", 0o755)); err != nil {
+	if err := errors.Join(os.MkdirAll(o.dir, 0o755), os.Mkdir(home, 0o755)); err != nil {
 		return err
 	}
 	defer os.RemoveAll(home)
