@@ -122,7 +122,10 @@ func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending i
 // lookWhole is like look, but first restores the lost files that describe remote records.
 func (m *Manager) lookWhole(ctx context.Context, log *storage.Log) (*outlook, error) {
 	k, err := m.lookWithEpochs(ctx, log)
-	if err != nil || !log.Tier().LacksProducers() {
+	if err != nil {
+		return k, err
+	}
+	if lacks, err := log.Tier().LacksProducers(); !lacks {
 		return k, err
 	}
 	below := tiered.NewView(k.Listing, tiered.History{Epochs: k.epochs.Epochs, End: k.LocalStart}, nil)

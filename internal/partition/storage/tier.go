@@ -177,16 +177,19 @@ func (t *Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error 
 }
 
 // LacksProducers reports whether the producer snapshot that stands for the remote records is lost.
-func (t *Tier) LacksProducers() bool {
+func (t *Tier) LacksProducers() (bool, error) {
 	if t.hasProducers.Load() || !t.HasRemoteOnly() {
-		return false
+		return false, nil
 	}
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	_, err := l.snapshots.read(l.view.Load().segments[0].Base)
+	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
+		return false, err
+	}
 	t.hasProducers.Store(err == nil)
-	return err != nil
+	return err != nil, nil
 }
 
 // RestoreProducers writes the snapshot of the first segment, unless the log has changed since it
@@ -272,7 +275,11 @@ func (t *Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) e
 
 // prefix describes the records below the first segment.
 func (t *Tier) prefix() (p *Prefix, err error) {
-	l, lacks := t.log, t.LacksProducers()
+	lacks, err := t.LacksProducers()
+	if err != nil {
+		return nil, err
+	}
+	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks}

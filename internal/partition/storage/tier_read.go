@@ -51,7 +51,9 @@ func (t *Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool)
 // checkOutcomes makes sure that the transaction indexes, from the segment at base on, list every
 // aborted transaction that has begun below end.
 func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
-	if t.LacksProducers() { // until RestoreProducers
+	if lacks, err := t.LacksProducers(); err != nil {
+		return err
+	} else if lacks { // until RestoreProducers
 		return ErrChanged
 	}
 	if err := t.checkCarried(base); err != nil {

@@ -149,7 +149,10 @@ func (w *world) check(b *broker) {
 			}
 		}
 	}
-	if (now.log != was.log || now.revision != was.revision) && !log.Tier().LacksProducers() {
+	if now.log == was.log && now.revision == was.revision {
+		return
+	}
+	if lacks, err := log.Tier().LacksProducers(); !lacks && err == nil {
 		w.checkProducers(b, log, now.last.from(max(now.start, w.expired)))
 	}
 }
