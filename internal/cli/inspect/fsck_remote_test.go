@@ -29,6 +29,24 @@ func TestFsckRemote(t *testing.T) {
 	f(os.WriteFile(file, properties, 0o644), 0, "0 errors, 0 warnings", "15 segments, 45 objects, 0 of them")
 	const stem = "kafka/modes-I7FUrR0cTKq6Fgx6xyJ8Ng/0/00000000000000000000-"
 	const listed, other = stem + "iNoqlrk8SfS0uGbOKvX0ow.log", stem + "AAAAAAAAAAAAAAAAAAAAAQ.log"
+	// advice damages a file, expects the advice, and puts the file back.
+	advice := func(text string, status int, name string, damage func(path string) error) {
+		t.Helper()
+		f(damage(dir+"/"+name), status, text)
+		f(os.WriteFile(dir+"/"+name, fixture.Archive(t, "tiered-aiven-4.3")[name], 0o644), 0, "0 errors, 0 warnings")
+	}
+	put := func(text string) func(string) error {
+		return func(path string) error { return os.WriteFile(path, []byte(text), 0o644) }
+	}
+	advice("Look for it in the bucket", 1, "remote/"+listed, os.Remove)
+	advice("Otherwise restore the objects", 1, "remote/"+listed, put("x"))
+	advice("copy the file from a replica", 1, "1/data/modes-0/leader-epoch-checkpoint", put("0\n1\nx y\n"))
+	advice("repeat the check on the brokers", 1, "1/data/__remote_log_metadata-0/partition.metadata", put("x"))
+	starts := "0\n5\n"
+	for _, n := range "01234" {
+		starts += "__remote_log_metadata " + string(n) + " 1\n"
+	}
+	advice("Delete no objects", 1, "1/data/log-start-offset-checkpoint", put(starts))
 	for _, key := range []string{listed, strings.TrimSuffix(listed, "log") + "indexes"} {
 		whole := fixture.Archive(t, "tiered-aiven-4.3")["remote/"+key]
 		f(os.Truncate(dir+"/remote/"+key, int64(len(whole)-1)), 1, "1 error,", "0 to 54 of modes-0 can't be read: its "+filepath.Ext(key))
@@ -42,10 +60,6 @@ func TestFsckRemote(t *testing.T) {
 	f(os.Rename(dir+"/remote/"+listed, dir+"/remote/"+other), 1, "1 error, 1 warning",
 		listed+": error: the object is missing, but the catalogue lists it for the offsets 0 to 54 of modes-0", other+": warning: the catalogue does not name")
 	f(os.WriteFile(dir+"/remote/kafka/notes", nil, 0o644), 1, "1 error, 1 warning", `"kafka/notes" is not an object of a segment`)
-	starts := "0\n5\n"
-	for _, n := range "01234" {
-		starts += "__remote_log_metadata " + string(n) + " 1\n"
-	}
 	f(os.WriteFile(dir+"/1/data/log-start-offset-checkpoint", []byte(starts), 0o644), 1, "the entries below offset 1 were deleted", "Delete no objects")
 	parts, err := filepath.Glob(dir + "/1/data/__remote_log_metadata-*")
 	for i := 0; i < len(parts) && err == nil; i++ {

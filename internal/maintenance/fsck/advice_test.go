@@ -241,11 +241,20 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
-// Each piece of advice in the source must be among the repairs.
+// Each piece of advice in the source must be among the repairs. Those of tiered storage need a
+// store, so the tool's test has them.
 func TestAllAdviceIsFollowed(t *testing.T) {
 	names, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
+	}
+	tiered, err := os.ReadFile("../../cli/inspect/fsck_remote_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	followed := repairs()
+	for _, m := range regexp.MustCompile(`advice\("(.*?)"`).FindAllSubmatch(tiered, -1) {
+		followed = append(followed, repair{advice: string(m[1])})
 	}
 	gives := regexp.MustCompile(`WayOut = .*"`)
 	for _, name := range names {
@@ -254,7 +263,7 @@ func TestAllAdviceIsFollowed(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, line := range gives.FindAll(source, -1) {
-			if !strings.HasSuffix(name, "_test.go") && !slices.ContainsFunc(repairs(), func(r repair) bool { return bytes.Contains(line, []byte(r.advice)) }) {
+			if !strings.HasSuffix(name, "_test.go") && !slices.ContainsFunc(followed, func(r repair) bool { return bytes.Contains(line, []byte(r.advice)) }) {
 				t.Errorf("%s: no test follows %s", name, line)
 			}
 		}

@@ -234,8 +234,8 @@ func TestFormatDocs(t *testing.T) {
 		}
 	}
 	for name := range pages {
-		// Kafka writes none of the last three files. Their packages test those.
-		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" && name != "kept.md" {
+		// Kafka writes none of the last four files. Their packages test those.
+		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" && name != "kept.md" && name != "remote-objects.md" {
 			t.Errorf("nothing decodes the examples of %s", name)
 		}
 	}

@@ -1,7 +1,7 @@
 package logging
 
 // kafkaLoggerNames lists the loggers of a Kafka 4.4 node after some time in service, and those in
-// its default configuration.
+// its default configuration. RemoteLogManager only appears with tiered storage.
 const kafkaLoggerNames = `
 LogFutureTimestampLogger
 com.yammer.metrics.reporting.JmxReporter
@@ -133,6 +133,7 @@ org.apache.kafka.server.config.DynamicProducerStateManagerConfig
 org.apache.kafka.server.controller.ControllerRegistrationManager
 org.apache.kafka.server.fault.LoggingFaultHandler
 org.apache.kafka.server.fault.ProcessTerminatingFaultHandler
+org.apache.kafka.server.log.remote.storage.RemoteLogManager
 org.apache.kafka.server.logger.Log4jControllerRegistration
 org.apache.kafka.server.logger.LoggingController
 org.apache.kafka.server.metrics.LinuxIoMetricsCollector

@@ -250,22 +250,22 @@ func TestPipelined(t *testing.T) {
 		return resp.AppendTo(nil)
 	}
 	c := newClient(t, Config{MaxInFlight: 7})
-	var wait sync.WaitGroup
+	var answers sync.WaitGroup
 	for i := range 500 {
 		name := fmt.Sprint("topic-", i)
 		req := kmsg.NewPtrMetadataRequest()
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = &name
 		req.Topics = append(req.Topics, topic)
-		wait.Add(1)
+		answers.Add(1)
 		c.Send(n.to, req, wait.Patience, func(r kmsg.Response, err error) {
-			defer wait.Done()
+			defer answers.Done()
 			if err != nil || *r.(*kmsg.MetadataResponse).ClusterID != name {
 				t.Errorf("%s: %v", name, err)
 			}
 		})
 	}
-	wait.Wait()
+	answers.Wait()
 	if a := n.accepted.Load(); a != 1 {
 		t.Errorf("%d connections", a)
 	}
