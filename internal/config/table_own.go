@@ -82,6 +82,8 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.slow.request.ms", Type: Long, Default: "0", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "A request that takes at least this long is logged, with where its time went. " +
 			"The time for which the client asked to wait doesn't count. 0 turns this log off."},
+	{Name: "highwater.standby.client.config", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "A file of client properties with the TLS and SASL settings with which this broker reaches the other cluster of highwater standby. Empty means PLAINTEXT."},
 	{Name: "highwater.telemetry.otlp.endpoint", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The URL to which a broker forwards its clients' metrics with OTLP over HTTP, such as http://localhost:4318/v1/metrics. " +
 			"Without it, clients send no metrics."},

@@ -637,6 +637,11 @@ func (b *Broker) HighwaterSlowRequest() time.Duration {
 	return millis(b.value("highwater.slow.request.ms").Int)
 }
 
+// HighwaterStandbyClientConfig returns highwater.standby.client.config.
+func (b *Broker) HighwaterStandbyClientConfig() string {
+	return b.value("highwater.standby.client.config").Str
+}
+
 // HighwaterTelemetryOtlpEndpoint returns highwater.telemetry.otlp.endpoint.
 func (b *Broker) HighwaterTelemetryOtlpEndpoint() string {
 	return b.value("highwater.telemetry.otlp.endpoint").Str

@@ -190,6 +190,7 @@ type Controller struct {
 	racks       kafka.RackRule
 	leaderRacks safeguard.LeaderRacks
 	replacer    replacer
+	pairing     pairing
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -199,7 +200,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
-	c.replacer.c = c
+	c.replacer.c, c.pairing.c = c, c
 	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
@@ -442,7 +443,7 @@ func (c *Controller) partitionRecord(topic kafka.TopicID, id int32, replicas, is
 	r.PartitionID, r.TopicID = id, topic
 	r.Replicas, r.ISR = kafka.Int32s(replicas), kafka.Int32s(isr)
 	r.RemovingReplicas, r.AddingReplicas = []int32{}, []int32{}
-	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(c.leaderRacks.Order(isr)[0]), int8(metadata.Recovered), 0, 0
+	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(c.leaderRacks.Order(isr)[0]), int8(metadata.Recovered), int32(c.pairing.state().Epoch), 0
 	if c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		r.Directories = make([]kafka.DirectoryID, len(replicas))
 		for i, b := range replicas {

@@ -12,6 +12,9 @@ func (c *Controller) Handle(x Context, req kmsg.Request) (Result, bool) {
 	if err := c.screen(req); err != nil {
 		return Result{Response: schema.ErrorResponse(req, err)}, true
 	}
+	if res, ok := c.pairing.handle(&x, req); ok {
+		return res, true
+	}
 	if res, ok := c.keeper.handle(&x, req); ok {
 		return res, true
 	}

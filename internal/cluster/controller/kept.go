@@ -255,7 +255,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):
 		case t.Restoring, set && invalid != nil: // Kafka stores any value, and it may mean longer
 			continue
-		case now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img):
+		case now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img) && now.UnixMilli()-t.Deleted >= t.AtLeast:
 			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
 			if t.Retention != keep.Milliseconds() {

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 // task is a query or a repair in progress. It ends with the controller's epoch.
@@ -112,7 +113,7 @@ func (d *Decider) logRecovery(s *controller.RecoveryState) {
 
 // repair starts to abort the transactions that lost their end marker in unclean elections.
 func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
-	if len(elected) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil {
+	if len(elected) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil || !pair.Of(d.active.Image()).Role.Serves() {
 		return
 	}
 	about := func(t unclean.Transaction) *slog.Logger {

@@ -21,6 +21,7 @@ type producerIDs struct {
 	next     kafka.ProducerID
 	end      kafka.ProducerID // exclusive
 	later    [2]kafka.ProducerID
+	floor    kafka.ProducerID // blocks below it are discarded
 	fetching bool
 	waiting  []func(kafka.ProducerID, error)
 }
@@ -39,8 +40,11 @@ const prefetchBelow = 100
 func (u *Uplink) ProducerID(done func(kafka.ProducerID, error)) {
 	p := &u.producerIDs
 	p.mu.Lock()
-	if p.next == p.end {
+	if p.next == p.end || p.next < p.floor {
 		p.next, p.end, p.later = p.later[0], p.later[1], [2]kafka.ProducerID{}
+	}
+	if p.next < p.floor {
+		p.next = p.end
 	}
 	if p.next < p.end {
 		id := p.next
@@ -106,4 +110,11 @@ func (p *producerIDs) fetched(m kmsg.Response, err error) {
 		}
 		p.uplink.ProducerID(done)
 	}
+}
+
+// DiscardProducerIDs gives up the blocks below an ID, also those that are still on their way.
+func (u *Uplink) DiscardProducerIDs(below kafka.ProducerID) {
+	u.producerIDs.mu.Lock()
+	defer u.producerIDs.mu.Unlock()
+	u.producerIDs.floor = below
 }

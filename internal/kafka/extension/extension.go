@@ -30,6 +30,8 @@ var (
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)
 	Undelete        = field("AlterPartitionReassignments", 18584)
 	KeptOutcome     = field("AlterPartition", 18584)
+	StandbyQuery    = field("DescribeCluster", 18610)
+	StandbyCommand  = field("AlterPartition", 18610)
 )
 
 // Names with a special meaning in Kafka's own fields.
@@ -51,6 +53,9 @@ const (
 	BackupLogger = "highwater.metadata.backup"
 	// MirrorHeader is the key of the record header with our additions to MirrorMaker's records.
 	MirrorHeader = "highwater"
+	// LocalClient begins the id of a client that wants to see a standby itself, and not be sent to
+	// the primary.
+	LocalClient = "highwater-local"
 )
 
 // RepairReplicaID is Kafka's replica id for debugging. A fetch with it gets CORRUPT_MESSAGE where a

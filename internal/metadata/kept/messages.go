@@ -36,7 +36,9 @@ type Report struct {
 }
 
 // Until returns when a topic's time is up, in milliseconds.
-func (r Report) Until(t Topic) int64 { return t.Deleted + cmp.Or(r.Retention, t.Retention) }
+func (r Report) Until(t Topic) int64 {
+	return t.Deleted + max(cmp.Or(r.Retention, t.Retention), t.AtLeast)
+}
 
 // Found is a kept topic with its copies.
 type Found struct {

@@ -36,6 +36,8 @@ type Topic struct {
 	Deleted int64 // in milliseconds, by the controller's clock
 	// Retention is the cluster's latest, in milliseconds. It applies once that config is removed.
 	Retention int64
+	// AtLeast is how long a standby keeps the topic whatever the retention, in milliseconds.
+	AtLeast int64 `json:",omitempty"`
 	// Epoch is above all leader and partition epochs at the deletion. It also tells two deletions
 	// of one topic apart.
 	Epoch kafka.LeaderEpoch

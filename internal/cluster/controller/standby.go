@@ -1,0 +1,276 @@
+package controller
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// pairing carries out the commands of package standby, and refuses what the role forbids.
+type pairing struct {
+	c      *Controller
+	text   string // that cached was decoded from
+	cached pair.State
+}
+
+func (p *pairing) state() *pair.State {
+	if text := pair.Text(p.c.Image()); text != p.text {
+		p.text, p.cached = text, pair.Of(p.c.Image())
+	}
+	return &p.cached
+}
+
+func (p *pairing) handle(x *Context, req kmsg.Request) (Result, bool) {
+	if err := p.screen(req); err != nil {
+		return Result{Response: schema.ErrorResponse(req, err)}, true
+	}
+	q, ok := req.(*kmsg.AlterPartitionRequest)
+	if !ok || len(q.Topics) > 0 {
+		return Result{}, false
+	}
+	var command standby.Command
+	if !extension.StandbyCommand.GetJSON(&q.UnknownTags, &command) {
+		return Result{}, false
+	}
+	var res Result
+	outcome := standby.Outcome{State: *p.state()}
+	if command.State != nil {
+		var err error
+		if res, err = p.run(x, &command); err != nil {
+			res, outcome.Error = Result{}, err.Error()
+		} else {
+			outcome.State = *command.State
+		}
+	}
+	resp := q.ResponseKind().(*kmsg.AlterPartitionResponse)
+	extension.StandbyCommand.SetJSON(&resp.UnknownTags, outcome)
+	res.Response = resp
+	return res, true
+}
+
+// errNotPrimary makes an admin client ask for metadata, which leads it to the primary.
+var errNotPrimary = kerr.NotController.With("This cluster is not the primary. See highwater standby status.")
+
+func (p *pairing) screen(req kmsg.Request) error {
+	s, copied := p.state(), false
+	if s.Role == pair.None {
+		return nil
+	}
+	switch q := req.(type) {
+	case *kmsg.BrokerRegistrationRequest:
+		if !slices.ContainsFunc(q.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == safeguard.Feature.Name }) {
+			return kerr.UnsupportedVersion.With("This broker would ignore the cluster's role. Run highwater standby detach first.")
+		}
+	case *kmsg.CreateTopicsRequest:
+		copied = slices.ContainsFunc(q.Topics, func(t kmsg.CreateTopicsRequestTopic) bool { return !standby.Local(t.Topic) })
+	case *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.AlterClientQuotasRequest:
+		copied = true
+	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		for _, u := range q.Upsertions {
+			copied = copied || !s.Kafka && !slices.Contains(s.OwnUsers, u.Name)
+		}
+		for _, u := range q.Deletions {
+			copied = copied || !s.Kafka && !slices.Contains(s.OwnUsers, u.Name)
+		}
+	case *kmsg.AlterPartitionAssignmentsRequest:
+		var command kept.Command
+		if !s.Role.Serves() && extension.Undelete.GetJSON(&q.UnknownTags, &command) && !command.Purge {
+			return kerr.InvalidRequest.With("Only a primary can restore a topic. Run highwater standby switch first.")
+		}
+	}
+	if copied && !s.Role.Serves() {
+		return errNotPrimary
+	}
+	return nil
+}
+
+func (p *pairing) checkConfig(res metadata.Resource, key string) error {
+	s := p.state()
+	ownGroups := s.Kafka && (res.Type == metadata.ResourceGroup || res.Type == metadata.ResourceClientMetrics)
+	switch {
+	case strings.HasPrefix(key, pair.Prefix):
+		return kerr.InvalidConfig.With("%s can't be set this way. Use highwater standby.", key)
+	case !s.Role.Serves() && standby.Copied(res, key) && !ownGroups:
+		return errNotPrimary
+	}
+	return nil
+}
+
+// run puts the state last, because the records may span batches. Without it the others do no harm,
+// and the command is repeated.
+func (p *pairing) run(x *Context, command *standby.Command) (res Result, err error) {
+	img, s := p.c.Image(), command.State
+	if s.Version != p.state().Version {
+		return res, standby.ErrChanged
+	}
+	if s.Version++; command.Release {
+		s.Released = p.c.next
+	}
+	if command.Receipt != nil {
+		res.Records = appendConfigs(res.Records, pair.Receipt.Write(img, command.Receipt)...)
+	}
+	if command.Rewinds != nil {
+		res.Records = appendConfigs(res.Records, pair.Rewinds.Write(img, command.Rewinds)...)
+	}
+	if command.Catalog != nil {
+		err = p.copyCatalog(x, command.Catalog, &res)
+	} else {
+		err = p.raiseEpochs(command, &res)
+	}
+	if s.FirstProducer > max(img.NextProducerID(), 0) {
+		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducer}, 0})
+	}
+	res.Records = appendConfigs(res.Records, s.Record())
+	if command.Why != "" {
+		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Why}})
+	}
+	if err != nil {
+		return res, err
+	}
+	return res, p.rehearse(res.Records)
+}
+
+// rehearse returns an error unless records can be encoded and replayed. They come from another
+// cluster, and a bad one would end this process.
+func (p *pairing) rehearse(records []Record) (err error) {
+	d := metadata.NewDelta(metadata.Empty())
+	var buf []byte
+	for i, r := range records {
+		if buf, err = schema.AppendFrame(buf[:0], r.Message, r.Version); err != nil {
+			return err
+		}
+		switch r.Message.(type) {
+		case *schema.TopicRecord, *schema.AccessControlEntryRecord, *schema.UserScramCredentialRecord, *schema.ClientQuotaRecord:
+			if err := d.Replay(metadata.Provenance{Offset: kafka.Offset(i)}, r.Message); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
+	img, s := p.c.Image(), command.State
+	if command.Step > 0 {
+		for t := range img.Topics() {
+			for _, q := range t.Partitions() {
+				s.Epoch = max(s.Epoch, q.LeaderEpoch)
+			}
+		}
+		if s.Epoch > math.MaxInt32-2*command.Step {
+			return errors.New("the leader epochs are used up")
+		}
+		if s.Epoch += command.Step; s.Role == pair.Promoting {
+			s.Promotion.Epoch = s.Epoch
+		}
+	}
+	resigned := map[kafka.TopicIDPartition]kafka.LeaderEpoch{}
+	for _, r := range command.Resigned {
+		resigned[r.TopicIDPartition] = r.Epoch
+	}
+	for t := range img.Topics() {
+		for n, q := range t.Partitions() {
+			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
+			if epoch, ok := resigned[id]; command.Step > 0 {
+				res.Records = append(res.Records, p.withEpoch(id, s.Epoch))
+			} else if q.Leader != kafka.NoBroker && (command.Renew || ok && epoch == q.LeaderEpoch) {
+				r := schema.NewPartitionChangeRecord()
+				r.TopicID, r.PartitionID, r.Leader = t.ID, n, int32(q.Leader)
+				res.Records = append(res.Records, p.c.version(r))
+			}
+		}
+	}
+	return nil
+}
+
+// withEpoch returns the record that changes only a partition's epochs.
+func (p *pairing) withEpoch(id kafka.TopicIDPartition, epoch kafka.LeaderEpoch) Record {
+	img := p.c.Image()
+	q, _ := img.TopicByID(id.TopicID).Partition(id.Partition)
+	record := p.c.partitionRecord(id.TopicID, id.Partition, q.Replicas, q.Replicas)
+	r := record.Message.(*schema.PartitionRecord)
+	r.ISR, r.AddingReplicas, r.RemovingReplicas = kafka.Int32s(q.ISR), kafka.Int32s(q.Adding), kafka.Int32s(q.Removing)
+	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(q.Leader), int8(q.Recovery), int32(epoch), int32(q.PartitionEpoch)+1
+	for i := range r.Directories {
+		r.Directories[i] = q.Directory(q.Replicas[i])
+	}
+	if img.ELREnabled() {
+		r.EligibleLeaderReplicas, r.LastKnownELR = kafka.Int32s(q.ELR), kafka.Int32s(q.LastKnownELR)
+	}
+	return record
+}
+
+func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result) error {
+	c, img := p.c, p.c.Image()
+	d := standby.Diff(img, *p.state(), catalog)
+	for _, t := range d.Remove {
+		p.keep(x, t, res)
+	}
+	var partitions []Record // they follow the configs, so that no log begins without them
+	for _, t := range d.Grow {
+		have := 0
+		earlier, wasKept := kept.Get(img, t.ID)
+		if own := img.TopicByID(t.ID); own != nil {
+			have = own.Len()
+		} else if err := c.names.checkNew(img, t.Name); err != nil {
+			return err
+		} else {
+			if wasKept {
+				res.Records = appendConfigs(res.Records, earlier.Erase(img)...)
+			}
+			res.Records = append(res.Records, c.version(&schema.TopicRecord{Name: t.Name, TopicID: t.ID}))
+		}
+		place := newPlacer(c.opt.Rand, c.usableBrokers())
+		factor := max(1, min(max(t.Factor, int(c.opt.DefaultReplicationFactor)), place.total))
+		added, err := c.place(nil, t.ID, int32(have), len(t.Leaders)-have, factor, place)
+		if err != nil {
+			return fmt.Errorf("create %s: %w", t.Name, err)
+		}
+		for i, r := range added {
+			r := r.Message.(*schema.PartitionRecord)
+			r.LeaderEpoch, r.PartitionEpoch = int32(max(t.Leaders[have+i].Epoch, earlier.Epoch)+standby.EpochMargin), int32(earlier.Epoch)
+		}
+		partitions = append(partitions, added...)
+	}
+	for _, r := range d.Records {
+		if a, ok := r.(*schema.AccessControlEntryRecord); ok {
+			a.ID = c.randomID()
+		}
+		res.Records = append(res.Records, Record{r, 0})
+	}
+	for _, r := range d.Raise {
+		partitions = append(partitions, p.withEpoch(r.TopicIDPartition, r.Epoch))
+	}
+	res.Records = slices.Concat(res.Records, partitions, c.clearELRs(res.Records))
+	return nil
+}
+
+// keep deletes a topic that the source lacks, and keeps it for a day. If a former primary has it,
+// this may be the only copy, so it stays until somebody purges it.
+func (p *pairing) keep(x *Context, t *metadata.Topic, res *Result) {
+	img := p.c.Image()
+	if earlier, ok := kept.Get(img, t.ID); ok {
+		res.Records = appendConfigs(res.Records, earlier.Erase(img)...)
+	}
+	k, layout := kept.Of(img, t, x.Now.UnixMilli())
+	if k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds(); p.state().Synced == 0 {
+		k.AtLeast *= 100 * 365
+	}
+	res.Records = append(appendConfigs(res.Records, k.Write(layout)...), p.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
+	res.Notices = append(res.Notices, keptNote("keeping a topic that the source lacks for highwater undelete", k))
+}

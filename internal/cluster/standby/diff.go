@@ -1,0 +1,164 @@
+package standby
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// EpochMargin is how far above the source's a standby puts its leader epochs. They must be higher,
+// because a follower drops batches from above its leader's epoch.
+const EpochMargin = 20
+
+// Changes bring a standby's metadata closer to its source's.
+type Changes struct {
+	// Remove comes alone, because it may free a name.
+	Remove []*metadata.Topic
+	Grow   []Topic  // topics that are missing, or lack partitions
+	Raise  []Report // partitions, each with its new Epoch
+	// Records has all other changes. The ACLs in it have no IDs yet.
+	Records []schema.Record
+}
+
+// Empty reports whether the metadata has been copied.
+func (d *Changes) Empty() bool { return len(d.Remove)+len(d.Grow)+len(d.Raise)+len(d.Records) == 0 }
+
+// Diff compares a standby with its source.
+func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
+	d, topics := new(Changes), c.ByID()
+	for t := range img.Topics() {
+		source := topics[t.ID]
+		gone := source == nil && (!c.Kafka || slices.Contains(c.Gone, t.ID))
+		if gone && !Local(t.Name) || source != nil && source.Name != t.Name {
+			d.Remove = append(d.Remove, t)
+		}
+	}
+	if d.Remove != nil {
+		return d
+	}
+	copied := map[string]bool{}
+	for _, t := range c.Topics {
+		if own := img.Topic(t.Name); !t.Tiered && (own == nil || own.ID == t.ID) {
+			copied[t.Name] = true
+			d.topic(own, t)
+		}
+	}
+	d.configs(img, c, copied)
+	if !c.NoQuotas {
+		d.quotas(img, c)
+	}
+	if !c.NoACLs {
+		d.acls(img, s, c)
+	}
+	if !c.Kafka {
+		d.users(img, s, c)
+	}
+	return d
+}
+
+func (d *Changes) topic(own *metadata.Topic, t Topic) {
+	if own == nil || own.Len() < len(t.Leaders) {
+		d.Grow = append(d.Grow, t)
+	}
+	if own == nil {
+		return
+	}
+	for n, p := range own.Partitions() {
+		if int(n) < len(t.Leaders) && p.LeaderEpoch <= t.Leaders[n].Epoch {
+			r := Report{Epoch: t.Leaders[n].Epoch + EpochMargin}
+			r.TopicID, r.Partition = t.ID, n
+			d.Raise = append(d.Raise, r)
+		}
+	}
+}
+
+func (d *Changes) configs(img *metadata.Image, c *Catalog, topics map[string]bool) {
+	set := func(of metadata.Resource, key string, value *string) {
+		if Copied(of, key) && (of.Type != metadata.ResourceTopic || topics[of.Name]) {
+			d.Records = append(d.Records, &schema.ConfigRecord{ResourceType: int8(of.Type), ResourceName: of.Name, Name: key, Value: value})
+		}
+	}
+	source := map[metadata.Resource]*metadata.Config{}
+	for _, of := range c.Configs {
+		source[of.Resource] = &of
+		for _, e := range of.Entries {
+			if value, ok := img.ConfigValue(of.Resource, e.Name); !ok || value != e.Value {
+				set(of.Resource, e.Name, &e.Value)
+			}
+		}
+	}
+	for of := range img.Configs() {
+		for _, e := range of.Entries {
+			if _, ok := source[of.Resource].Get(e.Name); !ok && (!c.Kafka || source[of.Resource] != nil) {
+				set(of.Resource, e.Name, nil)
+			}
+		}
+	}
+}
+
+func (d *Changes) quotas(img *metadata.Image, c *Catalog) {
+	set := func(q *metadata.ClientQuota, v metadata.QuotaValue, remove bool) {
+		r := &schema.ClientQuotaRecord{Key: v.Key, Value: v.Value, Remove: remove}
+		for _, e := range q.Entity {
+			r.Entity = append(r.Entity, schema.ClientQuotaRecordEntityData{EntityType: e.Type, EntityName: e.Name})
+		}
+		d.Records = append(d.Records, r)
+	}
+	stay := map[*metadata.ClientQuota][]string{}
+	for _, q := range c.Quotas {
+		own := img.ClientQuota(q.Entity)
+		for _, v := range q.Values {
+			if stay[own] = append(stay[own], v.Key); own == nil || !slices.Contains(own.Values, v) {
+				set(&q, v, false)
+			}
+		}
+	}
+	for own := range img.ClientQuotas() {
+		for _, v := range own.Values {
+			if !slices.Contains(stay[own], v.Key) {
+				set(own, v, true)
+			}
+		}
+	}
+}
+
+func (d *Changes) acls(img *metadata.Image, s pair.State, c *Catalog) {
+	own, source := map[metadata.ACL]bool{}, map[metadata.ACL]bool{}
+	for a := range img.ACLs() {
+		own[rule(a)] = true
+	}
+	for _, a := range c.ACLs {
+		if !own[a] && !source[a] {
+			d.Records = append(d.Records, &schema.AccessControlEntryRecord{
+				ResourceType: a.ResourceType, ResourceName: a.ResourceName, PatternType: a.PatternType,
+				Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission,
+			})
+		}
+		source[a] = true
+	}
+	for a := range img.ACLs() {
+		if !source[rule(a)] && !slices.Contains(s.OwnACLs, a.ID) {
+			d.Records = append(d.Records, &schema.RemoveAccessControlEntryRecord{ID: a.ID})
+		}
+	}
+}
+
+func (d *Changes) users(img *metadata.Image, s pair.State, c *Catalog) {
+	stay := map[*metadata.ScramCredential]bool{}
+	for _, u := range c.Users {
+		own := img.Scram(u.Mechanism, u.User)
+		if stay[own] = true; (own == nil || !bytes.Equal(own.StoredKey, u.StoredKey)) && !slices.Contains(s.OwnUsers, u.User) {
+			d.Records = append(d.Records, &schema.UserScramCredentialRecord{
+				Name: u.User, Mechanism: int8(u.Mechanism), Salt: u.Salt, StoredKey: u.StoredKey, ServerKey: u.ServerKey, Iterations: u.Iterations,
+			})
+		}
+	}
+	for own := range img.Scrams() {
+		if !stay[own] && !slices.Contains(s.OwnUsers, own.User) {
+			d.Records = append(d.Records, &schema.RemoveUserScramCredentialRecord{Name: own.User, Mechanism: int8(own.Mechanism)})
+		}
+	}
+}

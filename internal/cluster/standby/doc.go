@@ -1,0 +1,9 @@
+// Package standby decides the changes of a primary and its standby. It is pure.
+//
+// Neither cluster writes the other's state. Each reads its peer's, and changes its own with a
+// Command, which the controller refuses unless the state is still the one that it was decided on.
+// So any step may be repeated, delayed, or tried by two brokers.
+//
+// next.go has the steps that follow by themselves, orders.go those that a person asks for, and
+// diff.go the copy of the metadata. docs/decisions has the reasons.
+package standby

@@ -1,0 +1,174 @@
+package standby
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// The JSON forms of the types in this file are part of the protocol. Times are in milliseconds.
+
+// Kind says what a Query asks for.
+type Kind string
+
+// The kinds of queries.
+const (
+	AskStatus   Kind = "status" // needs DESCRIBE on the cluster
+	AskOrder    Kind = "order"  // needs ALTER; all others need CLUSTER_ACTION
+	AskState    Kind = "state"
+	AskCurrent  Kind = "current" // the state, as the active controller has it
+	AskCatalog  Kind = "catalog"
+	AskReceipt  Kind = "receipt"  // with the catalog
+	AskBroker   Kind = "broker"   // the reports of this broker
+	AskCluster  Kind = "cluster"  // those of all brokers
+	AskPair     Kind = "pair"     // become the sender's primary
+	AskSignpost Kind = "signpost" // answer a client's request
+)
+
+// Query is a question to a broker. It travels in a DescribeCluster request.
+type Query struct {
+	Kind Kind
+	// Pair and Term are the sender's, so a cluster learns of a promotion from either direction.
+	Pair    kafka.UUID
+	Term    int64
+	Digest  string         `json:",omitempty"` // of the catalog that the sender has
+	Details bool           `json:",omitempty"` // list the saved tails and the receipt too
+	Order   Order          `json:",omitzero"`
+	Client  *ClientRequest `json:",omitempty"`
+}
+
+// ClientRequest is a Metadata or FindCoordinator request that a signpost passes on.
+type ClientRequest struct {
+	Listener, Principal, ClientID string
+	Remote                        string
+	Token                         bool
+	Key, Version                  int16
+	Body                          []byte
+}
+
+// Answer is the response to a Query.
+type Answer struct {
+	Error   string `json:",omitempty"`
+	Denied  bool   `json:",omitempty"`
+	Cluster string
+	State   pair.State
+	Serving bool  // this broker serves clients
+	Seen    int64 // the highest term that it has heard of
+	// Listener is the one that the query came in by, and Brokers have their addresses on it.
+	Listener string
+	Brokers  []Broker
+	// Unreached says why this broker can't reach its peer.
+	Unreached string `json:",omitempty"`
+
+	// Digest identifies the catalog, which is left out if the sender has it. It was read between
+	// the metadata offsets Oldest and Newest.
+	Digest         string   `json:",omitempty"`
+	Catalog        *Catalog `json:",omitempty"`
+	Oldest, Newest kafka.Offset
+
+	Reports  []Report
+	Tails    []Tail      `json:",omitempty"`
+	Problems []string    `json:",omitempty"`
+	Receipt  []pair.Fork `json:",omitempty"`
+	Status   *Status     `json:",omitempty"`
+	Plan     *Plan       `json:",omitempty"`
+	Response []byte      `json:",omitempty"` // to a ClientRequest
+}
+
+// Broker is a broker's address on one listener.
+type Broker struct {
+	ID      kafka.BrokerID
+	Address string
+}
+
+// Addresses returns those of the cluster's first brokers, which is enough to find the others.
+func (a *Answer) Addresses() (all []string) {
+	for _, b := range a.Brokers[:min(len(a.Brokers), 10)] {
+		all = append(all, b.Address)
+	}
+	return all
+}
+
+// Report is what the leader says about a partition. Its Fork is where a promotion would fork it,
+// or has.
+type Report struct {
+	pair.Fork
+	Epoch    kafka.LeaderEpoch // of the leader; -1 if none has reported
+	Producer kafka.ProducerID  `json:",omitempty"` // the highest in the log, during a promotion
+	// Settled means that the whole ISR has exactly the leader's log, and that it is committed. The
+	// leader had the state that the asking broker has.
+	Settled  bool   `json:",omitempty"`
+	Whole    bool   `json:",omitempty"` // all replicas are in the ISR
+	Resigned bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
+	Rewound  bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
+	Outdated bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
+	Problem  string `json:",omitempty"`
+}
+
+// Tail is a file with records that a broker has saved before it truncated them.
+type Tail struct {
+	Broker      kafka.BrokerID
+	Partition   string
+	First, Last kafka.Offset
+	Path        string
+}
+
+// Command is a change for the active controller. It travels in an AlterPartition request.
+type Command struct {
+	// State replaces the one with the same Version. If it is nil, the command only reads.
+	State   *pair.State
+	Why     string // for the log
+	Release bool   // sets State.Released
+	// Step, unless it is 0, begins a term of this cluster. All partitions get a leader epoch that
+	// is so far above any in this cluster, and above State.Epoch.
+	Step kafka.LeaderEpoch
+	// Renew gives all partitions their next leader epoch, and Resigned only these.
+	Renew    bool
+	Resigned []Report
+	// These replace their lists, unless they are nil.
+	Receipt, Rewinds []pair.Fork
+	Catalog          *Catalog // to be copied
+}
+
+// ErrUnsupported indicates that a node has ignored a Query or a Command.
+var ErrUnsupported = errors.New("it doesn't run Highwater 0.4.0 or later")
+
+// ErrDenied indicates that credentials or permissions are at fault, so the broker may well run.
+var ErrDenied = errors.New("access is denied")
+
+// Request returns the request that carries the query.
+func (q Query) Request() kmsg.Request {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	extension.StandbyQuery.SetJSON(&req.UnknownTags, q)
+	return req
+}
+
+// AnswerOf returns the answer in the response to a Query.
+func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
+	a := new(Answer)
+	switch {
+	case err != nil:
+		return nil, err
+	case !extension.StandbyQuery.GetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a):
+		return nil, ErrUnsupported
+	case a.Denied:
+		return nil, fmt.Errorf("%w: %s", ErrDenied, a.Error)
+	case a.Error != "":
+		return nil, errors.New(a.Error)
+	}
+	return a, nil
+}
+
+// Outcome is the response to a Command.
+type Outcome struct {
+	State pair.State
+	Error string
+}
+
+// ErrChanged refuses a Command that was decided on an older state.
+var ErrChanged = errors.New("the state of the pair has just changed")

@@ -1,0 +1,247 @@
+package standby
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// A planned switch takes these steps, and each cluster takes its own when it sees the other's:
+//
+//  1. The standby sets Switch.
+//  2. The primary freezes.
+//  3. The standby sets Ready, once its logs and its metadata equal the frozen ones.
+//  4. The primary becomes the standby of the next term. Until then a timeout thaws it.
+//  5. The standby becomes the primary, whether or not it still remembers the attempt.
+
+// The times are guesses.
+const (
+	// FreezeLimit is how long a primary refuses writes for a switch that doesn't end.
+	FreezeLimit = 10 * time.Second
+	// settleLimit is how long a promotion waits for partitions that lack replicas.
+	settleLimit = 10 * time.Second
+	// completeInterval is how far State.Complete may be behind.
+	completeInterval = time.Minute
+)
+
+// These keep a new term's leader epochs above those that the other cluster may reach unseen.
+const (
+	switchStep    = 1000
+	promotionStep = 100_000
+)
+
+// Each pair has a range of producer IDs, and each term a part of it. So even two primaries that
+// know nothing of each other hand out different ones.
+const (
+	pairProducers = 1 << 48
+	termProducers = 1 << 36
+)
+
+func baseAbove(id kafka.ProducerID) kafka.ProducerID {
+	return (max(id, 0)/pairProducers + 1) * pairProducers
+}
+
+func firstProducer(s pair.State, term int64) kafka.ProducerID {
+	return s.ProducerBase + term*termProducers
+}
+
+// View is what a broker knows when it decides.
+type View struct {
+	Now     time.Time
+	Image   *metadata.Image
+	State   pair.State
+	Static  map[string]string // the broker's own file
+	Serving bool
+	// Waited is for how long the broker has seen this role and this attempt at a switch.
+	Waited time.Duration
+	Seen   int64 // the highest term that it has heard of
+	// Peer is the other cluster's last answer, which may be old. It is nil with Unreached.
+	Peer      *Answer
+	Unreached error
+	// Reports has an entry for each partition, if it isn't nil.
+	Reports []Report
+}
+
+// Feeds reports whether a standby may copy from the cluster that gave an answer.
+func Feeds(peer *Answer, s pair.State) bool {
+	if peer == nil || peer.Catalog == nil || s.Role != pair.Standby {
+		return false
+	}
+	p := peer.State
+	return s.Kafka || p.Pair == s.Pair && p.Term == s.Term && (p.Role == pair.Primary || p.Role == pair.Frozen)
+}
+
+// partner returns the peer's state, or the zero value if it is unknown or about another pair.
+func (v *View) partner() pair.State {
+	if v.Peer == nil || v.Peer.State.Pair != v.State.Pair {
+		return pair.State{}
+	}
+	return v.Peer.State
+}
+
+// Next returns the step that is due, or nil. Without Reports, it leaves out those that need them.
+func Next(v *View) *Command {
+	s, p := v.State, v.partner()
+	switch seen := max(v.Seen, p.Term); {
+	case s.Role == pair.None || s.Role == pair.Unknown:
+		return nil
+	case s.Role == pair.Standby:
+		return nextOfStandby(v)
+	case seen > s.Term && !s.Detaching, s.Role == pair.Fenced && p.Epoch > s.Epoch:
+		s.Role, s.Term, s.Epoch = pair.Fenced, max(seen, s.Term), max(s.Epoch, p.Epoch)
+		return &Command{State: &s, Why: "the peer was promoted"}
+	case s.Role == pair.Promoting:
+		return finishPromotion(v)
+	case s.Role == pair.Fenced:
+		return nil
+	}
+	return nextOfPrimary(v)
+}
+
+func nextOfPrimary(v *View) *Command {
+	s, p := v.State, v.partner()
+	follows := p.Role == pair.Standby && p.Term == s.Term
+	switch frozen := s.Role == pair.Frozen; {
+	case frozen && follows && p.Ready && p.Switch == s.Switch:
+		return demote(s, s.Term+1, v.Now.UnixMilli(), "the standby has everything, and takes over")
+	case frozen && v.Waited >= FreezeLimit:
+		s.Role = pair.Primary
+		return &Command{State: &s, Renew: true, Why: "the switch took too long"}
+	case frozen:
+		return nil
+	case follows && p.Switch > s.Switch:
+		s.Role, s.Switch = pair.Frozen, p.Switch
+		return &Command{State: &s, Why: "the standby asks for a switch"}
+	case p.Role == pair.None && p.Term == s.Term:
+		s.Role = pair.None
+		return &Command{State: &s, Why: "the standby was detached"}
+	}
+	return noteBrokers(v)
+}
+
+func demote(s pair.State, term, complete int64, why string) *Command {
+	s.Role, s.Term, s.Switch, s.Ready, s.Synced, s.Complete = pair.Standby, term, 0, false, 0, complete
+	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Why: why}
+}
+
+func nextOfStandby(v *View) *Command {
+	s, p := v.State, v.partner()
+	switch {
+	case p.Role == pair.Standby && p.Term == s.Term+1:
+		s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
+		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
+		return &Command{State: &s, Step: switchStep, Release: true, Why: "the primary has handed over"}
+	case p.Role == pair.Primary && (p.Term > s.Term || p.Term == s.Term && p.Epoch > s.Epoch):
+		s.Term, s.Epoch = p.Term, max(s.Epoch, p.Epoch)
+		return &Command{State: &s, Why: "the primary has begun a term"}
+	case s.Switch != 0 && (p.Role == pair.Primary && p.Term == s.Term && p.Switch >= s.Switch || v.Waited >= 2*FreezeLimit):
+		s.Switch, s.Ready = 0, false
+		return &Command{State: &s, Why: "the switch took too long"}
+	}
+	if c := tendCopies(v); c != nil || !Feeds(v.Peer, s) || v.Peer.Oldest < s.Synced {
+		return c
+	}
+	if s.Synced == 0 || !Diff(v.Image, s, v.Peer.Catalog).Empty() {
+		s.Synced = max(v.Peer.Newest, 1)
+		return &Command{State: &s, Catalog: v.Peer.Catalog}
+	}
+	if v.AwaitsEnds() && v.Peer.Reports != nil && sameLogs(v) {
+		s.Ready = true
+		return &Command{State: &s, Why: "the copy equals the frozen primary"}
+	}
+	return noteBrokers(v)
+}
+
+// AwaitsEnds reports whether the next step needs the peer's reports.
+func (v *View) AwaitsEnds() bool {
+	s, p := v.State, v.partner()
+	return s.Role == pair.Standby && !s.Ready && p.Role == pair.Frozen && p.Switch == s.Switch
+}
+
+func sameLogs(v *View) bool {
+	return v.Reports != nil && pair.Rewinds.Read(v.Image) == nil && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
+		// A log whose records were all deleted has no epoch.
+		sameEpoch := own.LastEpoch == source.LastEpoch || source.LastEpoch == kafka.NoLeaderEpoch
+		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && source.Settled && own.End == source.End && sameEpoch
+	})
+}
+
+// tendCopies returns what the leaders of a standby need from the controller.
+func tendCopies(v *View) *Command {
+	if v.Reports == nil {
+		return nil
+	}
+	s := v.State
+	c := &Command{State: &s, Rewinds: []pair.Fork{}}
+	rewinds, complete := pair.Index(pair.Rewinds.Read(v.Image)), v.Now.UnixMilli()
+	for _, r := range v.Reports {
+		complete = min(complete, r.Complete)
+		if r.Resigned {
+			c.Resigned = append(c.Resigned, r)
+		}
+		switch f, ok := rewinds[r.TopicIDPartition]; {
+		case ok && !(r.Rewound && r.Settled && (r.Whole || f != restart(r))):
+			c.Rewinds = append(c.Rewinds, f)
+		case !ok && r.Outdated && r.Whole:
+			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
+		}
+	}
+	if c.Why == "" && len(c.Rewinds) == len(rewinds) {
+		c.Rewinds = nil
+	}
+	if c.Rewinds == nil && c.Resigned == nil && complete-s.Complete < completeInterval.Milliseconds() {
+		return nil
+	}
+	s.Complete = max(s.Complete, complete)
+	return c
+}
+
+// restart returns the rewind that empties a copy. It must reach every replica, because no epoch
+// shows that an old copy differs.
+func restart(r Report) pair.Fork {
+	return pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch, SourceEnd: pair.UnknownEnd}
+}
+
+func finishPromotion(v *View) *Command {
+	if v.Reports == nil {
+		return nil
+	}
+	s := v.State
+	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Why: "the promotion is complete"}
+	for _, r := range v.Reports {
+		if !r.Settled && v.Waited < settleLimit {
+			return nil
+		}
+		if r.End == pair.UnknownEnd {
+			r.LastEpoch = s.Epoch - 1
+		}
+		c.Receipt = append(c.Receipt, r.Fork)
+		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.
+		if s.Kafka && r.Producer >= s.ProducerBase && r.Producer < 1<<62 {
+			s.FirstProducer = max(s.FirstProducer, baseAbove(r.Producer))
+		}
+	}
+	if s.Role, s.Promotion.Producer = pair.Primary, s.FirstProducer; s.Detaching {
+		s.Role, s.Detaching = pair.None, false
+	}
+	return c
+}
+
+// noteBrokers stores the peer's addresses, so that the link outlives those that the operator gave.
+func noteBrokers(v *View) *Command {
+	s := v.State
+	if v.Peer == nil || !slices.ContainsFunc(v.Peer.Addresses(), func(a string) bool { return !slices.Contains(s.Brokers, a) }) {
+		return nil
+	}
+	s.Brokers = v.Peer.Addresses()
+	return &Command{State: &s}
+}
+
+// Withheld reports whether a primary's broker must not serve clients. registered is its broker
+// epoch. vouched is the term that the peer or a serving broker has confirmed since its start.
+func Withheld(s *pair.State, registered kafka.BrokerEpoch, vouched, seen int64) bool {
+	return s.Role == pair.Primary && (seen > s.Term || vouched != s.Term && kafka.Offset(registered) >= s.Released)
+}

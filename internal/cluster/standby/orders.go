@@ -1,0 +1,343 @@
+package standby
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+)
+
+// Order is a command of highwater standby.
+type Order struct {
+	Verb    string
+	Source  []string // addresses of the source
+	Address []string // those under which the source reaches this cluster
+	Polls   bool
+	Force   bool
+	// Confirmed carries the plan out, if Role and Term are still those that it was shown for.
+	Confirmed bool
+	Role      pair.Role
+	Term      int64
+}
+
+// The verbs.
+const (
+	Follow  = "follow"
+	Switch  = "switch"
+	Promote = "promote"
+	Rejoin  = "rejoin"
+	Detach  = "detach"
+)
+
+// Plan is what an Order would do, in sentences. It has no Steps if that has been ordered already.
+type Plan struct {
+	Steps, Notes []string
+	Obstacles    []string
+	Risks        []string // obstacles that Force overrides
+}
+
+// maxOwn limits the ACLs and the users of a new standby, which must fit into the state.
+const maxOwn = 200
+
+// switchLag is the largest lag at which a switch is likely to end within FreezeLimit.
+const switchLag = FreezeLimit / 2
+
+type planner struct {
+	*View
+	Plan
+	order Order
+}
+
+func add(to *[]string, format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
+
+func (p *planner) refuse(format string, args ...any) *Command {
+	add(&p.Obstacles, format, args...)
+	return nil
+}
+
+// Decide returns the plan of an order. The command is nil unless there is something to do, and
+// nothing stands in the way. v.Peer must be fresh. id is random.
+func Decide(v *View, o Order, id kafka.UUID) (*Plan, *Command) {
+	p := &planner{View: v, order: o}
+	var c *Command
+	switch {
+	case o.Verb == Follow:
+		c = p.follow(id)
+	case v.State.Version == 0:
+		p.refuse("This cluster is not part of a pair.")
+	case o.Verb == Switch:
+		c = p.switchOver()
+	case o.Verb == Promote:
+		c = p.promote()
+	case o.Verb == Rejoin:
+		c = p.rejoin()
+	case o.Verb == Detach:
+		c = p.detach()
+	default:
+		p.refuse("This release doesn't know the command %q.", o.Verb)
+	}
+	if c != nil && o.Confirmed && (o.Role != v.State.Role || o.Term != v.State.Term) {
+		p.refuse("The cluster's role has changed since the plan was shown.")
+	}
+	if p.Obstacles != nil || p.Risks != nil && !o.Force {
+		c = nil
+	}
+	return &p.Plan, c
+}
+
+func (p *planner) wrongRole(want string) *Command {
+	return p.refuse("This cluster's role is %s. Run %s on %s.", RoleName(p.State.Role), p.order.Verb, want)
+}
+
+// RoleName returns a role's name for people.
+func RoleName(r pair.Role) string { return cmp.Or(string(r), "none") }
+
+func (p *planner) follow(id kafka.UUID) *Command {
+	s, source := p.State, p.Peer
+	switch {
+	case s.Role != pair.None && s.Role != pair.Standby:
+		return p.wrongRole("an empty cluster")
+	case source == nil:
+		return p.refuse("The source doesn't answer: %v. Check --source, and the brokers' highwater.standby.client.config.", p.Unreached)
+	case s.Role == pair.Standby && s.Peer != source.Cluster:
+		return p.refuse("This cluster is the standby of cluster %s, but the source is %s.", s.Peer, source.Cluster)
+	case s.Role == pair.Standby:
+		s.Addresses, s.Synced = p.order.Source, 0
+		add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
+		return &Command{State: &s}
+	}
+	c := source.Catalog
+	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, Complete: p.Now.UnixMilli(), Link: pair.Link{
+		Pair: id, Peer: source.Cluster, Addresses: p.order.Source, Kafka: c.Kafka, Polls: c.Hidden,
+		ProducerBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
+	}}
+	for a := range p.Image.ACLs() {
+		if !slices.Contains(c.ACLs, rule(a)) {
+			s.OwnACLs = append(s.OwnACLs, a.ID)
+		}
+	}
+	for u := range p.Image.Scrams() {
+		if !c.Kafka && !slices.Contains(s.OwnUsers, u.User) {
+			s.OwnUsers = append(s.OwnUsers, u.User)
+		}
+	}
+	p.checkFollow(s)
+	add(&p.Steps, "Make this cluster the standby of cluster %s. It then serves no clients.", s.Peer)
+	add(&p.Steps, "Copy all topics (now %d) with their groups, transactions and configs, and the quotas and ACLs.", len(c.Topics))
+	if !c.Kafka {
+		add(&p.Steps, "Make the source its primary. After a start of all its brokers, the primary waits until it reaches this cluster.")
+	}
+	p.Notes = notes(p.View, s, c)
+	return &Command{State: &s, Receipt: []pair.Fork{}}
+}
+
+func (p *planner) checkFollow(s pair.State) {
+	var topics, shared []string
+	for t := range p.Image.Topics() {
+		topics = append(topics, t.Name)
+	}
+	if topics != nil {
+		p.refuse("A standby must begin empty, but this cluster has topics: %s.", few(topics))
+	}
+	for _, b := range p.Peer.Brokers {
+		if p.Image.Broker(b.ID) != nil && !s.Kafka {
+			shared = append(shared, fmt.Sprint(b.ID))
+		}
+	}
+	if shared != nil {
+		p.refuse("Both clusters have brokers with the ids %s, so clients couldn't tell them apart. Format this cluster with others.", few(shared))
+	}
+	if len(s.OwnACLs)+len(s.OwnUsers) > maxOwn {
+		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
+	}
+	if p.Peer.State.Role != pair.None {
+		p.refuse("The source is in a pair with cluster %s. Run detach on the source first.", p.Peer.State.Peer)
+	}
+	if p.order.Polls && !s.Kafka {
+		p.refuse("--poll-offsets is only for Kafka as the source.")
+	}
+	if err := CheckNodes(p.Image); err != nil {
+		p.refuse("In this cluster, %v.", err)
+	}
+	p.Obstacles = append(p.Obstacles, mismatches(p.Image, p.Peer.Catalog)...)
+}
+
+// CheckNodes returns an error if a node would ignore its cluster's role.
+func CheckNodes(img *metadata.Image) error {
+	if ids := safeguard.Ignoring(img); ids != nil {
+		return fmt.Errorf("nodes %v don't run Highwater 0.4.0 or later", ids)
+	}
+	return nil
+}
+
+// Pair returns the command that makes a cluster the primary of a new standby, or that changes the
+// standby's addresses. standby is the answer from these.
+func Pair(img *metadata.Image, cluster string, standby *Answer, addresses []string) (*Command, error) {
+	s, p := pair.Of(img), standby.State
+	switch {
+	case p.Role != pair.Standby || p.Peer != cluster:
+		return nil, fmt.Errorf("the cluster at %s is not its standby", few(addresses))
+	case s.Pair == p.Pair && s.Role != pair.None:
+		s.Addresses = addresses
+		return &Command{State: &s}, nil
+	case s.Role != pair.None:
+		return nil, fmt.Errorf("it is in a pair with cluster %s", s.Peer)
+	case s.Pair == p.Pair || p.Term != 1:
+		return nil, errors.New("it was detached")
+	}
+	s.Role, s.Term, s.Link, s.Switch, s.Promotion.Term = pair.Primary, p.Term, p.Link, 0, 0
+	s.Peer, s.Addresses, s.Brokers = standby.Cluster, addresses, nil
+	return &Command{State: &s, Release: true, Why: "a standby follows it"}, CheckNodes(img)
+}
+
+const kafkaCannot = "Kafka can't be frozen or fenced, so it can't switch or rejoin. Stop its clients, wait until the lag is 0, and run promote --force."
+
+func (p *planner) switchOver() *Command {
+	s := p.State
+	switch {
+	case s.Kafka:
+		return p.refuse(kafkaCannot)
+	case s.Role == pair.Primary, s.Role == pair.Standby && s.Switch != 0:
+		return nil
+	case s.Role != pair.Standby:
+		return p.wrongRole("the standby")
+	}
+	status := Describe(p.View)
+	p.Obstacles, p.Notes = status.Problems, status.Notes
+	if p.Peer != nil && slices.ContainsFunc(p.Peer.Catalog.Topics, Topic.offline) {
+		p.refuse("The primary has partitions without a leader.")
+	}
+	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
+		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
+	}
+	add(&p.Steps, "Freeze the primary, cluster %s, until this cluster has everything, but at most for %v.", s.Peer, FreezeLimit)
+	add(&p.Steps, "Make this cluster the primary, and the other one its standby. Clients follow by themselves.")
+	s.Switch = s.Version + 1
+	return &Command{State: &s}
+}
+
+func (p *planner) promote() *Command {
+	s := p.State
+	switch {
+	case s.Role == pair.Promoting, s.Role == pair.Primary && p.Serving, s.Role == pair.None && s.Kafka:
+		return nil
+	case s.Role == pair.Primary && max(p.Seen, p.partner().Term) > s.Term:
+		return p.refuse("The peer was promoted. Run rejoin on this cluster.")
+	case s.Role == pair.Primary:
+		add(&p.Steps, "Serve clients without waiting for cluster %s.", s.Peer)
+		add(&p.Notes, "If that cluster was promoted, both take writes until they meet. This one is then fenced.")
+		return &Command{State: &s, Release: true}
+	case s.Role == pair.Fenced:
+		add(&p.Risks, "This cluster has nothing of what cluster %s has taken since its promotion.", s.Peer)
+	case s.Role != pair.Standby:
+		return p.wrongRole("the standby")
+	}
+	switch {
+	case errors.Is(p.Unreached, ErrDenied):
+		add(&p.Risks, "The source may still take writes: %v.", p.Unreached)
+	case p.Peer == nil:
+		add(&p.Notes, "The source doesn't answer (%v). If it only is cut off, its clients go on writing there.", p.Unreached)
+	case s.Kafka:
+		add(&p.Risks, "The source still takes writes, and can't be fenced. Stop its clients first.")
+	case p.Peer.State.Role != pair.Standby && p.Peer.State.Role != pair.Fenced:
+		add(&p.Risks, "The source still takes writes. Use switch, which loses nothing.")
+	}
+	add(&p.Steps, "Stop copying, abort the open transactions, and serve clients.")
+	return p.beginPromotion(s.Kafka)
+}
+
+// beginPromotion leaves the term as it is if the cluster detaches, so that its peer isn't fenced.
+func (p *planner) beginPromotion(detach bool) *Command {
+	s, step := p.State, kafka.LeaderEpoch(promotionStep)
+	if s.Role == pair.Standby {
+		status := Describe(p.View)
+		add(&p.Notes, "%s", status.Loss())
+		p.Notes = append(p.Notes, status.Notes...)
+		if p.Peer != nil {
+			p.Notes = append(p.Notes, status.Problems...)
+		}
+	}
+	if slices.ContainsFunc(p.Reports, func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch }) {
+		add(&p.Risks, "Some partitions of this cluster have no leader that answers. The receipt and the groups' offsets would leave them out.")
+	}
+	if s.Role == pair.Fenced || s.Synced == 0 {
+		step *= 3 // the peer may have taken such a step unseen
+	}
+	s.Role, s.Detaching, s.Switch, s.Ready, s.OwnACLs = pair.Promoting, detach, 0, false, nil
+	s.FirstProducer = firstProducer(s, s.Term+1)
+	if !detach {
+		s.Term++
+	}
+	s.Promotion = pair.Promotion{Term: s.Term, Time: p.Now.UnixMilli()}
+	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}}
+}
+
+func (p *planner) rejoin() *Command {
+	s, peer := p.State, p.partner()
+	switch {
+	case s.Kafka:
+		return p.refuse(kafkaCannot)
+	case s.Role == pair.Standby:
+		return nil
+	case s.Role != pair.Fenced && s.Role != pair.Primary:
+		return p.wrongRole("the former primary")
+	case p.Peer == nil:
+		return p.refuse("Cluster %s doesn't answer: %v. If it has moved, name it with --source.", s.Peer, p.Unreached)
+	case peer.Role != pair.Primary || peer.Term < s.Term:
+		return p.refuse("Cluster %s is not the primary of this pair.", s.Peer)
+	}
+	if names := CatalogOf(p.Image, nil).tiered(); names != nil {
+		p.refuse(tieredRefused, few(names))
+	}
+	if p.order.Source != nil {
+		s.Addresses = p.order.Source
+	}
+	c := demote(s, peer.Term, peer.Promotion.Time, "")
+	c.State.Epoch, c.Rewinds = max(s.Epoch, peer.Epoch), []pair.Fork{}
+	forks, topics, records := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), int64(0)
+	for _, r := range p.Reports {
+		if topics[r.TopicID] == nil || peer.Promotion.Term != peer.Term {
+			continue
+		}
+		f := forks.Of(r.TopicID, r.Partition)
+		if c.Rewinds = append(c.Rewinds, f); r.End != pair.UnknownEnd {
+			records += max(r.End-f.End, 0)
+		}
+	}
+	add(&p.Steps, "Save the records that only this cluster has to files (%d offsets), and truncate them.", records)
+	var own []string
+	for t := range p.Image.Topics() {
+		if topics[t.ID] == nil {
+			own = append(own, t.Name)
+		}
+	}
+	if own != nil {
+		add(&p.Steps, "Keep the topics that only this cluster has for highwater undelete: %s.", few(own))
+	}
+	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.Peer)
+	return c
+}
+
+func (p *planner) detach() *Command {
+	s := p.State
+	if s.Role == pair.None || s.Detaching {
+		return nil
+	}
+	add(&p.Notes, "No client may still list both clusters in bootstrap.servers. It could write to either.")
+	switch s.Role {
+	case pair.Primary:
+		add(&p.Steps, "Make this an ordinary cluster. Cluster %s stops copying, and serves nobody until it is detached too.", s.Peer)
+		s.Role = pair.None
+		return &Command{State: &s}
+	case pair.Standby, pair.Fenced:
+		add(&p.Steps, "Stop copying, abort the open transactions, and make this an ordinary cluster. It can't rejoin.")
+		return p.beginPromotion(true)
+	}
+	return p.wrongRole("it when that has ended")
+}

@@ -1,0 +1,209 @@
+package standby
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// Status is what the tools show.
+type Status struct {
+	Role     pair.Role
+	Term     int64
+	Peer     string
+	PeerRole pair.Role // pair.Unknown if it doesn't answer
+	Waiting  bool      // a primary that doesn't serve yet
+	// Lag is the time since all copies were last known to be complete, in milliseconds. Behind
+	// counts the offsets that they are known to lack.
+	Lag, Behind int64
+	Rewinding   int // partitions
+	// Problems stand in the way of a switch. Notes name what isn't copied.
+	Problems, Notes []string
+	Receipt         []Line `json:",omitempty"`
+}
+
+// Line is a line of a receipt.
+type Line struct {
+	Name string
+	pair.Fork
+}
+
+// LagLimit is the lag above which doctor and the console report a problem. It is a guess.
+const LagLimit = 30 * time.Second
+
+// Summary returns the role and the lag in a sentence.
+func (s *Status) Summary() string {
+	switch s.Role {
+	case pair.None:
+		return "This cluster is not part of a pair."
+	case pair.Standby:
+		return fmt.Sprintf("This cluster is the standby of cluster %s in term %d, and %d ms behind.", s.Peer, s.Term, s.Lag)
+	case pair.Primary:
+		return fmt.Sprintf("This cluster is the primary in term %d. The role of its peer %s is %s.", s.Term, s.Peer, RoleName(s.PeerRole))
+	}
+	return fmt.Sprintf("This cluster is %s in term %d. The role of its peer %s is %s.", s.Role, s.Term, s.Peer, RoleName(s.PeerRole))
+}
+
+// Loss says what a promotion would lose.
+func (s *Status) Loss() string {
+	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.Behind, s.Lag)
+}
+
+// Findings returns the problems, and the lag if it is one.
+func (s *Status) Findings() []string {
+	if s.Lag > LagLimit.Milliseconds() {
+		return append(slices.Clone(s.Problems), "The standby is far behind. "+s.Loss())
+	}
+	return s.Problems
+}
+
+// Describe returns the status of a cluster.
+func Describe(v *View) *Status {
+	s := v.State
+	out := &Status{Role: s.Role, Term: s.Term, Peer: s.Peer, PeerRole: pair.Unknown, Waiting: s.Role == pair.Primary && !v.Serving}
+	if s.Role == pair.None {
+		return out
+	}
+	if out.Waiting {
+		add(&out.Problems, "This primary serves nobody until its peer confirms that it wasn't promoted. If the peer is gone, run highwater standby promote here.")
+	}
+	if s.Role == pair.Fenced {
+		add(&out.Problems, "The peer was promoted, and has no standby. Run highwater standby rejoin here.")
+	}
+	if v.Peer != nil {
+		out.PeerRole = v.partner().Role
+	}
+	switch {
+	case v.Peer == nil:
+		add(&out.Problems, "The peer doesn't answer: %v.", v.Unreached)
+	case s.Kafka:
+	case out.PeerRole == pair.None:
+		add(&out.Problems, "The peer is not in this pair. Repeat highwater standby follow if that was interrupted, or run detach here.")
+	case out.PeerRole == pair.Fenced:
+		add(&out.Problems, "The peer copies nothing. Run highwater standby rejoin on it.")
+	case v.Peer.Unreached != "":
+		add(&out.Problems, "The peer can't reach this cluster: %s.", v.Peer.Unreached)
+	}
+	if s.Role == pair.Standby {
+		out.describeCopy(v)
+	}
+	return out
+}
+
+func (s *Status) describeCopy(v *View) {
+	troubled := map[string][]string{}
+	for _, r := range v.Reports {
+		s.Lag, s.Behind = max(s.Lag, v.Now.UnixMilli()-r.Complete), s.Behind+Lost(r.Fork)
+		if r.Problem != "" {
+			troubled[r.Problem] = append(troubled[r.Problem], Name(v.Image, r.TopicIDPartition))
+		}
+	}
+	for _, why := range slices.Sorted(maps.Keys(troubled)) {
+		add(&s.Problems, "%s: %s.", few(troubled[why]), why)
+	}
+	if s.Rewinding = len(pair.Rewinds.Read(v.Image)); s.Rewinding > 0 {
+		add(&s.Problems, "%d partitions copy nothing until their replicas have truncated them.", s.Rewinding)
+	}
+	if !Feeds(v.Peer, v.State) {
+		return
+	}
+	c := v.Peer.Catalog
+	s.Problems, s.Notes = append(s.Problems, mismatches(v.Image, c)...), notes(v, v.State, c)
+	var missing []string
+	for _, t := range Diff(v.Image, v.State, c).Grow {
+		missing = append(missing, t.Name)
+	}
+	if missing != nil {
+		add(&s.Problems, "Partitions have not been created here yet: %s.", few(missing))
+	}
+	if v.Peer.Newest < v.State.Synced {
+		add(&s.Problems, "The source's metadata is older than the copy. If its quorum was recovered, repeat highwater standby follow.")
+	}
+}
+
+// Lost returns how many offsets a copy is known to lack.
+func Lost(f pair.Fork) int64 { return max(max(f.SourceEnd, 0)-f.End, 0) }
+
+// Name returns a partition's name for people.
+func Name(img *metadata.Image, p kafka.TopicIDPartition) string {
+	name := p.TopicID.String()
+	if t := img.TopicByID(p.TopicID); t != nil {
+		name = t.Name
+	}
+	return fmt.Sprintf("%s-%d", name, p.Partition)
+}
+
+const tieredRefused = "Topics with remote.storage.enable=true can't be copied: %s."
+
+// mismatches returns why a cluster couldn't stand in for its source.
+func mismatches(img *metadata.Image, c *Catalog) (out []string) {
+	out = slices.Clone(c.Problems)
+	if names := c.tiered(); names != nil {
+		add(&out, tieredRefused, few(names))
+	}
+	var hidden []string
+	listed := c.ByID()
+	for t := range img.Topics() {
+		if c.Kafka && listed[t.ID] == nil && !slices.Contains(c.Gone, t.ID) {
+			hidden = append(hidden, t.Name)
+		}
+	}
+	if hidden != nil {
+		add(&out, "The link needs Describe and Read on: %s.", few(hidden))
+	}
+	for _, name := range clientFeatures {
+		if level := c.Features[name]; level > img.FeatureLevel(name) {
+			add(&out, "The source has a higher %s. Run kafka-features.sh upgrade --feature %s=%d here, with client.id=%s.", name, name, level, extension.LocalClient)
+		}
+	}
+	for _, t := range c.Topics {
+		if own := img.TopicByID(t.ID); own != nil && own.Len() > len(t.Leaders) {
+			add(&out, "Topic %s has %d partitions here. Add the missing ones on the primary.", t.Name, own.Len())
+		}
+	}
+	return out
+}
+
+// notes names what a standby doesn't copy.
+func notes(v *View, s pair.State, c *Catalog) (out []string) {
+	out = slices.Clone(c.Notes)
+	if s.Kafka {
+		add(&out, "The source is Kafka. Clients must never list both clusters, and switch and rejoin don't work.")
+	}
+	if s.Polls {
+		add(&out, "The source hides its internal topics, so only the groups' offsets are copied. After a promotion, transactional producers must restart, and share groups begin again.")
+	}
+	if s.OwnUsers != nil {
+		add(&out, "Each cluster keeps its own SCRAM secrets for: %s.", few(s.OwnUsers))
+	}
+	if s.OwnACLs != nil {
+		add(&out, "This cluster keeps %d ACLs of its own. Once it is the primary, they are copied too.", len(s.OwnACLs))
+	}
+	own := defaultsOf(v.Image, v.Static)
+	for _, key := range ComparedKeys {
+		if value, ok := c.Defaults[key]; ok && value != own[key] {
+			add(&out, "%s is %q on the source, but %q here.", key, value, own[key])
+		}
+	}
+	for _, name := range c.Listeners {
+		if !slices.Contains(listeners(v.Image), name) {
+			add(&out, "This cluster has no listener %s, so its clients can't follow.", name)
+		}
+	}
+	return out
+}
+
+func few(names []string) string {
+	const most = 10
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,121 @@
+package pair
+
+import (
+	"encoding/json"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// Resource has the state as its configs. Kafka keeps the unknown configs of a broker. No broker has
+// this ID, so no client can change them.
+var Resource = metadata.Resource{Type: metadata.ResourceBroker, Name: "-2"}
+
+// Prefix begins all keys.
+const Prefix = "highwater.standby."
+
+const stateKey = Prefix + "state"
+
+// Role is a cluster's part in a pair.
+type Role string
+
+// The roles.
+const (
+	None      Role = "" // an ordinary cluster
+	Primary   Role = "primary"
+	Frozen    Role = "frozen" // a primary that takes no writes, during a planned switch
+	Standby   Role = "standby"
+	Promoting Role = "promoting" // it has stopped copying, and aborts open transactions
+	Fenced    Role = "fenced"    // a former primary, which may have records that the new one lacks
+	Unknown   Role = "unknown"   // this release can't read the state, so it serves nobody
+)
+
+// Serves reports whether a cluster in this role may serve clients.
+func (r Role) Serves() bool { return r == None || r == Primary }
+
+// State is a cluster's side of a pair. It outlasts a detach. Times are in milliseconds.
+type State struct {
+	// Version counts the changes. Each change names the version that it was decided on.
+	Version int64
+	Role    Role
+	// Term belongs to the newest primary that this cluster knows. The two clusters own the terms in
+	// turn, so they never lead in the same one.
+	Term int64
+	Link
+
+	// Epoch is the lowest leader epoch of the term's own records.
+	Epoch kafka.LeaderEpoch
+	// FirstProducer is the lowest producer ID that brokers may hand out.
+	FirstProducer kafka.ProducerID
+	Promotion     Promotion
+	// Released is an offset of the metadata. A primary's broker that has registered before it
+	// doesn't wait for the peer.
+	Released kafka.Offset
+
+	// Switch numbers the attempts at a planned switch. On the standby it is the running one or 0,
+	// and on the primary the last one that it froze for.
+	Switch    int64
+	Ready     bool // the standby has everything that the frozen primary has
+	Detaching bool // the promotion ends in an ordinary cluster
+
+	// Synced is the source's metadata offset at the last change that was copied, or 0 before the
+	// first. Older metadata is ignored.
+	Synced kafka.Offset
+	// Complete is a time at which all copies were complete, or at which they began.
+	Complete int64
+	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
+	OwnACLs []kafka.UUID `json:",omitempty"`
+}
+
+// Link describes the other cluster.
+type Link struct {
+	Pair      kafka.UUID // tells two pairings of the same clusters apart
+	Peer      string     // its cluster ID
+	Addresses []string   // as the operator gave them
+	Brokers   []string   // the addresses that it has last reported
+	Kafka     bool       // it knows nothing of the pair
+	Polls     bool       // it hides its internal topics
+	// ProducerBase is above all producer IDs from before the pairing.
+	ProducerBase kafka.ProducerID
+	// OwnUsers had SCRAM credentials on the new standby. Each cluster keeps its own for them.
+	OwnUsers []string `json:",omitempty"`
+}
+
+// Promotion describes the last promotion that may have lost records. It is zero if there was none.
+type Promotion struct {
+	Term int64
+	Time int64
+	// Records with a lower leader epoch, and producers with a lower ID, are from before it.
+	Epoch    kafka.LeaderEpoch
+	Producer kafka.ProducerID
+}
+
+// Text returns the encoded state, which is a cheap way to notice a change.
+func Text(img *metadata.Image) string {
+	text, _ := img.ConfigValue(Resource, stateKey)
+	return text
+}
+
+// Of decodes the state. Don't call it for each partition.
+func Of(img *metadata.Image) State {
+	text := Text(img)
+	if text == "" {
+		return State{}
+	}
+	var s State
+	if json.Unmarshal([]byte(text), &s) != nil {
+		return State{Role: Unknown}
+	}
+	return s
+}
+
+// Record returns the record that stores the state.
+func (s State) Record() *schema.ConfigRecord {
+	b, _ := json.Marshal(s) // never fails for plain values
+	return set(stateKey, new(string(b)))
+}
+
+func set(key string, value *string) *schema.ConfigRecord {
+	return &schema.ConfigRecord{ResourceType: int8(Resource.Type), ResourceName: Resource.Name, Name: key, Value: value}
+}
