@@ -88,6 +88,9 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if err != nil {
 		return storage.Appended{}, err
 	}
+	if ro.mode != open {
+		return storage.Appended{}, kerr.NotLeaderOrFollower
+	}
 	if o.Since != kafka.NoLeaderEpoch && o.Since != ro.since {
 		return storage.Appended{}, kerr.NotLeaderOrFollower
 	}
@@ -99,7 +102,7 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 		return storage.Appended{}, err
 	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{
-		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion,
+		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion, Fork: ro.fork,
 	})
 	if err != nil {
 		return a, r.logErrorLocked(err)

@@ -33,7 +33,7 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) {
 // watermark can't rule that out, because after a crash it is seconds old. But clean elections lose
 // no committed records.
 func (r *Replica) mayBeCommitted(log *storage.Log, offset kafka.Offset) bool {
-	return offset < r.highWatermark.Load() || r.uncleanAfter(log, offset)
+	return offset < r.highWatermark.Load() || r.uncleanAfter(log, offset) && !r.copied(log, offset)
 }
 
 // uncleanAfter reports whether an unclean election may have followed the record at offset.

@@ -130,7 +130,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	out.describe(log, hw)
 
 	if q.LastFetchedEpoch != kafka.NoLeaderEpoch {
-		epoch, epochEnd := log.EndOffsetForEpoch(q.LastFetchedEpoch)
+		epoch, epochEnd := ro.endOfEpoch(log, q.LastFetchedEpoch)
 		if epochEnd == kafka.NoOffset {
 			return kerr.OffsetOutOfRange.With("Could not determine the end offset of the last fetched epoch %d from the request", q.LastFetchedEpoch)
 		}

@@ -70,6 +70,11 @@ type role struct {
 	// is smaller than epoch if the controller has confirmed the leader in newer epochs.
 	since   kafka.LeaderEpoch
 	offline error // if not nil, the log failed or is gone, and nothing is served
+
+	// These are only set in a pair of clusters; see standby.go.
+	mode     mode
+	fork     kafka.Offset // the end of the records from before the last promotion
+	resigned bool         // it led the previous epoch, and waits for this one
 }
 
 // Partition returns the topic name and partition number.
@@ -105,7 +110,7 @@ func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
 // epoch.
 func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
 	ro := r.role.Load()
-	return ro.leads, ro.since
+	return ro.leads && ro.mode == open, ro.since
 }
 
 // LeaderAndEpoch returns the partition's leader, as known to this broker. Clients that sent a
@@ -185,16 +190,14 @@ func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
 
 // leadLocked starts a new leader epoch.
 func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, minISR int) error {
-	end := r.Log().EndOffset()
-	if err := r.Log().AssignEpoch(p.LeaderEpoch, end); err != nil {
-		r.failLocked(err)
-		return err
-	}
 	since := p.LeaderEpoch
 	if r.leader != nil {
 		since = r.role.Load().since
 	}
-	r.role.Store(&role{leads: true, leader: p.Leader, epoch: p.LeaderEpoch, epochStart: end, since: since})
+	if err := r.beginLocked(now, role{leads: true, leader: p.Leader, epoch: p.LeaderEpoch, epochStart: r.Log().EndOffset(), since: since}); err != nil {
+		return err
+	}
+	end := r.Log().EndOffset()
 	if r.leader != nil {
 		r.applyLocked(a, r.leader.NextEpoch(p, end, now)) // pending appends continue to wait
 		return nil

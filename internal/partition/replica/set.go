@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -88,6 +89,8 @@ type Options struct {
 	HoldsDeletions func(*metadata.Image) bool
 	// Remote is nil unless the broker has tiered storage.
 	Remote Remote
+	// Withheld reports whether this broker of a primary must not serve clients. May be nil.
+	Withheld func(*pair.State) bool
 	// Count turns on the counters in Stats.
 	Count bool
 }
@@ -97,6 +100,7 @@ type Set struct {
 	opts        Options
 	image       atomic.Pointer[metadata.Image]
 	racks       atomic.Pointer[kafka.RackRule] // of image
+	pairing     atomic.Pointer[pairing]
 	dirs        atomic.Pointer[dirList]
 	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
 
@@ -141,6 +145,7 @@ func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
 		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation), incomplete: make(map[*Replica]*incomplete)}
 	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
+	s.pairing.Store(new(pairing))
 	s.setImage(metadata.Empty())
 	return s
 }
@@ -258,6 +263,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	defer s.noteReplaced()
+	defer s.applyRole(now, image)()
 	if s.setImage(image) {
 		defer s.applyRacks(now)
 	}
@@ -293,6 +299,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	defer s.applyRole(now, image)()
 	s.setImage(image)
 	defer s.releaseKept()
 	for _, d := range s.Dirs() {

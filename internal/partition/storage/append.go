@@ -18,6 +18,8 @@ type LeaderAppend struct {
 	// TransactionVersion is the transaction.version of the coordinator that wrote a marker. In
 	// version 2 and later, the epoch check is strict.
 	TransactionVersion int16
+	// Fork is the end of the records from before a standby's promotion, or 0.
+	Fork kafka.Offset
 
 	markers bool // see AppendMarkers
 }
@@ -182,7 +184,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 				return Appended{}, err
 			}
 		}
-		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil {
+		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil && !l.producers.Resumes(b, a.Fork) {
 			return Appended{}, err
 		}
 	}

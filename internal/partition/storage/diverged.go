@@ -131,3 +131,15 @@ func (l *Log) copySegment(w io.Writer, s *segment.Segment, from kafka.Offset, la
 }
 
 var checksums = crc32.MakeTable(crc32.Castagnoli)
+
+// SavedTails calls f for each file of SaveTail.
+func (l *Log) SavedTails(f func(path string, first, last kafka.Offset)) error {
+	entries, err := l.fs.List(l.Path())
+	for _, e := range entries {
+		var first, last kafka.Offset
+		if n, _ := fmt.Sscanf(e.Name(), "%d.to-%d.", &first, &last); n == 2 && strings.HasSuffix(e.Name(), DivergedSuffix) {
+			f(l.Path()+"/"+e.Name(), first, last)
+		}
+	}
+	return err
+}

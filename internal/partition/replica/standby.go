@@ -1,0 +1,177 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// In a cluster that isn't the primary, leaders keep their ISRs as usual, but take no writes, load
+// no coordinator and add no epoch of their own to their logs.
+
+// mode says what a leader may append.
+type mode int8
+
+const (
+	open      mode = iota
+	closed         // nothing
+	copying        // the batches of the source
+	promoting      // markers that abort the source's transactions
+)
+
+// pairing is the Set's view of the cluster's role. It is immutable.
+type pairing struct {
+	pair.State
+	text    string
+	mode    mode
+	rewinds pair.Forks
+}
+
+// Serving reports whether this broker serves clients. Only in a pair can that be false.
+func (s *Set) Serving() bool { return s.pairing.Load().mode == open }
+
+// ReviewRole must be called when the result of Options.Withheld may have changed.
+func (s *Set) ReviewRole(now time.Time) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	s.applyRole(now, s.Image())()
+}
+
+// applyRole stops all appends if an image changes the mode. Its result starts the new mode, and
+// must follow the image's partitions, because some replicas may no longer lead.
+func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
+	old, text := s.pairing.Load(), pair.Text(image)
+	if text == "" && old.text == "" {
+		return func() {}
+	}
+	next := *old
+	if text != old.text {
+		next = pairing{State: pair.Of(image), text: text, rewinds: pair.Index(pair.Rewinds.Read(image))}
+	}
+	switch {
+	case next.Role == pair.Standby:
+		next.mode = copying
+	case next.Role == pair.Promoting:
+		next.mode = promoting
+	case !next.Role.Serves() || s.opts.Withheld != nil && s.opts.Withheld(&next.State):
+		next.mode = closed
+	default:
+		next.mode = open
+	}
+	between := next
+	if next.mode != old.mode {
+		between.mode = closed
+	}
+	s.setPairing(now, &between)
+	return func() { s.setPairing(now, &next) }
+}
+
+func (s *Set) setPairing(now time.Time, p *pairing) {
+	if s.pairing.Swap(p).mode == p.mode {
+		return
+	}
+	for _, r := range s.sorted() {
+		changed := false
+		_ = r.step(func(a *after) error {
+			ro := *r.role.Load()
+			if changed = r.leader != nil; !changed {
+				return nil
+			}
+			ro.since, a.consumers, a.followers = ro.epoch, true, true
+			if err := r.beginLocked(now, ro); err != nil {
+				return err
+			}
+			r.grownLocked(a, now)
+			return nil
+		})
+		if changed {
+			r.following()
+		}
+	}
+}
+
+// beginLocked makes ro a leader's role, in the Set's mode.
+func (r *Replica) beginLocked(now time.Time, ro role) error {
+	p, log := r.set.pairing.Load(), r.Log()
+	err := log.Err()
+	if ro.mode = p.mode; ro.mode == open || ro.mode == promoting {
+		if err = log.AssignEpoch(ro.epoch, log.EndOffset()); err == nil && p.Promotion.Epoch > 0 {
+			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
+			err = r.abortInheritedLocked(now, ro, p)
+		}
+	}
+	if err != nil {
+		r.failLocked(err)
+		return err
+	}
+	r.role.Store(&ro)
+	return nil
+}
+
+// abortInheritedLocked aborts the transactions that were open at a promotion. None is committed,
+// because the copy may lack some of its records. Each new leader looks, since the promotion doesn't
+// wait for partitions that are offline.
+func (r *Replica) abortInheritedLocked(now time.Time, ro role, of *pairing) error {
+	log := r.Log()
+	if end := log.EndOffset(); log.LastStableOffset(end) == end {
+		return nil
+	}
+	for _, p := range log.Producers() {
+		if p.CurrentTxnFirstOffset < 0 || p.CurrentTxnFirstOffset >= ro.fork || ro.mode == open && p.ProducerID >= of.Promotion.Producer {
+			continue
+		}
+		abort := record.Marker{Type: record.Abort, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
+		if err := r.appendOwnLocked(now, ro.epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), p.ProducerID, p.ProducerEpoch, abort)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Replica) appendOwnLocked(now time.Time, epoch kafka.LeaderEpoch, batch []byte) error {
+	check := r.Log().Config().Validation(r.partition, record.Coordinator, now)
+	v, err := record.Validate(batch, &check)
+	if err != nil {
+		return err
+	}
+	defer v.Release()
+	_, err = r.Log().AppendAsLeader(v, storage.LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Coordinator})
+	return err
+}
+
+// grownLocked tells the leader of records that no request waits for.
+func (r *Replica) grownLocked(a *after, now time.Time) {
+	if log := r.Log(); log.EndOffset() > r.leader.LogEnd() {
+		r.appendedLocked(a, now, storage.Appended{LastOffset: log.EndOffset() - 1, MustFlush: log.MustFlush()}, 0, nil)
+	}
+}
+
+// endOfEpoch is EndOffsetForEpoch for a fetch. If the leader has no epoch of its own, a follower
+// may have a later one than any in the leader's log.
+func (ro *role) endOfEpoch(log *storage.Log, asked kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset) {
+	logEnd := log.EndOffset()
+	epoch, end := log.EndOffsetForEpoch(asked)
+	if end != kafka.NoOffset || ro.mode == open {
+		return epoch, end
+	}
+	if latest, ok := log.LatestEpoch(); ok {
+		return min(latest, asked), logEnd
+	}
+	return asked, logEnd
+}
+
+// HoldForPair returns the configuration of a log in a cluster with a role. A standby follows its
+// source's log start. A fenced cluster may have the only copy of some records.
+func HoldForPair(c storage.Config, role pair.Role) storage.Config {
+	if !role.Serves() {
+		c.RetentionTime, c.RetentionBytes = -1, -1
+	}
+	if role == pair.Fenced {
+		c.MinCompactionLag, c.MaxCompactionLag = storage.Never, storage.Never
+	}
+	return c
+}

@@ -1,0 +1,194 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Copy is a leader in a pair of clusters. On the standby, it appends the source's batches
+// unchanged. So an epoch and an offset name the same record on all replicas of both clusters, and
+// followers find where they diverge as usual.
+//
+// Its methods take the position that a decision was based on, and return ErrSuperseded if that has
+// changed.
+type Copy struct{ *Replica }
+
+// Standing describes a leader's log.
+type Standing struct {
+	Copy
+	Position                       // during a promotion, without the markers
+	Aborted                  int64 // these markers
+	Settled, Whole, Resigned bool  // as in standby.Report
+}
+
+// Standings describes the logs that this broker leads, and returns the version of the pair's state
+// that all of them obey.
+func (s *Set) Standings() (all []Standing, version int64) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	for _, r := range s.sorted() {
+		if st, ok := (Copy{r}).standing(); ok {
+			all = append(all, st)
+		}
+	}
+	return all, s.pairing.Load().Version
+}
+
+func (c Copy) standing() (Standing, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ro, l, end := c.role.Load(), c.leader, c.Log().EndOffset()
+	s := Standing{Copy: c, Position: c.at(end), Resigned: ro.resigned}
+	if l == nil {
+		s.LeaderEpoch--
+		return s, ro.resigned && ro.offline == nil
+	}
+	if ro.mode == promoting {
+		s.Position, s.Aborted = c.at(ro.fork), end-ro.fork
+	}
+	s.Whole = len(l.ISR()) == len(l.Partition().Replicas)
+	s.Settled = l.HighWatermark() == end && !l.UnderMinISR() && !slices.ContainsFunc(l.Followers(), func(f replication.Progress) bool {
+		return f.EndOffset != end && slices.Contains(l.MaximalISR(), f.ID)
+	})
+	return s, true
+}
+
+func (c Copy) at(end kafka.Offset) Position {
+	ro, log := c.role.Load(), c.Log()
+	p := Position{Leader: ro.leader, LeaderEpoch: ro.epoch, Offset: end, LastEpoch: kafka.NoLeaderEpoch, LogStart: log.LogStartOffset()}
+	if end > p.LogStart {
+		p.LastEpoch, _ = log.EpochAt(end - 1)
+	}
+	return p
+}
+
+// Next returns the position of the next fetch from the source. ok is false unless the replica leads
+// on a standby, and no rewind is pending.
+func (c Copy) Next() (p Position, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p = c.at(c.Log().EndOffset())
+	_, rewinds := c.set.pairing.Load().rewinds[c.key()]
+	return p, c.copiesAt(p) && !rewinds
+}
+
+func (c Copy) copiesAt(p Position) bool {
+	ro := c.role.Load()
+	return ro.leads && ro.mode == copying && ro.epoch == p.LeaderEpoch && c.Log().EndOffset() == p.Offset
+}
+
+// Take appends what the source has returned for a fetch at p, and follows its log start.
+func (c Copy) Take(now time.Time, p Position, f Fetched) error {
+	var v *record.Validated
+	if len(f.Records) > 0 {
+		var err error
+		if v, err = record.Validate(f.Records, &record.Options{Partition: c.partition, Origin: record.Replica, LeaderEpoch: p.LeaderEpoch}); err != nil {
+			return err
+		}
+		defer v.Release()
+	}
+	return c.extend(now, p, func(log *storage.Log) (err error) {
+		if start := min(f.LogStart, log.HighWatermark()); start > p.LogStart {
+			_, err = log.AdvanceStartOffset(start)
+		}
+		if err == nil && v != nil && len(v.Batches) > 0 {
+			c.Count(ReplicationBytesIn, int64(v.InputBytes))
+			_, err = appendCopy(now, log, v)
+		}
+		return err
+	})
+}
+
+// Write appends a batch of the standby's own, in a topic that the source hides.
+func (c Copy) Write(now time.Time, p Position, batch []byte) error {
+	return c.extend(now, p, func(*storage.Log) error { return c.appendOwnLocked(now, p.LeaderEpoch, batch) })
+}
+
+func (c Copy) extend(now time.Time, p Position, write func(*storage.Log) error) error {
+	segments := c.Log().Segments()
+	err := c.step(func(a *after) error {
+		if _, rewinds := c.set.pairing.Load().rewinds[c.key()]; rewinds || !c.copiesAt(p) {
+			return ErrSuperseded
+		}
+		c.countSessionsLocked()
+		err := write(c.Log())
+		if c.grownLocked(a, now); err == nil || errors.Is(err, storage.ErrFull) || errors.As(err, new(*storage.UnexpectedOffsetError)) {
+			return err
+		}
+		return c.logErrorLocked(err)
+	})
+	if c.Log().Segments() > segments {
+		c.set.opts.Rolled(c.Log())
+	}
+	return err
+}
+
+// Shared returns where the log at p stops being the source's, whose epoch ends as given.
+func (c Copy) Shared(p Position, source replication.EpochEnd) kafka.Offset {
+	var own replication.EpochEnd
+	own.Epoch, own.End = c.Log().EndOffsetForEpoch(source.Epoch)
+	return replication.Truncation(source, own, p.Offset)
+}
+
+// Rewind saves the records from an offset on, and truncates them. If they can't be saved, it
+// changes nothing.
+func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
+	if !c.copiesAt(p) {
+		return ErrSuperseded
+	}
+	if from := max(to, c.Log().LocalStartOffset()); from < p.Offset {
+		name, err := c.Log().SaveTail(from)
+		if err != nil {
+			return fmt.Errorf("records that the source lacks can't be saved: %w", err)
+		}
+		c.set.opts.Note("saved records before truncating the copy", c.partition, fmt.Errorf("offsets %d to %d are in %s", from, p.Offset-1, name))
+	}
+	return c.reset(p, func(log *storage.Log) error { return log.TruncateTo(c.belowCleaned(to), now) })
+}
+
+// StartAt empties a log that has no offset in common with the source's.
+func (c Copy) StartAt(now time.Time, p Position, start kafka.Offset) error {
+	return c.reset(p, func(log *storage.Log) error { return log.TruncateFullyAndStartAt(start, kafka.NoOffset, now) })
+}
+
+// reset resigns before it changes the log, because what a leader knows of its followers only holds
+// while its log grows. It leads again in the next epoch.
+func (c Copy) reset(p Position, change func(*storage.Log) error) error {
+	return c.step(func(a *after) error {
+		if !c.copiesAt(p) {
+			return ErrSuperseded
+		}
+		c.role.Store(&role{leader: kafka.NoBroker, epoch: p.LeaderEpoch + 1, resigned: true})
+		c.resignLocked(kerr.NotLeaderOrFollower)
+		a.consumers, a.followers = true, true
+		if err := change(c.Log()); err != nil {
+			return c.logErrorLocked(err)
+		}
+		c.followHighWatermarkLocked(c.Log(), c.highWatermark.Load())
+		return nil
+	})
+}
+
+// belowCleaned returns how far a truncation must go on a standby. Compacted records may have
+// displaced older values of their keys, which only a new copy brings back.
+func (r *Replica) belowCleaned(to kafka.Offset) kafka.Offset {
+	if log := r.Log(); r.set.pairing.Load().mode == copying && to < log.CleanedTo() {
+		return min(to, log.LogStartOffset())
+	}
+	return to
+}
+
+// copied reports whether a record on a standby came from its current source, which still has it.
+func (r *Replica) copied(log *storage.Log, offset kafka.Offset) bool {
+	p := r.set.pairing.Load()
+	epoch, _ := log.EpochAt(offset)
+	return p.mode == copying && epoch >= p.Epoch
+}
