@@ -178,14 +178,14 @@ func (c *consumerChange) findGroup(id string, create bool) error {
 	switch g := c.s.groups[id].(type) {
 	case nil:
 		if !create {
-			return kerr.GroupIDNotFound.With("Consumer group %s not found.", id)
+			return c.s.missingGroup().With("Consumer group %s not found.", id)
 		}
 		c.g = newConsumerGroup(id)
 	case *consumerGroup:
 		c.g = g
 	case *classicGroup:
 		if !create {
-			return notConsumerGroup(id)
+			return c.s.missingGroup().With("Group %s is not a consumer group.", id)
 		}
 		c.from = g
 		if g.empty() {

@@ -113,7 +113,7 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		s.groups[name].loaded(s, now, &out)
 	}
-	if moves := s.settleKept(); moves != nil {
+	if moves := append(s.clampToForks(), s.settleKept()...); moves != nil {
 		out.Records, out.Write = append(out.Records, moves...), coordinator.Split{}
 	}
 	s.scheduleExpiry(now)

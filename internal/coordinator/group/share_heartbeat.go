@@ -104,7 +104,7 @@ func (s *Shard) findShareMember(req *kmsg.ShareGroupHeartbeatRequest) (*shareGro
 	case missing && req.MemberEpoch == epochJoins:
 		g = newShareGroup(req.GroupID)
 	case missing && req.MemberEpoch > 0:
-		return nil, nil, kerr.GroupIDNotFound.With("Share group %s not found.", req.GroupID)
+		return nil, nil, s.missingGroup().With("Share group %s not found.", req.GroupID)
 	case err != nil:
 		return nil, nil, err
 	}

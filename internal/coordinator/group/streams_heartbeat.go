@@ -77,7 +77,7 @@ func (c *streamsChange) findGroup() (err error) {
 	old, joins := c.s.groups[c.req.Group], c.req.MemberEpoch == epochJoins
 	switch {
 	case old == nil && !joins:
-		return kerr.GroupIDNotFound.With("Streams group %s not found.", c.req.Group)
+		return c.s.missingGroup().With("Streams group %s not found.", c.req.Group)
 	case old == nil:
 		c.g = newStreamsGroup(c.req.Group)
 	case joins && old.kind() == kindClassic && old.empty():

@@ -15,7 +15,11 @@ import (
 // so a topic that it lacks was deleted.
 func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result {
 	s.image, s.nextPrune, s.nextCold = image, now.Add(s.opts.PruneInterval), now.Add(s.opts.ColdInterval)
-	return s.dropDeletedTopics()
+	res := s.dropDeletedTopics()
+	if clamped := s.clampToForks(now); clamped != nil {
+		res.Records, res.Write = append(clamped, res.Records...), coordinator.Split{}
+	}
+	return res
 }
 
 // MetadataChanged implements coordinator.Shard.

@@ -28,6 +28,9 @@ func (s *Shard) Add(now time.Time, call coordinator.Call, p Producer, partitions
 
 func (s *Shard) add(now time.Time, call coordinator.Call, p Producer, partitions []kafka.TopicPartition, clientVersion int16) coordinator.Result {
 	t := s.byID[p.TransactionalID]
+	if s.stranded(t, p.ID, p.Epoch) {
+		return coordinator.Refuse(call, mustAbort(clientVersion > 0))
+	}
 	if t == nil {
 		return coordinator.Refuse(call, kerr.InvalidProducerIDMapping)
 	}
@@ -77,6 +80,9 @@ func (s *Shard) Verify(call coordinator.Call, p Producer, partitions []kafka.Top
 	if t := s.byID[p.TransactionalID]; t != nil && t.loadedEnd > s.highWatermark {
 		// The record may have been acknowledged, or it may still get lost.
 		return coordinator.RefuseAtOnce(call, kerr.ConcurrentTransactions)
+	}
+	if s.stranded(s.byID[p.TransactionalID], p.ID, p.Epoch) {
+		return coordinator.RefuseAtOnce(call, kerr.InvalidProducerIDMapping)
 	}
 	v := s.committed(p.TransactionalID)
 	if err := p.check(v); err != nil {

@@ -25,6 +25,11 @@ func (s *Shard) End(now time.Time, call coordinator.Call, req *kmsg.EndTxnReques
 
 func (s *Shard) end(now time.Time, call coordinator.Call, req *kmsg.EndTxnRequest, fresh kafka.ProducerID) coordinator.Result {
 	t := s.byID[req.TransactionalID]
+	if s.stranded(t, req.ProducerID, req.ProducerEpoch) {
+		return s.endStranded(now, call, req, t, fresh)
+	} else if s.renewed(t, req.ProducerID) && t.state() == CompleteAbort && !req.Commit {
+		return coordinator.Answer(call, ended(req, t.value.ProducerID, t.value.ProducerEpoch))
+	}
 	if t == nil {
 		return coordinator.Refuse(call, kerr.InvalidProducerIDMapping)
 	}

@@ -42,7 +42,9 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 		return coordinator.Refuse(call, kerr.ConcurrentTransactions)
 	}
 	v, recovers := t.value, req.ProducerID != kafka.NoProducerID
-	if recovers && v.ProducerEpoch != kafka.NoProducerEpoch && req.ProducerID != v.ProducerID {
+	renews := s.inherited(v.ProducerID) && (!recovers || s.stranded(t, req.ProducerID, req.ProducerEpoch))
+	repeats := s.renewed(t, req.ProducerID) && req.ProducerEpoch == t.lastEpoch
+	if recovers && v.ProducerEpoch != kafka.NoProducerEpoch && req.ProducerID != v.ProducerID && !renews && !repeats {
 		// This may be a retry of the request that changed the id because its response was lost.
 		if req.ProducerID != t.previous || !exhausted(req.ProducerEpoch) {
 			return coordinator.Refuse(call, kerr.ProducerFenced)
@@ -59,13 +61,13 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 	}
 	next, last := *v, kafka.NoProducerEpoch
 	switch {
-	case exhausted(v.ProducerEpoch) && (!recovers || req.ProducerEpoch == v.ProducerEpoch):
+	case renews, exhausted(v.ProducerEpoch) && (!recovers || req.ProducerEpoch == v.ProducerEpoch):
 		if fresh == kafka.NoProducerID {
 			return coordinator.Refuse(call, ErrNeedProducerID)
 		}
 		next.ProducerID, next.ProducerEpoch = fresh, 0
 		if recovers {
-			last = v.ProducerEpoch
+			last = req.ProducerEpoch
 		}
 	case !recovers:
 		next.ProducerEpoch++

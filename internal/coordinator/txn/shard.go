@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -55,6 +56,8 @@ type Shard struct {
 	loaded time.Time
 	// epochExhausted contains the transactions that can't be aborted without a new producer id.
 	epochExhausted []string
+	// promoted is the first producer id after the last promotion of a standby, or 0.
+	promoted kafka.ProducerID
 }
 
 // timerKey identifies a timer. A transactional id has at most one of each kind.
@@ -153,6 +156,7 @@ func (s *Shard) EndTransaction(kafka.ProducerID, kafka.ProducerEpoch, bool) {}
 // decided outcome.
 func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result {
 	s.image, s.loaded = image, now
+	s.promoted = pair.Of(image).Promotion.Producer
 	var prepared []string
 	for _, id := range s.ids() {
 		t := s.byID[id]

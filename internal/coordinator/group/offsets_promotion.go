@@ -1,0 +1,46 @@
+package group
+
+import (
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// clampToForks returns the records that move offsets back to where a promoted standby's logs ended.
+// Otherwise a consumer would skip the new records below its offset.
+func (s *Shard) clampToForks() (out []coordinator.Record) {
+	forks := pair.Index(pair.Receipt.Read(s.image))
+	if forks == nil {
+		return nil
+	}
+	for _, group := range sortedKeys(s.offsets.groups) {
+		m := offsetMoves{s: s, group: group}
+		for _, t := range s.offsets.groups[group] {
+			for n, p := range t.all() {
+				o := p.committed
+				if !p.has() || s.isKept(t.name, p) || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
+					continue
+				}
+				id := o.topic
+				if named := s.image.Topic(t.name); id.IsZero() && named != nil {
+					id = named.ID
+				}
+				if f := forks.Of(id, n); o.offset > f.End || o.leaderEpoch > int32(f.LastEpoch) {
+					o.offset, o.leaderEpoch = min(o.offset, f.End), min(o.leaderEpoch, int32(f.LastEpoch))
+					m.write(&out, t.name, n, &o)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// missingGroup is the error for a member whose group doesn't exist. A promotion may have lost the
+// group, and clients only join again after UNKNOWN_MEMBER_ID.
+func (s *Shard) missingGroup() *kerr.Error {
+	if pair.Of(s.image).Promotion.Epoch > 0 {
+		return kerr.UnknownMemberID
+	}
+	return kerr.GroupIDNotFound
+}

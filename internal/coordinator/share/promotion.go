@@ -1,0 +1,38 @@
+package share
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// clampToForks returns the snapshots that forget the offsets which a standby's promotion has lost.
+// Each inherited state gets one, which also marks it as done.
+func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
+	forks := pair.Index(pair.Receipt.Read(s.image))
+	if forks == nil {
+		return nil
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(s.stored), Key.Compare) {
+		old := s.stored[k]
+		if !forks.Inherited(s.image.Topic(kafka.ShareGroupStateTopic), k.String(), old.snapshotAt) {
+			continue
+		}
+		end, next := forks.Of(k.Topic, k.Partition).End, *old
+		next.snapshotEpoch, next.StartOffset, next.Batches, next.Finished = old.snapshotEpoch+1, min(old.StartOffset, end), nil, min(old.Finished, 0)
+		for _, b := range old.Batches {
+			if b.Last = min(b.Last, end-1); b.First > b.Last {
+				continue
+			}
+			if next.Batches = append(next.Batches, b); b.Status.Finished() && next.Finished >= 0 {
+				next.Finished += int32(b.Last - b.First + 1)
+			}
+		}
+		out = append(out, snapshot(now, k, &next))
+	}
+	return out
+}
