@@ -338,7 +338,7 @@ func (b *Broker) currentLeader(name string, id kafka.TopicID, partition int32) (
 	if name == "" {
 		t = image.TopicByID(id)
 	}
-	if t == nil {
+	if t == nil || !b.Replicas().Serving() {
 		return kafka.NoBroker, kafka.NoLeaderEpoch
 	}
 	p, ok := t.Partition(partition)

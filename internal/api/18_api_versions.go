@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -28,6 +29,8 @@ type APIVersions struct {
 	ClusterID string
 	NodeID    kafka.BrokerID
 	Compare   bool
+	// Pair may be nil. A client that follows a switch still names the other cluster of the pair.
+	Pair Pair
 	// Features returns what this node supports and what the cluster has finalized. It is called for
 	// each request in version 3 and later.
 	Features func() Features
@@ -97,7 +100,7 @@ func (a *APIVersions) check(r *rpc.Request) error {
 	if !softwareName(software) || !softwareName(version) || (cluster == nil) != (node == -1) {
 		return kerr.InvalidRequest
 	}
-	if a.Compare && cluster != nil && (string(cluster) != a.ClusterID || node != int32(a.NodeID)) {
+	if a.Compare && cluster != nil && (string(cluster) != a.ClusterID && !a.isPeer(string(cluster)) || node != int32(a.NodeID)) {
 		return kerr.RebootstrapRequired
 	}
 	if r.Conn.Software != string(software) || r.Conn.SoftwareVersion != string(version) {
@@ -236,4 +239,12 @@ func (f *Features) appendFinalized(b []byte) []byte {
 		b = append(b, 0)
 	}
 	return b
+}
+
+func (a *APIVersions) isPeer(cluster string) bool {
+	if a.Pair == nil {
+		return false
+	}
+	s := a.Pair.State()
+	return s.Peer == cluster && (s.Role != pair.None || s.Kafka)
 }

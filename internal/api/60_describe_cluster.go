@@ -5,6 +5,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -56,6 +57,13 @@ func describeCluster(r *rpc.Request, a Authorize, serves int8, clusterID string,
 
 // DescribeCluster handles API 60 on a broker listener.
 func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
+	var req kmsg.DescribeClusterRequest
+	if !decode(r, &req) {
+		return nil
+	}
+	if query := extension.StandbyQuery.Get(&req.UnknownTags); query != nil && b.Pair != nil {
+		return b.standbyQuery(r, query)
+	}
 	return describeCluster(r, b.Authorize, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		image := b.Image()
 		resp.ControllerID = b.anyBroker(b.alive(image))

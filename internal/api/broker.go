@@ -67,6 +67,8 @@ type Broker struct {
 	Quotas   *Quotas
 	// Rolling, if not nil, reports whether highwater roll is running.
 	Rolling func() bool
+	// Pair may be nil, unless the routes are Signposted.
+	Pair Pair
 }
 
 // Limits contains limits on requests, named as in server.properties.

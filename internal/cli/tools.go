@@ -72,6 +72,7 @@ func tasks() []task {
 			{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
 			{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},
 			{Name: "undelete", Summary: "bring a deleted topic back", Run: maintain.RunUndelete, Own: true},
+			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true},
 			{Name: "reassign-partitions", Summary: "move partitions between brokers and log directories", Run: admin.RunReassignPartitions},
 			{Name: "leader-election", Summary: "elect preferred leaders, or any live replica", Run: admin.RunLeaderElection},
 			{Name: "cluster", Summary: "print a cluster's id, nodes and APIs; unregister nodes", Run: admin.RunCluster},

@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
@@ -47,6 +48,8 @@ type update struct {
 }
 
 func (u *update) reconfigured() bool { return u.oldConfig != nil }
+
+func (u *update) pairChanged() bool { return pair.Text(u.old) != pair.Text(u.image) }
 
 // apply applies an image, on the loader's goroutine. Each start step adds the appliers of the parts
 // that it has created.
@@ -89,8 +92,12 @@ func (n *Node) applyToReplicas(u *update) {
 	if n.phase.is(stopping) && handedOver(u.image, n.id) {
 		n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
 	}
+	if u.pairChanged() {
+		n.broker.uplink.DiscardProducerIDs(pair.Of(u.image).FirstProducer)
+	}
 	n.broker.replicas.Apply(now, u.image, u.changes)
 	n.configureTopics(now, u)
+	n.broker.standby.Apply(u.image, !u.changes.Empty())
 }
 
 // forgotten returns a replica of a broker that is missing in the image of a recovered quorum. No

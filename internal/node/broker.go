@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/logdirs"
+	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
@@ -37,6 +38,7 @@ type brokerSide struct {
 	readback     readback
 	redirect     redirect
 	tiers        tiers
+	standby      *standbyloop.Loop
 
 	found logdirs.Start // until the logs are recovered
 
@@ -88,7 +90,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
 		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
-		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint,
+		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus,
 	})
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
@@ -137,6 +139,7 @@ func (n *Node) createWorkers() {
 		},
 		AwaitsReports:  controller.AwaitsReports,
 		HoldsDeletions: controller.HoldsDeletions,
+		Withheld:       b.standby.Withheld,
 		Unique:         randomBytes,
 		Remote:         b.tiers.remote(),
 		Count:          n.monitor.Enabled(),
@@ -167,6 +170,7 @@ func (n *Node) startReplicas() {
 	b := n.broker
 	b.setThrottles(n.Config())
 	b.replicas.Start(time.Now(), n.Image())
+	b.standby.Apply(n.Image(), true)
 	b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // the shards wait for this
 	n.appliers[stageReplicas] = n.applyToReplicas
 	n.appliers[stageCoordinators] = func(u *update) { b.coordinators.metadataChanged(u.image, u.changes) }
@@ -199,6 +203,7 @@ func (n *Node) stopLogs(context.Context) error {
 	b := n.broker
 	n.offline.revivals.stop()
 	b.tiers.stop()
+	b.standby.Stop()
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()

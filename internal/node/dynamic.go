@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 // This file applies configs from the metadata while the node is running. n.static is the
@@ -98,7 +99,7 @@ func (n *Node) configureWorkers(u *update) {
 // configureTopics passes changed configs to logs and leaders. If the broker's configs have changed,
 // all topics are affected because they inherit from them.
 func (n *Node) configureTopics(now time.Time, u *update) {
-	if u.reconfigured() {
+	if u.reconfigured() || u.pairChanged() && pair.Of(u.old).Role != pair.Of(u.image).Role {
 		for _, name := range n.broker.replicas.Names() {
 			n.broker.replicas.Configure(now, u.image, name)
 		}

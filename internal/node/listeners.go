@@ -18,6 +18,9 @@ import (
 // bind creates the handler tables and binds every listener's port to detect port conflicts right at
 // startup. It does not accept connections yet.
 func (n *Node) bind(ctx context.Context) error {
+	if n.broker != nil {
+		n.broker.standby = newStandby(n)
+	}
 	c, shares := n.static, n.descriptors()
 	n.log.Info("limiting connections to the file descriptors that the logs don't need", "broker", shares.broker, "controller", shares.controller)
 	cfg := server.Config{
@@ -128,8 +131,9 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
 	b.Rolling = n.broker.redirect.rolling
+	b.Pair, v.Pair = n.broker.standby, n.broker.standby
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
-	l.Table = table(api.BrokerListener, n.quotas.Timed(routes))
+	l.Table = table(api.BrokerListener, n.quotas.Timed(b.Signposted(routes)))
 	v.Table = l.Table
 	return l
 }

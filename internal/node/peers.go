@@ -8,7 +8,10 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/node/standbyagent"
+	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
@@ -37,6 +40,7 @@ const (
 	forMigration                   // the controller's requests to brokers in ZooKeeper mode
 	forScrub                       // good copies of damaged records
 	forCatalog                     // records of __remote_log_metadata
+	forStandby                     // reports on a pair of clusters
 	purposes
 )
 
@@ -83,7 +87,7 @@ func newPeers(n *shared, s *security, dial peer.Dial, answered func(raft.Node, t
 			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub, forCatalog:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub, forCatalog, forStandby:
 			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))
@@ -147,4 +151,18 @@ func (n *Node) brokerEndpoint(id kafka.BrokerID) (peer.Endpoint, bool) {
 	}
 	e, ok := b.Endpoint(n.static.InterBrokerListener)
 	return peer.Endpoint{Host: e.Host, Port: e.Port}, ok
+}
+
+// newStandby returns the broker's link to the other cluster of a pair.
+func newStandby(n *Node) *standbyloop.Loop {
+	b := n.broker
+	return standbyloop.New(standbyloop.Options{
+		Agent: standbyagent.Options{
+			ID: n.id, Cluster: n.dirs.identity.clusterID, Static: n.static.StaticMap(), NewID: randomUUID, Log: n.log,
+			Replicas:   func() *replica.Set { return b.replicas },
+			Registered: func() kafka.BrokerEpoch { _, epoch := b.uplink.State(); return epoch },
+		},
+		ClientConfig: n.static.HighwaterStandbyClientConfig(), FS: n.opts.FS, Dial: n.opts.Dial, Controller: n.ask,
+		Brokers: func() *peer.Client { return n.peers.clients[forStandby] }, Endpoint: n.brokerEndpoint,
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -72,7 +73,7 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 		log.Compression, log.CompressionLevel = codec.Zstd, t.ZstdLevel
 	}
 	return replica.TopicConfig{
-		Log: log, MinISR: t.MinInsyncReplicas,
+		Log: replica.HoldForPair(log, pair.Of(image).Role), MinISR: t.MinInsyncReplicas,
 		LeaderThrottled: throttled(c, t.LeaderThrottled), FollowerThrottled: throttled(c, t.FollowerThrottled),
 	}
 }

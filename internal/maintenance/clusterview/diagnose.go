@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -26,6 +27,8 @@ type Diagnosis struct {
 	*View
 	// NoQuorum is why no active controller has described the quorum, or nil.
 	NoQuorum error
+	// Pair is nil unless the cluster is a standby or has one.
+	Pair     *standby.Status
 	interval time.Duration // between the two samples
 	probes   map[kafka.BrokerID]*brokerProbe
 }
@@ -55,6 +58,7 @@ func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 		return x, err
 	}
 	var wg sync.WaitGroup
+	wg.Go(func() { x.Pair = s.pairStatus(x.View) })
 	for id := range x.Reports {
 		p := &brokerProbe{}
 		x.probes[id] = p

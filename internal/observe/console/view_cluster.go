@@ -17,6 +17,7 @@ type clusterPage struct {
 	Problems []problem `json:"problems"`
 	// Note says what is missing from the picture.
 	Note       string         `json:"note"`
+	Pair       string         `json:"pair"` // the role and the lag in a pair of clusters
 	Brokers    []brokerRow    `json:"brokers"`
 	Quorum     *quorumPage    `json:"quorum"`
 	Topics     []topicRow     `json:"topics"`
@@ -114,6 +115,12 @@ func clusterView(query url.Values) (view, error) {
 		}
 		d := diagnose(k, x)
 		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
+		if x.Pair != nil {
+			page.Pair = x.Pair.Summary()
+			if found := x.Pair.Findings(); len(found) > 0 {
+				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: "highwater standby status has the details."})
+			}
+		}
 		if x.Quorum != nil {
 			page.Quorum = describeQuorum(x.View)
 		}

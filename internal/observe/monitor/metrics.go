@@ -53,6 +53,9 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		if b.Remote != nil {
 			writeTiered(w, b.Remote.Stats(), b.RemoteTimeouts)
 		}
+		if b.Standby != nil {
+			writeStandby(w, b.Standby())
+		}
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
 		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)

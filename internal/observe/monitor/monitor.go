@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
@@ -109,6 +110,7 @@ type Broker struct {
 	Transactions *coordloop.Loop[*txn.Shard]
 	Shares       *sharing.Set
 	MinFetchRate func(now time.Time) float64
+	Standby      func() *standby.Status // may be nil
 	// Remote is nil without tiered storage.
 	Remote         *remote.Manager
 	RemoteTimeouts *api.RemoteTimeouts

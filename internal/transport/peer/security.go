@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -91,5 +92,16 @@ func (l *link) securityError(ctx context.Context, step string, err error) error 
 		l.c.log.Warn("could not authenticate with another node; compare the listener's ssl.* and sasl.* settings on both nodes",
 			"listener", l.c.cfg.Security.Listener, "node", l.to.String(), "step", step, "error", err)
 	}
+	if !broke && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return rejection(step + ": " + err.Error())
+	}
 	return fmt.Errorf("%s: %v", step, err)
 }
+
+// ErrRejected matches the error of a handshake or login with a node that did answer.
+var ErrRejected = errors.New("could not authenticate")
+
+type rejection string
+
+func (r rejection) Error() string { return string(r) }
+func (rejection) Unwrap() error   { return ErrRejected }

@@ -1,0 +1,251 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// Pair is a broker's part in a pair of clusters. Its methods don't block, and call done once.
+type Pair interface {
+	State() pair.State
+	Ask(listener, principal string, q standby.Query, done func(*standby.Answer))
+	// Point passes the body of the primary's response to done, or nil.
+	Point(c *standby.ClientRequest, done func([]byte))
+}
+
+// maxQuery limits the bytes of a standby.Query, which may contain a client's Metadata request.
+const maxQuery = 4 << 20
+
+// standbyQuery answers the query in a DescribeCluster request.
+func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
+	var answer *standby.Answer
+	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+		resp := kmsg.NewPtrDescribeClusterResponse()
+		extension.StandbyQuery.SetJSON(&resp.UnknownTags, answer)
+		respond(r, resp)
+	}}
+	done := func(a *standby.Answer) { answer = a; p.Complete() }
+	var head struct{ Kind standby.Kind }
+	var q standby.Query
+	valid, op := len(query) <= maxQuery && json.Unmarshal(query, &head) == nil, kmsg.ACLOperationClusterAction
+	may := b.Authorize.may
+	switch head.Kind {
+	case standby.AskStatus:
+		op, may = kmsg.ACLOperationDescribe, b.Authorize.quietly // the console asks for every user
+	case standby.AskOrder:
+		op = kmsg.ACLOperationAlter
+	}
+	switch {
+	case !may(r, op, kmsg.ACLResourceTypeCluster, clusterName):
+		done(&standby.Answer{Denied: true, Error: fmt.Sprintf("%s needs %v on cluster %s", r.Conn.Principal, op, b.ClusterID)})
+	case !valid || json.Unmarshal(query, &q) != nil || len(q.Order.Source)+len(q.Order.Address) > 100:
+		done(&standby.Answer{Error: "the query is malformed or too large"})
+	case q.Kind == standby.AskSignpost:
+		done(b.answerSignpost(r, q.Client))
+	default:
+		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
+	}
+	return p
+}
+
+// answerSignpost handles a request as if the signpost's client had sent it here.
+func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *standby.Answer {
+	refusal, self := &standby.Answer{Error: "this broker can't answer the client"}, b.Image().Broker(b.ID)
+	if c == nil || self == nil || !b.Replicas().Serving() {
+		return refusal
+	}
+	handle := map[kmsg.Key]rpc.Handler{kmsg.Metadata: b.Metadata, kmsg.FindCoordinator: b.FindCoordinator}[kmsg.Key(c.Key)]
+	remote, err := netip.ParseAddrPort(c.Remote)
+	if _, ok := self.Endpoint(c.Listener); !ok || err != nil || handle == nil || c.Version < 0 || c.Version > schema.LookupAPI(c.Key).Max {
+		return refusal
+	}
+	inner := &rpc.Request{Key: c.Key, Version: c.Version, Body: c.Body, ClientID: c.ClientID, HasClientID: true, Received: r.Received, Now: r.Now, Conn: &rpc.Conn{
+		ID: r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.Token, Protocol: r.Conn.Protocol,
+	}}
+	if handle(inner); inner.Response.Fail != nil {
+		return refusal
+	}
+	return &standby.Answer{Response: inner.Response.Buf}
+}
+
+// Signposted makes routes send clients away while this broker doesn't serve. The coordinators'
+// other requests need nothing, because no shard is loaded then.
+func (b *Broker) Signposted(routes []Route) []Route {
+	for i, route := range routes {
+		var away func(*rpc.Request, rpc.Handler) *rpc.Pending
+		switch kmsg.Key(route.Key) {
+		case kmsg.Metadata, kmsg.FindCoordinator:
+			away = b.point
+		case kmsg.Produce, kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch, kmsg.DeleteRecords:
+			away = notLeader
+		case kmsg.InitProducerID, kmsg.OffsetCommit, kmsg.TxnOffsetCommit, kmsg.AddPartitionsToTxn, kmsg.ListTransactions:
+			away = notCoordinator
+		default:
+			continue
+		}
+		routes[i].Handle = func(r *rpc.Request) *rpc.Pending {
+			if b.Replicas().Serving() {
+				return route.Handle(r)
+			}
+			return away(r, route.Handle)
+		}
+	}
+	return routes
+}
+
+// wantsLocal reports whether a client is an operator's, which reads this cluster whatever its role.
+func wantsLocal(r *rpc.Request) bool {
+	return strings.HasPrefix(r.ClientID, extension.LocalClient) || r.ClientID == "highwater-console"
+}
+
+// point responds as the primary does. Without one it closes the connection. Any response would
+// keep the client here, although it may be able to reach the primary.
+func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
+	if wantsLocal(r) {
+		return local(r)
+	}
+	c := &standby.ClientRequest{
+		Listener: r.Conn.Listener, Principal: r.Conn.Principal, Token: r.Conn.Token, Remote: r.Conn.Remote.String(),
+		ClientID: strings.Clone(r.ClientID), Key: r.Key, Version: r.Version,
+	}
+	if len(r.Body) > maxQuery/2 || !decode(r, kmsg.RequestForKey(r.Key)) {
+		r.Response.None, r.Response.Close = true, true
+		return nil
+	}
+	c.Body = slices.Clone(r.Body)
+	var body []byte
+	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+		switch {
+		case b.Replicas().Serving() || body == nil && b.Pair.State().Role == pair.Frozen:
+			r.Body = c.Body
+			local(r)
+		case body != nil:
+			r.Response.Buf = append(r.Response.Buf, body...)
+		default:
+			r.Response.None, r.Response.Close = true, true
+		}
+	}}
+	b.Pair.Point(c, func(response []byte) { body = response; p.Complete() })
+	return p
+}
+
+func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {
+	if kmsg.Key(r.Key) != kmsg.InitProducerID {
+		return deny(r, kerr.NotCoordinator)
+	}
+	req := new(schema.InitProducerIDRequest)
+	if !decode(r, req) {
+		return nil
+	}
+	// An idempotent producer would ask this broker again and again, without new metadata.
+	r.Response.Close = req.TransactionalID == nil
+	return refuse(r, req, kerr.NotCoordinator)
+}
+
+// notLeader refuses each partition, also those that this cluster doesn't know yet.
+func notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
+	req := kmsg.RequestForKey(r.Key)
+	if !decode(r, req) {
+		return nil
+	}
+	own := false
+	switch q := req.(type) {
+	case *kmsg.ProduceRequest:
+		if q.Acks == 0 {
+			r.Response.None, r.Response.Close = true, true
+			return nil
+		}
+	case *kmsg.FetchRequest:
+		if r.Version >= 15 {
+			q.ReplicaID = q.ReplicaState.ID
+		}
+		comparesCopies := q.MaxBytes == 1 && q.MaxWaitMillis == 0 && q.SessionEpoch == -1 // see package unclean
+		own = q.ReplicaID != -1 || comparesCopies || wantsLocal(r)
+	case *kmsg.ListOffsetsRequest:
+		own = q.ReplicaID != -1 || wantsLocal(r)
+	case *kmsg.OffsetForLeaderEpochRequest:
+		own = r.Version >= 3 && q.ReplicaID >= 0 || wantsLocal(r)
+	}
+	if own {
+		return local(r)
+	}
+	respond(r, refusePartitions(req, kerr.NotLeaderOrFollower.Code))
+	return nil
+}
+
+func refusePartitions(req kmsg.Request, code int16) kmsg.Response {
+	m := req.ResponseKind()
+	switch q := req.(type) {
+	case *kmsg.ProduceRequest:
+		resp := m.(*kmsg.ProduceResponse)
+		for _, t := range q.Topics {
+			rt := kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+			for _, p := range t.Partitions {
+				rp := kmsg.NewProduceResponseTopicPartition()
+				rp.Partition, rp.ErrorCode, rp.BaseOffset = p.Partition, code, -1
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+	case *kmsg.FetchRequest:
+		resp := m.(*kmsg.FetchResponse)
+		if q.SessionEpoch > 0 { // the next request names all partitions
+			resp.ErrorCode, q.Topics = kerr.FetchSessionIDNotFound.Code, nil
+		}
+		for _, t := range q.Topics {
+			rt := kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+			for _, p := range t.Partitions {
+				rp := kmsg.NewFetchResponseTopicPartition()
+				rp.Partition, rp.ErrorCode, rp.HighWatermark, rp.RecordBatches = p.Partition, code, -1, []byte{}
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+	case *kmsg.ListOffsetsRequest:
+		resp := m.(*kmsg.ListOffsetsResponse)
+		for _, t := range q.Topics {
+			rt := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				rp := kmsg.NewListOffsetsResponseTopicPartition()
+				rp.Partition, rp.ErrorCode = p.Partition, code
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+	case *kmsg.OffsetForLeaderEpochRequest:
+		resp := m.(*kmsg.OffsetForLeaderEpochResponse)
+		for _, t := range q.Topics {
+			rt := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
+				rp.Partition, rp.ErrorCode = p.Partition, code
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+	case *kmsg.DeleteRecordsRequest:
+		resp := m.(*kmsg.DeleteRecordsResponse)
+		for _, t := range q.Topics {
+			rt := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				rp := kmsg.NewDeleteRecordsResponseTopicPartition()
+				rp.Partition, rp.ErrorCode, rp.LowWatermark = p.Partition, code, -1
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+	}
+	return m
+}

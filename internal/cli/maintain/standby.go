@@ -1,0 +1,211 @@
+package maintain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+const aboutStandby = `Keeps a second cluster with the same topics, offsets, groups and transactions, and moves clients to it. This is a preview.
+
+  highwater standby follow  --bootstrap-server WEST --source EAST   an empty cluster becomes the standby
+  highwater standby status  --bootstrap-server WEST                 role, lag, and what a promotion would lose
+  highwater standby switch  --bootstrap-server WEST                 planned: west leads, east follows, nothing is lost
+  highwater standby promote --bootstrap-server WEST                 east is gone: go on, with a receipt
+  highwater standby rejoin  --bootstrap-server EAST                 east is back, and becomes the standby
+  highwater standby detach  --bootstrap-server WEST                 two ordinary clusters again
+
+Each acts on the cluster of --bootstrap-server, shows its plan, and asks. It can be repeated after an interruption.
+The user needs Alter on the cluster, or Describe for status. The exit status is 1 for a refusal or a problem, and 2 for an error.
+`
+
+// standbyPatience is how long the tool waits for an order to take effect. The value is a guess.
+const standbyPatience = time.Minute
+
+// RunStandby implements highwater standby.
+func RunStandby(e *tool.Env) int { return runMaintenance(e, standbyCommand) }
+
+type standbyTool struct {
+	*maintenance
+	order standby.Order
+	seed  int // the bootstrap server that has answered last
+}
+
+func standbyCommand(m *maintenance) error {
+	source := m.Value("source", "host:port,…", "For follow and rejoin: brokers of the other cluster, as this one's brokers reach them.")
+	address := m.Value("address", "host:port,…", "For follow: this cluster's brokers, as the source reaches them. The default is the listener with the name of the source's.")
+	polls := m.Flag("poll-offsets", "For follow: copy only the groups' offsets, because Kafka hides its internal topics.")
+	m.addChangeOptions()
+	if err := m.parseArgs(aboutStandby); err != nil {
+		return err
+	}
+	verbs := []string{standby.Follow, "status", standby.Switch, standby.Promote, standby.Rejoin, standby.Detach}
+	if len(m.Rest) != 1 || !slices.Contains(verbs, m.Rest[0]) {
+		return fmt.Errorf("name one of the commands %s; --help explains them", strings.Join(verbs, ", "))
+	}
+	t := &standbyTool{maintenance: m, order: standby.Order{Verb: m.Rest[0], Polls: m.Has(polls), Force: m.Has(m.force)}}
+	o := &t.order
+	err := cmp.Or(t.addresses(source, "--source", &o.Source), t.addresses(address, "--address", &o.Address))
+	switch {
+	case err != nil:
+		return err
+	case o.Verb == standby.Follow && o.Source == nil:
+		return errors.New("name the cluster to copy with --source")
+	case o.Verb != standby.Follow && (o.Polls || o.Address != nil || o.Source != nil && o.Verb != standby.Rejoin):
+		return errors.New("--address and --poll-offsets are only for follow, and --source for follow and rejoin")
+	}
+	if err := m.connect(); err != nil {
+		return err
+	}
+	if err := t.checkOneCluster(); err != nil {
+		return err
+	}
+	if o.Verb == "status" {
+		return t.status()
+	}
+	return t.change()
+}
+
+func (t *standbyTool) addresses(o *tool.Option, name string, to *[]string) error {
+	text, err := t.Get(o)
+	if err == nil && t.Has(o) {
+		*to, err = clientconf.Addresses(name, strings.Fields(strings.ReplaceAll(text, ",", " ")))
+	}
+	return err
+}
+
+// checkOneCluster refuses the list that clients use, because it has both clusters.
+func (t *standbyTool) checkOneCluster() error {
+	seeds := t.Admin.BootstrapNodes()
+	ids := make([]string, len(seeds))
+	var all sync.WaitGroup
+	for i, seed := range seeds {
+		all.Go(func() {
+			if r, err := t.AskOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+				ids[i] = r.(*kmsg.DescribeClusterResponse).ClusterID
+			}
+		})
+	}
+	all.Wait()
+	t.seed = max(0, slices.IndexFunc(ids, func(id string) bool { return id != "" }))
+	if slices.ContainsFunc(ids, func(id string) bool { return id != "" && id != ids[t.seed] }) {
+		return errors.New("--bootstrap-server names two clusters; name only the one that the command is for")
+	}
+	return nil
+}
+
+// ask asks one broker, and repeats a query that has met a change of the state.
+func (t *standbyTool) ask(q standby.Query) (a *standby.Answer, _ error) {
+	failed := t.poll(func(waited time.Duration) (_ bool, err error) {
+		a, err = standby.AnswerOf(t.AskOnce(t.Admin.BootstrapNodes()[t.seed], q.Request()))
+		switch {
+		case errors.Is(err, standby.ErrUnsupported):
+			return false, fmt.Errorf("the broker of --bootstrap-server: %w", err)
+		case err != nil && strings.HasSuffix(err.Error(), standby.ErrChanged.Error()) && waited < standbyPatience:
+			return false, nil
+		}
+		return true, err
+	})
+	return a, failed
+}
+
+func (t *standbyTool) section(title string, lines []string) {
+	if len(lines) > 0 {
+		t.Env.Println(title)
+		t.printList(lines)
+	}
+}
+
+// send sends the order, and ends the command if it is refused.
+func (t *standbyTool) send() (*standby.Answer, error) {
+	a, err := t.ask(standby.Query{Kind: standby.AskOrder, Order: t.order})
+	if err != nil {
+		return nil, err
+	}
+	p := a.Plan
+	if p.Obstacles != nil {
+		t.section("It is not possible to "+t.order.Verb+":", p.Obstacles)
+		return nil, tool.Exit(1)
+	}
+	refused := p.Risks != nil && !t.order.Force
+	if !t.order.Confirmed || refused {
+		t.section("Plan for cluster "+a.Cluster+":", p.Steps)
+		t.section("Notes:", p.Notes)
+		t.section("It is not safe to "+t.order.Verb+":", p.Risks)
+	}
+	if refused {
+		t.Env.Println("Refused. Remove the cause, or accept the consequences with --force.")
+		return nil, tool.Exit(1)
+	}
+	return a, nil
+}
+
+func (t *standbyTool) change() error {
+	a, err := t.send()
+	if err != nil {
+		return err
+	}
+	if a.Plan.Steps == nil {
+		if t.Env.Println("That has been ordered already."); t.Has(t.dryRun) {
+			return t.confirm()
+		}
+	} else if err := t.confirm(); err != nil {
+		return err
+	} else {
+		t.resume = "highwater standby status shows the role. The command can be repeated."
+		t.order.Confirmed, t.order.Role, t.order.Term = true, a.State.Role, a.State.Term
+		if a, err = t.send(); err != nil {
+			return err
+		}
+	}
+	ordered, done := a.State.Version, false
+	err = t.poll(func(waited time.Duration) (_ bool, err error) {
+		if a, err = t.ask(standby.Query{Kind: standby.AskStatus}); err != nil {
+			return false, err
+		}
+		current := a.State.Version >= ordered
+		done = current && t.done(a)
+		givenUp := current && t.order.Verb == standby.Switch && a.State.Role == pair.Standby && a.State.Switch == 0
+		return done || givenUp || waited > standbyPatience, nil
+	})
+	if err != nil {
+		return err
+	}
+	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: true}); err != nil {
+		return err
+	}
+	t.Env.Println(a.Status.Summary())
+	if !done {
+		t.section("Problems:", a.Status.Problems)
+		t.Env.Printf("The %s has not succeeded in time.\n", t.order.Verb)
+		return tool.Exit(1)
+	}
+	switch t.order.Verb {
+	case standby.Promote:
+		t.printReceipt(a)
+	case standby.Rejoin:
+		t.printTails(a.Tails)
+	}
+	return nil
+}
+
+func (t *standbyTool) done(a *standby.Answer) bool {
+	switch t.order.Verb {
+	case standby.Follow, standby.Rejoin:
+		return a.State.Role == pair.Standby && a.State.Synced > 0 && a.Status.Rewinding == 0
+	case standby.Detach:
+		return a.State.Role == pair.None
+	}
+	return a.Serving && a.State.Role.Serves()
+}

@@ -1,0 +1,76 @@
+package maintain
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+func (t *standbyTool) status() error {
+	a, err := t.ask(standby.Query{Kind: standby.AskStatus, Details: true})
+	if err != nil {
+		return err
+	}
+	s := a.Status
+	if t.Env.Println(s.Summary()); s.Role == pair.Standby {
+		t.Env.Println(s.Loss())
+	}
+	t.section("Notes:", s.Notes)
+	t.printReceipt(a)
+	t.printTails(a.Tails)
+	if t.section("Problems:", s.Findings()); len(s.Findings()) > 0 {
+		return tool.Exit(1)
+	}
+	return nil
+}
+
+func (t *standbyTool) printReceipt(a *standby.Answer) {
+	if a.Status.Receipt == nil {
+		return
+	}
+	offset := func(o kafka.Offset) string {
+		if o < 0 || o == pair.UnknownEnd {
+			return "unknown"
+		}
+		return fmt.Sprint(o)
+	}
+	var rows [][]string
+	var lost, aborted int64
+	oldest := a.State.Promotion.Time
+	for _, l := range a.Status.Receipt {
+		n := standby.Lost(l.Fork)
+		lost, aborted, oldest = lost+n, aborted+l.Aborted, min(oldest, l.Complete)
+		if t.Has(t.verbose) || n > 0 || l.Aborted > 0 || l.SourceEnd < 0 {
+			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), fmt.Sprint(n), fmt.Sprint(l.Aborted), moment(l.Complete)})
+		}
+	}
+	t.Env.Printf("Receipt of the promotion at %s, for %s (--verbose lists all):\n", moment(a.State.Promotion.Time), tool.Many(len(a.Status.Receipt), "partition"))
+	if rows != nil {
+		tool.PrintTable(t.Env, []string{"PARTITION", "FORK", "SOURCE-END", "LOST", "ABORTED", "LAST-COMPLETE"}, rows)
+	}
+	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns.\n", tool.Many(int(lost), "record"))
+	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
+	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
+	t.Env.Printf("To process that time again, stop a group and run kafka-consumer-groups.sh --reset-offsets --all-topics --to-datetime %s.\n",
+		time.UnixMilli(oldest).UTC().Format("2006-01-02T15:04:05.000Z"))
+}
+
+// printTails lists one file for each range, because several replicas may have saved it.
+func (t *standbyTool) printTails(tails []standby.Tail) {
+	key := func(x standby.Tail) string { return x.Partition + x.Path[strings.LastIndexByte(x.Path, '/')+1:] }
+	slices.SortStableFunc(tails, func(a, b standby.Tail) int { return cmp.Compare(key(a), key(b)) })
+	var lines []string
+	var n int64
+	for _, x := range slices.CompactFunc(tails, func(a, b standby.Tail) bool { return key(a) == key(b) }) {
+		n += x.Last - x.First + 1
+		lines = append(lines, fmt.Sprintf("%s, offsets %d to %d: broker %d, %s", x.Partition, x.First, x.Last, x.Broker, x.Path))
+	}
+	t.section(fmt.Sprintf("Saved before a truncation: %s. Read these files with highwater dump-log, and remove them yourself:", tool.Many(int(n), "offset")), lines)
+}

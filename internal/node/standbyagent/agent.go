@@ -1,0 +1,244 @@
+package standbyagent
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replica"
+)
+
+// Network sends a request and waits for its response.
+type Network interface {
+	Peer(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error)
+	Broker(id kafka.BrokerID, req kmsg.Request, timeout time.Duration) (kmsg.Response, error)
+	Controller(req kmsg.Request, timeout time.Duration) (kmsg.Response, error)
+	// Each calls f with 0 to n-1, possibly at the same time, and waits.
+	Each(n int, f func(int))
+}
+
+// The timeouts for small and for large responses are guesses.
+const (
+	quick = 2 * time.Second
+	slow  = 8 * time.Second
+)
+
+// Options configures an Agent.
+type Options struct {
+	ID         kafka.BrokerID
+	Cluster    string
+	Static     map[string]string // the broker's file
+	Replicas   func() *replica.Set
+	Registered func() kafka.BrokerEpoch
+	Network    Network
+	Now        func() time.Time
+	NewID      func() kafka.UUID
+	Log        *slog.Logger
+}
+
+// Agent is safe for concurrent use, but each job may only run once at a time.
+type Agent struct {
+	o      Options
+	polled map[kafka.TopicIDPartition]*polled // belongs to PollOffsets
+
+	mu       sync.Mutex
+	known    known
+	progress map[kafka.TopicIDPartition]progress
+}
+
+// known is what an Agent knows. Everything that it refers to is immutable.
+type known struct {
+	image   *metadata.Image
+	state   pair.State
+	since   time.Time                         // of the role, and of the attempt at a switch
+	catalog func() (*standby.Catalog, string) // of image, with its digest
+	failure error                             // of the last command
+	contact
+}
+
+// contact is what a broker has heard about one pair since its start.
+type contact struct {
+	seen, vouched int64 // terms; see standby.Withheld
+	peer          *standby.Answer
+	unreached     error
+	address       string    // that peer came from
+	chosen        time.Time // when that was chosen, or last had newer metadata
+}
+
+var errNotAsked = errors.New("it has not been asked yet")
+
+// New returns an Agent. Call Apply before its jobs.
+func New(o Options) *Agent {
+	return &Agent{o: o, polled: map[kafka.TopicIDPartition]*polled{}, known: known{image: metadata.Empty()}}
+}
+
+// Apply must follow each image that the replicas have applied. changed may be false if only its
+// offset is new.
+func (a *Agent) Apply(image *metadata.Image, changed bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	k := &a.known
+	if k.image = image; !changed {
+		return
+	}
+	s := pair.Of(image)
+	if s.Pair != k.state.Pair {
+		k.contact = contact{unreached: errNotAsked}
+	}
+	if s.Role != k.state.Role || s.Switch != k.state.Switch {
+		k.since = a.o.Now()
+	}
+	if a.progress == nil || s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term) {
+		a.progress = map[kafka.TopicIDPartition]progress{}
+	}
+	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
+	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
+		c := standby.CatalogOf(image, a.o.Static)
+		b, _ := json.Marshal(c) // never fails, because quotas are finite
+		return c, fmt.Sprintf("%x", sha256.Sum256(b))
+	})
+}
+
+func (a *Agent) snapshot() known {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.known
+}
+
+// learn changes what is known, unless it is about another pair by now.
+func (a *Agent) learn(about kafka.UUID, change func(*known)) {
+	a.mu.Lock()
+	k := &a.known
+	seen, vouched := k.seen, k.vouched
+	if k.state.Pair == about {
+		change(k)
+	}
+	review := k.seen != seen || k.vouched != vouched
+	a.mu.Unlock()
+	if review {
+		a.o.Replicas().ReviewRole(a.o.Now())
+	}
+}
+
+func (a *Agent) hear(about kafka.UUID, term int64) {
+	a.learn(about, func(k *known) { k.seen = max(k.seen, term) })
+}
+
+// State returns the cluster's side of the pair.
+func (a *Agent) State() pair.State { return a.snapshot().state }
+
+// Withheld implements replica.Options.Withheld.
+func (a *Agent) Withheld(s *pair.State) bool {
+	k := a.snapshot()
+	if k.state.Pair != s.Pair {
+		k.contact = contact{}
+	}
+	return standby.Withheld(s, a.o.Registered(), k.vouched, k.seen)
+}
+
+// Urgent reports whether clients are waiting for the next step, or soon will be.
+func (a *Agent) Urgent() bool {
+	k := a.snapshot()
+	s := &k.state
+	return s.Role == pair.Frozen || s.Role == pair.Promoting || s.Role == pair.Standby && s.Switch != 0 || !s.Kafka && a.o.Now().Sub(k.since) < quick
+}
+
+// Primary returns the address of a broker that can answer for a signpost, or "". In that case,
+// soon reports whether this cluster or its peer may be about to serve.
+func (a *Agent) Primary() (address string, soon bool) {
+	if k := a.snapshot(); k.peer != nil && k.peer.Serving && k.peer.State.Role == pair.Primary && k.peer.State.Pair == k.state.Pair && k.peer.State.Term >= k.state.Term {
+		return k.address, false
+	}
+	return "", a.Urgent()
+}
+
+func (a *Agent) view(k *known) *standby.View {
+	now := a.o.Now()
+	return &standby.View{
+		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
+		Seen: k.seen, Peer: k.peer, Unreached: k.unreached,
+	}
+}
+
+func (k *known) query(kind standby.Kind) standby.Query {
+	return standby.Query{Kind: kind, Pair: k.state.Pair, Term: k.state.Term}
+}
+
+// Drive carries out this broker's rewinds. On the first active broker, and on any that has heard of
+// a later term, it then takes the cluster's next step.
+func (a *Agent) Drive() {
+	a.rewind()
+	k := a.snapshot()
+	var err error
+	if first(k.image) == a.o.ID || k.seen > k.state.Term {
+		if c := a.next(&k); c != nil {
+			_, err = a.command(c)
+		}
+	}
+	if errors.Is(err, standby.ErrChanged) {
+		return
+	}
+	if err != nil && k.failure == nil {
+		a.o.Log.Warn("could not change the state of the pair; retrying", "error", err)
+	}
+	a.learn(k.state.Pair, func(k *known) { k.failure = err })
+}
+
+func first(image *metadata.Image) kafka.BrokerID {
+	for b := range image.Brokers() {
+		if b.Active() {
+			return b.ID
+		}
+	}
+	return kafka.NoBroker
+}
+
+func (a *Agent) next(k *known) *standby.Command {
+	v := a.view(k)
+	if c := standby.Next(v); c != nil && c.Catalog == nil || k.state.Role != pair.Standby && k.state.Role != pair.Promoting {
+		return c
+	}
+	if v.AwaitsEnds() {
+		v.Peer, v.Unreached = a.askPeer(k, k.address, standby.AskCluster)
+	}
+	v.Reports = a.gather(k, false).Reports
+	return standby.Next(v)
+}
+
+// command returns the state after a command.
+func (a *Agent) command(c *standby.Command) (pair.State, error) {
+	req := kmsg.NewPtrAlterPartitionRequest()
+	req.BrokerID, req.BrokerEpoch = int32(a.o.ID), int64(a.o.Registered())
+	extension.StandbyCommand.SetJSON(&req.UnknownTags, c)
+	var out standby.Outcome
+	m, err := a.o.Network.Controller(req, slow)
+	if err == nil {
+		resp := m.(*kmsg.AlterPartitionResponse)
+		if !extension.StandbyCommand.GetJSON(&resp.UnknownTags, &out) {
+			err = cmp.Or(kerr.ForCode(resp.ErrorCode), standby.ErrUnsupported)
+		}
+	}
+	switch {
+	case err != nil:
+		return out.State, fmt.Errorf("ask the active controller: %w", err)
+	case out.Error == standby.ErrChanged.Error():
+		return out.State, standby.ErrChanged
+	case out.Error != "":
+		return out.State, errors.New(out.Error)
+	}
+	return out.State, nil
+}

@@ -1,0 +1,164 @@
+package standbyagent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// Answer answers a query that came in by a listener. The caller has checked its permission.
+func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Answer {
+	if q.Kind != standby.AskStatus && q.Kind != standby.AskOrder {
+		a.hear(q.Pair, q.Term)
+	}
+	k := a.snapshot()
+	out, state := new(standby.Answer), k.state
+	var err error
+	switch q.Kind {
+	case standby.AskState, standby.AskCatalog:
+	case standby.AskCurrent:
+		state, err = a.command(&standby.Command{})
+	case standby.AskReceipt:
+		out.Receipt = pair.Receipt.Read(k.image)
+	case standby.AskBroker:
+		return a.report(&k, q.Details)
+	case standby.AskCluster:
+		out = a.gather(&k, false)
+	case standby.AskStatus:
+		out = a.status(&k, q.Details)
+	case standby.AskOrder:
+		out.Plan, state, err = a.order(&k, principal, q.Order)
+	case standby.AskPair:
+		err = a.acceptStandby(q.Order.Address)
+	default:
+		err = fmt.Errorf("this release doesn't know the query %q", q.Kind)
+	}
+	if err != nil {
+		return &standby.Answer{Error: err.Error()}
+	}
+	if q.Kind == standby.AskCatalog || q.Kind == standby.AskReceipt || q.Kind == standby.AskCluster {
+		if out.Catalog, out.Digest = k.catalog(); out.Digest == q.Digest {
+			out.Catalog = nil
+		}
+	}
+	if k.unreached != nil {
+		out.Unreached = k.unreached.Error()
+	}
+	out.Cluster, out.State, out.Serving, out.Seen = a.o.Cluster, state, a.o.Replicas().Serving(), k.seen
+	out.Listener, out.Brokers = listener, brokersOn(k.image, listener)
+	out.Oldest, out.Newest = k.image.Provenance().Offset, k.image.Provenance().Offset
+	return out
+}
+
+func brokersOn(image *metadata.Image, listener string) (all []standby.Broker) {
+	for b := range image.Brokers() {
+		if e, ok := b.Endpoint(listener); ok {
+			all = append(all, standby.Broker{ID: b.ID, Address: address(e.Host, int32(e.Port))})
+		}
+	}
+	return all
+}
+
+func address(host string, port int32) string {
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	return fmt.Sprintf("%s:%d", host, port)
+}
+
+func (a *Agent) status(k *known, details bool) *standby.Answer {
+	v, all := a.view(k), new(standby.Answer)
+	if k.state.Role != pair.None {
+		all = a.gather(k, details)
+	}
+	v.Reports = all.Reports
+	s := standby.Describe(v)
+	if v.Peer != nil {
+		s.Problems = append(s.Problems, all.Problems...)
+	}
+	if details {
+		for _, f := range pair.Receipt.Read(k.image) {
+			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
+		}
+	}
+	return &standby.Answer{Status: s, Tails: all.Tails}
+}
+
+// OwnStatus describes the pair with only the partitions that this broker leads. It doesn't block.
+func (a *Agent) OwnStatus() *standby.Status {
+	k := a.snapshot()
+	v := a.view(&k)
+	if k.state.Role == pair.Standby {
+		for t := range k.image.Topics() {
+			for n, p := range t.Partitions() {
+				if r, err := a.o.Replicas().LookupID(t.ID, n); err == nil && p.Leader == a.o.ID && !standby.Local(t.Name) {
+					v.Reports = append(v.Reports, a.reportOf(&k, idOf(r), r.Log().EndOffset()))
+				}
+			}
+		}
+	}
+	return standby.Describe(v)
+}
+
+func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Plan, pair.State, error) {
+	s, err := a.command(&standby.Command{})
+	if err != nil || s.Version != k.state.Version {
+		return nil, s, cmp.Or(err, standby.ErrChanged)
+	}
+	v, source := a.view(k), a.probe(k, o)
+	v.Peer, v.Unreached, v.Reports = source.peer, source.unreached, a.gather(k, false).Reports
+	v.Now = a.o.Now()
+	plan, c := standby.Decide(v, o, a.o.NewID())
+	if c == nil || !o.Confirmed {
+		return plan, s, nil
+	}
+	c.Why = fmt.Sprintf("%s by %s", o.Verb, principal)
+	if s, err = a.command(c); err != nil || o.Verb != standby.Follow || s.Kafka {
+		return plan, s, err
+	}
+	if o.Address == nil {
+		o.Address = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
+	}
+	if _, err := standby.AnswerOf(a.o.Network.Peer(source.address, standby.Query{Kind: standby.AskPair, Order: o}.Request(), slow)); err != nil {
+		return nil, s, fmt.Errorf("the source has not become the primary: %w", err)
+	}
+	return plan, s, nil
+}
+
+// probe asks the peer again, or the source that an order names.
+func (a *Agent) probe(k *known, o standby.Order) contact {
+	fresh := known{image: k.image, state: k.state}
+	if o.Source != nil {
+		fresh.state.Addresses, fresh.state.Brokers = o.Source, nil
+	}
+	switch {
+	case k.state.Role != pair.None:
+		return a.reach(&fresh, standby.AskReceipt)
+	case o.Verb != standby.Follow:
+		return contact{unreached: errNotAsked}
+	}
+	fresh.state = pair.State{Link: pair.Link{Addresses: o.Source, Polls: o.Polls}}
+	c := a.reach(&fresh, standby.AskCatalog)
+	if fresh.state.Kafka = errors.Is(c.unreached, standby.ErrUnsupported); fresh.state.Kafka {
+		c = a.reach(&fresh, standby.AskCatalog)
+	}
+	return c
+}
+
+// acceptStandby asks the standby first, because a primary that can't would wait at its next start.
+func (a *Agent) acceptStandby(addresses []string) error {
+	c := a.reach(&known{state: pair.State{Link: pair.Link{Addresses: addresses}}}, standby.AskCurrent)
+	if c.peer == nil {
+		return fmt.Errorf("it can't reach the standby; check --address, and its brokers' highwater.standby.client.config: %w", c.unreached)
+	}
+	command, err := standby.Pair(a.snapshot().image, a.o.Cluster, c.peer, addresses)
+	if err == nil {
+		_, err = a.command(command)
+	}
+	return err
+}

@@ -1,0 +1,297 @@
+package standbyagent
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// FetchVersion is the first version of Fetch that names topics by ID.
+const FetchVersion = 13
+
+// One fetch is in flight for each pair of brokers, so these sizes and the round trip limit the
+// rate. The values are guesses.
+const (
+	partitionBytes = 8 << 20
+	responseBytes  = 32 << 20
+	fetchWait      = 100 * time.Millisecond // an idle standby reports twice this as its lag
+	retryAfter     = time.Second
+)
+
+var (
+	errMoving    = errors.New("the source's leader is changing")
+	errUnreached = errors.New("the source's leader doesn't answer")
+	errOutdated  = errors.New("the copy was behind for longer than delete.retention.ms, and starts again once all its replicas are in sync")
+)
+
+// Fetch sends a request to an address. The response is valid until the next call.
+type Fetch func(address string, req *wire.FetchRequest) (*wire.FetchResponse, error)
+
+// Copier copies the partitions that this broker leads on the standby, and one broker on the source.
+// It reads like a consumer, so it gets only committed records, and the source never waits for it.
+type Copier struct {
+	a      *Agent
+	source kafka.BrokerID
+	fetch  Fetch
+
+	image          *metadata.Image // with catalog, what parts was made from
+	catalog        *standby.Catalog
+	parts          []*part // also those that the session must forget
+	byID           map[kafka.TopicIDPartition]*part
+	session, epoch int32
+	rounds         int
+}
+
+type part struct {
+	replica.Copy
+	sourceEpoch       kafka.LeaderEpoch // -1 if it isn't this Copier's any more
+	at                replica.Position  // of the last request
+	inSession, resend bool
+	last              replica.Fetched // the source's offsets; a session repeats them only if they change
+	retry             time.Time
+}
+
+// Sources returns the brokers that need a Copier.
+func (a *Agent) Sources() []standby.Broker {
+	if k := a.snapshot(); standby.Feeds(k.peer, k.state) {
+		return k.peer.Brokers
+	}
+	return nil
+}
+
+// NewCopier returns the Copier for a broker of the source.
+func (a *Agent) NewCopier(source kafka.BrokerID, fetch Fetch) *Copier {
+	return &Copier{a: a, source: source, fetch: fetch, byID: map[kafka.TopicIDPartition]*part{}}
+}
+
+// Step fetches once. It returns false if there was nothing to ask for, or no response.
+func (c *Copier) Step() bool {
+	k := c.a.snapshot()
+	if !standby.Feeds(k.peer, k.state) {
+		return false
+	}
+	c.assign(&k)
+	sent := c.a.o.Now()
+	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
+	req := c.request(sent)
+	if i < 0 || req == nil {
+		c.epoch = 0
+		return false
+	}
+	if k.address = k.peer.Brokers[i].Address; !k.state.Kafka {
+		req.ReplicaID = extension.RepairReplicaID
+	}
+	resp, err := c.fetch(k.address, req)
+	if err != nil || resp.ErrorCode != 0 {
+		for _, p := range c.parts {
+			if err != nil && p.inSession {
+				c.a.trouble(p.Replica, fmt.Errorf("%w at %s", errUnreached, k.address))
+			}
+		}
+		c.epoch = 0
+		return false
+	}
+	if c.session, c.epoch = resp.SessionID, max(c.epoch+1, 1); c.session == 0 {
+		c.epoch = 0
+	}
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if p := c.byID[kafka.TopicIDPartition{TopicID: t.ID, Partition: t.Partitions[i].Partition}]; p != nil && p.inSession {
+				c.settle(p, c.take(&k, req.ReplicaID, p, &t.Partitions[i]))
+			}
+		}
+	}
+	for _, p := range c.parts {
+		if p.inSession && p.last.HighWatermark >= 0 && resp.ThrottleTimeMs == 0 {
+			c.advance(p, sent.UnixMilli())
+		}
+	}
+	return true
+}
+
+func (c *Copier) assign(k *known) {
+	if c.image == k.image && c.catalog == k.peer.Catalog {
+		return
+	}
+	c.image, c.catalog = k.image, k.peer.Catalog
+	before := map[*part]kafka.LeaderEpoch{}
+	for _, p := range c.parts {
+		before[p], p.sourceEpoch = p.sourceEpoch, kafka.NoLeaderEpoch
+	}
+	for _, t := range c.catalog.Topics {
+		for n, leader := range t.Leaders {
+			if leader.ID != c.source || t.Tiered {
+				continue
+			}
+			r, err := c.a.o.Replicas().LookupID(t.ID, int32(n))
+			if err != nil {
+				continue
+			}
+			p := c.byID[idOf(r)]
+			if p == nil {
+				p = new(part)
+				c.byID[idOf(r)], c.parts = p, append(c.parts, p)
+			}
+			if p.Replica, p.sourceEpoch = r, leader.Epoch; before[p] != leader.Epoch {
+				p.resend, p.retry = true, time.Time{}
+			}
+		}
+	}
+	c.parts = slices.DeleteFunc(c.parts, func(p *part) bool {
+		gone := p.sourceEpoch == kafka.NoLeaderEpoch && !p.inSession
+		if gone {
+			delete(c.byID, idOf(p.Replica))
+		}
+		return gone
+	})
+}
+
+// request returns the next request of the session, or nil if that would be empty.
+func (c *Copier) request(now time.Time) *wire.FetchRequest {
+	req := &wire.FetchRequest{
+		ReplicaID: -1, ReplicaEpoch: -1, MaxWaitMs: int32(fetchWait.Milliseconds()), MinBytes: 1, MaxBytes: responseBytes,
+		SessionID: c.session, SessionEpoch: c.epoch,
+	}
+	c.rounds++ // without a session, the first partitions could fill every response
+	empty := true
+	for i := range c.parts {
+		p := c.parts[(i+c.rounds)%len(c.parts)]
+		at, ok := p.Next()
+		id, was := idOf(p.Replica), p.inSession && c.epoch > 0
+		if p.inSession = ok && p.sourceEpoch >= 0 && at.LeaderEpoch > p.sourceEpoch && !now.Before(p.retry); !p.inSession {
+			if was {
+				req.Forgotten = append(req.Forgotten, wire.ForgottenTopic{ID: id.TopicID, Partitions: []int32{id.Partition}})
+			}
+			continue
+		}
+		if empty = false; !was {
+			p.last.HighWatermark = kafka.NoOffset
+		} else if at == p.at && !p.resend {
+			continue
+		}
+		p.at, p.resend = at, false
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].ID != id.TopicID {
+			req.Topics = append(req.Topics, wire.FetchTopic{ID: id.TopicID})
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, wire.FetchPartition{
+			Partition: id.Partition, CurrentLeaderEpoch: p.sourceEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
+			LogStartOffset: -1, MaxBytes: partitionBytes, HighWatermark: math.MaxInt64,
+		})
+	}
+	if empty {
+		return nil
+	}
+	return req
+}
+
+func (c *Copier) settle(p *part, err error) {
+	c.a.trouble(p.Replica, err)
+	switch p.resend = true; {
+	case errors.Is(err, errMoving):
+		p.retry = c.a.o.Now().Add(fetchWait)
+	case err != nil && !errors.Is(err, replica.ErrSuperseded):
+		p.retry = c.a.o.Now().Add(retryAfter)
+	}
+}
+
+// take applies the response for one partition.
+func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartitionResponse) error {
+	now := c.a.o.Now()
+	p.last.HighWatermark = kafka.NoOffset
+	switch q.ErrorCode {
+	case 0:
+	case kerr.OffsetOutOfRange.Code:
+		return c.restart(k, as, p)
+	case kerr.NotLeaderOrFollower.Code, kerr.FencedLeaderEpoch.Code, kerr.UnknownLeaderEpoch.Code, kerr.OffsetNotAvailable.Code,
+		kerr.UnknownTopicID.Code, kerr.UnknownTopicOrPartition.Code:
+		return errMoving
+	default:
+		return fmt.Errorf("the source answers %w", kerr.ForCode(q.ErrorCode))
+	}
+	if q.DivergingEpoch >= 0 && q.DivergingEndOffset >= 0 {
+		return p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
+	}
+	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
+	outdated, config := false, p.Log().Config()
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		x.first = x.first || p.at.Offset == p.at.LogStart
+		behind := now.UnixMilli() - max(x.complete, k.state.Complete)
+		outdated = config.Compact && !x.first && behind > config.DeleteRetention.Milliseconds() && compacted(q.Records, p.at.Offset)
+		x.outdated = outdated
+	})
+	if outdated {
+		return errOutdated
+	}
+	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: q.LogStartOffset})
+}
+
+// compacted reports whether fetched batches lack any offset from next on.
+func compacted(records []byte, next kafka.Offset) bool {
+	for {
+		b, rest, _ := record.Next(records) // Take reports damage
+		if len(b) < record.HeaderSize || b.Magic() < 2 {
+			return false
+		}
+		if b.NextOffset()-next > int64(b.Count()) {
+			return true
+		}
+		records, next = rest, b.NextOffset()
+	}
+}
+
+// advance records how far a partition is, and follows the log start once that is committed here.
+func (c *Copier) advance(p *part, sent int64) {
+	log := p.Log()
+	if min(p.last.LogStart, log.HighWatermark()) > log.LogStartOffset() {
+		_ = p.Take(c.a.o.Now(), p.at, p.last) // the next round tries again
+	}
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		x.heard, x.sourceEnd = true, p.last.HighWatermark
+		if end := log.EndOffset(); end >= x.sourceEnd {
+			x.complete, x.first = sent, false
+		} else if end >= x.target {
+			x.complete, x.target, x.targetAt = max(x.complete, x.targetAt), x.sourceEnd, sent
+		}
+	})
+}
+
+// restart handles OFFSET_OUT_OF_RANGE.
+func (c *Copier) restart(k *known, as kafka.BrokerID, p *part) error {
+	tp := p.Partition()
+	m, err := c.a.o.Network.Peer(k.address, &kmsg.ListOffsetsRequest{ReplicaID: int32(as), Topics: []kmsg.ListOffsetsRequestTopic{{
+		Topic:      tp.Topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: tp.Partition, CurrentLeaderEpoch: int32(p.sourceEpoch), Timestamp: replica.EarliestTimestamp}},
+	}}}, quick)
+	if err != nil {
+		return errUnreached
+	}
+	topics := m.(*kmsg.ListOffsetsResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return errMoving
+	}
+	q, empty := topics[0].Partitions[0], p.at.Offset == p.at.LogStart
+	switch {
+	case q.ErrorCode != 0:
+		return fmt.Errorf("ask for the source's log start: %w", kerr.ForCode(q.ErrorCode))
+	case q.Offset < 0 || q.Offset == p.at.Offset || q.Offset < p.at.Offset && !empty:
+		return errMoving
+	case q.Offset > p.at.Offset && p.at.Offset > 0:
+		c.a.o.Log.Warn("the source has deleted records before they were copied", "partition", tp.String(), "first", p.at.Offset, "last", q.Offset-1)
+	}
+	return p.StartAt(c.a.o.Now(), p.at, q.Offset)
+}

@@ -1,0 +1,168 @@
+package standbyagent
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replication"
+)
+
+// progress is what this broker knows about the source of one partition.
+type progress struct {
+	heard     bool // of sourceEnd
+	sourceEnd kafka.Offset
+	// complete is a time at which the source had nothing that the copy lacks now. targetAt will be,
+	// once the copy reaches target.
+	complete, targetAt int64
+	target             kafka.Offset
+	first              bool // the copy was empty, and has not been complete since
+	outdated           bool
+	problem            string
+}
+
+func idOf(r *replica.Replica) kafka.TopicIDPartition {
+	return kafka.TopicIDPartition{TopicID: r.TopicID(), Partition: r.Partition().Partition}
+}
+
+func (a *Agent) progressOf(id kafka.TopicIDPartition) progress {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.progress[id]
+}
+
+func (a *Agent) track(id kafka.TopicIDPartition, change func(*progress)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	p := a.progress[id]
+	change(&p)
+	a.progress[id] = p
+}
+
+// trouble records why a partition isn't copied. err may be nil.
+func (a *Agent) trouble(r *replica.Replica, err error) {
+	text := ""
+	if err != nil && !errors.Is(err, replica.ErrSuperseded) {
+		text = err.Error()
+	}
+	if a.progressOf(idOf(r)).problem == text {
+		return
+	}
+	a.track(idOf(r), func(p *progress) { p.problem = text })
+	if text != "" && !errors.Is(err, errMoving) && !errors.Is(err, errUnreached) {
+		a.o.Log.Warn("could not copy a partition from the source; retrying", "partition", r.Partition().String(), "error", err)
+	}
+}
+
+func (a *Agent) reportOf(k *known, id kafka.TopicIDPartition, end kafka.Offset) standby.Report {
+	p := a.progressOf(id)
+	if !p.heard {
+		p.sourceEnd = kafka.NoOffset
+	}
+	return standby.Report{Outdated: p.outdated, Problem: p.problem, Fork: pair.Fork{
+		TopicIDPartition: id, End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete),
+	}}
+}
+
+func shared(s replica.Standing, f pair.Fork) kafka.Offset {
+	return s.Shared(s.Position, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End})
+}
+
+// rewind truncates the logs that this broker leads to their entries in pair.Rewinds.
+func (a *Agent) rewind() {
+	k := a.snapshot()
+	rewinds := pair.Index(pair.Rewinds.Read(k.image))
+	if rewinds == nil {
+		return
+	}
+	all, version := a.o.Replicas().Standings()
+	for _, s := range all {
+		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
+			a.track(f.TopicIDPartition, func(p *progress) { p.outdated = false })
+			if to := shared(s, f); to < s.Offset {
+				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, to))
+			}
+		}
+	}
+}
+
+// report describes the partitions that this broker leads.
+func (a *Agent) report(k *known, tails bool) *standby.Answer {
+	out, rewinds := &standby.Answer{State: k.state}, pair.Index(pair.Rewinds.Read(k.image))
+	all, version := a.o.Replicas().Standings()
+	if version != k.state.Version {
+		out.State.Version = -1
+	}
+	for _, s := range all {
+		r := a.reportOf(k, idOf(s.Replica), s.Offset)
+		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
+		if f, ok := rewinds[r.TopicIDPartition]; ok {
+			r.Rewound = shared(s, f) == s.Offset
+		}
+		if k.state.Role == pair.Promoting && k.state.Kafka {
+			for _, p := range s.Log().Producers() {
+				r.Producer = max(r.Producer, p.ProducerID)
+			}
+		}
+		out.Reports = append(out.Reports, r)
+	}
+	problem := func(what string, err error) {
+		if err != nil {
+			out.Problems = append(out.Problems, fmt.Sprintf("Broker %d can't %s: %v.", a.o.ID, what, err))
+		}
+	}
+	problem("reach the peer", k.unreached)
+	problem("take the next step", k.failure)
+	if tails {
+		for _, r := range a.o.Replicas().All() {
+			problem("list saved records", r.Log().SavedTails(func(path string, first, last kafka.Offset) {
+				out.Tails = append(out.Tails, standby.Tail{Broker: a.o.ID, Partition: r.Partition().String(), First: first, Last: last, Path: path})
+			}))
+		}
+	}
+	return out
+}
+
+// gather returns a report for each partition, in the order of their names.
+func (a *Agent) gather(k *known, tails bool) *standby.Answer {
+	ids, q := unfenced(k.image), k.query(standby.AskBroker)
+	q.Details = tails
+	answers := make([]*standby.Answer, len(ids))
+	a.o.Network.Each(len(ids), func(i int) {
+		var err error
+		if ids[i] == a.o.ID {
+			answers[i] = a.report(k, tails)
+		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), quick)); err != nil {
+			answers[i] = &standby.Answer{Problems: []string{fmt.Sprintf("Broker %d doesn't answer: %v.", ids[i], err)}}
+		}
+	})
+	out, newest := &standby.Answer{Reports: []standby.Report{}}, map[kafka.TopicIDPartition]standby.Report{}
+	for _, b := range answers {
+		out.Tails, out.Problems = append(out.Tails, b.Tails...), append(out.Problems, b.Problems...)
+		for _, r := range b.Reports {
+			if b.State.Version != k.state.Version {
+				r.Settled, r.Outdated = false, false
+			}
+			if r.Epoch >= newest[r.TopicIDPartition].Epoch {
+				newest[r.TopicIDPartition] = r
+			}
+		}
+	}
+	for t := range k.image.Topics() {
+		for n, p := range t.Partitions() {
+			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
+			r, ok := newest[id]
+			if !ok || r.Epoch < p.LeaderEpoch {
+				r = standby.Report{Epoch: kafka.NoLeaderEpoch, Problem: "no leader answers in this cluster"}
+				r.Fork = pair.Fork{TopicIDPartition: id, End: pair.UnknownEnd, SourceEnd: kafka.NoOffset, Complete: k.state.Complete}
+			}
+			if !standby.Local(t.Name) {
+				out.Reports = append(out.Reports, r)
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,147 @@
+package standbyagent
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// staleAfter is how long a broker of the peer may show the same metadata offset before the others
+// are asked. It may be cut off from its controller. An idle cluster writes twice a second.
+const staleAfter = 3 * time.Second
+
+// Watch asks the peer for its state. It reports whether that has changed.
+func (a *Agent) Watch() (changed bool) {
+	k := a.snapshot()
+	s, kind := k.state, standby.AskState
+	if s.Role == pair.None {
+		return false
+	}
+	if a.Withheld(&s) {
+		a.askOwnBrokers(&k)
+	}
+	if s.Role == pair.Standby {
+		kind = standby.AskCatalog
+	} else if a.Withheld(&s) && k.seen <= s.Term {
+		kind = standby.AskCurrent // a broker's own image may lack the promotion
+	}
+	next := a.reach(&k, kind)
+	if (next.peer == nil) != (k.peer == nil) || k.unreached == errNotAsked {
+		a.logContact(&s, next.unreached)
+	}
+	a.learn(s.Pair, func(k *known) {
+		k.peer, k.unreached, k.address, k.chosen = next.peer, next.unreached, next.address, next.chosen
+		if kind == standby.AskCurrent && k.peer != nil && k.peer.State.Pair == s.Pair {
+			k.vouched = s.Term
+		}
+	})
+	return next.peer != nil && (k.peer == nil || k.peer.State.Version != next.peer.State.Version || k.peer.Digest != next.peer.Digest)
+}
+
+func (a *Agent) logContact(s *pair.State, err error) {
+	switch log := a.o.Log.With("role", s.Role, "peer", s.Peer); {
+	case err == nil:
+		log.Info("reached the other cluster of the pair")
+	case a.Withheld(s):
+		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "error", err, "fix", "start the peer; if it is gone, run highwater standby promote on this cluster")
+	default:
+		log.Warn("could not reach the other cluster of the pair; retrying", "error", err)
+	}
+}
+
+// askOwnBrokers lets this broker serve if another one does. Then the cluster has not been down.
+func (a *Agent) askOwnBrokers(k *known) {
+	ids := unfenced(k.image)
+	a.o.Network.Each(len(ids), func(i int) {
+		if ids[i] == a.o.ID {
+			return
+		}
+		if other, err := standby.AnswerOf(a.o.Network.Broker(ids[i], k.query(standby.AskState).Request(), quick)); err == nil {
+			a.learn(other.State.Pair, func(k *known) {
+				if k.seen = max(k.seen, other.Seen); other.Serving {
+					k.vouched = max(k.vouched, other.State.Term)
+				}
+			})
+		}
+	})
+}
+
+func unfenced(image *metadata.Image) (ids []kafka.BrokerID) {
+	for b := range image.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// reach asks the broker that answered last, or else the best one.
+func (a *Agent) reach(k *known, kind standby.Kind) (c contact) {
+	if k.peer != nil && a.o.Now().Sub(k.chosen) < staleAfter {
+		c = k.contact
+		if c.peer, c.unreached = a.askPeer(k, c.address, kind); c.peer != nil {
+			if c.peer.Newest > k.peer.Newest {
+				c.chosen = a.o.Now()
+			}
+			return c
+		}
+	}
+	if c = a.choose(k, slices.Concat(k.state.Addresses, k.state.Brokers)); c.peer != nil && kind != standby.AskState {
+		c.peer, c.unreached = a.askPeer(k, c.address, kind)
+	}
+	return c
+}
+
+// choose finds the broker with the newest metadata.
+func (a *Agent) choose(k *known, addresses []string) (best contact) {
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
+	all := make([]contact, len(addresses))
+	a.o.Network.Each(len(all), func(i int) {
+		all[i].address = addresses[i]
+		all[i].peer, all[i].unreached = a.askPeer(k, addresses[i], standby.AskState)
+	})
+	best.unreached = errors.New("it has no address")
+	for _, c := range all {
+		answered := errors.Is(best.unreached, standby.ErrDenied) || errors.Is(best.unreached, standby.ErrUnsupported)
+		if c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest) || best.peer == nil && !answered {
+			best = c
+		}
+	}
+	best.chosen = a.o.Now()
+	return best
+}
+
+// askPeer returns an answer with its catalog, if the kind of query has one.
+func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *standby.Answer, err error) {
+	q, timeout := k.query(kind), slow
+	if kind == standby.AskState {
+		timeout = quick
+	}
+	if k.peer != nil {
+		q.Digest = k.peer.Digest
+	}
+	if k.state.Kafka {
+		peer, err = a.readKafka(k, address, kind != standby.AskState)
+	} else {
+		peer, err = standby.AnswerOf(a.o.Network.Peer(address, q.Request(), timeout))
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", address, err)
+	case k.state.Peer != "" && peer.Cluster != k.state.Peer:
+		return nil, fmt.Errorf("%s belongs to another cluster, %s", address, peer.Cluster)
+	case peer.Catalog != nil, kind == standby.AskState, kind == standby.AskCurrent:
+	case q.Digest != "" && q.Digest == peer.Digest:
+		peer.Catalog = k.peer.Catalog
+	default:
+		return nil, fmt.Errorf("%s has sent no metadata", address)
+	}
+	a.hear(peer.State.Pair, peer.State.Term)
+	return peer, nil
+}

@@ -1,0 +1,217 @@
+package standbyloop
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/node/standbyagent"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/transport/peer"
+)
+
+// A connection answers in order, so signposts don't share one with requests that may take long.
+const (
+	forAgent = iota
+	forSignposts
+	purposes
+)
+
+// The values are guesses.
+const (
+	connectTimeout = 3 * time.Second
+	fetchTimeout   = 30 * time.Second
+	// reloadInterval is how often the client properties and their certificates are read.
+	reloadInterval = 5 * time.Second
+)
+
+// links implements standbyagent.Network.
+type links struct {
+	o   *Options
+	ctx context.Context
+	tls atomic.Pointer[tlsconf.Settings]
+
+	mu      sync.Mutex
+	loaded  time.Time
+	file    []byte // that clients were made from
+	clients []*peer.Client
+}
+
+func (l *links) client(purpose int) (*peer.Client, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.loaded) > reloadInterval {
+		if err := l.loadLocked(); err != nil {
+			return nil, fmt.Errorf("highwater.standby.client.config of broker %d: %w", l.o.Agent.ID, err)
+		}
+		l.loaded = time.Now()
+	}
+	return l.clients[purpose], nil
+}
+
+func (l *links) loadLocked() (err error) {
+	var file []byte
+	if l.o.ClientConfig != "" {
+		if file, err = l.o.FS.ReadFile(l.o.ClientConfig, 1<<20); err != nil {
+			return err
+		}
+	}
+	p, err := config.ParseProperties(file)
+	if err != nil {
+		return err
+	}
+	c, err := clientconf.New(clientconf.Admin, p.Map())
+	if err != nil {
+		return err
+	}
+	protocol, security := strings.ToUpper(c.Get("security.protocol")), peer.Security{Listener: l.o.ClientConfig}
+	if config.UsesTLS(protocol) {
+		settings, err := tlsconf.Load(c.Get)
+		if err != nil {
+			return err
+		}
+		l.tls.Store(settings)
+		security.TLS = l.tls.Load
+	}
+	if l.clients != nil && bytes.Equal(file, l.file) {
+		return nil
+	}
+	if config.UsesSASL(protocol) {
+		if security.SASL, err = (saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get}).Client(); err != nil {
+			return err
+		}
+	}
+	l.close()
+	l.file, l.clients = file, nil
+	for range purposes {
+		l.clients = append(l.clients, peer.New(peer.Config{
+			ClientID: cmp.Or(c.Get("client.id"), "highwater-standby"), Security: security, Dial: l.o.Dial,
+			ConnectTimeout: connectTimeout, MaxBackoff: watchPause, MaxQueued: maxSignposts,
+		}, l.o.Agent.Log))
+	}
+	return nil
+}
+
+func (l *links) close() {
+	for _, c := range l.clients {
+		c.Close()
+	}
+}
+
+func (l *links) to(purpose int, address string) (*peer.Client, peer.Endpoint, error) {
+	i := strings.LastIndexByte(address, ':')
+	port, err := strconv.ParseUint(address[i+1:], 10, 16)
+	if err != nil || i < 1 {
+		return nil, peer.Endpoint{}, errors.New("an address needs the form host:port")
+	}
+	c, err := l.client(purpose)
+	return c, peer.Endpoint{Host: strings.Trim(address[:i], "[]"), Port: uint16(port)}, err
+}
+
+// await waits for a call, or for the end of the Loop.
+func (l *links) await(start func(done func(kmsg.Response, error))) (kmsg.Response, error) {
+	var resp kmsg.Response
+	result := make(chan error, 1)
+	start(func(m kmsg.Response, err error) { resp = m; result <- err })
+	select {
+	case err := <-result:
+		return resp, err
+	case <-l.ctx.Done():
+		return nil, peer.ErrClosed
+	}
+}
+
+func (l *links) send(purpose int, address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	c, to, err := l.to(purpose, address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", standby.ErrDenied, err)
+	}
+	resp, err := l.await(func(done func(kmsg.Response, error)) { c.Send(to, req, timeout, done) })
+	if errors.Is(err, peer.ErrRejected) {
+		err = fmt.Errorf("%w: %w", standby.ErrDenied, err)
+	}
+	return resp, err
+}
+
+func (l *links) Peer(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	return l.send(forAgent, address, req, timeout)
+}
+
+func (l *links) Broker(id kafka.BrokerID, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	to, ok := l.o.Endpoint(id)
+	if !ok {
+		return nil, kerr.BrokerNotAvailable
+	}
+	return l.await(func(done func(kmsg.Response, error)) { l.o.Brokers().Send(to, req, timeout, done) })
+}
+
+func (l *links) Controller(req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	return l.await(func(done func(kmsg.Response, error)) { l.o.Controller(req, time.Now().Add(timeout), done) })
+}
+
+func (*links) Each(n int, f func(int)) {
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() { f(i) })
+	}
+	all.Wait()
+}
+
+// fetcher is the connection of one Copier.
+type fetcher struct {
+	links   *links
+	address string
+	conn    *peer.Conn
+	forget  func() bool // that the end of the Loop closes conn
+	resp    wire.FetchResponse
+}
+
+func (f *fetcher) fetch(address string, req *wire.FetchRequest) (_ *wire.FetchResponse, err error) {
+	const key, version = int16(kmsg.Fetch), standbyagent.FetchVersion
+	if f.conn == nil || f.address != address {
+		f.close()
+		c, to, err := f.links.to(forAgent, address)
+		if err != nil {
+			return nil, err
+		}
+		if f.conn, err = c.Connect(f.links.ctx, to); err != nil {
+			return nil, err
+		}
+		f.address, f.forget = address, context.AfterFunc(f.links.ctx, f.conn.Close)
+	}
+	var body []byte
+	if err = f.conn.Send(key, version, fetchTimeout, func(b []byte) []byte { return req.AppendTo(b, version) }); err == nil {
+		body, err = f.conn.Receive(key, version, fetchTimeout)
+	}
+	if err == nil && !f.resp.Decode(body, version, nil) {
+		err = errors.New("the response to Fetch is malformed")
+	}
+	if err != nil {
+		f.close()
+	}
+	return &f.resp, err
+}
+
+func (f *fetcher) close() {
+	if f.conn != nil {
+		f.forget()
+		f.conn.Close()
+		f.conn, f.resp = nil, wire.FetchResponse{}
+	}
+}
