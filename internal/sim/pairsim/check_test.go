@@ -1,0 +1,166 @@
+package pairsim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// settings returns the metadata that must be equal in both clusters.
+func (c *cluster) settings() string {
+	var all []string
+	for t := range c.image.Topics() {
+		all = append(all, fmt.Sprint(t.Name, t.ID, t.Len(), c.image.Config(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})))
+	}
+	for q := range c.image.ClientQuotas() {
+		all = append(all, fmt.Sprint("quota", *q.Entity[0].Name, q.Values))
+	}
+	for a := range c.image.ACLs() {
+		all = append(all, "ACL "+a.ResourceName)
+	}
+	slices.Sort(all)
+	return strings.Join(all, "; ")
+}
+
+func batches(l *storage.Log, from kafka.Offset) (all []record.Batch) {
+	for from = max(from, l.LogStartOffset()); from < l.EndOffset(); {
+		s, err := l.Read(from, 1<<20, true, l.EndOffset())
+		must(err)
+		rest := bytesOf(&s)
+		if len(rest) == 0 {
+			break
+		}
+		for len(rest) > 0 {
+			var b record.Batch
+			b, rest, err = record.Next(rest)
+			must(err)
+			all, from = append(all, b), b.NextOffset()
+		}
+	}
+	return all
+}
+
+// content returns a log's bytes, or the last value of each key if it is compacted.
+func content(l *storage.Log, from kafka.Offset) string {
+	if l.Partition().Topic != table {
+		return string(slices.Concat(batches(l, from)...))
+	}
+	last := map[string]string{}
+	for _, b := range batches(l, from) {
+		for r, err := range b.All() {
+			if must(err); r.Value == nil {
+				delete(last, string(r.Key))
+			} else {
+				last[string(r.Key)] = string(r.Value)
+			}
+		}
+	}
+	return fmt.Sprint(last)
+}
+
+// difference returns "" if all six replicas of each partition are equal.
+func (m *model) difference() string {
+	a, b := m.roles()
+	if a.serving() < 3 || b.serving() > 0 || b.state().Role != pair.Standby || b.state().Switch != 0 || a.state().Role != pair.Primary || pair.Rewinds.Read(b.image) != nil {
+		return fmt.Sprintf("roles %+v and %+v, %d serve, rewinds %v", a.state(), b.state(), a.serving(), pair.Rewinds.Read(b.image))
+	}
+	if a.settings() != b.settings() || !a.inSync() || !b.inSync() {
+		return fmt.Sprintf("ISRs or metadata: %s and %s", a.settings(), b.settings())
+	}
+	for t := range a.image.Topics() {
+		for n := range t.Partitions() {
+			leader := a.leader(t.Name, n)
+			if leader == nil || b.leader(t.Name, n) == nil {
+				return "no leader of " + t.Name
+			}
+			start, end := leader.Log().LogStartOffset(), leader.Log().EndOffset()
+			for _, p := range slices.Concat(a.brokers, b.brokers) {
+				r, err := p.set.LookupID(t.ID, n)
+				if err != nil {
+					return err.Error()
+				}
+				l := r.Log()
+				from := max(start, m.deleted[r.Partition()])
+				if r.HighWatermark() != end || l.LogStartOffset() < start || content(l, from) != content(leader.Log(), from) {
+					return fmt.Sprintf("%v on broker %d has %d to %d, epochs %v; the primary has %d to %d, epochs %v; %v",
+						r.Partition(), p.id, l.LogStartOffset(), l.EndOffset(), l.Epochs(), start, end, leader.Log().Epochs(), p.agent.OwnStatus().Problems)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// saved returns the bytes of all saved tails, and of the topics that are kept for good.
+func (m *model) saved() string {
+	var all []byte
+	for _, p := range slices.Concat(m.clusters[0].brokers, m.clusters[1].brokers) {
+		dirs, err := p.disk.List("/d")
+		must(err)
+		for _, d := range dirs {
+			forGood := slices.ContainsFunc(kept.Named(p.image, strings.Split(d.Name(), "-")[0]), func(t kept.Topic) bool { return t.AtLeast > 1e12 })
+			files, _ := p.disk.List("/d/" + d.Name()) // it may be a checkpoint
+			for _, f := range files {
+				if strings.HasSuffix(f.Name(), storage.DivergedSuffix) || forGood && strings.HasSuffix(f.Name(), logfile.LogSuffix) {
+					b, err := p.disk.ReadFile("/d/"+d.Name()+"/"+f.Name(), 1<<30)
+					must(err)
+					all = append(all, b...)
+				}
+			}
+		}
+	}
+	return string(all)
+}
+
+// settle ends all faults, and waits for equal clusters. Each acknowledged record must then be in
+// the log exactly once or, if the round may lose records, in a saved tail.
+func (m *model) settle(lossy bool) {
+	m.heal()
+	m.quiet = true
+	m.await("equal clusters", m.difference)
+	primary, _ := m.roles()
+	log, saved := m.expired, m.saved()
+	for n := range primary.image.Topic(stream).Partitions() {
+		log += content(primary.leader(stream, n).Log(), 0)
+	}
+	m.acknowledged = slices.DeleteFunc(m.acknowledged, func(value string) bool {
+		n := strings.Count(log, value) / 2 // the key and the value
+		require(n == 1 || n > 1 && strings.Contains(m.expired, value) || n == 0 && lossy && strings.Contains(saved, value), "%s is in the log %d times", value, n)
+		return n == 0
+	})
+	m.quiet, m.split = false, false
+}
+
+// checkChange runs at each step of either cluster.
+func (m *model) checkChange() {
+	a, b := m.clusters[0], m.clusters[1]
+	x, y := a.state().Role, b.state().Role
+	require(m.split || x != pair.Primary || y != pair.Primary, "two primaries")
+	if x == pair.Standby && y == pair.Standby {
+		require(a.settings() == b.settings(), "handed over with other metadata: %s and %s", a.settings(), b.settings())
+	}
+}
+
+// checkRefusal checks that a consumer is sent away, without a hint at the local leader.
+func (p *process) checkRefusal() {
+	req := &wire.FetchRequest{ReplicaID: -1, SessionEpoch: -1, MaxBytes: 1000}
+	for _, id := range []kafka.TopicID{p.image.Topic(stream).ID, {1}} {
+		req.Topics = append(req.Topics, wire.FetchTopic{ID: id, Partitions: []wire.FetchPartition{{CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}}})
+	}
+	resp, err := p.fetch(p.address(), req)
+	must(err)
+	for _, t := range resp.Topics {
+		q := t.Partitions[0]
+		require(q.ErrorCode == kerr.NotLeaderOrFollower.Code && q.LeaderEpoch < 0, "the standby answers a consumer with %+v", q)
+	}
+}

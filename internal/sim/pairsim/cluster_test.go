@@ -1,0 +1,335 @@
+package pairsim
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/node/standbyagent"
+	"github.com/highwater/highwater/internal/partition/compaction"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replica/replicatest"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// cluster is a controller and three brokers.
+type cluster struct {
+	*world
+	name     string
+	image    *metadata.Image
+	active   *controller.Controller
+	headless bool // the agents can't reach the controller
+	brokers  []*process
+	// changed is called when the role or the step of a switch has changed.
+	changed func()
+}
+
+// process is one life of a broker.
+type process struct {
+	*cluster
+	id      kafka.BrokerID
+	epoch   kafka.BrokerEpoch
+	dead    bool
+	stalled bool // it applies no metadata
+	disk    *vfs.Mem
+	set     *replica.Set
+	alters  replica.Alters
+	agent   *standbyagent.Agent
+	routes  []api.Route
+}
+
+func (w *world) newCluster(name string, firstID kafka.BrokerID) *cluster {
+	c := &cluster{world: w, name: name, image: metadata.Empty(), changed: func() {}}
+	c.newController()
+	c.write(controller.Record{Message: &schema.FeatureLevelRecord{Name: metadata.MetadataVersionFeature, FeatureLevel: int16(metadata.LatestProductionVersion)}})
+	for i := range kafka.BrokerID(3) {
+		p := &process{cluster: c, id: firstID + i, dead: true, disk: vfs.NewMem()}
+		must(cmp.Or(p.disk.MkdirAll("/d"), p.disk.SyncDir("/")))
+		c.brokers = append(c.brokers, p)
+	}
+	c.startAll()
+	return c
+}
+
+func (c *cluster) newController() {
+	o := controller.Options{ClusterID: c.name, Rand: c.rng, Config: c.config, DeleteTopicEnable: true, SessionTimeout: -1}
+	c.active = controller.New(o, c.image, 1, c.image.Provenance().Offset+1, c.now)
+}
+
+func (c *cluster) state() pair.State { return pair.Of(c.image) }
+
+func (c *cluster) write(records ...controller.Record) {
+	if len(records) == 0 {
+		return
+	}
+	must(c.active.Apply(c.active.NextOffset(), records, c.now))
+	d, before := metadata.NewDelta(c.image), c.state()
+	for _, r := range records {
+		must(d.Replay(metadata.Provenance{Offset: d.At().Offset + 1, Epoch: 1}, r.Message))
+	}
+	c.image, _ = d.Apply()
+	if s := c.state(); s.Role != before.Role || s.Switch != before.Switch || s.Ready != before.Ready {
+		c.logf("%s is %q: term %d, switch %d, ready %v, epoch %d", c.name, s.Role, s.Term, s.Switch, s.Ready, s.Epoch)
+		c.changed()
+	}
+}
+
+func (c *cluster) decide(req kmsg.Request) kmsg.Response {
+	req.SetVersion(req.MaxVersion())
+	res, _ := c.active.Handle(controller.Context{Now: c.now}, req)
+	c.write(res.Records...)
+	return res.Response
+}
+
+func (c *cluster) broker(id kafka.BrokerID) *process { return c.brokers[id-c.brokers[0].id] }
+
+func (c *cluster) any() *process { return c.brokers[c.rng.IntN(len(c.brokers))] }
+
+func (c *cluster) serving() (n int) {
+	for _, p := range c.brokers {
+		if !p.dead && p.set.Serving() {
+			n++
+		}
+	}
+	return n
+}
+
+func (c *cluster) startAll() {
+	for _, p := range c.brokers {
+		c.start(p.id)
+	}
+}
+
+func (c *cluster) killAll() {
+	for _, p := range c.brokers {
+		p.kill()
+	}
+}
+
+func (p *process) heartbeat(fence bool) {
+	p.active.HeartbeatArrived(p.id, p.epoch, p.now)
+	p.decide(&kmsg.BrokerHeartbeatRequest{BrokerID: int32(p.id), BrokerEpoch: int64(p.epoch), CurrentMetadataOffset: p.image.Provenance().Offset, WantFence: fence})
+}
+
+// kill ends the process. If the others have everything, the power may fail too.
+func (p *process) kill() {
+	if p.dead {
+		return
+	}
+	p.logf("broker %d is killed", p.id)
+	if p.dead = true; p.inSync() && p.oneIn(2) {
+		p.disk = p.disk.Crash(p.rng)
+	}
+	p.heartbeat(true)
+}
+
+func (c *cluster) inSync() bool {
+	for t := range c.image.Topics() {
+		for _, p := range t.Partitions() {
+			if len(p.ISR) < len(c.brokers) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+const deleteRetention = 3 * time.Second
+
+func configOf(image *metadata.Image, topic string) replica.TopicConfig {
+	c := storage.DefaultConfig()
+	c.SegmentBytes, c.SegmentIndexBytes, c.DeleteRetention, c.Compact, c.Delete = 4000, 1024, deleteRetention, topic == table, topic != table
+	return replica.TopicConfig{Log: replica.HoldForPair(c, pair.Of(image).Role), MinISR: 1}
+}
+
+func (c *cluster) start(id kafka.BrokerID) {
+	if !c.broker(id).dead {
+		return
+	}
+	c.logf("broker %d starts", id)
+	p := &process{cluster: c, id: id, disk: c.broker(id).disk}
+	c.brokers[id-c.brokers[0].id] = p
+	dir := p.load()
+	resp := c.decide(&kmsg.BrokerRegistrationRequest{
+		BrokerID: int32(id), ClusterID: c.name, IncarnationID: c.id(), LogDirs: [][16]byte{dir.ID}, PreviousBrokerEpoch: -1,
+		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "L", Host: "host", Port: uint16(id)}},
+		Features:  []kmsg.BrokerRegistrationRequestFeature{{Name: metadata.MetadataVersionFeature, MaxSupportedVersion: 99}, {Name: safeguard.Feature.Name, MaxSupportedVersion: 1}},
+	}).(*kmsg.BrokerRegistrationResponse)
+	must(kerr.ForCode(resp.ErrorCode))
+	p.epoch = kafka.BrokerEpoch(resp.BrokerEpoch)
+	replicas := func() *replica.Set { return p.set }
+	p.agent = standbyagent.New(standbyagent.Options{
+		ID: id, Cluster: c.name, Replicas: replicas, Registered: func() kafka.BrokerEpoch { return p.epoch },
+		Network: p, Now: func() time.Time { return c.now }, NewID: c.id, Log: slog.New(slog.DiscardHandler),
+	})
+	o := replicatest.Options(c.t, id)
+	o.Dirs, o.Config, o.Alter, o.Withheld = []*replica.Dir{dir}, configOf, p.alters.Add, p.agent.Withheld
+	o.Unique = func() [16]byte { return c.id() }
+	o.Note = func(text string, tp kafka.TopicPartition, err error) {
+		c.logf("broker %d, %v: %s: %v", id, tp, text, err)
+	}
+	o.Failed = func(r *replica.Replica, err error) {
+		require(false, "%v fails on broker %d: %v", r.Partition(), id, err)
+	}
+	o.Removed = func(d *storage.Dir, name string, _ time.Duration) { must(d.RemovePartition(name)) }
+	p.set = replica.NewSet(o)
+	b := &api.Broker{ID: id, Replicas: replicas, Image: p.set.Image, Sessions: api.NewSessions(c.rng.IntN(3)*500, c.rng), Limits: api.Limits{FetchMaxBytes: 1000 << c.rng.IntN(5)}}
+	p.routes = b.Signposted([]api.Route{{Key: kmsg.Fetch.Int16(), Handle: b.Fetch}, {Key: kmsg.ListOffsets.Int16(), Handle: b.ListOffsets}})
+	p.set.Start(c.now, c.image)
+	p.agent.Apply(c.image, true)
+	p.heartbeat(false)
+	p.run()
+}
+
+// unlocked is a disk whose lock doesn't outlive a killed process.
+type unlocked struct{ *vfs.Mem }
+
+func (unlocked) Lock(string) (vfs.Unlocker, error) { return vfs.NewMem().Lock("/lock") }
+
+func (p *process) load() *replica.Dir {
+	dir := replicatest.Dir(p.t, unlocked{p.disk}, "/d", kafka.DirectoryID{0: 1, 15: byte(p.id)})
+	must(dir.Begin())
+	found, err := dir.Partitions()
+	must(err)
+	for _, x := range found {
+		if x.Kind == logfile.Current {
+			_, _, err := dir.Open(x, configOf(p.image, strings.Split(x.Name, "-")[0]).Log, p.now)
+			must(err)
+		}
+	}
+	dir.Loaded()
+	return dir
+}
+
+func (p *process) run() {
+	p.repeat(p, 150*time.Millisecond, p.update)
+	p.repeat(p, time.Second, func() { p.agent.Watch() })
+	p.repeat(p, time.Second, p.agent.Drive)
+	p.repeat(p, 300*time.Millisecond, p.alter)
+	p.repeat(p, 300*time.Millisecond, p.follow)
+	copiers := map[kafka.BrokerID]bool{}
+	p.repeat(p, time.Second, func() {
+		for _, b := range p.agent.Sources() {
+			if !copiers[b.ID] {
+				c := p.agent.NewCopier(b.ID, p.fetch)
+				p.repeat(p, 600*time.Millisecond, func() { c.Step() })
+			}
+			copiers[b.ID] = true
+		}
+	})
+}
+
+func (p *process) update() {
+	image := p.image
+	if image == p.set.Image() || p.stalled {
+		return
+	}
+	p.travel()
+	p.set.Apply(p.now, image, metadata.Diff(p.set.Image(), image))
+	for _, name := range p.set.Names() {
+		p.set.Configure(p.now, image, name)
+	}
+	p.agent.Apply(image, true)
+}
+
+func (p *process) replicas() []*replica.Replica {
+	return slices.SortedFunc(slices.Values(p.set.All()), func(a, b *replica.Replica) int {
+		return cmp.Or(cmp.Compare(a.Partition().Topic, b.Partition().Topic), cmp.Compare(a.Partition().Partition, b.Partition().Partition))
+	})
+}
+
+func (p *process) alter() {
+	for _, r := range p.replicas() {
+		r.Tick(p.now)
+	}
+	if q := p.alters.Next(); q != nil {
+		p.travel()
+		resp := p.decide(&kmsg.AlterPartitionRequest{BrokerID: int32(p.id), BrokerEpoch: int64(p.epoch), Topics: q.Topics})
+		q.Answered(p.now, resp.(*kmsg.AlterPartitionResponse), nil)
+		p.alters.Resume()
+	}
+}
+
+// follow fetches once for each follower. Errors make it try again, as in package fetchloop.
+func (p *process) follow() {
+	var responses []func() error
+	for _, r := range p.replicas() {
+		at, ok := r.Position()
+		if !ok || p.broker(at.Leader).dead {
+			continue
+		}
+		leader, err := p.broker(at.Leader).set.LookupID(r.TopicID(), r.Partition().Partition)
+		if err != nil {
+			continue
+		}
+		var out replica.Read
+		err = leader.Read(p.now, replica.Reader{Follower: p.id, FollowerEpoch: p.epoch}, replica.ReadRequest{
+			Offset: at.Offset, MaxBytes: 4000, MinOneBatch: true, LeaderEpoch: at.LeaderEpoch, LastFetchedEpoch: at.LastEpoch, LogStart: at.LogStart,
+		}, &out)
+		switch start, end := leader.Log().LogStartOffset(), leader.Log().EndOffset(); {
+		case errors.Is(err, kerr.OffsetOutOfRange):
+			responses = append(responses, func() error { return r.TakeLeaderRange(p.now, at, start, end) })
+		case out.Diverging:
+			responses = append(responses, func() error {
+				_, err := r.TruncateDiverging(p.now, at, replication.EpochEnd{Epoch: out.DivergingEpoch, End: out.DivergingEnd})
+				return err
+			})
+		case err == nil:
+			f := replica.Fetched{Records: bytesOf(&out.Records), HighWatermark: out.HighWatermark, LogStart: out.LogStart}
+			responses = append(responses, func() error { return r.AppendFetched(p.now, at, f) })
+		}
+	}
+	p.travel()
+	for _, apply := range responses {
+		_ = apply()
+	}
+}
+
+// leader returns nil unless the partition's leader runs and knows that it leads.
+func (c *cluster) leader(topic string, n int32) *replica.Replica {
+	t := c.image.Topic(topic)
+	if t == nil {
+		return nil
+	}
+	if p, ok := t.Partition(n); ok && p.Leader != kafka.NoBroker {
+		if r, err := c.broker(p.Leader).set.LookupID(t.ID, n); err == nil {
+			if leads, epoch := r.Leads(); leads && epoch == p.LeaderEpoch {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+// clean compacts the table on all replicas.
+func (c *cluster) clean() {
+	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 14, LoadFactor: 0.9})
+	must(err)
+	for _, p := range c.brokers {
+		r, err := p.set.Lookup(table, 0)
+		must(err)
+		_, err = r.Log().Seal(c.now)
+		must(err)
+		dirty, err := r.Log().CleanRange(c.now)
+		if must(err); dirty.CleanableBytes > 0 {
+			_, err = cleaner.Clean(r.Log(), dirty, c.now)
+			must(cmp.Or(err, r.Log().Dir().Checkpoints().WriteCleanedOffsets()))
+		}
+	}
+}

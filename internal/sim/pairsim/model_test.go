@@ -1,0 +1,405 @@
+package pairsim
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+var (
+	seeds     = flag.Uint64("seeds", 12, "how many seeds to run")
+	firstSeed = flag.Uint64("seed", 1, "the first seed")
+	trace     = flag.Bool("trace", false, "print what happens")
+)
+
+func TestModel(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		if err := run(t, seed); err != nil {
+			t.Errorf("seed %d: %v", seed, err)
+		}
+	}
+}
+
+// model is the script, with what it expects.
+type model struct {
+	*world
+	quiet   bool // the clients pause
+	split   bool // a promotion permits two primaries
+	faults  int  // that have not ended
+	unclean int  // elections so far
+
+	values       int
+	acknowledged []string
+	expired      string // the records that were deleted on purpose
+	deleted      map[kafka.TopicPartition]kafka.Offset
+	producers    map[kafka.ProducerID]bool
+	term         int64                       // the highest with a write
+	epochs       map[int64]kafka.LeaderEpoch // the highest with a write, by term
+}
+
+func run(t *testing.T, seed uint64) (err error) {
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_800_000_000, 0)}
+	defer func() {
+		if p := recover(); p != nil {
+			err = errors.New(explain(p))
+		}
+		for _, t := range w.tasks {
+			t.stop()
+		}
+	}()
+	w.config, err = config.NewBroker(config.NewProperties(map[string]string{
+		"process.roles": "controller", "node.id": "9", "listeners": "C://:9093", "controller.listener.names": "C", "controller.quorum.voters": "9@localhost:9093",
+	}))
+	must(err)
+	w.checkCoordinators()
+	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
+	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
+	m.follow()
+	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.promote, m.switchOver}
+	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
+	for _, i := range m.rng.Perm(len(rounds)) {
+		rounds[i]()
+	}
+	m.detach()
+	return nil
+}
+
+// roles returns the newest primary, and the other cluster.
+func (m *model) roles() (primary, other *cluster) {
+	a, b := m.clusters[0], m.clusters[1]
+	if max(a.state().Term, b.state().Term)%2 == 0 {
+		return b, a
+	}
+	return a, b
+}
+
+// order does once what the tool does, and returns "" if the order was accepted.
+func (m *model) order(c *cluster, o standby.Order) string {
+	o.Confirmed, o.Role, o.Term = true, c.state().Role, c.state().Term
+	a := c.any().answer(standby.Query{Kind: standby.AskOrder, Order: o})
+	return unless(a.Plan != nil && a.Plan.Obstacles == nil && (o.Force || a.Plan.Risks == nil), a.Error, a.Plan)
+}
+
+func (m *model) insist(c *cluster, o standby.Order) {
+	m.logf("%s on %s", o.Verb, c.name)
+	m.await(o.Verb, func() string { return m.order(c, o) })
+}
+
+// fault strikes one broker, a whole cluster, a controller or the link, for a while.
+func (m *model) fault() {
+	if !m.rough {
+		return
+	}
+	m.faults++
+	defer func() { m.faults-- }()
+	c, lasts := m.clusters[m.rng.IntN(2)], m.upTo(time.Second<<m.rng.IntN(5))
+	switch p := c.any(); m.rng.IntN(7) {
+	case 0:
+		c.killAll()
+		m.sleep(lasts)
+		c.startAll()
+	case 1:
+		c.headless = true
+		m.sleep(lasts)
+		c.headless = false
+	case 2:
+		if !m.split {
+			m.cut = true
+			m.sleep(lasts)
+			m.cut = m.cut && m.split
+		}
+	case 3:
+		p.stalled = true
+		m.sleep(lasts)
+		p.stalled = false
+	default:
+		p.kill()
+		m.sleep(lasts)
+		c.start(p.id)
+	}
+}
+
+// storm lets faults strike at random times and at each step, but only for some time.
+func (m *model) storm() {
+	m.rough = true
+	m.spawn(nil, func() {
+		for range 4 {
+			m.sleep(m.upTo(3 * time.Second))
+			m.spawn(nil, m.fault)
+		}
+		m.sleep(20 * time.Second)
+		m.rough = false
+	})
+}
+
+func (m *model) heal() {
+	m.rough, m.cut = false, false
+	for _, c := range m.clusters {
+		c.startAll()
+		for _, p := range c.brokers {
+			c.headless, p.stalled = false, false
+		}
+	}
+}
+
+// calm waits until no earlier fault can start a broker or mend the link.
+func (m *model) calm() {
+	for m.faults > 0 {
+		m.sleep(time.Second)
+	}
+}
+
+func (m *model) follow() {
+	a, b := m.clusters[0], m.clusters[1]
+	require(a.create(stream, 2) && a.create(table, 1), "no topics")
+	for _, c := range m.clusters {
+		c.changed = func() {
+			if m.checkChange(); m.oneIn(3) {
+				m.spawn(nil, m.fault)
+			}
+		}
+	}
+	for i := range int32(4) {
+		m.produce(i % 2)
+	}
+	m.repeat(nil, time.Second, m.administer)
+	m.set(a, "first", []byte("x"))
+	if m.sleep(time.Second); m.oneIn(2) {
+		m.expire(a, 1)
+	}
+	m.insist(b, standby.Order{Verb: standby.Follow, Source: []string{"host:1", "host:2", "host:3"}})
+	m.settle(false)
+	b.any().checkRefusal()
+	require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the source takes writes")
+	require(m.saved() == "", "records were saved without a fault")
+}
+
+// expire deletes the committed records of a partition of the stream.
+func (m *model) expire(c *cluster, n int32) {
+	if r := c.leader(stream, n); r != nil {
+		m.expired, m.deleted[r.Partition()] = m.expired+content(r.Log(), 0), r.HighWatermark()
+		_, err := r.Log().AdvanceStartOffset(r.HighWatermark())
+		must(err)
+	}
+}
+
+// transact opens a transaction. Its result checks whether that is still open, and ends it.
+func (m *model) transact() (end func(open bool)) {
+	a, _ := m.roles()
+	id := m.producerID(a.any())
+	o := recordtest.Sequenced(id, 0)
+	o.Transactional = true
+	m.put(a, stream, 0, batchOf(o, m.now, "", nil))
+	return func(open bool) {
+		a, _ := m.roles()
+		l := a.leader(stream, 0).Log()
+		require(l.LastStableOffset(l.EndOffset()) < l.EndOffset() == open, "the transaction should be open: %v", open)
+		m.put(a, stream, 0, record.MarkerBatch(0, kafka.NoLeaderEpoch, m.now.UnixMilli(), id, o.ProducerEpoch, record.Marker{Type: record.Commit}))
+	}
+}
+
+func (m *model) switchOver() {
+	a, b := m.roles()
+	end := m.transact()
+	if m.oneIn(6) { // the standby is lost in the middle
+		m.calm()
+		m.insist(b, standby.Order{Verb: standby.Switch})
+		for a.state().Role != pair.Frozen && b.state().Switch != 0 {
+			m.sleep(time.Millisecond)
+		}
+		m.cut = true
+		m.await("the thaw", func() string { return unless(a.state().Role == pair.Primary && a.serving() == 3) })
+		m.heal()
+	}
+	m.storm()
+	m.await("the switch", func() string {
+		if b.state().Role == pair.Primary {
+			return ""
+		}
+		return "not yet; " + m.order(b, standby.Order{Verb: standby.Switch, Force: true})
+	})
+	m.sleep(m.upTo(2 * time.Second))
+	m.settle(false)
+	end(true)
+}
+
+func (m *model) promote() {
+	a, b := m.roles()
+	end := m.transact()
+	m.set(a, "displaced", []byte("old"))
+	m.settle(false)
+	m.calm()
+	m.sleep(m.upTo(time.Second))
+	m.cut, m.split = true, true
+	m.diverge(a)
+	if m.oneIn(2) {
+		a.killAll()
+	}
+	late := b.brokers[0] // it may still call itself a standby
+	if late.stalled = m.oneIn(4); late.stalled {
+		late.heartbeat(true)
+	} else if m.oneIn(2) {
+		m.storm()
+	}
+	m.insist(b, standby.Order{Verb: standby.Promote, Force: true})
+	m.await("the promotion", func() string { return unless(b.state().Role == pair.Primary, b.state()) })
+	m.sleep(m.upTo(2 * time.Second))
+	m.rough = false
+	m.calm()
+	m.fence(a, b)
+	m.heal()
+	b.brokers[0].heartbeat(false)
+	m.rejoin(a, b)
+	m.settle(true)
+	end(false)
+}
+
+// diverge changes a primary that is cut off.
+func (m *model) diverge(a *cluster) {
+	m.putValue(a, stream, 1)
+	if name := fmt.Sprint("late", m.values); m.oneIn(3) && a.create(name, 1) {
+		m.putValue(a, name, 0)
+	}
+	if m.oneIn(3) {
+		m.set(a, "displaced", []byte("new"))
+		m.sleep(time.Second)
+		a.clean()
+	}
+	if m.oneIn(4) { // far more elections than the standby has seen
+		for range 2 * standby.EpochMargin {
+			r := schema.NewPartitionChangeRecord()
+			p, _ := a.image.Topic(stream).Partition(1)
+			r.TopicID, r.PartitionID, r.Leader = a.image.Topic(stream).ID, 1, int32(p.Leader)
+			a.write(controller.Record{Message: r})
+		}
+		m.putValue(a, stream, 1)
+	}
+}
+
+// fence lets the clusters meet. The old primary must stop even without its controller, and it must
+// not serve at all after a start.
+func (m *model) fence(a, b *cluster) {
+	stopped := a.serving() == 0
+	if stopped && b.brokers[0].stalled { // only that broker answers
+		b.brokers[1].kill()
+		b.brokers[2].kill()
+	}
+	a.startAll()
+	a.headless, m.cut = true, false
+	for range 50 {
+		m.sleep(50 * time.Millisecond)
+		require(!stopped || a.serving() == 0, "the old primary serves after its start")
+	}
+	m.await("the old primary to stop", func() string { return unless(a.serving() == 0) })
+	a.headless = false
+	m.await("the fence", func() string { return unless(a.state().Role == pair.Fenced) })
+	c := configOf(a.image, table).Log
+	require(c.RetentionTime < 0 && c.MinCompactionLag == storage.Never, "a fenced cluster deletes records")
+}
+
+func (m *model) rejoin(a, b *cluster) {
+	if m.oneIn(3) { // the new primary no longer has the fork
+		m.sleep(5 * time.Second)
+		m.expire(b, 1)
+	}
+	full := m.oneIn(3)
+	for _, p := range a.brokers {
+		p.disk.SetFault(func(op vfs.Op) error {
+			if full && op.Kind == vfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
+				return vfs.ErrNoSpace
+			}
+			return nil
+		})
+	}
+	if !full {
+		m.storm()
+	}
+	m.insist(a, standby.Order{Verb: standby.Rejoin})
+	m.sleep(m.upTo(6 * time.Second))
+	full = false
+}
+
+// restart checks that only a start of the whole primary waits for the standby.
+func (m *model) restart() {
+	a, _ := m.roles()
+	m.calm()
+	m.cut = true
+	allServe := func() string { return unless(a.serving() == 3) }
+	for _, p := range a.brokers {
+		p.kill()
+		a.start(p.id)
+		m.await("a broker without the standby", allServe)
+	}
+	a.killAll()
+	a.startAll()
+	m.sleep(2 * time.Second)
+	require(a.serving() == 0, "the primary serves without its peer")
+	m.insist(a, standby.Order{Verb: standby.Promote})
+	m.await("the released primary", allServe)
+	m.settle(false)
+}
+
+// electUncleanly makes the source lose records that the standby has.
+func (m *model) electUncleanly() {
+	m.settle(false)
+	a, _ := m.roles()
+	m.calm()
+	p := a.any()
+	p.dead = true
+	p.heartbeat(true)
+	m.sleep(2 * time.Second)
+	a.killAll()
+	a.start(p.id)
+	m.unclean++
+	a.decide(&kmsg.ElectLeadersRequest{ElectionType: 1})
+	m.sleep(time.Second)
+	m.storm()
+	m.sleep(m.upTo(5 * time.Second))
+	m.settle(true)
+}
+
+// missTombstone lets the source remove a tombstone that the standby has never seen.
+func (m *model) missTombstone() {
+	a, _ := m.roles()
+	m.set(a, "doomed", []byte("x"))
+	m.settle(false)
+	m.calm()
+	m.cut = true
+	m.set(a, "doomed", nil)
+	for range 2 {
+		m.set(a, "other", []byte("x"))
+		m.sleep(deleteRetention + time.Second)
+		a.clean()
+	}
+	m.cut = false
+	m.storm()
+	m.sleep(m.upTo(15 * time.Second))
+	m.settle(false)
+}
+
+func (m *model) detach() {
+	a, b := m.roles()
+	m.quiet, m.split = true, true
+	m.insist(b, standby.Order{Verb: standby.Detach})
+	m.await("two ordinary clusters", func() string {
+		return unless(a.state().Role == pair.None && a.serving()+b.serving() == 6, a.state(), b.state())
+	})
+	require(m.producerID(b.any()) > m.producerID(a.any()) && b.state().Epoch > m.epochs[m.term], "detach has not raised the counters")
+}

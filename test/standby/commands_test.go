@@ -1,0 +1,106 @@
+//go:build integration
+
+package standby
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"net/http"
+	"testing"
+
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/test/peer"
+)
+
+const plain = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required"
+
+// securePair starts two nodes whose links need TLS and a login. It returns the first one's link.
+func securePair(t *testing.T, source peer.Options, second ...string) (a, b *site, link string) {
+	ca := tlstest.Authority(t, "authority")
+	a, b, link = newSite(t, 0, 1, source), newSite(t, 1, 1, peer.Options{Properties: second}), freeAddr(t)
+	for s, addr := range map[*site]string{a: link, b: freeAddr(t)} {
+		s.addLink("SASL_SSL", addr, addr, "ssl.keystore.type=PEM", "ssl.keystore.location="+ca.Issue(t, "node").File, "sasl.enabled.mechanisms=PLAIN",
+			"listener.name.link.plain."+plain+` user_link="link-secret";`,
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+			"highwater.standby.client.config="+file(t, "security.protocol=SASL_SSL", "ssl.truststore.type=PEM", "ssl.truststore.location="+ca.File,
+				"sasl.mechanism=PLAIN", plain+` username="link" password="link-secret";`))
+	}
+	start(a, b)
+	return a, b, link
+}
+
+const grant = "acls --add --allow-principal User:link "
+
+// TestCommands goes through the guide, with the permissions that it names.
+func TestCommands(t *testing.T) {
+	t.Parallel()
+	web := freeAddr(t)
+	a, b, link := securePair(t, peer.Options{}, "log.retention.hours=1", "highwater.http.listener=http://"+web)
+	local := " --command-config " + file(t, "client.id=highwater-local")
+	a.create("orders", 1)
+	a.produce("orders", "deleted", "copied")
+	a.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
+	a.run("configs --alter --user alice --add-config SCRAM-SHA-256=[password=secret]", 0)
+	b.run("standby promote --yes", 1, "not part of a pair")
+	follow := "standby follow --yes --source " + link
+	b.run(follow, 1, "User:link needs CLUSTER_ACTION")
+	for _, s := range []*site{a, b} {
+		s.run(grant+"--cluster --operation ClusterAction", 0)
+		s.run(grant+"--topic * --operation Describe", 0)
+	}
+	b.run(follow+" --dry-run", 0, `log.retention.hours is "168" on the source, but "1" here`, "Nothing was changed")
+	b.run(follow+" --address "+freeAddr(t), 2, "it can't reach the standby")
+	t.Log(b.run(follow, 0, "is the standby"))
+	b.catchUp()
+	b.run("configs --describe --user alice"+local, 0, "SCRAM-SHA-256")
+	b.run("topics --describe --topic orders", 0, "Leader: 1\t")
+	b.run("topics --describe --topic orders"+local, 0, "Leader: 11\t")
+	b.run("doctor", 0, "is the standby")
+	resp, err := http.Get("http://" + web + "/metrics")
+	must(t, err)
+	defer resp.Body.Close()
+	if text, _ := io.ReadAll(resp.Body); !bytes.Contains(text, []byte(`highwater_standby_role{role="standby"} 1`)) {
+		t.Error("the metrics lack the role")
+	}
+	a.run("configs --alter --broker-defaults --add-config highwater.standby.state=x", 1, "Use highwater standby")
+	b.run("standby promote --yes", 1, "still takes writes")
+	a.run("standby rejoin --yes", 1, "not the primary")
+	(&site{peer.ClusterOf(t, a.Nodes[0], b.Nodes[0]), t}).run("standby detach --yes", 2, "names two clusters")
+
+	b.Stop(b.Nodes...)
+	a.Stop(a.Nodes...)
+	start(a)
+	a.run("doctor", 1, "serves nobody")
+	a.run("standby promote --yes", 0, "without waiting")
+	a.produce("orders", "only in the east")
+	a.create("late", 1)
+	a.Kill(a.Nodes...)
+	start(b)
+	t.Log(b.run("standby promote --yes", 0, "lower bound"))
+	b.run("standby promote --yes", 0, "ordered already", "lower bound")
+	start(a)
+	a.await("standby status", 1, "is fenced")
+	a.produce("orders", "through the signpost")
+	t.Log(a.run("standby rejoin --yes", 0, "Saved before a truncation: 1 offset", "undelete: late"))
+	if !bytes.Contains(a.files("orders-0/*.diverged"), []byte("only in the east")) {
+		t.Error("the lost record was not saved")
+	}
+	a.catchUp()
+	t.Log(a.run("standby switch --yes", 0, "is the primary in term 3"))
+	a.run("undelete --topic late --yes", 0)
+	b.catchUp()
+	b.run("standby detach --yes", 0, "No client may still list both", "not part of a pair")
+	a.await("standby status", 0, "not part of a pair")
+	want := map[string]int{"copied": 1, "through the signpost": 1}
+	for _, s := range []*site{a, b} {
+		if got := s.read("orders", 1); !maps.Equal(got, want) || bytes.Contains(s.files("*/*.log"), []byte("link-secret")) {
+			t.Errorf("the logs have the link's password, or orders has %v", got)
+		}
+	}
+	if *kafkas != "" {
+		if got := b.toKafka().read("orders", 1); !maps.Equal(got, want) {
+			t.Errorf("Kafka reads %v", got)
+		}
+	}
+}

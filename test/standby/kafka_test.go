@@ -1,0 +1,86 @@
+//go:build integration
+
+package standby
+
+import (
+	"bytes"
+	"cmp"
+	"flag"
+	"maps"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+var kafkas = flag.String("kafkas", "", "the versions of Kafka to copy from, such as 3.9.2,4.4.0")
+
+// toKafka starts Kafka on the only node's directory.
+func (s *site) toKafka() *site {
+	n := s.Nodes[0]
+	s.Stop(n)
+	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
+	k := &site{peer.Adopt(s.t, peer.Open(s.t, peer.Existing{Software: peer.Kafka, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})), s.t}
+	start(k)
+	return k
+}
+
+func TestKafkaAsSource(t *testing.T) {
+	if *kafkas == "" {
+		t.Skip("needs -kafkas")
+	}
+	for version := range strings.SplitSeq(*kafkas, ",") {
+		t.Run(version, func(t *testing.T) { copyKafka(t, version, false) })
+		t.Run(version+" hidden", func(t *testing.T) { copyKafka(t, version, true) })
+	}
+}
+
+func copyKafka(t *testing.T, version string, hidden bool) {
+	a, b, link := securePair(t, peer.Options{Software: peer.Kafka, Version: version})
+	local, notes := " --command-config "+file(t, "client.id=highwater-local"), []string{"SCRAM secrets", "never list both"}
+	for _, topic := range []string{"orders", "doomed", "private"} {
+		a.create(topic, 1)
+	}
+	a.run(grant+"--cluster --operation Describe --operation DescribeConfigs", 0)
+	a.run(grant+"--topic * --operation Read --operation DescribeConfigs", 0)
+	if hidden {
+		a.run(grant+"--group * --operation Describe", 0)
+		a.run("acls --add --deny-principal User:link --topic __ --resource-pattern-type prefixed", 0)
+		notes = append(notes, "transactional producers must restart")
+	}
+	a.produce("orders", "one", "two")
+	a.await("consumer-groups --group g --topic orders --reset-offsets --to-offset 1 --execute", 0)
+	open := a.client(kgo.TransactionalID("t"), kgo.DefaultProduceTopic("orders"), kgo.TransactionTimeout(10*time.Minute))
+	must(t, cmp.Or(open.BeginTransaction(), open.ProduceSync(a.patient(), kgo.StringRecord("open")).FirstErr()))
+	t.Log(b.run("standby follow --yes --source "+link, 0, notes...))
+	a.run("configs --alter --topic orders --add-config retention.ms=12345678", 0)
+	a.run("configs --alter --user alice --add-config producer_byte_rate=4321", 0)
+	a.produce("orders", "three")
+	b.await("configs --describe --user alice"+local, 0, "4321")
+	b.await("configs --describe --topic orders"+local, 0, "12345678")
+	b.catchUp()
+	if !bytes.Equal(a.files("orders-0/*.log"), b.files("orders-0/*.log")) {
+		t.Error("the batches differ")
+	}
+	a.run("acls --add --deny-principal User:link --topic private", 0)
+	a.run("topics --delete --topic doomed", 0)
+	b.await("undelete --list", 0, "doomed")
+	b.await("standby status", 1, append(notes, "needs Describe and Read on: private")...)
+	b.run("standby switch --yes", 1, "Kafka can't be frozen")
+	b.run("standby promote --yes", 1, "still takes writes")
+	a.Kill(a.Nodes...)
+	t.Log(b.run("standby promote --yes", 0, "Known loss: 0 records", "each partition: 1."))
+	b.run("acls --list", 0, "User:link")
+	b.run("topics --list", 0, "private")
+	if out := b.run("consumer-groups --describe --group g", 0); !regexp.MustCompile(`orders +0 +1 `).MatchString(out) {
+		t.Errorf("the group's offset is lost:\n%s", out)
+	}
+	if got := b.read("orders", 1); !maps.Equal(got, map[string]int{"one": 1, "two": 1, "three": 1}) {
+		t.Errorf("orders has %v", got)
+	}
+}

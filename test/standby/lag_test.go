@@ -1,0 +1,121 @@
+//go:build integration
+
+package standby
+
+import (
+	"bytes"
+	"flag"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+var measure = flag.Duration("measure", 0, "how long each of TestLag's six rounds takes")
+
+// far returns an address that leads to another with a round trip of 30 ms.
+func far(t *testing.T, to string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
+			if out, err := net.Dial("tcp", to); err != nil {
+				in.Close()
+			} else {
+				go delay(in, out)
+				go delay(out, in)
+			}
+		}
+	}()
+	return l.Addr().String()
+}
+
+func delay(from, to net.Conn) {
+	type chunk struct {
+		due  <-chan time.Time
+		data []byte
+	}
+	line, buf := make(chan chunk, 1000), make([]byte, 1<<18)
+	defer close(line)
+	go func() {
+		defer to.Close()
+		for c := range line {
+			<-c.due
+			_, _ = to.Write(c.data) // the other direction notices the end
+		}
+	}()
+	for n, err := from.Read(buf); err == nil; n, err = from.Read(buf) {
+		line <- chunk{time.After(15 * time.Millisecond), bytes.Clone(buf[:n])}
+	}
+}
+
+func p99(all []time.Duration) time.Duration {
+	slices.Sort(all)
+	return all[len(all)*99/100]
+}
+
+// TestLag writes 10 MB/s, in turn with and without the standby. It reports the producer's latency,
+// and the time until a record can be read on the standby.
+func TestLag(t *testing.T) {
+	if *measure == 0 {
+		t.Skip("needs -measure")
+	}
+	a, b := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
+	var link string
+	for _, s := range []*site{b, a} {
+		addr := freeAddr(t)
+		link = far(t, addr)
+		s.addLink("PLAINTEXT", addr, link)
+	}
+	start(a, b)
+	a.create("bulk", 6)
+	a.create("sample", 1)
+	b.run("standby follow --yes --source "+link, 0)
+	var with, without, lags []time.Duration
+	for range 3 {
+		b.catchUp()
+		reader := b.client(kgo.ClientID("highwater-local"), kgo.ConsumeTopics("sample"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			for f := reader.PollFetches(t.Context()); f.Err() == nil; f = reader.PollFetches(t.Context()) {
+				f.EachRecord(func(r *kgo.Record) { lags = append(lags, time.Since(r.Timestamp)) })
+			}
+		})
+		with = append(with, a.writeSteadily()...)
+		reader.Close()
+		reading.Wait()
+		b.Stop(b.Nodes...)
+		without = append(without, a.writeSteadily()...)
+		start(b)
+	}
+	b.catchUp()
+	t.Logf("p99: the standby is %v behind; a write takes %v with it, and %v without", p99(lags), p99(with), p99(without))
+}
+
+func (s *site) writeSteadily() (latencies []time.Duration) {
+	c := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(5*time.Millisecond))
+	defer c.Close()
+	value, began, tick := make([]byte, 10_000), time.Now(), time.Tick(time.Millisecond)
+	for n := int64(0); n < measure.Milliseconds(); n++ {
+		for time.Since(began).Milliseconds() < n {
+			<-tick
+		}
+		r, sent := &kgo.Record{Topic: "bulk", Value: value}, time.Now()
+		if n%50 == 0 {
+			r.Topic = "sample"
+		}
+		c.Produce(s.t.Context(), r, func(_ *kgo.Record, err error) {
+			if latencies = append(latencies, time.Since(sent)); err != nil {
+				s.t.Error(err)
+			}
+		})
+	}
+	must(s.t, c.Flush(s.patient()))
+	return latencies
+}
