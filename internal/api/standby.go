@@ -66,7 +66,7 @@ func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *stand
 	if c == nil || self == nil || !b.Replicas().Serving() {
 		return refusal
 	}
-	handle := map[kmsg.Key]rpc.Handler{kmsg.Metadata: b.Metadata, kmsg.FindCoordinator: b.FindCoordinator}[kmsg.Key(c.Key)]
+	handle := map[kmsg.Key]rpc.Handler{kmsg.Metadata: b.Metadata, kmsg.FindCoordinator: b.FindCoordinator, kmsg.DescribeTopicPartitions: b.DescribeTopicPartitions}[kmsg.Key(c.Key)]
 	remote, err := netip.ParseAddrPort(c.Remote)
 	if _, ok := self.Endpoint(c.Listener); !ok || err != nil || handle == nil || c.Version < 0 || c.Version > schema.LookupAPI(c.Key).Max {
 		return refusal
@@ -86,7 +86,7 @@ func (b *Broker) Signposted(routes []Route) []Route {
 	for i, route := range routes {
 		var away func(*rpc.Request, rpc.Handler) *rpc.Pending
 		switch kmsg.Key(route.Key) {
-		case kmsg.Metadata, kmsg.FindCoordinator:
+		case kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeTopicPartitions:
 			away = b.point
 		case kmsg.Produce, kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch, kmsg.DeleteRecords:
 			away = notLeader

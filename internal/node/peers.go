@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/standbyagent"
 	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
@@ -161,6 +162,12 @@ func newStandby(n *Node) *standbyloop.Loop {
 			ID: n.id, Cluster: n.dirs.identity.clusterID, Static: n.static.StaticMap(), NewID: randomUUID, Log: n.log,
 			Replicas:   func() *replica.Set { return b.replicas },
 			Registered: func() kafka.BrokerEpoch { _, epoch := b.uplink.State(); return epoch },
+			Review: func() {
+				n.betweenImages(func() {
+					b.replicas.ReviewRole(time.Now())
+					b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // new shards wait for this
+				})
+			},
 		},
 		ClientConfig: n.static.HighwaterStandbyClientConfig(), FS: n.opts.FS, Dial: n.opts.Dial, Controller: n.ask,
 		Brokers: func() *peer.Client { return n.peers.clients[forStandby] }, Endpoint: n.brokerEndpoint,

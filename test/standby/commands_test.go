@@ -66,6 +66,7 @@ func TestCommands(t *testing.T) {
 	a.run("configs --alter --broker-defaults --add-config highwater.standby.state=x", 1, "Use highwater standby")
 	b.run("standby promote --yes", 1, "still takes writes")
 	a.run("standby rejoin --yes", 1, "not the primary")
+	a.run("standby switch --yes", 1, "on the standby")
 	(&site{peer.ClusterOf(t, a.Nodes[0], b.Nodes[0]), t}).run("standby detach --yes", 2, "names two clusters")
 
 	b.Stop(b.Nodes...)
@@ -78,7 +79,7 @@ func TestCommands(t *testing.T) {
 	a.Kill(a.Nodes...)
 	start(b)
 	t.Log(b.run("standby promote --yes", 0, "lower bound"))
-	b.run("standby promote --yes", 0, "ordered already", "lower bound")
+	b.run("standby promote --yes", 0, "that role already", "lower bound")
 	start(a)
 	a.await("standby status", 1, "is fenced")
 	a.produce("orders", "through the signpost")

@@ -157,7 +157,7 @@ func (t *standbyTool) change() error {
 		return err
 	}
 	if a.Plan.Steps == nil {
-		if t.Env.Println("That has been ordered already."); t.Has(t.dryRun) {
+		if t.Env.Println("The cluster has that role already, or is on its way there."); t.Has(t.dryRun) {
 			return t.confirm()
 		}
 	} else if err := t.confirm(); err != nil {

@@ -3,6 +3,7 @@ package standby
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -106,7 +107,7 @@ func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 		}
 	}
 	for q := range img.ClientQuotas() {
-		c.Quotas = append(c.Quotas, *q)
+		c.AddQuota(*q)
 	}
 	for a := range img.ACLs() {
 		c.ACLs = append(c.ACLs, rule(a))
@@ -124,6 +125,12 @@ func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 		add(&c.Problems, "In the source, %v.", err)
 	}
 	return c
+}
+
+// AddQuota leaves out the values that aren't finite. They limit nothing, and JSON has none.
+func (c *Catalog) AddQuota(q metadata.ClientQuota) {
+	q.Values = slices.DeleteFunc(slices.Clone(q.Values), func(v metadata.QuotaValue) bool { return math.IsNaN(v.Value) || math.IsInf(v.Value, 0) })
+	c.Quotas = append(c.Quotas, q)
 }
 
 func topicResource(name string) metadata.Resource {

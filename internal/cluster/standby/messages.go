@@ -42,7 +42,7 @@ type Query struct {
 	Client  *ClientRequest `json:",omitempty"`
 }
 
-// ClientRequest is a Metadata or FindCoordinator request that a signpost passes on.
+// ClientRequest is a question about leaders or coordinators that a signpost passes on.
 type ClientRequest struct {
 	Listener, Principal, ClientID string
 	Remote                        string

@@ -124,7 +124,7 @@ func nextOfPrimary(v *View) *Command {
 
 func demote(s pair.State, term, complete int64, why string) *Command {
 	s.Role, s.Term, s.Switch, s.Ready, s.Synced, s.Complete = pair.Standby, term, 0, false, 0, complete
-	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Why: why}
+	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Rewinds: []pair.Fork{}, Why: why}
 }
 
 func nextOfStandby(v *View) *Command {

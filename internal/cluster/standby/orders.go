@@ -108,7 +108,7 @@ func (p *planner) follow(id kafka.UUID) *Command {
 	case s.Role == pair.Standby && s.Peer != source.Cluster:
 		return p.refuse("This cluster is the standby of cluster %s, but the source is %s.", s.Peer, source.Cluster)
 	case s.Role == pair.Standby:
-		s.Addresses, s.Synced = p.order.Source, 0
+		s.Addresses, s.Synced, p.Notes = p.order.Source, 0, notes(p.View, s, source.Catalog)
 		add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
 		return &Command{State: &s}
 	}
@@ -203,16 +203,13 @@ func (p *planner) switchOver() *Command {
 	switch {
 	case s.Kafka:
 		return p.refuse(kafkaCannot)
-	case s.Role == pair.Primary, s.Role == pair.Standby && s.Switch != 0:
+	case s.Role == pair.Primary && s.Term > max(s.Promotion.Term, 1), s.Role == pair.Standby && s.Switch != 0:
 		return nil
 	case s.Role != pair.Standby:
 		return p.wrongRole("the standby")
 	}
 	status := Describe(p.View)
 	p.Obstacles, p.Notes = status.Problems, status.Notes
-	if p.Peer != nil && slices.ContainsFunc(p.Peer.Catalog.Topics, Topic.offline) {
-		p.refuse("The primary has partitions without a leader.")
-	}
 	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
 		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
 	}
@@ -283,7 +280,7 @@ func (p *planner) rejoin() *Command {
 	switch {
 	case s.Kafka:
 		return p.refuse(kafkaCannot)
-	case s.Role == pair.Standby:
+	case s.Role == pair.Standby && s.Term > 1:
 		return nil
 	case s.Role != pair.Fenced && s.Role != pair.Primary:
 		return p.wrongRole("the former primary")
@@ -299,7 +296,7 @@ func (p *planner) rejoin() *Command {
 		s.Addresses = p.order.Source
 	}
 	c := demote(s, peer.Term, peer.Promotion.Time, "")
-	c.State.Epoch, c.Rewinds = max(s.Epoch, peer.Epoch), []pair.Fork{}
+	c.State.Epoch = max(s.Epoch, peer.Epoch)
 	forks, topics, records := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), int64(0)
 	for _, r := range p.Reports {
 		if topics[r.TopicID] == nil || peer.Promotion.Term != peer.Term {
@@ -310,7 +307,7 @@ func (p *planner) rejoin() *Command {
 			records += max(r.End-f.End, 0)
 		}
 	}
-	add(&p.Steps, "Save the records that only this cluster has to files (%d offsets), and truncate them.", records)
+	add(&p.Steps, "Save the records that only this cluster has to files (offsets: %d), and truncate them.", records)
 	var own []string
 	for t := range p.Image.Topics() {
 		if topics[t.ID] == nil {

@@ -106,7 +106,7 @@ func (s *Status) describeCopy(v *View) {
 		}
 	}
 	for _, why := range slices.Sorted(maps.Keys(troubled)) {
-		add(&s.Problems, "%s: %s.", few(troubled[why]), why)
+		add(&s.Problems, "%s: %s.", few(troubled[why]), strings.TrimSuffix(why, "."))
 	}
 	if s.Rewinding = len(pair.Rewinds.Read(v.Image)); s.Rewinding > 0 {
 		add(&s.Problems, "%d partitions copy nothing until their replicas have truncated them.", s.Rewinding)
@@ -116,7 +116,15 @@ func (s *Status) describeCopy(v *View) {
 	}
 	c := v.Peer.Catalog
 	s.Problems, s.Notes = append(s.Problems, mismatches(v.Image, c)...), notes(v, v.State, c)
-	var missing []string
+	var missing, offline []string
+	for _, t := range c.Topics {
+		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
+			offline = append(offline, t.Name)
+		}
+	}
+	if offline != nil {
+		add(&s.Problems, "The source has partitions without a leader in: %s.", few(offline))
+	}
 	for _, t := range Diff(v.Image, v.State, c).Grow {
 		missing = append(missing, t.Name)
 	}

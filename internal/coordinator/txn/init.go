@@ -61,6 +61,8 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 	}
 	next, last := *v, kafka.NoProducerEpoch
 	switch {
+	case repeats:
+		last = t.lastEpoch
 	case renews, exhausted(v.ProducerEpoch) && (!recovers || req.ProducerEpoch == v.ProducerEpoch):
 		if fresh == kafka.NoProducerID {
 			return coordinator.Refuse(call, ErrNeedProducerID)

@@ -44,10 +44,12 @@ type Options struct {
 	Static     map[string]string // the broker's file
 	Replicas   func() *replica.Set
 	Registered func() kafka.BrokerEpoch
-	Network    Network
-	Now        func() time.Time
-	NewID      func() kafka.UUID
-	Log        *slog.Logger
+	// Review must call ReviewRole of the replicas.
+	Review  func()
+	Network Network
+	Now     func() time.Time
+	NewID   func() kafka.UUID
+	Log     *slog.Logger
 }
 
 // Agent is safe for concurrent use, but each job may only run once at a time.
@@ -130,7 +132,7 @@ func (a *Agent) learn(about kafka.UUID, change func(*known)) {
 	review := k.seen != seen || k.vouched != vouched
 	a.mu.Unlock()
 	if review {
-		a.o.Replicas().ReviewRole(a.o.Now())
+		a.o.Review()
 	}
 }
 

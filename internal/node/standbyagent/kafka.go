@@ -68,6 +68,9 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	if out.Newest = out.Oldest; !withCatalog || r.err != nil {
 		return out, r.err
 	}
+	if len(m.Brokers) == 0 { // in ZooKeeper mode, it would call every topic unknown
+		return nil, errors.New("it has no metadata yet")
+	}
 	if m.Version < 12 {
 		return nil, errors.New("it is too old to be a source; upgrade it to Kafka 3.9")
 	}
@@ -238,7 +241,7 @@ func (r *kafkaReader) quotas(c *standby.Catalog) {
 			for _, v := range x.Values {
 				q.Values = append(q.Values, metadata.QuotaValue{Key: v.Key, Value: v.Value})
 			}
-			c.Quotas = append(c.Quotas, q)
+			c.AddQuota(q)
 		}
 	}
 }

@@ -176,6 +176,7 @@ func (c *cluster) start(id kafka.BrokerID) {
 	replicas := func() *replica.Set { return p.set }
 	p.agent = standbyagent.New(standbyagent.Options{
 		ID: id, Cluster: c.name, Replicas: replicas, Registered: func() kafka.BrokerEpoch { return p.epoch },
+		Review:  func() { p.set.ReviewRole(c.now) },
 		Network: p, Now: func() time.Time { return c.now }, NewID: c.id, Log: slog.New(slog.DiscardHandler),
 	})
 	o := replicatest.Options(c.t, id)

@@ -267,6 +267,8 @@ func (m *model) promote() {
 	m.heal()
 	b.brokers[0].heartbeat(false)
 	m.rejoin(a, b)
+	m.heal()
+	b.grow(a.image.Topic(stream).Len()) // as the status advises
 	m.settle(true)
 	end(false)
 }
@@ -274,6 +276,10 @@ func (m *model) promote() {
 // diverge changes a primary that is cut off.
 func (m *model) diverge(a *cluster) {
 	m.putValue(a, stream, 1)
+	if n := a.image.Topic(stream).Len(); m.oneIn(6) {
+		a.grow(n + 1)
+		m.putValue(a, stream, int32(n))
+	}
 	if name := fmt.Sprint("late", m.values); m.oneIn(3) && a.create(name, 1) {
 		m.putValue(a, name, 0)
 	}
@@ -334,6 +340,9 @@ func (m *model) rejoin(a, b *cluster) {
 	m.insist(a, standby.Order{Verb: standby.Rejoin})
 	m.sleep(m.upTo(6 * time.Second))
 	full = false
+	for _, p := range a.brokers {
+		p.set.Dirs()[0].Space().SetFull(false)
+	}
 }
 
 // restart checks that only a start of the whole primary waits for the standby.

@@ -111,6 +111,10 @@ func (m *model) produce(partition int32) {
 		}
 		m.logf("broker %d acknowledges %s at %d/%d, duplicate %v", p.id, value, partition, a.FirstOffset, a.Duplicate)
 		m.acknowledged = append(m.acknowledged, value)
+		if _, now := r.Leads(); !a.Duplicate && now == epoch && !p.dead && m.oneIn(10) {
+			_, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence+2), m.now, "gap", nil), record.Client)
+			require(err != nil, "producer %d has left a gap", id)
+		}
 		if sequence, value = sequence+1, m.newValue(); m.oneIn(20) {
 			id = kafka.NoProducerID
 		}
@@ -142,6 +146,10 @@ func (m *model) putValue(c *cluster, topic string, n int32) {
 
 func (c *cluster) create(name string, partitions int32) bool {
 	return c.decide(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: partitions, ReplicationFactor: 3}}}).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0
+}
+
+func (c *cluster) grow(partitions int) {
+	c.decide(&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: stream, Count: int32(partitions)}}})
 }
 
 // administer changes the metadata of any cluster that lets it.

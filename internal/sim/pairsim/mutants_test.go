@@ -1,0 +1,72 @@
+package pairsim
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+func TestMutants(t *testing.T) {
+	const (
+		next    = "cluster/standby/next.go"
+		orders  = "cluster/standby/orders.go"
+		control = "cluster/controller/standby.go"
+		leader  = "partition/replica/standby.go"
+		copies  = "partition/replica/standby_copy.go"
+		copier  = "node/standbyagent/copier.go"
+		reports = "node/standbyagent/reports.go"
+		groups  = "coordinator/group/offsets_promotion.go"
+		txns    = "coordinator/txn/promotion.go"
+	)
+	var all []mutant.Mutant
+	f := func(name, rule, file, from, to string) {
+		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, from, to}}})
+	}
+	f("freeze", "only a primary appends", "partition/replica/append.go", "ro.mode != open", "ro.mode == copying")
+	f("coordinators", "only a primary loads coordinators", "partition/replica/replica.go", " && ro.mode == open", "")
+	f("topics", "only a primary changes topics, quotas and ACLs", control, "copied && !s.Role.Serves()", "false")
+	f("configs", "only a primary changes configs", control, " && !ownGroups", " && ownGroups")
+	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
+	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Record())", "append(appendConfigs(nil, s.Record()), res.Records...)")
+	f("ready", "the primary hands over only to a complete copy", next, "p.Ready && ", "")
+	f("ends", "the copy must reach the frozen ends", next, " && own.End == source.End", "")
+	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")
+	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Outdated = false, false", "")
+	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
+	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1", "s.Ready")
+	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
+	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.Oldest < s.Synced", "false")
+	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
+	f("later-follower", "a follower may have a later epoch than a copying leader", leader, "end != kafka.NoOffset || ro.mode == open", "true")
+	f("resign", "a leader resigns before it truncates", copies, "c.resignLocked(kerr.NotLeaderOrFollower)", "")
+	f("unclean", "the standby follows an unclean election", copier, "LastFetchedEpoch: at.LastEpoch", "LastFetchedEpoch: -1")
+	f("log-start", "the standby follows the source's log start", copies, "start > p.LogStart", "false")
+	f("tombstones", "a copy that has missed tombstones starts again", copier, "outdated = config.Compact", "outdated = false")
+	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || f != restart(r))", "r.Rewound")
+	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "to < log.CleanedTo()", "false")
+	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
+	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
+	f("epoch-step", "a promotion's epochs are above those of the old primary", orders, "kafka.LeaderEpoch(promotionStep)", "kafka.LeaderEpoch(1)")
+	f("producer-ids", "each term has its own producer IDs", control, "s.FirstProducer > max(img.NextProducerID(), 0)", "false")
+	f("abort", "a promotion aborts open transactions", leader, "err = r.abortInheritedLocked(now, ro, p)", "")
+	f("gap", "a producer goes on after lost batches", "partition/replica/append.go", "Fork: ro.fork", "Fork: 0")
+	f("one-gap", "but only once", "partition/producer/promotion.go", "p.batches[p.n-1].LastOffset >= fork", "fork == 0")
+	f("outranked", "a broker that hears of a later term stops at once", next, "(seen > s.Term || vouched", "(vouched")
+	f("start", "a primary waits for its peer after a start", next, "vouched != s.Term", "false")
+	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
+	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
+	f("release", "promote ends that wait", control, "s.Released = p.c.next", "")
+	f("hold", "a fenced cluster doesn't compact", leader, "role == pair.Fenced", "false")
+	f("fork", "a return begins at the receipt's forks", orders, "peer.Promotion.Term != peer.Term", "true")
+	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
+	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().Synced == 0", "false")
+	f("detach", "a detach doesn't fence the primary", orders, "if !detach {", "if true {")
+	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
+	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
+	f("members", "a member of a lost group joins again", groups, "Promotion.Epoch > 0", "Promotion.Epoch < 0")
+	f("share-offsets", "a share partition is clamped", "coordinator/share/promotion.go", "min(old.StartOffset, end)", "old.StartOffset")
+	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
+	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
+	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
+	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+}
