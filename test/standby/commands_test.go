@@ -7,6 +7,8 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
@@ -56,6 +58,13 @@ func TestCommands(t *testing.T) {
 	b.run("configs --describe --user alice"+local, 0, "SCRAM-SHA-256")
 	b.run("topics --describe --topic orders", 0, "Leader: 1\t")
 	b.run("topics --describe --topic orders"+local, 0, "Leader: 11\t")
+	asLink := regexp.MustCompile(`standby.client.config=(.*)`).FindSubmatch(a.files("../server.properties"))[1]
+	for verb, needs := range map[string]string{"detach": "ALTER", "status": "DESCRIBE"} {
+		out, _ := peer.Tool(peer.Highwater, "standby", verb, "--yes", "--bootstrap-server", link, "--command-config", string(asLink)).CombinedOutput()
+		if !strings.Contains(string(out), "User:link needs "+needs) {
+			t.Errorf("%s without permission: %s", verb, out)
+		}
+	}
 	b.run("doctor", 0, "is the standby")
 	resp, err := http.Get("http://" + web + "/metrics")
 	must(t, err)

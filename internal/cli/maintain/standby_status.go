@@ -62,10 +62,10 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 		time.UnixMilli(oldest).UTC().Format("2006-01-02T15:04:05.000Z"))
 }
 
-// printTails lists one file for each range, because several replicas may have saved it.
+// printTails lists the shortest file for each end, because several replicas may have saved it.
 func (t *standbyTool) printTails(tails []standby.Tail) {
-	key := func(x standby.Tail) string { return x.Partition + x.Path[strings.LastIndexByte(x.Path, '/')+1:] }
-	slices.SortStableFunc(tails, func(a, b standby.Tail) int { return cmp.Compare(key(a), key(b)) })
+	key := func(x standby.Tail) string { return x.Partition + x.Path[strings.LastIndex(x.Path, ".to-")+1:] }
+	slices.SortStableFunc(tails, func(a, b standby.Tail) int { return cmp.Or(cmp.Compare(key(a), key(b)), cmp.Compare(b.First, a.First)) })
 	var lines []string
 	var n int64
 	for _, x := range slices.CompactFunc(tails, func(a, b standby.Tail) bool { return key(a) == key(b) }) {

@@ -269,7 +269,7 @@ func (p *pairing) keep(x *Context, t *metadata.Topic, res *Result) {
 	}
 	k, layout := kept.Of(img, t, x.Now.UnixMilli())
 	if k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds(); p.state().Synced == 0 {
-		k.AtLeast *= 100 * 365
+		k.AtLeast = kept.ForGood
 	}
 	res.Records = append(appendConfigs(res.Records, k.Write(layout)...), p.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
 	res.Notices = append(res.Notices, keptNote("keeping a topic that the source lacks for highwater undelete", k))

@@ -95,7 +95,7 @@ func Next(v *View) *Command {
 		return &Command{State: &s, Why: "the peer was promoted"}
 	case s.Role == pair.Promoting:
 		return finishPromotion(v)
-	case s.Role == pair.Fenced:
+	case s.Role != pair.Primary && s.Role != pair.Frozen:
 		return nil
 	}
 	return nextOfPrimary(v)

@@ -196,7 +196,7 @@ func Pair(img *metadata.Image, cluster string, standby *Answer, addresses []stri
 	return &Command{State: &s, Release: true, Why: "a standby follows it"}, CheckNodes(img)
 }
 
-const kafkaCannot = "Kafka can't be frozen or fenced, so it can't switch or rejoin. Stop its clients, wait until the lag is 0, and run promote --force."
+const kafkaCannot = "Kafka can't be frozen or fenced, so it can't switch or rejoin. Stop its clients, wait for the copy, and run promote --force."
 
 func (p *planner) switchOver() *Command {
 	s := p.State

@@ -49,6 +49,9 @@ type Topic struct {
 	Restoring bool `json:",omitempty"`
 }
 
+// ForGood, as AtLeast, marks the only copy of a topic. Not even a full disk gives it up.
+const ForGood = 100 * 365 * 24 * 3600 * 1000
+
 // Layout is the large part of an entry.
 type Layout struct {
 	Configs    []metadata.ConfigEntry

@@ -38,12 +38,15 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 		return false
 	}
 	t, _ := kept.Get(s.Image(), l.TopicID())
+	if t.AtLeast == kept.ForGood {
+		t.Deleted = storage.NeverGivenUp
+	}
 	err := d.Kept().Keep(l, logfile.Kept{Deleted: t.Deleted, Deletion: t.Epoch, Intact: intact}, s.opts.Unique())
 	if err != nil {
 		s.opts.Note("log of a deleted topic could not be kept", l.Partition(), err)
 	}
 	switch {
-	case errors.Is(err, storage.ErrFull) || !d.online():
+	case errors.Is(err, storage.ErrFull) && t.AtLeast != kept.ForGood || !d.online():
 		return false
 	case err != nil:
 		s.markStray("partition", d, l, errDeleted)

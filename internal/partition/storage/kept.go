@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -202,6 +203,9 @@ func (c *Checkpoints) preset(p kafka.TopicPartition, offsets [checkpointKinds]ka
 	}
 }
 
+// NeverGivenUp, as the time of a deletion, exempts a log from GiveUpOldest.
+const NeverGivenUp = math.MaxInt64
+
 // GiveUpOldest erases the logs of the topic that was deleted first, if the disk is about to be
 // full. It returns them.
 func (k *KeptLogs) GiveUpOldest() (erased []KeptLog) {
@@ -216,7 +220,7 @@ func (k *KeptLogs) GiveUpOldest() (erased []KeptLog) {
 		}
 	}
 	for _, l := range oldest {
-		if k.Release(l) && k.dir.RemovePartition(l.Name) == nil { // an error takes the directory offline
+		if l.Deleted != NeverGivenUp && k.Release(l) && k.dir.RemovePartition(l.Name) == nil { // an error takes the directory offline
 			erased = append(erased, l)
 		}
 	}

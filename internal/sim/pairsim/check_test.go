@@ -105,10 +105,16 @@ func (m *model) difference() string {
 func (m *model) saved() string {
 	var all []byte
 	for _, p := range slices.Concat(m.clusters[0].brokers, m.clusters[1].brokers) {
+		dir := p.set.Dirs()[0]
+		dir.Space().SetFull(true)
+		for range dir.Kept().Topics() {
+			dir.Kept().GiveUpOldest()
+		}
+		dir.Space().SetFull(false)
 		dirs, err := p.disk.List("/d")
 		must(err)
 		for _, d := range dirs {
-			forGood := slices.ContainsFunc(kept.Named(p.image, strings.Split(d.Name(), "-")[0]), func(t kept.Topic) bool { return t.AtLeast > 1e12 })
+			forGood := slices.ContainsFunc(kept.Named(p.image, strings.Split(d.Name(), "-")[0]), func(t kept.Topic) bool { return t.AtLeast == kept.ForGood })
 			files, _ := p.disk.List("/d/" + d.Name()) // it may be a checkpoint
 			for _, f := range files {
 				if strings.HasSuffix(f.Name(), storage.DivergedSuffix) || forGood && strings.HasSuffix(f.Name(), logfile.LogSuffix) {

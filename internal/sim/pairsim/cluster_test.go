@@ -33,6 +33,7 @@ type cluster struct {
 	*world
 	name     string
 	image    *metadata.Image
+	decoded  pair.State // of image
 	active   *controller.Controller
 	headless bool // the agents can't reach the controller
 	brokers  []*process
@@ -72,7 +73,7 @@ func (c *cluster) newController() {
 	c.active = controller.New(o, c.image, 1, c.image.Provenance().Offset+1, c.now)
 }
 
-func (c *cluster) state() pair.State { return pair.Of(c.image) }
+func (c *cluster) state() pair.State { return c.decoded }
 
 func (c *cluster) write(records ...controller.Record) {
 	if len(records) == 0 {
@@ -83,7 +84,10 @@ func (c *cluster) write(records ...controller.Record) {
 	for _, r := range records {
 		must(d.Replay(metadata.Provenance{Offset: d.At().Offset + 1, Epoch: 1}, r.Message))
 	}
-	c.image, _ = d.Apply()
+	text := pair.Text(c.image)
+	if c.image, _ = d.Apply(); pair.Text(c.image) != text {
+		c.decoded = pair.Of(c.image)
+	}
 	if s := c.state(); s.Role != before.Role || s.Switch != before.Switch || s.Ready != before.Ready {
 		c.logf("%s is %q: term %d, switch %d, ready %v, epoch %d", c.name, s.Role, s.Term, s.Switch, s.Ready, s.Epoch)
 		c.changed()
@@ -152,10 +156,10 @@ func (c *cluster) inSync() bool {
 
 const deleteRetention = 3 * time.Second
 
-func configOf(image *metadata.Image, topic string) replica.TopicConfig {
-	c := storage.DefaultConfig()
-	c.SegmentBytes, c.SegmentIndexBytes, c.DeleteRetention, c.Compact, c.Delete = 4000, 1024, deleteRetention, topic == table, topic != table
-	return replica.TopicConfig{Log: replica.HoldForPair(c, pair.Of(image).Role), MinISR: 1}
+func (c *cluster) configOf(_ *metadata.Image, topic string) replica.TopicConfig {
+	l := storage.DefaultConfig()
+	l.SegmentBytes, l.SegmentIndexBytes, l.DeleteRetention, l.Compact, l.Delete = 4000, 1024, deleteRetention, topic == table, topic != table
+	return replica.TopicConfig{Log: replica.HoldForPair(l, c.state().Role), MinISR: 1}
 }
 
 func (c *cluster) start(id kafka.BrokerID) {
@@ -180,7 +184,7 @@ func (c *cluster) start(id kafka.BrokerID) {
 		Network: p, Now: func() time.Time { return c.now }, NewID: c.id, Log: slog.New(slog.DiscardHandler),
 	})
 	o := replicatest.Options(c.t, id)
-	o.Dirs, o.Config, o.Alter, o.Withheld = []*replica.Dir{dir}, configOf, p.alters.Add, p.agent.Withheld
+	o.Dirs, o.Config, o.Alter, o.Withheld = []*replica.Dir{dir}, c.configOf, p.alters.Add, p.agent.Withheld
 	o.Unique = func() [16]byte { return c.id() }
 	o.Note = func(text string, tp kafka.TopicPartition, err error) {
 		c.logf("broker %d, %v: %s: %v", id, tp, text, err)
@@ -210,7 +214,7 @@ func (p *process) load() *replica.Dir {
 	must(err)
 	for _, x := range found {
 		if x.Kind == logfile.Current {
-			_, _, err := dir.Open(x, configOf(p.image, strings.Split(x.Name, "-")[0]).Log, p.now)
+			_, _, err := dir.Open(x, p.configOf(p.image, strings.Split(x.Name, "-")[0]).Log, p.now)
 			must(err)
 		}
 	}

@@ -316,7 +316,7 @@ func (m *model) fence(a, b *cluster) {
 	m.await("the old primary to stop", func() string { return unless(a.serving() == 0) })
 	a.headless = false
 	m.await("the fence", func() string { return unless(a.state().Role == pair.Fenced) })
-	c := configOf(a.image, table).Log
+	c := a.configOf(a.image, table).Log
 	require(c.RetentionTime < 0 && c.MinCompactionLag == storage.Never, "a fenced cluster deletes records")
 }
 

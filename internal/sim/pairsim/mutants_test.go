@@ -60,6 +60,8 @@ func TestMutants(t *testing.T) {
 	f("fork", "a return begins at the receipt's forks", orders, "peer.Promotion.Term != peer.Term", "true")
 	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
 	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().Synced == 0", "false")
+	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
+	f("filling-disk", "or becomes full", "partition/replica/kept.go", "t.Deleted = storage.NeverGivenUp", "")
 	f("detach", "a detach doesn't fence the primary", orders, "if !detach {", "if true {")
 	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
 	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
