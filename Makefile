@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -115,6 +115,10 @@ tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the histor
 	$(long) ./internal/sim/tiersim -seeds 5000 -mutants 2000
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
+
+standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
+	$(long) ./internal/sim/pairsim -seeds 5000 -mutants 1000
+	$(long) ./test/standby -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 30s
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)

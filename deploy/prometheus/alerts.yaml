@@ -252,3 +252,30 @@ groups:
           summary: "{{ $labels.instance }} leads partitions with records that are neither local nor in __remote_log_metadata."
           action: "Run highwater doctor, which checks that topic's retention. Delete no objects."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
+
+      - alert: HighwaterPrimaryWaiting
+        expr: max by (job) (highwater_standby_waiting) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} serves nobody until its standby confirms that it was not promoted."
+          action: "Start the standby or repair the link. If it is gone, run highwater standby promote on this cluster."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/standby.md
+
+      - alert: HighwaterStandbyBehind
+        expr: max by (job) (highwater_standby_lag_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is {{ $value | humanizeDuration }} behind its primary."
+          action: "Run highwater standby status. Check the link and the disks."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/standby.md
+
+      - alert: HighwaterStandbyProblem
+        expr: max by (job) (highwater_standby_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} could not switch with the other cluster of its pair."
+          action: "Run highwater standby status. It names the problem."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/standby.md

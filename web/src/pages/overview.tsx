@@ -51,6 +51,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
       {c.problems.map((p) => (
         <Answer key={p.title} problem={p} link />
       ))}
+      {c.pair && <p class="notice">{c.pair}</p>}
       <Notes notes={[c.note]} />
       <div class="stats">
         <Stat
