@@ -126,7 +126,7 @@ export interface DeletedTopic {
 export interface Cluster {
   keepsDeleted: number;
   problems: Problem[];
-  pair: string;
+  pair?: string;
   note: string;
   brokers: Broker[];
   quorum: Quorum | null;

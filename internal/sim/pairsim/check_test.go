@@ -1,6 +1,7 @@
 package pairsim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/record"
@@ -154,7 +156,35 @@ func (m *model) checkChange() {
 	require(m.split || x != pair.Primary || y != pair.Primary, "two primaries")
 	if x == pair.Standby && y == pair.Standby {
 		require(a.settings() == b.settings(), "handed over with other metadata: %s and %s", a.settings(), b.settings())
+		m.checkHandover()
 	}
+}
+
+// checkHandover checks that each replica that may lead next has all acknowledged records.
+func (m *model) checkHandover() {
+	next, _ := m.roles()
+	log := m.expired
+	for n, p := range next.image.Topic(stream).Partitions() {
+		var copies []*storage.Log
+		for _, id := range p.ISR {
+			r, err := next.broker(id).set.Lookup(stream, n)
+			if must(err); !next.broker(id).dead {
+				copies = append(copies, r.Log())
+			}
+		}
+		if copies == nil {
+			return
+		}
+		log += content(slices.MinFunc(copies, func(a, b *storage.Log) int { return cmp.Compare(a.EndOffset(), b.EndOffset()) }), 0)
+	}
+	for _, value := range m.acknowledged {
+		require(strings.Contains(log, value), "handed over without %s", value)
+	}
+}
+
+func takesWrites(r *replica.Replica) bool {
+	leads, _ := r.LeadsSince()
+	return leads && r.Partition().Topic == stream
 }
 
 // checkRefusal checks that a consumer is sent away, without a hint at the local leader.

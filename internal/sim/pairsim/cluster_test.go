@@ -48,11 +48,13 @@ type process struct {
 	epoch   kafka.BrokerEpoch
 	dead    bool
 	stalled bool // it applies no metadata
-	disk    *vfs.Mem
-	set     *replica.Set
-	alters  replica.Alters
-	agent   *standbyagent.Agent
-	routes  []api.Route
+	// Until these times, it fetches nothing from the source, and from its own leaders.
+	copiesAt, followsAt time.Time
+	disk                *vfs.Mem
+	set                 *replica.Set
+	alters              replica.Alters
+	agent               *standbyagent.Agent
+	routes              []api.Route
 }
 
 func (w *world) newCluster(name string, firstID kafka.BrokerID) *cluster {
@@ -233,7 +235,11 @@ func (p *process) run() {
 		for _, b := range p.agent.Sources() {
 			if !copiers[b.ID] {
 				c := p.agent.NewCopier(b.ID, p.fetch)
-				p.repeat(p, 600*time.Millisecond, func() { c.Step() })
+				p.repeat(p, 600*time.Millisecond, func() {
+					if p.now.After(p.copiesAt) {
+						c.Step()
+					}
+				})
 			}
 			copiers[b.ID] = true
 		}
@@ -276,7 +282,7 @@ func (p *process) follow() {
 	var responses []func() error
 	for _, r := range p.replicas() {
 		at, ok := r.Position()
-		if !ok || p.broker(at.Leader).dead {
+		if !ok || p.broker(at.Leader).dead || p.now.Before(p.followsAt) {
 			continue
 		}
 		leader, err := p.broker(at.Leader).set.LookupID(r.TopicID(), r.Partition().Partition)

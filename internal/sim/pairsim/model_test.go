@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,7 +73,7 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
 	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
 	m.follow()
-	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.promote, m.switchOver}
+	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver}
 	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
@@ -110,7 +111,7 @@ func (m *model) fault() {
 	m.faults++
 	defer func() { m.faults-- }()
 	c, lasts := m.clusters[m.rng.IntN(2)], m.upTo(time.Second<<m.rng.IntN(5))
-	switch p := c.any(); m.rng.IntN(7) {
+	switch p := c.any(); m.rng.IntN(9) {
 	case 0:
 		c.killAll()
 		m.sleep(lasts)
@@ -129,6 +130,10 @@ func (m *model) fault() {
 		p.stalled = true
 		m.sleep(lasts)
 		p.stalled = false
+	case 4:
+		p.copiesAt = m.now.Add(lasts)
+	case 5:
+		p.followsAt = m.now.Add(lasts)
 	default:
 		p.kill()
 		m.sleep(lasts)
@@ -227,6 +232,21 @@ func (m *model) switchOver() {
 		m.cut = true
 		m.await("the thaw", func() string { return unless(a.state().Role == pair.Primary && a.serving() == 3) })
 		m.heal()
+	}
+	switch late := m.now.Add(m.upTo(8 * time.Second)); m.rng.IntN(6) {
+	case 0:
+		b.any().copiesAt = late
+	case 1:
+		b.any().followsAt = late
+	case 2: // a leader misses the freeze, while its producers pause
+		m.settle(false)
+		m.calm()
+		p := a.any()
+		m.quiet, p.stalled = true, true
+		m.insist(b, standby.Order{Verb: standby.Switch, Force: true})
+		m.sleep(m.upTo(8 * time.Second))
+		require(a.state().Role != pair.Standby || !slices.ContainsFunc(p.replicas(), takesWrites), "handed over while broker %d takes writes", p.id)
+		m.quiet, p.stalled = false, false
 	}
 	m.storm()
 	m.await("the switch", func() string {
@@ -384,6 +404,22 @@ func (m *model) electUncleanly() {
 	m.settle(true)
 }
 
+// showOldMetadata leaves the source with one broker, which has missed a new topic.
+func (m *model) showOldMetadata() {
+	a, b := m.roles()
+	m.calm()
+	name := fmt.Sprint("new", m.values)
+	a.brokers[2].stalled = true
+	m.sleep(time.Second)
+	a.create(name, 1)
+	m.await("the topic", func() string { return unless(b.image.Topic(name) != nil) })
+	a.brokers[0].kill()
+	a.brokers[1].kill()
+	m.sleep(3 * time.Second)
+	require(b.image.Topic(name) != nil, "the standby has deleted a topic that its source has")
+	m.settle(false)
+}
+
 // missTombstone lets the source remove a tombstone that the standby has never seen.
 func (m *model) missTombstone() {
 	a, _ := m.roles()
@@ -398,6 +434,9 @@ func (m *model) missTombstone() {
 		a.clean()
 	}
 	m.cut = false
+	if _, b := m.roles(); m.oneIn(2) {
+		b.any().followsAt = m.now.Add(10 * time.Second)
+	}
 	m.storm()
 	m.sleep(m.upTo(15 * time.Second))
 	m.settle(false)

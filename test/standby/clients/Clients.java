@@ -2,6 +2,7 @@ import java.time.Duration;
 import java.util.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.*;
 
@@ -44,6 +45,7 @@ public class Clients {
 
     static void transact(String role) throws Exception {
         var p = new KafkaProducer<>(with(Map.of("transactional.id", "java")), new StringSerializer(), new StringSerializer());
+        var group = new KafkaConsumer<>(with(Map.of("group.id", "java")), new StringDeserializer(), new StringDeserializer()).groupMetadata();
         p.initTransactions();
         for (int i = 0; ; i += 3) {
             p.beginTransaction();
@@ -52,6 +54,8 @@ public class Clients {
                     p.send(new ProducerRecord<>("java-" + role, "" + j, "<" + j + ">"));
                     Thread.sleep(50);
                 }
+                var offsets = Map.of(new TopicPartition("java-" + role, 0), new OffsetAndMetadata(i));
+                p.sendOffsetsToTransaction(offsets, group);
                 retry(p::commitTransaction);
                 for (int j = i; j < i + 3; j++) say(role, "ok", "<" + j + ">");
             } catch (RuntimeException e) {

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 common = dict(a.split("=") for a in sys.argv[1:])
 
@@ -26,10 +26,10 @@ def produce(role):
         p.poll(0)
 
 
-def retry(step):
+def retry(step, *args):
     while True:
         try:
-            return step()
+            return step(*args)
         except KafkaException as e:
             if not e.args[0].retriable():
                 raise
@@ -37,6 +37,7 @@ def retry(step):
 
 def transact(role):
     p = Producer(common | {"transactional.id": "rdkafka"})
+    group = Consumer(common | {"group.id": "rdkafka"}).consumer_group_metadata()
     retry(p.init_transactions)
     for i in itertools.count(step=3):
         p.begin_transaction()
@@ -44,6 +45,7 @@ def transact(role):
             for j in range(i, i + 3):
                 p.produce(f"rdkafka-{role}", f"<{j}>", str(j))
                 time.sleep(0.05)
+            retry(p.send_offsets_to_transaction, [TopicPartition(f"rdkafka-{role}", 0, i)], group)
             retry(p.commit_transaction)
             for j in range(i, i + 3):
                 say(role, "ok", f"<{j}>")
