@@ -89,7 +89,7 @@ func (b *Broker) Signposted(routes []Route) []Route {
 		case kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeTopicPartitions:
 			away = b.point
 		case kmsg.Produce, kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch, kmsg.DeleteRecords:
-			away = notLeader
+			away = b.notLeader
 		case kmsg.InitProducerID, kmsg.OffsetCommit, kmsg.TxnOffsetCommit, kmsg.AddPartitionsToTxn, kmsg.ListTransactions:
 			away = notCoordinator
 		default:
@@ -155,7 +155,7 @@ func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {
 }
 
 // notLeader refuses each partition, also those that this cluster doesn't know yet.
-func notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
+func (b *Broker) notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	req := kmsg.RequestForKey(r.Key)
 	if !decode(r, req) {
 		return nil
@@ -167,6 +167,8 @@ func notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			r.Response.None, r.Response.Close = true, true
 			return nil
 		}
+		// After a promotion a producer may leave one gap, so its next batch could overtake this one.
+		r.Response.Close = b.Pair.State().Role == pair.Promoting
 	case *kmsg.FetchRequest:
 		if r.Version >= 15 {
 			q.ReplicaID = q.ReplicaState.ID

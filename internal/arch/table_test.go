@@ -76,7 +76,7 @@ var packages = []row{
 	{"internal/metadata/kept", pure, "internal/metadata"},
 	{"internal/metadata/safeguard", pure, "internal/metadata"},
 	{"internal/metadata/pair", pure, "internal/metadata"},
-	{"internal/cluster/standby", pure, "internal/metadata/pair internal/metadata/safeguard"},
+	{"internal/cluster/standby", pure, "internal/metadata/kept internal/metadata/pair internal/metadata/safeguard"},
 	{"internal/cluster/liveness", pure, "internal/metadata"},
 	{"internal/cluster/balance", pure, ""},
 	{"internal/maintenance/safety", pure, "internal/cluster/balance"},

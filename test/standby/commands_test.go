@@ -74,6 +74,9 @@ func TestCommands(t *testing.T) {
 	}
 	a.run("configs --alter --broker-defaults --add-config highwater.standby.state=x", 1, "Use highwater standby")
 	b.run("standby promote --yes", 1, "still takes writes")
+	b.run("standby switch --yes", 1, "keep fewer records")
+	a.run("configs --alter --topic orders --add-config remote.storage.enable=true", 1, "can't copy tiered topics")
+	a.run("topics --create --topic tiered --config remote.storage.enable=true", 1, "can't copy tiered topics")
 	a.run("standby rejoin --yes", 1, "not the primary")
 	a.run("standby switch --yes", 1, "on the standby")
 	(&site{peer.ClusterOf(t, a.Nodes[0], b.Nodes[0]), t}).run("standby detach --yes", 2, "names two clusters")

@@ -92,7 +92,7 @@ func (s *site) catchUp() {
 	began := time.Now()
 	wait.For(s.t, "a complete copy", func() error {
 		asked := time.Since(began)
-		out, err := s.check("standby status", 0, []string{"ms behind"})
+		out, err := s.check("standby status", 0, []string{"ms behind", "took in the last"})
 		if err == nil {
 			if lag, _ := time.ParseDuration(lagText.FindStringSubmatch(out)[1] + "ms"); lag > asked {
 				err = errors.New(out)

@@ -33,6 +33,9 @@ The user needs Alter on the cluster, or Describe for status. The exit status is 
 // standbyPatience is how long the tool waits for an order to take effect. The value is a guess.
 const standbyPatience = time.Minute
 
+// fillPatience is how long it waits for a complete copy, so that a switch can follow a small one.
+const fillPatience = 5 * time.Second
+
 // RunStandby implements highwater standby.
 func RunStandby(e *tool.Env) int { return runMaintenance(e, standbyCommand) }
 
@@ -177,7 +180,8 @@ func (t *standbyTool) change() error {
 		current := a.State.Version >= ordered
 		done = current && t.done(a)
 		givenUp := current && t.order.Verb == standby.Switch && a.State.Role == pair.Standby && a.State.Switch == 0
-		return done || givenUp || waited > standbyPatience, nil
+		fills := a.Status.Filling && waited < fillPatience
+		return done && !fills || givenUp || waited > standbyPatience, nil
 	})
 	if err != nil {
 		return err
@@ -185,7 +189,9 @@ func (t *standbyTool) change() error {
 	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: true}); err != nil {
 		return err
 	}
-	t.Env.Println(a.Status.Summary())
+	if t.Env.Println(a.Status.Summary()); a.Status.Filling {
+		t.Env.Println(a.Status.Loss())
+	}
 	if !done {
 		t.section("Problems:", a.Status.Problems)
 		t.Env.Printf("The %s has not succeeded in time.\n", t.order.Verb)

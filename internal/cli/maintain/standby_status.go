@@ -57,6 +57,10 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	}
 	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns.\n", tool.Many(int(lost), "record"))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
+	if a.State.Filling {
+		t.Env.Println("The copy was still being filled. Records of any age may be missing, and their transactions torn.")
+		return
+	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
 	t.Env.Printf("To process that time again, stop a group and run kafka-consumer-groups.sh --reset-offsets --all-topics --to-datetime %s.\n",
 		time.UnixMilli(oldest).UTC().Format("2006-01-02T15:04:05.000Z"))

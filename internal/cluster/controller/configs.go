@@ -242,7 +242,7 @@ func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Conf
 }
 
 func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configChange, before map[string]string) error {
-	if err := c.pairing.checkConfig(res, ch.name); err != nil || res.Type != metadata.ResourceBroker {
+	if err := c.pairing.checkConfig(res, ch); err != nil || res.Type != metadata.ResourceBroker {
 		return err
 	}
 	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name]), checkSafeguardTypo(ch)); err != nil {

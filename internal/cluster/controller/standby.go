@@ -99,8 +99,17 @@ func (p *pairing) screen(req kmsg.Request) error {
 	return nil
 }
 
-func (p *pairing) checkConfig(res metadata.Resource, key string) error {
-	s := p.state()
+// checkTier refuses a tiered topic in a pair. It would silently lack a copy, and keep its cluster
+// from rejoining.
+func (p *pairing) checkTier(res metadata.Resource, ch configChange) error {
+	if res.Type != metadata.ResourceTopic || !standby.EnablesTier(ch.name, ch.value) || p.state().Role == pair.None {
+		return nil
+	}
+	return kerr.InvalidConfig.With("Topic %s can't have %s=true, because a standby can't copy tiered topics. Run highwater standby detach first.", res.Name, ch.name)
+}
+
+func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
+	s, key := p.state(), ch.name
 	ownGroups := s.Kafka && (res.Type == metadata.ResourceGroup || res.Type == metadata.ResourceClientMetrics)
 	switch {
 	case strings.HasPrefix(key, pair.Prefix):
@@ -108,7 +117,7 @@ func (p *pairing) checkConfig(res metadata.Resource, key string) error {
 	case !s.Role.Serves() && standby.Copied(res, key) && !ownGroups:
 		return errNotPrimary
 	}
-	return nil
+	return p.checkTier(res, ch)
 }
 
 // run puts the state last, because the records may span batches. Without it the others do no harm,
@@ -218,6 +227,9 @@ func (p *pairing) withEpoch(id kafka.TopicIDPartition, epoch kafka.LeaderEpoch) 
 func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result) error {
 	c, img := p.c, p.c.Image()
 	d := standby.Diff(img, *p.state(), catalog)
+	if internal := d.Internal(); internal != nil {
+		d, res.Atomic = internal, true
+	}
 	for _, t := range d.Remove {
 		p.keep(x, t, res)
 	}

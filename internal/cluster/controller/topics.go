@@ -165,6 +165,9 @@ func (c *Controller) creationConfigs(t *kmsg.CreateTopicsRequestTopic) (map[stri
 		if len(configs[n]) > maxConfigValue {
 			return nil, nil, errConfigTooLong
 		}
+		if err := c.pairing.checkTier(res, configChange{n, new(configs[n])}); err != nil {
+			return nil, nil, err
+		}
 		records = append(records, configRecord(res, n, new(configs[n])))
 	}
 	return configs, records, c.validateConfigs(res, configs, nil)

@@ -28,6 +28,8 @@ type Catalog struct {
 	// that it has called unknown, and Configs has an entry for each resource that it has described.
 	Gone             []kafka.TopicID
 	NoQuotas, NoACLs bool
+	// Recovered means that the source's quorum was recovered from a copy, which may lack topics.
+	Recovered bool `json:",omitempty"`
 
 	NextProducer    kafka.ProducerID
 	Features        map[string]int16
@@ -80,17 +82,31 @@ func Copied(of metadata.Resource, key string) bool {
 }
 
 // Local reports whether each cluster has its own topic of this name.
-func Local(topic string) bool { return topic == "__remote_log_metadata" }
+func Local(topic string) bool { return topic == kafka.RemoteLogMetadata }
 
 // IsTiered reports whether a topic with these configs has remote storage. c may be nil.
 func IsTiered(c *metadata.Config) bool {
-	value, _ := c.Get("remote.storage.enable")
-	return strings.EqualFold(strings.TrimSpace(value), "true")
+	value, _ := c.Get(tieredKey)
+	return isTrue(value)
 }
+
+// EnablesTier reports whether a topic's config turns remote storage on.
+func EnablesTier(key string, value *string) bool {
+	return key == tieredKey && value != nil && isTrue(*value)
+}
+
+const (
+	tieredKey = "remote.storage.enable"
+	holdKey   = "highwater.recovery.hold.deletions"
+)
+
+func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
 // CatalogOf returns the catalog of a cluster. static is a broker's file.
 func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 	c := &Catalog{NextProducer: img.NextProducerID(), Features: maps.Collect(img.Features()), Defaults: defaultsOf(img, static), Listeners: listeners(img)}
+	hold, _ := img.ConfigValue(ClusterDefaults, holdKey)
+	c.Recovered = isTrue(hold)
 	for t := range img.Topics() {
 		topic := Topic{ID: t.ID, Name: t.Name, Tiered: IsTiered(img.Config(topicResource(t.Name)))}
 		for _, p := range t.Partitions() {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -31,7 +33,7 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	d, topics := new(Changes), c.ByID()
 	for t := range img.Topics() {
 		source := topics[t.ID]
-		gone := source == nil && (!c.Kafka || slices.Contains(c.Gone, t.ID))
+		gone := source == nil && !c.Recovered && (!c.Kafka || slices.Contains(c.Gone, t.ID))
 		if gone && !Local(t.Name) || source != nil && source.Name != t.Name {
 			d.Remove = append(d.Remove, t)
 		}
@@ -41,7 +43,7 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	}
 	copied := map[string]bool{}
 	for _, t := range c.Topics {
-		if own := img.Topic(t.Name); !t.Tiered && (own == nil || own.ID == t.ID) {
+		if own := img.Topic(t.Name); !t.Tiered && (own == nil && !keptForGood(img, t.ID) || own != nil && own.ID == t.ID) {
 			copied[t.Name] = true
 			d.topic(own, t)
 		}
@@ -57,6 +59,26 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 		d.users(img, s, c)
 	}
 	return d
+}
+
+// keptForGood reports whether a new copy of a topic would replace records that only this cluster
+// may have.
+func keptForGood(img *metadata.Image, id kafka.TopicID) bool {
+	t, _ := kept.Get(img, id)
+	return t.AtLeast == kept.ForGood
+}
+
+// Internal returns only the changes that create the coordinators' topics, or nil. They must be in
+// one batch, because a broker spreads groups over the partitions that it sees first.
+func (d *Changes) Internal() *Changes {
+	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t Topic) bool { return !kafka.IsInternalTopic(t.Name) })
+	if len(grow) == 0 {
+		return nil
+	}
+	return &Changes{Grow: grow, Records: slices.DeleteFunc(slices.Clone(d.Records), func(r schema.Record) bool {
+		c, ok := r.(*schema.ConfigRecord)
+		return !ok || !kafka.IsInternalTopic(c.ResourceName)
+	})}
 }
 
 func (d *Changes) topic(own *metadata.Topic, t Topic) {

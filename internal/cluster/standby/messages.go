@@ -99,6 +99,7 @@ func (a *Answer) Addresses() (all []string) {
 type Report struct {
 	pair.Fork
 	Epoch    kafka.LeaderEpoch // of the leader; -1 if none has reported
+	Start    kafka.Offset      `json:",omitempty"` // of the log
 	Producer kafka.ProducerID  `json:",omitempty"` // the highest in the log, during a promotion
 	// Settled means that the whole ISR has exactly the leader's log, and that it is committed. The
 	// leader had the state that the asking broker has.
@@ -141,6 +142,17 @@ var ErrUnsupported = errors.New("it doesn't run Highwater 0.4.0 or later")
 // ErrDenied indicates that credentials or permissions are at fault, so the broker may well run.
 var ErrDenied = errors.New("access is denied")
 
+// Alive is the error of a broker that runs, so its cluster may take writes.
+type Alive struct{ Err error }
+
+func (a Alive) Error() string { return a.Err.Error() }
+func (a Alive) Unwrap() error { return a.Err }
+
+// MayRun reports whether an error is no sign of a lost cluster.
+func MayRun(err error) bool {
+	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.As(err, new(Alive))
+}
+
 // Request returns the request that carries the query.
 func (q Query) Request() kmsg.Request {
 	req := kmsg.NewPtrDescribeClusterRequest()
@@ -159,7 +171,7 @@ func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
 	case a.Denied:
 		return nil, fmt.Errorf("%w: %s", ErrDenied, a.Error)
 	case a.Error != "":
-		return nil, errors.New(a.Error)
+		return nil, Alive{errors.New(a.Error)}
 	}
 	return a, nil
 }

@@ -61,6 +61,8 @@ type View struct {
 	// Peer is the other cluster's last answer, which may be old. It is nil with Unreached.
 	Peer      *Answer
 	Unreached error
+	// Last is the source's catalog as the broker has last seen it, or nil.
+	Last *Catalog
 	// Reports has an entry for each partition, if it isn't nil.
 	Reports []Report
 }
@@ -123,7 +125,7 @@ func nextOfPrimary(v *View) *Command {
 }
 
 func demote(s pair.State, term, complete int64, why string) *Command {
-	s.Role, s.Term, s.Switch, s.Ready, s.Synced, s.Complete = pair.Standby, term, 0, false, 0, complete
+	s.Role, s.Term, s.Switch, s.Ready, s.Synced, s.Complete, s.Filling = pair.Standby, term, 0, false, 0, complete, false
 	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Rewinds: []pair.Fork{}, Why: why}
 }
 
@@ -135,6 +137,9 @@ func nextOfStandby(v *View) *Command {
 		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
 		return &Command{State: &s, Step: switchStep, Release: true, Why: "the primary has handed over"}
 	case p.Role == pair.Primary && (p.Term > s.Term || p.Term == s.Term && p.Epoch > s.Epoch):
+		if p.Term > s.Term { // Ready says nothing about the records of the new term
+			s.Switch, s.Ready = 0, false
+		}
 		s.Term, s.Epoch = p.Term, max(s.Epoch, p.Epoch)
 		return &Command{State: &s, Why: "the primary has begun a term"}
 	case s.Switch != 0 && (p.Role == pair.Primary && p.Term == s.Term && p.Switch >= s.Switch || v.Waited >= 2*FreezeLimit):
@@ -165,7 +170,7 @@ func sameLogs(v *View) bool {
 	return v.Reports != nil && pair.Rewinds.Read(v.Image) == nil && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
 		// A log whose records were all deleted has no epoch.
 		sameEpoch := own.LastEpoch == source.LastEpoch || source.LastEpoch == kafka.NoLeaderEpoch
-		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && source.Settled && own.End == source.End && sameEpoch
+		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && source.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
 	})
 }
 
@@ -189,14 +194,27 @@ func tendCopies(v *View) *Command {
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
 		}
 	}
-	if c.Why == "" && len(c.Rewinds) == len(rewinds) {
+	due := complete-s.Complete >= completeInterval.Milliseconds() || s.Filling && complete > s.Complete
+	switch {
+	case c.Why != "":
+		s.Filling = true
+	case len(c.Rewinds) != len(rewinds):
+	case due && rewinds == nil && hasAllPartitions(v):
+		c.Rewinds, s.Complete, s.Filling = nil, complete, false
+	case c.Resigned != nil:
 		c.Rewinds = nil
-	}
-	if c.Rewinds == nil && c.Resigned == nil && complete-s.Complete < completeInterval.Milliseconds() {
+	default:
 		return nil
 	}
-	s.Complete = max(s.Complete, complete)
 	return c
+}
+
+func hasAllPartitions(v *View) bool {
+	if !Feeds(v.Peer, v.State) {
+		return false
+	}
+	d := Diff(v.Image, v.State, v.Peer.Catalog)
+	return d.Remove == nil && d.Grow == nil
 }
 
 // restart returns the rewind that empties a copy. It must reach every replica, because no epoch

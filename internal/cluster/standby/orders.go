@@ -113,7 +113,7 @@ func (p *planner) follow(id kafka.UUID) *Command {
 		return &Command{State: &s}
 	}
 	c := source.Catalog
-	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, Complete: p.Now.UnixMilli(), Link: pair.Link{
+	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, Filling: true, Complete: p.Now.UnixMilli(), Link: pair.Link{
 		Pair: id, Peer: source.Cluster, Addresses: p.order.Source, Kafka: c.Kafka, Polls: c.Hidden,
 		ProducerBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
 	}}
@@ -138,20 +138,18 @@ func (p *planner) follow(id kafka.UUID) *Command {
 }
 
 func (p *planner) checkFollow(s pair.State) {
-	var topics, shared []string
+	var topics []string
 	for t := range p.Image.Topics() {
-		topics = append(topics, t.Name)
+		if !Local(t.Name) {
+			topics = append(topics, t.Name)
+		}
 	}
 	if topics != nil {
 		p.refuse("A standby must begin empty, but this cluster has topics: %s.", few(topics))
 	}
-	for _, b := range p.Peer.Brokers {
-		if p.Image.Broker(b.ID) != nil && !s.Kafka {
-			shared = append(shared, fmt.Sprint(b.ID))
-		}
-	}
-	if shared != nil {
-		p.refuse("Both clusters have brokers with the ids %s, so clients couldn't tell them apart. Format this cluster with others.", few(shared))
+	p.Obstacles = append(p.Obstacles, sharedIDs(p.Image, p.Peer)...)
+	if own, source := compared(p.View, p.Peer.Catalog); own.compacts() && source[policyKey] != "" && !source.compacts() {
+		p.refuse("%s is %q here, so this cluster would compact topics that the source doesn't.", policyKey, own[policyKey])
 	}
 	if len(s.OwnACLs)+len(s.OwnUsers) > maxOwn {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
@@ -210,6 +208,9 @@ func (p *planner) switchOver() *Command {
 	}
 	status := Describe(p.View)
 	p.Obstacles, p.Notes = status.Problems, status.Notes
+	if Feeds(p.Peer, s) {
+		p.Risks = harms(p.View, p.Peer.Catalog)
+	}
 	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
 		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
 	}
@@ -236,7 +237,7 @@ func (p *planner) promote() *Command {
 		return p.wrongRole("the standby")
 	}
 	switch {
-	case errors.Is(p.Unreached, ErrDenied):
+	case MayRun(p.Unreached):
 		add(&p.Risks, "The source may still take writes: %v.", p.Unreached)
 	case p.Peer == nil:
 		add(&p.Notes, "The source doesn't answer (%v). If it only is cut off, its clients go on writing there.", p.Unreached)
@@ -258,6 +259,14 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		p.Notes = append(p.Notes, status.Notes...)
 		if p.Peer != nil {
 			p.Notes = append(p.Notes, status.Problems...)
+		} else if p.Last != nil {
+			p.Notes = append(p.Notes, mismatches(p.Image, p.Last)...)
+		}
+		if p.Last != nil {
+			p.Notes = append(p.Notes, harms(p.View, p.Last)...)
+		}
+		if s.Filling && p.order.Verb == Promote {
+			add(&p.Risks, "The copy is not complete yet.")
 		}
 	}
 	if slices.ContainsFunc(p.Reports, func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch }) {
@@ -296,7 +305,7 @@ func (p *planner) rejoin() *Command {
 		s.Addresses = p.order.Source
 	}
 	c := demote(s, peer.Term, peer.Promotion.Time, "")
-	c.State.Epoch = max(s.Epoch, peer.Epoch)
+	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
 	forks, topics, records := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), int64(0)
 	for _, r := range p.Reports {
 		if topics[r.TopicID] == nil || peer.Promotion.Term != peer.Term {
@@ -310,7 +319,7 @@ func (p *planner) rejoin() *Command {
 	add(&p.Steps, "Save the records that only this cluster has to files (offsets: %d), and truncate them.", records)
 	var own []string
 	for t := range p.Image.Topics() {
-		if topics[t.ID] == nil {
+		if topics[t.ID] == nil && !Local(t.Name) {
 			own = append(own, t.Name)
 		}
 	}
@@ -325,6 +334,9 @@ func (p *planner) detach() *Command {
 	s := p.State
 	if s.Role == pair.None || s.Detaching {
 		return nil
+	}
+	if s.Role == pair.Standby && s.Switch != 0 { // the primary may hand over to nobody
+		return p.refuse("A switch is running. It ends within %v.", 2*FreezeLimit)
 	}
 	add(&p.Notes, "No client may still list both clusters in bootstrap.servers. It could write to either.")
 	switch s.Role {

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
@@ -84,5 +86,63 @@ func TestOwnLoginsStay(t *testing.T) {
 	_, c := follow(own, source)
 	if d := Diff(own, *c.State, CatalogOf(source, nil)); len(d.Records) != 1 || d.Records[0].(*schema.AccessControlEntryRecord).Principal != "User:2" {
 		t.Errorf("changes %+v; want only the source's ACL", d.Records)
+	}
+}
+
+func TestOwnCatalogueOfTiers(t *testing.T) {
+	own := imageOf(t, metadatatest.Topic(1, kafka.RemoteLogMetadata), metadatatest.Partition(1, 0, 1))
+	source := imageOf(t, metadatatest.Topic(2, kafka.RemoteLogMetadata), metadatatest.Partition(2, 0, 1))
+	if p, c := follow(own, source); c == nil {
+		t.Errorf("refused: %q", p.Obstacles)
+	}
+	for _, c := range []*Catalog{CatalogOf(source, nil), {Kafka: true}, {Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}} {
+		if d := Diff(own, pair.State{}, c); !d.Empty() || mismatches(own, c) != nil {
+			t.Errorf("changes %+v, problems %q", d, mismatches(own, c))
+		}
+	}
+}
+
+func TestRestoredTopicReplacesNoOnlyCopy(t *testing.T) {
+	c := CatalogOf(imageOf(t, orders("a", "b")...), nil)
+	for atLeast, stays := range map[int64]bool{1: false, kept.ForGood: true} {
+		own := imageOf(t, kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", AtLeast: atLeast}.Record())
+		if d := Diff(own, pair.State{}, c); d.Empty() != stays || (mismatches(own, c) != nil) != stays {
+			t.Errorf("changes %+v, problems %q", d, mismatches(own, c))
+		}
+	}
+}
+
+func TestInternalTopicsComeAlone(t *testing.T) {
+	source := imageOf(t, append(orders("a", "b"), metadatatest.Topic(2, kafka.ConsumerOffsetsTopic), metadatatest.Partition(2, 0, 1))...)
+	if d := Diff(metadata.Empty(), pair.State{}, CatalogOf(source, nil)).Internal(); len(d.Grow) != 1 || len(d.Records) != 0 {
+		t.Errorf("changes %+v", d)
+	}
+}
+
+func TestSwitchRefusesHarmfulDefaults(t *testing.T) {
+	f := func(own, source defaults, refused bool) {
+		t.Helper()
+		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), source), State: pair.State{Role: pair.Primary}}
+		v := &View{Image: metadata.Empty(), Static: own, State: pair.State{Version: 1, Role: pair.Standby}, Peer: peer}
+		if p, c := Decide(v, Order{Verb: Switch}, kafka.UUID{}); (c == nil) != refused {
+			t.Errorf("plan %+v", p)
+		}
+	}
+	f(nil, nil, false)
+	f(nil, defaults{"log.retention.ms": "604800000"}, false)
+	f(nil, defaults{"log.retention.minutes": "1"}, false)
+	f(nil, defaults{"log.retention.hours": "-1"}, true)
+	f(defaults{"log.retention.bytes": "1000"}, nil, true)
+	f(nil, defaults{policyKey: "compact"}, true)
+	f(nil, defaults{authorizerKey: "any"}, true)
+}
+
+func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
+	lost := errors.New("no response")
+	for _, err := range []error{lost, Alive{lost}, ErrDenied, ErrUnsupported} {
+		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, Unreached: err, Last: &Catalog{Problems: []string{"not copied"}}}
+		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c != nil) != (err == lost) || !slices.Contains(p.Notes, "not copied") {
+			t.Errorf("%v: plan %+v", err, p)
+		}
 	}
 }

@@ -23,7 +23,8 @@ type Status struct {
 	// Lag is the time since all copies were last known to be complete, in milliseconds. Behind
 	// counts the offsets that they are known to lack.
 	Lag, Behind int64
-	Rewinding   int // partitions
+	Rewinding   int  // partitions
+	Filling     bool // as in pair.State
 	// Problems stand in the way of a switch. Notes name what isn't copied.
 	Problems, Notes []string
 	Receipt         []Line `json:",omitempty"`
@@ -53,6 +54,9 @@ func (s *Status) Summary() string {
 
 // Loss says what a promotion would lose.
 func (s *Status) Loss() string {
+	if s.Filling {
+		return fmt.Sprintf("The copy is still being filled. A promotion would lose at least %d records, and may lose records of any age.", s.Behind)
+	}
 	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.Behind, s.Lag)
 }
 
@@ -98,6 +102,7 @@ func Describe(v *View) *Status {
 }
 
 func (s *Status) describeCopy(v *View) {
+	s.Filling = v.State.Filling
 	troubled := map[string][]string{}
 	for _, r := range v.Reports {
 		s.Lag, s.Behind = max(s.Lag, v.Now.UnixMilli()-r.Complete), s.Behind+Lost(r.Fork)
@@ -112,10 +117,13 @@ func (s *Status) describeCopy(v *View) {
 		add(&s.Problems, "%d partitions copy nothing until their replicas have truncated them.", s.Rewinding)
 	}
 	if !Feeds(v.Peer, v.State) {
+		if v.Last != nil {
+			s.Notes = notes(v, v.State, v.Last)
+		}
 		return
 	}
 	c := v.Peer.Catalog
-	s.Problems, s.Notes = append(s.Problems, mismatches(v.Image, c)...), notes(v, v.State, c)
+	s.Problems, s.Notes = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer)), notes(v, v.State, c)
 	var missing, offline []string
 	for _, t := range c.Topics {
 		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
@@ -159,11 +167,13 @@ func mismatches(img *metadata.Image, c *Catalog) (out []string) {
 	var hidden []string
 	listed := c.ByID()
 	for t := range img.Topics() {
-		if c.Kafka && listed[t.ID] == nil && !slices.Contains(c.Gone, t.ID) {
+		if !Local(t.Name) && listed[t.ID] == nil && !slices.Contains(c.Gone, t.ID) {
 			hidden = append(hidden, t.Name)
 		}
 	}
-	if hidden != nil {
+	if hidden != nil && c.Recovered {
+		add(&out, "The source's recovered metadata lacks these topics, which stay here while it has %s: %s.", holdKey, few(hidden))
+	} else if hidden != nil && c.Kafka {
 		add(&out, "The link needs Describe and Read on: %s.", few(hidden))
 	}
 	for _, name := range clientFeatures {
@@ -174,7 +184,22 @@ func mismatches(img *metadata.Image, c *Catalog) (out []string) {
 	for _, t := range c.Topics {
 		if own := img.TopicByID(t.ID); own != nil && own.Len() > len(t.Leaders) {
 			add(&out, "Topic %s has %d partitions here. Add the missing ones on the primary.", t.Name, own.Len())
+		} else if own == nil && keptForGood(img, t.ID) {
+			add(&out, "Topic %s is not copied, because this cluster keeps older logs of it, which may have other records. Copy their -delete directories away, and run highwater undelete --purge here.", t.Name)
 		}
+	}
+	return out
+}
+
+func sharedIDs(img *metadata.Image, source *Answer) (out []string) {
+	var ids []string
+	for _, b := range source.Brokers {
+		if img.Broker(b.ID) != nil && !source.Catalog.Kafka {
+			ids = append(ids, fmt.Sprint(b.ID))
+		}
+	}
+	if ids != nil {
+		add(&out, "Both clusters have brokers with the ids %s, so clients couldn't tell them apart. Give this cluster's brokers others.", few(ids))
 	}
 	return out
 }
@@ -194,7 +219,7 @@ func notes(v *View, s pair.State, c *Catalog) (out []string) {
 	if s.OwnACLs != nil {
 		add(&out, "This cluster keeps %d ACLs of its own. Once it is the primary, they are copied too.", len(s.OwnACLs))
 	}
-	own := defaultsOf(v.Image, v.Static)
+	own, _ := compared(v, c)
 	for _, key := range ComparedKeys {
 		if value, ok := c.Defaults[key]; ok && value != own[key] {
 			add(&out, "%s is %q on the source, but %q here.", key, value, own[key])

@@ -187,6 +187,16 @@ func TestProducerIDs(t *testing.T) {
 		if len(slices.Compact(got)) != 3550 {
 			t.Error("an id came twice")
 		}
+		take(400) // a block is on its way when a standby is promoted
+		floor := int64(blocks) * 5000
+		u.DiscardProducerIDs(floor)
+		got = nil
+		for take(1); got == nil; {
+			answer()
+		}
+		if got[0] != floor {
+			t.Errorf("id %d after those below %d were discarded", got[0], floor)
+		}
 	})
 }
 

@@ -64,6 +64,9 @@ type State struct {
 	Synced kafka.Offset
 	// Complete is a time at which all copies were complete, or at which they began.
 	Complete int64
+	// Filling means that the copy has not been complete since it began, or since a part of it was
+	// truncated. It may then lack records of any age.
+	Filling bool `json:",omitempty"`
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
 	OwnACLs []kafka.UUID `json:",omitempty"`
 }

@@ -77,8 +77,9 @@ type contact struct {
 	seen, vouched int64 // terms; see standby.Withheld
 	peer          *standby.Answer
 	unreached     error
-	address       string    // that peer came from
-	chosen        time.Time // when that was chosen, or last had newer metadata
+	last          *standby.Catalog // outlasts peer
+	address       string           // that peer came from
+	chosen        time.Time        // when that was chosen, or last had newer metadata
 }
 
 var errNotAsked = errors.New("it has not been asked yet")
@@ -105,7 +106,7 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 		k.since = a.o.Now()
 	}
 	if a.progress == nil || s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term) {
-		a.progress = map[kafka.TopicIDPartition]progress{}
+		a.progress, k.last = map[kafka.TopicIDPartition]progress{}, nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
 	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
@@ -172,7 +173,7 @@ func (a *Agent) view(k *known) *standby.View {
 	now := a.o.Now()
 	return &standby.View{
 		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
-		Seen: k.seen, Peer: k.peer, Unreached: k.unreached,
+		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last,
 	}
 }
 

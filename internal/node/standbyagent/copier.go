@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/wire"
@@ -30,6 +31,7 @@ const (
 	responseBytes  = 32 << 20
 	fetchWait      = 100 * time.Millisecond // an idle standby reports twice this as its lag
 	retryAfter     = time.Second
+	sessionLife    = 30 * time.Second
 )
 
 var (
@@ -53,6 +55,7 @@ type Copier struct {
 	parts          []*part // also those that the session must forget
 	byID           map[kafka.TopicIDPartition]*part
 	session, epoch int32
+	renewed        time.Time // when the session was last ended on purpose
 	rounds         int
 }
 
@@ -87,6 +90,10 @@ func (c *Copier) Step() bool {
 	c.assign(&k)
 	sent := c.a.o.Now()
 	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
+	// Highwater's sessions skip idle partitions, even if retention has moved their log starts.
+	if !k.state.Kafka && (sent.Sub(c.renewed) > sessionLife || k.peer.State.Role == pair.Frozen) {
+		c.epoch, c.renewed = 0, sent
+	}
 	req := c.request(sent)
 	if i < 0 || req == nil {
 		c.epoch = 0

@@ -81,7 +81,7 @@ func (a *Agent) rewind() {
 	all, version := a.o.Replicas().Standings()
 	for _, s := range all {
 		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
-			a.track(f.TopicIDPartition, func(p *progress) { p.outdated = false })
+			a.track(f.TopicIDPartition, func(p *progress) { p.outdated, p.complete, p.targetAt = false, 0, 0 })
 			if to := shared(s, f); to < s.Offset {
 				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, to))
 			}
@@ -98,6 +98,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	}
 	for _, s := range all {
 		r := a.reportOf(k, idOf(s.Replica), s.Offset)
+		r.Start = s.LogStart
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
 			r.Rewound = shared(s, f) == s.Offset

@@ -37,6 +37,9 @@ func (a *Agent) Watch() (changed bool) {
 	}
 	a.learn(s.Pair, func(k *known) {
 		k.peer, k.unreached, k.address, k.chosen = next.peer, next.unreached, next.address, next.chosen
+		if standby.Feeds(k.peer, k.state) {
+			k.last = k.peer.Catalog
+		}
 		if kind == standby.AskCurrent && k.peer != nil && k.peer.State.Pair == s.Pair {
 			k.vouched = s.Term
 		}
@@ -93,7 +96,9 @@ func (a *Agent) reach(k *known, kind standby.Kind) (c contact) {
 		}
 	}
 	if c = a.choose(k, slices.Concat(k.state.Addresses, k.state.Brokers)); c.peer != nil && kind != standby.AskState {
-		c.peer, c.unreached = a.askPeer(k, c.address, kind)
+		if c.peer, c.unreached = a.askPeer(k, c.address, kind); c.peer == nil {
+			c.unreached = standby.Alive{Err: c.unreached}
+		}
 	}
 	return c
 }
@@ -108,8 +113,7 @@ func (a *Agent) choose(k *known, addresses []string) (best contact) {
 	})
 	best.unreached = errors.New("it has no address")
 	for _, c := range all {
-		answered := errors.Is(best.unreached, standby.ErrDenied) || errors.Is(best.unreached, standby.ErrUnsupported)
-		if c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest) || best.peer == nil && !answered {
+		if c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest) || best.peer == nil && !standby.MayRun(best.unreached) {
 			best = c
 		}
 	}

@@ -100,6 +100,9 @@ const (
 func (m *Manager) Tick() {
 	now := m.o.Now()
 	m.downloads.tick(now)
+	if !m.o.Replicas().Serving() { // in a pair of clusters, only the primary can use its catalogue
+		return
+	}
 	pause := m.o.Config().RemoteLogManagerTaskInterval()
 	if m.woken.Load() || slices.ContainsFunc(m.o.Replicas().Dirs(), func(d *replica.Dir) bool { return d.Space().Full() }) {
 		pause = min(pause, hurriedRound)

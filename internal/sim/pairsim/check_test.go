@@ -73,7 +73,7 @@ func content(l *storage.Log, from kafka.Offset) string {
 // difference returns "" if all six replicas of each partition are equal.
 func (m *model) difference() string {
 	a, b := m.roles()
-	if a.serving() < 3 || b.serving() > 0 || b.state().Role != pair.Standby || b.state().Switch != 0 || a.state().Role != pair.Primary || pair.Rewinds.Read(b.image) != nil {
+	if a.serving() < 3 || b.serving() > 0 || b.state().Role != pair.Standby || b.state().Switch != 0 || b.state().Filling || a.state().Role != pair.Primary || pair.Rewinds.Read(b.image) != nil {
 		return fmt.Sprintf("roles %+v and %+v, %d serve, rewinds %v", a.state(), b.state(), a.serving(), pair.Rewinds.Read(b.image))
 	}
 	if a.settings() != b.settings() || !a.inSync() || !b.inSync() {

@@ -73,7 +73,7 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
 	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
 	m.follow()
-	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver}
+	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic}
 	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
@@ -190,6 +190,11 @@ func (m *model) follow() {
 		m.expire(a, 1)
 	}
 	m.insist(b, standby.Order{Verb: standby.Follow, Source: []string{"host:1", "host:2", "host:3"}})
+	if m.oneIn(5) {
+		m.cut = true
+		m.sleep(2 * time.Second)
+		require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the first copy is incomplete")
+	}
 	m.settle(false)
 	b.any().checkRefusal()
 	require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the source takes writes")
@@ -258,6 +263,59 @@ func (m *model) switchOver() {
 	m.sleep(m.upTo(2 * time.Second))
 	m.settle(false)
 	end(true)
+}
+
+// takeBack loses the standby just after the handover, and promotes the old primary. The standby
+// returns with its order, and with a copy that is no longer complete.
+func (m *model) takeBack() {
+	a, b := m.roles()
+	m.calm()
+	m.settle(false)
+	m.insist(b, standby.Order{Verb: standby.Switch, Force: true})
+	for a.state().Role != pair.Standby && b.state().Switch != 0 {
+		m.sleep(time.Millisecond)
+	}
+	if a.state().Role == pair.Standby && b.state().Role == pair.Standby {
+		b.killAll()
+		m.insist(a, standby.Order{Verb: standby.Promote, Force: true})
+		m.putValue(a, stream, 1)
+		b.startAll()
+		b.any().copiesAt = m.now.Add(8 * time.Second)
+	}
+	m.settle(false)
+}
+
+// expireIdle applies retention to a partition that gets no records.
+func (m *model) expireIdle() {
+	a, b := m.roles()
+	m.calm()
+	m.settle(false)
+	m.quiet = true
+	m.sleep(3 * time.Second)
+	if m.expire(a, 1); m.oneIn(2) {
+		m.insist(b, standby.Order{Verb: standby.Switch, Force: true})
+	}
+	m.settle(false)
+	a, _ = m.roles()
+	r := a.leader(stream, 1)
+	require(r.Log().LogStartOffset() >= m.deleted[r.Partition()], "deleted records are back")
+}
+
+// forgetTopic lets the source lose a topic in a recovery of its quorum.
+func (m *model) forgetTopic() {
+	a, b := m.roles()
+	m.calm()
+	name := fmt.Sprint("forgotten", m.values)
+	a.create(name, 1)
+	m.settle(false)
+	hold := func(value *string) controller.Record {
+		return controller.Record{Message: &schema.ConfigRecord{ResourceType: int8(standby.ClusterDefaults.Type), Name: "highwater.recovery.hold.deletions", Value: value}}
+	}
+	a.write(hold(new("true")), controller.Record{Message: &schema.RemoveTopicRecord{TopicID: a.image.Topic(name).ID}})
+	m.sleep(3 * time.Second)
+	require(b.image.Topic(name) != nil, "the standby has deleted the last copy of a topic")
+	a.write(hold(nil))
+	m.settle(false)
 }
 
 func (m *model) promote() {

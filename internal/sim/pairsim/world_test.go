@@ -252,7 +252,9 @@ func (p *process) Controller(req kmsg.Request, _ time.Duration) (resp kmsg.Respo
 	}
 	if p.rough && p.oneIn(10) { // the controller fails between two batches
 		res, _ := p.active.Handle(controller.Context{Now: p.now}, req)
-		p.write(res.Records[:p.rng.IntN(len(res.Records)+1)]...)
+		if !res.Atomic {
+			p.write(res.Records[:p.rng.IntN(len(res.Records)+1)]...)
+		}
 		p.newController()
 		return nil, errLost
 	}

@@ -1,0 +1,66 @@
+package standby
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// defaults has a cluster's values of ComparedKeys. Kafka may hide them.
+type defaults map[string]string
+
+const (
+	policyKey     = "log.cleanup.policy"
+	authorizerKey = "authorizer.class.name"
+)
+
+// compared returns the defaults of both clusters, as they are once the configs have been copied.
+func compared(v *View, c *Catalog) (own, source defaults) {
+	own = defaultsOf(v.Image, v.Static)
+	for _, of := range c.Configs {
+		for _, e := range of.Entries {
+			if of.Resource == ClusterDefaults && Copied(of.Resource, e.Name) {
+				own[e.Name] = strings.TrimSpace(e.Value)
+			}
+		}
+	}
+	return own, c.Defaults
+}
+
+func (d defaults) compacts() bool { return strings.Contains(d[policyKey], "compact") }
+func (d defaults) deletes() bool  { return strings.Contains(d[policyKey], "delete") }
+
+// limit returns infinity for a negative value, and 0 for none.
+func (d defaults) limit(key string) float64 {
+	n, _ := strconv.ParseFloat(d[key], 64)
+	if n < 0 {
+		return math.Inf(1)
+	}
+	return n
+}
+
+// retention returns the time of retention in seconds.
+func (d defaults) retention() float64 {
+	switch {
+	case d["log.retention.ms"] != "":
+		return d.limit("log.retention.ms") / 1000
+	case d["log.retention.minutes"] != "":
+		return d.limit("log.retention.minutes") * time.Minute.Seconds()
+	}
+	return d.limit("log.retention.hours") * time.Hour.Seconds()
+}
+
+// harms returns what a standby's own defaults would do to the records if it were the primary.
+func harms(v *View, c *Catalog) (out []string) {
+	const bytes = "log.retention.bytes"
+	own, source := compared(v, c)
+	policy := source[policyKey] != "" && (own.deletes() && !source.deletes() || own.compacts() && !source.compacts())
+	if policy || own.retention() < source.retention() || own.limit(bytes) < source.limit(bytes) {
+		add(&out, "This cluster's defaults keep fewer records than the source's. As the primary it would delete the others, and so would its standby.")
+	}
+	if own[authorizerKey] == "" && source[authorizerKey] != "" {
+		add(&out, "This cluster has no %s, so it would ignore the ACLs.", authorizerKey)
+	}
+	return out
+}
