@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -23,6 +24,8 @@ type Pair interface {
 	Ask(listener, principal string, q standby.Query, done func(*standby.Answer))
 	// Point passes the body of the primary's response to done, or nil.
 	Point(c *standby.ClientRequest, done func([]byte))
+	// NoteArrival reports whether a client is new since a recent change of roles.
+	NoteArrival(client string) bool
 }
 
 // maxQuery limits the bytes of a standby.Query, which may contain a client's Metadata request.
@@ -103,6 +106,34 @@ func (b *Broker) Signposted(routes []Route) []Route {
 		}
 	}
 	return routes
+}
+
+// wakeLibrdkafka closes the connection after a producer's first successful AddOffsetsToTxn in a new
+// term. librdkafka has cached the group's coordinator in the other cluster, and has dropped that
+// broker. It only looks for another one when the state of some connection changes.
+func (b *Broker) wakeLibrdkafka(r *rpc.Request, req *kmsg.AddOffsetsToTxnRequest, p *rpc.Pending) {
+	if b.Pair == nil || pair.Text(b.Image()) == "" {
+		return
+	}
+	if name := r.Conn.Software + r.Conn.SoftwareVersion; !strings.Contains(name, "rdkafka") && !strings.HasPrefix(name, "confluent-kafka") {
+		return
+	}
+	finish := p.Finish
+	p.Finish = func(r *rpc.Request, expired bool) {
+		start, resp := len(r.Response.Buf), kmsg.AddOffsetsToTxnResponse{Version: req.Version}
+		if finish(r, expired); resp.ReadFrom(r.Response.Buf[start:]) == nil && resp.ErrorCode == 0 {
+			r.Response.Close = b.Pair.NoteArrival(req.TransactionalID + "\x00" + req.Group)
+		}
+	}
+}
+
+// abortableOffsets replaces the error for the offsets of a producer from before a promotion. In
+// TxnOffsetCommit it is fatal for librdkafka, while an unknown member only aborts the transaction.
+func (b *Broker) abortableOffsets(producer kafka.ProducerID, err error) error {
+	if kerr.Code(err) == kerr.InvalidProducerIDMapping.Code && producer >= 0 && producer < pair.Of(b.Image()).Promotion.Producer {
+		return kerr.UnknownMemberID
+	}
+	return err
 }
 
 // wantsLocal reports whether a client is an operator's, which reads this cluster whatever its role.

@@ -60,6 +60,7 @@ type Agent struct {
 	mu       sync.Mutex
 	known    known
 	progress map[kafka.TopicIDPartition]progress
+	arrived  map[[sha256.Size]byte]bool // see NoteArrival
 }
 
 // known is what an Agent knows. Everything that it refers to is immutable.
@@ -103,7 +104,7 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 		k.contact = contact{unreached: errNotAsked}
 	}
 	if s.Role != k.state.Role || s.Switch != k.state.Switch {
-		k.since = a.o.Now()
+		k.since, a.arrived = a.o.Now(), map[[sha256.Size]byte]bool{}
 	}
 	if a.progress == nil || s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term) {
 		a.progress, k.last = map[kafka.TopicIDPartition]progress{}, nil
@@ -143,6 +144,27 @@ func (a *Agent) hear(about kafka.UUID, term int64) {
 
 // State returns the cluster's side of the pair.
 func (a *Agent) State() pair.State { return a.snapshot().state }
+
+// arrivalTime is four times as long as librdkafka caches a coordinator. maxArrivals is a guess.
+const (
+	arrivalTime = time.Hour
+	maxArrivals = 100_000
+)
+
+// NoteArrival implements api.Pair.
+func (a *Agent) NoteArrival(client string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.known.state.Epoch == 0 || a.o.Now().Sub(a.known.since) > arrivalTime || len(a.arrived) >= maxArrivals {
+		a.arrived = nil
+	}
+	key := sha256.Sum256([]byte(client))
+	if a.arrived == nil || a.arrived[key] {
+		return false
+	}
+	a.arrived[key] = true
+	return true
+}
 
 // Withheld implements replica.Options.Withheld.
 func (a *Agent) Withheld(s *pair.State) bool {
