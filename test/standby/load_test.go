@@ -83,7 +83,8 @@ func startLoad(a, b *site, impatient bool) *load {
 		java = slices.Concat(java, both, []string{"request.timeout.ms=1500", "socket.connection.setup.timeout.max.ms=1000"})
 		rdkafka = slices.Concat(rdkafka, both, []string{"socket.timeout.ms=1500", "reconnect.backoff.max.ms=1000"})
 		franz = append(franz, kgo.RequestTimeoutOverhead(500*time.Millisecond), kgo.DialTimeout(500*time.Millisecond), kgo.MetadataMaxAge(time.Second),
-			kgo.ProduceRequestTimeout(1500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))
+			kgo.ProduceRequestTimeout(1500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	}
 	l.launch(peer.Java("clients/Clients.java", java...))
 	python, err := peer.Python()

@@ -157,19 +157,32 @@ func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVer
 	if !c.Hidden && !slices.ContainsFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool { return text(t.Topic) == kafka.ConsumerOffsetsTopic }) {
 		c.Notes = append(c.Notes, "The source shows no __consumer_offsets. If it has groups all the same, their offsets are only copied with follow --poll-offsets.")
 	}
+	r.defaults(m, c)
 	r.configs(m, c)
 	r.acls(c)
 	r.quotas(c)
 	return c
 }
 
-func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
-	all := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
-	for _, b := range m.Brokers {
-		if address(b.Host, b.Port) == r.address {
-			all = append(all, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID), ConfigNames: standby.ComparedKeys})
+// defaults asks a broker at its own address. It only describes itself, and r may have an alias.
+func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
+	same := func(b kmsg.MetadataResponseBroker) bool { return address(b.Host, b.Port) == r.address }
+	b := m.Brokers[max(0, slices.IndexFunc(m.Brokers, same))]
+	req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID), ConfigNames: standby.ComparedKeys,
+	}}}
+	for _, x := range call[*kmsg.DescribeConfigsResponse](&kafkaReader{r.net, address(b.Host, b.Port), quick, r.err}, req).Resources {
+		for _, e := range x.Configs {
+			c.Defaults[e.Name] = text(e.Value)
 		}
 	}
+	if len(c.Defaults) == 0 {
+		c.Notes = append(c.Notes, "The source's brokers don't show their defaults, such as log.retention.hours. Compare them yourself.")
+	}
+}
+
+func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
+	all := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
 	for _, t := range m.Topics {
 		if name := text(t.Topic); !c.Hidden || !kafka.IsInternalTopic(name) {
 			all = append(all, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
@@ -188,10 +201,6 @@ func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
 func addConfig(c *standby.Catalog, x kmsg.DescribeConfigsResponseResource) {
 	of := metadata.Config{Resource: metadata.Resource{Type: metadata.ResourceType(x.ResourceType), Name: x.ResourceName}}
 	switch topic := of.Resource.Type == metadata.ResourceTopic; {
-	case !topic && x.ResourceName != "":
-		for _, e := range x.Configs {
-			c.Defaults[e.Name] = text(e.Value)
-		}
 	case x.ErrorCode == kerr.UnknownTopicOrPartition.Code:
 	case x.ErrorCode != 0 && topic:
 		c.Problems = append(c.Problems, "The link needs DescribeConfigs on "+x.ResourceName+".")
