@@ -38,7 +38,9 @@ const grant = "acls --add --allow-principal User:link "
 func TestCommands(t *testing.T) {
 	t.Parallel()
 	web := freeAddr(t)
-	a, b, link := securePair(t, peer.Options{}, "log.retention.hours=1", "highwater.http.listener=http://"+web)
+	a, b, link := securePair(t, peer.Options{Properties: peer.TieredInDir(t.TempDir(), 1)},
+		append(peer.TieredInDir(t.TempDir(), 1), "log.retention.hours=1", "highwater.http.listener=http://"+web)...)
+	b.await("topics --list", 0, "__remote_log_metadata")
 	local := " --command-config " + file(t, "client.id=highwater-local")
 	a.create("orders", 1)
 	a.produce("orders", "deleted", "copied")
@@ -95,7 +97,7 @@ func TestCommands(t *testing.T) {
 	start(a)
 	a.await("standby status", 1, "is fenced")
 	a.produce("orders", "through the signpost")
-	t.Log(a.run("standby rejoin --yes", 0, "Saved before a truncation: 1 offset", "undelete: late"))
+	t.Log(a.run("standby rejoin --yes", 0, "Saved before a truncation: 1 offset", "undelete: late."))
 	if !bytes.Contains(a.files("orders-0/*.diverged"), []byte("only in the east")) {
 		t.Error("the lost record was not saved")
 	}

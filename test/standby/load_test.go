@@ -75,9 +75,13 @@ func startLoad(a, b *site, impatient bool) *load {
 	for _, name := range producers {
 		a.create(name, partitions)
 	}
-	servers := "bootstrap.servers=" + a.servers() + "," + b.servers()
+	var seeds []string
+	for i, addr := range a.Addrs() {
+		seeds = append(seeds, addr, b.Addrs()[i])
+	}
+	servers := "bootstrap.servers=" + strings.Join(seeds, ",")
 	java, rdkafka := []string{servers}, []string{"clients/clients.py", servers}
-	franz := []kgo.Opt{kgo.SeedBrokers(append(a.Addrs(), b.Addrs()...)...), kgo.MetadataMinAge(time.Second), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	franz := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(time.Second), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	if impatient {
 		both := []string{"socket.connection.setup.timeout.ms=1000", "metadata.recovery.rebootstrap.trigger.ms=5000"}
 		java = slices.Concat(java, both, []string{"request.timeout.ms=1500", "socket.connection.setup.timeout.max.ms=1000"})

@@ -20,7 +20,7 @@ import (
 
 var (
 	switches   = flag.Int("switches", 2, "how many planned switches TestSwitches makes")
-	promotions = flag.Int("promotions", 0, "how many promotions TestPromotions makes")
+	promotions = flag.Int("promotions", 1, "how many promotions TestPromotions makes")
 )
 
 func newPair(t *testing.T) (a, b *site) {
@@ -100,9 +100,7 @@ func TestSwitches(t *testing.T) {
 
 // TestPromotions kills or suspends the primary while the standby is behind.
 func TestPromotions(t *testing.T) {
-	if *promotions == 0 {
-		t.Skip("needs -promotions")
-	}
+	t.Parallel()
 	a, b := newPair(t)
 	l := startLoad(a, b, true)
 	for i := range *promotions {
@@ -128,9 +126,9 @@ func TestPromotions(t *testing.T) {
 	}
 	l.verify(a, func(producer, value string) bool {
 		pattern := "-*/*.diverged"
-		if strings.HasSuffix(producer, "transactional") {
+		if strings.HasSuffix(producer, "transactional") { // it may have been aborted
 			pattern = "-*/*"
-		} // it may have been aborted
+		}
 		return bytes.Contains(append(a.files(producer+pattern), b.files(producer+pattern)...), []byte(value))
 	})
 }
