@@ -141,7 +141,7 @@ func wantsLocal(r *rpc.Request) bool {
 	return strings.HasPrefix(r.ClientID, extension.LocalClient) || r.ClientID == "highwater-console"
 }
 
-// point responds as the primary does. Without one it closes the connection. Any response would
+// point responds as the primary does. Without one it resets the connection. Any response would
 // keep the client here, although it may be able to reach the primary.
 func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	if wantsLocal(r) {
@@ -164,8 +164,8 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			local(r)
 		case body != nil:
 			r.Response.Buf = append(r.Response.Buf, body...)
-		default:
-			r.Response.None, r.Response.Close = true, true
+		default: // franz-go takes an orderly close for a missing login, and fails its records
+			r.Response.None, r.Response.Close, r.Response.Reset = true, true, true
 		}
 	}}
 	b.Pair.Point(c, func(response []byte) { body = response; p.Complete() })

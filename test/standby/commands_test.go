@@ -4,12 +4,16 @@ package standby
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/test/peer"
@@ -87,6 +91,11 @@ func TestCommands(t *testing.T) {
 	a.Stop(a.Nodes...)
 	start(a)
 	a.run("doctor", 1, "serves nobody")
+	c := a.client()
+	if _, err := kmsg.NewPtrMetadataRequest().RequestWith(a.patient(), c.SeedBrokers()[0]); err == nil || errors.As(err, new(*kgo.ErrFirstReadEOF)) {
+		t.Errorf("without a primary, a client gets %v; want an error that it retries", err)
+	}
+	c.Close()
 	a.run("standby promote --yes", 0, "without waiting")
 	a.produce("orders", "only in the east")
 	a.create("late", 1)

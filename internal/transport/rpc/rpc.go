@@ -69,6 +69,7 @@ type Response struct {
 	Parts []Part // file ranges inserted between the bytes of Buf, in ascending order of At
 	None  bool   // send no response (acks=0)
 	Close bool   // close the connection after this response, or immediately if None is set
+	Reset bool   // with Close and None: send a TCP reset
 	// Throttle is how long the connection is muted after the response (KIP-219). The handler has
 	// already written it to the body. If a handler sets it and returns a Pending, the connection is
 	// muted at once.

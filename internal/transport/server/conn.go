@@ -157,6 +157,7 @@ var (
 	errIdle      = errors.New("idle for too long")
 	errMakeRoom  = errors.New("closed to make room for a connection that may come from a node")
 	errAskedFor  = errors.New("the request requires closing the connection")
+	errReset     = errors.New("the request requires resetting the connection")
 	errShortFile = errors.New("file is shorter than the range to send")
 )
 
@@ -286,6 +287,8 @@ func (c *conn) end(err error) {
 	}
 	if errors.Is(err, errStopped) {
 		c.resetIfIdle()
+	} else if errors.Is(err, errReset) {
+		c.nc, _ = c.tcp, c.tcp.SetLinger(0) // the last record of TLS would look like an orderly close
 	}
 	if c.dead.Load() != nil {
 		c.nc = c.tcp // TLS would wait to send its last record

@@ -58,7 +58,9 @@ func (c *conn) put(s *slot) error {
 		}
 	}
 	c.throttle(s)
-	if resp.Close {
+	if resp.Reset {
+		return errReset
+	} else if resp.Close {
 		return errAskedFor
 	}
 	return nil
