@@ -37,7 +37,7 @@ const (
 var (
 	errMoving    = errors.New("the source's leader is changing")
 	errUnreached = errors.New("the source's leader doesn't answer")
-	errOutdated  = errors.New("the copy was behind for longer than delete.retention.ms, and starts again once all its replicas are in sync")
+	errOutdated  = errors.New("the copy was behind for longer than delete.retention.ms, and starts again once all its replicas are in sync; if this lasts, raise that config on the source")
 )
 
 // Fetch sends a request to an address. The response is valid until the next call.
@@ -56,6 +56,7 @@ type Copier struct {
 	byID           map[kafka.TopicIDPartition]*part
 	session, epoch int32
 	renewed        time.Time // when the session was last ended on purpose
+	sent           time.Time // of the last request
 	rounds         int
 }
 
@@ -89,6 +90,7 @@ func (c *Copier) Step() bool {
 	}
 	c.assign(&k)
 	sent := c.a.o.Now()
+	c.sent = sent
 	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
 	// Highwater's sessions skip idle partitions, even if retention has moved their log starts.
 	if !k.state.Kafka && (sent.Sub(c.renewed) > sessionLife || k.peer.State.Role == pair.Frozen) {
@@ -234,17 +236,32 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		return p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
-	outdated, config := false, p.Log().Config()
-	c.a.track(idOf(p.Replica), func(x *progress) {
-		x.first = x.first || p.at.Offset == p.at.LogStart
-		behind := now.UnixMilli() - max(x.complete, k.state.Complete)
-		outdated = config.Compact && !x.first && behind > config.DeleteRetention.Milliseconds() && compacted(q.Records, p.at.Offset)
-		x.outdated = outdated
-	})
-	if outdated {
+	if config := p.Log().Config(); config.Compact && c.mayLackTombstones(k, p, q.Records, config.DeleteRetention.Milliseconds()) {
 		return errOutdated
 	}
 	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: q.LogStartOffset})
+}
+
+// mayLackTombstones reports whether a copy must stop, and start again. The source keeps a tombstone
+// or a marker for retention after it has removed the records that it ends. So a gap is harmless
+// only for that long after the copy was empty or complete.
+func (c *Copier) mayLackTombstones(k *known, p *part, records []byte, retention int64) (stops bool) {
+	now := c.a.o.Now().UnixMilli()
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		switch age := now - max(x.empty, x.complete, k.state.Complete); {
+		case p.at.Offset == p.at.LogStart:
+			x.empty, x.stop = c.sent.UnixMilli(), nil
+		case x.stop != nil && x.stop.offset == p.at.Offset: // a higher retention brings nothing back
+		case age > retention && compacted(records, p.at.Offset):
+			x.stop = &stop{p.at.Offset, retention, now + age*(1<<min(x.attempts, 16)-1)}
+			x.attempts++
+		default:
+			x.stop = nil
+		}
+		stops = x.stop != nil
+		x.outdated = stops && (now >= x.stop.until || retention > x.stop.retention)
+	})
+	return stops
 }
 
 // compacted reports whether fetched batches lack any offset from next on.
@@ -270,7 +287,7 @@ func (c *Copier) advance(p *part, sent int64) {
 	c.a.track(idOf(p.Replica), func(x *progress) {
 		x.heard, x.sourceEnd = true, p.last.HighWatermark
 		if end := log.EndOffset(); end >= x.sourceEnd {
-			x.complete, x.first = sent, false
+			x.complete, x.attempts = sent, 0
 		} else if end >= x.target {
 			x.complete, x.target, x.targetAt = max(x.complete, x.targetAt), x.sourceEnd, sent
 		}

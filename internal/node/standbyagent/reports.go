@@ -19,9 +19,17 @@ type progress struct {
 	// once the copy reaches target.
 	complete, targetAt int64
 	target             kafka.Offset
-	first              bool // the copy was empty, and has not been complete since
-	outdated           bool
+	empty              int64 // when the copy was last known to be empty
+	stop               *stop // nil unless it may lack tombstones
+	attempts           int   // that have stopped since it was complete
+	outdated           bool  // it should start again now
 	problem            string
+}
+
+// stop is where a copy has stopped. The pause doubles, because each attempt is saved to a file.
+type stop struct {
+	offset           kafka.Offset
+	retention, until int64 // in milliseconds
 }
 
 func idOf(r *replica.Replica) kafka.TopicIDPartition {
@@ -81,7 +89,7 @@ func (a *Agent) rewind() {
 	all, version := a.o.Replicas().Standings()
 	for _, s := range all {
 		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
-			a.track(f.TopicIDPartition, func(p *progress) { p.outdated, p.complete, p.targetAt = false, 0, 0 })
+			a.track(f.TopicIDPartition, func(p *progress) { p.outdated, p.stop, p.complete, p.targetAt = false, nil, 0, 0 })
 			if to := shared(s, f); to < s.Offset {
 				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, to))
 			}

@@ -186,11 +186,21 @@ func (m *model) follow() {
 	}
 	m.repeat(nil, time.Second, m.administer)
 	m.set(a, "first", []byte("x"))
+	slow := m.oneIn(6) // the first copy of the table is interrupted
+	for i := 0; slow && i < 3; i++ {
+		m.set(a, "large", make([]byte, 3000))
+	}
 	if m.sleep(time.Second); m.oneIn(2) {
 		m.expire(a, 1)
 	}
 	m.insist(b, standby.Order{Verb: standby.Follow, Source: []string{"host:1", "host:2", "host:3"}})
-	if m.oneIn(5) {
+	if slow {
+		for r := b.leader(table, 0); r == nil || r.Log().EndOffset() == 0; r = b.leader(table, 0) {
+			m.sleep(time.Millisecond)
+		}
+		m.cut = true
+		m.erase(a, "first")
+	} else if m.oneIn(5) {
 		m.cut = true
 		m.sleep(2 * time.Second)
 		require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the first copy is incomplete")
@@ -198,7 +208,7 @@ func (m *model) follow() {
 	m.settle(false)
 	b.any().checkRefusal()
 	require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the source takes writes")
-	require(m.saved() == "", "records were saved without a fault")
+	require(slow || m.saved() == "", "records were saved without a fault")
 }
 
 // expire deletes the committed records of a partition of the stream.
@@ -478,6 +488,16 @@ func (m *model) showOldMetadata() {
 	m.settle(false)
 }
 
+// erase removes a key of the table, and then its tombstone.
+func (m *model) erase(c *cluster, key string) {
+	m.set(c, key, nil)
+	for range 2 {
+		m.set(c, "other", []byte("x"))
+		m.sleep(deleteRetention + time.Second)
+		c.clean()
+	}
+}
+
 // missTombstone lets the source remove a tombstone that the standby has never seen.
 func (m *model) missTombstone() {
 	a, _ := m.roles()
@@ -485,12 +505,7 @@ func (m *model) missTombstone() {
 	m.settle(false)
 	m.calm()
 	m.cut = true
-	m.set(a, "doomed", nil)
-	for range 2 {
-		m.set(a, "other", []byte("x"))
-		m.sleep(deleteRetention + time.Second)
-		a.clean()
-	}
+	m.erase(a, "doomed")
 	m.cut = false
 	if _, b := m.roles(); m.oneIn(2) {
 		b.any().followsAt = m.now.Add(10 * time.Second)
