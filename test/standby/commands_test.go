@@ -52,13 +52,13 @@ func TestCommands(t *testing.T) {
 	a.run("configs --alter --user alice --add-config SCRAM-SHA-256=[password=secret]", 0)
 	b.run("standby promote --yes", 1, "not part of a pair")
 	follow := "standby follow --yes --source " + link
-	b.run(follow, 1, "User:link needs CLUSTER_ACTION")
 	for _, s := range []*site{a, b} {
+		b.run(follow, 1, "User:link needs CLUSTER_ACTION")
 		s.run(grant+"--cluster --operation ClusterAction", 0)
 		s.run(grant+"--topic * --operation Describe", 0)
 	}
 	b.run(follow+" --dry-run", 0, `log.retention.hours is "168" on the source, but "1" here`, "Nothing was changed")
-	b.run(follow+" --address "+freeAddr(t), 2, "it can't reach the standby")
+	b.run(follow+" --address "+freeAddr(t), 1, "it can't reach the standby")
 	t.Log(b.run(follow, 0, "is the standby"))
 	b.catchUp()
 	b.run("configs --describe --user alice"+local, 0, "SCRAM-SHA-256")

@@ -70,7 +70,7 @@ func copyKafka(t *testing.T, version string, hidden bool) {
 	a.run("acls --add --deny-principal User:link --topic private", 0)
 	a.run("topics --delete --topic doomed", 0)
 	b.await("undelete --list", 0, "doomed")
-	b.await("standby status", 1, append(notes, "needs Describe and Read on: private")...)
+	b.await("standby status", 1, append(notes, "needs Describe and Read on: private", "private from User:link")...)
 	b.run("standby switch --yes", 1, "Kafka can't be frozen")
 	b.run("standby promote --yes", 1, "still takes writes")
 	a.Kill(a.Nodes...)

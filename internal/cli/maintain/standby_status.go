@@ -48,17 +48,21 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 		n := standby.Lost(l.Fork)
 		lost, aborted, oldest = lost+n, aborted+l.Aborted, min(oldest, l.Complete)
 		if t.Has(t.verbose) || n > 0 || l.Aborted > 0 || l.SourceEnd < 0 {
-			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), fmt.Sprint(n), fmt.Sprint(l.Aborted), moment(l.Complete)})
+			complete := moment(l.Complete)
+			if a.State.Filling {
+				complete = "unknown"
+			}
+			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), fmt.Sprint(n), fmt.Sprint(l.Aborted), complete})
 		}
 	}
 	t.Env.Printf("Receipt of the promotion at %s, for %s (--verbose lists all):\n", moment(a.State.Promotion.Time), tool.Many(len(a.Status.Receipt), "partition"))
 	if rows != nil {
 		tool.PrintTable(t.Env, []string{"PARTITION", "FORK", "SOURCE-END", "LOST", "ABORTED", "LAST-COMPLETE"}, rows)
 	}
-	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns.\n", tool.Many(int(lost), "record"))
+	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", tool.Many(int(lost), "record"))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
 	if a.State.Filling {
-		t.Env.Println("The copy was still being filled. Records of any age may be missing, and their transactions torn.")
+		t.Env.Println("The copy was not complete. Records of any age may be missing, and their transactions torn.")
 		return
 	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))

@@ -27,6 +27,7 @@ const (
 	AskBroker   Kind = "broker"   // the reports of this broker
 	AskCluster  Kind = "cluster"  // those of all brokers
 	AskPair     Kind = "pair"     // become the sender's primary
+	AskReach    Kind = "reach"    // only try the sender's addresses
 	AskSignpost Kind = "signpost" // answer a client's request
 )
 
@@ -70,6 +71,9 @@ type Answer struct {
 	Digest         string   `json:",omitempty"`
 	Catalog        *Catalog `json:",omitempty"`
 	Oldest, Newest kafka.Offset
+	Processes      []Process
+	Followed       pair.Mark `json:",omitzero"` // the newest point that it has seen of its source
+	Course         Course    `json:"-"`         // set by a standby that receives this
 
 	Reports  []Report
 	Tails    []Tail      `json:",omitempty"`

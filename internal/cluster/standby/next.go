@@ -69,7 +69,7 @@ type View struct {
 
 // Feeds reports whether a standby may copy from the cluster that gave an answer.
 func Feeds(peer *Answer, s pair.State) bool {
-	if peer == nil || peer.Catalog == nil || s.Role != pair.Standby {
+	if peer == nil || peer.Catalog == nil || s.Role != pair.Standby || s.Halted || peer.Course != Continues {
 		return false
 	}
 	p := peer.State
@@ -125,14 +125,18 @@ func nextOfPrimary(v *View) *Command {
 }
 
 func demote(s pair.State, term, complete int64, why string) *Command {
-	s.Role, s.Term, s.Switch, s.Ready, s.Synced, s.Complete, s.Filling = pair.Standby, term, 0, false, 0, complete, false
+	s.Role, s.Term, s.Switch, s.Ready, s.Complete, s.Filling = pair.Standby, term, 0, false, complete, false
+	forgetSource(&s)
 	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Rewinds: []pair.Fork{}, Why: why}
 }
 
 func nextOfStandby(v *View) *Command {
 	s, p := v.State, v.partner()
 	switch {
-	case p.Role == pair.Standby && p.Term == s.Term+1:
+	case !s.Halted && v.Peer != nil && v.Peer.Course == Forked:
+		s.Halted = true
+		return &Command{State: &s, Why: "the source was started from older metadata"}
+	case p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0: // or this cluster has led that term, and forgotten it
 		s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
 		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
 		return &Command{State: &s, Step: switchStep, Release: true, Why: "the primary has handed over"}
@@ -150,7 +154,7 @@ func nextOfStandby(v *View) *Command {
 		return c
 	}
 	if s.Synced == 0 || !Diff(v.Image, s, v.Peer.Catalog).Empty() {
-		s.Synced = max(v.Peer.Newest, 1)
+		s.Synced, s.Source = max(v.Peer.Newest, 1), v.Peer.Mark(s)
 		return &Command{State: &s, Catalog: v.Peer.Catalog}
 	}
 	if v.AwaitsEnds() && v.Peer.Reports != nil && sameLogs(v) {
@@ -200,7 +204,7 @@ func tendCopies(v *View) *Command {
 		s.Filling = true
 	case len(c.Rewinds) != len(rewinds):
 	case due && rewinds == nil && hasAllPartitions(v):
-		c.Rewinds, s.Complete, s.Filling = nil, complete, false
+		c.Rewinds, s.Complete, s.Filling, s.Source = nil, complete, false, v.Peer.Mark(s)
 	case c.Resigned != nil:
 		c.Rewinds = nil
 	default:

@@ -74,7 +74,7 @@ func Decide(v *View, o Order, id kafka.UUID) (*Plan, *Command) {
 	case o.Verb == Switch:
 		c = p.switchOver()
 	case o.Verb == Promote:
-		c = p.promote()
+		c = p.promote(id)
 	case o.Verb == Rejoin:
 		c = p.rejoin()
 	case o.Verb == Detach:
@@ -108,9 +108,7 @@ func (p *planner) follow(id kafka.UUID) *Command {
 	case s.Role == pair.Standby && s.Peer != source.Cluster:
 		return p.refuse("This cluster is the standby of cluster %s, but the source is %s.", s.Peer, source.Cluster)
 	case s.Role == pair.Standby:
-		s.Addresses, s.Synced, p.Notes = p.order.Source, 0, notes(p.View, s, source.Catalog)
-		add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
-		return &Command{State: &s}
+		return p.followAgain()
 	}
 	c := source.Catalog
 	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, Filling: true, Complete: p.Now.UnixMilli(), Link: pair.Link{
@@ -137,6 +135,39 @@ func (p *planner) follow(id kafka.UUID) *Command {
 	return &Command{State: &s, Receipt: []pair.Fork{}}
 }
 
+func (p *planner) followAgain() *Command {
+	s := p.State
+	switch {
+	case !s.Kafka && p.partner().Role == pair.None && hasCopied(s):
+		return p.refuse(leftAdvice)
+	case p.wentBack() && !s.Kafka && !p.Peer.Serving:
+		return p.refuse("The source has older metadata than this cluster, and waits. Run promote on the cluster whose records you want to keep.")
+	case p.wentBack():
+		forgetSource(&s)
+		add(&p.Risks, "The source has older metadata than this cluster. The records that it lacks would be saved to files and truncated.")
+		if names := p.ownTopics(); names != nil {
+			add(&p.Risks, "These topics would be deleted, and kept for highwater undelete: %s.", few(names))
+		}
+	}
+	s.Addresses, p.Notes = p.order.Source, notes(p.View, s, p.Peer.Catalog)
+	add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
+	return &Command{State: &s}
+}
+
+// hasCopied is false for a standby whose follow was interrupted.
+func hasCopied(s pair.State) bool { return s.Synced > 0 || s.Source.Since > 0 }
+
+// ownTopics returns the topics that the peer lacks.
+func (p *planner) ownTopics() (names []string) {
+	topics := p.Peer.Catalog.ByID()
+	for t := range p.Image.Topics() {
+		if topics[t.ID] == nil && !Local(t.Name) {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
 func (p *planner) checkFollow(s pair.State) {
 	var topics []string
 	for t := range p.Image.Topics() {
@@ -155,7 +186,7 @@ func (p *planner) checkFollow(s pair.State) {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
 	}
 	if p.Peer.State.Role != pair.None {
-		p.refuse("The source is in a pair with cluster %s. Run detach on the source first.", p.Peer.State.Peer)
+		p.refuse("The source is in a pair with cluster %s, as %s. A pair has only two clusters.", p.Peer.State.Peer, p.Peer.State.Role)
 	}
 	if p.order.Polls && !s.Kafka {
 		p.refuse("--poll-offsets is only for Kafka as the source.")
@@ -203,6 +234,8 @@ func (p *planner) switchOver() *Command {
 		return p.refuse(kafkaCannot)
 	case s.Role == pair.Primary && s.Term > max(s.Promotion.Term, 1), s.Role == pair.Standby && s.Switch != 0:
 		return nil
+	case s.Role == pair.Primary:
+		return p.refuse("This cluster is the primary already. To move that role away, run switch on the standby.")
 	case s.Role != pair.Standby:
 		return p.wrongRole("the standby")
 	}
@@ -220,7 +253,7 @@ func (p *planner) switchOver() *Command {
 	return &Command{State: &s}
 }
 
-func (p *planner) promote() *Command {
+func (p *planner) promote(id kafka.UUID) *Command {
 	s := p.State
 	switch {
 	case s.Role == pair.Promoting, s.Role == pair.Primary && p.Serving, s.Role == pair.None && s.Kafka:
@@ -230,7 +263,11 @@ func (p *planner) promote() *Command {
 	case s.Role == pair.Primary:
 		add(&p.Steps, "Serve clients without waiting for cluster %s.", s.Peer)
 		add(&p.Notes, "If that cluster was promoted, both take writes until they meet. This one is then fenced.")
-		return &Command{State: &s, Release: true}
+		if p.Peer != nil && !p.Peer.Confirms(p.Image, s) && p.partner().Role == pair.Standby {
+			add(&p.Risks, standbyIsNewer)
+		}
+		// From older files it would repeat epochs that the standby has, and the same step.
+		return &Command{State: &s, Release: true, Step: switchStep + kafka.LeaderEpoch(id[15])}
 	case s.Role == pair.Fenced:
 		add(&p.Risks, "This cluster has nothing of what cluster %s has taken since its promotion.", s.Peer)
 	case s.Role != pair.Standby:
@@ -243,6 +280,11 @@ func (p *planner) promote() *Command {
 		add(&p.Notes, "The source doesn't answer (%v). If it only is cut off, its clients go on writing there.", p.Unreached)
 	case s.Kafka:
 		add(&p.Risks, "The source still takes writes, and can't be fenced. Stop its clients first.")
+	case p.partner().Role == pair.None:
+		add(&p.Risks, "The source takes writes, and can't be fenced, because it is not in this pair. Use detach.")
+	case p.wentBack() && p.Peer.Serving:
+		add(&p.Risks, "The source still takes writes.")
+	case p.wentBack(): // it waits for this cluster
 	case p.Peer.State.Role != pair.Standby && p.Peer.State.Role != pair.Fenced:
 		add(&p.Risks, "The source still takes writes. Use switch, which loses nothing.")
 	}
@@ -272,6 +314,7 @@ func (p *planner) beginPromotion(detach bool) *Command {
 	if slices.ContainsFunc(p.Reports, func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch }) {
 		add(&p.Risks, "Some partitions of this cluster have no leader that answers. The receipt and the groups' offsets would leave them out.")
 	}
+	s.Filling = s.Filling || s.Role == pair.Fenced
 	if s.Role == pair.Fenced || s.Synced == 0 {
 		step *= 3 // the peer may have taken such a step unseen
 	}
@@ -316,14 +359,8 @@ func (p *planner) rejoin() *Command {
 			records += max(r.End-f.End, 0)
 		}
 	}
-	add(&p.Steps, "Save the records that only this cluster has to files (offsets: %d), and truncate them.", records)
-	var own []string
-	for t := range p.Image.Topics() {
-		if topics[t.ID] == nil && !Local(t.Name) {
-			own = append(own, t.Name)
-		}
-	}
-	if own != nil {
+	add(&p.Steps, "Save the records that only this cluster has to files (at least %d offsets), and truncate them.", records)
+	if own := p.ownTopics(); own != nil {
 		add(&p.Steps, "Keep the topics that only this cluster has for highwater undelete: %s.", few(own))
 	}
 	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.Peer)

@@ -146,3 +146,12 @@ func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowAgainRefusesAFormattedSource(t *testing.T) {
+	for synced := range kafka.Offset(2) {
+		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, Synced: synced}, Peer: &Answer{Catalog: new(Catalog)}}
+		if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); (c == nil) != (synced > 0) {
+			t.Errorf("plan %+v", p)
+		}
+	}
+}

@@ -75,21 +75,31 @@ func Describe(v *View) *Status {
 	if s.Role == pair.None {
 		return out
 	}
-	if out.Waiting {
-		add(&out.Problems, "This primary serves nobody until its peer confirms that it wasn't promoted. If the peer is gone, run highwater standby promote here.")
-	}
-	if s.Role == pair.Fenced {
-		add(&out.Problems, "The peer was promoted, and has no standby. Run highwater standby rejoin here.")
-	}
 	if v.Peer != nil {
 		out.PeerRole = v.partner().Role
+	}
+	if out.PeerRole == pair.Standby && (v.Peer.State.Halted || out.Waiting && !v.Peer.Confirms(v.Image, s)) {
+		add(&out.Problems, standbyIsNewer)
+	} else if out.Waiting {
+		add(&out.Problems, "This primary serves nobody until its peer confirms that it wasn't promoted. If the peer is gone, run highwater standby promote here.")
+	}
+	if s.Role == pair.Fenced && out.PeerRole != pair.None {
+		add(&out.Problems, "The peer was promoted, and has no standby. Run highwater standby rejoin here.")
 	}
 	switch {
 	case v.Peer == nil:
 		add(&out.Problems, "The peer doesn't answer: %v.", v.Unreached)
+	case v.wentBack() && (s.Kafka || out.PeerRole != pair.None):
+		add(&out.Problems, wentBackAdvice)
 	case s.Kafka:
+	case out.PeerRole == pair.None && s.Role != pair.Standby:
+		add(&out.Problems, "The peer is no longer in this pair. Run highwater standby detach here, once no client lists both clusters.")
+	case out.PeerRole == pair.None && hasCopied(s):
+		add(&out.Problems, leftAdvice)
 	case out.PeerRole == pair.None:
-		add(&out.Problems, "The peer is not in this pair. Repeat highwater standby follow if that was interrupted, or run detach here.")
+		add(&out.Problems, "The source has not become the primary. Repeat highwater standby follow.")
+	case out.PeerRole == pair.Standby && s.Role == pair.Standby:
+		add(&out.Problems, "Both clusters are standbys. If that lasts, run highwater standby promote on the one with the higher term.")
 	case out.PeerRole == pair.Fenced:
 		add(&out.Problems, "The peer copies nothing. Run highwater standby rejoin on it.")
 	case v.Peer.Unreached != "":
@@ -138,9 +148,6 @@ func (s *Status) describeCopy(v *View) {
 	}
 	if missing != nil {
 		add(&s.Problems, "Partitions have not been created here yet: %s.", few(missing))
-	}
-	if v.Peer.Newest < v.State.Synced {
-		add(&s.Problems, "The source's metadata is older than the copy. If its quorum was recovered, repeat highwater standby follow.")
 	}
 }
 
@@ -199,7 +206,7 @@ func sharedIDs(img *metadata.Image, source *Answer) (out []string) {
 		}
 	}
 	if ids != nil {
-		add(&out, "Both clusters have brokers with the ids %s, so clients couldn't tell them apart. Give this cluster's brokers others.", few(ids))
+		add(&out, "Both clusters have brokers with the ids %s, so clients couldn't tell them apart. Check that the source is another cluster, and give this one's brokers other ids.", few(ids))
 	}
 	return out
 }

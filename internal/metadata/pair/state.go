@@ -62,6 +62,10 @@ type State struct {
 	// Synced is the source's metadata offset at the last change that was copied, or 0 before the
 	// first. Older metadata is ignored.
 	Synced kafka.Offset
+	// Source is a recent point of the source's metadata. Halted means that the source has left that
+	// history, so nothing is copied until a person decides.
+	Source Mark `json:",omitzero"`
+	Halted bool `json:",omitempty"`
 	// Complete is a time at which all copies were complete, or at which they began.
 	Complete int64
 	// Filling means that the copy has not been complete since it began, or since a part of it was
@@ -69,6 +73,13 @@ type State struct {
 	Filling bool `json:",omitempty"`
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
 	OwnACLs []kafka.UUID `json:",omitempty"`
+}
+
+// Mark is a point in the history of a cluster's metadata.
+type Mark struct {
+	Since     int64 // the state's Version when the standby began to follow this history
+	Offset    kafka.Offset
+	Processes []uint32 // of the brokers that were registered then
 }
 
 // Link describes the other cluster.

@@ -79,8 +79,17 @@ type contact struct {
 	peer          *standby.Answer
 	unreached     error
 	last          *standby.Catalog // outlasts peer
+	mark          pair.Mark        // of last
 	address       string           // that peer came from
 	chosen        time.Time        // when that was chosen, or last had newer metadata
+}
+
+// followed returns the newest point of the source's metadata that this broker knows.
+func (k *known) followed() pair.Mark {
+	if m := k.state.Source; k.mark.Since != m.Since || k.mark.Offset < m.Offset {
+		return m
+	}
+	return k.mark
 }
 
 var errNotAsked = errors.New("it has not been asked yet")
@@ -102,6 +111,9 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	s := pair.Of(image)
 	if s.Pair != k.state.Pair {
 		k.contact = contact{unreached: errNotAsked}
+	}
+	if s.Source.Since != k.state.Source.Since && k.peer != nil && k.peer.Course != standby.Continues {
+		k.peer, k.unreached = nil, errNotAsked
 	}
 	if s.Role != k.state.Role || s.Switch != k.state.Switch {
 		k.since, a.arrived = a.o.Now(), map[[sha256.Size]byte]bool{}
@@ -204,12 +216,12 @@ func (k *known) query(kind standby.Kind) standby.Query {
 }
 
 // Drive carries out this broker's rewinds. On the first active broker, and on any that has heard of
-// a later term, it then takes the cluster's next step.
+// a later term or of a fork, it then takes the cluster's next step.
 func (a *Agent) Drive() {
 	a.rewind()
 	k := a.snapshot()
 	var err error
-	if first(k.image) == a.o.ID || k.seen > k.state.Term {
+	if first(k.image) == a.o.ID || k.seen > k.state.Term || k.peer != nil && k.peer.Course == standby.Forked {
 		if c := a.next(&k); c != nil {
 			_, err = a.command(c)
 		}

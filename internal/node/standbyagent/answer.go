@@ -33,8 +33,8 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		out = a.status(&k, q.Details)
 	case standby.AskOrder:
 		out.Plan, state, err = a.order(&k, principal, q.Order)
-	case standby.AskPair:
-		err = a.acceptStandby(q.Order.Address)
+	case standby.AskPair, standby.AskReach:
+		err = a.acceptStandby(q.Order.Address, q.Kind == standby.AskPair)
 	default:
 		err = fmt.Errorf("this release doesn't know the query %q", q.Kind)
 	}
@@ -51,6 +51,7 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	}
 	out.Cluster, out.State, out.Serving, out.Seen = a.o.Cluster, state, a.o.Replicas().Serving(), k.seen
 	out.Listener, out.Brokers = listener, brokersOn(k.image, listener)
+	out.Processes, out.Followed = standby.Processes(k.image), k.followed()
 	out.Oldest, out.Newest = k.image.Provenance().Offset, k.image.Provenance().Offset
 	return out
 }
@@ -81,7 +82,7 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 	if v.Peer != nil {
 		s.Problems = append(s.Problems, all.Problems...)
 	}
-	if details {
+	if details && k.state.Role != pair.Fenced {
 		for _, f := range pair.Receipt.Read(k.image) {
 			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
@@ -114,17 +115,27 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 	v.Peer, v.Unreached, v.Reports = source.peer, source.unreached, a.gather(k, false).Reports
 	v.Now = a.o.Now()
 	plan, c := standby.Decide(v, o, a.o.NewID())
+	pairs := c != nil && o.Verb == standby.Follow && !c.State.Kafka
+	ask := func(kind standby.Kind) error {
+		if o.Address == nil {
+			o.Address = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
+		}
+		_, err := standby.AnswerOf(a.o.Network.Peer(source.address, standby.Query{Kind: kind, Order: o}.Request(), slow))
+		return err
+	}
+	if pairs { // a standby couldn't add the ACL that its source lacks
+		if err := ask(standby.AskReach); err != nil {
+			c, plan.Obstacles = nil, []string{fmt.Sprintf("The source can't become the primary: %v.", err)}
+		}
+	}
 	if c == nil || !o.Confirmed {
 		return plan, s, nil
 	}
 	c.Why = fmt.Sprintf("%s by %s", o.Verb, principal)
-	if s, err = a.command(c); err != nil || o.Verb != standby.Follow || s.Kafka {
+	if s, err = a.command(c); err != nil || !pairs {
 		return plan, s, err
 	}
-	if o.Address == nil {
-		o.Address = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
-	}
-	if _, err := standby.AnswerOf(a.o.Network.Peer(source.address, standby.Query{Kind: standby.AskPair, Order: o}.Request(), slow)); err != nil {
+	if err := ask(standby.AskPair); err != nil {
 		return nil, s, fmt.Errorf("the source has not become the primary: %w", err)
 	}
 	return plan, s, nil
@@ -132,7 +143,7 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 
 // probe asks the peer again, or the source that an order names.
 func (a *Agent) probe(k *known, o standby.Order) contact {
-	fresh := known{image: k.image, state: k.state}
+	fresh := known{image: k.image, state: k.state, contact: contact{mark: k.mark}}
 	if o.Source != nil {
 		fresh.state.Addresses, fresh.state.Brokers = o.Source, nil
 	}
@@ -151,10 +162,12 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 }
 
 // acceptStandby asks the standby first, because a primary that can't would wait at its next start.
-func (a *Agent) acceptStandby(addresses []string) error {
+func (a *Agent) acceptStandby(addresses []string, change bool) error {
 	c := a.reach(&known{state: pair.State{Link: pair.Link{Addresses: addresses}}}, standby.AskCurrent)
 	if c.peer == nil {
 		return fmt.Errorf("it can't reach the standby; check --address, and its brokers' highwater.standby.client.config: %w", c.unreached)
+	} else if !change {
+		return nil
 	}
 	command, err := standby.Pair(a.snapshot().image, a.o.Cluster, c.peer, addresses)
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -224,13 +225,21 @@ func (r *kafkaReader) acls(c *standby.Catalog) {
 	if c.NoACLs = resp.ErrorCode != 0; c.NoACLs && resp.ErrorCode != kerr.SecurityDisabled.Code {
 		c.Notes = append(c.Notes, "ACLs are not copied. That needs Describe on the cluster.")
 	}
+	var denied []string
 	for _, x := range resp.Resources {
 		for _, a := range x.ACLs {
+			hides := a.Operation == kmsg.ACLOperationDescribe || a.Operation == kmsg.ACLOperationAll
+			if hides && x.ResourceType == kmsg.ACLResourceTypeTopic && a.PermissionType == kmsg.ACLPermissionTypeDeny {
+				denied = append(denied, x.ResourceName+" from "+a.Principal)
+			}
 			c.ACLs = append(c.ACLs, metadata.ACL{
 				ResourceType: int8(x.ResourceType), ResourceName: x.ResourceName, PatternType: int8(x.ResourcePatternType),
 				Principal: a.Principal, Host: a.Host, Operation: int8(a.Operation), Permission: int8(a.PermissionType),
 			})
 		}
+	}
+	if slices.Sort(denied); denied != nil {
+		c.Notes = append(c.Notes, "Topics that the link can't see are not copied. ACLs hide "+strings.Join(slices.Compact(denied), ", ")+".")
 	}
 }
 

@@ -36,11 +36,14 @@ func (a *Agent) Watch() (changed bool) {
 		a.logContact(&s, next.unreached)
 	}
 	a.learn(s.Pair, func(k *known) {
+		if k.state.Source.Since != s.Source.Since {
+			return // the answer was compared with another history
+		}
 		k.peer, k.unreached, k.address, k.chosen = next.peer, next.unreached, next.address, next.chosen
 		if standby.Feeds(k.peer, k.state) {
-			k.last = k.peer.Catalog
+			k.last, k.mark = k.peer.Catalog, k.peer.Mark(k.state)
 		}
-		if kind == standby.AskCurrent && k.peer != nil && k.peer.State.Pair == s.Pair {
+		if kind == standby.AskCurrent && k.peer != nil && k.peer.Confirms(k.image, s) {
 			k.vouched = s.Term
 		}
 	})
@@ -145,6 +148,9 @@ func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *stan
 		peer.Catalog = k.peer.Catalog
 	default:
 		return nil, fmt.Errorf("%s has sent no metadata", address)
+	}
+	if k.state.Role == pair.Standby {
+		peer.Course = standby.CourseOf(peer.Newest, peer.Processes, k.followed())
 	}
 	a.hear(peer.State.Pair, peer.State.Term)
 	return peer, nil

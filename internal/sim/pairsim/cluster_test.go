@@ -344,3 +344,29 @@ func (c *cluster) clean() {
 		}
 	}
 }
+
+func copyDisk(from *vfs.Mem) *vfs.Mem {
+	to := vfs.NewMem()
+	var walk func(dir string)
+	walk = func(dir string) {
+		entries, err := from.List(dir)
+		must(cmp.Or(err, to.MkdirAll(dir)))
+		for _, e := range entries {
+			name := dir + "/" + e.Name()
+			if e.IsDir() {
+				walk(name)
+				continue
+			}
+			b, err := from.ReadFile(name, 1<<30)
+			must(err)
+			f, err := to.Create(name)
+			must(err)
+			_, err = f.WriteAt(b, 0)
+			must(cmp.Or(err, f.Sync(), f.Close()))
+		}
+		must(to.SyncDir(dir))
+	}
+	walk("/d")
+	must(to.SyncDir("/"))
+	return to
+}

@@ -73,7 +73,7 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
 	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
 	m.follow()
-	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic}
+	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic, m.restore}
 	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
@@ -295,6 +295,48 @@ func (m *model) takeBack() {
 	m.settle(false)
 }
 
+// restore starts the primary from older files, which may be from its time as the standby.
+func (m *model) restore() {
+	a, b := m.roles()
+	m.calm()
+	m.settle(false)
+	switches := m.oneIn(3)
+	if switches {
+		a, b = b, a
+	}
+	a.killAll()
+	image, disks := a.image, []*vfs.Mem{}
+	for _, p := range a.brokers {
+		disks = append(disks, copyDisk(p.disk))
+	}
+	if m.settle(false); switches {
+		m.switchOver()
+		m.calm()
+	}
+	a.create(fmt.Sprint("recent", m.values), 1)
+	m.putValue(a, stream, 1)
+	m.settle(false)
+	m.quiet = true
+	m.sleep(3 * time.Second)
+	a.killAll()
+	end, settings := a.image.Provenance().Offset, b.settings()
+	a.image, a.decoded = image, pair.Of(image)
+	for i, p := range a.brokers {
+		p.disk = disks[i]
+	}
+	a.newController()
+	for a.startAll(); a.image.Provenance().Offset <= end; {
+		a.write(controller.Record{Message: &schema.NoOpRecord{}})
+	}
+	m.sleep(5 * time.Second)
+	require(a.serving() == 0 && b.settings() == settings, "the pair has gone back to older files")
+	m.split = true
+	if m.insist(b, standby.Order{Verb: standby.Promote}); !switches {
+		m.insist(a, standby.Order{Verb: standby.Rejoin})
+	}
+	m.settle(false)
+}
+
 // expireIdle applies retention to a partition that gets no records.
 func (m *model) expireIdle() {
 	a, b := m.roles()
@@ -448,7 +490,9 @@ func (m *model) restart() {
 	a.startAll()
 	m.sleep(2 * time.Second)
 	require(a.serving() == 0, "the primary serves without its peer")
+	epoch := m.epochs[m.term]
 	m.insist(a, standby.Order{Verb: standby.Promote})
+	require(a.state().Epoch > epoch, "a primary with older files could repeat an epoch")
 	m.await("the released primary", allServe)
 	m.settle(false)
 }

@@ -10,6 +10,7 @@ func TestMutants(t *testing.T) {
 	const (
 		next    = "cluster/standby/next.go"
 		orders  = "cluster/standby/orders.go"
+		history = "cluster/standby/history.go"
 		control = "cluster/controller/standby.go"
 		leader  = "partition/replica/standby.go"
 		copies  = "partition/replica/standby_copy.go"
@@ -33,13 +34,17 @@ func TestMutants(t *testing.T) {
 	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")
 	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Outdated = false, false", "")
 	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
-	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1", "s.Ready")
+	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0", "s.Ready")
 	f("old-ready", "a switch ends with its term", next, "if p.Term > s.Term {", "if false {")
 	f("idle", "an idle copy follows the log start too", copier, "sent.Sub(c.renewed) > sessionLife", "false")
 	f("recovered", "recovered metadata deletes no topic", "cluster/standby/diff.go", "!c.Recovered && ", "")
 	f("filling", "promote refuses a copy that was never complete", orders, "s.Filling && ", "false && ")
 	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
 	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.Oldest < s.Synced", "false")
+	all[len(all)-1].Edits = append(all[len(all)-1].Edits, mutant.Edit{history, "return Behind", "return Continues"})
+	f("restored", "a source with older files is neither confirmed nor copied", history, "return Forked", "return Continues")
+	f("one-handover", "a cluster with older files doesn't take over again", next, " && p.Synced == 0", "")
+	f("release-step", "a primary that doesn't wait takes new epochs", orders, "switchStep + kafka.LeaderEpoch(id[15])", "0")
 	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
 	f("later-follower", "a follower may have a later epoch than a copying leader", leader, "end != kafka.NoOffset || ro.mode == open", "true")
 	f("resign", "a leader resigns before it truncates", copies, "c.resignLocked(kerr.NotLeaderOrFollower)", "")
