@@ -99,7 +99,7 @@ func (n *Node) configureWorkers(u *update) {
 // configureTopics passes changed configs to logs and leaders. If the broker's configs have changed,
 // all topics are affected because they inherit from them.
 func (n *Node) configureTopics(now time.Time, u *update) {
-	if u.reconfigured() || u.pairChanged() && pair.Of(u.old).Role != pair.Of(u.image).Role {
+	if u.reconfigured() || u.pairChanged() && !pair.Of(u.old).SameForLogs(pair.Of(u.image)) {
 		for _, name := range n.broker.replicas.Names() {
 			n.broker.replicas.Configure(now, u.image, name)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -72,8 +73,12 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 	case "zstd":
 		log.Compression, log.CompressionLevel = codec.Zstd, t.ZstdLevel
 	}
+	state := pair.Of(image)
+	if !standby.MayCompact(image, state, topic) {
+		log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
+	}
 	return replica.TopicConfig{
-		Log: replica.HoldForPair(log, pair.Of(image).Role), MinISR: t.MinInsyncReplicas,
+		Log: replica.HoldForPair(log, state.Role), MinISR: t.MinInsyncReplicas,
 		LeaderThrottled: throttled(c, t.LeaderThrottled), FollowerThrottled: throttled(c, t.FollowerThrottled),
 	}
 }

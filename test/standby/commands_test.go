@@ -43,7 +43,7 @@ func TestCommands(t *testing.T) {
 	t.Parallel()
 	web := freeAddr(t)
 	a, b, link := securePair(t, peer.Options{Properties: peer.TieredInDir(t.TempDir(), 1)},
-		append(peer.TieredInDir(t.TempDir(), 1), "log.retention.hours=1", "highwater.http.listener=http://"+web)...)
+		append(peer.TieredInDir(t.TempDir(), 1), "log.retention.hours=200", "highwater.http.listener=http://"+web)...)
 	b.await("topics --list", 0, "__remote_log_metadata")
 	local := " --command-config " + file(t, "client.id=highwater-local")
 	a.create("orders", 1)
@@ -57,7 +57,7 @@ func TestCommands(t *testing.T) {
 		s.run(grant+"--cluster --operation ClusterAction", 0)
 		s.run(grant+"--topic * --operation Describe", 0)
 	}
-	b.run(follow+" --dry-run", 0, `log.retention.hours is "168" on the source, but "1" here`, "Nothing was changed")
+	b.run(follow+" --dry-run", 0, `log.retention.hours is "168" on the source, but "200" here`, "Nothing was changed")
 	b.run(follow+" --address "+freeAddr(t), 1, "it can't reach the standby")
 	t.Log(b.run(follow, 0, "is the standby"))
 	b.catchUp()
@@ -80,7 +80,6 @@ func TestCommands(t *testing.T) {
 	}
 	a.run("configs --alter --broker-defaults --add-config highwater.standby.state=x", 1, "Use highwater standby")
 	b.run("standby promote --yes", 1, "still takes writes")
-	b.run("standby switch --yes", 1, "keep fewer records")
 	a.run("configs --alter --topic orders --add-config remote.storage.enable=true", 1, "can't copy tiered topics")
 	a.run("topics --create --topic tiered --config remote.storage.enable=true", 1, "can't copy tiered topics")
 	a.run("standby rejoin --yes", 1, "not the primary")
@@ -110,6 +109,8 @@ func TestCommands(t *testing.T) {
 	if !bytes.Contains(a.files("orders-0/*.diverged"), []byte("only in the east")) {
 		t.Error("the lost record was not saved")
 	}
+	a.await("standby switch --yes", 1, "keep fewer records")
+	b.run("configs --alter --broker-defaults --add-config log.retention.ms=720000000", 0)
 	a.catchUp()
 	t.Log(a.run("standby switch --yes", 0, "is the primary in term 3"))
 	a.run("undelete --topic late --yes", 0)

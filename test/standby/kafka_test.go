@@ -41,7 +41,7 @@ func TestKafkaAsSource(t *testing.T) {
 }
 
 func copyKafka(t *testing.T, version string, hidden bool) {
-	a, b, link := securePair(t, peer.Options{Software: peer.Kafka, Version: version}, "log.retention.hours=1")
+	a, b, link := securePair(t, peer.Options{Software: peer.Kafka, Version: version}, "log.retention.hours=200")
 	local, notes := " --command-config "+file(t, "client.id=highwater-local"), []string{"SCRAM secrets", "never list both", `is "168" on the source`}
 	for _, topic := range []string{"orders", "doomed", "private"} {
 		a.create(topic, 1)

@@ -172,7 +172,7 @@ func (t *standbyTool) change() error {
 			return err
 		}
 	}
-	ordered, done := a.State.Version, false
+	ordered, done, explained := a.State.Version, false, false
 	err = t.poll(func(waited time.Duration) (_ bool, err error) {
 		if a, err = t.ask(standby.Query{Kind: standby.AskStatus}); err != nil {
 			return false, err
@@ -180,6 +180,10 @@ func (t *standbyTool) change() error {
 		current := a.State.Version >= ordered
 		done = current && t.done(a)
 		givenUp := current && t.order.Verb == standby.Switch && a.State.Role == pair.Standby && a.State.Switch == 0
+		if !done && !explained && waited > fillPatience && a.Status.Problems != nil {
+			explained = true
+			t.section("Still waiting:", a.Status.Problems)
+		}
 		fills := a.Status.Filling && waited < fillPatience
 		return done && !fills || givenUp || waited > standbyPatience, nil
 	})

@@ -5,6 +5,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 // defaults has a cluster's values of ComparedKeys. Kafka may hide them.
@@ -30,6 +33,34 @@ func compared(v *View, c *Catalog) (own, source defaults) {
 
 func (d defaults) compacts() bool { return strings.Contains(d[policyKey], "compact") }
 func (d defaults) deletes() bool  { return strings.Contains(d[policyKey], "delete") }
+
+// compactsTopic reports whether a cluster compacts a topic with these configs. c may be nil.
+func (d defaults) compactsTopic(c *metadata.Config) bool {
+	if policy, ok := c.Get("cleanup.policy"); ok {
+		return strings.Contains(policy, "compact")
+	}
+	return d.compacts()
+}
+
+// MayCompact is false on a standby, unless its source is known to compact the topic too.
+func MayCompact(img *metadata.Image, s pair.State, topic string) bool {
+	return s.Role != pair.Standby || defaults(s.Defaults).compactsTopic(img.Config(topicResource(topic)))
+}
+
+// compactedOnlyHere returns the topics from which a former primary may have removed records that the
+// new one keeps.
+func compactedOnlyHere(v *View) map[string]bool {
+	c, own, only := v.Peer.Catalog, defaults(defaultsOf(v.Image, v.Static)), map[string]bool{}
+	configs := map[metadata.Resource]*metadata.Config{}
+	for _, of := range c.Configs {
+		configs[of.Resource] = &of
+	}
+	for _, t := range c.Topics {
+		of := topicResource(t.Name)
+		only[t.Name] = own.compactsTopic(v.Image.Config(of)) && !defaults(c.Defaults).compactsTopic(configs[of])
+	}
+	return only
+}
 
 // limit returns infinity for a negative value, and 0 for none.
 func (d defaults) limit(key string) float64 {
@@ -57,7 +88,7 @@ func harms(v *View, c *Catalog) (out []string) {
 	own, source := compared(v, c)
 	policy := source[policyKey] != "" && (own.deletes() && !source.deletes() || own.compacts() && !source.compacts())
 	if policy || own.retention() < source.retention() || own.limit(bytes) < source.limit(bytes) {
-		add(&out, "This cluster's defaults keep fewer records than the source's. As the primary it would delete the others, and so would its standby.")
+		add(&out, "This cluster's defaults keep fewer records than the source's. As the primary it would delete the others, and so would its standby. Give its brokers the source's log.retention and log.cleanup.policy.")
 	}
 	if own[authorizerKey] == "" && source[authorizerKey] != "" {
 		add(&out, "This cluster has no %s, so it would ignore the ACLs.", authorizerKey)

@@ -107,12 +107,14 @@ type Report struct {
 	Producer kafka.ProducerID  `json:",omitempty"` // the highest in the log, during a promotion
 	// Settled means that the whole ISR has exactly the leader's log, and that it is committed. The
 	// leader had the state that the asking broker has.
-	Settled  bool   `json:",omitempty"`
-	Whole    bool   `json:",omitempty"` // all replicas are in the ISR
-	Resigned bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
-	Rewound  bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
-	Outdated bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
-	Problem  string `json:",omitempty"`
+	Settled     bool   `json:",omitempty"`
+	Whole       bool   `json:",omitempty"` // all replicas are in the ISR
+	Resigned    bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
+	Rewound     bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
+	Outdated    bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
+	StartsLater bool   `json:",omitempty"` // than the source's log
+	Truncated   int64  `json:",omitempty"` // when it last followed a source that had lost records
+	Problem     string `json:",omitempty"`
 }
 
 // Tail is a file with records that a broker has saved before it truncated them.

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -152,6 +153,10 @@ func nextOfStandby(v *View) *Command {
 	}
 	if c := tendCopies(v); c != nil || !Feeds(v.Peer, s) || v.Peer.Oldest < s.Synced {
 		return c
+	}
+	if defaults := v.Peer.Catalog.Defaults; len(defaults) > 0 && !maps.Equal(s.Defaults, defaults) {
+		s.Defaults = defaults
+		return &Command{State: &s}
 	}
 	if s.Synced == 0 || !Diff(v.Image, s, v.Peer.Catalog).Empty() {
 		s.Synced, s.Source = max(v.Peer.Newest, 1), v.Peer.Mark(s)

@@ -186,7 +186,7 @@ func (p *planner) checkFollow(s pair.State) {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
 	}
 	if p.Peer.State.Role != pair.None {
-		p.refuse("The source is in a pair with cluster %s, as %s. A pair has only two clusters.", p.Peer.State.Peer, p.Peer.State.Role)
+		p.refuse("The source is in a pair with cluster %s, as %s. If that pair has lost its standby for good, run detach on its primary first.", p.Peer.State.Peer, p.Peer.State.Role)
 	}
 	if p.order.Polls && !s.Kafka {
 		p.refuse("--poll-offsets is only for Kafka as the source.")
@@ -241,8 +241,8 @@ func (p *planner) switchOver() *Command {
 	}
 	status := Describe(p.View)
 	p.Obstacles, p.Notes = status.Problems, status.Notes
-	if Feeds(p.Peer, s) {
-		p.Risks = harms(p.View, p.Peer.Catalog)
+	if names := p.partitions(func(r Report) bool { return r.StartsLater }); names != nil {
+		add(&p.Risks, "This cluster has deleted old records that the primary still has, and a switch would delete them there too: %s. Wait until they expire.", few(names))
 	}
 	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
 		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
@@ -304,9 +304,7 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		} else if p.Last != nil {
 			p.Notes = append(p.Notes, mismatches(p.Image, p.Last)...)
 		}
-		if p.Last != nil {
-			p.Notes = append(p.Notes, harms(p.View, p.Last)...)
-		}
+		p.Risks = append(p.Risks, harms(p.View, &Catalog{Defaults: s.Defaults})...)
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
 		}
@@ -349,15 +347,20 @@ func (p *planner) rejoin() *Command {
 	}
 	c := demote(s, peer.Term, peer.Promotion.Time, "")
 	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
+	thinned := compactedOnlyHere(p.View)
 	forks, topics, records := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), int64(0)
 	for _, r := range p.Reports {
 		if topics[r.TopicID] == nil || peer.Promotion.Term != peer.Term {
 			continue
 		}
 		f := forks.Of(r.TopicID, r.Partition)
-		if c.Rewinds = append(c.Rewinds, f); r.End != pair.UnknownEnd {
+		if r.End != pair.UnknownEnd {
 			records += max(r.End-f.End, 0)
 		}
+		if thinned[topics[r.TopicID].Name] {
+			f = restart(r)
+		}
+		c.Rewinds = append(c.Rewinds, f)
 	}
 	add(&p.Steps, "Save the records that only this cluster has to files (at least %d offsets), and truncate them.", records)
 	if own := p.ownTopics(); own != nil {

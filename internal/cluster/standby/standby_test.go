@@ -119,12 +119,16 @@ func TestInternalTopicsComeAlone(t *testing.T) {
 	}
 }
 
-func TestSwitchRefusesHarmfulDefaults(t *testing.T) {
+func TestHarmfulDefaults(t *testing.T) {
 	f := func(own, source defaults, refused bool) {
 		t.Helper()
 		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), source), State: pair.State{Role: pair.Primary}}
 		v := &View{Image: metadata.Empty(), Static: own, State: pair.State{Version: 1, Role: pair.Standby}, Peer: peer}
 		if p, c := Decide(v, Order{Verb: Switch}, kafka.UUID{}); (c == nil) != refused {
+			t.Errorf("plan %+v", p)
+		}
+		v.Peer, v.State.Defaults = nil, peer.Catalog.Defaults
+		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c == nil) != refused {
 			t.Errorf("plan %+v", p)
 		}
 	}
@@ -152,6 +156,22 @@ func TestFollowAgainRefusesAFormattedSource(t *testing.T) {
 		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, Synced: synced}, Peer: &Answer{Catalog: new(Catalog)}}
 		if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); (c == nil) != (synced > 0) {
 			t.Errorf("plan %+v", p)
+		}
+	}
+}
+
+func TestCompactionFollowsTheSource(t *testing.T) {
+	plain, compacted, s := imageOf(t, orders("a", "b")...), imageOf(t, orders("cleanup.policy", "compact")...), pair.State{Role: pair.Standby}
+	if MayCompact(plain, s, "orders") || !MayCompact(compacted, s, "orders") || !MayCompact(plain, pair.State{}, "orders") {
+		t.Error("a standby compacts by its own default")
+	}
+	var r Report
+	r.TopicID = metadatatest.TopicID(1)
+	for source, again := range map[*metadata.Image]bool{plain: true, compacted: false} {
+		peer := &Answer{Catalog: CatalogOf(source, nil), State: pair.State{Role: pair.Primary}}
+		_, c := Decide(&View{Image: compacted, State: pair.State{Version: 1, Role: pair.Fenced}, Peer: peer, Reports: []Report{r}}, Order{Verb: Rejoin}, kafka.UUID{})
+		if (c.Rewinds[0] == restart(r)) != again {
+			t.Errorf("rewinds %+v", c.Rewinds)
 		}
 	}
 }

@@ -27,7 +27,8 @@ type Status struct {
 	Filling     bool // as in pair.State
 	// Problems stand in the way of a switch. Notes name what isn't copied.
 	Problems, Notes []string
-	Receipt         []Line `json:",omitempty"`
+	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
+	Receipt         []Line   `json:",omitempty"`
 }
 
 // Line is a line of a receipt.
@@ -60,12 +61,12 @@ func (s *Status) Loss() string {
 	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.Behind, s.Lag)
 }
 
-// Findings returns the problems, and the lag if it is one.
+// Findings returns the problems and warnings, and the lag if it is one.
 func (s *Status) Findings() []string {
 	if s.Lag > LagLimit.Milliseconds() {
-		return append(slices.Clone(s.Problems), "The standby is far behind. "+s.Loss())
+		return append(slices.Concat(s.Problems, s.Warnings), "The standby is far behind. "+s.Loss())
 	}
-	return s.Problems
+	return slices.Concat(s.Problems, s.Warnings)
 }
 
 // Describe returns the status of a cluster.
@@ -113,6 +114,9 @@ func Describe(v *View) *Status {
 
 func (s *Status) describeCopy(v *View) {
 	s.Filling = v.State.Filling
+	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {
+		add(&s.Warnings, "The source has lost records in the last hour. This cluster has saved them to files, and truncated: %s.", few(names))
+	}
 	troubled := map[string][]string{}
 	for _, r := range v.Reports {
 		s.Lag, s.Behind = max(s.Lag, v.Now.UnixMilli()-r.Complete), s.Behind+Lost(r.Fork)
@@ -124,7 +128,7 @@ func (s *Status) describeCopy(v *View) {
 		add(&s.Problems, "%s: %s.", few(troubled[why]), strings.TrimSuffix(why, "."))
 	}
 	if s.Rewinding = len(pair.Rewinds.Read(v.Image)); s.Rewinding > 0 {
-		add(&s.Problems, "%d partitions copy nothing until their replicas have truncated them.", s.Rewinding)
+		add(&s.Problems, "Partitions that copy nothing until their replicas have truncated them: %d.", s.Rewinding)
 	}
 	if !Feeds(v.Peer, v.State) {
 		if v.Last != nil {
@@ -133,7 +137,7 @@ func (s *Status) describeCopy(v *View) {
 		return
 	}
 	c := v.Peer.Catalog
-	s.Problems, s.Notes = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer)), notes(v, v.State, c)
+	s.Problems, s.Notes = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c)), notes(v, v.State, c)
 	var missing, offline []string
 	for _, t := range c.Topics {
 		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
@@ -149,6 +153,15 @@ func (s *Status) describeCopy(v *View) {
 	if missing != nil {
 		add(&s.Problems, "Partitions have not been created here yet: %s.", few(missing))
 	}
+}
+
+func (v *View) partitions(match func(Report) bool) (names []string) {
+	for _, r := range v.Reports {
+		if match(r) {
+			names = append(names, Name(v.Image, r.TopicIDPartition))
+		}
+	}
+	return names
 }
 
 // Lost returns how many offsets a copy is known to lack.

@@ -2,6 +2,7 @@ package pair
 
 import (
 	"encoding/json"
+	"maps"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -66,6 +67,8 @@ type State struct {
 	// history, so nothing is copied until a person decides.
 	Source Mark `json:",omitzero"`
 	Halted bool `json:",omitempty"`
+	// Defaults has the source's values of standby.ComparedKeys, for the time when it is gone.
+	Defaults map[string]string `json:",omitempty"`
 	// Complete is a time at which all copies were complete, or at which they began.
 	Complete int64
 	// Filling means that the copy has not been complete since it began, or since a part of it was
@@ -122,6 +125,11 @@ func Of(img *metadata.Image) State {
 		return State{Role: Unknown}
 	}
 	return s
+}
+
+// SameForLogs reports whether two states give the logs the same configuration.
+func (s State) SameForLogs(o State) bool {
+	return s.Role == o.Role && maps.Equal(s.Defaults, o.Defaults)
 }
 
 // Record returns the record that stores the state.

@@ -233,6 +233,7 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		return fmt.Errorf("the source answers %w", kerr.ForCode(q.ErrorCode))
 	}
 	if q.DivergingEpoch >= 0 && q.DivergingEndOffset >= 0 {
+		c.a.track(idOf(p.Replica), func(x *progress) { x.truncated = now.UnixMilli() })
 		return p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
@@ -285,7 +286,7 @@ func (c *Copier) advance(p *part, sent int64) {
 		_ = p.Take(c.a.o.Now(), p.at, p.last) // the next round tries again
 	}
 	c.a.track(idOf(p.Replica), func(x *progress) {
-		x.heard, x.sourceEnd = true, p.last.HighWatermark
+		x.heard, x.sourceEnd, x.startsLater = true, p.last.HighWatermark, log.LogStartOffset() > p.last.LogStart
 		if end := log.EndOffset(); end >= x.sourceEnd {
 			x.complete, x.attempts = sent, 0
 		} else if end >= x.target {

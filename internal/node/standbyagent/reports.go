@@ -13,8 +13,10 @@ import (
 
 // progress is what this broker knows about the source of one partition.
 type progress struct {
-	heard     bool // of sourceEnd
-	sourceEnd kafka.Offset
+	heard       bool // of sourceEnd
+	sourceEnd   kafka.Offset
+	startsLater bool
+	truncated   int64
 	// complete is a time at which the source had nothing that the copy lacks now. targetAt will be,
 	// once the copy reaches target.
 	complete, targetAt int64
@@ -70,7 +72,7 @@ func (a *Agent) reportOf(k *known, id kafka.TopicIDPartition, end kafka.Offset) 
 	if !p.heard {
 		p.sourceEnd = kafka.NoOffset
 	}
-	return standby.Report{Outdated: p.outdated, Problem: p.problem, Fork: pair.Fork{
+	return standby.Report{Outdated: p.outdated, StartsLater: p.startsLater, Truncated: p.truncated, Problem: p.problem, Fork: pair.Fork{
 		TopicIDPartition: id, End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete),
 	}}
 }

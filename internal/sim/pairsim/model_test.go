@@ -240,7 +240,7 @@ func (m *model) switchOver() {
 	end := m.transact()
 	if m.oneIn(6) { // the standby is lost in the middle
 		m.calm()
-		m.insist(b, standby.Order{Verb: standby.Switch})
+		m.insist(b, standby.Order{Verb: standby.Switch, Force: true})
 		for a.state().Role != pair.Frozen && b.state().Switch != 0 {
 			m.sleep(time.Millisecond)
 		}
