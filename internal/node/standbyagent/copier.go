@@ -233,6 +233,10 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		return fmt.Errorf("the source answers %w", kerr.ForCode(q.ErrorCode))
 	}
 	if q.DivergingEpoch >= 0 && q.DivergingEndOffset >= 0 {
+		// The source may have been restored since Watch has asked it.
+		if source, _ := c.a.askPeer(k, k.address, standby.AskState); source == nil || source.Course != standby.Continues {
+			return errMoving
+		}
 		c.a.track(idOf(p.Replica), func(x *progress) { x.truncated = now.UnixMilli() })
 		return p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
 	}

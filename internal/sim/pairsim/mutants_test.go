@@ -43,6 +43,7 @@ func TestMutants(t *testing.T) {
 	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.Oldest < s.Synced", "false")
 	all[len(all)-1].Edits = append(all[len(all)-1].Edits, mutant.Edit{history, "return Behind", "return Continues"})
 	f("restored", "a source with older files is neither confirmed nor copied", history, "return Forked", "return Continues")
+	f("ask-first", "that is checked again before a truncation", copier, " || source.Course != standby.Continues", "")
 	f("one-handover", "a cluster with older files doesn't take over again", next, " && p.Synced == 0", "")
 	f("release-step", "a primary that doesn't wait takes new epochs", orders, "switchStep + kafka.LeaderEpoch(id[15])", "0")
 	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
