@@ -27,7 +27,7 @@ func newPair(t *testing.T) (a, b *site) {
 	o := peer.Options{Properties: []string{"min.insync.replicas=2"}}
 	a, b = newSite(t, 0, 3, o), newSite(t, 1, 3, o)
 	start(a, b)
-	b.run("standby follow --yes --source "+a.servers(), 0, "is the standby")
+	b.await("standby follow --yes --source "+a.servers(), 0, "is the standby")
 	return a, b
 }
 

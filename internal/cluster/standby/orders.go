@@ -282,6 +282,8 @@ func (p *planner) promote(id kafka.UUID) *Command {
 		add(&p.Risks, "The source still takes writes, and can't be fenced. Stop its clients first.")
 	case p.partner().Role == pair.None:
 		add(&p.Risks, "The source takes writes, and can't be fenced, because it is not in this pair. Use detach.")
+	case p.partner().Role == pair.Standby && p.partner().Term > s.Term && p.partner().Synced > 0:
+		add(&p.Risks, "The other cluster has copied a later term than this one knows. Promote that one.")
 	case p.wentBack() && p.Peer.Serving:
 		add(&p.Risks, "The source still takes writes.")
 	case p.wentBack(): // it waits for this cluster
