@@ -159,7 +159,7 @@ func newStandby(n *Node) *standbyloop.Loop {
 	b := n.broker
 	return standbyloop.New(standbyloop.Options{
 		Agent: standbyagent.Options{
-			ID: n.id, Cluster: n.dirs.identity.clusterID, Static: n.static.StaticMap(), NewID: randomUUID, Log: n.log,
+			ID: n.id, Cluster: n.dirs.identity.clusterID, Static: n.static.StaticMap(), NewID: randomUUID,
 			Replicas:   func() *replica.Set { return b.replicas },
 			Registered: func() kafka.BrokerEpoch { _, epoch := b.uplink.State(); return epoch },
 			Review: func() {
@@ -169,7 +169,7 @@ func newStandby(n *Node) *standbyloop.Loop {
 				})
 			},
 		},
-		ClientConfig: n.static.HighwaterStandbyClientConfig(), FS: n.opts.FS, Dial: n.opts.Dial, Controller: n.ask,
+		ClientConfig: n.static.HighwaterStandbyClientConfig(), FS: n.opts.FS, Dial: n.opts.Dial, Controller: n.ask, Log: n.log,
 		Brokers: func() *peer.Client { return n.peers.clients[forStandby] }, Endpoint: n.brokerEndpoint,
 	})
 }

@@ -47,8 +47,8 @@ func MayCompact(img *metadata.Image, s pair.State, topic string) bool {
 	return s.Role != pair.Standby || defaults(s.Defaults).compactsTopic(img.Config(topicResource(topic)))
 }
 
-// compactedOnlyHere returns the topics from which a former primary may have removed records that the
-// new one keeps.
+// compactedOnlyHere returns the topics from which a former primary may have removed records that
+// the new one keeps.
 func compactedOnlyHere(v *View) map[string]bool {
 	c, own, only := v.Peer.Catalog, defaults(defaultsOf(v.Image, v.Static)), map[string]bool{}
 	configs := map[metadata.Resource]*metadata.Config{}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"sync"
 	"time"
@@ -37,6 +36,12 @@ const (
 	slow  = 8 * time.Second
 )
 
+// Logger is the part of slog.Logger that an Agent uses.
+type Logger interface {
+	Info(msg string, args ...any)
+	Warn(msg string, args ...any)
+}
+
 // Options configures an Agent.
 type Options struct {
 	ID         kafka.BrokerID
@@ -49,7 +54,7 @@ type Options struct {
 	Network Network
 	Now     func() time.Time
 	NewID   func() kafka.UUID
-	Log     *slog.Logger
+	Log     Logger
 }
 
 // Agent is safe for concurrent use, but each job may only run once at a time.

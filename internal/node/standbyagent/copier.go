@@ -31,7 +31,6 @@ const (
 	responseBytes  = 32 << 20
 	fetchWait      = 100 * time.Millisecond // an idle standby reports twice this as its lag
 	retryAfter     = time.Second
-	sessionLife    = 30 * time.Second
 )
 
 var (
@@ -55,7 +54,6 @@ type Copier struct {
 	parts          []*part // also those that the session must forget
 	byID           map[kafka.TopicIDPartition]*part
 	session, epoch int32
-	renewed        time.Time // when the session was last ended on purpose
 	sent           time.Time // of the last request
 	rounds         int
 }
@@ -92,9 +90,9 @@ func (c *Copier) Step() bool {
 	sent := c.a.o.Now()
 	c.sent = sent
 	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
-	// Highwater's sessions skip idle partitions, even if retention has moved their log starts.
-	if !k.state.Kafka && (sent.Sub(c.renewed) > sessionLife || k.peer.State.Role == pair.Frozen) {
-		c.epoch, c.renewed = 0, sent
+	// A switch needs the log starts now, and a session reports those of idle partitions late.
+	if k.peer.State.Role == pair.Frozen {
+		c.epoch = 0
 	}
 	req := c.request(sent)
 	if i < 0 || req == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // progress is what this broker knows about the source of one partition.
@@ -129,7 +130,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	problem("take the next step", k.failure)
 	if tails {
 		for _, r := range a.o.Replicas().All() {
-			problem("list saved records", r.Log().SavedTails(func(path string, first, last kafka.Offset) {
+			problem("list saved records", storage.SavedTails(r.Log(), func(path string, first, last kafka.Offset) {
 				out.Tails = append(out.Tails, standby.Tail{Broker: a.o.ID, Partition: r.Partition().String(), First: first, Last: last, Path: path})
 			}))
 		}

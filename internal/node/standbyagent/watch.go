@@ -51,13 +51,13 @@ func (a *Agent) Watch() (changed bool) {
 }
 
 func (a *Agent) logContact(s *pair.State, err error) {
-	switch log := a.o.Log.With("role", s.Role, "peer", s.Peer); {
+	switch log := a.o.Log; {
 	case err == nil:
-		log.Info("reached the other cluster of the pair")
+		log.Info("reached the other cluster of the pair", "role", s.Role, "peer", s.Peer)
 	case a.Withheld(s):
-		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "error", err, "fix", "start the peer; if it is gone, run highwater standby promote on this cluster")
+		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.Peer, "error", err, "fix", "start the peer; if it is gone, run highwater standby promote on this cluster")
 	default:
-		log.Warn("could not reach the other cluster of the pair; retrying", "error", err)
+		log.Warn("could not reach the other cluster of the pair; retrying", "role", s.Role, "peer", s.Peer, "error", err)
 	}
 }
 

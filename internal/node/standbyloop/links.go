@@ -103,7 +103,7 @@ func (l *links) loadLocked() (err error) {
 		l.clients = append(l.clients, peer.New(peer.Config{
 			ClientID: cmp.Or(c.Get("client.id"), "highwater-standby"), Security: security, Dial: l.o.Dial,
 			ConnectTimeout: connectTimeout, MaxBackoff: watchPause, MaxQueued: maxSignposts,
-		}, l.o.Agent.Log))
+		}, l.o.Log))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package standbyloop
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -18,8 +19,9 @@ import (
 
 // Options configures a Loop.
 type Options struct {
-	Agent        standbyagent.Options // without Network and Now
-	ClientConfig string               // highwater.standby.client.config
+	Agent        standbyagent.Options // without Network, Now and Log
+	Log          *slog.Logger
+	ClientConfig string // highwater.standby.client.config
 	FS           vfs.FS
 	Dial         peer.Dial
 	// Brokers and Endpoint reach this cluster's brokers.
@@ -61,7 +63,7 @@ func New(o Options) *Loop {
 	l := &Loop{o: o, watch: make(chan struct{}, 1), drive: make(chan struct{}, 1), queries: make(chan struct{}, maxQueries), signposts: make(chan struct{}, maxSignposts)}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.links.o, l.links.ctx = &l.o, l.ctx
-	o.Agent.Network, o.Agent.Now = &l.links, time.Now
+	o.Agent.Network, o.Agent.Now, o.Agent.Log = &l.links, time.Now, o.Log
 	l.Agent = standbyagent.New(o.Agent)
 	return l
 }

@@ -133,7 +133,7 @@ func (l *Log) copySegment(w io.Writer, s *segment.Segment, from kafka.Offset, la
 var checksums = crc32.MakeTable(crc32.Castagnoli)
 
 // SavedTails calls f for each file of SaveTail.
-func (l *Log) SavedTails(f func(path string, first, last kafka.Offset)) error {
+func SavedTails(l *Log, f func(path string, first, last kafka.Offset)) error {
 	entries, err := l.fs.List(l.Path())
 	for _, e := range entries {
 		var first, last kafka.Offset

@@ -36,7 +36,6 @@ func TestMutants(t *testing.T) {
 	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
 	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0", "s.Ready")
 	f("old-ready", "a switch ends with its term", next, "if p.Term > s.Term {", "if false {")
-	f("idle", "an idle copy follows the log start too", copier, "sent.Sub(c.renewed) > sessionLife", "false")
 	f("recovered", "recovered metadata deletes no topic", "cluster/standby/diff.go", "!c.Recovered && ", "")
 	f("filling", "promote refuses a copy that was never complete", orders, "s.Filling && ", "false && ")
 	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
