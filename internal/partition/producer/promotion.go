@@ -4,16 +4,48 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 )
 
-// Resumes reports whether a batch goes on after others that a standby's promotion has lost. fork is
-// where the copied log ended. It is true at most once for each producer.
-func (ps *State) Resumes(b *record.Facts, fork kafka.Offset) bool {
+// offer is the last batch with which a producer has tried to leave a gap.
+type offer struct {
+	epoch    kafka.ProducerEpoch
+	sequence int32
+}
+
+// errRepeat has a code that all clients retry without changing their sequence numbers.
+var errRepeat = kerr.NotEnoughReplicas.With("The producer's previous batches may have been lost in a promotion. Send the oldest batch again.")
+
+// Resume replaces the error of Check if a batch goes on after others that a standby's promotion may
+// have lost. fork is where the copied log ended. It returns nil once for each producer.
+//
+// The missing batches may also still be on their way. So the producer must retry first: a batch
+// that isn't ahead of the one before is its oldest.
+func (ps *State) Resume(b *record.Facts, fork kafka.Offset, refusal error) error {
+	if !ps.leavesGap(b, fork) {
+		return refusal
+	}
+	if last, ok := ps.offers[b.ProducerID]; ok && last.epoch == b.ProducerEpoch && !ahead(b.BaseSequence, last.sequence) {
+		delete(ps.offers, b.ProducerID)
+		return nil
+	}
+	if ps.offers == nil {
+		ps.offers = map[kafka.ProducerID]offer{}
+	}
+	ps.offers[b.ProducerID] = offer{b.ProducerEpoch, b.BaseSequence}
+	return errRepeat
+}
+
+func ahead(sequence, of int32) bool {
+	by := (sequence - of) & math.MaxInt32 // sequences wrap
+	return by > 0 && by < 1<<30
+}
+
+func (ps *State) leavesGap(b *record.Facts, fork kafka.Offset) bool {
 	p := ps.byID[b.ProducerID]
 	if p == nil || p.n == 0 || b.Transactional || p.TxnFirstOffset >= 0 || p.batches[p.n-1].LastOffset >= fork {
 		return false
 	}
-	ahead := (b.BaseSequence - p.LastSequence()) & math.MaxInt32 // sequences wrap
-	return b.ProducerEpoch > p.Epoch || b.ProducerEpoch == p.Epoch && ahead > 0 && ahead < 1<<30
+	return b.ProducerEpoch > p.Epoch || b.ProducerEpoch == p.Epoch && ahead(b.BaseSequence, p.LastSequence())
 }

@@ -34,6 +34,8 @@ type State struct {
 
 	// PassesDamage lets a replay leave out damaged batches where no transaction is open.
 	PassesDamage bool
+
+	offers map[kafka.ProducerID]offer // see Resume; nil without a promotion
 }
 
 // Producer is the state of one producer id. Most fields have the same meaning as in Kafka's

@@ -184,8 +184,10 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 				return Appended{}, err
 			}
 		}
-		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil && !l.producers.Resumes(b, a.Fork) {
-			return Appended{}, err
+		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil {
+			if err = l.producers.Resume(b, a.Fork, err); err != nil {
+				return Appended{}, err
+			}
 		}
 	}
 	rolled, err := l.maybeRollLocked(len(v.Bytes), first, v.LastOffset, v.MaxTimestamp, a.Now)
