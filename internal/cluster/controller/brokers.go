@@ -99,7 +99,10 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored && !c.mayLackUnreported(old, dirs))
 		r.BrokerEpoch = c.next
 	}
-	return append(c.beforeNewRack(records, id, req.Rack), c.version(r)), r.BrokerEpoch, nil
+	if records = c.beforeNewRack(records, id, req.Rack); !same {
+		r.BrokerEpoch += c.pairing.epochShift(records)
+	}
+	return append(records, c.version(r)), r.BrokerEpoch, nil
 }
 
 // maxLogDirs keeps the searches in a broker's directories short. No machine has so many disks.

@@ -63,6 +63,30 @@ func (p *pairing) handle(x *Context, req kmsg.Request) (Result, bool) {
 	return res, true
 }
 
+// epochShift makes a broker's epoch the offset of its registration, and not that of the records
+// before it. A standby may see only some of these, and would later take the epoch for a fork.
+func (p *pairing) epochShift(before []Record) int64 {
+	if p.state().Role == pair.None {
+		return 0
+	}
+	return int64(len(before))
+}
+
+// noteRetention puts a note before each change of the time for which tombstones are kept.
+func (p *pairing) noteRetention(x Context, res Result) Result {
+	if p.state().Role != pair.Primary {
+		return res
+	}
+	var changes []*schema.ConfigRecord
+	for _, r := range res.Records {
+		if change, ok := r.Message.(*schema.ConfigRecord); ok {
+			changes = append(changes, change)
+		}
+	}
+	res.Records = append(appendConfigs(nil, standby.NoteRetention(p.c.Image(), changes, x.Now.UnixMilli())...), res.Records...)
+	return res
+}
+
 // errNotPrimary makes an admin client ask for metadata, which leads it to the primary.
 var errNotPrimary = kerr.NotController.With("This cluster is not the primary. See highwater standby status.")
 
@@ -135,6 +159,9 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	}
 	if command.Rewinds != nil {
 		res.Records = appendConfigs(res.Records, pair.Rewinds.Write(img, command.Rewinds)...)
+	}
+	if command.Reached != nil {
+		res.Records = appendConfigs(res.Records, standby.Reached.Write(img, command.Reached)...)
 	}
 	if command.Catalog != nil {
 		err = p.copyCatalog(x, command.Catalog, &res)

@@ -34,6 +34,7 @@ type Catalog struct {
 	NextProducer    kafka.ProducerID
 	Features        map[string]int16
 	Defaults        map[string]string // of ComparedKeys
+	Former          map[string]Former `json:",omitempty"` // by topic; "" is the default
 	Listeners       []string
 	Problems, Notes []string // as in Status
 }
@@ -63,7 +64,7 @@ var clientFeatures = []string{"group.version", "share.version", "streams.version
 // ComparedKeys are usually in the brokers' files, which aren't copied. A difference would delete or
 // refuse records after a promotion, or expose them.
 var ComparedKeys = []string{
-	"authorizer.class.name", "log.cleanup.policy", "log.message.timestamp.type", "log.retention.bytes", "log.retention.hours",
+	"authorizer.class.name", defaultTombstones, "log.cleanup.policy", "log.message.timestamp.type", "log.retention.bytes", "log.retention.hours",
 	"log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offsets.retention.minutes",
 }
 
@@ -106,7 +107,7 @@ func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(valu
 func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 	c := &Catalog{NextProducer: img.NextProducerID(), Features: maps.Collect(img.Features()), Defaults: defaultsOf(img, static), Listeners: listeners(img)}
 	hold, _ := img.ConfigValue(ClusterDefaults, holdKey)
-	c.Recovered = isTrue(hold)
+	c.Recovered, c.Former = isTrue(hold), formerOf(img)
 	for t := range img.Topics() {
 		topic := Topic{ID: t.ID, Name: t.Name, Tiered: IsTiered(img.Config(topicResource(t.Name)))}
 		for _, p := range t.Partitions() {

@@ -113,6 +113,7 @@ type Report struct {
 	Rewound     bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
 	Outdated    bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
 	StartsLater bool   `json:",omitempty"` // than the source's log
+	Shrunk      bool   `json:",omitempty"` // it ends below its entry in Reached
 	Truncated   int64  `json:",omitempty"` // when it last followed a source that had lost records
 	Problem     string `json:",omitempty"`
 }
@@ -138,8 +139,8 @@ type Command struct {
 	Renew    bool
 	Resigned []Report
 	// These replace their lists, unless they are nil.
-	Receipt, Rewinds []pair.Fork
-	Catalog          *Catalog // to be copied
+	Receipt, Rewinds, Reached []pair.Fork
+	Catalog                   *Catalog // to be copied
 }
 
 // ErrUnsupported indicates that a node has ignored a Query or a Command.

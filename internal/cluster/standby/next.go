@@ -140,7 +140,7 @@ func nextOfStandby(v *View) *Command {
 	case p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0: // or this cluster has led that term, and forgotten it
 		s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
 		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
-		return &Command{State: &s, Step: switchStep, Release: true, Why: "the primary has handed over"}
+		return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
 	case p.Role == pair.Primary && (p.Term > s.Term || p.Term == s.Term && p.Epoch > s.Epoch):
 		if p.Term > s.Term { // Ready says nothing about the records of the new term
 			s.Switch, s.Ready = 0, false
@@ -210,6 +210,7 @@ func tendCopies(v *View) *Command {
 	case len(c.Rewinds) != len(rewinds):
 	case due && rewinds == nil && hasAllPartitions(v):
 		c.Rewinds, s.Complete, s.Filling, s.Source = nil, complete, false, v.Peer.Mark(s)
+		c.Reached = reached(v)
 	case c.Resigned != nil:
 		c.Rewinds = nil
 	default:
@@ -237,7 +238,7 @@ func finishPromotion(v *View) *Command {
 		return nil
 	}
 	s := v.State
-	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Why: "the promotion is complete"}
+	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Reached: []pair.Fork{}, Why: "the promotion is complete"}
 	for _, r := range v.Reports {
 		if !r.Settled && v.Waited < settleLimit {
 			return nil

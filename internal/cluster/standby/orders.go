@@ -310,6 +310,10 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
 		}
+		if names := p.shrunk(); names != nil {
+			s.Filling = true
+			add(&p.Risks, shrunkText, few(names))
+		}
 	}
 	if slices.ContainsFunc(p.Reports, func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch }) {
 		add(&p.Risks, "Some partitions of this cluster have no leader that answers. The receipt and the groups' offsets would leave them out.")

@@ -114,6 +114,10 @@ func Describe(v *View) *Status {
 
 func (s *Status) describeCopy(v *View) {
 	s.Filling = v.State.Filling
+	if names := v.shrunk(); names != nil {
+		s.Filling = true
+		add(&s.Warnings, shrunkText, few(names))
+	}
 	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {
 		add(&s.Warnings, "The source has lost records in the last hour. This cluster has saved them to files, and truncated: %s.", few(names))
 	}

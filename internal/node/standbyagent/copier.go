@@ -56,6 +56,7 @@ type Copier struct {
 	session, epoch int32
 	sent           time.Time // of the last request
 	rounds         int
+	refreshed      int // the last round that has asked for the catalog
 }
 
 type part struct {
@@ -235,27 +236,44 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		if source, _ := c.a.askPeer(k, k.address, standby.AskState); source == nil || source.Course != standby.Continues {
 			return errMoving
 		}
-		c.a.track(idOf(p.Replica), func(x *progress) { x.truncated = now.UnixMilli() })
-		return p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
+		err := p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
+		if err == nil {
+			c.a.track(idOf(p.Replica), func(x *progress) { x.truncated = now.UnixMilli() })
+		}
+		return err
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
-	if config := p.Log().Config(); config.Compact && c.mayLackTombstones(k, p, q.Records, config.DeleteRetention.Milliseconds()) {
+	config := p.Log().Config()
+	gap := config.Compact && compacted(q.Records, p.at.Offset)
+	if gap && !c.refresh(k) {
+		return errMoving
+	}
+	if config.Compact && c.mayLackTombstones(k, p, gap, config.DeleteRetention.Milliseconds()) {
 		return errOutdated
 	}
 	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: q.LogStartOffset})
 }
 
+// refresh gives k a catalog that is newer than the last response. Kafka's takes too long to read.
+func (c *Copier) refresh(k *known) bool {
+	if c.refreshed != c.rounds && !k.state.Kafka {
+		c.refreshed = c.rounds
+		k.peer, _ = c.a.askPeer(k, k.address, standby.AskCatalog)
+	}
+	return k.peer != nil
+}
+
 // mayLackTombstones reports whether a copy must stop, and start again. The source keeps a tombstone
 // or a marker for retention after it has removed the records that it ends. So a gap is harmless
 // only for that long after the copy was empty or complete.
-func (c *Copier) mayLackTombstones(k *known, p *part, records []byte, retention int64) (stops bool) {
+func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64) (stops bool) {
 	now := c.a.o.Now().UnixMilli()
 	c.a.track(idOf(p.Replica), func(x *progress) {
 		switch age := now - max(x.empty, x.complete, k.state.Complete); {
 		case p.at.Offset == p.at.LogStart:
 			x.empty, x.stop = c.sent.UnixMilli(), nil
 		case x.stop != nil && x.stop.offset == p.at.Offset: // a higher retention brings nothing back
-		case age > retention && compacted(records, p.at.Offset):
+		case gap && age > min(retention, k.peer.Catalog.KeptTombstones(p.Partition().Topic, now-age)):
 			x.stop = &stop{p.at.Offset, retention, now + age*(1<<min(x.attempts, 16)-1)}
 			x.attempts++
 		default:

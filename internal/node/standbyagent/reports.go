@@ -176,5 +176,6 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 			}
 		}
 	}
+	standby.MarkShrunk(k.image, out.Reports)
 	return out
 }

@@ -1,0 +1,106 @@
+package standby
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// A standby must know for how long its source has kept tombstones while the copy was behind. It may
+// never see a value that was set and taken back in that time, so the primary writes it down.
+
+const (
+	topicTombstones   = "delete.retention.ms"
+	defaultTombstones = "log.cleaner.delete.retention.ms"
+	// formerPrefix is followed by a topic's name, or by nothing for the default.
+	formerPrefix = pair.Prefix + "tombstones/"
+	// clockMargin is how far the clocks of the two clusters may differ. It is a guess.
+	clockMargin = time.Minute
+)
+
+// Former describes the earlier values of delete.retention.ms.
+type Former struct{ Lowest, Until int64 }
+
+// millis returns the largest number for a value that isn't set.
+func millis(value string) int64 {
+	if n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil {
+		return n
+	}
+	return math.MaxInt64
+}
+
+func notesOfRetention(img *metadata.Image, f func(topic string, former Former)) {
+	if c := img.Config(pair.Resource); c != nil {
+		for _, e := range c.Entries {
+			if topic, ok := strings.CutPrefix(e.Name, formerPrefix); ok {
+				var former Former
+				_, _ = fmt.Sscan(e.Value, &former.Lowest, &former.Until) // NoteRetention wrote it
+				f(topic, former)
+			}
+		}
+	}
+}
+
+func formerOf(img *metadata.Image) map[string]Former {
+	all := map[string]Former{}
+	notesOfRetention(img, func(topic string, f Former) { all[topic] = f })
+	return all
+}
+
+// NoteRetention returns the records that remember the values which changes replace. They also
+// remove the notes of deleted topics.
+func NoteRetention(img *metadata.Image, changes []*schema.ConfigRecord, now int64) (out []*schema.ConfigRecord) {
+	set := func(topic string, value *string) {
+		out = append(out, &schema.ConfigRecord{ResourceType: int8(pair.Resource.Type), ResourceName: pair.Resource.Name, Name: formerPrefix + topic, Value: value})
+	}
+	former := formerOf(img)
+	for _, r := range changes {
+		of, topic := topicResource(r.ResourceName), r.ResourceName
+		if r.Name == defaultTombstones {
+			of.Type, topic = metadata.ResourceBroker, ""
+		} else if r.Name != topicTombstones {
+			continue
+		}
+		old, _ := img.ConfigValue(of, r.Name)
+		f := Former{millis(old), now}
+		if earlier, ok := former[topic]; ok {
+			f.Lowest = min(f.Lowest, earlier.Lowest)
+		}
+		former[topic] = f
+		set(topic, new(fmt.Sprint(f.Lowest, f.Until)))
+	}
+	notesOfRetention(img, func(topic string, _ Former) {
+		if out != nil && topic != "" && img.Topic(topic) == nil {
+			set(topic, nil)
+		}
+	})
+	return out
+}
+
+// KeptTombstones returns the lowest delete.retention.ms that a topic is known to have had since a
+// time, or math.MaxInt64.
+func (c *Catalog) KeptTombstones(topic string, since int64) int64 {
+	since -= clockMargin.Milliseconds()
+	inherited := millis(c.Defaults[defaultTombstones])
+	if f, ok := c.Former[""]; ok && f.Until >= since {
+		inherited = min(inherited, f.Lowest)
+	}
+	kept := inherited
+	for i := range c.Configs {
+		if of := &c.Configs[i]; of.Resource == topicResource(topic) {
+			if value, ok := of.Get(topicTombstones); ok {
+				kept = millis(value)
+			}
+		}
+	}
+	if f, ok := c.Former[topic]; ok && f.Until >= since {
+		return min(kept, inherited, f.Lowest)
+	}
+	return kept
+}
