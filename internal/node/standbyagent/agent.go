@@ -110,10 +110,13 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	k := &a.known
+	s, old := k.state, k.image
 	if k.image = image; !changed {
 		return
 	}
-	s := pair.Of(image)
+	if s.Version == 0 || pair.Text(image) != pair.Text(old) {
+		s = pair.Of(image)
+	}
 	if s.Pair != k.state.Pair {
 		k.contact = contact{unreached: errNotAsked}
 	}

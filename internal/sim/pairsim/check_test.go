@@ -200,3 +200,15 @@ func (p *process) checkRefusal() {
 		require(q.ErrorCode == kerr.NotLeaderOrFollower.Code && q.LeaderEpoch < 0, "the standby answers a consumer with %+v", q)
 	}
 }
+
+// checkLaterFollower fetches like a former leader that has copied an epoch which the new one lacks.
+func (c *cluster) checkLaterFollower() {
+	r := c.leader(table, 0)
+	id, epoch := r.LeaderAndEpoch()
+	p := c.brokers[slices.IndexFunc(c.brokers, func(p *process) bool { return p.id != id })]
+	last, _ := r.Log().LatestEpoch()
+	end := r.Log().EndOffset()
+	var out replica.Read
+	err := r.Read(c.now, replica.Reader{Follower: p.id, FollowerEpoch: p.epoch}, replica.ReadRequest{Offset: end, LeaderEpoch: epoch, LastFetchedEpoch: last + 1}, &out)
+	require(err == nil && out.Diverging && out.DivergingEpoch == last && out.DivergingEnd == end, "a follower with a later epoch isn't told where it diverges: %v", err)
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -85,6 +86,11 @@ func (c *cluster) write(records ...controller.Record) {
 	d, before := metadata.NewDelta(c.image), c.state()
 	for _, r := range records {
 		must(d.Replay(metadata.Provenance{Offset: d.At().Offset + 1, Epoch: 1}, r.Message))
+		if b, ok := r.Message.(*schema.RegisterBrokerRecord); ok && before.Role != pair.None {
+			// A batch may end just before this record.
+			course := standby.CourseOf(d.At().Offset, []standby.Process{{Epoch: kafka.BrokerEpoch(b.BrokerEpoch)}}, pair.Mark{Offset: d.At().Offset - 1})
+			require(course == standby.Continues, "the registration of broker %d looks like a fork", b.BrokerID)
+		}
 	}
 	text := pair.Text(c.image)
 	if c.image, _ = d.Apply(); pair.Text(c.image) != text {
@@ -158,9 +164,12 @@ func (c *cluster) inSync() bool {
 
 const deleteRetention = 3 * time.Second
 
-func (c *cluster) configOf(_ *metadata.Image, topic string) replica.TopicConfig {
+func (c *cluster) configOf(image *metadata.Image, topic string) replica.TopicConfig {
 	l := storage.DefaultConfig()
 	l.SegmentBytes, l.SegmentIndexBytes, l.DeleteRetention, l.Compact, l.Delete = 4000, 1024, deleteRetention, topic == table, topic != table
+	if ms, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, "delete.retention.ms"); ok {
+		l.DeleteRetention, _ = time.ParseDuration(ms + "ms")
+	}
 	return replica.TopicConfig{Log: replica.HoldForPair(l, c.state().Role), MinISR: 1}
 }
 

@@ -5,8 +5,11 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -31,11 +34,24 @@ var (
 )
 
 func TestModel(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		if err := run(t, seed); err != nil {
-			t.Errorf("seed %d: %v", seed, err)
-		}
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	workers := uint64(runtime.GOMAXPROCS(0))
+	if *trace {
+		workers = 1
 	}
+	var running sync.WaitGroup
+	for i := range workers {
+		running.Go(func() {
+			for seed := *firstSeed + i; seed < *firstSeed+*seeds; seed += workers {
+				t.Run(fmt.Sprint(seed), func(t *testing.T) {
+					if err := run(t, seed); err != nil {
+						t.Errorf("seed %d: %v", seed, err)
+					}
+				})
+			}
+		})
+	}
+	running.Wait()
 }
 
 // model is the script, with what it expects.
@@ -56,7 +72,7 @@ type model struct {
 }
 
 func run(t *testing.T, seed uint64) (err error) {
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_800_000_000, 0)}
+	w := &world{t: t, encodes: seed%10 == 1, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_800_000_000, 0)}
 	defer func() {
 		if p := recover(); p != nil {
 			err = errors.New(explain(p))
@@ -73,7 +89,7 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
 	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
 	m.follow()
-	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic, m.restore}
+	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.hurryTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic, m.restore}
 	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
@@ -207,6 +223,7 @@ func (m *model) follow() {
 	}
 	m.settle(false)
 	b.any().checkRefusal()
+	b.checkLaterFollower()
 	require(m.order(b, standby.Order{Verb: standby.Promote}) != "", "promote ignores that the source takes writes")
 	require(slow || m.saved() == "", "records were saved without a fault")
 }
@@ -374,11 +391,14 @@ func (m *model) promote() {
 	a, b := m.roles()
 	end := m.transact()
 	m.set(a, "displaced", []byte("old"))
+	m.set(a, "behind it", []byte("x")) // or the truncated log would end before the old value
+	resume := m.pipeline(a)
 	m.settle(false)
 	m.calm()
 	m.sleep(m.upTo(time.Second))
 	m.cut, m.split = true, true
-	m.diverge(a)
+	full := m.oneIn(3) // the disks, at the return
+	m.diverge(a, full)
 	if m.oneIn(2) {
 		a.killAll()
 	}
@@ -396,21 +416,22 @@ func (m *model) promote() {
 	m.fence(a, b)
 	m.heal()
 	b.brokers[0].heartbeat(false)
-	m.rejoin(a, b)
+	m.rejoin(a, b, full)
 	m.heal()
 	b.grow(a.image.Topic(stream).Len()) // as the status advises
 	m.settle(true)
 	end(false)
+	resume(b)
 }
 
 // diverge changes a primary that is cut off.
-func (m *model) diverge(a *cluster) {
+func (m *model) diverge(a *cluster, ownTopic bool) {
 	m.putValue(a, stream, 1)
 	if n := a.image.Topic(stream).Len(); m.oneIn(6) {
 		a.grow(n + 1)
 		m.putValue(a, stream, int32(n))
 	}
-	if name := fmt.Sprint("late", m.values); m.oneIn(3) && a.create(name, 1) {
+	if name := fmt.Sprint("late", m.values); (ownTopic || m.oneIn(3)) && a.create(name, 1) {
 		m.putValue(a, name, 0)
 	}
 	if m.oneIn(3) {
@@ -450,13 +471,14 @@ func (m *model) fence(a, b *cluster) {
 	require(c.RetentionTime < 0 && c.MinCompactionLag == storage.Never, "a fenced cluster deletes records")
 }
 
-func (m *model) rejoin(a, b *cluster) {
+func (m *model) rejoin(a, b *cluster, full bool) {
 	if m.oneIn(3) { // the new primary no longer has the fork
 		m.sleep(5 * time.Second)
 		m.expire(b, 1)
 	}
-	full := m.oneIn(3)
+	noticed := full && m.oneIn(2) // before a write fails
 	for _, p := range a.brokers {
+		p.set.Dirs()[0].Space().SetFull(noticed)
 		p.disk.SetFault(func(op vfs.Op) error {
 			if full && op.Kind == vfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
 				return vfs.ErrNoSpace
@@ -556,6 +578,27 @@ func (m *model) missTombstone() {
 	}
 	m.storm()
 	m.sleep(m.upTo(15 * time.Second))
+	m.settle(false)
+}
+
+// hurryTombstone lowers delete.retention.ms during a cut, and may take that back.
+func (m *model) hurryTombstone() {
+	a, _ := m.roles()
+	keep := func(ms string) {
+		a.decide(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: table,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "delete.retention.ms", Value: &ms}},
+		}}})
+	}
+	m.calm()
+	m.set(a, "doomed", []byte("x"))
+	keep("3600000")
+	m.settle(false)
+	m.cut = true
+	keep(fmt.Sprint(deleteRetention.Milliseconds()))
+	if m.erase(a, "doomed"); !m.oneIn(4) {
+		keep("3600000")
+	}
 	m.settle(false)
 }
 

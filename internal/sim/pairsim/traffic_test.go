@@ -121,6 +121,30 @@ func (m *model) produce(partition int32) {
 	})
 }
 
+// pipeline starts a producer. Its result goes on after a promotion that has lost batch 1, while
+// batches 3 and 4 overtake batch 2.
+func (m *model) pipeline(a *cluster) (resume func(*cluster)) {
+	id := m.producerID(a.any())
+	batch := func(sequence int32) []byte {
+		return batchOf(recordtest.Sequenced(id, sequence), m.now, fmt.Sprint("pipelined", id), []byte("x"))
+	}
+	m.put(a, table, 0, batch(0))
+	return func(b *cluster) {
+		m.calm()
+		m.settle(false)
+		r := b.leader(table, 0)
+		leader, _ := r.LeaderAndEpoch()
+		var taken []int32
+		for _, sequence := range []int32{3, 4, 2, 3, 4, 6, 6} {
+			end := r.Log().EndOffset()
+			if _, _ = m.send(b.broker(leader), r, batch(sequence), record.Client); r.Log().EndOffset() > end {
+				taken = append(taken, sequence)
+			}
+		}
+		require(slices.Equal(taken, []int32{2, 3, 4}), "the log has taken the batches %v", taken)
+	}
+}
+
 // put repeats a write of the script until it is acknowledged.
 func (m *model) put(c *cluster, topic string, n int32, batch []byte) {
 	m.await("a write to "+topic, func() string {

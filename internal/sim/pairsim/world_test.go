@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -39,6 +40,7 @@ type world struct {
 	now      time.Time
 	config   *config.Broker
 	clusters [2]*cluster
+	encodes  bool // the agents' answers, which is slow
 	cut      bool // between the clusters
 	rough    bool // messages and images may take seconds, and requests get lost
 
@@ -78,10 +80,7 @@ func explain(p any) string {
 }
 
 func (w *world) schedule(t *task) {
-	i := 0
-	for i < len(w.tasks) && !w.tasks[i].at.After(t.at) {
-		i++
-	}
+	i, _ := slices.BinarySearchFunc(w.tasks, t, func(a, b *task) int { return cmp.Or(a.at.Compare(b.at), -1) })
 	w.tasks = slices.Insert(w.tasks, i, t)
 }
 
@@ -177,7 +176,7 @@ func (w *world) at(address string) *process {
 	panic("unknown address " + address)
 }
 
-func (p *process) address() string { return fmt.Sprintf("host:%d", p.id) }
+func (p *process) address() string { return "host:" + strconv.Itoa(int(p.id)) }
 
 func (p *process) Broker(id kafka.BrokerID, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
 	return p.Peer(p.broker(id).address(), req, timeout)
@@ -191,7 +190,11 @@ func (p *process) Peer(address string, req kmsg.Request, _ time.Duration) (resp 
 		if r, ok := req.(*kmsg.DescribeClusterRequest); ok {
 			var q standby.Query
 			extension.StandbyQuery.GetJSON(&r.UnknownTags, &q)
-			extension.StandbyQuery.SetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, to.answer(q))
+			if a := to.answer(q); p.encodes {
+				extension.StandbyQuery.SetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a)
+			} else {
+				resp = standby.Decoded{Response: resp, Answer: *a}
+			}
 		} else {
 			must(resp.ReadFrom(to.handle(req.Key(), req.GetVersion(), req.AppendTo(nil))))
 		}
