@@ -86,7 +86,7 @@ func startLoad(a, b *site, impatient bool) *load {
 		both := []string{"socket.connection.setup.timeout.ms=1000", "metadata.recovery.rebootstrap.trigger.ms=5000"}
 		java = slices.Concat(java, both, []string{"request.timeout.ms=1500", "socket.connection.setup.timeout.max.ms=1000"})
 		rdkafka = slices.Concat(rdkafka, both, []string{"socket.timeout.ms=1500", "reconnect.backoff.max.ms=1000"})
-		franz = append(franz, kgo.RequestTimeoutOverhead(500*time.Millisecond), kgo.DialTimeout(500*time.Millisecond), kgo.MetadataMaxAge(time.Second),
+		franz = append(franz, kgo.RequestTimeoutOverhead(250*time.Millisecond), kgo.DialTimeout(250*time.Millisecond), kgo.MetadataMaxAge(time.Second),
 			kgo.ProduceRequestTimeout(1500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	}
