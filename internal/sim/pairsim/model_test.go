@@ -503,7 +503,8 @@ func (m *model) restart() {
 	m.calm()
 	m.cut = true
 	allServe := func() string { return unless(a.serving() == 3) }
-	for _, p := range a.brokers {
+	for i, p := range a.brokers {
+		p.dead = i == 0 // it isn't fenced, so its registration changes the partitions
 		p.kill()
 		a.start(p.id)
 		m.await("a broker without the standby", allServe)
