@@ -198,8 +198,6 @@ func (b *Broker) notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			r.Response.None, r.Response.Close = true, true
 			return nil
 		}
-		// If the copy doesn't know the producer, its next batch could overtake this one.
-		r.Response.Close = b.Pair.State().Role == pair.Promoting
 	case *kmsg.FetchRequest:
 		if r.Version >= 15 {
 			q.ReplicaID = q.ReplicaState.ID

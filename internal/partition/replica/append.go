@@ -102,7 +102,7 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 		return storage.Appended{}, err
 	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{
-		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion, Fork: ro.fork,
+		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion, Fork: ro.fork, Inherited: ro.inherited,
 	})
 	if err != nil {
 		return a, r.logErrorLocked(err)

@@ -72,9 +72,10 @@ type role struct {
 	offline error // if not nil, the log failed or is gone, and nothing is served
 
 	// These are only set in a pair of clusters; see standby.go.
-	mode     mode
-	fork     kafka.Offset // the end of the records from before the last promotion
-	resigned bool         // it led the previous epoch, and waits for this one
+	mode      mode
+	fork      kafka.Offset     // the end of the records from before the last promotion
+	inherited kafka.ProducerID // the first producer ID after it
+	resigned  bool             // it led the previous epoch, and waits for this one
 }
 
 // Partition returns the topic name and partition number.

@@ -101,6 +101,7 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 	if ro.mode = p.mode; ro.mode == open || ro.mode == promoting {
 		if err = log.AssignEpoch(ro.epoch, log.EndOffset()); err == nil && p.Promotion.Epoch > 0 {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
+			ro.inherited = p.Promotion.Producer
 			err = r.abortInheritedLocked(now, ro, p)
 		}
 	}

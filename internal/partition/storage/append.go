@@ -20,6 +20,8 @@ type LeaderAppend struct {
 	TransactionVersion int16
 	// Fork is the end of the records from before a standby's promotion, or 0.
 	Fork kafka.Offset
+	// Inherited is the first producer ID after that promotion, or 0.
+	Inherited kafka.ProducerID
 
 	markers bool // see AppendMarkers
 }
@@ -184,8 +186,8 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 				return Appended{}, err
 			}
 		}
-		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil {
-			if err = l.producers.Resume(b, a.Fork, err); err != nil {
+		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil || b.ProducerID < a.Inherited {
+			if err = l.producers.Resume(b, a.Fork, a.Inherited, err); err != nil {
 				return Appended{}, err
 			}
 		}

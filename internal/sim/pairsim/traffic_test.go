@@ -128,7 +128,9 @@ func (m *model) pipeline(a *cluster) (resume func(*cluster)) {
 	batch := func(sequence int32) []byte {
 		return batchOf(recordtest.Sequenced(id, sequence), m.now, fmt.Sprint("pipelined", id), []byte("x"))
 	}
-	m.put(a, table, 0, batch(0))
+	if !m.oneIn(3) { // or the copy doesn't know the producer
+		m.put(a, table, 0, batch(0))
+	}
 	return func(b *cluster) {
 		m.calm()
 		m.settle(false)
