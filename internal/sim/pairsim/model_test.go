@@ -111,7 +111,7 @@ func (m *model) roles() (primary, other *cluster) {
 func (m *model) order(c *cluster, o standby.Order) string {
 	o.Confirmed, o.Role, o.Term = true, c.state().Role, c.state().Term
 	a := c.any().answer(standby.Query{Kind: standby.AskOrder, Order: o})
-	return unless(a.Plan != nil && a.Plan.Obstacles == nil && (o.Force || a.Plan.Risks == nil), a.Error, a.Plan)
+	return unless(a.Plan != nil && a.Plan.Obstacles == nil && (o.Force || a.Plan.Risks == nil), a.Error, fmt.Sprint(a.Plan))
 }
 
 func (m *model) insist(c *cluster, o standby.Order) {
@@ -341,6 +341,7 @@ func (m *model) restore() {
 	for i, p := range a.brokers {
 		p.disk = disks[i]
 	}
+	a.restores++
 	a.newController()
 	for a.startAll(); a.image.Provenance().Offset <= end; {
 		a.write(controller.Record{Message: &schema.NoOpRecord{}})

@@ -251,7 +251,12 @@ func (p *process) Controller(req kmsg.Request, _ time.Duration) (resp kmsg.Respo
 		return nil, errLost
 	}
 	if p.rough && p.oneIn(10) { // a repetition arrives much later
-		p.spawn(nil, func() { p.sleep(p.upTo(30 * time.Second)); p.decide(req) })
+		restores := p.restores
+		p.spawn(nil, func() {
+			if p.sleep(p.upTo(30 * time.Second)); p.restores == restores {
+				p.decide(req)
+			}
+		})
 	}
 	if p.rough && p.oneIn(10) { // the controller fails between two batches
 		res, _ := p.active.Handle(controller.Context{Now: p.now}, req)
