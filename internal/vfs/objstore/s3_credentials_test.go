@@ -47,7 +47,7 @@ func TestChain(t *testing.T) {
 		t.Setenv(variable, value)
 		c := Chain("test", DefaultChain...).(*chain)
 		c.client.Transport = onlyFake
-		if v, err := c.Retrieve(); v.AccessKeyID != want || (err == nil) != (want != "") {
+		if v, err := c.RetrieveWithCredContext(nil); v.AccessKeyID != want || (err == nil) != (want != "") {
 			t.Errorf("with %s: got %q, %v; want %q", variable, v.AccessKeyID, err, want)
 		}
 	}
