@@ -306,6 +306,10 @@ func (c *Copier) advance(p *part, sent int64) {
 		_ = p.Take(c.a.o.Now(), p.at, p.last) // the next round tries again
 	}
 	c.a.track(idOf(p.Replica), func(x *progress) {
+		// The Copier of an earlier leader may fail late, and a session omits idle partitions.
+		if !p.retry.After(c.sent) {
+			x.problem = ""
+		}
 		x.heard, x.sourceEnd, x.startsLater = true, p.last.HighWatermark, log.LogStartOffset() > p.last.LogStart
 		if end := log.EndOffset(); end >= x.sourceEnd {
 			x.complete, x.attempts = sent, 0

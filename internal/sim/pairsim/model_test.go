@@ -54,6 +54,13 @@ func TestModel(t *testing.T) {
 	running.Wait()
 }
 
+// In this seed, a fetch from a former leader times out after the new one has answered.
+func TestLateTimeout(t *testing.T) {
+	if err := run(t, 866); err != nil {
+		t.Error(err)
+	}
+}
+
 // model is the script, with what it expects.
 type model struct {
 	*world
