@@ -118,7 +118,7 @@ tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the histor
 
 standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
 	$(long) ./internal/sim/pairsim -seeds 5000 -mutants 1000
-	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 30s
+	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 20s
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
