@@ -75,20 +75,36 @@ type chain struct {
 	sources []Source
 	client  *http.Client
 	current Credentials
+	key     credentials.Value // the last one from current
+	failed  time.Time         // when its renewal last failed
 }
 
-func (c *chain) IsExpired() bool { return c.current == nil || c.current.IsExpired() }
+// renewalPause is a guess. It keeps most requests from waiting for a service that is down.
+const renewalPause = 30 * time.Second
+
+func (c *chain) IsExpired() bool {
+	return c.current == nil || c.current.IsExpired() && time.Since(c.failed) >= renewalPause
+}
 
 func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
 
 func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	// A temporary key is renewed well before it expires, so it outlasts a short outage of its source.
+	if time.Until(c.key.Expiration) > renewalPause {
+		if v, err := c.current.RetrieveWithCredContext(cc); err == nil && complete(v) {
+			c.key = v
+		} else {
+			c.failed = time.Now()
+		}
+		return c.key, nil
+	}
 	var reasons []string
 	for _, source := range c.sources {
 		why := errors.New("not configured")
 		if p := c.provider(source); p != nil {
 			v, err := p.RetrieveWithCredContext(cc)
-			if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-				c.current = p
+			if err == nil && complete(v) {
+				c.current, c.key = p, v
 				return v, nil
 			}
 			if err != nil && source == Profile { // the parser quotes lines of the file
@@ -100,6 +116,8 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 	}
 	return credentials.Value{}, fmt.Errorf("no AWS credentials (%s)", strings.Join(reasons, "; "))
 }
+
+func complete(v credentials.Value) bool { return v.AccessKeyID != "" && v.SecretAccessKey != "" }
 
 // provider returns nil if the environment rules the source out.
 func (c *chain) provider(source Source) Credentials {

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestChain(t *testing.T) {
@@ -75,4 +77,41 @@ func TestReloadedKeepsTheLastKey(t *testing.T) {
 			t.Errorf("%q: got %q, %v", step, v.AccessKeyID, err)
 		}
 	}
+}
+
+// inMemory answers requests without a connection.
+type inMemory http.HandlerFunc
+
+func (h inMemory) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h(w, r)
+	return w.Result(), nil
+}
+
+func TestChainKeepsAKeyUntilItExpires(t *testing.T) {
+	for _, name := range []string{"WEB_IDENTITY_TOKEN_FILE", "CONTAINER_CREDENTIALS_RELATIVE_URI", "CONTAINER_AUTHORIZATION_TOKEN", "CONTAINER_AUTHORIZATION_TOKEN_FILE"} {
+		t.Setenv("AWS_"+name, "")
+	}
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://127.0.0.1:1")
+	synctest.Test(t, func(t *testing.T) {
+		c := Chain("test", Container).(*chain)
+		f := func(after time.Duration, offered, want string) {
+			t.Helper()
+			c.client.Transport = inMemory(func(w http.ResponseWriter, _ *http.Request) {
+				if offered == "" {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+				fmt.Fprintf(w, `{"AccessKeyId": %q, "SecretAccessKey": "s", "Expiration": %q}`, offered, time.Now().Add(time.Hour).Format(time.RFC3339))
+			})
+			<-time.After(after)
+			due := c.IsExpired()
+			if v, err := c.Retrieve(); !due || v.AccessKeyID != want || (err != nil) != (want == "") || c.IsExpired() != (want == "") {
+				t.Errorf("after %v: due %t, got %q, %v; want %q", after, due, v.AccessKeyID, err, want)
+			}
+		}
+		f(0, "a", "a")
+		f(50*time.Minute, "", "a")
+		f(time.Minute, "b", "b")
+		f(61*time.Minute, "", "")
+	})
 }
