@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -60,7 +61,7 @@ func NewS3(opt S3Options) (*S3, error) {
 	transport.TLSClientConfig.InsecureSkipVerify = opt.SkipVerify
 	lookup := minio.BucketLookupAuto
 	if opt.PathStyle != nil {
-		if lookup = minio.BucketLookupDNS; *opt.PathStyle {
+		if lookup = minio.BucketLookupDNS; *opt.PathStyle || !fitsHostName(opt.Bucket, endpoint) {
 			lookup = minio.BucketLookupPath
 		}
 	}
@@ -75,6 +76,13 @@ func NewS3(opt S3Options) (*S3, error) {
 	// Firewalls and private endpoints that were set up for Kafka expect the plain host name.
 	client.SetS3EnableDualstack(strings.Contains(endpoint.Host, ".dualstack."))
 	return &S3{opt, client, transport, make(chan struct{}, max(1, uploadMemory/opt.PartSize))}, nil
+}
+
+// fitsHostName reports whether a bucket's name can stand before the endpoint's. A certificate's
+// wildcard covers no dots.
+func fitsHostName(bucket string, endpoint *url.URL) bool {
+	return net.ParseIP(endpoint.Hostname()) == nil && s3utils.CheckValidBucketNameStrict(bucket) == nil &&
+		(endpoint.Scheme == "http" || !strings.Contains(bucket, "."))
 }
 
 // Close closes the idle connections.

@@ -131,3 +131,22 @@ func TestS3RepeatsRequests(t *testing.T) {
 	})
 	must(t, Probe(t.Context(), s, "a"))
 }
+
+func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
+	f := func(scheme, host, bucket, want string) {
+		t.Helper()
+		s, err := NewS3(S3Options{Bucket: bucket, Region: "test", Endpoint: &url.URL{Scheme: scheme, Host: host}, PathStyle: new(false), PartSize: 8,
+			Credentials: Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
+		must(t, err)
+		u, err := s.client.PresignedGetObject(t.Context(), bucket, "a", time.Hour, nil) // sends nothing
+		must(t, err)
+		if got := u.Host + u.Path; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f("https", "localhost", "logs", "logs.localhost/a")
+	f("http", "localhost", "my.logs", "my.logs.localhost/a")
+	f("https", "localhost", "my.logs", "localhost/my.logs/a")
+	f("https", "localhost", "My_Logs", "localhost/My_Logs/a")
+	f("http", "127.0.0.1:1", "logs", "127.0.0.1:1/logs/a")
+}
