@@ -113,3 +113,26 @@ func TestKeysReachTheRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestEndpointFromVariables(t *testing.T) {
+	f := func(values map[string]string, forS3, forAll, want string) {
+		t.Helper()
+		t.Setenv("AWS_ENDPOINT_URL_S3", forS3)
+		t.Setenv("AWS_ENDPOINT_URL", forAll)
+		k, got := &keys{values: values}, "none"
+		if u := k.endpoint(); k.err != nil {
+			got = k.err.Error()
+		} else if u != nil {
+			got = u.String()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	const a, b = "http://127.0.0.1:1", "http://127.0.0.1:2"
+	f(nil, "", "", "none")
+	f(nil, "", b, b)
+	f(nil, a, b, a)
+	f(map[string]string{endpointKey: a}, b, b, a)
+	f(nil, "localhost", b, "AWS_ENDPOINT_URL_S3 is not the URL")
+}

@@ -61,14 +61,21 @@ const (
 	endpointHint = "Use https://HOST or https://HOST:PORT, without a user or a path. AWS needs no endpoint."
 )
 
+// endpoint returns nil for AWS. The variables are those of AWS's Java client.
 func (k *keys) endpoint() *url.URL {
-	text := k.text(endpointKey)
-	if _, set := k.values[endpointKey]; !set { // an empty value must not send the records to AWS
+	text, origin := k.text(endpointKey), ""
+	_, set := k.values[endpointKey] // an empty value must not send the records to AWS
+	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		if value := os.Getenv(name); !set && value != "" {
+			text, origin, set = value, "is not set, and "+name+" ", true
+		}
+	}
+	if !set {
 		return nil
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RequestURI() != "/" {
-		k.fail(endpointKey, "is not the URL of a server", endpointHint)
+		k.fail(endpointKey, origin+"is not the URL of a server", endpointHint)
 	}
 	return u
 }
