@@ -52,7 +52,7 @@ func TestFsckRemote(t *testing.T) {
 		f(os.Truncate(dir+"/remote/"+key, int64(len(whole)-1)), 1, "1 error,", "0 to 54 of modes-0 can't be read: its "+filepath.Ext(key))
 		f(os.WriteFile(dir+"/remote/"+key, whole, 0o644), 0, "0 errors")
 	}
-	f(os.WriteFile(file, bytes.ReplaceAll(properties, []byte("rsm.config.encryption"), []byte("#")), 0o644), 1, "is encrypted with the key pair")
+	f(os.WriteFile(file, bytes.ReplaceAll(properties, []byte("rsm.config.encryption"), []byte("#")), 0o644), 1, "is encrypted with the key pair", "Overwrite no key file")
 	f(os.WriteFile(file, properties, 0o644), 0, "0 errors")
 	onlyCopy := dir + "/remote/" + strings.Replace(other, "0000-", "9000-", 1)
 	f(os.WriteFile(onlyCopy, nil, 0o644), 0, "Keep it: its topic exists, and no listed segment has offset 9000")

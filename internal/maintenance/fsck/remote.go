@@ -212,7 +212,8 @@ func (k *remoteCheck) examineOne(ctx context.Context, s *tiered.Segment, sizes m
 	flaw, err := k.Store.Examine(ctx, s, sizes)
 	if flaw != nil {
 		found.add(Error, keys[0], "remote-unreadable", does, "the segment with the offsets %d to %d of %v can't be read: %v", s.Start, s.Last, s.Partition, flaw).
-			WayOut = fmt.Sprintf("if a key pair is named, give this broker the one that broker %d used. Otherwise restore the objects from a version or a backup.", s.Broker)
+			WayOut = fmt.Sprintf("if a key pair is named, give this broker the one that broker %d used. Otherwise restore the objects from a version or a backup. ", s.Broker) +
+			"Overwrite no key file: if two pairs have one id, each is needed for its own segments."
 	}
 	return found, err
 }
