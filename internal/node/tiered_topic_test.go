@@ -46,6 +46,7 @@ func (t *tieredTopic) Read(ctx context.Context, s *tiered.Segment, position int6
 	if t.failures.Add(-1) >= 0 {
 		return errors.New("connection refused")
 	}
+	<-time.After(2 * time.Millisecond) // no real store answers within the same millisecond
 	t.slow.RLock()
 	defer t.slow.RUnlock()
 	return t.Store.Read(ctx, s, position, into)

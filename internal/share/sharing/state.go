@@ -28,7 +28,7 @@ func (p *Partition) load() {
 	}
 	p.ask(kmsg.ReadShareGroupState, share.State{}, func(state share.State, err error) {
 		if err == nil && state.StartOffset < 0 {
-			p.set.opts.After(0, func() { p.chooseStart(state) }) // it may read the disk
+			p.set.opts.After(0, func() { p.chooseStart(state, p.set.resetTimestamp(p.group)) }) // it may read the disk
 		} else {
 			p.loaded(state, err)
 		}
@@ -37,10 +37,11 @@ func (p *Partition) load() {
 
 // chooseStart applies share.auto.offset.reset. Unlike Kafka, it stores the result at once.
 // Otherwise, a new leader would choose again, and "latest" would skip the records in between.
-func (p *Partition) chooseStart(state share.State) {
-	t, found, err := p.at.Offset(consumer(false), kafka.NoLeaderEpoch, p.set.resetTimestamp(p.group))
+// The timestamp must not move while remote storage searches for it, or no answer would ever fit.
+func (p *Partition) chooseStart(state share.State, timestamp int64) {
+	t, found, err := p.at.Offset(consumer(false), kafka.NoLeaderEpoch, timestamp)
 	if w, ok := err.(*replica.Wait); ok {
-		w.Then(func() { p.set.opts.After(0, func() { p.chooseStart(state) }) })
+		w.Then(func() { p.set.opts.After(0, func() { p.chooseStart(state, timestamp) }) })
 		return
 	}
 	if err == nil && !found {
