@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // notFormatted is the output of a node with an unformatted directory.
@@ -138,16 +139,13 @@ func TestServerStartGolden(t *testing.T) {
 			defer taken.Close()
 			// The cases use fixed ports, which other tests on this machine may also use.
 			into, back := []string{"{FILES}", dir, "{B1}", taken.Addr().String()}, []string{dir, "{FILES}", taken.Addr().String(), "{B1}"}
-			for port := 22981; port <= 22983; port++ {
-				l, err := net.Listen("tcp", "127.0.0.1:0")
-				if err != nil {
-					t.Fatal(err)
-				}
-				free := fmt.Sprint(l.Addr().(*net.TCPAddr).Port)
-				if err := l.Close(); err != nil {
-					t.Fatal(err)
-				}
-				into, back = append(into, fmt.Sprint(port), free), append(back, free, fmt.Sprint(port))
+			ports, err := freeport.Find(3)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, port := range ports {
+				fixed, free := fmt.Sprint(22981+i), fmt.Sprint(port)
+				into, back = append(into, fixed, free), append(back, free, fixed)
 			}
 			fill, places := strings.NewReplacer(into...).Replace, strings.NewReplacer(back...).Replace
 			args := func(list []string) []string {

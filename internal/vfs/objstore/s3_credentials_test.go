@@ -73,7 +73,7 @@ func TestReloadedKeepsTheLastKey(t *testing.T) {
 	}, 0)
 	for _, step := range [][2]string{{"", ""}, {"a", "a"}, {"", "a"}, {"b", "b"}} {
 		id = step[0]
-		if v, err := c.Retrieve(); v.AccessKeyID != step[1] || (err == nil) != (step[1] != "") || !c.IsExpired() {
+		if v, err := c.RetrieveWithCredContext(nil); v.AccessKeyID != step[1] || (err == nil) != (step[1] != "") || !c.IsExpired() {
 			t.Errorf("%q: got %q, %v", step, v.AccessKeyID, err)
 		}
 	}
@@ -105,7 +105,7 @@ func TestChainKeepsAKeyUntilItExpires(t *testing.T) {
 			})
 			<-time.After(after)
 			due := c.IsExpired()
-			if v, err := c.Retrieve(); !due || v.AccessKeyID != want || (err != nil) != (want == "") || c.IsExpired() != (want == "") {
+			if v, err := c.RetrieveWithCredContext(nil); !due || v.AccessKeyID != want || (err != nil) != (want == "") || c.IsExpired() != (want == "") {
 				t.Errorf("after %v: due %t, got %q, %v; want %q", after, due, v.AccessKeyID, err, want)
 			}
 		}
