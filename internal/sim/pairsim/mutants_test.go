@@ -1,8 +1,10 @@
 package pairsim
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
@@ -83,5 +85,15 @@ func TestMutants(t *testing.T) {
 	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
 	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
 	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
+	deletions := map[string]string{
+		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
+		"A standby's leader truncates its log.":                                "save",
+	}
+	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")
+	for row, name := range deletions {
+		if !slices.ContainsFunc(all, func(m mutant.Mutant) bool { return m.Name == name }) {
+			t.Errorf("no mutant for %q", row)
+		}
+	}
 	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
 }
