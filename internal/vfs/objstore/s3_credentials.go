@@ -89,7 +89,7 @@ func (c *chain) IsExpired() bool {
 func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
 
 func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	// A temporary key is renewed well before it expires, so it outlasts a short outage of its source.
+	// A temporary key is renewed early, so it outlasts a short outage of its source.
 	if time.Until(c.key.Expiration) > renewalPause {
 		if v, err := c.current.RetrieveWithCredContext(cc); err == nil && complete(v) {
 			c.key = v
