@@ -226,7 +226,7 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 		if !r.isAt(p) {
 			return ErrSuperseded
 		}
-		return log.TruncateTo(r.belowCleaned(truncateTo(log)), now)
+		return r.truncateOrDiscard(log, truncateTo(log), now)
 	})
 	return r.Log().EndOffset(), err
 }

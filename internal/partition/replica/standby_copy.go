@@ -151,7 +151,7 @@ func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
 		}
 		c.set.opts.Note("saved records before truncating the copy", c.partition, fmt.Errorf("offsets %d to %d are in %s", from, p.Offset-1, name))
 	}
-	return c.reset(p, func(log *storage.Log) error { return log.TruncateTo(c.belowCleaned(to), now) })
+	return c.reset(p, func(log *storage.Log) error { return c.truncateOrDiscard(log, to, now) })
 }
 
 // StartAt empties a log that has no offset in common with the source's.
@@ -177,13 +177,18 @@ func (c Copy) reset(p Position, change func(*storage.Log) error) error {
 	})
 }
 
-// belowCleaned returns how far a truncation must go on a standby. Compacted records may have
-// displaced older values of their keys, which only a new copy brings back.
-func (r *Replica) belowCleaned(to kafka.Offset) kafka.Offset {
-	if log := r.Log(); r.set.pairing.Load().mode == copying && to < log.CleanedTo() {
-		return min(to, log.LogStartOffset())
+// truncateOrDiscard empties a standby's log if compaction may have seen the records that must go.
+// They may have displaced older values of their keys, which only a new copy brings back. For a
+// former primary's records the cleaned offset proves nothing: this log may have copied the
+// compaction of another replica. A replica that was away may truncate after the switch back.
+func (r *Replica) truncateOrDiscard(log *storage.Log, to kafka.Offset, now time.Time) error {
+	p := r.set.pairing.Load()
+	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.CleanedTo()
+	forked := p.mode == copying && log.Compacted() && to < log.EndOffset() && !r.copied(log, to)
+	if cleaned || forked {
+		return storage.Discard(log, min(to, log.LogStartOffset()), now)
 	}
-	return to
+	return log.TruncateTo(to, now)
 }
 
 // copied reports whether a record on a standby came from its current source, which still has it.

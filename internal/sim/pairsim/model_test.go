@@ -54,10 +54,14 @@ func TestModel(t *testing.T) {
 	running.Wait()
 }
 
-// In this seed, a fetch from a former leader times out after the new one has answered.
-func TestLateTimeout(t *testing.T) {
-	if err := run(t, 866); err != nil {
-		t.Error(err)
+func TestRareSeeds(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		866:  "a fetch from a former leader times out after the new one has answered",
+		1712: "a follower copies a compacted log that is about to be truncated",
+	} {
+		if err := run(t, seed); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
 	}
 }
 
