@@ -109,6 +109,7 @@ type Report struct {
 	// leader had the state that the asking broker has.
 	Settled     bool   `json:",omitempty"`
 	Whole       bool   `json:",omitempty"` // all replicas are in the ISR
+	Compacted   bool   `json:",omitempty"` // so a replica that misses a rewind may lack keys
 	Resigned    bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
 	Rewound     bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
 	Outdated    bool   `json:",omitempty"` // the source may have removed tombstones that it lacks

@@ -197,7 +197,7 @@ func tendCopies(v *View) *Command {
 			c.Resigned = append(c.Resigned, r)
 		}
 		switch f, ok := rewinds[r.TopicIDPartition]; {
-		case ok && !(r.Rewound && r.Settled && (r.Whole || f != restart(r))):
+		case ok && !(r.Rewound && r.Settled && (r.Whole || f != restart(r) && !r.Compacted)):
 			c.Rewinds = append(c.Rewinds, f)
 		case !ok && r.Outdated && r.Whole:
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"

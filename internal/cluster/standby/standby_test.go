@@ -175,3 +175,21 @@ func TestCompactionFollowsTheSource(t *testing.T) {
 		}
 	}
 }
+
+func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
+	fork := pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}, End: 5}
+	var records []schema.Record
+	for _, r := range pair.Rewinds.Write(metadata.Empty(), []pair.Fork{fork}) {
+		records = append(records, r)
+	}
+	f := func(compacted, whole, ends bool) {
+		t.Helper()
+		r := Report{Fork: fork, Rewound: true, Settled: true, Compacted: compacted, Whole: whole}
+		if c := tendCopies(&View{Image: imageOf(t, records...), Reports: []Report{r}}); (c != nil) != ends {
+			t.Errorf("got %+v", c)
+		}
+	}
+	f(false, false, true)
+	f(true, false, false)
+	f(true, true, true)
+}

@@ -111,6 +111,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		r := a.reportOf(k, idOf(s.Replica), s.Offset)
 		r.Start = s.LogStart
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
+		r.Compacted = s.Log().Compacted()
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
 			r.Rewound = shared(s, f) == s.Offset
 		}

@@ -56,7 +56,7 @@ func TestMutants(t *testing.T) {
 	f("slow-copy", "so does a first copy", copier, "case gap &&", "case x.complete > 0 && gap &&")
 	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
 	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
-	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || f != restart(r))", "r.Rewound")
+	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || f != restart(r) && !r.Compacted)", "r.Rewound")
 	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
 	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
 	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
