@@ -141,6 +141,13 @@ func (c Copy) Shared(p Position, source replication.EpochEnd) kafka.Offset {
 // Rewind saves the records from an offset on, and truncates them. If they can't be saved, it
 // changes nothing.
 func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
+	if err := c.save(p, to); err != nil {
+		return err
+	}
+	return c.reset(p, func(log *storage.Log) error { return c.truncateOrDiscard(log, to, now) })
+}
+
+func (c Copy) save(p Position, to kafka.Offset) error {
 	if !c.copiesAt(p) {
 		return ErrSuperseded
 	}
@@ -151,11 +158,17 @@ func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
 		}
 		c.set.opts.Note("saved records before truncating the copy", c.partition, fmt.Errorf("offsets %d to %d are in %s", from, p.Offset-1, name))
 	}
-	return c.reset(p, func(log *storage.Log) error { return c.truncateOrDiscard(log, to, now) })
+	return nil
 }
 
-// StartAt empties a log that has no offset in common with the source's.
+// StartAt empties a log that has no offset in common with the source's. It saves one that ends in
+// an earlier term: the source can no longer show where that has forked.
 func (c Copy) StartAt(now time.Time, p Position, start kafka.Offset) error {
+	if !c.copied(c.Log(), p.Offset-1) {
+		if err := c.save(p, p.LogStart); err != nil {
+			return err
+		}
+	}
 	return c.reset(p, func(log *storage.Log) error { return log.TruncateFullyAndStartAt(start, kafka.NoOffset, now) })
 }
 
