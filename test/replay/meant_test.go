@@ -29,7 +29,7 @@ var meantByLeader = []meant{
 	{`^follow/(range-errors|hangs|error-.*): 2 asked.* after 800: recorded true, now false$`, "A partition that can't be copied is tried again sooner."},
 	{`^follow/both: 2 asked within=400 answer.request.topics\[0\].partitions: `, "The partition that failed may be back after 10 ms."},
 	{`^follow/session-incomplete: 2 asked answer.request.sessionId: `, "After an incomplete answer the session begins anew."},
-	{`^follow/error-offset-moved-to-tiered-storage: `, "There is no tiered storage."},
+	{`^follow/error-offset-moved-to-tiered-storage: `, "The topic has no tiered storage."},
 	{`^follow/blocked: leader w 3`, "Metadata is applied while a partition waits for its leader."},
 }
 

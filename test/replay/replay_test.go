@@ -126,7 +126,7 @@ func (r recording) replay(t *testing.T) {
 			return "", err
 		}
 		c.Env = append(os.Environ(), "TOOL="+binary(t), "ONLY="+only, "IGNORE="+strings.Join(ignore, "|"))
-		ports, err := freeport.Find(50)
+		ports, err := freeport.Find(63)
 		if err != nil {
 			return "", err
 		}
