@@ -83,7 +83,10 @@ type model struct {
 	epochs       map[int64]kafka.LeaderEpoch // the highest with a write, by term
 }
 
-func run(t *testing.T, seed uint64) (err error) {
+func run(t *testing.T, seed uint64) error { return play(t, seed, (*model).rounds) }
+
+// play runs a script on a new pair.
+func play(t *testing.T, seed uint64, script func(*model)) (err error) {
 	w := &world{t: t, encodes: seed%10 == 1, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_800_000_000, 0)}
 	defer func() {
 		if p := recover(); p != nil {
@@ -101,13 +104,17 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.clusters = [2]*cluster{w.newCluster("east", 1), w.newCluster("west", 11)}
 	m := &model{world: w, deleted: map[kafka.TopicPartition]kafka.Offset{}, producers: map[kafka.ProducerID]bool{}, epochs: map[int64]kafka.LeaderEpoch{}}
 	m.follow()
+	script(m)
+	return nil
+}
+
+func (m *model) rounds() {
 	others := []func(){m.restart, m.electUncleanly, m.missTombstone, m.hurryTombstone, m.showOldMetadata, m.promote, m.switchOver, m.takeBack, m.expireIdle, m.forgetTopic, m.restore}
 	rounds := []func(){m.switchOver, m.promote, others[m.rng.IntN(len(others))]}
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
 	}
 	m.detach()
-	return nil
 }
 
 // roles returns the newest primary, and the other cluster.

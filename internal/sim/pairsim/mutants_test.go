@@ -95,5 +95,10 @@ func TestMutants(t *testing.T) {
 			t.Errorf("no mutant for %q", row)
 		}
 	}
-	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+	mutant.Test(t, all, func(name string, seed uint64) error {
+		if script := scripts[name]; script != nil {
+			return play(t, seed, script)
+		}
+		return run(t, seed)
+	})
 }
