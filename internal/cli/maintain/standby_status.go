@@ -80,5 +80,5 @@ func (t *standbyTool) printTails(tails []standby.Tail) {
 		n += x.Last - x.First + 1
 		lines = append(lines, fmt.Sprintf("%s, offsets %d to %d: broker %d, %s", x.Partition, x.First, x.Last, x.Broker, x.Path))
 	}
-	t.section(fmt.Sprintf("Saved before a truncation: %s. Read these files with highwater dump-log, and remove them yourself:", tool.Many(int(n), "offset")), lines)
+	t.section(fmt.Sprintf("Saved before a truncation: %s. This is not the loss: the files may overlap, be from earlier truncations, or have records that the peer had too. Read them with highwater dump-log, and remove them yourself:", tool.Many(int(n), "offset")), lines)
 }

@@ -117,6 +117,8 @@ type Report struct {
 	Shrunk      bool   `json:",omitempty"` // it ends below its entry in Reached
 	Truncated   int64  `json:",omitempty"` // when it last followed a source that had lost records
 	Problem     string `json:",omitempty"`
+	// Forked is the fork of the last promotion, while the primary's log still shows it.
+	Forked *pair.Fork `json:",omitempty"`
 }
 
 // Tail is a file with records that a broker has saved before it truncated them.

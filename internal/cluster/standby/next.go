@@ -127,6 +127,7 @@ func nextOfPrimary(v *View) *Command {
 
 func demote(s pair.State, term, complete int64, why string) *Command {
 	s.Role, s.Term, s.Switch, s.Ready, s.Complete, s.Filling = pair.Standby, term, 0, false, complete, false
+	s.Doubted = 0
 	forgetSource(&s)
 	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Rewinds: []pair.Fork{}, Why: why}
 }
@@ -143,7 +144,7 @@ func nextOfStandby(v *View) *Command {
 		return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
 	case p.Role == pair.Primary && (p.Term > s.Term || p.Term == s.Term && p.Epoch > s.Epoch):
 		if p.Term > s.Term { // Ready says nothing about the records of the new term
-			s.Switch, s.Ready = 0, false
+			s.Switch, s.Ready, s.Doubted = 0, false, v.Now.UnixMilli()
 		}
 		s.Term, s.Epoch = p.Term, max(s.Epoch, p.Epoch)
 		return &Command{State: &s, Why: "the primary has begun a term"}
@@ -246,6 +247,7 @@ func finishPromotion(v *View) *Command {
 		if r.End == pair.UnknownEnd {
 			r.LastEpoch = s.Epoch - 1
 		}
+		r.Unsettled = !r.Settled
 		c.Receipt = append(c.Receipt, r.Fork)
 		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.
 		if s.Kafka && r.Producer >= s.ProducerBase && r.Producer < 1<<62 {

@@ -144,6 +144,7 @@ func (p *planner) followAgain() *Command {
 		return p.refuse("The source has older metadata than this cluster, and waits. Run promote on the cluster whose records you want to keep.")
 	case p.wentBack():
 		forgetSource(&s)
+		s.Doubted = p.Now.UnixMilli()
 		add(&p.Risks, "The source has older metadata than this cluster. The records that it lacks would be saved to files and truncated.")
 		if names := p.ownTopics(); names != nil {
 			add(&p.Risks, "These topics would be deleted, and kept for highwater undelete: %s.", few(names))
@@ -353,27 +354,51 @@ func (p *planner) rejoin() *Command {
 	}
 	c := demote(s, peer.Term, peer.Promotion.Time, "")
 	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
-	thinned := compactedOnlyHere(p.View)
-	forks, topics, records := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), int64(0)
-	for _, r := range p.Reports {
-		if topics[r.TopicID] == nil || peer.Promotion.Term != peer.Term {
-			continue
-		}
-		f := forks.Of(r.TopicID, r.Partition)
-		if r.End != pair.UnknownEnd {
-			records += max(r.End-f.End, 0)
-		}
-		if thinned[topics[r.TopicID].Name] {
-			f = restart(r)
-		}
-		c.Rewinds = append(c.Rewinds, f)
+	if peer.Promotion.Term == peer.Term {
+		c.Rewinds = p.rewinds()
+	} else {
+		c.State.Doubted = p.Now.UnixMilli()
+		add(&p.Steps, "Save the records that only this cluster has to files, and truncate them. There is no receipt, so they are found while copying, and status lists them.")
 	}
-	add(&p.Steps, "Save the records that only this cluster has to files (at least %d offsets), and truncate them.", records)
 	if own := p.ownTopics(); own != nil {
 		add(&p.Steps, "Keep the topics that only this cluster has for highwater undelete: %s.", few(own))
 	}
 	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.Peer)
 	return c
+}
+
+// rewinds returns the forks to which a former primary must truncate.
+func (p *planner) rewinds() []pair.Fork {
+	forks, topics, thinned := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), compactedOnlyHere(p.View)
+	for _, r := range p.Peer.Reports {
+		if r.Forked != nil && !forks[r.TopicIDPartition].Certain() {
+			forks[r.TopicIDPartition] = *r.Forked
+		}
+	}
+	all, records := []pair.Fork{}, int64(0)
+	var unknown []string
+	for _, r := range p.Reports {
+		if topics[r.TopicID] == nil {
+			continue
+		}
+		f := forks.Of(r.TopicID, r.Partition)
+		if r.End != pair.UnknownEnd {
+			records += max(r.End-max(f.End, r.Start), 0)
+		}
+		if !f.Certain() {
+			unknown = append(unknown, Name(p.Image, r.TopicIDPartition))
+			f = pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch}
+		}
+		if thinned[topics[r.TopicID].Name] {
+			f = restart(r)
+		}
+		all = append(all, f)
+	}
+	add(&p.Steps, "Save the records that only this cluster has to files (at least %d offsets), and truncate them.", records)
+	if unknown != nil {
+		add(&p.Steps, "Save these partitions whole, and copy them again, because the primary can't show where they have forked: %s.", few(unknown))
+	}
+	return all
 }
 
 func (p *planner) detach() *Command {

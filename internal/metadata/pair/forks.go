@@ -20,7 +20,12 @@ type Fork struct {
 	SourceEnd kafka.Offset
 	Complete  int64 `json:",omitempty"` // when the copy was last complete, in milliseconds
 	Aborted   int64 `json:",omitempty"` // open transactions
+	// Unsettled means that some replicas had less than End, so an election may have lowered it.
+	Unsettled bool `json:",omitempty"`
 }
+
+// Certain reports whether the promoted cluster has had all records below End.
+func (f Fork) Certain() bool { return f.End != UnknownEnd && !f.Unsettled }
 
 // UnknownEnd is above every offset, so only the epochs decide what belongs to the copy.
 const UnknownEnd = math.MaxInt64

@@ -71,6 +71,9 @@ type State struct {
 	Defaults map[string]string `json:",omitempty"`
 	// Complete is a time at which all copies were complete, or at which they began.
 	Complete int64
+	// Doubted is when the standby took a source from which its logs may have forked, without a
+	// receipt that says where. The doubt ends when Complete passes it.
+	Doubted int64 `json:",omitempty"`
 	// Filling means that the copy has not been complete since it began, or since a part of it was
 	// truncated. It may then lack records of any age.
 	Filling bool `json:",omitempty"`

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
@@ -25,6 +26,9 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		state, err = a.command(&standby.Command{})
 	case standby.AskReceipt:
 		out.Receipt = pair.Receipt.Read(k.image)
+		if slices.ContainsFunc(out.Receipt, func(f pair.Fork) bool { return !f.Certain() }) {
+			out.Reports = a.gather(&k, false).Reports
+		}
 	case standby.AskBroker:
 		return a.report(&k, q.Details)
 	case standby.AskCluster:

@@ -242,6 +242,9 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		}
 		return err
 	}
+	if q.LogStartOffset == p.at.Offset && p.Doubted(p.at) { // the source had no record to compare
+		return p.StartAt(now, p.at, p.at.Offset)
+	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
 	config := p.Log().Config()
 	gap := config.Compact && compacted(q.Records, p.at.Offset)

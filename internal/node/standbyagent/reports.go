@@ -115,6 +115,9 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
 			r.Rewound = shared(s, f) == s.Offset
 		}
+		if p := k.state.Promotion; k.state.Role == pair.Primary && p.Term == k.state.Term {
+			r.Forked = forkInLog(s, p.Epoch)
+		}
 		if k.state.Role == pair.Promoting && k.state.Kafka {
 			for _, p := range s.Log().Producers() {
 				r.Producer = max(r.Producer, p.ProducerID)
@@ -137,6 +140,16 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		}
 	}
 	return out
+}
+
+// forkInLog returns where the epochs of a promotion begin, or nil. A deleted fork would seem to be
+// at the log start.
+func forkInLog(s replica.Standing, first kafka.LeaderEpoch) *pair.Fork {
+	epoch, end := s.Log().EndOffsetForEpoch(first - 1)
+	if end != 0 && end <= s.Log().LogStartOffset() || end > s.HighWatermark() {
+		return nil
+	}
+	return &pair.Fork{TopicIDPartition: idOf(s.Replica), End: end, LastEpoch: epoch}
 }
 
 // gather returns a report for each partition, in the order of their names.

@@ -161,15 +161,21 @@ func (c Copy) save(p Position, to kafka.Offset) error {
 	return nil
 }
 
-// StartAt empties a log that has no offset in common with the source's. It saves one that ends in
-// an earlier term: the source can no longer show where that has forked.
+// StartAt empties a log that has no offset in common with the source's. It saves a doubted one,
+// because the source can no longer show where that has forked.
 func (c Copy) StartAt(now time.Time, p Position, start kafka.Offset) error {
-	if !c.copied(c.Log(), p.Offset-1) {
+	if c.Doubted(p) {
 		if err := c.save(p, p.LogStart); err != nil {
 			return err
 		}
 	}
 	return c.reset(p, func(log *storage.Log) error { return log.TruncateFullyAndStartAt(start, kafka.NoOffset, now) })
+}
+
+// Doubted reports whether the log at p may have forked from the source's at an unknown offset.
+func (c Copy) Doubted(p Position) bool {
+	s := c.set.pairing.Load()
+	return s.mode == copying && s.Doubted > s.Complete && p.Offset > p.LogStart && !c.copied(c.Log(), p.Offset-1)
 }
 
 // reset resigns before it changes the log, because what a leader knows of its followers only holds

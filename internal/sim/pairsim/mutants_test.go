@@ -72,7 +72,7 @@ func TestMutants(t *testing.T) {
 	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
 	f("release", "promote ends that wait", control, "s.Released = p.c.next", "")
 	f("hold", "a fenced cluster doesn't compact", leader, "role == pair.Fenced", "false")
-	f("fork", "a return begins at the receipt's forks", orders, "peer.Promotion.Term != peer.Term", "true")
+	f("fork", "a return begins at the receipt's forks", orders, "c.Rewinds = p.rewinds()", "")
 	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
 	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().Synced == 0", "false")
 	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
@@ -85,6 +85,12 @@ func TestMutants(t *testing.T) {
 	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
 	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
 	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
+	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
+	f("fork-in-log", "the primary's log shows a fork that the receipt lacks", orders, "r.Forked != nil", "false")
+	f("deleted-fork", "unless it was deleted there", reports, "end != 0 && end <= s.Log().LogStartOffset() || ", "")
+	f("deleted-beyond", "then the whole log is saved", orders, "if !f.Certain() {", "if false {")
+	f("no-receipt-beyond", "without a receipt, so is a log that ends below the source's start", copies, "if c.Doubted(p) {", "if false {")
+	f("no-receipt-to-end", "or at it", copier, "p.Doubted(p.at)", "false")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",
