@@ -389,6 +389,7 @@ func (p *planner) rewinds() []pair.Fork {
 			unknown = append(unknown, Name(p.Image, r.TopicIDPartition))
 			f = pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch}
 		}
+		f.Exceeded = r.End > f.End
 		if thinned[topics[r.TopicID].Name] {
 			f = restart(r)
 		}

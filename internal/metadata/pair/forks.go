@@ -22,6 +22,9 @@ type Fork struct {
 	Aborted   int64 `json:",omitempty"` // open transactions
 	// Unsettled means that some replicas had less than End, so an election may have lowered it.
 	Unsettled bool `json:",omitempty"`
+	// Exceeded is set in a rewind if the old primary may have had records beyond End. A compacted
+	// log must then be emptied, even one that no longer has them.
+	Exceeded bool `json:",omitempty"`
 }
 
 // Certain reports whether the promoted cluster has had all records below End.

@@ -82,6 +82,11 @@ func shared(s replica.Standing, f pair.Fork) kafka.Offset {
 	return s.Shared(s.Position, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End})
 }
 
+func rewound(s replica.Standing, f pair.Fork) bool {
+	thinned := f.Exceeded && s.Log().Compacted() && s.Offset > s.LogStart
+	return !thinned && shared(s, f) == s.Offset
+}
+
 // rewind truncates the logs that this broker leads to their entries in pair.Rewinds.
 func (a *Agent) rewind() {
 	k := a.snapshot()
@@ -93,8 +98,8 @@ func (a *Agent) rewind() {
 	for _, s := range all {
 		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
 			a.track(f.TopicIDPartition, func(p *progress) { p.outdated, p.stop, p.complete, p.targetAt = false, nil, 0, 0 })
-			if to := shared(s, f); to < s.Offset {
-				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, to))
+			if !rewound(s, f) {
+				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, shared(s, f)))
 			}
 		}
 	}
@@ -113,7 +118,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
 		r.Compacted = s.Log().Compacted()
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
-			r.Rewound = shared(s, f) == s.Offset
+			r.Rewound = rewound(s, f)
 		}
 		if p := k.state.Promotion; k.state.Role == pair.Primary && p.Term == k.state.Term {
 			r.Forked = forkInLog(s, p.Epoch)

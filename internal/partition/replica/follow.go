@@ -221,7 +221,7 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 		own.Epoch, own.End = log.EndOffsetForEpoch(leader.Epoch)
 		return replication.Truncation(leader, own, p.Offset)
 	}
-	r.saveTail(p, truncateTo(r.Log()))
+	r.saveTail(p, Copy{r}.firstToSave(p, truncateTo(r.Log())))
 	err = r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if !r.isAt(p) {
 			return ErrSuperseded

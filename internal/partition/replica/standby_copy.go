@@ -141,7 +141,7 @@ func (c Copy) Shared(p Position, source replication.EpochEnd) kafka.Offset {
 // Rewind saves the records from an offset on, and truncates them. If they can't be saved, it
 // changes nothing.
 func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
-	if err := c.save(p, to); err != nil {
+	if err := c.save(p, c.firstToSave(p, to)); err != nil {
 		return err
 	}
 	return c.reset(p, func(log *storage.Log) error { return c.truncateOrDiscard(log, to, now) })
@@ -196,18 +196,34 @@ func (c Copy) reset(p Position, change func(*storage.Log) error) error {
 	})
 }
 
-// truncateOrDiscard empties a standby's log if compaction may have seen the records that must go.
-// They may have displaced older values of their keys, which only a new copy brings back. For a
-// former primary's records the cleaned offset proves nothing: this log may have copied the
-// compaction of another replica. A replica that was away may truncate after the switch back.
 func (r *Replica) truncateOrDiscard(log *storage.Log, to kafka.Offset, now time.Time) error {
-	p := r.set.pairing.Load()
-	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.CleanedTo()
-	forked := p.mode == copying && log.Compacted() && to < log.EndOffset() && !r.copied(log, to)
-	if cleaned || forked {
+	if r.discards(log, to) {
 		return storage.Discard(log, min(to, log.LogStartOffset()), now)
 	}
 	return log.TruncateTo(to, now)
+}
+
+// discards reports whether a truncation must empty the log, because compaction may have seen the
+// records that go. They may have displaced older values of their keys, which only a new copy brings
+// back. For a former primary's records the cleaned offset proves nothing: this log may have copied
+// the compaction of another replica. A replica that was away may truncate after the switch back.
+func (r *Replica) discards(log *storage.Log, to kafka.Offset) bool {
+	p, end := r.set.pairing.Load(), log.EndOffset()
+	f, pending := p.rewinds[r.key()]
+	if pending && to > (Copy{r}).Shared(Position{Offset: end}, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End}) {
+		return false // its leader has yet to save the records from the fork on
+	}
+	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.CleanedTo()
+	forked := p.mode == copying && log.Compacted() && (f.Exceeded || to < end && !r.copied(log, to))
+	return cleaned || forked
+}
+
+// firstToSave returns from where the log at p must be saved before truncateOrDiscard.
+func (c Copy) firstToSave(p Position, to kafka.Offset) kafka.Offset {
+	if c.Doubted(p) && c.discards(c.Log(), to) {
+		return p.LogStart
+	}
+	return to
 }
 
 // copied reports whether a record on a standby came from its current source, which still has it.

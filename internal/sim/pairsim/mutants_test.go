@@ -91,6 +91,9 @@ func TestMutants(t *testing.T) {
 	f("deleted-beyond", "then the whole log is saved", orders, "if !f.Certain() {", "if false {")
 	f("no-receipt-beyond", "without a receipt, so is a log that ends below the source's start", copies, "if c.Doubted(p) {", "if false {")
 	f("no-receipt-to-end", "or at it", copier, "p.Doubted(p.at)", "false")
+	f("no-receipt-table", "or that is emptied because it is compacted", copies, "return p.LogStart", "return to")
+	f("early-discard", "a follower keeps what its leader has yet to save", copies, "if pending && ", "if false && pending && ")
+	f("thinned-prefix", "a forked compacted log is emptied even if it ends at the fork", orders, "f.Exceeded = r.End > f.End", "")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",

@@ -25,6 +25,7 @@ var scripts = map[string]func(*model){
 	"no-receipt":        lateReturn(forgetPromotion, 1, false),
 	"no-receipt-to-end": lateReturn(forgetPromotion, 3, false),
 	"no-receipt-beyond": lateReturn(forgetPromotion, 5, false),
+	"no-receipt-table":  (*model).rejoinExpiredTable,
 	"absent-replica":    (*model).rejoinWithoutReplica,
 	"early-discard":     (*model).truncateBeforeRewind,
 	"thinned-prefix":    (*model).leadWithPrefix,
@@ -108,6 +109,23 @@ func (m *model) forkTable() (a, b *cluster) {
 		a.clean()
 		m.set(a, "last", []byte("x"))
 	})
+}
+
+// rejoinExpiredTable has no receipt, and a source whose compacted log begins just after the fork.
+func (m *model) rejoinExpiredTable() {
+	a, b := m.forkTable()
+	forgetPromotion(b)
+	m.set(b, "expired", []byte("x"))
+	r := b.leader(table, 0)
+	_, err := r.Log().AdvanceStartOffset(r.HighWatermark())
+	must(err)
+	a.brokers[1].kill() // followers would save their whole logs
+	a.brokers[2].kill()
+	m.sleep(time.Second)
+	m.insist(a, standby.Order{Verb: standby.Rejoin})
+	m.sleep(10 * time.Second)
+	require(strings.Contains(m.saved(), "only here"), "an acknowledged record was not saved")
+	m.settle(true)
 }
 
 func (m *model) rejoinWithoutReplica() {
