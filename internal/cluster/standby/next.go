@@ -198,7 +198,7 @@ func tendCopies(v *View) *Command {
 			c.Resigned = append(c.Resigned, r)
 		}
 		switch f, ok := rewinds[r.TopicIDPartition]; {
-		case ok && !(r.Rewound && r.Settled && (r.Whole || f != restart(r) && !r.Compacted)):
+		case ok && !(r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))):
 			c.Rewinds = append(c.Rewinds, f)
 		case !ok && r.Outdated && r.Whole:
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
@@ -219,6 +219,9 @@ func tendCopies(v *View) *Command {
 	}
 	return c
 }
+
+// needsAll reports whether a rewind also waits for the replicas outside the ISR.
+func needsAll(r Report, f pair.Fork) bool { return f == restart(r) || r.Compacted }
 
 func hasAllPartitions(v *View) bool {
 	if !Feeds(v.Peer, v.State) {

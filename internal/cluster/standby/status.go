@@ -131,9 +131,7 @@ func (s *Status) describeCopy(v *View) {
 	for _, why := range slices.Sorted(maps.Keys(troubled)) {
 		add(&s.Problems, "%s: %s.", few(troubled[why]), strings.TrimSuffix(why, "."))
 	}
-	if s.Rewinding = len(pair.Rewinds.Read(v.Image)); s.Rewinding > 0 {
-		add(&s.Problems, "Partitions that copy nothing until their replicas have truncated them: %d.", s.Rewinding)
-	}
+	s.describeRewinds(v)
 	if !Feeds(v.Peer, v.State) {
 		if v.Last != nil {
 			s.Notes = notes(v, v.State, v.Last)
@@ -157,6 +155,37 @@ func (s *Status) describeCopy(v *View) {
 	if missing != nil {
 		add(&s.Problems, "Partitions have not been created here yet: %s.", few(missing))
 	}
+}
+
+func (s *Status) describeRewinds(v *View) {
+	rewinds := pair.Index(pair.Rewinds.Read(v.Image))
+	if s.Rewinding = len(rewinds); s.Rewinding == 0 {
+		return
+	}
+	add(&s.Problems, "Partitions that copy nothing until their replicas have truncated them: %d.", s.Rewinding)
+	awaited := map[kafka.BrokerID][]string{}
+	for _, r := range v.Reports {
+		if f, ok := rewinds[r.TopicIDPartition]; !ok || !r.Rewound || r.Settled && !needsAll(r, f) {
+			continue
+		}
+		p := v.placement(r)
+		for _, id := range p.Replicas {
+			if !p.InISR(id) {
+				awaited[id] = append(awaited[id], Name(v.Image, r.TopicIDPartition))
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(awaited)) {
+		add(&s.Problems, "Broker %d is not in sync, and holds up: %s. Start it, or reassign its replicas with client.id=%s.", id, few(awaited[id]), extension.LocalClient)
+	}
+}
+
+func (v *View) placement(r Report) *metadata.Partition {
+	var p metadata.Partition
+	if t := v.Image.TopicByID(r.TopicID); t != nil {
+		p, _ = t.Partition(r.Partition)
+	}
+	return &p
 }
 
 func (v *View) partitions(match func(Report) bool) (names []string) {

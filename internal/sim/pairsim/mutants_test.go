@@ -56,7 +56,7 @@ func TestMutants(t *testing.T) {
 	f("slow-copy", "so does a first copy", copier, "case gap &&", "case x.complete > 0 && gap &&")
 	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
 	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
-	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || f != restart(r) && !r.Compacted)", "r.Rewound")
+	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))", "r.Rewound")
 	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
 	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
 	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
@@ -94,6 +94,7 @@ func TestMutants(t *testing.T) {
 	f("no-receipt-table", "or that is emptied because it is compacted", copies, "return p.LogStart", "return to")
 	f("early-discard", "a follower keeps what its leader has yet to save", copies, "if pending && ", "if false && pending && ")
 	f("thinned-prefix", "a forked compacted log is emptied even if it ends at the fork", orders, "f.Exceeded = r.End > f.End", "")
+	f("absent-replica", "the rewind of a compacted log waits for all replicas", reports, "r.Compacted = s.Log().Compacted()", "")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -135,7 +137,10 @@ func (m *model) rejoinWithoutReplica() {
 	m.sleep(10 * time.Second)
 	problems := fmt.Sprint(a.brokers[0].answer(standby.Query{Kind: standby.AskStatus}).Status.Problems)
 	require(strings.Contains(problems, "Broker 3 ") && strings.Contains(problems, table+"-0"), "the status doesn't say what the rejoin waits for: %s", problems)
-	m.settle(true)
+	a.decide(&kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic: table, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1, 2}}},
+	}}})
+	m.await("the advice to help", func() string { return unless(!a.state().Filling) })
 }
 
 // rejoinOnFullDisks leaves the rewinds pending, until its result is called.
