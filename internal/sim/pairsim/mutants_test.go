@@ -95,6 +95,7 @@ func TestMutants(t *testing.T) {
 	f("early-discard", "a follower keeps what its leader has yet to save", copies, "if pending && ", "if false && pending && ")
 	f("thinned-prefix", "a forked compacted log is emptied even if it ends at the fork", orders, "f.Exceeded = r.End > f.End", "")
 	f("absent-replica", "the rewind of a compacted log waits for all replicas", reports, "r.Compacted = s.Log().Compacted()", "")
+	f("reassigning", "rejoin refuses during a reassignment", orders, "p.placement(r).Reassigning()", "false")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",
