@@ -193,3 +193,10 @@ func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
 	f(true, false, false)
 	f(true, true, true)
 }
+
+func TestUnsettledForkIsUncertain(t *testing.T) {
+	c := finishPromotion(&View{Waited: settleLimit, Reports: []Report{{Settled: true}, {}}})
+	if !c.Receipt[0].Certain() || c.Receipt[1].Certain() {
+		t.Errorf("got %+v", c.Receipt)
+	}
+}
