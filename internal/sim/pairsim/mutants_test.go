@@ -56,7 +56,7 @@ func TestMutants(t *testing.T) {
 	f("slow-copy", "so does a first copy", copier, "case gap &&", "case x.complete > 0 && gap &&")
 	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
 	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
-	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || f != restart(r) && !r.Compacted)", "r.Rewound")
+	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))", "r.Rewound")
 	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
 	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
 	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
@@ -72,7 +72,7 @@ func TestMutants(t *testing.T) {
 	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
 	f("release", "promote ends that wait", control, "s.Released = p.c.next", "")
 	f("hold", "a fenced cluster doesn't compact", leader, "role == pair.Fenced", "false")
-	f("fork", "a return begins at the receipt's forks", orders, "peer.Promotion.Term != peer.Term", "true")
+	f("fork", "a return begins at the receipt's forks", orders, "c.Rewinds = p.rewinds()", "")
 	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
 	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().Synced == 0", "false")
 	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
@@ -85,6 +85,17 @@ func TestMutants(t *testing.T) {
 	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
 	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
 	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
+	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
+	f("fork-in-log", "the primary's log shows a fork that the receipt lacks", orders, "r.Forked != nil", "false")
+	f("deleted-fork", "unless it was deleted there", reports, "end != 0 && end <= s.Log().LogStartOffset() || ", "")
+	f("deleted-beyond", "then the whole log is saved", orders, "if !f.Certain() {", "if false {")
+	f("no-receipt-beyond", "without a receipt, so is a log that ends below the source's start", copies, "if c.Doubted(p) {", "if false {")
+	f("no-receipt-to-end", "or at it", copier, "p.Doubted(p.at)", "false")
+	f("no-receipt-table", "or that is emptied because it is compacted", copies, "return p.LogStart", "return to")
+	f("early-discard", "a follower keeps what its leader has yet to save", copies, "if pending && ", "if false && pending && ")
+	f("thinned-prefix", "a forked compacted log is emptied even if it ends at the fork", orders, "f.Exceeded = r.End > f.End", "")
+	f("absent-replica", "the rewind of a compacted log waits for all replicas", reports, "r.Compacted = s.Log().Compacted()", "")
+	f("reassigning", "rejoin refuses during a reassignment", orders, "p.placement(r).Reassigning()", "false")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",
@@ -95,5 +106,10 @@ func TestMutants(t *testing.T) {
 			t.Errorf("no mutant for %q", row)
 		}
 	}
-	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+	mutant.Test(t, all, func(name string, seed uint64) error {
+		if script := scripts[name]; script != nil {
+			return play(t, seed, script)
+		}
+		return run(t, seed)
+	})
 }
