@@ -272,10 +272,13 @@ func call(addr string, q kmsg.Request, version int16) (kmsg.Response, error) {
 	return readResponse(c, q)
 }
 
+// localClient is the client id that a standby answers itself.
+const localClient = "highwater-local"
+
 func sendRequest(c net.Conn, q kmsg.Request, version int16) error {
 	c.SetDeadline(time.Now().Add(10 * time.Second))
 	q.SetVersion(version)
-	_, err := c.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 1))
+	_, err := c.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(localClient)).AppendRequest(nil, q, 1))
 	return err
 }
 

@@ -54,6 +54,9 @@ func (c *cluster) must(err error) {
 	}
 }
 
+// byID returns a node. The ids are consecutive.
+func (c *cluster) byID(id int32) peer.Node { return c.Nodes[int(id)-c.Nodes[0].ID()] }
+
 // view requests the topics' metadata from one node.
 func (c *cluster) view(n peer.Node) (*kmsg.MetadataResponse, error) {
 	q := kmsg.NewPtrMetadataRequest()
@@ -117,7 +120,7 @@ func (c *cluster) activeController() peer.Node {
 			continue
 		}
 		if r := a.(*kmsg.DescribeQuorumResponse); r.ErrorCode == 0 && r.Topics[0].Partitions[0].ErrorCode == 0 {
-			return c.Nodes[r.Topics[0].Partitions[0].LeaderID-1]
+			return c.byID(r.Topics[0].Partitions[0].LeaderID)
 		}
 	}
 	return nil

@@ -146,13 +146,17 @@ func (r *recorder) options(more ...kgo.Opt) []kgo.Opt {
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(200*time.Millisecond), kgo.TransactionTimeout(10*time.Second)), more...)
 }
 
-// send sends a record with a unique value and one of a few keys shared by all producers.
+// send sends a record with a unique value and one of a few keys shared by all producers. A copy has
+// its source as the key, so that compaction may remove only aborted copies.
 func (r *recorder) send(cl *kgo.Client, topic string, source int64, failed *atomic.Bool) {
 	r.mu.Lock()
 	value := int64(r.Client)<<32 + int64(r.next) + 1
 	r.mu.Unlock()
 	op := r.begin(history.Op{Kind: history.Send, Txn: r.txn, Records: []history.Record{{Partition: history.Partition{Topic: topic}, Offset: -1, Value: value, Source: source}}})
 	record := &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "key-%d", r.rng.IntN(30)), Value: fmt.Appendf(nil, "%d %d", value, source)}
+	if source != 0 {
+		record.Key = strconv.AppendInt(nil, source, 10)
+	}
 	cl.Produce(context.Background(), record, func(sent *kgo.Record, err error) {
 		if err != nil {
 			failed.Store(true)

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -93,16 +92,22 @@ func (s *scene) logBytes(n peer.Node) (sum int64) {
 	return sum
 }
 
+// diskVictim returns a victim that has replicas. One that was replaced has none.
+func (s *scene) diskVictim() (peer.Node, string) {
+	if *together {
+		s.balance()
+	}
+	return s.victim()
+}
+
 // powerCut makes a node fall silent and lose everything that hasn't reached its disk. If the kernel
 // had just written all records, it cuts the power again.
 func (s *scene) powerCut() string {
 	for range 5 {
 		// Records may be lost if the last member of an ISR loses power, so earlier faults must be
 		// over.
-		all := *s.cluster
-		all.topics = slices.Concat(s.topics, coordinatorTopics)
-		all.await(3)
-		n, who := s.victim()
+		s.awaitInSync()
+		n, who := s.diskVictim()
 		s.ownDisk(n)
 		size := s.logBytes(n)
 		wait.Until(s.t, "new records on "+who, func() bool { return s.logBytes(n) != size })
@@ -169,7 +174,7 @@ func (f *filler) release() {
 // fullDisk keeps taking all free space of a node's disk, until some seconds after the node has
 // noticed. Highwater must keep running, and go on by itself. Kafka is restarted.
 func (s *scene) fullDisk() string {
-	n, who := s.victim()
+	n, who := s.diskVictim()
 	s.ownDisk(n)
 	before := len(n.Output())
 	said := func(text string) bool { return strings.Contains(strings.ToLower(n.Output()[before:]), text) }
@@ -207,7 +212,7 @@ func (s *scene) fullDisk() string {
 // strace, because the page cache would hide a throttled device from the node.
 func (s *scene) slowDisk() string {
 	const calls = "write,writev,pwrite64,pwritev,pread64,sendfile,fsync,fdatasync,ftruncate"
-	n, who := s.victim()
+	n, who := s.diskVictim()
 	delay, trace := 10*time.Millisecond<<s.rng.IntN(8), filepath.Join(s.t.TempDir(), "trace")
 	c := exec.CommandContext(s.t.Context(), "strace", "-f", "-qq", "-p", strconv.Itoa(n.PID()), "-o", trace, "-s", "0", "-e", "signal=none",
 		"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))

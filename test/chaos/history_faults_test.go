@@ -33,23 +33,28 @@ func TestHistory(t *testing.T) {
 	if *faults > 0 {
 		groups = append(groups, "java")
 	}
-	if !inNetwork(t, 3) {
+	nodes := 3
+	if *together {
+		nodes, kinds = regionSize, append(kinds, featureKinds...)
+		if !*tieredHistory {
+			nodes, kinds = 2*regionSize, append(kinds, standbyKinds...)
+		}
+	}
+	if !inNetwork(t, nodes) {
 		return
 	}
-	s := newScene(t, random(t), places(3))
+	s := newScene(t, random(t), places(nodes))
 	topics := []string{"in"}
 	for _, name := range groups {
 		topics = append(topics, "out-"+name)
 	}
-	configs := []string{"segment.bytes=1048576"}
-	if s.store != nil {
-		configs = tieredTopics
-	}
 	for _, name := range topics {
-		createReplicated(t, s.Nodes[0].Addr(), name, partitions, 3, configs...)
+		createReplicated(t, s.Nodes[0].Addr(), name, partitions, 3, topicConfigs(name)...)
 	}
-	s.topics = topics
-	s.await(3)
+	for _, r := range s.regions {
+		r.topics = topics
+		r.await(3)
+	}
 
 	s.start(job{Role: "write", Name: "writer-1", To: "in"})
 	s.start(job{Role: "write", Name: "writer-2", To: "in"})
@@ -75,7 +80,11 @@ func TestHistory(t *testing.T) {
 	healStore := s.troubleStore()
 	for _, f := range planned {
 		begin := time.Now()
+		if len(s.regions) > 1 && s.rng.IntN(3) == 0 {
+			s.region = s.regions[1]
+		}
 		what := f.happen(s)
+		s.region = s.regions[0]
 		t.Logf("%s: %s, for %v", f.name, what, time.Since(begin).Round(time.Millisecond))
 		happened[f.name]++
 		pause(time.Duration(s.rng.IntN(2000)) * time.Millisecond)
@@ -119,12 +128,34 @@ func TestHistory(t *testing.T) {
 	for _, k := range kinds {
 		t.Logf("%4d %s", happened[k.name], k.name)
 	}
-	s.Stop()
+	if *together {
+		s.checkCopies(ops)
+	}
+	s.Stop(s.allNodes()...)
 	if s.store != nil {
 		s.checkStore() // the local logs begin at different offsets
-	} else {
+	} else if !*together {
 		s.compare()
 	}
+}
+
+// topicConfigs returns the configs of one of the clients' topics.
+func topicConfigs(name string) []string {
+	switch {
+	case *together && name == compactedTopic:
+		return []string{"cleanup.policy=compact"}
+	case *tieredHistory:
+		return tieredTopics
+	}
+	return []string{"segment.bytes=1048576"}
+}
+
+// shuffledNodes returns the nodes in random order.
+func (s *scene) shuffledNodes() (nodes []peer.Node) {
+	for _, i := range s.rng.Perm(len(s.Nodes)) {
+		nodes = append(nodes, s.Nodes[i])
+	}
+	return nodes
 }
 
 // coordinator returns the node that coordinates a random group or transactional ID.
@@ -140,9 +171,9 @@ func (s *scene) coordinator() (peer.Node, string) {
 		found = s.admin.FindGroupCoordinators(ctx, name)
 	}
 	if c, ok := found[name]; ok && c.Err == nil && c.NodeID > 0 {
-		return s.Nodes[c.NodeID-1], "the coordinator of " + name
+		return s.byID(c.NodeID), "the coordinator of " + name
 	}
-	return s.Nodes[s.rng.IntN(3)], "without a known coordinator"
+	return s.shuffledNodes()[0], "without a known coordinator"
 }
 
 // victim returns a random node, or one with a special role.
@@ -153,17 +184,18 @@ func (s *scene) victim() (peer.Node, string) {
 			return n, fmt.Sprintf("node %d, the active controller", n.ID())
 		}
 	case 1, 2:
-		n, why := s.coordinator()
-		return n, fmt.Sprintf("node %d, %s", n.ID(), why)
+		if s.region == s.regions[0] { // a standby has no coordinators
+			n, why := s.coordinator()
+			return n, fmt.Sprintf("node %d, %s", n.ID(), why)
+		}
 	}
-	n := s.Nodes[s.rng.IntN(3)]
+	n := s.shuffledNodes()[0]
 	return n, fmt.Sprintf("node %d", n.ID())
 }
 
 // byRole returns the active controller, if there is one, and then the others in random order.
 func (s *scene) byRole() []peer.Node {
-	a, b, c := shuffled(s.rng)
-	nodes := []peer.Node{s.Nodes[a-1], s.Nodes[b-1], s.Nodes[c-1]}
+	nodes := s.shuffledNodes()
 	if n := s.activeController(); n != nil {
 		return append([]peer.Node{n}, except(nodes, n)...)
 	}
@@ -246,7 +278,7 @@ var kinds = append([]faultKind{
 	// Two nodes must agree without the paused one, and one of the two has just been restarted.
 	{"pause of a node, kill of another", 1, func(s *scene) string {
 		n, who := s.victim()
-		other := s.Nodes[n.ID()%3]
+		other := except(s.shuffledNodes(), n)[0]
 		s.pauseNode(n, s.upTo(2*time.Second), func() {
 			s.must(other.Kill())
 			pause(s.upTo(time.Second))
@@ -261,7 +293,13 @@ var kinds = append([]faultKind{
 		s.must(c.cmd.Process.Signal(syscall.SIGCONT))
 		return c.Name
 	}},
-	{"cut in one direction", 1, func(s *scene) string { return s.cut(oneWay(s.rng)) }},
+	{"cut in one direction", 1, func(s *scene) string {
+		nodes, cuts := s.shuffledNodes(), oneWay(s.rng)
+		for i, c := range cuts {
+			cuts[i] = cut{nodes[c.from-1].ID(), nodes[c.to-1].ID()}
+		}
+		return s.cut(cuts)
+	}},
 	{"cut between two brokers", 1, func(s *scene) string {
 		nodes := s.byRole()
 		return s.cut(between(nodes[1:2], nodes[2:]))
@@ -335,11 +373,14 @@ func (s *scene) cut(cuts []cut) string {
 // to coordinators.
 func (s *scene) reassign() string {
 	s.t.Helper()
-	topic, partition, to := s.topics[s.rng.IntN(len(s.topics))], int32(s.rng.IntN(partitions)), []int32{1, 2, 3}
+	topic, partition := s.topics[s.rng.IntN(len(s.topics))], int32(s.rng.IntN(partitions))
 	if s.rng.IntN(2) == 0 {
 		topic, partition = coordinatorTopics[s.rng.IntN(2)], int32(s.rng.IntN(coordinatorPartitions))
 	}
-	s.rng.Shuffle(3, func(i, j int) { to[i], to[j] = to[j], to[i] })
+	var to []int32
+	for _, n := range s.shuffledNodes() {
+		to = append(to, int32(n.ID()))
+	}
 	for _, replicas := range [][]int32{to[:2], {to[1], to[0], to[2]}} {
 		var moves kadm.AlterPartitionAssignmentsReq
 		moves.Assign(topic, partition, replicas)

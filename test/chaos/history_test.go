@@ -65,12 +65,26 @@ type process struct {
 	ended chan struct{}
 }
 
-// scene is a cluster with clients that record their operations.
-type scene struct {
+// region is one cluster of a scene.
+type region struct {
 	*cluster
+	admin  *kadm.Client
+	direct *kgo.Client // the client of admin, for requests to one node
+}
+
+func newRegion(c *cluster) *region {
+	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.Addrs()...), kgo.ClientID(localClient))...)
+	c.must(err)
+	c.t.Cleanup(cl.Close)
+	return &region{c, kadm.NewClient(cl), cl}
+}
+
+// scene is a cluster, or a pair, with clients that record their operations.
+type scene struct {
+	*region           // the primary, except during a fault of the standby
+	regions []*region // the primary is the first
 	rng     *rand.Rand
-	admin   *kadm.Client
-	direct  *kgo.Client // the client of admin, for requests to one node
+	damaged []string // the partitions that were damaged last
 	clients map[string]*process
 	started int      // numbers the client processes
 	store   *peer.S3 // nil without -tiered
@@ -93,14 +107,14 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 		store = startStore(t)
 		properties = append(properties, store.Properties(3)...)
 	}
-	s := &scene{store: store, cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}}
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.Addrs()...))...)
-	if err != nil {
-		t.Fatal(err)
+	s := &scene{store: store, rng: rng, clients: map[string]*process{}, complaints: map[string]int{}}
+	if *together {
+		s.regions = startRegions(t, places, properties)
+	} else {
+		s.regions = []*region{newRegion(newClusterIn(t, newDisks(t), places, properties...))}
 	}
-	s.admin, s.direct = kadm.NewClient(cl), cl
+	s.region = s.regions[0]
 	t.Cleanup(func() {
-		cl.Close()
 		for _, p := range s.clients {
 			s.kill(p)
 		}
@@ -113,11 +127,29 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	return s
 }
 
+func (s *scene) allNodes() (nodes []peer.Node) {
+	for _, r := range s.regions {
+		nodes = append(nodes, r.Nodes...)
+	}
+	return nodes
+}
+
+// awaitInSync waits until the clients' and the coordinators' partitions have all their replicas.
+func (r *region) awaitInSync() {
+	r.t.Helper()
+	all := *r.cluster
+	all.topics = slices.Concat(r.topics, coordinatorTopics)
+	all.await(3)
+}
+
 // start starts a client process. Each run of a client gets a new number.
 func (s *scene) start(j job) {
 	s.t.Helper()
 	s.started++
-	j.Client, j.Addrs, j.Seed = s.started, s.Addrs(), s.rng.Uint64()
+	j.Client, j.Addrs, j.Seed = s.started, nil, s.rng.Uint64()
+	for _, n := range s.allNodes() {
+		j.Addrs = append(j.Addrs, n.Addr())
+	}
 	text, err := json.Marshal(j)
 	if err != nil {
 		s.t.Fatal(err)
@@ -262,7 +294,7 @@ func (s *scene) keep(dir string) error {
 		lines = append(append(lines, line...), '\n')
 	}
 	errs := []error{os.WriteFile(filepath.Join(dir, "history.jsonl"), lines, 0o644)}
-	for _, n := range s.Nodes {
+	for _, n := range s.allNodes() {
 		out, err := exec.Command("cp", "-r", n.Home(), filepath.Join(dir, fmt.Sprintf("node-%d", n.ID()))).CombinedOutput()
 		if err != nil {
 			err = fmt.Errorf("%w: %s", err, out)
