@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -133,11 +134,19 @@ func (s *soak) prepare() {
 	must(s.t, s.create(peer.NewTopic("quiet", 1, 3, "retention.ms=-1")))
 	must(s.t, s.admin.ProduceSync(s.t.Context(), &kgo.Record{Topic: "quiet"}).FirstErr())
 	// With a default quota, a node measures each client id.
-	out, err := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", s.Nodes[0].Addr(), "--alter", "--client-defaults",
-		"--add-config", "producer_byte_rate=100000000,consumer_byte_rate=100000000").CombinedOutput()
-	if err != nil {
-		s.t.Fatalf("%v: %s", err, out)
-	}
+	s.configure("producer_byte_rate=100000000,consumer_byte_rate=100000000", "--client-defaults")
+	// The catalogue of tiered storage keeps all its segments, so it must not roll like the others.
+	s.configure("segment.ms=604800000,segment.bytes=1073741824", "--topic", "__remote_log_metadata")
+}
+
+func (s *soak) configure(configs string, entity ...string) {
+	wait.For(s.t, configs, func() error {
+		args := append([]string{"--bootstrap-server", s.Nodes[0].Addr(), "--alter", "--add-config", configs}, entity...)
+		if out, err := peer.Tool(peer.Highwater, "configs", args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // sample returns the sums over all nodes.
