@@ -11,22 +11,27 @@ import (
 // them may have been committed. The tail may be large, so the replica's lock is not held.
 //
 // If the file can't be written, the truncation takes place all the same, as in Kafka. The partition
-// may need this replica to accept writes again.
-func (r *Replica) saveTail(p Position, offset kafka.Offset) {
-	log := r.Log()
+// may need this replica to accept writes again. A doubted log on a standby gets an error instead,
+// and must stay: its leader may not have saved anything yet, and this replica may lead next.
+func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
+	log, doubted := r.Log(), Copy{r}.Doubted(p)
 	offset = max(offset, log.LocalStartOffset())
-	if !r.isAt(p) || offset >= p.Offset || !r.mayBeCommitted(log, offset) {
-		return
+	if !r.isAt(p) || offset >= p.Offset || !doubted && !r.mayBeCommitted(log, offset) {
+		return nil
 	}
 	lost := fmt.Sprintf("leader %d lacks offsets %d to %d", p.Leader, offset, p.Offset-1)
 	if hw := r.highWatermark.Load(); hw > offset {
 		lost += fmt.Sprintf(", committed at least up to %d", hw-1)
 	}
-	if name, err := log.SaveTail(offset); err != nil {
+	switch name, err := log.SaveTail(offset); {
+	case err != nil && doubted:
+		return fmt.Errorf("save records that the primary may lack: %w", err)
+	case err != nil:
 		r.set.opts.Note("could not save records before truncating them; they may have been committed", r.partition, fmt.Errorf("%s: %w", lost, err))
-	} else {
+	default:
 		r.set.opts.Note("saved records before truncating them; they may have been committed", r.partition, fmt.Errorf("%s: they are in %s", lost, name))
 	}
+	return nil
 }
 
 // mayBeCommitted reports whether a record that the leader lacks may have been committed. The high

@@ -221,9 +221,12 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 		own.Epoch, own.End = log.EndOffsetForEpoch(leader.Epoch)
 		return replication.Truncation(leader, own, p.Offset)
 	}
-	r.saveTail(p, Copy{r}.firstToSave(p, truncateTo(r.Log())))
+	saved := Copy{r}.firstToSave(p, truncateTo(r.Log()))
+	if err := r.saveTail(p, saved); err != nil {
+		return p.Offset, err
+	}
 	err = r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
-		if !r.isAt(p) {
+		if !r.isAt(p) || (Copy{r}).firstToSave(p, truncateTo(log)) < saved { // a rejoin has begun
 			return ErrSuperseded
 		}
 		return r.truncateOrDiscard(log, truncateTo(log), now)
@@ -237,7 +240,9 @@ func (r *Replica) TakeLeaderRange(now time.Time, p Position, start, end kafka.Of
 	if start < 0 || end < start {
 		return fmt.Errorf("leader %d reports offsets %d to %d for %v", p.Leader, start, end, r.partition)
 	}
-	r.saveTail(p, end)
+	if err := r.saveTail(p, end); err != nil {
+		return err
+	}
 	return r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if !r.isAt(p) {
 			return ErrSuperseded

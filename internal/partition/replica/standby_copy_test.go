@@ -2,9 +2,14 @@ package replica
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // A replica may be away during the whole rejoin, and only truncate once its cluster serves again.
@@ -44,4 +49,42 @@ func TestForkedLogWithoutCleanedOffset(t *testing.T) {
 	f(pair.State{}, true, 10)
 	f(pair.State{Epoch: 100}, false, 10)
 	f(pair.State{Epoch: 100}, true, 0)
+}
+
+// Without a receipt, the leader may not have saved anything yet, and this follower may lead next.
+func TestDoubtedFollowerOnFullDisk(t *testing.T) {
+	f := func(highWatermark, wantEnd int64, truncate func(*Replica, Position) error) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(20)))
+		m.config.Log.Compact = true
+		m.set.Configure(t0, m.set.Image(), "t")
+		m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+		m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100, Doubted: 1}, mode: copying})
+		r, full := m.replica(0), true
+		r.highWatermark.Store(highWatermark)
+		m.fsys.SetFault(func(op vfs.Op) error {
+			if full && op.Kind == vfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
+				return vfs.ErrNoSpace
+			}
+			return nil
+		})
+		at, _ := r.Position()
+		if err := truncate(r, at); err == nil || r.Log().EndOffset() != at.Offset {
+			t.Errorf("nothing was saved, but the log ends at %d: %v", r.Log().EndOffset(), err)
+			return
+		}
+		full = false
+		m.dirs[0].Space().SetFull(false)
+		if m.must(truncate(r, at)); r.Log().EndOffset() != wantEnd || !r.Log().MayHaveSavedRecords() {
+			t.Errorf("the log ends at %d, want %d and a file", r.Log().EndOffset(), wantEnd)
+		}
+	}
+	diverge := func(r *Replica, at Position) error {
+		_, err := r.TruncateDiverging(t0, at, replication.EpochEnd{Epoch: at.LastEpoch, End: 10})
+		return err
+	}
+	f(20, 0, diverge)
+	f(0, 0, diverge) // after a crash
+	f(20, 10, func(r *Replica, at Position) error { return r.TakeLeaderRange(t0, at, 0, 10) })
 }
