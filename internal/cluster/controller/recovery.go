@@ -26,10 +26,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -144,6 +146,10 @@ func Recover(img *metadata.Image, lost []kafka.BrokerID, age time.Duration) (*Re
 func HoldDeletions(img *metadata.Image) (*metadata.Image, error) {
 	d := metadata.NewDelta(img)
 	err := d.Replay(img.Provenance(), configRecord(clusterDefaults, recoveryHoldKey, new("true")).Message)
+	if _, shared := img.ConfigValue(pair.Resource, standby.SharedHoldKey); shared && err == nil {
+		// This hold is the cluster's own, so a source without one must not end it.
+		err = d.Replay(img.Provenance(), configRecord(pair.Resource, standby.SharedHoldKey, nil).Message)
+	}
 	img, _ = d.Apply()
 	return img, err
 }

@@ -28,7 +28,8 @@ type Catalog struct {
 	// that it has called unknown, and Configs has an entry for each resource that it has described.
 	Gone             []kafka.TopicID
 	NoQuotas, NoACLs bool
-	// Recovered means that the source's quorum was recovered from a copy, which may lack topics.
+	// Recovered means that the source holds deletions. Its metadata goes back to a copy, which may
+	// lack topics and have outdated configs.
 	Recovered bool `json:",omitempty"`
 
 	NextProducer    kafka.ProducerID
@@ -96,18 +97,14 @@ func EnablesTier(key string, value *string) bool {
 	return key == tieredKey && value != nil && isTrue(*value)
 }
 
-const (
-	tieredKey = "remote.storage.enable"
-	holdKey   = "highwater.recovery.hold.deletions"
-)
+const tieredKey = "remote.storage.enable"
 
 func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
 // CatalogOf returns the catalog of a cluster. static is a broker's file.
 func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 	c := &Catalog{NextProducer: img.NextProducerID(), Features: maps.Collect(img.Features()), Defaults: defaultsOf(img, static), Listeners: listeners(img)}
-	hold, _ := img.ConfigValue(ClusterDefaults, holdKey)
-	c.Recovered, c.Former = isTrue(hold), formerOf(img)
+	c.Recovered, c.Former = hasFlag(img, ClusterDefaults, holdKey), formerOf(img)
 	for t := range img.Topics() {
 		topic := Topic{ID: t.ID, Name: t.Name, Tiered: IsTiered(img.Config(topicResource(t.Name)))}
 		for _, p := range t.Partitions() {

@@ -34,7 +34,9 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	for t := range img.Topics() {
 		source := topics[t.ID]
 		gone := source == nil && !c.Recovered && (!c.Kafka || slices.Contains(c.Gone, t.ID))
-		if gone && !Local(t.Name) || source != nil && source.Name != t.Name {
+		// The first changes keep a topic for good. After the hold it would be kept only for a day.
+		forGood := source == nil && c.Recovered && s.Synced == 0
+		if (gone || forGood) && !Local(t.Name) || source != nil && source.Name != t.Name {
 			d.Remove = append(d.Remove, t)
 		}
 	}
@@ -48,7 +50,9 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 			d.topic(own, t)
 		}
 	}
+	d.beginHold(img, c)
 	d.configs(img, c, copied)
+	d.endHold(img, c)
 	if !c.NoQuotas {
 		d.quotas(img, c)
 	}

@@ -200,3 +200,40 @@ func TestUnsettledForkIsUncertain(t *testing.T) {
 		t.Errorf("got %+v", c.Receipt)
 	}
 }
+
+// The records may span batches, so the outdated retention must be held after each of them.
+func TestHoldComesAndGoesWithTheConfigs(t *testing.T) {
+	hold := &schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), Name: holdKey, Value: new("true")}
+	confirmed, outdated := orders("retention.ms", "-1"), append(orders("retention.ms", "1"), hold)
+	own := slices.Clone(confirmed)
+	f := func(source []schema.Record, want bool) {
+		t.Helper()
+		c := CatalogOf(imageOf(t, source...), nil)
+		for _, r := range Diff(imageOf(t, own...), pair.State{}, c).Records {
+			own = append(own, r)
+			img := imageOf(t, own...)
+			if ms, _ := img.ConfigValue(topicResource("orders"), "retention.ms"); ms == "1" && !CatalogOf(img, nil).Recovered {
+				t.Error("the outdated retention is in force")
+			}
+		}
+		img := imageOf(t, own...)
+		if got, rest := CatalogOf(img, nil).Recovered, Diff(img, pair.State{}, c).Records; got != want || rest != nil {
+			t.Errorf("the hold is %v, and %d changes remain", got, len(rest))
+		}
+	}
+	f(outdated, true)
+	f(confirmed, false)
+	own = append(own, hold) // its own quorum was recovered
+	f(confirmed, true)
+	f(outdated, true) // as after a switch
+	f(confirmed, false)
+}
+
+// Only the first changes after a rejoin keep topics for good, so they can't wait for the hold.
+func TestRejoinDuringHold(t *testing.T) {
+	for synced, want := range []int{1, 0} {
+		if d := Diff(imageOf(t, orders("a", "b")...), pair.State{Synced: kafka.Offset(synced)}, &Catalog{Recovered: true}); len(d.Remove) != want {
+			t.Errorf("at offset %d, %d topics are removed", synced, len(d.Remove))
+		}
+	}
+}

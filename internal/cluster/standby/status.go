@@ -266,6 +266,9 @@ func notes(v *View, s pair.State, c *Catalog) (out []string) {
 	if s.Polls {
 		add(&out, "The source hides its internal topics, so only the groups' offsets are copied. After a promotion, transactional producers must restart, and share groups begin again.")
 	}
+	if c.Recovered {
+		add(&out, "Retention and compaction are off in both clusters, until you confirm the recovered configs on the primary. highwater doctor prints the command.")
+	}
 	if s.OwnUsers != nil {
 		add(&out, "Each cluster keeps its own SCRAM secrets for: %s.", few(s.OwnUsers))
 	}
