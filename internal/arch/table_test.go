@@ -74,7 +74,7 @@ var packages = []row{
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/cluster/lifecycle", pure, "internal/schema"},
 	{"internal/metadata/kept", pure, "internal/metadata"},
-	{"internal/metadata/safeguard", pure, "internal/metadata"},
+	{"internal/metadata/safeguard", pure, "internal/metadata/kept"},
 	{"internal/metadata/pair", pure, "internal/metadata"},
 	{"internal/cluster/standby", pure, "internal/metadata/kept internal/metadata/pair internal/metadata/safeguard"},
 	{"internal/cluster/liveness", pure, "internal/metadata"},

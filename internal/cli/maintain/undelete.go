@@ -153,7 +153,11 @@ func (u *undeleter) list() {
 		return
 	}
 	var rows [][]string
+	var tiered []string
 	for _, f := range u.Topics {
+		if f.Tiered() {
+			tiered = append(tiered, f.Name)
+		}
 		state := "complete"
 		if _, n := f.Plan(); n > 0 {
 			state = tool.Many(n, "partition") + " incomplete"
@@ -161,6 +165,10 @@ func (u *undeleter) list() {
 		rows = append(rows, []string{f.Name, f.ID.String(), moment(f.Deleted), moment(u.Until(f.Topic)), fmt.Sprint(len(f.Partitions)), fmt.Sprint(f.Bytes()), state})
 	}
 	tool.PrintTable(u.Env, []string{"TOPIC", "TOPIC-ID", "DELETED", "KEPT-UNTIL", "PARTITIONS", "BYTES", "STATE"}, rows)
+	if tiered != nil {
+		u.Env.Println("BYTES leaves out what these topics have in remote storage:")
+		u.printList(tiered)
+	}
 	u.printSilent()
 }
 
@@ -179,6 +187,9 @@ func (u *undeleter) printSilent() {
 
 func (u *undeleter) purge(f *kept.Found) error {
 	u.Env.Printf("Plan: erase %s, deleted at %s, for good: %d bytes on all brokers, its configs and the groups' commits.\n", f.Name, moment(f.Deleted), f.Bytes())
+	if f.Tiered() {
+		u.Env.Println("Also erase all its records in remote storage, which are not counted in these bytes.")
+	}
 	if u.printSilent(); u.silent != nil {
 		u.Env.Println("They erase them when they return. One that has missed the deletion too renames them to -stray; remove those yourself.")
 	}

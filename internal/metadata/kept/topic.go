@@ -59,6 +59,13 @@ type Layout struct {
 	Sources    []Source `json:",omitempty"` // by partition, while the topic is Restoring
 }
 
+// Tiered reports whether the topic may have records in remote storage.
+func (l Layout) Tiered() bool {
+	return slices.ContainsFunc(l.Configs, func(e metadata.ConfigEntry) bool {
+		return e.Name == "remote.storage.enable" && strings.EqualFold(strings.TrimSpace(e.Value), "true")
+	})
+}
+
 // Partition is the state of a partition at the deletion.
 type Partition struct {
 	Replicas []kafka.BrokerID
