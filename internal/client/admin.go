@@ -40,6 +40,8 @@ type Admin struct {
 	addrs         map[int32]string
 	active        int32 // id of the active controller, -1 if unknown
 	inKRaftMode   bool  // a bootstrap node was seen to be
+	local         bool  // see IsLocal
+	signpost      signpost
 	// ReadCommitted makes end-offset lookups return the last stable offset.
 	ReadCommitted bool
 	// PlainTimeouts is for our own tools, whose errors need not look like the AdminClient's.
@@ -53,7 +55,7 @@ var errNoNode = errors.New("unknown node")
 // bootstrap.controllers. Its calls end with ctx, and it writes warnings to log. extra options
 // override those from the properties. The error is a KafkaException around a ConfigException.
 func NewAdmin(ctx context.Context, log io.Writer, props []Property, extra ...kgo.Opt) (*Admin, error) {
-	a := &Admin{Context: ctx, extra: extra, Log: NewLog(log), nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1}
+	a := &Admin{Context: ctx, extra: extra, Log: NewLog(log), nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1, local: IsLocal(props)}
 	fail := func(err error) error {
 		var j *JavaError
 		if !errors.As(err, &j) {
@@ -90,7 +92,7 @@ func NewAdmin(ctx context.Context, log io.Writer, props []Property, extra ...kgo
 // ToControllers returns a client with the same properties that sends its requests to controllers.
 func (a *Admin) ToControllers(addrs []string) (*Admin, error) {
 	c := *a
-	c.OnControllers, c.next, c.active = true, 0, -1
+	c.OnControllers, c.next, c.active, c.signpost = true, 0, -1, signpost{}
 	c.nodes, c.addrs = make(map[int32]*kgo.Client), make(map[int32]string)
 	var err error
 	if c.client, c.hook, err = c.connect(addrs); err != nil {
@@ -163,7 +165,7 @@ func (a *Admin) node(ctx context.Context, id int32) (*kgo.Broker, error) {
 			return nil, err
 		}
 		if a.addrs[id] == "" {
-			return nil, errNoNode
+			return nil, a.unknownNode(ctx, id)
 		}
 		if c := a.nodes[id]; c != nil {
 			c.Close()
@@ -183,9 +185,7 @@ func (a *Admin) node(ctx context.Context, id int32) (*kgo.Broker, error) {
 // discover looks up the nodes' addresses and the active controller.
 func (a *Admin) discover(ctx context.Context) error {
 	if !a.OnControllers {
-		req := kmsg.NewPtrMetadataRequest()
-		req.Topics = []kmsg.MetadataRequestTopic{}
-		resp, err := req.RequestWith(ctx, seedRequester{a})
+		resp, err := a.askForBrokers(ctx)
 		if err != nil {
 			return err
 		}
@@ -209,6 +209,13 @@ func (a *Admin) discover(ctx context.Context) error {
 	}
 	a.active = resp.ControllerID
 	return nil
+}
+
+// askForBrokers asks a bootstrap node for Metadata without topics.
+func (a *Admin) askForBrokers(ctx context.Context) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	return req.RequestWith(ctx, seedRequester{a})
 }
 
 // notReady is a retriable error code from a broker.
@@ -237,6 +244,7 @@ func (a *Admin) try(call string, timeout time.Duration, send func(context.Contex
 		if err == nil {
 			return resp, nil
 		}
+		a.signpost = signpost{}
 		if final := FinalError(err); final != nil {
 			return nil, final
 		}
@@ -294,10 +302,15 @@ func FinalError(err error) error {
 			return Exception("UnsupportedVersionException", "The version of API is not supported.")
 		}
 	}
-	if s := err.Error(); strings.Contains(s, "broker is too old") || strings.Contains(s, "request key is unknown") {
+	if unsupported(err) {
 		return Exception("UnsupportedVersionException", "The node does not support the API that this call needs.")
 	}
 	return nil
+}
+
+// unsupported reports whether a request wasn't sent, because the node lacks its API.
+func unsupported(err error) bool {
+	return strings.Contains(err.Error(), "broker is too old") || strings.Contains(err.Error(), "request key is unknown")
 }
 
 // saslText returns the broker's message about a failed authentication.

@@ -4,7 +4,7 @@ package client
 //
 // Kafka's AdminClient uses the bootstrap servers only for Metadata. We stay with one as long as it
 // is as good as any other broker: it has applied our own changes when it answers, and it may be the
-// only address that can be reached from here.
+// only address that can be reached from here. A standby is not as good; see admin_signpost.go.
 
 import (
 	"context"
@@ -42,14 +42,14 @@ type anyNode struct {
 func (n *anyNode) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	a, beyond := n.a, n.attempts-len(n.a.seeds)
 	if n.attempts++; beyond < 0 || beyond%2 == 1 {
-		return a.seed(ctx, req)
+		return a.seedOrPrimary(ctx, req)
 	}
 	if len(a.addrs) == 0 {
 		_ = a.discover(ctx) // the request itself will report what is wrong
 	}
 	ids := slices.Sorted(maps.Keys(a.addrs))
 	if len(ids) == 0 {
-		return a.seed(ctx, req)
+		return a.seedOrPrimary(ctx, req)
 	}
 	b, err := a.node(ctx, ids[beyond/2%len(ids)])
 	if err != nil {

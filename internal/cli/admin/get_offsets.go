@@ -72,7 +72,10 @@ func getOffsets(e *tool.Env) error {
 	if err != nil {
 		return err
 	}
-	ad, err := e.NewAdmin(client.SetProperty(props, "client.id", "GetOffsetShell"))
+	if !client.IsLocal(props) { // Kafka's tool overrides any id
+		props = client.SetProperty(props, "client.id", "GetOffsetShell")
+	}
+	ad, err := e.NewAdmin(props)
 	if err != nil {
 		return err
 	}

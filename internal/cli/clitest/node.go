@@ -39,10 +39,10 @@ type Node struct {
 }
 
 const nodeProperties = `process.roles=broker,controller
-node.id=1
+node.id=%[4]d
 controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%[2]d
-controller.quorum.voters=1@127.0.0.1:%[2]d
+listeners=PLAINTEXT://127.0.0.1:%[1]d,CONTROLLER://127.0.0.1:%[2]d
+controller.quorum.voters=%[4]d@127.0.0.1:%[2]d
 %s
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
@@ -54,13 +54,19 @@ group.initial.rebalance.delay.ms=0
 // {DIR} in them is replaced by the node's directory.
 func Start(t *testing.T, settings ...string) *Node {
 	t.Helper()
+	return StartCluster(t, "test-cluster-AAAAAAAAA", 1, settings...)
+}
+
+// StartCluster is like Start, with other ids for the cluster and its node.
+func StartCluster(t *testing.T, cluster string, id int, settings ...string) *Node {
+	t.Helper()
 	ports, err := freeport.Find(2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	text := config.FormatInternalReplication(1, 1) + fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
-	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", "test-cluster-AAAAAAAAA", "-c", tooltest.WriteIn(t, dir, "server.properties", text)); status != 0 {
+	text := config.FormatInternalReplication(1, 1) + fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")), id)
+	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", cluster, "-c", tooltest.WriteIn(t, dir, "server.properties", text)); status != 0 {
 		t.Fatal(out, errs)
 	}
 	p, err := config.ParseProperties([]byte(text))

@@ -14,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
@@ -109,7 +108,7 @@ func (m *maintenance) connectWith(props []client.Property) error {
 		props = append(props, client.Property{Key: "request.timeout.ms", Value: "10000"}, client.Property{Key: "default.api.timeout.ms", Value: "30000"})
 	}
 	// These commands expect nodes to be down, and say so themselves.
-	a, err := client.NewAdmin(m.Env.Context, io.Discard, local(props))
+	a, err := client.NewAdmin(m.Env.Context, io.Discard, client.Local(props))
 	if err != nil {
 		for errors.Unwrap(err) != nil {
 			err = errors.Unwrap(err)
@@ -260,15 +259,4 @@ func (m *maintenance) view(aboutVoters bool) (*clusterView, error) {
 		m.Env.Flush()
 	})
 	return &clusterView{v}, err
-}
-
-// local keeps a standby from sending a command on to its primary.
-func local(props []client.Property) []client.Property {
-	id := extension.LocalClient
-	for _, p := range props {
-		if p.Key == "client.id" {
-			id = extension.LocalClient + "-" + p.Value
-		}
-	}
-	return append(slices.Clone(props), client.Property{Key: "client.id", Value: id})
 }

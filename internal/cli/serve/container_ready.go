@@ -79,7 +79,7 @@ func kafkaReady(e *tool.Env, args []string) error {
 
 // countBrokers uses a new client each time, because a container's name only resolves once it runs.
 func countBrokers(ctx context.Context, props []client.Property) (int, error) {
-	admin, err := client.NewAdmin(ctx, io.Discard, props)
+	admin, err := client.NewAdmin(ctx, io.Discard, client.Local(props))
 	if err != nil {
 		return 0, err
 	}

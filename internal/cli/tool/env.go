@@ -27,6 +27,8 @@ type Env struct {
 	// A tool calls Stoppable if it shuts down by itself once Context is done. Otherwise the first
 	// signal terminates the process immediately, with the exit status that a shell would report.
 	Stoppable func()
+	// Local keeps the tool on the cluster that it names, even if that is a standby.
+	Local bool
 
 	// Hint explains why the tool has failed if Kafka's message doesn't. See Run.
 	Hint string
@@ -55,6 +57,9 @@ func (e *Env) Log() *client.Log { return client.NewLog(e.Stderr) }
 
 // NewAdmin creates an admin client that ends with the tool's context and logs to standard error.
 func (e *Env) NewAdmin(props []client.Property) (*client.Admin, error) {
+	if e.Local {
+		props = client.Local(props)
+	}
 	return client.NewAdmin(e.Context, e.Stderr, props)
 }
 
