@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
@@ -108,4 +109,15 @@ func TestHealth(t *testing.T) {
 	f(false, "without a leader: 1", func(n *testNode) { n.addPartition(-1, []int32{1}) })
 	f(false, "no broker is active", func(n *testNode) { n.fence(1, 2, 3) })
 	f(false, "no contact", func(n *testNode) { n.noController = true })
+}
+
+// It stays ready, because Kubernetes may otherwise keep the peer and the operator from reaching it.
+func TestWaitingPrimary(t *testing.T) {
+	for _, waiting := range []bool{false, true} {
+		n := newTestNode(t)
+		n.broker.Store(&Broker{Standby: func() *standby.Status { return &standby.Status{Waiting: waiting} }})
+		if got, ok := n.get("/health"); ok == waiting || n.readiness() != "" {
+			t.Errorf("waiting is %v: /health says %s, and /readyz %q", waiting, got, n.readiness())
+		}
+	}
 }
