@@ -131,6 +131,8 @@ func stop(t testing.TB, n *node.Node) {
 
 func client(t testing.TB, n *node.Node, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
+	// With a short MetadataMinAge, the four default retries end before a new topic has spread.
+	opts = append([]kgo.Opt{kgo.UnknownTopicRetries(1000)}, opts...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.Addr("PLAINTEXT")), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
 	if err != nil {
 		t.Fatal(err)

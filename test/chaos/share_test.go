@@ -50,7 +50,7 @@ func newWorkers(t *testing.T, configs string) *workers {
 }
 
 func (w *workers) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.Addrs()...), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
 	if err != nil {
 		w.t.Fatal(err)

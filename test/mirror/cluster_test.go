@@ -50,7 +50,7 @@ func newCluster(t *testing.T, alias string, software peer.Software, size int, pr
 // newClient returns a client that notices changes of the cluster quickly.
 func (c *cluster) newClient(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(c.Addrs()...), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 	}, more...)...)
 }

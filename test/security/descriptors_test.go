@@ -24,7 +24,7 @@ func TestFewDescriptors(t *testing.T) {
 		Places: []peer.Place{{Host: "127.0.0.1", Exec: []string{"prlimit", limit}}}})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(n.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(n.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond))
 	must(t, err)
 	defer client.Close()
 	_, err = kadm.NewClient(client).CreateTopic(ctx, more, 1, nil, "wide")

@@ -23,7 +23,7 @@ func (v *vault) client(user string, opts ...kgo.Opt) *kgo.Client {
 	roots := x509.NewCertPool()
 	roots.AddCert(v.ca.Cert)
 	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(v.addr), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}),
-		kgo.SASL(scram.Auth{User: user, Pass: user + "-secret"}.AsSha256Mechanism()), kgo.MetadataMinAge(50*time.Millisecond))...)
+		kgo.SASL(scram.Auth{User: user, Pass: user + "-secret"}.AsSha256Mechanism()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond))...)
 	must(v.T, err)
 	v.Cleanup(c.Close)
 	return c
