@@ -186,7 +186,7 @@ func TestDeleteAndRecreate(t *testing.T) {
 	c := format(t, "log.segment.delete.delay.ms=100")
 	n := start(t, c)
 	defer func() { stop(t, n) }()
-	producer := client(t, n, kgo.MetadataMaxAge(time.Second), kgo.MetadataMinAge(100*time.Millisecond))
+	producer := client(t, n, kgo.MetadataMaxAge(time.Second), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(4))
 	adm := kadm.NewClient(producer)
 	ctx := patient(t)
 	seen := make(map[string]bool)

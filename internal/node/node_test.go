@@ -175,7 +175,7 @@ func TestNodeServesAndRestarts(t *testing.T) {
 
 	n = start(t, c)
 	consume(t, ctx, n, records)
-	cl = client(t, n)
+	cl = client(t, n, kgo.UnknownTopicRetries(4))
 	if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("after")}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
