@@ -6,6 +6,7 @@ package controller
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -106,15 +107,14 @@ func (c *Controller) act(now time.Time) []Record {
 	if len(witnesses) == 0 && !impaired {
 		return nil
 	}
-	records, more := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+	// Like a fencing, this has no limit. Each further decision would read all partitions again.
+	records, _ := c.elections(math.MaxInt, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		if r := c.withoutAbsent(t, id, p, witnesses); r != nil || !impaired {
 			return r
 		}
 		return c.withoutImpaired(t, id, p)
 	})
-	if c.periodic.judge = now.Add(judgeAgain); more {
-		c.periodic.judge = now
-	}
+	c.periodic.judge = now.Add(judgeAgain)
 	return records
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 func (k *cluster) absent(id int32, witnesses ...kafka.BrokerID) liveness.Suspect {
@@ -166,4 +167,30 @@ func TestSuccessorWithNewDisk(t *testing.T) {
 	f(reconnectTime-1, false, 0, duplicate)
 	f(reconnectTime, true, 0, duplicate)
 	f(reconnectTime, false, 1, duplicate)
+}
+
+// Each decision reads all partitions, so the number of decisions must not grow with them.
+func TestDecisionsForManyPartitions(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2, 3)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		k.create(name, 5000, 3)
+	}
+	k.c.SetSuspects(liveness.Suspects{At: k.now, Brokers: []liveness.Suspect{k.absent(1, 2, 3)}})
+	if n := len(k.c.act(k.now)); n != 20_000 {
+		t.Errorf("the absent broker left %d ISRs in the first decision", n)
+	}
+	k.judge()
+	away, _ := k.c.elections(100, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		if p.Leader != 2 {
+			return nil
+		}
+		r := schema.NewPartitionChangeRecord()
+		r.TopicID, r.PartitionID, r.Leader = t.ID, id, 3
+		return r
+	})
+	k.apply(Result{Records: away})
+	if records, _ := k.c.returnLeaders(k.now, time.Second, false); len(records) != 40 {
+		t.Errorf("%d leaders return in one step", len(records))
+	}
 }

@@ -126,10 +126,12 @@ func (c *Controller) Tick(now time.Time) Result {
 }
 
 // elections calls elect for each partition and collects the records. more is set if it stopped at
-// the limit.
+// the limit. elect must not keep the partition's pointer.
 func (c *Controller) elections(limit int, elect func(*metadata.Topic, int32, *metadata.Partition) *schema.PartitionChangeRecord) (records []Record, more bool) {
+	var id int32
+	var p metadata.Partition // outside of the loops, because it escapes
 	for t := range c.Image().Topics() {
-		for id, p := range t.Partitions() {
+		for id, p = range t.Partitions() {
 			if r := elect(t, id, &p); r != nil {
 				if records = append(records, c.version(r)); len(records) == limit {
 					return records, true

@@ -14,7 +14,8 @@ import (
 // A broker that has just returned has cold caches and is busy catching up. So it gets its leaders
 // back only when all its replicas are in sync, and then in small steps. The values are guesses.
 const (
-	leadersPerStep = 20 // for each broker
+	leadersPerStep = 20  // for each broker
+	maxSteps       = 500 // larger clusters take larger steps, because each step reads all partitions
 	stepInterval   = 250 * time.Millisecond
 	// maxLaggingChecks limits the wait, in units of leader.imbalance.check.interval.seconds. One
 	// broken replica must not keep all leaders away from its broker forever.
@@ -47,7 +48,7 @@ func (c *Controller) returnToRacks(now time.Time) (res Result) {
 // patience is the unit of the waits for a broker.
 func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRacks bool) (records []Record, more bool) {
 	c.findLagging(now)
-	moved := map[kafka.BrokerID]int{}
+	moved, step := map[kafka.BrokerID]int{}, max(leadersPerStep, c.Image().NumPartitions()/maxSteps)
 	records, full := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		to := c.leaderRacks.Preferred(p.Replicas, p.ISR)
 		betterRack := p.Leader != kafka.NoBroker && c.leaderRacks[to] < c.leaderRacks[p.Leader]
@@ -65,7 +66,7 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 			return nil
 		case lags && now.Sub(since) < maxLaggingChecks*patience:
 			return nil
-		case moved[to] >= leadersPerStep:
+		case moved[to] >= step:
 			more = true
 			return nil
 		}

@@ -20,6 +20,9 @@ func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 		return
 	}
 	for _, r := range s.sorted() {
+		if !r.role.Load().leads {
+			continue
+		}
 		_ = r.step(func(a *after) error {
 			if r.leader == nil {
 				return nil
@@ -54,9 +57,22 @@ func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since
 
 // sorted returns the replicas in an order that the simulator can repeat.
 func (s *Set) sorted() []*Replica {
-	all := s.All()
-	slices.SortFunc(all, compareReplicas)
-	return all
+	type run struct {
+		id       kafka.TopicID
+		replicas []*Replica
+	}
+	var topics []run // sorting whole topics is far cheaper than sorting their replicas
+	s.mu.RLock()
+	for _, t := range s.byName {
+		topics = append(topics, run{t.id, slices.Clone(t.partitions)})
+	}
+	s.mu.RUnlock()
+	slices.SortFunc(topics, func(a, b run) int { return a.id.Compare(b.id) })
+	var all []*Replica
+	for _, t := range topics {
+		all = append(all, t.replicas...)
+	}
+	return slices.DeleteFunc(all, func(r *Replica) bool { return r == nil })
 }
 
 // checkLost returns NOT_ENOUGH_REPLICAS if a member of the ISR is lost.
