@@ -132,11 +132,11 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/compaction-failing.md
 
       - alert: HighwaterFileDescriptorsLow
-        expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) highwater_ready
+        expr: (highwater_connection_descriptors_ratio > 0.9 or process_open_fds / process_max_fds > 0.9) and on (job, instance) highwater_ready
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors. New connections will fail soon."
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors, or of those for connections. New connections will fail soon."
           action: "Look for a client that leaks connections, or raise the limit and restart the node."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/file-descriptors.md
 

@@ -41,5 +41,6 @@ func TestDescriptorShares(t *testing.T) {
 	f(1024, true, true, descriptorShares{broker: 272, controller: 96, http: 16, own: 128})
 	f(1024, true, false, descriptorShares{broker: 368, http: 16, own: 128})
 	f(1024, false, true, descriptorShares{controller: 368, http: 16, own: 128})
+	f(20_000, true, true, descriptorShares{broker: 10_819, controller: 721, http: 128, own: 1666})
 	f(1<<20, true, true, descriptorShares{broker: 1_023_872, controller: 4096, http: 128, own: 4096})
 }

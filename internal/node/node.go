@@ -44,10 +44,10 @@ type Options struct {
 }
 
 // FilesOf returns how many file descriptors the logs should keep open in a process limited to limit
-// descriptors. This is half of the limit: the rest is for connections, and for files that are
-// briefly open during startup, checkpoints and deletions. More than 16384 would gain nothing,
-// because reopening a file for an append only takes a few microseconds.
-func FilesOf(limit int) int { return min(max(limit/2, 1), 16384) }
+// descriptors. This is a third, or up to half of a small limit. The rest is for connections, and
+// for files that are briefly open. A client without a descriptor has to wait, but reopening a file
+// for an append only takes a few microseconds. So more than 16384 would gain nothing.
+func FilesOf(limit int) int { return min(max(limit/2, 1), max(limit/3, 4096), 16384) }
 
 // Node is a running broker, controller or both. Each start step fills in more of its fields.
 type Node struct {

@@ -119,6 +119,7 @@ func (m *Monitor) writeListeners(w *observe.Writer) {
 	each(w.Beans("kafka.network", "Acceptor").Counter("AcceptorBlockedPercent"), func(f *observe.Family, l metrics, listener observe.Labels) {
 		f.Int(l.Blocked.Load(), listener)
 	})
+	w.Gauge("highwater_connection_descriptors_ratio", "The part of their file descriptors that connections use.").Float(m.node.Server.DescriptorsUsed())
 }
 
 // writeSpace writes the disks of the directories that work.

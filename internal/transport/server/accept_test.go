@@ -78,6 +78,7 @@ func TestDescriptorsOfSharedListener(t *testing.T) {
 		node.ping()
 		wait.Until(t, "the connections are within the limit", func() bool { return w.open(listener) <= most })
 	}
+	wait.Until(t, "all descriptors to count as used", func() bool { return w.DescriptorsUsed() == 1 })
 	if n := strings.Count(w.log.String(), "raise the limit of open files"); n != 2 {
 		t.Errorf("%d warnings, want one for the broker and one for the controller", n)
 	}

@@ -34,6 +34,19 @@ const (
 // servesNodes reports whether other nodes may connect to the listener.
 func (l *listener) servesNodes() bool { return l.Protected || l.Controller }
 
+// DescriptorsUsed returns the part of their descriptors that the broker's or the controller's
+// connections use, whichever is larger.
+func (s *Server) DescriptorsUsed() (part float64) {
+	for _, q := range []*connectionQuota{s.quota, s.controllerQuota} {
+		q.mu.Lock()
+		if q.descriptors > 0 {
+			part = max(part, float64(q.total)/float64(q.descriptors))
+		}
+		q.mu.Unlock()
+	}
+	return part
+}
+
 // outOfDescriptorsLocked reports whether l must not accept another connection.
 func (q *connectionQuota) outOfDescriptorsLocked(l *listener) bool {
 	most := q.descriptors
