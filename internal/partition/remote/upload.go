@@ -117,6 +117,11 @@ func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 	if limit := m.o.Config().RemoteLogMetadataCustomMetadataMaxBytes(); len(seg.Custom) > limit {
 		seg.Custom, err = nil, fmt.Errorf("its custom metadata has %d bytes; raise remote.log.metadata.custom.metadata.max.bytes from %d", len(seg.Custom), limit)
 	}
+	// The first check may be minutes old. Once the upload has finished, all replicas drop their
+	// good copies.
+	if err == nil {
+		err = u.log.Tier().CheckBatches(u.Closed, func(int) error { return ctx.Err() })
+	}
 	if err != nil && u.log.LogStartOffset() >= u.Next {
 		err = storage.ErrChanged
 	}

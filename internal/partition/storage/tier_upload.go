@@ -143,11 +143,8 @@ func (t *Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
 	s := v.segments[i]
 	c := &Closed{Base: v.segments[v.floor(from)].Base, Next: v.segments[i+1].Base, Size: s.Size(), seg: s}
 	err := l.Flush(c.Next)
-	if err == nil && s.AllDamages() == nil {
-		err = l.health.check(s, false, pace)
-	}
-	if ds := s.AllDamages(); ds != nil {
-		return nil, ds[0].Err()
+	if err == nil {
+		err = t.CheckBatches(c, pace)
 	}
 	if err == nil {
 		err = t.checkOutcomes(s.Base, c.Next)
@@ -162,6 +159,17 @@ func (t *Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
 	defer l.flushing.Unlock()
 	c.Producers, err = t.keepProducers(c.Next)
 	return c, err
+}
+
+// CheckBatches scans a segment, and returns an error if it is damaged.
+func (t *Tier) CheckBatches(c *Closed, pace func(int) error) (err error) {
+	if c.seg.AllDamages() == nil {
+		err = t.log.health.check(c.seg, false, pace)
+	}
+	if ds := c.seg.AllDamages(); ds != nil {
+		return ds[0].Err()
+	}
+	return err
 }
 
 func (c *Closed) readIndexes() (err error) {
