@@ -98,7 +98,7 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	}
 	has := make([]bool, len(want))
 	for i, r := range got {
-		if r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
+		if r.offset < 0 || r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
 			return fail("D2", "has a wrong record at offset %d", r.offset)
 		}
 		has[r.offset] = true
@@ -139,7 +139,7 @@ func (d *partitions) checkHealed() {
 			return
 		}
 	}
-	if v != nil && v.Invariant == "R8" && d.lostLastLeader() {
+	if (v == nil || v.Invariant == "R8") && d.lostLastLeader() {
 		d.c.Stats["runs that need an unclean election"]++
 		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
 	} else if v != nil {
@@ -152,10 +152,11 @@ func (d *partitions) checkHealed() {
 // needs an operator; see docs/operations/failures.md.
 func (d *partitions) lostLastLeader() bool {
 	n := d.c.nodes[len(d.c.nodes)-1]
-	for id := range int32(d.cfg.Partitions) {
-		p, _ := d.partition(id)
-		if p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id) && n.logOf(id) == nil {
-			return d.cfg.Files.Disk == diskReplaced
+	for t := range d.newest.Topics() {
+		for id, p := range t.Partitions() {
+			if p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id) && n.logIn(t.Name, id) == nil {
+				return d.cfg.Files.Disk == diskReplaced
+			}
 		}
 	}
 	return false
@@ -186,13 +187,13 @@ func (d *partitions) unhealed() *Violation {
 // commitFromFiles takes the place of partitionCheck.compare in a replica that has lost a file, and
 // that may be unreadable. It finds the newly committed batches on any disk, by their leader epochs.
 func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
-	id := l.Partition().Partition
+	id, name := l.Partition().Partition, l.Partition().String()
 	for _, depth := range []int{1, math.MaxInt} {
 		for _, n := range d.c.nodes {
 			if d.end(id) >= to {
 				return
 			}
-			for _, s := range d.newestSegments(n, l.Path(), depth) {
+			for _, s := range slices.Concat(d.newestSegments(n, "logs/"+name, depth), d.newestSegments(n, "logs2/"+name, depth)) {
 				for _, b := range s.batches() {
 					if b.BaseOffset() != d.end(id) || b.NextOffset() > to {
 						continue

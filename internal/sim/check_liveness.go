@@ -237,7 +237,7 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 // controller's list only selects the rule. The disk must really have been slow or full.
 func (c *controlling) bypasses(n *raftNode, was, now *metadata.Partition) bool {
 	return n.slow.hadFault && now.LeaderEpoch > was.LeaderEpoch && slices.ContainsFunc(c.compared, func(d liveness.Disks) bool {
-		return d.Broker == n.id && d.Of(n.dir).Impaired
+		return d.Broker == n.id && d.Of(was.Directory(n.id)).Impaired
 	})
 }
 

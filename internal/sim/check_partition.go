@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -93,7 +94,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 		k.c.w.Fail("K4", "metadata at %d: %v", b.BaseOffset, err)
 		return
 	}
-	before := k.newest.Topic(topicName)
+	old, before := k.newest, k.newest.Topic(topicName)
 	k.newest, _ = k.delta.Apply()
 	k.checkRegistrations(b)
 	k.whole()
@@ -110,6 +111,9 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 			if k.cancelledLastCopy(&was, &p) {
 				k.c.Stats["runs abandoned"]++
 				k.c.w.Abandon("a cancelled reassignment has removed the last intact copy")
+			}
+			if m, ours := safeguard.MoveOf(old, t.ID, id, &was); ours && !p.HasReplica(m.From) {
+				k.c.Stats["replicas replaced"]++
 			}
 			k.noteThin(id, &was, &p)
 			k.electable(id, &p)

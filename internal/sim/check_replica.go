@@ -128,6 +128,8 @@ func (k *partitionCheck) checkRacks(b *broker, r *replica.Replica) {
 	r.InspectLeader(func(l *replication.Leader) {
 		if have, need := countRacks(b.image, l.Partition(), l.ISR()); have < need {
 			k.c.w.Fail("W1", "node %d commits %v with the ISR %v, which is in %d racks of %d", b.n.id, r.Partition(), l.ISR(), have, need)
+		} else if need > 1 {
+			k.c.Stats["commits across racks"]++
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Policy is the history of the topic's cleanup.policy. The zero value means delete.
@@ -52,7 +53,7 @@ func (d *partitions) recentKey() []byte {
 	return fmt.Append(nil, "k", int(d.produced)/6+d.c.w.Rand("keys").IntN(8))
 }
 
-// uniqueKey returns a key for a transactional record, whose checks need all committed ones.
+// uniqueKey returns a key for a record with a producer id, whose checks need all committed ones.
 func (d *partitions) uniqueKey(id uint64) []byte {
 	if !d.losesFiles() {
 		return nil
@@ -78,8 +79,11 @@ func (b *broker) keepLogs() error {
 			if b.n.c.w.Rand("cleans").IntN(2*int(b.n.id)) > 0 || b.n.c.w.Now.After(b.n.c.data.until) {
 				continue
 			}
-			// A node only logs the error of a clean. The log must still heal.
-			if err := b.clean(l); !b.n.c.data.faulty(b.n.id, l.Partition().Partition) {
+			// A node only logs the error of a clean. The log must still heal. One that lacks space
+			// is tried again later.
+			if err := b.clean(l); vfs.NoSpace(err) && b.n.reserve() > 0 {
+				b.n.c.Stats["cleans without space"]++
+			} else if !b.n.c.data.faulty(b.n.id, l.Partition().Partition) {
 				errs = append(errs, err)
 			}
 		}

@@ -2,8 +2,9 @@ package sim
 
 // This file removes, empties and cuts segment files.
 //
-// Each partition has a keeper: a replica that loses no file, and that no reassignment removes. A
-// fault happens only while the keeper is in the ISR, so a whole copy of each record remains.
+// Each partition has a keeper: a replica that loses no file, and that no operator removes. A
+// fault happens only while the keeper is in the ISR, so a whole copy of each record remains. If the
+// controller replaces the keeper, the partition's faults end.
 
 import (
 	"errors"
@@ -56,20 +57,27 @@ func (f FileFault) String() string { return f.Broker + "/" + f.Segment + "/" + f
 
 func (d *partitions) losesFiles() bool { return d.cfg.Files.Every > 0 }
 
+func (d *partitions) hasKeepers() bool {
+	return len(d.cfg.Files.Faults) > 0 || d.losesFiles() && d.cfg.Operations.RotEvery > 0
+}
+
 // keeper returns the keeper of a partition, or nil if that doesn't exist yet.
 func (d *partitions) keeper(id int32) *raftNode {
 	if p, ok := d.partition(id); ok && d.keepers[id] == nil {
-		d.keepers[id] = d.c.node(p.Replicas[d.c.w.Rand("keepers").IntN(len(p.Replicas))])
+		sound := slices.DeleteFunc(slices.Clone(p.Replicas), func(m kafka.BrokerID) bool { return d.cfg.Files.Disk != "" && int(m) == len(d.c.nodes) })
+		d.keepers[id] = d.c.node(sound[d.c.w.Rand("keepers").IntN(len(sound))])
 	}
 	return d.keepers[id]
 }
 
 // logOf returns a node's log of a partition, or nil unless it is online.
-func (n *raftNode) logOf(id int32) *storage.Log {
+func (n *raftNode) logOf(id int32) *storage.Log { return n.logIn(topicName, id) }
+
+func (n *raftNode) logIn(topic string, id int32) *storage.Log {
 	if n.broker == nil || n.broker.replicas == nil {
 		return nil
 	}
-	r, err := n.broker.replicas.Lookup(topicName, id)
+	r, err := n.broker.replicas.Lookup(topic, id)
 	if err != nil || !online(r) {
 		return nil
 	}
@@ -79,7 +87,7 @@ func (n *raftNode) logOf(id int32) *storage.Log {
 // mayLose reports whether a partition has to survive the loss of a file on n.
 func (d *partitions) mayLose(n *raftNode, id int32) bool {
 	p, _ := d.partition(id)
-	if keeper := d.keeper(id); d.c.calm || keeper == nil || keeper == n || !p.InISR(keeper.id) || !p.HasReplica(n.id) {
+	if keeper := d.keeper(id); d.c.calm || keeper == nil || keeper == n || !p.InISR(keeper.id) || slices.Contains(p.Removing, keeper.id) || !p.HasReplica(n.id) {
 		return false
 	}
 	return d.cfg.Files.Overlap || !slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool {

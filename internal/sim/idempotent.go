@@ -121,7 +121,7 @@ func (p *idempotent) batch(n *raftNode) *sequenced {
 	o := record.DefaultBatchOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence = p.producer, 0, p.next
 	b := record.NewBuilder(o)
-	b.Append(w.Now.UnixMilli(), nil, binary.BigEndian.AppendUint64(nil, s.id))
+	b.Append(w.Now.UnixMilli(), p.d.uniqueKey(s.id), binary.BigEndian.AppendUint64(nil, s.id))
 	var err error
 	if s.bytes, err = b.Build(); err != nil {
 		w.Fail("X1", "build batch: %v", err)

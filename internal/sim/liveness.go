@@ -182,6 +182,7 @@ func (b *broker) afterDisk(f func()) bool {
 		return false
 	}
 	b.waiting++
+	b.n.c.Stats["slow calls"]++
 	b.in(d, func() error {
 		b.waiting--
 		f()

@@ -294,26 +294,30 @@ func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []s
 // rot flips a bit or zeroes a block in a sealed segment, if another replica has a good copy of it.
 func (d *partitions) rot(r *rand.Rand) {
 	n, id := d.c.anyNode(r), int32(r.IntN(d.cfg.Partitions))
-	l, _ := d.stored(n, id)
-	if l == nil || d.c.w.Now.Before(n.paused) {
+	l := n.logOf(id)
+	if l == nil || d.c.w.Now.Before(n.paused) || d.hasKeepers() && !d.mayLose(n, id) {
 		return
 	}
 	d.c.inspect(func() error {
 		if r.IntN(3) == 0 { // recovery then reads the damaged segment
 			if _, err := l.Seal(n.clock()); err != nil {
-				return err
+				return n.broker.unlessRotten(l, err)
 			}
 		}
-		return errors.Join(l.Flush(l.EndOffset()), n.broker.dir().Checkpoints().WriteRecoveryPoints())
+		return errors.Join(n.broker.unlessRotten(l, l.Flush(l.EndOffset())), l.Dir().Checkpoints().WriteRecoveryPoints())
 	})
 	_, segments := d.stored(n, id)
 	if len(segments) < 2 {
 		return
 	}
 	s := segments[max(len(segments)-2-r.IntN(2)*r.IntN(len(segments)), 0)]
-	if len(s.data) == 0 || s.end > l.HighWatermark() || !slices.ContainsFunc(d.c.nodes, func(o *raftNode) bool { return o != n && d.holds(o, id, s, l.LocalStartOffset()) }) {
+	if len(s.data) <= record.HeaderSize || s.end > l.HighWatermark() {
 		return
 	}
+	if !d.hasKeepers() && !slices.ContainsFunc(d.c.nodes, func(o *raftNode) bool { return o != n && d.holds(o, id, s, l.LocalStartOffset()) }) {
+		return
+	}
+	d.c.Stats["segments rotted"]++
 	if d.rotBelow == nil {
 		d.rotBelow = map[rotPlace]kafka.Offset{}
 	}
@@ -374,7 +378,7 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
 		d.c.inspect(func() error {
 			_, err := l.Health().CheckSegment(s.base, n.clock(), func(int) error { return nil })
-			return errors.Join(err, n.broker.dir().RepairQueue().SaveScrub(nil))
+			return errors.Join(err, l.Dir().RepairQueue().SaveScrub(nil))
 		})
 	}
 }
@@ -598,6 +602,7 @@ func (n *raftNode) dirID(path string) (kafka.DirectoryID, error) {
 	}
 	m, err := logfile.ReadMeta(n.disk, path)
 	if errors.Is(err, fs.ErrNotExist) {
+		n.disk.SetCapacity(0) // the format precedes all faults
 		m = logfile.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.newDirID()}
 		err = errors.Join(n.disk.MkdirAll(path), n.disk.SyncDir(""), logfile.WriteMeta(n.disk, path, m))
 	}
@@ -673,6 +678,11 @@ func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
 }
 
 func (b *broker) revive(r *rand.Rand, t *task) {
+	for b.n.filled { // revive-dir refuses a disk on which it can't write
+		if t.sleep(200*time.Millisecond) != nil {
+			return
+		}
+	}
 	c, v := b.n.c, b.revival(t)
 	c.inspect(func() error { return b.tryWrongDisk(r, v) })
 	if v.Replace = c.data.cfg.Files.Disk == diskReplaced; v.Replace {

@@ -111,7 +111,7 @@ func (d *partitions) operate(end time.Time) {
 		d.c.inject("file", files.Every, end, d.loseFile)
 	}
 	if files.Disk != "" {
-		d.c.inject("directory", files.Every, end, d.failDir)
+		d.c.inject("directory", max(files.Every, 3*time.Second), end, d.failDir)
 	}
 	if files.Policy == onceCompacted || files.Policy == switching {
 		d.c.inject("policy", 2*time.Second, end, d.changePolicy)
@@ -139,7 +139,7 @@ func (d *partitions) reassign(r *rand.Rand) {
 			p.Replicas = append(p.Replicas, int32(d.c.nodes[i].id))
 		}
 	}
-	if len(d.cfg.Files.Faults) > 0 && p.Replicas != nil {
+	if d.hasKeepers() && p.Replicas != nil {
 		keeper := d.keeper(p.Partition)
 		if keeper == nil {
 			return

@@ -338,10 +338,11 @@ func (c *RaftCluster) Run() error {
 	if err := w.Run(end.Add(c.cfg.Heal)); err != nil || w.abandoned {
 		return err
 	}
+	repaired := c.data != nil && c.data.repaired() // that may take longer, and change the metadata
 	for _, k := range c.checks {
 		k.end()
 	}
-	if c.data != nil && w.failed == nil && c.data.repaired() {
+	if repaired && w.failed == nil {
 		c.data.converged(c.data.cfg.Partitions)
 		c.data.served()
 		c.data.once()

@@ -25,10 +25,12 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/sim/diskfault"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -47,6 +49,8 @@ type broker struct {
 	doomed       bool // the power fails soon
 	otherStore   bool // it finds no object
 	cutOff       bool // it hears of no metadata, and copies nothing
+	damaged      bool // a fault has ever hit its segments
+	fullUntil    time.Time
 	seen         marks
 	*process     // nil while it is down
 }
@@ -56,10 +60,12 @@ type process struct {
 	manager  *remote.Manager
 	api      *api.Broker
 	copier   *fetchloop.Copier
+	copies   *replica.Replica // a repair may open the log again
 	follows  replica.Position // when copier was made
 	request  []byte           // the copier has sent it ahead
 	position remote.Position
 	listed   tiered.Catalog // up to position
+	upkeep
 }
 
 func newDisk() *vfs.Mem {
@@ -88,27 +94,39 @@ func (b *broker) start() {
 	w, o := b.w, replicatest.Options(b.w.t, b.id)
 	w.log("b%d starts", b.id)
 	o.Dirs = nil
+	refused := map[kafka.TopicPartition]error{}
 	for i, name := range dirNames {
-		d := replicatest.Dir(w.t, b.disk, name, dirIDs[i])
+		d, err := storage.OpenDir(name, diskfault.Options(b.disk, b.disk, w.together))
+		must(err)
+		if b.damaged {
+			for tp := range storageloop.ShortLogs([]*storage.Dir{d}) {
+				d.RequireRecovery(tp)
+			}
+		}
 		must(d.Begin())
 		found, err := d.Partitions()
 		must(err)
 		for _, p := range found {
 			if p.Kind == logfile.Current || p.Kind == logfile.Future {
+				if b.damaged {
+					b.dateSegments(name + "/" + p.Name)
+				}
 				l, _, err := d.Open(p, b.config(w.image, p.Partition.Topic).Log, w.now)
+				if b.damaged && errors.As(err, new(*logfile.CorruptError)) {
+					w.log("b%d refuses %s: %v", b.id, p.Name, err)
+					refused[p.Partition] = err
+					continue
+				}
 				must(err)
-				require(l.Damage() == nil, "T6: a start finds %v", l.Damage())
+				require(l.Damage() == nil || b.damaged, "T6: a start finds %v", l.Damage())
 			}
 		}
 		d.Loaded()
-		o.Dirs = append(o.Dirs, d)
+		o.Dirs = append(o.Dirs, &replica.Dir{Dir: d, Name: name, ID: dirIDs[i]})
 	}
 	p := &process{}
 	b.process = p
-	note := func(msg string, args ...any) {
-		w.log("b%d: %s %v", b.id, msg, args)
-		events[msg]++
-	}
+	note := b.note
 	replicas, conf := func() *replica.Set { return p.set }, func() *config.Broker { return w.config }
 	p.manager = remote.New(remote.Options{
 		ID: b.id, Replicas: replicas, Config: conf, Store: store{w, b}, Topic: topic{b}, Partitions: 1, Info: note, Warn: note, RecoveryEpochStep: raft.RecoveryEpochStep,
@@ -123,16 +141,37 @@ func (b *broker) start() {
 	o.Config, o.Remote, o.Alter, o.Unique = b.config, p.manager, b.alter, func() [16]byte { return w.newID() }
 	o.Note = func(msg string, _ kafka.TopicPartition, err error) { note(msg, err) }
 	o.Moved = func(kafka.TopicPartition, string, string) { note("moved") }
-	o.Failed = func(_ *replica.Replica, err error) { require(b.doomed, "T6: b%d is offline: %v", b.id, err) }
-	o.Assigned = func(_ kafka.TopicIDPartition, _ kafka.DirectoryID, accepted func()) {
+	o.Failed = func(r *replica.Replica, err error) {
+		if !b.doomed {
+			require(b.damaged && errors.As(err, new(*logfile.CorruptError)), "T6: b%d is offline: %v", b.id, err)
+			w.log("b%d is offline: %v", b.id, err)
+			r.HandOver()
+		}
+	}
+	o.Assigned = func(tp kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
+		if w.together && tp.TopicID == topicID {
+			b.assign(dir)
+		}
 		if accepted != nil {
 			w.begin(b, func(context.Context) { accepted() })
 		}
 	}
 	p.set = replica.NewSet(o)
-	p.set.Start(w.now, w.image)
+	for tp, why := range refused {
+		p.set.Broken(tp, why)
+	}
+	if p.set.Start(w.now, w.image); w.together {
+		b.startScrub()
+	}
 	p.api = &api.Broker{ID: b.id, Replicas: replicas, Image: p.set.Image, Config: conf, Sessions: api.NewSessions(100, w.rng), RemoteTimeouts: new(api.RemoteTimeouts), Limits: api.Limits{FetchMaxBytes: 1 << 20}}
 	w.check(b)
+}
+
+func (b *broker) note(msg string, args ...any) {
+	b.w.log("b%d: %s %v", b.id, msg, args)
+	if events[msg]++; slices.Contains(args, "the disk is full, and the segment is uploaded") {
+		events["deleted early for lack of space"]++
+	}
 }
 
 func (b *broker) alter(r *replica.Replica, c *replication.ISRChange) {
@@ -197,13 +236,19 @@ func (b *broker) replica() (r *replica.Replica) {
 	return r
 }
 
-// handle returns the body of a response. A handler may only wait if a job has called it.
+// handle returns the body of a response. A handler may only wait if a job has called it. The
+// body is empty if the process has ended.
 func (b *broker) handle(key, version int16, body []byte) []byte {
-	w := b.w
+	w, process := b.w, b.process
+	if process == nil {
+		return nil
+	}
 	r := &rpc.Request{Key: key, Version: version, Body: body, Received: w.now, Now: w.now, Conn: &rpc.Conn{}}
 	handlers := map[kmsg.Key]rpc.Handler{kmsg.Fetch: b.api.Fetch, kmsg.ListOffsets: b.api.ListOffsets, kmsg.OffsetForLeaderEpoch: b.api.OffsetForLeaderEpoch}
 	for p := handlers[kmsg.Key(key)](r); p != nil; {
-		w.wait()
+		if w.wait(); b.process != process {
+			return nil
+		}
 		if done, _ := p.Done(); done || w.now.After(p.Deadline) {
 			r.Now = w.now
 			p = p.Resume(r, !done)
@@ -241,7 +286,8 @@ func (b *broker) fetch() {
 		b.request = req.AppendTo(nil, version)
 		return nil
 	}
-	if b.copier == nil || b.follows.LeaderEpoch != at.LeaderEpoch {
+	if b.copier == nil || b.follows.LeaderEpoch != at.LeaderEpoch || b.copies != r {
+		b.copies = r
 		b.follows, b.request, b.copier = at, nil, fetchloop.NewCopier(&fetchloop.Options{
 			ID: b.id, BrokerEpoch: func() kafka.BrokerEpoch { return 200 }, Log: slog.New(slog.NewTextHandler(b, nil)), SkipUploaded: func() bool { return b.skips },
 			MaxBytes: 1 << 20, PartitionBytes: 400, Backoff: 200 * time.Millisecond,

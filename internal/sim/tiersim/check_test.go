@@ -103,6 +103,7 @@ func (w *world) checkStep(before, after *tiered.Segment) {
 	case before == nil || after == nil || before.State == after.State:
 	case after.State == tiered.CopyFinished:
 		require(w.objects[after.ID] != nil, "T1: %+v has no objects", after)
+		require(!w.objects[after.ID].damaged, "T1: %+v has a damaged batch", after)
 	case after.State == tiered.DeleteStarted:
 		for b := range w.content[before.ID] {
 			require(before.State != tiered.CopyFinished || w.isReleased(b) || w.finished(&w.listed, b), "T4: offset %d goes with %+v", b.LastOffset(), before)
@@ -152,7 +153,7 @@ func (w *world) check(b *broker) {
 	if now.log == was.log && now.revision == was.revision {
 		return
 	}
-	if lacks, err := log.Tier().LacksProducers(); !lacks && err == nil {
+	if lacks, err := log.Tier().LacksProducers(); !lacks && err == nil && !log.Health().AwaitsRepair() {
 		w.checkProducers(b, log, now.last.from(max(now.start, w.expired)))
 	}
 }
@@ -208,6 +209,9 @@ func (w *world) read(b *broker, offset kafka.Offset, committed int8) kafka.Offse
 	require(p.ErrorCode != kerr.OffsetOutOfRange.Code || offset < w.expired || offset > log.EndOffset(), "T5: offset %d of b%d is out of range", offset, b.id)
 	want, aborted := w.last(log).from(offset), p.AbortedTransactions
 	for got, rest, _ := record.Next(p.RecordBatches); got != nil; got, rest, _ = record.Next(rest) {
+		if b.damaged && got.Check() != nil { // the consumer notices that
+			break
+		}
 		own := w.known(got)
 		if len(want) == 0 || want[0].before == nil && want[0].BaseOffset() > offset { // the oracle lacks the link
 			return got.NextOffset()

@@ -1,6 +1,7 @@
 package tiersim
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -29,32 +30,43 @@ import (
 )
 
 var (
-	seeds  = flag.Uint64("seeds", 40, "the number of seeds")
+	seeds  = flag.Uint64("seeds", 0, "how many seeds each test runs; 0 means the test's own number")
 	only   = flag.Int64("seed", -1, "runs only this seed, and prints what happens")
 	events = map[string]int{}
 )
 
 func TestModel(t *testing.T) {
-	for seed := range max(*seeds, uint64(*only+1)) {
+	sweep(t, 40, run, "read a remote batch", "remote records have expired", "skipped records that are in remote storage", "truncated log to match leader",
+		"restored leader epochs from remote storage", "skipping an invalid record of the catalogue", "moved",
+		"restored producer snapshot from remote storage")
+}
+
+// sweep runs seeds. Each of the events in reach must happen.
+func sweep(t *testing.T, usual uint64, run func(*testing.T, uint64) error, reach ...string) {
+	clear(events)
+	for seed := range max(cmp.Or(*seeds, usual), uint64(*only+1)) {
 		if *only < 0 || seed == uint64(*only) {
 			if err := run(t, seed); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
 			}
 		}
 	}
-	for _, name := range []string{
-		"read a remote batch", "remote records have expired", "skipped records that are in remote storage", "truncated log to match leader",
-		"restored leader epochs from remote storage", "skipping an invalid record of the catalogue", "moved",
-		"restored producer snapshot from remote storage",
-	} {
+	for _, name := range reach {
 		if t.Log(name, events[name]); events[name] == 0 && *only < 0 {
 			t.Errorf("never happened: %s", name)
 		}
 	}
 }
 
-func run(t *testing.T, seed uint64) (err error) {
-	w := newWorld(t, seed)
+func run(t *testing.T, seed uint64) error {
+	return newWorld(t, seed, false).run(func(w *world) {
+		w.storm()
+		w.heal()
+		[]func(){w.deleteTopic, w.forgetTopic, w.switchOffAndOn, w.loseCatalog, w.loseStore, w.splitStore, w.reuseOffsets, w.forgetConfigs}[w.rng.IntN(8)]()
+	})
+}
+
+func (w *world) run(script func(*world)) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%v\n%s", p, debug.Stack())
@@ -67,15 +79,18 @@ func run(t *testing.T, seed uint64) (err error) {
 	w.set("remote.log.delete.on.disable", true)
 	w.set("remote.storage.enable", true)
 	w.set("local.retention.bytes", 400*w.rng.IntN(4))
-	events := slices.DeleteFunc(w.events(), func(func(*broker)) bool { return w.oneIn(3) })
+	script(w)
+	return nil
+}
+
+// storm runs with most of the usual events, and with more.
+func (w *world) storm(more ...func(*broker)) {
+	events := append(slices.DeleteFunc(w.events(), func(func(*broker)) bool { return w.oneIn(3) }), more...)
 	for range 500 {
 		if w.step(); w.oneIn(8) {
 			events[w.rng.IntN(len(events))](w.brokers[w.rng.IntN(3)])
 		}
 	}
-	w.heal()
-	[]func(){w.deleteTopic, w.forgetTopic, w.switchOffAndOn, w.loseCatalog, w.loseStore, w.splitStore, w.reuseOffsets, w.forgetConfigs}[w.rng.IntN(8)]()
-	return nil
 }
 
 // step lets a tenth of a second pass.
@@ -93,7 +108,9 @@ func (w *world) step() {
 			b.fetch()
 		}
 		if b.process != nil {
-			b.manager.Tick()
+			if b.manager.Tick(); w.together && i < 3 {
+				b.tend()
+			}
 		}
 		if r := b.replica(); r != nil {
 			w.use(b, r)
@@ -132,6 +149,9 @@ func (w *world) use(b *broker, r *replica.Replica) {
 	w.check(b)
 }
 
+// mostAhead is how many milliseconds a timestamp may lie in the future.
+const mostAhead = 40_000
+
 // produce appends a batch. The producers 0 and 1 are transactional.
 func (w *world) produce(r *replica.Replica, id kafka.ProducerID, ends bool) {
 	log, o, origin, open := r.Log(), recordtest.Plain(), record.Client, false
@@ -146,7 +166,7 @@ func (w *world) produce(r *replica.Replica, id kafka.ProducerID, ends bool) {
 	}
 	ms := w.now.UnixMilli()
 	if w.oneIn(30) {
-		ms += w.rng.Int64N(40_000)
+		ms += w.rng.Int64N(mostAhead)
 	}
 	b := &batch{Batch: recordtest.Batch(w.t, o, ms, []string{w.newID().String(), "b", "c"}[:1+w.rng.IntN(3)]...), before: w.last(log)}
 	if b.before == nil && log.EndOffset() > log.LogStartOffset() { // its epochs aren't restored yet
@@ -203,7 +223,7 @@ func (w *world) events() []func(*broker) {
 }
 
 func (w *world) elect(b *broker) {
-	if p := w.state(); p.InISR(b.id) {
+	if p := w.state(); p.InISR(b.id) && w.mayLead(b.id) {
 		w.change(b.id, p.ISR...)
 	} else if w.unclean && b.process != nil {
 		w.change(b.id, b.id)
@@ -265,6 +285,9 @@ func (w *world) heal() {
 	w.set("retention.ms", -1)
 	w.set("retention.bytes", -1)
 	w.until("all replicas are in sync", func() bool { return len(w.state().ISR) == 3 })
+	if w.together {
+		w.awaitRepairs()
+	}
 	w.set("local.retention.bytes", 0)
 	w.pass(2 * time.Second)
 	for id := range int64(3) {
@@ -272,7 +295,7 @@ func (w *world) heal() {
 	}
 	end := w.leader().replica().Log().EndOffset()
 	w.until("all records are only remote", func() bool {
-		return !slices.ContainsFunc(w.brokers[:3], func(b *broker) bool { return b.replica().Log().LocalStartOffset() < end })
+		return !slices.ContainsFunc(w.brokers[:3], func(b *broker) bool { return b.replica() == nil || b.replica().Log().LocalStartOffset() < end })
 	})
 	w.until("all deletions are finished", func() bool {
 		return !slices.ContainsFunc(w.listed.List(partition).Segments, func(s *tiered.Segment) bool {

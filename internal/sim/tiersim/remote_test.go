@@ -12,9 +12,10 @@ import (
 
 // object is an uploaded segment.
 type object struct {
-	log   []byte
-	parts [tiered.Parts][]byte
-	late  bool // it has arrived after its deletion began
+	log     []byte
+	parts   [tiered.Parts][]byte
+	late    bool // it has arrived after its deletion began
+	damaged bool
 }
 
 // store implements tiered.Store.
@@ -38,6 +39,10 @@ func (w store) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload) ([]by
 		return nil, err
 	}
 	for b, rest, _ := record.Next(o.log); b != nil; b, rest, _ = record.Next(rest) {
+		if b.Check() != nil {
+			o.damaged = true
+			break
+		}
 		w.content[id][w.known(b)] = true
 	}
 	return nil, w.call(func() {

@@ -49,6 +49,7 @@ type world struct {
 	faults    int                 // one in so many calls fails; 0 means none
 	held      bool                // the metadata may be too old
 	storeDown bool
+	together  bool // see TestTogether
 
 	slowDeletions bool // their first records time out, and arrive later
 	forgotConfigs bool
@@ -68,13 +69,13 @@ type job struct {
 	stop func()
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
+func newWorld(t *testing.T, seed uint64, together bool) *world {
 	c, err := config.NewBroker(config.NewProperties(map[string]string{
 		"process.roles": "controller", "node.id": "9", "listeners": "C://:9093", "controller.listener.names": "C",
 		"controller.quorum.voters": "9@localhost:9093", "remote.log.manager.task.interval.ms": "500",
 	}))
 	must(err)
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), config: c, now: time.Unix(1<<31, 0), objects: map[kafka.UUID]*object{}, catalogID: metadatatest.TopicID(2)}
+	w := &world{t: t, together: together, rng: rand.New(rand.NewPCG(seed, 0)), config: c, now: time.Unix(1<<31, 0), objects: map[kafka.UUID]*object{}, catalogID: metadatatest.TopicID(2)}
 	w.batches, w.released = map[kafka.OffsetAndEpoch]*batch{}, map[kafka.LeaderEpoch]kafka.Offset{}
 	w.quorumEpoch = 1 + kafka.LeaderEpoch(seed%2)*raft.RecoveryEpochStep
 	w.content = map[kafka.UUID]map[*batch]bool{}
@@ -83,6 +84,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		r := schema.NewRegisterBrokerRecord()
 		r.BrokerID, r.BrokerEpoch, r.Fenced, r.LogDirs = id, 200, false, dirIDs
 		r.Features = []schema.RegisterBrokerRecordBrokerFeature{{Name: safeguard.Feature.Name, MaxSupportedVersion: 1}}
+		r.Rack = new("aabb"[id-1 : id])
 		w.write(r)
 		w.brokers = append(w.brokers, &broker{w: w, id: kafka.BrokerID(id), disk: newDisk(), segmentBytes: 200 + w.rng.Int32N(600), skips: w.oneIn(2)})
 	}
@@ -142,7 +144,7 @@ func (w *world) expel(id kafka.BrokerID) {
 	if len(isr) == 0 {
 		p.Leader = kafka.NoBroker
 	} else if p.Leader == id {
-		p.Leader = isr[0]
+		p.Leader = isr[max(slices.IndexFunc(isr, w.mayLead), 0)]
 	}
 	w.change(p.Leader, isr...)
 }

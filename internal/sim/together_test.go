@@ -1,0 +1,202 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// feature is a part of the product, with the faults or the clients that put it to work.
+type feature struct {
+	name      string
+	proof     string // the one of the Stats which shows that it had an effect
+	configure func(*rand.Rand, *RaftConfig, *DataConfig)
+	start     func(c *RaftCluster, end time.Time) // may be nil
+}
+
+// mainFeatures are each in two runs of three. TestTogether must reach all their pairs.
+var mainFeatures = []feature{
+	{"compaction", "records compacted", func(r *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Files.Policy = []Policy{alwaysCompacted, alwaysCompacted, onceCompacted, switching}[r.IntN(4)]
+	}, nil},
+	{"transactions", "aborted records skipped", func(r *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.TxnProducers = 1 + r.IntN(2)
+	}, nil},
+	{"rot", "segments rotted", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Operations.RotEvery = 700 * time.Millisecond
+	}, nil},
+	{"lost files", "files lost", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Files.Faults = fileFaults()
+	}, nil},
+	{"full disks", "directories resumed after refusals", func(_ *rand.Rand, c *RaftConfig, d *DataConfig) {
+		c.Storage, d.Operations.FillEvery = true, 5*time.Second
+	}, nil},
+	{"racks", "commits across racks", func(_ *rand.Rand, c *RaftConfig, _ *DataConfig) { c.Observers = 2 }, changeRacks},
+	{"replacement", "replicas replaced", func(_ *rand.Rand, c *RaftConfig, _ *DataConfig) { c.Chaos += 6 * time.Second }, loseBrokers},
+}
+
+// otherFeatures are each in one run of four. More of them would leave little time with a leader.
+var otherFeatures = []feature{
+	{"reassignments", "reassignments", func(r *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Operations.ReassignEvery = time.Second + upTo(r, 6*time.Second)
+	}, nil},
+	{"failed directories", "directories revived", func(r *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Files.Disk = []DiskFate{diskRepaired, diskReplaced}[r.IntN(2)]
+	}, nil},
+	{"slow disks", "slow calls", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.SlowEvery = 8 * time.Second }, nil},
+	{"idempotence", "idempotent acks", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Idempotent = 1 }, nil},
+	{"groups", "partitions of consumers", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Members, d.Consumers = 1, 1 }, nil},
+}
+
+// TestTogether draws each feature independently of the others. Two have met if both had an effect
+// in the same run.
+func TestTogether(t *testing.T) {
+	reach := append(pairsOf(mainFeatures), "ranges repaired")
+	for _, f := range otherFeatures {
+		reach = append(reach, f.proof)
+	}
+	sweep(t, 14, together, reach...)
+}
+
+func pairsOf(features []feature) (pairs []string) {
+	for i, f := range features {
+		for _, other := range features[i+1:] {
+			pairs = append(pairs, f.name+" + "+other.name)
+		}
+	}
+	return pairs
+}
+
+// together has the mild faults and the checks of TestLostFiles.
+func together(w *World) (*RaftCluster, error) {
+	cfg, data := DrawOperations(w)
+	r := w.Rand("together")
+	lossKind{files: FilesConfig{Overlap: r.IntN(2) == 0}}.configure(r, &cfg, &data)
+	data.MinISR, data.Operations.ReassignEvery = 2, 0
+	var drawn []feature
+	var names []string
+	for i, f := range slices.Concat(mainFeatures, otherFeatures) {
+		r := w.Rand("feature " + f.name)
+		if n := r.IntN(12); n < 3 || n < 8 && i < len(mainFeatures) {
+			f.configure(r, &cfg, &data)
+			drawn, names = append(drawn, f), append(names, f.name)
+		}
+	}
+	c, end := NewDataCluster(w, cfg, data), w.Now.Add(cfg.Chaos)
+	for _, f := range drawn {
+		if f.start != nil {
+			f.start(c, end)
+		}
+	}
+	c.every(w.Rand("read times").Int64N, 100*time.Millisecond, end.Add(cfg.Heal), c.data.readCommitted)
+	if err := c.Run(); err != nil {
+		return c, fmt.Errorf("%s: %w", strings.Join(names, ", "), err)
+	}
+	for _, pair := range pairsOf(slices.DeleteFunc(drawn, func(f feature) bool { return w.abandoned || c.Stats[f.proof] == 0 })) {
+		c.Stats[pair]++
+	}
+	return c, nil
+}
+
+func changeRacks(c *RaftCluster, end time.Time) {
+	for i, n := range c.nodes {
+		n.rack = "abcab"[i : i+1]
+	}
+	c.inject("racks", 3*time.Second, end, func(r *rand.Rand) {
+		c.data.setSafeguard(c.anyNode(r), safeguard.MinRacksKey, []string{"1", "2", "2", "2", "3"}[r.IntN(5)])
+	})
+	// A replica doesn't copy its partition again while its rack is needed.
+	c.w.At(end.Add(6*time.Second), func() {
+		for _, n := range c.nodes {
+			c.data.setSafeguard(n, safeguard.MinRacksKey, "1")
+		}
+	})
+	c.inject("leader-racks", 10*time.Second, end, func(r *rand.Rand) {
+		c.data.setSafeguard(c.anyNode(r), safeguard.LeaderRacksKey, []string{"", "a", "b,a", "c,b"}[r.IntN(4)])
+	})
+	c.inject("site", 15*time.Second, end, func(r *rand.Rand) { c.separate(sites[0], sites[1], false, upTo(r, longestFault)) })
+}
+
+// loseBrokers takes one broker at a time away, usually for long enough to be replaced.
+func loseBrokers(c *RaftCluster, end time.Time) {
+	c.inject("replacing", 2*time.Second, end, func(r *rand.Rand) { c.data.setSafeguard(c.anyNode(r), safeguard.ReplaceAfterKey, "500") })
+	c.inject("lose", time.Second, end, func(r *rand.Rand) {
+		n := c.anyNode(r)
+		replaceable := n.logOf(0) != nil && n.rack != "c" // that rack has no other broker
+		if replaceable && c.data.acks > 30 && !slices.ContainsFunc(c.nodes, func(o *raftNode) bool { return !o.up }) {
+			n.crashWith(true, true)
+			n.startAfter(6*time.Second + upTo(r, 10*time.Second))
+		}
+	})
+}
+
+// readCommitted fetches from any replica at any offset. It may get an error, but no wrong outcome
+// of a transaction (T1, T2). The other checks read the markers, and not the transaction indexes.
+func (d *partitions) readCommitted() {
+	r := d.c.w.Rand("reads")
+	n, id := d.c.anyNode(r), int32(r.IntN(d.cfg.Partitions))
+	l := n.logOf(id)
+	if l == nil || n.broker.table == nil || d.cfg.TxnProducers == 0 || d.c.w.Now.Before(n.paused) {
+		return
+	}
+	n.do(n.life, func() error {
+		var out replica.Read
+		from, err := n.broker.replicas.Lookup(topicName, id)
+		q := replica.ReadRequest{Offset: r.Int64N(d.end(id) + 1), MaxBytes: 2000, LeaderEpoch: -1, LastFetchedEpoch: -1}
+		if err != nil || from.Read(n.clock(), replica.Reader{Follower: -1, AnyReplica: true, Committed: true, ProgressRecorded: true}, q, &out) != nil {
+			return err
+		}
+		defer out.Records.Release()
+		got := file{data: make([]byte, out.Records.Len())}
+		aborted, err := l.AbortedTxns(nil, &out.Records)
+		if _, unread := out.Records.ReadAt(got.data, 0); errors.Join(err, unread) == nil {
+			d.checkOutcomes(n, id, got, aborted)
+		}
+		return nil
+	})
+}
+
+func (d *partitions) checkOutcomes(n *raftNode, id int32, got file, aborted []storage.AbortedTxn) {
+	for _, b := range got.batches() {
+		if !b.Transactional() || b.Count() == 0 {
+			continue
+		}
+		begun := func(a storage.AbortedTxn) bool {
+			return a.ProducerID == b.ProducerID() && a.FirstOffset <= b.LastOffset()
+		}
+		switch outcome, skips := d.outcomeAt(id, b.BaseOffset(), b.ProducerID()), slices.ContainsFunc(aborted, begun); {
+		case b.Control():
+			if outcome == record.Abort {
+				aborted = slices.DeleteFunc(aborted, begun)
+			}
+		case skips && outcome == record.Commit:
+			d.c.w.Fail("T1", "node %d hides the committed offset %d of partition %d: %v", n.id, b.BaseOffset(), id, aborted)
+		// As in Kafka, a snapshot forgets that a marker isn't replicated yet. Its outcome is final.
+		case !skips && (outcome == record.Abort || d.txns.byID[writtenOf(b).id].outcome == txnAborted):
+			d.c.w.Fail("T2", "node %d shows offset %d of partition %d, whose transaction is aborted", n.id, b.BaseOffset(), id)
+		case skips:
+			d.c.Stats["aborted records skipped"]++
+		}
+	}
+}
+
+// outcomeAt returns the type of a producer's first committed marker from an offset on.
+func (d *partitions) outcomeAt(id int32, offset kafka.Offset, producer kafka.ProducerID) record.ControlType {
+	for _, r := range d.records[id][min(offset, d.end(id)):] {
+		if r.marker && r.producer == producer {
+			kind, _ := record.ParseControlKey([]byte(r.key))
+			return kind
+		}
+	}
+	return record.UnknownControl
+}
