@@ -85,7 +85,7 @@ type Fill func(add func(batch []byte) error) error
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
 
 // CopyAgain is the advice for a replica that no repair can make whole.
-const CopyAgain = "the node copies the partition again once a whole replica leads, and the others meet min.insync.replicas"
+const CopyAgain = "the node copies the partition again once a whole replica leads, and the others meet min.insync.replicas and highwater.min.insync.racks"
 
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
