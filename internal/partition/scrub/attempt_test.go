@@ -196,6 +196,27 @@ func TestMarkerRemovedWhileRunning(t *testing.T) {
 	})
 }
 
+// The search for a marker meets a damaged header before or after the segment that is missing.
+func TestMissingMarkerBesideDamage(t *testing.T) {
+	for _, bad := range []int{2, 4} {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a txn | b | abort | c | d", "", "", "")
+			n.whileStopped(func() {
+				f := n.segments()[2]
+				n.zero(n.batches()[bad], 0, 20)
+				w.must(n.disk.Remove(f))
+				n.removeIndexes(f)
+			})
+			s, err := n.log().Read(0, 1000, true, w.end())
+			w.must(err)
+			defer s.Release()
+			if txns, err := n.log().AbortedTxns(nil, &s); err == nil && len(txns) == 0 {
+				t.Errorf("with damage at offset %d, the aborted record passes for committed", bad)
+			}
+		})
+	}
+}
+
 func TestCleanChecksDigest(t *testing.T) {
 	inWorld(t, true, func(w *world, n *node) {
 		w.script("a x x b c | d", "x", "x", "x")

@@ -95,7 +95,9 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 			return err
 		}
 		// Behind a damaged batch only the index is left. The batches before it must stay readable.
-		end = to
+		if end = to; l.health.firstStandIn(v, from) != nil {
+			end = from // a reader behind the damage must search for itself
+		}
 	}
 	if len(wrong) > 0 {
 		if err := c.repairAborted(wrong); err != nil {
@@ -119,6 +121,14 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
 	missing := c.log.health.firstStandIn(v, from)
+	// If the search ends at damage, the indexes must do. But a missing segment may have taken both
+	// a marker and its entry along.
+	unlessUndecided := func(err error) error {
+		if missing != nil && logfile.UnlessCorrupt(err) == nil && len(begun) > 0 && begun[0].FirstOffset < to {
+			return kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", missing.Err())
+		}
+		return err
+	}
 	for {
 		b, err := r.Next()
 		for len(begun) > 0 {
@@ -128,13 +138,13 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 			begun = begun[1:]
 		}
 		if err == nil && missing != nil && (b == nil || b.BaseOffset() >= missing.First) {
-			if len(begun) > 0 && begun[0].FirstOffset < to { // its marker and its entry may both be gone
-				return 0, nil, kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", missing.Err())
-			}
-			return min(to, missing.First), wrong, nil
+			return min(to, missing.First), wrong, unlessUndecided(nil)
 		}
-		if err != nil || b == nil || b.BaseOffset() >= c.inherited {
-			return c.inherited, wrong, err // this process writes all later markers
+		if err != nil {
+			return end, wrong, unlessUndecided(err)
+		}
+		if b == nil || b.BaseOffset() >= c.inherited {
+			return c.inherited, wrong, nil // this process writes all later markers
 		}
 		if end = b.BaseOffset(); len(begun) > 0 {
 			end = begun[0].FirstOffset
@@ -145,7 +155,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 			return end, wrong, nil
 		}
 		if err := entries.compare(); err != nil {
-			return end, wrong, err
+			return end, wrong, unlessUndecided(err)
 		}
 		if !b.Transactional() {
 			continue
@@ -159,7 +169,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 		case b.Control() && known:
 			ends, right, err := r.compareMarker(first)
 			if err != nil {
-				return end, wrong, err
+				return end, wrong, unlessUndecided(err)
 			}
 			if ends {
 				delete(open, id)
