@@ -381,3 +381,25 @@ func TestRepairDuringCopy(t *testing.T) {
 		}
 	})
 }
+
+// Recovery reads deleted batches, whose epochs the history has forgotten. It must keep the later
+// ones, because it can't learn them again from damaged batches.
+func TestDamageBehindDeletedRecords(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b", "", "", "")
+		for _, word := range []string{"bad", "c"} {
+			b := w.batchOf(word, nil)
+			b.SetPartitionLeaderEpoch(5)
+			w.history = append(w.history, b)
+			n.append(b)
+		}
+		_, err := n.log().AdvanceStartOffset(1)
+		w.must(errors.Join(err, n.dir.Checkpoints().WriteStartOffsets()))
+		n.sync()
+		n.flip(n.batches()[2], 40, 0)
+		n.crash()
+		if epoch, _ := n.log().EpochAt(2); epoch != 5 {
+			w.failf("the epochs are %v", n.log().Epochs())
+		}
+	})
+}

@@ -61,8 +61,16 @@ func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
 func (l *opening) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
 	atFirst, _ := l.epochs.at(first)
 	atLast, _ := l.epochs.at(last)
-	if atFirst != epoch || atLast != epoch {
-		l.epochs.assign(epoch, first)
+	if atFirst == epoch && atLast == epoch {
+		return
+	}
+	l.epochs.assign(epoch, first)
+	// A deleted batch before the history doesn't contradict it. The later epochs must stay, because
+	// their batches may be damaged.
+	if later := l.epochs.stored; len(later) > 0 && first < later[0].Start && (epoch == later[0].Epoch || epoch < later[0].Epoch && last < later[0].Start) {
+		for _, e := range later {
+			l.epochs.assign(e.Epoch, e.Start)
+		}
 	}
 }
 
