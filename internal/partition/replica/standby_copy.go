@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,9 +9,11 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Copy is a leader in a pair of clusters. On the standby, it appends the source's batches
@@ -152,11 +155,37 @@ func (c Copy) save(p Position, to kafka.Offset) error {
 		return ErrSuperseded
 	}
 	if from := max(to, c.Log().LocalStartOffset()); from < p.Offset {
-		name, err := c.Log().SaveTail(from)
+		name, err := c.saveIntact(from)
 		if err != nil {
 			return fmt.Errorf("records that the source lacks can't be saved: %w", err)
 		}
 		c.set.opts.Note("saved records before truncating the copy", c.partition, fmt.Errorf("offsets %d to %d are in %s", from, p.Offset-1, name))
+	}
+	return nil
+}
+
+// saveIntact is SaveTail, but fails while a repair may bring back a part of the tail. The followers
+// drop their good copies after this leader, and don't always save them.
+func (c Copy) saveIntact(from kafka.Offset) (string, error) {
+	if err := c.repairableFrom(from); err != nil {
+		return "", err
+	}
+	name, err := c.Log().SaveTail(from)
+	if vfs.NoSpace(err) { // each retry would read the whole tail
+		return "", err
+	}
+	unread := c.Log().Health().CheckTail(from)
+	return name, cmp.Or(c.repairableFrom(from), err, unread)
+}
+
+// repairableFrom returns an error if the log has damage from an offset on that isn't known to be
+// lost on all replicas.
+func (c Copy) repairableFrom(from kafka.Offset) error {
+	for _, d := range c.Log().Damage() {
+		lost := slices.ContainsFunc(c.Findings(), func(f repair.Finding) bool { return f.Lost && f.First <= max(d.First, from) && d.End <= f.Last+1 })
+		if d.End > from && !d.Kind.Readable() && !lost {
+			return fmt.Errorf("they wait for a repair, see highwater doctor: %w", d.Err())
+		}
 	}
 	return nil
 }

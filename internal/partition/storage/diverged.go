@@ -42,6 +42,17 @@ func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
 	return name, nil
 }
 
+// CheckTail scans the segments from the one with an offset on. Log.Damage has the result.
+func (h *Health) CheckTail(offset kafka.Offset) error {
+	v := h.log.view.Load()
+	for _, s := range v.segments[v.floor(offset):] {
+		if err := h.check(s, false, func(int) error { return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // DivergedSuffix ends the names of SaveTail's files. Neither Kafka nor Highwater loads them.
 const DivergedSuffix = ".diverged"
 
