@@ -50,6 +50,7 @@ type Replica struct {
 	consumers watchList
 	followers watchList
 	minISR    int
+	abortsDue bool  // damage has hidden the transactions of a promotion; see resumeAbortsLocked
 	after     after // state of the step that holds the lock; a field to avoid an allocation
 
 	fetchedIn *role // the role during the last fetch that a leader has accepted
@@ -271,7 +272,7 @@ func (r *Replica) Tick(now time.Time) {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))
 		}
-		return nil
+		return r.resumeAbortsLocked(a, now)
 	})
 }
 

@@ -98,6 +98,7 @@ func (s *Set) setPairing(now time.Time, p *pairing) {
 func (r *Replica) beginLocked(now time.Time, ro role) error {
 	p, log := r.set.pairing.Load(), r.Log()
 	err := log.Err()
+	r.abortsDue = false
 	if ro.mode = p.mode; ro.mode == open || ro.mode == promoting {
 		if err = log.AssignEpoch(ro.epoch, log.EndOffset()); err == nil && p.Promotion.Epoch > 0 {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
@@ -118,7 +119,8 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 // wait for partitions that are offline.
 func (r *Replica) abortInheritedLocked(now time.Time, ro role, of *pairing) error {
 	log := r.Log()
-	if end := log.EndOffset(); log.LastStableOffset(end) == end {
+	r.abortsDue = log.Health().AwaitsRepair()
+	if end := log.EndOffset(); r.abortsDue || log.LastStableOffset(end) == end {
 		return nil
 	}
 	for _, p := range log.Producers() {
@@ -129,6 +131,23 @@ func (r *Replica) abortInheritedLocked(now time.Time, ro role, of *pairing) erro
 		if err := r.appendOwnLocked(now, ro.epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), p.ProducerID, p.ProducerEpoch, abort)); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// resumeAbortsLocked aborts the inherited transactions that a repair has brought to light. Until
+// then it returns an error, because no other marker may come first.
+func (r *Replica) resumeAbortsLocked(a *after, now time.Time) error {
+	if !r.abortsDue || r.leader == nil {
+		return nil
+	}
+	if err := r.Log().Health().ResumeProducers(now); err != nil {
+		return r.logErrorLocked(err)
+	}
+	err := r.abortInheritedLocked(now, *r.role.Load(), r.set.pairing.Load())
+	if r.grownLocked(a, now); err != nil {
+		r.abortsDue = true
+		return r.logErrorLocked(err)
 	}
 	return nil
 }

@@ -80,6 +80,14 @@ func (h *Health) resumeProducersLocked(now time.Time) error {
 	return nil
 }
 
+// ResumeProducers returns KAFKA_STORAGE_ERROR while the log awaits a repair. Like an append, it
+// first tries to load the producers.
+func (h *Health) ResumeProducers(now time.Time) error {
+	h.log.mu.Lock()
+	defer h.log.mu.Unlock()
+	return h.resumeProducersLocked(now)
+}
+
 // AwaitsRepair reports whether the log takes no appends, because damage hides its producers.
 func (h *Health) AwaitsRepair() bool {
 	l := h.log
