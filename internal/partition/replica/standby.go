@@ -187,6 +187,7 @@ func (ro *role) endOfEpoch(log *storage.Log, asked kafka.LeaderEpoch) (kafka.Lea
 // HoldForPair returns the configuration of a log in a cluster with a role. A standby follows its
 // source's log start. A fenced cluster may have the only copy of some records.
 func HoldForPair(c storage.Config, role pair.Role) storage.Config {
+	c.HasStandby = role == pair.Primary || role == pair.Frozen
 	if !role.Serves() {
 		c.RetentionTime, c.RetentionBytes = -1, -1
 	}

@@ -177,7 +177,7 @@ func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 			a.noteGivenUp(needed)
 			return true
 		}
-		if needed.First == a.log.LocalStartOffset() {
+		if needed.First == a.log.LocalStartOffset() && !a.log.Config().HasStandby {
 			p.Start = p.Lost[0].End
 		}
 	}

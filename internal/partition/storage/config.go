@@ -26,6 +26,9 @@ type Config struct {
 	FileDeleteDelay time.Duration // file.delete.delay.ms
 
 	Tier TierConfig
+	// HasStandby is set if another cluster follows the log start offset. It may have records that
+	// all replicas here have lost.
+	HasStandby bool
 
 	// FlushMessages is flush.messages, the number of records after which an append must be synced.
 	// MaxInt64 means never.

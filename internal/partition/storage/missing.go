@@ -95,7 +95,8 @@ func (h *Health) AcceptEnd() error {
 func (h *Health) SkipMissing(skip bool) bool { return h.skipMissing.Swap(skip) != skip }
 
 // Accept takes a segment as it is, if d is its only damage and has no damaged bytes. Readers then
-// skip the missing offsets. If those are the first ones, the log starts after them.
+// skip the missing offsets. If those are the first ones, the log starts after them, unless that
+// would delete records elsewhere.
 func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	l := h.log
 	l.flushing.Lock()
@@ -114,7 +115,7 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
 	var gone []*segment.Segment
-	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.tier.HasRemoteOnly() {
+	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.tier.HasRemoteOnly() && !l.Config().HasStandby {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
 		gone = v.segments[:1]
