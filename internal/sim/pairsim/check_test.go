@@ -34,6 +34,21 @@ func (c *cluster) settings() string {
 	return strings.Join(all, "; ")
 }
 
+// partitions describes the partitions whose ISR isn't whole, and the brokers' problems.
+func (c *cluster) partitions() (text string) {
+	for t := range c.image.Topics() {
+		for n, p := range t.Partitions() {
+			if len(p.ISR) < len(p.Replicas) || c.leader(t.Name, n) == nil {
+				text += fmt.Sprintf("%s-%d %+v; ", t.Name, n, p)
+			}
+		}
+	}
+	for _, p := range c.brokers {
+		text += fmt.Sprint(p.agent.OwnStatus().Problems)
+	}
+	return text
+}
+
 func batches(l *storage.Log, from kafka.Offset) (all []record.Batch) {
 	for from = max(from, l.LogStartOffset()); from < l.EndOffset(); {
 		s, err := l.Read(from, 1<<20, true, l.EndOffset())
@@ -74,10 +89,13 @@ func content(l *storage.Log, from kafka.Offset) string {
 func (m *model) difference() string {
 	a, b := m.roles()
 	if a.serving() < 3 || b.serving() > 0 || b.state().Role != pair.Standby || b.state().Switch != 0 || b.state().Filling || a.state().Role != pair.Primary || pair.Rewinds.Read(b.image) != nil {
-		return fmt.Sprintf("roles %+v and %+v, %d serve, rewinds %v", a.state(), b.state(), a.serving(), pair.Rewinds.Read(b.image))
+		return fmt.Sprintf("roles %+v and %+v, %d serve, rewinds %v; %s", a.state(), b.state(), a.serving(), pair.Rewinds.Read(b.image), a.partitions()+b.partitions())
 	}
 	if a.settings() != b.settings() || !a.inSync() || !b.inSync() {
 		return fmt.Sprintf("ISRs or metadata: %s and %s", a.settings(), b.settings())
+	}
+	if why := m.damage(); why != "" {
+		return why
 	}
 	for t := range a.image.Topics() {
 		for n := range t.Partitions() {
@@ -105,7 +123,7 @@ func (m *model) difference() string {
 
 // saved returns the bytes of all saved tails, and of the topics that are kept for good.
 func (m *model) saved() string {
-	var all []byte
+	all := []byte(m.copiedAway)
 	for _, p := range slices.Concat(m.clusters[0].brokers, m.clusters[1].brokers) {
 		dir := p.set.Dirs()[0]
 		dir.Space().SetFull(true)
@@ -175,7 +193,7 @@ func (m *model) checkHandover() {
 		if copies == nil {
 			return
 		}
-		log += content(slices.MinFunc(copies, func(a, b *storage.Log) int { return cmp.Compare(a.EndOffset(), b.EndOffset()) }), 0)
+		log += next.records(slices.MinFunc(copies, func(a, b *storage.Log) int { return cmp.Compare(a.EndOffset(), b.EndOffset()) }))
 	}
 	for _, value := range m.acknowledged {
 		require(strings.Contains(log, value), "handed over without %s", value)

@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/sim/diskfault"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -46,10 +47,12 @@ type cluster struct {
 // process is one life of a broker.
 type process struct {
 	*cluster
-	id      kafka.BrokerID
-	epoch   kafka.BrokerEpoch
-	dead    bool
-	stalled bool // it applies no metadata
+	id        kafka.BrokerID
+	epoch     kafka.BrokerEpoch
+	dead      bool
+	stalled   bool // it applies no metadata
+	damaged   bool // a fault has ever hit its segments
+	fullUntil time.Time
 	// Until these times, it fetches nothing from the source, and from its own leaders.
 	copiesAt, followsAt time.Time
 	disk                *vfs.Mem
@@ -64,16 +67,26 @@ func (w *world) newCluster(name string, firstID kafka.BrokerID) *cluster {
 	c.newController()
 	c.write(controller.Record{Message: &schema.FeatureLevelRecord{Name: metadata.MetadataVersionFeature, FeatureLevel: int16(metadata.LatestProductionVersion)}})
 	for i := range kafka.BrokerID(3) {
-		p := &process{cluster: c, id: firstID + i, dead: true, disk: vfs.NewMem()}
-		must(cmp.Or(p.disk.MkdirAll("/d"), p.disk.SyncDir("/")))
+		p := &process{cluster: c, id: firstID + i, dead: true, disk: newDisk()}
 		c.brokers = append(c.brokers, p)
 	}
-	c.startAll()
+	if c.startAll(); w.together {
+		w.repeat(nil, time.Second, c.tick)
+	}
 	return c
+}
+
+func newDisk() *vfs.Mem {
+	disk := vfs.NewMem()
+	must(cmp.Or(disk.MkdirAll("/d"), disk.SyncDir("/")))
+	return disk
 }
 
 func (c *cluster) newController() {
 	o := controller.Options{ClusterID: c.name, Rand: c.rng, Config: c.config, DeleteTopicEnable: true, SessionTimeout: -1}
+	if c.together {
+		o.CompareCopies, o.MaxIdleInterval = true, 5*time.Second
+	}
 	c.active = controller.New(o, c.image, 1, c.image.Provenance().Offset+1, c.now)
 }
 
@@ -179,11 +192,16 @@ func (c *cluster) start(id kafka.BrokerID) {
 		return
 	}
 	c.logf("broker %d starts", id)
-	p := &process{cluster: c, id: id, disk: c.broker(id).disk}
+	old := c.broker(id)
+	p := &process{cluster: c, id: id, disk: old.disk, damaged: old.damaged, fullUntil: old.fullUntil}
 	c.brokers[id-c.brokers[0].id] = p
-	dir := p.load()
+	dir, refused := p.load()
+	var rack *string
+	if c.together {
+		rack = new([]string{"a", "a", "b"}[id-c.brokers[0].id])
+	}
 	resp := c.decide(&kmsg.BrokerRegistrationRequest{
-		BrokerID: int32(id), ClusterID: c.name, IncarnationID: c.id(), LogDirs: [][16]byte{dir.ID}, PreviousBrokerEpoch: -1,
+		BrokerID: int32(id), ClusterID: c.name, IncarnationID: c.id(), LogDirs: [][16]byte{dir.ID}, PreviousBrokerEpoch: -1, Rack: rack,
 		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "L", Host: "host", Port: uint16(id)}},
 		Features:  []kmsg.BrokerRegistrationRequestFeature{{Name: metadata.MetadataVersionFeature, MaxSupportedVersion: 99}, {Name: safeguard.Feature.Name, MaxSupportedVersion: 1}},
 	}).(*kmsg.BrokerRegistrationResponse)
@@ -202,10 +220,17 @@ func (c *cluster) start(id kafka.BrokerID) {
 		c.logf("broker %d, %v: %s: %v", id, tp, text, err)
 	}
 	o.Failed = func(r *replica.Replica, err error) {
-		require(false, "%v fails on broker %d: %v", r.Partition(), id, err)
+		require(p.explains(err), "%v fails on broker %d: %v", r.Partition(), id, err)
+		r.HandOver()
+	}
+	if c.together {
+		o.Assigned = p.assign
 	}
 	o.Removed = func(d *storage.Dir, name string, _ time.Duration) { must(d.RemovePartition(name)) }
 	p.set = replica.NewSet(o)
+	for tp, why := range refused { // in any order
+		p.set.Broken(tp, why)
+	}
 	b := &api.Broker{ID: id, Replicas: replicas, Image: p.set.Image, Sessions: api.NewSessions(c.rng.IntN(3)*500, c.rng), Limits: api.Limits{FetchMaxBytes: 1000 << c.rng.IntN(5)}}
 	p.routes = b.Signposted([]api.Route{{Key: kmsg.Fetch.Int16(), Handle: b.Fetch}, {Key: kmsg.ListOffsets.Int16(), Handle: b.ListOffsets}})
 	p.set.Start(c.now, c.image)
@@ -219,22 +244,38 @@ type unlocked struct{ *vfs.Mem }
 
 func (unlocked) Lock(string) (vfs.Unlocker, error) { return vfs.NewMem().Lock("/lock") }
 
-func (p *process) load() *replica.Dir {
-	dir := replicatest.Dir(p.t, unlocked{p.disk}, "/d", kafka.DirectoryID{0: 1, 15: byte(p.id)})
+// explains reports whether injected damage can be the reason for an error.
+func (p *process) explains(err error) bool {
+	return p.damaged && errors.As(err, new(*logfile.CorruptError))
+}
+
+func (p *process) load() (_ *replica.Dir, refused map[kafka.TopicPartition]error) {
+	dir, err := storage.OpenDir("/d", diskfault.Options(unlocked{p.disk}, p.disk, p.together))
+	must(err)
+	refused = map[kafka.TopicPartition]error{}
 	must(dir.Begin())
 	found, err := dir.Partitions()
 	must(err)
 	for _, x := range found {
 		if x.Kind == logfile.Current {
 			_, _, err := dir.Open(x, p.configOf(p.image, strings.Split(x.Name, "-")[0]).Log, p.now)
-			must(err)
+			if err != nil && strings.Contains(err.Error(), "there is no room to keep") {
+				p.disk.SetCapacity(0) // as the error advises
+				_, _, err = dir.RepairQueue().Reopen(x.Partition, p.configOf(p.image, x.Partition.Topic).Log, p.now)
+			}
+			if require(err == nil || p.explains(err), "%v", err); err != nil {
+				refused[x.Partition] = err
+			}
 		}
 	}
 	dir.Loaded()
-	return dir
+	return &replica.Dir{Dir: dir, Name: "/d", ID: kafka.DirectoryID{0: 1, 15: byte(p.id)}}, refused
 }
 
 func (p *process) run() {
+	if p.together {
+		p.tend()
+	}
 	p.repeat(p, 150*time.Millisecond, p.update)
 	p.repeat(p, time.Second, func() { p.agent.Watch() })
 	p.repeat(p, time.Second, p.agent.Drive)

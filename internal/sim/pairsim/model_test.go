@@ -1,6 +1,7 @@
 package pairsim
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -28,12 +29,14 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 12, "how many seeds to run")
+	seeds     = flag.Uint64("seeds", 0, "how many seeds each test runs; 0 means the test's own number")
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	trace     = flag.Bool("trace", false, "print what happens")
 )
 
-func TestModel(t *testing.T) {
+func TestModel(t *testing.T) { sweep(t, 12, run) }
+
+func sweep(t *testing.T, usual uint64, run func(*testing.T, uint64) error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	workers := uint64(runtime.GOMAXPROCS(0))
 	if *trace {
@@ -42,7 +45,7 @@ func TestModel(t *testing.T) {
 	var running sync.WaitGroup
 	for i := range workers {
 		running.Go(func() {
-			for seed := *firstSeed + i; seed < *firstSeed+*seeds; seed += workers {
+			for seed := *firstSeed + i; seed < *firstSeed+cmp.Or(*seeds, usual); seed += workers {
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					if err := run(t, seed); err != nil {
 						t.Errorf("seed %d: %v", seed, err)
@@ -74,6 +77,9 @@ type model struct {
 	faults  int  // that have not ended
 	unclean int  // elections so far
 
+	diskFaults []func(*process)
+	copiedAway string // saved records from disks that were replaced
+
 	values       int
 	acknowledged []string
 	expired      string // the records that were deleted on purpose
@@ -86,8 +92,12 @@ type model struct {
 func run(t *testing.T, seed uint64) error { return play(t, seed, (*model).rounds) }
 
 // play runs a script on a new pair.
-func play(t *testing.T, seed uint64, script func(*model)) (err error) {
-	w := &world{t: t, encodes: seed%10 == 1, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_800_000_000, 0)}
+func play(t *testing.T, seed uint64, script func(*model)) error {
+	return playIn(&world{t: t}, seed, script)
+}
+
+func playIn(w *world, seed uint64, script func(*model)) (err error) {
+	w.encodes, w.rng, w.now = seed%10 == 1, rand.New(rand.NewPCG(seed, 0)), time.Unix(1_800_000_000, 0)
 	defer func() {
 		if p := recover(); p != nil {
 			err = errors.New(explain(p))
@@ -143,6 +153,7 @@ func (m *model) fault() {
 	if !m.rough {
 		return
 	}
+	m.strikeDisks()
 	m.faults++
 	defer func() { m.faults-- }()
 	c, lasts := m.clusters[m.rng.IntN(2)], m.upTo(time.Second<<m.rng.IntN(5))
@@ -179,6 +190,7 @@ func (m *model) fault() {
 // storm lets faults strike at random times and at each step, but only for some time.
 func (m *model) storm() {
 	m.rough = true
+	m.strikeDisks()
 	m.spawn(nil, func() {
 		for range 4 {
 			m.sleep(m.upTo(3 * time.Second))
@@ -194,7 +206,7 @@ func (m *model) heal() {
 	for _, c := range m.clusters {
 		c.startAll()
 		for _, p := range c.brokers {
-			c.headless, p.stalled = false, false
+			c.headless, p.stalled, p.fullUntil = false, false, time.Time{}
 		}
 	}
 }
@@ -250,7 +262,7 @@ func (m *model) follow() {
 // expire deletes the committed records of a partition of the stream.
 func (m *model) expire(c *cluster, n int32) {
 	if r := c.leader(stream, n); r != nil {
-		m.expired, m.deleted[r.Partition()] = m.expired+content(r.Log(), 0), r.HighWatermark()
+		m.expired, m.deleted[r.Partition()] = m.expired+c.records(r.Log()), r.HighWatermark()
 		_, err := r.Log().AdvanceStartOffset(r.HighWatermark())
 		must(err)
 	}
@@ -419,6 +431,7 @@ func (m *model) promote() {
 	m.cut, m.split = true, true
 	full := m.oneIn(3) // the disks, at the return
 	m.diverge(a, full)
+	m.strikeDisks()
 	if m.oneIn(2) {
 		a.killAll()
 	}
@@ -546,8 +559,7 @@ func (m *model) electUncleanly() {
 	a, _ := m.roles()
 	m.calm()
 	p := a.any()
-	p.dead = true
-	p.heartbeat(true)
+	p.halt()
 	m.sleep(2 * time.Second)
 	a.killAll()
 	a.start(p.id)

@@ -96,6 +96,11 @@ func TestMutants(t *testing.T) {
 	f("thinned-prefix", "a forked compacted log is emptied even if it ends at the fork", orders, "f.Exceeded = r.End > f.End", "")
 	f("absent-replica", "the rewind of a compacted log waits for all replicas", reports, "r.Compacted = s.Log().Compacted()", "")
 	f("reassigning", "rejoin refuses during a reassignment", orders, "p.placement(r).Reassigning()", "false")
+	f("damaged-tail", "a damaged tail is repaired before it is truncated", copies, "c.saveIntact(from)", "c.Log().SaveTail(from)")
+	f("lost-tail", "unless no replica has it", copies, "f.Lost &&", "false &&")
+	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.resumeAbortsLocked(a, now)", "nil")
+	f("abort-first", "and before any write", "partition/replica/append.go", "r.resumeAbortsLocked(s, now)", "nil")
+	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",
@@ -109,6 +114,9 @@ func TestMutants(t *testing.T) {
 	mutant.Test(t, all, func(name string, seed uint64) error {
 		if script := scripts[name]; script != nil {
 			return play(t, seed, script)
+		}
+		if script := damageScripts[name]; script != nil {
+			return playIn(&world{t: t, together: true}, seed, script)
 		}
 		return run(t, seed)
 	})

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/node/standbyagent"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -40,9 +42,11 @@ type world struct {
 	now      time.Time
 	config   *config.Broker
 	clusters [2]*cluster
-	encodes  bool // the agents' answers, which is slow
-	cut      bool // between the clusters
-	rough    bool // messages and images may take seconds, and requests get lost
+	encodes  bool      // the agents' answers, which is slow
+	cut      bool      // between the clusters
+	rough    bool      // messages and images may take seconds, and requests get lost
+	together bool      // see TestTogether
+	reached  *sync.Map // the names of events; may be nil
 
 	tasks   []*task // in the order in which they wake up
 	running *task
@@ -186,6 +190,9 @@ func (p *process) Peer(address string, req kmsg.Request, _ time.Duration) (resp 
 	to := p.at(address)
 	err := p.deliver(to, func() {
 		req.SetVersion(min(req.MaxVersion(), 7))
+		if req.Key() == kmsg.Fetch.Int16() { // a repair also reads from followers
+			req.SetVersion(standbyagent.FetchVersion)
+		}
 		resp = req.ResponseKind()
 		if r, ok := req.(*kmsg.DescribeClusterRequest); ok {
 			var q standby.Query
@@ -196,7 +203,7 @@ func (p *process) Peer(address string, req kmsg.Request, _ time.Duration) (resp 
 				resp = standby.Decoded{Response: resp, Answer: *a}
 			}
 		} else {
-			must(resp.ReadFrom(to.handle(req.Key(), req.GetVersion(), req.AppendTo(nil))))
+			must(resp.ReadFrom(to.handle(req.Key(), req.GetVersion(), schema.AppendMessage(nil, req))))
 		}
 	})
 	return resp, err
