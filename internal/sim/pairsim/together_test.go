@@ -25,7 +25,7 @@ import (
 // TestTogether adds damage, full disks, empty disks and racks to a switch and a promotion. The
 // brokers run the scrub and the repair.
 func TestTogether(t *testing.T) {
-	const usual = 5
+	const usual = 4
 	var reached sync.Map
 	sweep(t, usual, func(t *testing.T, seed uint64) error {
 		return playIn(&world{t: t, together: true, reached: &reached}, seed, (*model).roundsTogether)

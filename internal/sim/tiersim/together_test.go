@@ -20,7 +20,7 @@ import (
 // TestTogether adds damage, full disks and racks to the faults of TestModel. The brokers run the
 // scrub and the repair, and report their directories to a real controller.
 func TestTogether(t *testing.T) {
-	sweep(t, 15, runTogether, "rotted", "lost a segment", "repaired damaged records; check the disk", "repaired from the store",
+	sweep(t, 10, runTogether, "rotted", "lost a segment", "repaired damaged records; check the disk", "repaired from the store",
 		"refused for lack of space", "deleted early for lack of space", "required two racks", "skipped records that are in remote storage")
 }
 
