@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -112,13 +112,18 @@ undelete: ## deletes and restores topics: the model, its mutants, and 50 topics 
 	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
 tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
-	$(long) ./internal/sim/tiersim -seeds 5000 -mutants 2000
+	$(long) ./internal/sim/tiersim -skip TestTogether -seeds 5000 -mutants 2000
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
 
 standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
-	$(long) ./internal/sim/pairsim -seeds 5000 -mutants 1000
+	$(long) ./internal/sim/pairsim -skip TestTogether -seeds 5000 -mutants 1000
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 20s
+
+together: ## all features at once: in the simulators, and in the history test with a standby and with S3; 40 minutes
+	$(long) ./internal/sim ./internal/sim/tiersim ./internal/sim/pairsim -run 'TestTogether$$' -seeds 2000
+	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -each-fault 3
+	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -tiered -each-fault 3
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
