@@ -350,7 +350,7 @@ func (p *planner) rejoin() *Command {
 		p.refuse(tieredRefused, few(names))
 	}
 	if names := p.partitions(func(r Report) bool { return p.placement(r).Reassigning() }); names != nil {
-		add(&p.Risks, "A reassignment would delete the saved records with the old replicas of: %s. Wait for it, or cancel it.", few(names))
+		add(&p.Risks, "A reassignment would leave the saved records uncounted, in -stray directories of: %s. Wait for it, or cancel it.", few(names))
 	}
 	if p.order.Source != nil {
 		s.Addresses = p.order.Source

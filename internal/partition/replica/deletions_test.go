@@ -442,3 +442,20 @@ func TestDeletions(t *testing.T) {
 		})
 	}
 }
+
+// Records that were saved before a truncation may be nowhere else.
+func TestMovesKeepSavedTails(t *testing.T) {
+	f := func(act func(*mover), want ...string) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(20)))
+		_, err := m.replica(0).Log().SaveTail(10)
+		m.must(err)
+		if act(m); !slices.Equal(m.names(), want) {
+			t.Errorf("directories %q, want %q", m.names(), want)
+		}
+	}
+	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-stray")
+	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-stray", "/b/t-0")
+	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
+}

@@ -51,3 +51,14 @@ func (r *Replica) uncleanAfter(log *storage.Log, offset kafka.Offset) bool {
 	epoch, _ := log.EpochAt(offset)
 	return epoch < p.CleanSince
 }
+
+// deleteMoved deletes a log whose partition lives on elsewhere. It sets one with a saved tail
+// aside, because a move doesn't copy that. The caller must hold Set.changing.
+func (s *Set) deleteMoved(d *Dir, l *storage.Log) {
+	saved := false
+	if d.online() && (storage.SavedTails(l, func(string, kafka.Offset, kafka.Offset) { saved = true }) != nil || saved) {
+		s.markStray("partition", d, l, fmt.Errorf("it has moved without its %s files, so remove it when you have read them", storage.DivergedSuffix))
+		return
+	}
+	s.deleteDir(d, l)
+}

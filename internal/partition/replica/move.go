@@ -206,7 +206,7 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 	r.settleDeletionsLocked()
 	r.mu.Unlock()
 	from := s.dirOf(old)
-	s.deleteDir(from, old)
+	s.deleteMoved(from, old)
 	for _, d := range []*Dir{from, m.dir} {
 		err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 		if err != nil && d.online() {

@@ -549,14 +549,14 @@ func (s *Set) removeTopic(t *topic) {
 	s.syncToKeep(t)
 	for _, r := range t.partitions {
 		if r != nil {
-			s.deleteLog(r, kerr.UnknownTopicOrPartition)
+			s.deleteLog(r, kerr.UnknownTopicOrPartition, s.deleteDir)
 		}
 	}
 }
 
 func (s *Set) removeReplica(r *Replica) {
 	s.leave(r)
-	s.deleteLog(r, kerr.NotLeaderOrFollower)
+	s.deleteLog(r, kerr.NotLeaderOrFollower, s.deleteMoved)
 }
 
 // leave undoes enter.
@@ -574,14 +574,14 @@ func (s *Set) leave(r *Replica) {
 }
 
 // deleteLog stops a replica and deletes its log. Pending appends fail with the error why.
-func (s *Set) deleteLog(r *Replica, why error) {
+func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) {
 	intact := !s.onProbation(r)
 	r.stop(why)
 	delete(s.returning, r.key())
 	s.endMove(r, false)
 	s.deleteCancelled(r)
 	if d := s.dirOf(r.Log()); !s.keep(d, r.Log(), intact) {
-		s.deleteDir(d, r.Log())
+		remove(d, r.Log())
 	}
 }
 

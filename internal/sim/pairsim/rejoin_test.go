@@ -204,7 +204,7 @@ func (m *model) leadWithPrefix() {
 	m.settle(true)
 }
 
-// A reassignment would end soon after the truncation, and delete the saved records.
+// A reassignment would end soon after the truncation, and hide the saved records.
 func (m *model) rejoinWhileMoving() {
 	a, _ := m.forkTable()
 	r := schema.NewPartitionChangeRecord()
