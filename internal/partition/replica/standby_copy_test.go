@@ -4,10 +4,14 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -87,4 +91,27 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 	f(20, 0, diverge)
 	f(0, 0, diverge) // after a crash
 	f(20, 10, func(r *Replica, at Position) error { return r.TakeLeaderRange(t0, at, 0, 10) })
+}
+
+// A leader proposes nothing while it waits for a response, so a lost proposal would freeze the ISR.
+func TestLateAbortKeepsISRChange(t *testing.T) {
+	m := newMover(t)
+	m.must(m.open())
+	r, sent := m.replica(0), 0
+	o := recordtest.Sequenced(7, 0)
+	o.Transactional = true
+	b := record.NewBuilder(o)
+	b.Append(t0.UnixMilli(), nil, nil)
+	batch, err := b.Build()
+	m.must(errors.Join(err, r.appendOwnLocked(t0, 0, batch)))
+	m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) {
+		c.Leader, c.Replicas, c.ISR, c.Directories = 1, []int32{1, 2}, []int32{1, 2}, []kafka.UUID{m.dirs[0].ID, {1}}
+	}))
+	ro := *r.role.Load()
+	ro.mode, ro.fork, r.abortsDue = promoting, 1, true
+	r.role.Store(&ro)
+	m.set.opts.Alter = func(*Replica, *replication.ISRChange) { sent++ }
+	if r.Tick(t0.Add(time.Hour)); r.Log().EndOffset() != 2 || sent != 1 {
+		t.Errorf("got %d markers and %d ISR changes, want one of each", r.Log().EndOffset()-1, sent)
+	}
 }

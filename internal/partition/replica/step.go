@@ -107,7 +107,9 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 	}
 	r.countISRLocked()
 	r.settleDeletionsLocked()
-	a.alter = e.Alter
+	if e.Alter != nil { // a step may call the leader several times
+		a.alter = e.Alter
+	}
 }
 
 // resignLocked ends this broker's leadership. The appends that are waiting fail with why.
