@@ -51,6 +51,7 @@ type Copier struct {
 
 	image          *metadata.Image // with catalog, what parts was made from
 	catalog        *standby.Catalog
+	assigned       time.Time
 	parts          []*part // also those that the session must forget
 	byID           map[kafka.TopicIDPartition]*part
 	session, epoch int32
@@ -131,11 +132,14 @@ func (c *Copier) Step() bool {
 	return true
 }
 
+// assign finds this Copier's partitions. Replicas also appear without new metadata, as when a full
+// disk has space again.
 func (c *Copier) assign(k *known) {
-	if c.image == k.image && c.catalog == k.peer.Catalog {
+	now := c.a.o.Now()
+	if c.image == k.image && c.catalog == k.peer.Catalog && now.Sub(c.assigned) < retryAfter {
 		return
 	}
-	c.image, c.catalog = k.image, k.peer.Catalog
+	c.image, c.catalog, c.assigned = k.image, k.peer.Catalog, now
 	before := map[*part]kafka.LeaderEpoch{}
 	for _, p := range c.parts {
 		before[p], p.sourceEpoch = p.sourceEpoch, kafka.NoLeaderEpoch
@@ -163,6 +167,7 @@ func (c *Copier) assign(k *known) {
 		gone := p.sourceEpoch == kafka.NoLeaderEpoch && !p.inSession
 		if gone {
 			delete(c.byID, idOf(p.Replica))
+			c.a.trouble(p.Replica, nil) // there may be no next Copier to do that
 		}
 		return gone
 	})

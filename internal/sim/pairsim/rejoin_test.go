@@ -32,6 +32,8 @@ var scripts = map[string]func(*model){
 	"early-discard":     (*model).truncateBeforeRewind,
 	"thinned-prefix":    (*model).leadWithPrefix,
 	"reassigning":       (*model).rejoinWhileMoving,
+	"late-replica":      (*model).createOnFullDisks,
+	"stale-problem":     (*model).returnWithoutTopic,
 }
 
 func TestScripts(t *testing.T) {
