@@ -139,7 +139,7 @@ func (d *partitions) checkHealed() {
 			return
 		}
 	}
-	if (v == nil || v.Invariant == "R8") && d.lostLastLeader() {
+	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
 		d.c.Stats["runs that need an unclean election"]++
 		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
 	} else if v != nil {
@@ -148,18 +148,21 @@ func (d *partitions) checkHealed() {
 	d.c.Stats["ranges repaired"] += int(d.stats.Repaired.Load())
 }
 
-// lostLastLeader reports whether a partition waits for a copy that was on a replaced disk. That
-// needs an operator; see docs/operations/failures.md.
-func (d *partitions) lostLastLeader() bool {
+// lostLastLeader returns the topics in which a partition waits for a last leader whose disk was
+// replaced. That needs an operator; see docs/operations/failures.md.
+func (d *partitions) lostLastLeader() (topics []string) {
+	if d.cfg.Files.Disk != diskReplaced {
+		return nil
+	}
 	n := d.c.nodes[len(d.c.nodes)-1]
 	for t := range d.newest.Topics() {
 		for id, p := range t.Partitions() {
 			if p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id) && n.logIn(t.Name, id) == nil {
-				return d.cfg.Files.Disk == diskReplaced
+				topics = append(topics, t.Name)
 			}
 		}
 	}
-	return false
+	return topics
 }
 
 func (d *partitions) unhealed() *Violation {
