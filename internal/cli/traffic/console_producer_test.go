@@ -31,8 +31,10 @@ func readBatches(v *clitest.Node, topic string) (values []string, sizes []int) {
 		v.T.Fatal(err)
 	}
 	for len(b) > 0 {
-		batch := record.Batch(b)
-		batch = batch[:batch.Size()]
+		batch, _, _ := record.Next(b)
+		if batch == nil {
+			break // the node is still writing it
+		}
 		b = b[len(batch):]
 		sizes = append(sizes, len(batch))
 		for r, err := range batch.All() {
