@@ -86,7 +86,8 @@ func leaderDies(c *cluster) {
 	c.must("write one risky 1500")
 	c.kill(0)
 	c.resume(1, 2)
-	c.expect("state all one", "leader=1 isr=1,2; leader=1 isr=1,2")
+	// If that write was slow, the first follower has left the ISRs for its silence.
+	failedOver := c.await("state all one", "leader=[12] isr=1,2; leader=[12] isr=1,2")
 	c.progress()
 	c.must("write one new 10")
 	left := c.await("read one 0", `safe:0-9( risky:0-\d+)? new:0-9`)
@@ -96,7 +97,7 @@ func leaderDies(c *cluster) {
 
 	// The old leader drops the lost records too.
 	c.start(0)
-	c.expect("state all one", "leader=1 isr=0,1,2; leader=1 isr=0,1,2")
+	c.await("state all one", strings.ReplaceAll(failedOver, "isr=", "isr=0,"))
 	c.tool("leader-election --election-type preferred --all-topic-partitions")
 	c.expect("state all one", "leader=0 isr=0,1,2; leader=0 isr=0,1,2")
 	c.await("read one 0", left)
