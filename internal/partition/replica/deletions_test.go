@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
@@ -458,4 +459,19 @@ func TestMovesKeepSavedTails(t *testing.T) {
 	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-stray")
 	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-stray", "/b/t-0")
 	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
+}
+
+// A log that has failed can't be closed cleanly. It must give up its name all the same, or the
+// replica would get the closed log when it returns.
+func TestFailedLogWithSavedTailMovesAway(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(20)))
+	r := m.replica(0)
+	_, err := r.Log().SaveTail(10)
+	m.must(err)
+	r.Fail(r.Log().FailCopy(logfile.CorruptAt(r.Log().Path(), -1, "damaged")))
+	m.set.removeReplica(r)
+	if want := []string{"/a/t-0-stray"}; !slices.Equal(m.names(), want) || m.set.currentLog(r.partition) != nil {
+		t.Errorf("directories %q, want %q and no open log", m.names(), want)
+	}
 }

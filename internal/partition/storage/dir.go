@@ -687,9 +687,9 @@ func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
 }
 
 // MarkStray syncs and closes a log that isn't in the metadata, and renames its directory to
-// …-stray.
+// …-stray. A log that has failed is renamed as it is, or it would block the partition's name.
 func (d *Dir) MarkStray(l *Log, unique [16]byte) (name string, err error) {
-	if err := l.Close(); err != nil {
+	if err := l.Close(); err != nil && (l.Err() == nil || d.Err() != nil) {
 		return "", err
 	}
 	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), true)
