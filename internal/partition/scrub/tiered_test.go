@@ -4,7 +4,9 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -30,6 +32,38 @@ func TestReplaceKeepsAbortOfRemoteRecords(t *testing.T) {
 		f("before")
 		_, err = restore.Replace(l, 3, func(add func(record.Batch) error) error { return errors.Join(add(w.history[1]), add(w.history[2])) }, false, w.now)
 		w.must(err)
+		f("after")
+	})
+}
+
+// Readers see the new segments while their files are still being renamed, long before the repair
+// ends. A check of the old segments must not vouch for them.
+func TestReadDuringReplaceFindsAbortOfRemoteRecords(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		n := w.nodes[0]
+		n.config.Tier = storage.TierConfig{Mode: storage.TierOn, LocalTime: -1}
+		n.restart()
+		w.script("txn | abort | c", "", "", "")
+		l := n.log()
+		_, err := l.Tier().DeleteUploaded(1, l.Revision(), w.now)
+		w.must(err)
+		f := func(when string) {
+			var aborted []logfile.AbortedEntry
+			w.must(l.Tier().EachAborted(1, func(e logfile.AbortedEntry) bool { aborted = append(aborted, e); return true }))
+			if len(aborted) != 1 || aborted[0].FirstOffset != 0 {
+				w.failf("%s the swap, a reader gets the aborted transactions %v", when, aborted)
+			}
+		}
+		f("before")
+		rw, err := l.BeginRewrite()
+		w.must(err)
+		defer rw.Close()
+		out, err := rw.NewSegment(1)
+		w.must(err)
+		b := w.history[1]
+		w.must(errors.Join(out.Add(record.Filtered{Size: len(b), LastOffset: 1, MaxTimestamp: b.MaxTimestamp()}), out.Write(b), out.Finish()))
+		w.must(rw.Swap(rw.Segments(1, 2), []*segment.Writer{out}, w.now))
 		f("after")
 	})
 }

@@ -78,7 +78,6 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 	l.checkedTxns.mu.Lock()
 	l.checkedTxns.ranges = nil
 	l.checkedTxns.mu.Unlock()
-	l.tier.carried.Store(0)
 	l.dir.repairQueue.clearCorruption(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -59,7 +59,7 @@ type Tier struct {
 	known    atomic.Bool  // SetUploaded was called
 	// hasProducers is set once the first segment's producer snapshot was found intact.
 	hasProducers atomic.Bool
-	carried      atomic.Int64 // the base offset for which checkCarried has last passed
+	carried      atomic.Pointer[carriedCheck] // the last one that has passed, or nil
 }
 
 // Tier returns the part of the log that deals with remote storage.

@@ -62,10 +62,17 @@ func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
 	return t.log.checkedTxns.checkAborted(base, end)
 }
 
+// carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows
+// readers new segments whose indexes may lack the carried transactions.
+type carriedCheck struct {
+	view *view
+	base kafka.Offset
+}
+
 // checkCarried is like checkAborted, for the transactions that are open where a segment begins.
 // Their batches may be only remote, so the producer snapshot names them.
 func (t *Tier) checkCarried(base kafka.Offset) error {
-	if t.carried.Load() == base {
+	if c := t.carried.Load(); c != nil && *c == (carriedCheck{t.log.view.Load(), base}) {
 		return nil
 	}
 	l, wrong := t.log, map[*segment.Segment]bool{}
@@ -81,7 +88,7 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 		err = l.checkedTxns.repairAborted(wrong)
 	}
 	if err == nil {
-		t.carried.Store(base)
+		t.carried.Store(&carriedCheck{v, base})
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func TestMutants(t *testing.T) {
 	f("follower-off", "only a leader gives up the remote records", tier, " || !leads && t.HasRemoteOnly()", "")
 	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
-	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "t.carried.Load() == base", "true")
+	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "c != nil && *c ==", "true || *c ==")
 	f("first-snapshot", "a lost first snapshot is restored", tier, "return err != nil", "return false")
 	f("found", "a replica looks for an upload itself", "partition/remote/confirm.go", "= t.found[p.ID];", "= true;")
 	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
