@@ -54,7 +54,7 @@ func (m *Copy) CopyFrom(from *storage.Log, limit int, buf []byte, now time.Time)
 			return 0, false, buf, nil // the next call starts l again
 		case err != nil:
 		case s.Len() == 0: // compaction has removed everything up to the end
-			err = l.SkipCopyTo(from, end, now)
+			err = l.SkipCopyTo(end, now)
 		default:
 			n, err = m.copySlice(from, &s, buf, now)
 		}

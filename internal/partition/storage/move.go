@@ -196,11 +196,9 @@ func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 	return nil
 }
 
-// SkipCopyTo advances a future replica's log end offset to end, without adding records.
-func (l *Log) SkipCopyTo(from *Log, end kafka.Offset, now time.Time) error {
-	if l.Size() == 0 && !from.tier.HasRemoteOnly() {
-		return l.StartCopyAt(from, end, now)
-	}
+// SkipCopyTo advances a future replica's log end offset to end, without adding records. The log
+// start offset stays, because others would follow it and delete what they have.
+func (l *Log) SkipCopyTo(end kafka.Offset, now time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {

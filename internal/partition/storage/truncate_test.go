@@ -253,6 +253,24 @@ func TestCopyEndsBeforeSourceStart(t *testing.T) {
 	}
 }
 
+// A log may have no batch left, after compaction or a loss. Its start must not move with the log,
+// because a standby would follow and delete its own records.
+func TestCopyWithoutBatchesKeepsStart(t *testing.T) {
+	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	from.mu.Lock()
+	err := from.activateLocked()
+	_, rollErr := from.rollLocked(20, time.UnixMilli(1000))
+	from.mu.Unlock()
+	must(t, err, rollErr)
+	from.SetHighWatermark(20)
+	l := newFuture(t, vfs.NewMem())
+	copyAll(t, l, from)
+	must(t, l.TakeOver(from))
+	if l.LogStartOffset() != 0 || l.EndOffset() != 20 {
+		t.Errorf("the copy has %d..%d, want 0..20", l.LogStartOffset(), l.EndOffset())
+	}
+}
+
 // The cleaner may look at a log while a truncation writes its checkpoints.
 func TestCleanerKeepsLoweredOffset(t *testing.T) {
 	for n, done := int64(0), false; !done; n++ {
