@@ -24,7 +24,6 @@ type Case struct {
 	Keep      string      `json:"keep"`       // compare only these lines of standard output
 	AnyOrder  bool        `json:"any_order"`  // ignore the order of the words in each line
 	Log       bool        `json:"log"`        // also compare log lines at level ERROR and FATAL
-	Retry     int         `json:"retry"`      // number of attempts, one of which must succeed
 	Ignore    []string    `json:"ignore"`     // streams that are not compared
 	First     int         `json:"first"`      // if set, compare only the first N lines
 	Normalise [][2]string `json:"normalise"`  // Python regular expressions and replacements
@@ -65,8 +64,7 @@ func Load(path string) ([]Case, error) {
 	return out, nil
 }
 
-// asks reports whether the case is read-only. Its tool is run again if the result differs, because
-// replicas and groups need time to reach the recorded state.
+// asks reports whether the case is read-only, so that the cluster needn't settle after it.
 func (c *Case) asks() bool {
 	for _, a := range c.Argv {
 		switch a {

@@ -1,14 +1,13 @@
 package golden
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -20,7 +19,7 @@ import (
 type Cluster struct {
 	*peer.Cluster
 	sasl   []string // the address of each node's SASL listener
-	marker marker
+	marker *marker
 }
 
 const (
@@ -62,10 +61,7 @@ func StartCluster(t testing.TB, dir, templates string) *Cluster {
 		return format(n, fill.Replace(string(text)), voters)
 	})
 	c.Start()
-	if c.marker.client, err = kgo.NewClient(kgo.SeedBrokers(c.Addrs()...)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.marker.client.Close)
+	c.marker = newMarker(t, c.Addrs())
 	return c
 }
 
@@ -87,11 +83,15 @@ func format(n peer.Node, properties string, voters []string) error {
 
 // Runner returns a runner for this cluster.
 func (c *Cluster) Runner(command func(string) []string, dir string) *Runner {
-	r := &Runner{Command: command, Dir: dir, Brokers: c.Addrs(), SASL: c.sasl, Control: c.Control, Settle: c.awaitMarker}
+	r := &Runner{Command: command, Dir: dir, Brokers: c.Addrs(), SASL: c.sasl, Control: c.Control, Settle: c.settle}
 	for _, n := range c.Nodes {
 		r.Controllers = append(r.Controllers, n.Controller())
 	}
 	return r
+}
+
+func (c *Cluster) settle(ctx context.Context) error {
+	return c.marker.settle(ctx, func(i int) bool { return c.IsLive(c.Nodes[i]) })
 }
 
 // Control executes a cluster step of a case. The verb is "start", "stop" or "kill".

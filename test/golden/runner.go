@@ -157,17 +157,11 @@ func (r *Runner) call(ctx context.Context, tool string, argv []string, stdin *st
 
 // setup runs one step before a case:
 //
-//	sleep SECONDS · cluster VERB ID · spawn TOOL ARG… (runs until the case ends)
+//	cluster VERB ID · spawn TOOL ARG… (runs until the case ends)
 //	until REGEX TOOL ARG… (repeated until standard output matches)
 //	TOOL ARG… ["<<" STDIN]; with a dash before the tool's name, its exit status is ignored
 func (r *Runner) setup(ctx context.Context, s []string) error {
 	switch s[0] {
-	case "sleep":
-		seconds, err := strconv.ParseFloat(s[1], 64)
-		if err != nil {
-			return err
-		}
-		return pause(ctx, time.Duration(seconds*float64(time.Second)))
 	case "cluster":
 		if r.Control == nil {
 			return fmt.Errorf("%w: it needs a cluster whose nodes can be stopped", ErrSkip)
@@ -220,18 +214,6 @@ func (r *Runner) setup(ctx context.Context, s []string) error {
 	return nil
 }
 
-// pause waits before the next check for a change that only another process can make.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 func (r *Runner) settle(ctx context.Context) error {
 	if r.Settle == nil {
 		return nil
@@ -267,8 +249,8 @@ func (r *Runner) prepare(ctx context.Context, c *Case) (err error) {
 	return nil
 }
 
-// once runs the tool of a prepared case.
-func (r *Runner) once(ctx context.Context, tool string, c *Case) (got answer, err error) {
+// run runs the tool of a prepared case.
+func (r *Runner) run(ctx context.Context, tool string, c *Case) (got answer, err error) {
 	timeout := time.Duration(c.Timeout) * time.Second
 	if timeout == 0 {
 		timeout = time.Minute
@@ -305,6 +287,9 @@ func (r *Runner) stopSpawned() error {
 
 // Replay runs a case and returns the differences, or "" if there are none. The error is either
 // ErrSkip or the reason why the case could not run.
+//
+// The tool runs only once. A case that needs more than the metadata, such as a stable group, waits
+// for that in a setup step "until".
 func (r *Runner) Replay(ctx context.Context, tool string, c *Case) (diff string, err error) {
 	want, err := c.shaped(c.Exit, c.Stdout, c.Stderr)
 	if err != nil {
@@ -319,25 +304,11 @@ func (r *Runner) Replay(ctx context.Context, tool string, c *Case) (diff string,
 	if err := r.prepare(ctx, c); err != nil {
 		return "", err
 	}
-	tries := max(c.Retry, 1)
-	if c.Retry == 0 && c.asks() {
-		tries = 3
+	got, err := r.run(ctx, tool, c)
+	if err != nil {
+		return "", err
 	}
-	for i := range tries {
-		if i > 0 {
-			if err := pause(ctx, 2*time.Second); err != nil {
-				return "", err
-			}
-		}
-		got, err := r.once(ctx, tool, c)
-		if err != nil {
-			return "", err
-		}
-		if diff = want.diff(got); diff == "" {
-			return "", nil
-		}
-	}
-	return diff, nil
+	return want.diff(got), nil
 }
 
 // diff returns the differences between two answers.

@@ -3,6 +3,7 @@
 package golden
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,7 +15,6 @@ import (
 )
 
 // TestSecurityTools replays the cases of acls and delegation-tokens against one Highwater node.
-// These cases read their own changes immediately, which Kafka's brokers don't guarantee.
 func TestSecurityTools(t *testing.T) {
 	if *prefixFlag != "" {
 		t.Skip("-prefix names other tools")
@@ -35,9 +35,11 @@ func TestSecurityTools(t *testing.T) {
 		t.Fatalf("format: %v\n%s", err, out)
 	}
 	node := peer.Existing{Software: peer.Highwater, ID: 1, Home: dir, Broker: ports[0], Controller: ports[2], Command: []string{binary, "server-start", config}}
-	peer.Adopt(t, peer.Open(t, node)).Start()
+	c := peer.Adopt(t, peer.Open(t, node))
+	c.Start()
+	settle := func(context.Context) error { c.Settle(); return nil }
 	for _, tool := range []string{"acls", "delegation-tokens"} {
-		r := &Runner{Command: how, Dir: dir, Brokers: []string{addr(0)}, SASL: []string{addr(1)}, Controllers: []string{addr(2)}}
+		r := &Runner{Command: how, Dir: dir, Brokers: []string{addr(0)}, SASL: []string{addr(1)}, Controllers: []string{addr(2)}, Settle: settle}
 		report(t, tool, replayAll(t.Context(), t, r, tool))
 	}
 }

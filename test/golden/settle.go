@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,8 +21,9 @@ import (
 // To prevent that, the runner commits a marker and waits until every running broker shows it. The
 // marker is a growing number in the config of a topic that no case uses.
 //
-// peer.Cluster.Settle would return too soon. Kafka's brokers update their metadata cache before
-// their ACLs and quotas, and the marker's commit leaves them time for those.
+// One marker is not enough, and neither is peer.Cluster.Settle. Kafka's brokers update their
+// metadata cache before their logs, ACLs and quotas. But they finish one update before they begin
+// the next, so a second marker shows that the first one's update is complete.
 const (
 	markerTopic = "warm"
 	markerKey   = "retention.ms"
@@ -36,19 +38,38 @@ type marker struct {
 	last int64
 }
 
-// awaitMarker waits until all running brokers have applied the changes that were committed so far.
-func (c *Cluster) awaitMarker(ctx context.Context) error {
+// newMarker returns a marker for the brokers at some addresses, ordered by ID.
+func newMarker(t testing.TB, brokers []string) *marker {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+	return &marker{client: client}
+}
+
+// settle waits until the running brokers have applied the changes that were committed so far.
+func (m *marker) settle(ctx context.Context, runs func(index int) bool) error {
 	var running []*kgo.Broker
-	for i, b := range c.marker.client.SeedBrokers() {
-		if c.IsLive(c.Nodes[i]) {
+	for i, b := range m.client.SeedBrokers() {
+		if runs(i) {
 			running = append(running, b)
 		}
 	}
+	if err := m.pass(ctx, running); err != nil {
+		return err
+	}
+	return m.pass(ctx, running)
+}
+
+// pass writes a marker, and waits until the brokers show it.
+func (m *marker) pass(ctx context.Context, running []*kgo.Broker) error {
 	ctx, cancel := context.WithTimeout(ctx, wait.Patience)
 	defer cancel()
 	var written int64
 	if err := wait.Poll(func() (err error) {
-		written, err = c.marker.write(ctx, running[0])
+		written, err = m.write(ctx, running[0])
 		return err
 	}); err != nil {
 		return fmt.Errorf("write a marker: %w", err)

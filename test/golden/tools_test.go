@@ -139,8 +139,10 @@ func TestTools(t *testing.T) {
 	dir := t.TempDir()
 	var fresh func() *Runner
 	if *bootstrapFlag != "" {
+		m := newMarker(t, split(*bootstrapFlag))
+		settle := func(ctx context.Context) error { return m.settle(ctx, func(int) bool { return true }) }
 		fresh = func() *Runner {
-			return &Runner{Command: how, Dir: dir, Brokers: split(*bootstrapFlag), SASL: split(*saslFlag), Controllers: split(*controllersFlag)}
+			return &Runner{Command: how, Dir: dir, Brokers: split(*bootstrapFlag), SASL: split(*saslFlag), Controllers: split(*controllersFlag), Settle: settle}
 		}
 	} else {
 		if _, err := exec.LookPath("java"); err != nil {
