@@ -17,7 +17,8 @@ import (
 type Cluster struct {
 	Nodes []Node
 
-	t           testing.TB
+	t           testing.TB // the test that a failure ends
+	owner       testing.TB // the test whose end kills the nodes
 	mu          sync.Mutex
 	unreachable map[int]bool // by node ID; guarded by mu
 }
@@ -36,24 +37,71 @@ func NewCluster(t testing.TB, n int, o Options) *Cluster {
 }
 
 // Adopt returns a cluster of nodes that are killed at the end of the test. If the test has failed,
-// the end of their output is logged.
+// the end of their output is logged. That includes the nodes that Open adds later.
 func Adopt(t testing.TB, nodes ...Node) *Cluster {
+	c := ClusterOf(t, nodes...)
 	t.Cleanup(func() {
 		for _, n := range nodes {
 			if err := n.Kill(); err != nil {
 				t.Error(err)
 			}
-			if t.Failed() {
+		}
+		if t.Failed() {
+			for _, n := range c.Nodes {
 				t.Logf("%s node %d at %s printed:\n%s", n.Software(), n.ID(), n.Addr(), tail(n.Output(), 4000))
 			}
 		}
 	})
-	return ClusterOf(t, nodes...)
+	return c
 }
 
 // ClusterOf returns a cluster of nodes that something else kills at the end of the test.
 func ClusterOf(t testing.TB, nodes ...Node) *Cluster {
-	return &Cluster{Nodes: nodes, t: t, unreachable: map[int]bool{}}
+	return &Cluster{Nodes: nodes, t: t, owner: t, unreachable: map[int]bool{}}
+}
+
+// ReportTo makes failures end another test, such as a subtest that shares the cluster. The nodes
+// still end with the test that created the cluster.
+func (c *Cluster) ReportTo(t testing.TB) { c.t = t }
+
+// Open adds a node for an existing directory, and doesn't start it. It replaces a stopped node with
+// the same ID, for example to run another binary there.
+func (c *Cluster) Open(e Existing) Node {
+	c.t.Helper()
+	n := Open(c.owner, e)
+	switch i := c.index(e.ID); {
+	case i < 0:
+		c.Nodes = append(c.Nodes, n)
+	case c.Nodes[i].PID() != 0:
+		c.t.Fatalf("%s node %d is still running", c.Nodes[i].Software(), e.ID)
+	default:
+		c.Nodes[i] = n
+	}
+	c.SetReachable(n, true)
+	return n
+}
+
+// Node returns the node with an ID.
+func (c *Cluster) Node(id int) Node {
+	c.t.Helper()
+	i := c.index(id)
+	if i < 0 {
+		c.t.Fatalf("there is no node %d", id)
+	}
+	return c.Nodes[i]
+}
+
+// ByID returns the nodes with some IDs.
+func (c *Cluster) ByID(ids ...int) (nodes []Node) {
+	c.t.Helper()
+	for _, id := range ids {
+		nodes = append(nodes, c.Node(id))
+	}
+	return nodes
+}
+
+func (c *Cluster) index(id int) int {
+	return slices.IndexFunc(c.Nodes, func(n Node) bool { return n.ID() == id })
 }
 
 // Addrs returns the address of each node's listener PLAINTEXT.

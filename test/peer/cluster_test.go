@@ -37,6 +37,30 @@ func TestCluster(t *testing.T) {
 	f("stopped", c.Stop, c.Start)
 }
 
+// TestOpen adds and replaces a node in a subtest. The node must outlive only the subtest.
+func TestOpen(t *testing.T) {
+	var last Node
+	t.Run("owner", func(t *testing.T) {
+		c := Adopt(t)
+		e := Existing{Software: Highwater, ID: 7, Home: t.TempDir(), Command: []string{"sleep", "3600"}}
+		t.Run("part", func(t *testing.T) {
+			c.ReportTo(t)
+			c.Start(c.Open(e))
+			c.Freeze()
+			c.Kill()
+			last = c.Open(e)
+			c.Start()
+		})
+		c.ReportTo(t)
+		if want := []Node{last}; !slices.Equal(c.Live(), want) || !slices.Equal(c.Nodes, want) || c.Node(7) != last {
+			t.Errorf("%d of %d nodes are live, want only the last one", len(c.Live()), len(c.Nodes))
+		}
+	})
+	if last != nil && last.PID() != 0 {
+		t.Error("the node has outlived its cluster's test")
+	}
+}
+
 // createThrough creates a topic whose only replica is on the node that gets the request.
 func createThrough(t *testing.T, n Node, name string) {
 	t.Helper()
