@@ -5,7 +5,6 @@ package guides
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,21 +18,16 @@ import (
 
 // cluster is the nodes of one run of a scenario. It is empty at first.
 type cluster struct {
+	*peer.Cluster
 	t        *testing.T // the current subtest
-	owner    *testing.T // the test whose end kills the nodes
 	software peer.Software
 	elr      bool
 	id       string
 	home     string
-	nodes    map[int]*node
+	places   map[int]peer.Existing
 	servers  string   // the clients' bootstrap servers: the nodes that were placed first
 	settings []string // properties for all nodes that are configured from now on
 	results  []string
-}
-
-type node struct {
-	peer.Node
-	place peer.Existing
 }
 
 // Values of process.roles.
@@ -43,7 +37,7 @@ const (
 )
 
 func newCluster(t *testing.T, s peer.Software, elr bool) *cluster {
-	c := &cluster{t: t, owner: t, software: s, elr: elr, id: peer.DefaultClusterID, home: t.TempDir(), nodes: map[int]*node{}}
+	c := &cluster{t: t, software: s, elr: elr, id: peer.DefaultClusterID, home: t.TempDir(), places: map[int]peer.Existing{}}
 	// Kafka notices a kill only when the session ends. Highwater doesn't wait for that, so it gets
 	// a session that no busy machine lets expire.
 	session := "45000"
@@ -57,14 +51,8 @@ func newCluster(t *testing.T, s peer.Software, elr bool) *cluster {
 		"offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
 		"log.cleaner.dedupe.buffer.size=2097152",
 	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
-				t.Logf("node %d printed:\n%s", id, tail(c.nodes[id].Output()))
-			}
-		}
-		c.must("close")
-	})
+	t.Cleanup(func() { c.must("close") }) // runs after the nodes are killed
+	c.Cluster = peer.Adopt(t)
 	return c
 }
 
@@ -77,14 +65,19 @@ func (c *cluster) check(err error) {
 
 // run plays a part of a scenario as a subtest.
 func (c *cluster) run(name string, part func(*cluster)) {
-	ok := c.owner.Run(name, func(t *testing.T) {
-		c.t = t
+	parent := c.t
+	ok := parent.Run(name, func(t *testing.T) {
+		c.reportTo(t)
 		part(c)
 	})
-	c.t = c.owner
-	if !ok {
+	if c.reportTo(parent); !ok {
 		c.t.FailNow() // the nodes are in an unknown state
 	}
+}
+
+func (c *cluster) reportTo(t *testing.T) {
+	c.t = t
+	c.ReportTo(t)
 }
 
 func (c *cluster) set(properties ...string) { c.settings = append(c.settings, properties...) }
@@ -96,29 +89,29 @@ func (c *cluster) place(ids ...int) {
 		c.check(err)
 		home := filepath.Join(c.home, strconv.Itoa(id))
 		c.check(os.Mkdir(home, 0o755))
-		c.nodes[id] = &node{place: peer.Existing{Software: c.software, ID: id, Home: home, Broker: ports[0], Controller: ports[1]}}
+		c.places[id] = peer.Existing{Software: c.software, ID: id, Home: home, Broker: ports[0], Controller: ports[1]}
 		c.runWith(id)
 	}
 	if c.servers == "" {
-		c.servers = join(ids, func(id int) string { return c.nodes[id].Addr() })
+		c.servers = join(ids, func(id int) string { return c.Node(id).Addr() })
 	}
 }
 
 // runWith sets the command that starts a stopped node. No command means server-start.
 func (c *cluster) runWith(id int, command ...string) {
-	n := c.nodes[id]
-	n.place.Command = command
-	n.Node = peer.Open(c.owner, n.place)
+	e := c.places[id]
+	e.Command = command
+	c.Open(e)
 }
 
 // voters returns the property of a static quorum.
 func (c *cluster) voters(ids ...int) string {
-	return "controller.quorum.voters=" + join(ids, func(id int) string { return fmt.Sprintf("%d@%s", id, c.nodes[id].Controller()) })
+	return "controller.quorum.voters=" + join(ids, func(id int) string { return fmt.Sprintf("%d@%s", id, c.Node(id).Controller()) })
 }
 
 // controllers returns the property of a dynamic quorum.
 func (c *cluster) controllers(ids ...int) string {
-	return "controller.quorum.bootstrap.servers=" + join(ids, func(id int) string { return c.nodes[id].Controller() })
+	return "controller.quorum.bootstrap.servers=" + join(ids, func(id int) string { return c.Node(id).Controller() })
 }
 
 func join(ids []int, text func(int) string) string {
@@ -131,7 +124,7 @@ func join(ids []int, text func(int) string) string {
 
 // configure writes a node's server.properties.
 func (c *cluster) configure(id int, roles string, properties ...string) {
-	n := c.nodes[id]
+	n := c.Node(id)
 	listeners := "listeners=PLAINTEXT://" + n.Addr()
 	if roles == combined {
 		listeners += ",CONTROLLER://" + n.Controller()
@@ -141,7 +134,7 @@ func (c *cluster) configure(id int, roles string, properties ...string) {
 }
 
 func (c *cluster) formatArgs(id int) []string {
-	return []string{"format", "--cluster-id=" + c.id, "-c", c.nodes[id].Config(), "--feature", "eligible.leader.replicas.version=" + c.byELR("0", "1")}
+	return []string{"format", "--cluster-id=" + c.id, "-c", c.Node(id).Config(), "--feature", "eligible.leader.replicas.version=" + c.byELR("0", "1")}
 }
 
 func (c *cluster) format(id int, args ...string) {
@@ -166,25 +159,19 @@ func (c *cluster) addVoter(id int, properties ...string) {
 	c.format(id)
 }
 
-// some returns the current processes of some nodes.
-func (c *cluster) some(ids []int) *peer.Cluster {
-	var nodes []peer.Node
-	for _, id := range ids {
-		nodes = append(nodes, c.nodes[id].Node)
-	}
-	return peer.ClusterOf(c.t, nodes...)
-}
-
 // start starts those of the nodes that don't run.
 func (c *cluster) start(ids ...int) {
 	c.t.Helper()
-	c.some(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return c.nodes[id].PID() != 0 })).Start()
+	if stopped := slices.DeleteFunc(c.ByID(ids...), func(n peer.Node) bool { return n.PID() != 0 }); len(stopped) > 0 {
+		c.Start(stopped...)
+	}
 }
 
-func (c *cluster) kill(ids ...int)   { c.some(ids).Kill() }
-func (c *cluster) stop(ids ...int)   { c.some(ids).Stop() }
-func (c *cluster) pause(ids ...int)  { c.some(ids).Freeze() }
-func (c *cluster) resume(ids ...int) { c.some(ids).Thaw() }
+// The scenarios name nodes by their IDs, as the guides do.
+func (c *cluster) kill(ids ...int)   { c.Kill(c.ByID(ids...)...) }
+func (c *cluster) stop(ids ...int)   { c.Stop(c.ByID(ids...)...) }
+func (c *cluster) freeze(ids ...int) { c.Freeze(c.ByID(ids...)...) }
+func (c *cluster) thaw(ids ...int)   { c.Thaw(c.ByID(ids...)...) }
 
 // exec runs a tool once.
 func (c *cluster) exec(s peer.Software, tool string, args ...string) (output string, ok bool) {

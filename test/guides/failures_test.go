@@ -81,11 +81,11 @@ func leaderDies(c *cluster) {
 	c.must("write one safe 10")
 
 	c.must("prepare one acks=1")
-	c.pause(1, 2)
+	c.freeze(1, 2)
 	// This is more than fits into the response to a fetch that was waiting already.
 	c.must("write one risky 1500")
 	c.kill(0)
-	c.resume(1, 2)
+	c.thaw(1, 2)
 	// If that write was slow, the first follower has left the ISRs for its silence.
 	failedOver := c.await("state all one", "leader=[12] isr=1,2; leader=[12] isr=1,2")
 	c.progress()
@@ -159,7 +159,7 @@ func oneAfterTheOther(c *cluster) {
 	c.expect("read hasty 0", allRecords+" new:0-4")
 	if c.software == peer.Highwater { // Kafka doesn't report the loss
 		c.until("the report of the ten lost records", func() (string, bool) {
-			out := c.nodes[1].Output()
+			out := c.Node(1).Output()
 			return out, regexp.MustCompile(`saved records .*hasty-0.* lacks offsets 11 to 20`).MatchString(out)
 		})
 	}

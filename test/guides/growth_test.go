@@ -79,7 +79,7 @@ func removeBroker(c *cluster) {
 		return c.exec(peer.Highwater, "drain", "3", "--yes", "--bootstrap-server", c.servers)
 	})
 	c.until("broker 3 deletes its replica", func() (string, bool) {
-		files, err := filepath.Glob(filepath.Join(c.nodes[3].Data(), "orders-?"))
+		files, err := filepath.Glob(filepath.Join(c.Node(3).Data(), "orders-?"))
 		c.check(err)
 		return fmt.Sprint(files), len(files) == 0
 	})
@@ -109,8 +109,8 @@ func TestStandaloneGrows(t *testing.T) {
 func TestDevGrows(t *testing.T) {
 	play(t, func(c *cluster) {
 		c.place(1, 2, 3)
-		if n := c.nodes[1]; c.software == peer.Highwater {
-			dev := peer.Tool(peer.Highwater, "dev", "--dir", n.Home(), "--port", strconv.Itoa(n.place.Broker))
+		if n := c.Node(1); c.software == peer.Highwater {
+			dev := peer.Tool(peer.Highwater, "dev", "--dir", n.Home(), "--port", strconv.Itoa(c.places[1].Broker))
 			c.check(dev.Err)
 			c.runWith(1, dev.Args...)
 		} else {
@@ -149,7 +149,7 @@ func grow(c *cluster, static bool) {
 	for _, id := range []int{2, 3} {
 		c.until("add a controller", func() (string, bool) {
 			// An attempt that timed out may still succeed.
-			out, ok := c.try("metadata-quorum --command-config", c.nodes[id].Config(), "add-controller")
+			out, ok := c.try("metadata-quorum --command-config", c.Node(id).Config(), "add-controller")
 			return out, ok || strings.Contains(out, "DuplicateVoterException")
 		})
 		c.progress()

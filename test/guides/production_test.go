@@ -59,6 +59,7 @@ func TestProduction(t *testing.T) {
 // site is the operator's machine and the six hosts.
 type site struct {
 	t      *testing.T
+	nodes  *peer.Cluster
 	dir    string
 	binary string
 	hosts  []string // loopback addresses, controllers first
@@ -75,6 +76,7 @@ func newSite(t *testing.T) *site {
 	binary, err := peer.Binary()
 	must(err)
 	s := &site{t: t, dir: t.TempDir(), binary: binary}
+	s.nodes = peer.Adopt(t)
 	must(os.Symlink(binary, filepath.Join(s.dir, "highwater")))
 	must(os.Symlink(tree.Path("deploy/prometheus/alerts.yaml"), filepath.Join(s.dir, "alerts.yaml")))
 	must(os.WriteFile(filepath.Join(s.dir, "highwater.deb"), nil, 0o644))
@@ -125,16 +127,14 @@ func (s *site) await(commands, pattern string) {
 
 // startNodes starts the nodes that systemctl was asked for. Like systemd, it waits for each.
 func (s *site) startNodes() {
-	for _, host := range s.hosts {
+	for i, host := range s.hosts {
 		home := filepath.Join(s.dir, host)
 		if os.Remove(filepath.Join(home, "started")) != nil {
 			continue
 		}
 		command := []string{"env", "-C", home, s.binary, "server-start", "etc/highwater/server.properties"}
-		n := peer.Open(s.t, peer.Existing{Software: peer.Highwater, Home: home, Command: command})
-		if _, err := n.Start(); err != nil {
-			s.t.Fatal(err)
-		}
+		n := s.nodes.Open(peer.Existing{Software: peer.Highwater, ID: i + 1, Home: home, Command: command})
+		s.nodes.Start(n)
 		wait.For(s.t, "the start of "+host, func() error {
 			if out := n.Output(); !strings.Contains(out, "Kafka Server started") {
 				return fmt.Errorf("its log:\n%s", tail(out))

@@ -25,10 +25,10 @@ func TestQuorumLoss(t *testing.T) {
 			c.recoverNode9(backup)
 			c.start(9)
 			c.until("the end of broker 1", func() (string, bool) {
-				out := c.nodes[1].Output()
+				out := c.Node(1).Output()
 				return tail(out), strings.Contains(out, "metadata lacks the replica of late-0")
 			})
-			_, err := os.Stat(filepath.Join(c.nodes[1].Data(), "late-0"))
+			_, err := os.Stat(filepath.Join(c.Node(1).Data(), "late-0"))
 			c.check(err)
 		})
 		orders := [][]int{{9, 0, 1}, {0, 1, 9}, {1, 9, 0}}
@@ -94,7 +94,7 @@ func loseQuorum(c *cluster) (backup string) {
 	c.create("moved", "0", "--config", "retention.ms=1")
 	command := "--bootstrap-server=" + c.servers
 	if c.elr {
-		command = "--bootstrap-controller=" + c.nodes[9].Controller()
+		command = "--bootstrap-controller=" + c.Node(9).Controller()
 	}
 	out, ok := c.exec(peer.Highwater, "metadata-backup", command, "9")
 	_, backup, _ = strings.Cut(strings.TrimSpace(out), "Backup: ")
@@ -118,11 +118,11 @@ func loseQuorum(c *cluster) (backup string) {
 	// This gives broker 1 a snapshot that ends above the backup.
 	c.tool("metadata-backup 1")
 	c.kill(9)
-	c.pause(1)
+	c.freeze(1)
 	for id := range 2 {
-		c.check(os.CopyFS(c.saved(id), os.DirFS(c.nodes[id].Data())))
+		c.check(os.CopyFS(c.saved(id), os.DirFS(c.Node(id).Data())))
 	}
-	c.resume(1)
+	c.thaw(1)
 	return backup
 }
 
@@ -133,15 +133,15 @@ func (c *cluster) recoverFrom(backup string) {
 	c.must("close")
 	c.kill(9, 0, 1)
 	for id := range 2 {
-		c.check(os.RemoveAll(c.nodes[id].Data()))
-		c.check(os.CopyFS(c.nodes[id].Data(), os.DirFS(c.saved(id))))
+		c.check(os.RemoveAll(c.Node(id).Data()))
+		c.check(os.CopyFS(c.Node(id).Data(), os.DirFS(c.saved(id))))
 	}
 	c.recoverNode9(backup)
 }
 
 func (c *cluster) recoverNode9(backup string) {
-	c.check(os.RemoveAll(c.nodes[9].Data()))
-	out, ok := c.exec(peer.Highwater, "quorum-recover", "--yes", "--lost", "9", "--controller", c.nodes[9].Config(), backup)
+	c.check(os.RemoveAll(c.Node(9).Data()))
+	out, ok := c.exec(peer.Highwater, "quorum-recover", "--yes", "--lost", "9", "--controller", c.Node(9).Config(), backup)
 	if !ok || !strings.Contains(out, "wait for the logs of brokers [0 1], and go on without [9]") {
 		c.t.Fatalf("quorum-recover printed: %s", out)
 	}
@@ -152,12 +152,13 @@ func (c *cluster) recoverNode9(backup string) {
 func (c *cluster) startInOrder(ids ...int) {
 	started := make(chan error, len(ids))
 	for _, id := range ids {
+		n := c.Node(id)
 		go func() {
-			_, err := c.nodes[id].Start()
+			_, err := n.Start()
 			started <- err
 		}()
 		c.until(fmt.Sprint("the listener of node ", id), func() (string, bool) {
-			conn, err := net.Dial("tcp", c.nodes[id].Addr())
+			conn, err := net.Dial("tcp", n.Addr())
 			if err == nil {
 				conn.Close()
 			}
@@ -183,7 +184,7 @@ func (c *cluster) hasEverything() {
 	c.await("state orders", "leader=1 isr=0,1,9")
 	c.must("write orders new 10")
 	c.await("read orders 0", "old:0-9 more:0-9 new:0-9")
-	if kept, _ := filepath.Glob(filepath.Join(c.nodes[1].Data(), "late-0.*-stray")); len(kept) != 1 {
+	if kept, _ := filepath.Glob(filepath.Join(c.Node(1).Data(), "late-0.*-stray")); len(kept) != 1 {
 		c.t.Errorf("the log of the topic that the backup lacks is in %v", kept)
 	}
 	c.await("state moved", "leader=1 isr=1")

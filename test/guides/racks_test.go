@@ -62,7 +62,7 @@ func (c *cluster) addRack(rack int) []int {
 	if c.software == peer.Highwater {
 		return []int{first, second}
 	}
-	java, err := peer.Java("java/Rack.java", c.nodes[first].Config(), c.nodes[second].Config())
+	java, err := peer.Java("java/Rack.java", c.Node(first).Config(), c.Node(second).Config())
 	c.check(err)
 	c.runWith(second, java.Args...)
 	return []int{second}

@@ -38,7 +38,7 @@ func TestUpgrade(t *testing.T) {
 			if out, err := exec.Command(previous, append([]string{"storage"}, c.formatArgs(id)...)...).CombinedOutput(); err != nil {
 				t.Fatalf("format node %d: %v\n%s", id, err, out)
 			}
-			c.runWith(id, previous, "server-start", c.nodes[id].Config())
+			c.runWith(id, previous, "server-start", c.Node(id).Config())
 		}
 		c.start(ids...)
 		c.expect("brokers", "1,2,3")
@@ -59,7 +59,7 @@ func TestUpgrade(t *testing.T) {
 			for _, id := range ids {
 				c.stop(id)
 				c.progress()
-				c.runWith(id, binary, "server-start", c.nodes[id].Config())
+				c.runWith(id, binary, "server-start", c.Node(id).Config())
 				c.start(id)
 				c.expect("in-sync orders payments __consumer_offsets __transaction_state", "3 of 3")
 				// Now each binary leads a partition that the other follows.
