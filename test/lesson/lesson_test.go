@@ -34,18 +34,18 @@ func TestLesson(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := start(t, regexp.MustCompile(`(?m)^bin/highwater dev .*`).FindString(string(page)))
+	term := startDev(t, regexp.MustCompile(`(?m)^bin/highwater dev .*`).FindString(string(page)))
 	steps := 0
 	for _, block := range console.FindAllStringSubmatch(string(page), -1) {
 		for _, step := range strings.Split("\n"+block[1], "\n$ ")[1:] {
 			steps++
 			command, want, _ := strings.Cut(step, "\n")
 			if strings.HasPrefix(command, "# Press Enter") {
-				fmt.Fprintln(c.keyboard)
+				fmt.Fprintln(term.keyboard)
 				continue
 			}
 			wait.For(t, "the page's output", func() error {
-				got := c.run(t, command)
+				got := term.run(t, command)
 				if matches(got, want) {
 					return nil
 				}
@@ -69,14 +69,14 @@ func matches(got, want string) bool {
 	return regexp.MustCompile("^" + pattern + "$").MatchString(words(got))
 }
 
-// cluster is the first terminal of the page.
-type cluster struct {
+// terminal is the first terminal of the page, in which `highwater dev` runs.
+type terminal struct {
 	dir      string
 	keyboard io.Writer
 	actual   *strings.Replacer // replaces the page's port and process id
 }
 
-func start(t *testing.T, command string) *cluster {
+func startDev(t *testing.T, command string) *terminal {
 	t.Helper()
 	binary, err := peer.Binary()
 	if err != nil {
@@ -86,16 +86,16 @@ func start(t *testing.T, command string) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{dir: t.TempDir()}
-	if err := os.Mkdir(filepath.Join(c.dir, "bin"), 0o755); err != nil {
+	term := &terminal{dir: t.TempDir()}
+	if err := os.Mkdir(filepath.Join(term.dir, "bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(binary, filepath.Join(c.dir, "bin", "highwater")); err != nil {
+	if err := os.Symlink(binary, filepath.Join(term.dir, "bin", "highwater")); err != nil {
 		t.Fatal(err)
 	}
 	dev := exec.Command("sh", "-c", fmt.Sprint("exec ", command, " --port ", ports[0]))
-	dev.Dir, dev.Stderr = c.dir, t.Output()
-	if c.keyboard, err = dev.StdinPipe(); err != nil {
+	dev.Dir, dev.Stderr = term.dir, t.Output()
+	if term.keyboard, err = dev.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
 	screen, err := dev.StdoutPipe()
@@ -114,8 +114,8 @@ func start(t *testing.T, command string) *cluster {
 	})
 	for lines := bufio.NewScanner(screen); lines.Scan(); {
 		if f := strings.Fields(lines.Text()); len(f) == 4 && f[0] == "1" {
-			c.actual = strings.NewReplacer("NODE_1", f[1], "localhost:9094", fmt.Sprint("localhost:", ports[2]))
-			return c
+			term.actual = strings.NewReplacer("NODE_1", f[1], "localhost:9094", fmt.Sprint("localhost:", ports[2]))
+			return term
 		}
 	}
 	t.Fatal("dev printed no process id for node 1")
@@ -123,9 +123,9 @@ func start(t *testing.T, command string) *cluster {
 }
 
 // run returns the output of a command in the second terminal, without log lines.
-func (c *cluster) run(t *testing.T, command string) string {
-	sh := exec.CommandContext(t.Context(), "sh", "-c", c.actual.Replace(command))
-	sh.Dir = c.dir
+func (term *terminal) run(t *testing.T, command string) string {
+	sh := exec.CommandContext(t.Context(), "sh", "-c", term.actual.Replace(command))
+	sh.Dir = term.dir
 	out, _ := sh.CombinedOutput() // some commands are meant to fail
 	return logLine.ReplaceAllString(string(out), "")
 }
