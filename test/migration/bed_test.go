@@ -58,8 +58,9 @@ func (n *node) runs() bool   { return n.Node != nil && n.PID() != 0 }
 // bed is a cluster at any step of its migration.
 type bed struct {
 	t     *testing.T // the current test or subtest
-	owner *testing.T // the test with which the processes end
+	owner *testing.T // the test with which the clients end
 	layout
+	cluster     *peer.Cluster // the processes of all nodes that have been started
 	begin       time.Time
 	zk          *zooKeeper
 	brokers     []*node
@@ -96,18 +97,13 @@ func newBed(t *testing.T, l layout) *bed {
 		home = filepath.Join(*keep, t.Name())
 		b.must(os.RemoveAll(home))
 	}
+	b.cluster = peer.Adopt(t)
 	newNode := func(name string, id int) *node {
 		ports, err := freeport.Find(3)
 		b.must(err)
 		addr := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
 		n := &node{name: name, id: id, home: filepath.Join(home, strconv.Itoa(id)), main: addr(0), second: addr(1), internal: addr(2)}
 		b.must(os.MkdirAll(n.home, 0o755))
-		t.Cleanup(func() {
-			if t.Failed() && n.Node != nil {
-				out := n.Output()
-				t.Logf("%s printed:\n%s", n.name, out[max(len(out)-4000, 0):])
-			}
-		})
 		return n
 	}
 	for i := range l.brokerCount {
@@ -140,12 +136,17 @@ func newCluster(t *testing.T, l layout) *bed {
 func (b *bed) step(name string, f func()) {
 	parent := b.t
 	ok := parent.Run(name, func(t *testing.T) {
-		b.t = t
+		b.reportTo(t)
 		f()
 	})
-	if b.t = parent; !ok {
+	if b.reportTo(parent); !ok {
 		parent.FailNow()
 	}
+}
+
+func (b *bed) reportTo(t *testing.T) {
+	b.t = t
+	b.cluster.ReportTo(t)
 }
 
 func (b *bed) must(err error) {
@@ -304,9 +305,8 @@ func (b *bed) launch(n *node, e peer.Existing) {
 		e.Env = append(e.Env, "KAFKA_PRODUCTION=1")
 	}
 	e.ID, e.Home = n.id, n.home
-	n.Node, n.wanted = peer.Open(b.owner, e), true
-	_, err := n.Start()
-	b.must(err)
+	n.Node, n.wanted = b.cluster.Open(e), true
+	b.cluster.Start(n)
 	b.logf("%s", strings.TrimSuffix(fmt.Sprintf("%s starts: %s", n.name, n.mode), ": "))
 }
 
@@ -326,7 +326,7 @@ func (b *bed) stop(nodes ...*node) {
 			continue
 		}
 		b.logf("%s stops", n.name)
-		b.must(n.Stop())
+		b.cluster.Stop(n)
 		// A broker waits five minutes for this if it follows a KRaft controller that is gone.
 		if strings.Contains(n.Output(), "Timed out waiting for the controller to approve controlled shutdown") {
 			b.t.Errorf("no controller has approved the stop of %s", n.name)
@@ -338,7 +338,7 @@ func (b *bed) kill(n *node) {
 	b.t.Helper()
 	b.logf("%s is killed", n.name)
 	n.wanted = false
-	b.must(n.Kill())
+	b.cluster.Kill(n)
 }
 
 // roll restarts brokers in another mode, one at a time.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -98,7 +97,7 @@ func TestObstacles(t *testing.T) {
 	})
 	b.step("ZooKeeper is away during changes and a fail-over", func() {
 		active := b.dualWrite()
-		b.must(syscall.Kill(b.zk.PID(), syscall.SIGSTOP))
+		b.cluster.Freeze(b.zk.node)
 		// Brokers in ZooKeeper mode can't check such requests now, so they go to the controller.
 		created, err := ask[*kmsg.CreateTopicsResponse](active.main, peer.CreateTopics(peer.NewTopic("unseen", 2, 3)))
 		b.must(err)
@@ -118,7 +117,7 @@ func TestObstacles(t *testing.T) {
 		})
 		b.progress()
 		b.kill(active)
-		b.must(syscall.Kill(b.zk.PID(), syscall.SIGCONT))
+		b.cluster.Thaw(b.zk.node)
 
 		b.zk.awaitText("/brokers/topics/unseen/partitions/1/state", "leader")
 		b.zk.awaitText("/brokers/topics/orders/partitions/4/state", "leader")
