@@ -24,27 +24,27 @@ var (
 		call("none under-replicated", "topics", "--bootstrap-server", "{B}", "--describe", "--under-replicated-partitions"),
 		call("pairs at their minimum", "topics", "--bootstrap-server", "{B}", "--describe", "--at-min-isr-partitions").with(isrSorted),
 		call("quorum", "metadata-quorum", "--bootstrap-server", "{B}", "describe", "--status").with(blank(`(?m)^(LeaderId|LeaderEpoch|HighWatermark|MaxFollowerLag|MaxFollowerLagTimeMs):.*`)),
-		call("quorum replication", "metadata-quorum", "--bootstrap-server", "{B}", "describe", "--replication").with(blank(`\b\d+\b`), blank(`[ \t]+`), sorted),
+		call("quorum replication", "metadata-quorum", "--bootstrap-server", "{B}", "describe", "--replication").with(blank(`\b\d+\b`), blank(`[ \t]+`), sorted).eventually(),
 		call("endpoints", "cluster", "list-endpoints", "--bootstrap-server", "{B}").with(blank(`[ \t]+`)),
 		call("features", "features", "--bootstrap-server", "{B}", "describe").with(blank(`Epoch: \d+`)),
 	}
 	clusterCasesWithoutThree = []toolCase{
-		call("described without node 3", "topics", "--bootstrap-server", "{B}", "--describe").with(isrSorted),
+		call("described without node 3", "topics", "--bootstrap-server", "{B}", "--describe").with(isrSorted).eventually(),
 		call("under-replicated", "topics", "--bootstrap-server", "{B}", "--describe", "--under-replicated-partitions").with(isrSorted),
 		call("under the minimum", "topics", "--bootstrap-server", "{B}", "--describe", "--under-min-isr-partitions").with(isrSorted),
 		call("at the minimum", "topics", "--bootstrap-server", "{B}", "--describe", "--at-min-isr-partitions").with(isrSorted),
 		call("without leader", "topics", "--bootstrap-server", "{B}", "--describe", "--unavailable-partitions").with(isrSorted),
 		call("the preferred leader is away", "leader-election", "--bootstrap-server", "{B}", "--election-type", "preferred", "--topic", "ha", "--partition", "2"),
 		call("an unclean election without a replica", "leader-election", "--bootstrap-server", "{B}", "--election-type", "unclean", "--topic", "single", "--partition", "0"),
-		call("fenced endpoints too", "cluster", "list-endpoints", "--bootstrap-server", "{B}", "--include-fenced-brokers").with(blank(`[ \t]+`)),
+		call("fenced endpoints too", "cluster", "list-endpoints", "--bootstrap-server", "{B}", "--include-fenced-brokers").with(blank(`[ \t]+`)).eventually(),
 	}
 	clusterCasesAgain = []toolCase{
-		call("in sync again", "topics", "--bootstrap-server", "{B}", "--describe").with(isrSorted),
+		call("in sync again", "topics", "--bootstrap-server", "{B}", "--describe").with(isrSorted).eventually(),
 		call("preferred leaders", "leader-election", "--bootstrap-server", "{B}", "--election-type", "preferred", "--all-topic-partitions"),
 		call("preferred leaders again", "leader-election", "--bootstrap-server", "{B}", "--election-type", "preferred", "--topic", "ha", "--partition", "2"),
 		call("described after the election", "topics", "--bootstrap-server", "{B}", "--describe").with(isrSorted),
 		call("reassign", "reassign-partitions", "--bootstrap-server", "{B}", "--reassignment-json-file", "{DIR}/move.json", "--execute"),
-		call("described after the reassignment", "topics", "--bootstrap-server", "{B}", "--describe", "--topic", "pair").with(isrSorted),
+		call("described after the reassignment", "topics", "--bootstrap-server", "{B}", "--describe", "--topic", "pair").with(isrSorted).eventually(),
 		call("verify", "reassign-partitions", "--bootstrap-server", "{B}", "--reassignment-json-file", "{DIR}/move.json", "--verify"),
 		call("no reassignment left", "reassign-partitions", "--bootstrap-server", "{B}", "--list"),
 	}
@@ -71,23 +71,9 @@ func isrSorted(s string) string {
 
 // TestClusterTools runs Kafka's own tools against three nodes, one of which stops and returns.
 func TestClusterTools(t *testing.T) {
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: software(), Home: t.TempDir(), Properties: []string{"auto.create.topics.enable=false", "auto.leader.rebalance.enable=false", keep}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	started := make(chan error)
-	for _, n := range nodes {
-		t.Cleanup(func() { n.Kill() })
-		go func() {
-			_, err := n.Start()
-			started <- err
-		}()
-	}
-	for range nodes {
-		if err := <-started; err != nil {
-			t.Fatal(err)
-		}
-	}
+	cluster := peer.NewCluster(t, 3, peer.Options{Software: software(), Properties: []string{"auto.create.topics.enable=false", "auto.leader.rebalance.enable=false", keep}})
+	cluster.Start()
+	nodes := cluster.Nodes
 	move := `{"version":1,"partitions":[{"topic":"pair","partition":0,"replicas":[2,1]}]}`
 	if err := os.WriteFile(filepath.Join(nodes[0].Home(), "move.json"), []byte(move), 0o644); err != nil {
 		t.Fatal(err)
@@ -96,15 +82,11 @@ func TestClusterTools(t *testing.T) {
 	for _, c := range clusterCases {
 		k.run(t, c)
 	}
-	if err := nodes[2].Stop(); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Stop(nodes[2])
 	for _, c := range clusterCasesWithoutThree {
 		k.run(t, c)
 	}
-	if _, err := nodes[2].Start(); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Start(nodes[2])
 	for _, c := range clusterCasesAgain {
 		k.run(t, c)
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // kgoDriver is the Go client franz-go.
@@ -47,7 +49,7 @@ func (kgoDriver) produce(t *testing.T, p produce) error {
 		}
 		records = append(records, r)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	return coded(cl.ProduceSync(ctx, records...).FirstErr())
 }
@@ -71,7 +73,7 @@ func (kgoDriver) consume(t *testing.T, c consume) ([]entry, error) {
 		return nil, err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	var out []entry
 	for len(out) < c.Count {

@@ -23,7 +23,7 @@ type rawConn struct {
 
 func dialRaw(t *testing.T, addr string) *rawConn {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", addr, 5*time.Second)
+	c, err := net.DialTimeout("tcp", addr, wait.Patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func (c *rawConn) call(q kmsg.Request, version int16) (kmsg.Response, error) {
 
 // exchange sends a complete frame and returns the response without its length prefix.
 func (c *rawConn) exchange(frame []byte) ([]byte, error) {
-	c.SetDeadline(time.Now().Add(20 * time.Second))
+	c.SetDeadline(time.Now().Add(wait.Patience))
 	if _, err := c.Write(frame); err != nil {
 		return nil, err
 	}

@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -77,13 +76,14 @@ func (s *scene) conn(controller bool) *rawConn {
 
 // send sends a request and returns the normalised response.
 func (s *scene) send(q kmsg.Request, v int16, controller bool) any {
-	a, err := s.conn(controller).call(q, v)
-	for end := time.Now().Add(5 * time.Second); err == nil && time.Now().Before(end); a, err = s.conn(controller).call(q, v) {
-		// A node's first producer may have to wait until the node has a block of producer IDs.
-		if p, ok := a.(*kmsg.InitProducerIDResponse); !ok || p.ErrorCode != coordinatorLoading {
-			break
-		}
-	}
+	var a kmsg.Response
+	var err error
+	// A node's first producer may have to wait until the node has a block of producer IDs.
+	wait.Until(s.t, "a producer ID", func() bool {
+		a, err = s.conn(controller).call(q, v)
+		p, ok := a.(*kmsg.InitProducerIDResponse)
+		return err != nil || !ok || p.ErrorCode != coordinatorLoading
+	})
 	if err != nil {
 		i := 0
 		if controller {

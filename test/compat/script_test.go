@@ -4,6 +4,7 @@ package compat
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -77,12 +79,19 @@ func (k *script) run(t *testing.T, c toolCase) {
 		}
 		want, known := k.golden[c.name]
 		if *record && c.reads() {
-			// A broker applies metadata shortly after the controller has responded.
+			// Kafka's brokers apply quotas and configs shortly after they report the metadata.
 			<-time.After(time.Second)
 		}
-		got := call()
-		for end := time.Now().Add(3 * time.Second); !*record && c.reads() && !got.equal(want) && time.Now().Before(end); got = call() {
+		if live := peer.ClusterOf(t, k.nodes...); c.reads() && len(live.Live()) > 0 {
+			live.Settle()
 		}
+		var got printed
+		_ = wait.Poll(func() error { // the comparison below reports the last difference
+			if got = call(); c.waits && known && !*record && !got.equal(want) {
+				return errors.New("the output differs")
+			}
+			return nil
+		})
 		if *record {
 			k.recorded = append(k.recorded, got)
 			return

@@ -25,6 +25,14 @@ type toolCase struct {
 	stdin string
 	tidy  []func(text string) string // applied to standard output after the usual normalisation
 	first int                        // if set, compare only the first N lines of each stream
+	waits bool                       // see eventually
+}
+
+// eventually marks a case that reads a state which the nodes reach by themselves, such as a full
+// ISR. It is repeated until it prints the recorded output. All other cases run once.
+func (c toolCase) eventually() toolCase {
+	c.waits = true
+	return c
 }
 
 // printed is the output of a tool, as stored in testdata/tools.json.
@@ -39,8 +47,8 @@ func (p printed) equal(q printed) bool {
 	return p.Exit == q.Exit && slices.Equal(p.Stdout, q.Stdout) && slices.Equal(p.Stderr, q.Stderr)
 }
 
-// reads reports whether an invocation is read-only. If so, it may be repeated until the broker has
-// caught up with the controller.
+// reads reports whether an invocation is read-only. If so, the brokers must first catch up with the
+// controller.
 func (c toolCase) reads() bool {
 	return c.name != "api versions" && (slices.Contains([]string{"get-offsets", "cluster", "dump-log", "metadata-quorum", "features"}, c.tool) ||
 		slices.Contains(c.argv, "--describe") || slices.Contains(c.argv, "--list"))
