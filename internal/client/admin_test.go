@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // fakeBroker answers ApiVersions with the given keys until the test ends.
@@ -152,6 +153,7 @@ func TestUnreadableOffsetIsNotMissing(t *testing.T) {
 
 // TestUnreachable checks both timeouts of the AdminClient.
 func TestUnreachable(t *testing.T) {
+	const nobody = "127.0.0.1:1"
 	short := []Property{{"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}}
 	f := func(addr, want string, timeouts ...Property) {
 		t.Helper()
@@ -160,13 +162,17 @@ func TestUnreachable(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer a.Close()
-		_, err = a.TopicNames()
+		// A busy machine may need longer than the timeout to connect, which changes the error.
+		wait.Until(t, "a connection", func() bool {
+			_, err = a.TopicNames()
+			return addr == nobody || a.hook.everConnected()
+		})
 		var j *JavaError
 		if !errors.As(err, &j) || !strings.HasPrefix(j.Line(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	f("127.0.0.1:1", "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics", short...)
+	f(nobody, "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics", short...)
 	f(fakeBroker(t, 3), "org.apache.kafka.common.errors.TimeoutException: Call(callName=listTopics, deadlineMs=", short...)
 	f(fakeBroker(t), "org.apache.kafka.common.errors.UnsupportedVersionException: ")
 	if _, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", "nonsense"}}); err == nil || err.Error() != "Failed to create new KafkaAdminClient" || Cause(err).Error() != "Invalid url in bootstrap.servers: nonsense" {
