@@ -115,7 +115,13 @@ func TestAccess(t *testing.T) {
 				check(t, peer.Highwater, out, status, refused{says: named, ours: `(?i)owner|permission|remount|disk`})
 			} else {
 				stop := background(t, nobodys(n.Config()), n.Addr())
-				for p, got := range count(t, n.Addr(), true) {
+				var mayLack []int32
+				for p := range int32(len(total)) {
+					if _, err := os.Stat(fmt.Sprintf("%s/t-%d", one, p)); err != nil {
+						mayLack = append(mayLack, p)
+					}
+				}
+				for p, got := range count(t, n.Addr(), mayLack...) {
 					_, err := os.Stat(fmt.Sprintf("%s/t-%d", one, p))
 					switch {
 					case err != nil && got >= 0:

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -197,10 +198,10 @@ func fill(t *testing.T, n peer.Node, one string, copies map[bool]string) map[boo
 }
 
 // count returns the number of records served from each partition of topic t, or -1 for an
-// unreadable partition. Unless mayLack is set, it waits until every partition has a leader.
-func count(t *testing.T, addr string, mayLack bool) []int64 {
+// unreadable partition. It waits for each partition, but only briefly for those in mayLack.
+func count(t *testing.T, addr string, mayLack ...int32) []int64 {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.MetadataMinAge(20*time.Millisecond))
 	if err != nil {
@@ -209,17 +210,18 @@ func count(t *testing.T, addr string, mayLack bool) []int64 {
 	defer cl.Close()
 	out := []int64{-1, -1}
 	var ends kadm.ListedOffsets
-	for begin := time.Now(); ; pause(10 * time.Millisecond) {
-		if ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, "t"); err == nil {
-			err = ends.Error()
+	begin := time.Now()
+	wait.For(t, "the end offsets", func() (err error) {
+		ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, "t")
+		for p := range int32(len(out)) {
+			end, listed := ends.Lookup("t", p)
+			givenUp := slices.Contains(mayLack, p) && time.Since(begin) > time.Second
+			if (!listed || end.Err != nil) && !givenUp {
+				return fmt.Errorf("t-%d: %v, %v", p, err, end.Err)
+			}
 		}
-		if err == nil || mayLack && time.Since(begin) > time.Second {
-			break
-		}
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
+		return nil
+	})
 	from := map[int32]kgo.Offset{}
 	left := map[int32]bool{} // partitions that have not been read to the end
 	ends.Each(func(o kadm.ListedOffset) {
@@ -235,26 +237,33 @@ func count(t *testing.T, addr string, mayLack bool) []int64 {
 	defer reader.Close()
 	total := slices.Clone(out)
 	ends.Each(func(o kadm.ListedOffset) { total[o.Partition] = max(o.Offset, 0) })
-	if mayLack {
-		ctx, cancel = context.WithTimeout(ctx, 3*time.Second)
-		defer cancel()
-	}
+	briefly, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
 	for slices.Contains(slices.Collect(maps.Values(left)), true) {
-		fetches := reader.PollFetches(ctx)
-		if err := fetches.Err(); err != nil && mayLack {
-			for p := range out {
-				if out[p] < total[p] {
-					out[p] = -1
+		limit := briefly
+		for p := range left {
+			if left[p] && !slices.Contains(mayLack, p) {
+				limit = ctx
+			}
+		}
+		fetches := reader.PollFetches(limit)
+		for _, e := range fetches.Errors() {
+			if limit == ctx && !slices.Contains(mayLack, e.Partition) {
+				t.Errorf("%d of %d records read: %v", out, total, e.Err)
+				return out
+			}
+			for _, p := range mayLack {
+				if left[p] && (p == e.Partition || limit.Err() != nil) {
+					out[p], left[p] = -1, false
+					reader.RemoveConsumePartitions(map[string][]int32{"t": {p}})
 				}
 			}
-			return out
-		} else if err != nil {
-			t.Errorf("%d of %d records read: %v", out, total, err)
-			return out
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
-			out[r.Partition]++
-			left[r.Partition] = r.Offset+1 < total[r.Partition]
+			if out[r.Partition] >= 0 {
+				out[r.Partition]++
+				left[r.Partition] = r.Offset+1 < total[r.Partition]
+			}
 		})
 	}
 	return out

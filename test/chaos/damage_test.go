@@ -289,7 +289,7 @@ func TestDamage(t *testing.T) {
 					t.Fatalf("the way out is none: %v", err)
 				}
 				defer n.Kill()
-				if got := count(t, n.Addr(), false); !slices.Equal(got, totals[d.killed]) {
+				if got := count(t, n.Addr()); !slices.Equal(got, totals[d.killed]) {
 					t.Errorf("after the way out there are %d records, want %d", got, totals[d.killed])
 				}
 				return
@@ -302,7 +302,11 @@ func TestDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer n.Kill()
-			got := count(t, n.Addr(), d.is == offline)
+			var mayLack []int32
+			if d.is == offline {
+				mayLack = []int32{0}
+			}
+			got := count(t, n.Addr(), mayLack...)
 			for p := range got {
 				switch want := totals[d.killed][p]; {
 				case p == 0 && d.is == fewer:
