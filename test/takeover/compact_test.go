@@ -163,18 +163,12 @@ func (d *directory) overwrite(t *testing.T, n peer.Node, was *answers) *overwrit
 		return rec
 	}
 	// A segment in format 0 has no timestamps. It rolls one second after it was loaded.
-	tick := time.NewTicker(50 * time.Millisecond) // each attempt writes a record
-	defer tick.Stop()
 	for p := range w.parts {
-		for started := time.Now(); ; <-tick.C {
+		wait.Until(t, fmt.Sprintf("a new segment of %s-%d", p.topic, p.partition), func() bool {
 			first := record(p, "first", "x")
-			if write(0, first); d.begins(first) {
-				break
-			}
-			if time.Since(started) > loadTimeout {
-				t.Fatalf("%s-%d never begins a segment", p.topic, p.partition)
-			}
-		}
+			write(0, first)
+			return d.begins(first)
+		})
 	}
 	for round := 1; round < 4; round++ {
 		var records []*kgo.Record
