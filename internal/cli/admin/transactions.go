@@ -176,18 +176,19 @@ type producerState = kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 // partitionProducers requests the active producers of partitions from a broker or from the
 // partitions' leaders if broker is negative.
 func partitionProducers(a *client.Admin, broker int32, keys []kafka.TopicPartition) (out map[kafka.TopicPartition][]producerState, err error) {
-	if broker >= 0 {
-		return askProducers(a, broker, keys)
+	codes := retriableLeader
+	if broker >= 0 { // it won't become the leader, but it may not know a new topic yet
+		codes = map[int16]bool{kerr.UnknownTopicOrPartition.Code: true}
 	}
-	err = followLeaders(a, func() error { out, err = askProducers(a, broker, keys); return err })
+	err = repeatOn(a, codes, func() error { out, err = askProducers(a, broker, keys); return err })
 	return out, err
 }
 
-// followLeaders repeats an attempt that looks up leaders, while these move or don't answer.
-func followLeaders(a *client.Admin, attempt func() error) error {
+// repeatOn repeats an attempt while it fails with one of some codes, until the timeout expires.
+func repeatOn(a *client.Admin, codes map[int16]bool, attempt func() error) error {
 	for deadline := time.Now().Add(a.Timeout); ; {
 		err := attempt()
-		if !retriableLeader[client.JavaCode(err)] || time.Now().After(deadline) || client.Sleep(a.Context, 100*time.Millisecond) != nil {
+		if !codes[client.JavaCode(err)] || time.Now().After(deadline) || client.Sleep(a.Context, 100*time.Millisecond) != nil {
 			return err
 		}
 	}
@@ -317,7 +318,7 @@ func abortTransaction(a *client.Admin, n *tool.Namespace) error {
 	abort := func() error {
 		return abortHanging(a, k, p.ProducerID, int16(p.ProducerEpoch), max(p.CoordinatorEpoch, 0))
 	}
-	if err := followLeaders(a, abort); err != nil {
+	if err := repeatOn(a, retriableLeader, abort); err != nil {
 		return tool.Terse(fmt.Sprintf("Failed to abort transaction AbortTransactionSpec(topicPartition=%s, producerId=%d, producerEpoch=%d, coordinatorEpoch=%d): %s%s",
 			k, p.ProducerID, p.ProducerEpoch, max(p.CoordinatorEpoch, 0), err.Error(), debugHint))
 	}

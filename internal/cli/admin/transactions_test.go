@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -60,6 +61,23 @@ func TestHangingTransaction(t *testing.T) {
 		t.Errorf("still hangs:\n%s", out)
 	}
 	v.Expect("None", RunTransactions, "describe-producers", "--topic", "a", "--partition", "0")
+}
+
+// A broker may learn of a topic after the tool. Kafka's tool asks again until its time is up.
+func TestProducersOfUnknownTopicAreAskedAgain(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	a, err := client.NewAdmin(t.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	a.Timeout = time.Second
+	begin := time.Now()
+	_, err = partitionProducers(a, 1, []kafka.TopicPartition{{Topic: "late"}})
+	if took := time.Since(begin); err == nil || took < a.Timeout {
+		t.Errorf("got %v after %v, want an error after at least %v", err, took, a.Timeout)
+	}
 }
 
 // Aborting a transaction that only seems to hang may undo a part of a committed one.
