@@ -126,9 +126,10 @@ func report(t *testing.T, tool string, list []outcome) {
 	}
 }
 
-// alone lists the tools whose cases would interfere with others: reassign-partitions changes the
+// alone lists the tools whose cases would interfere with others. Cases of get-offsets and
+// transactions read all topics, which others create and delete. reassign-partitions changes the
 // configs of all brokers, and the cases of leader-election and topics stop a node.
-var alone = map[string]bool{"reassign-partitions": true, "leader-election": true, "topics": true}
+var alone = map[string]bool{"get-offsets": true, "transactions": true, "reassign-partitions": true, "leader-election": true, "topics": true}
 
 // TestTools replays the cases of all tools that are clients, using the cluster in the flags, or
 // else starts three Kafka nodes. Each tool has its own file of cases and its own topics. The files
