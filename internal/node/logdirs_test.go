@@ -273,11 +273,14 @@ func TestLogDirFails(t *testing.T) {
 		}
 		return nil
 	})
-	briefly, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	if err := write(briefly, lies["b"]); err == nil {
-		t.Error("a record was accepted by a disk that refuses everything")
+	// attempt keeps writing a record until the function that it returns is called.
+	attempt := func(partition int32) (giveUp func() error) {
+		ctx, cancel := context.WithCancel(ctx)
+		result := make(chan error, 1)
+		go func() { result <- write(ctx, partition) }()
+		return func() error { cancel(); return <-result }
 	}
+	giveUp := attempt(lies["b"])
 	wait.Until(t, "the controller to take the leader away", func() bool {
 		m, err := adm.Metadata(ctx, "t")
 		if err != nil {
@@ -286,6 +289,9 @@ func TestLogDirFails(t *testing.T) {
 		p := m.Topics["t"].Partitions[lies["b"]]
 		return p.Leader == -1 && slices.Equal(p.OfflineReplicas, []int32{1})
 	})
+	if giveUp() == nil {
+		t.Error("a record was accepted by a disk that refuses everything")
+	}
 	if err := write(ctx, lies["a"]); err != nil {
 		t.Errorf("the other directory: %v", err)
 	}
@@ -348,9 +354,7 @@ func TestLogDirFails(t *testing.T) {
 		}
 		return nil
 	})
-	briefly, cancel = context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	_ = write(briefly, lies["a"])
+	giveUp = attempt(lies["a"])
 	select {
 	case err := <-n.Failed():
 		if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "/m/a") {
@@ -360,6 +364,7 @@ func TestLogDirFails(t *testing.T) {
 		t.Error("the node goes on without the metadata log")
 	}
 	cl.Close()
+	_ = giveUp()
 	end, cancelEnd := context.WithTimeout(context.Background(), time.Second)
 	defer cancelEnd()
 	_ = n.Stop(end) // a clean stop is impossible without the metadata log
