@@ -68,7 +68,7 @@ suites: ## all cases and rounds of the suites that the tiers run with -short
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
 
-seeds: ## 20,000 seeds of the simulator, and all of the log's models; about two hours of CPU
+seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -seeds 500 -losses 200

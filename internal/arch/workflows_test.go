@@ -2,6 +2,7 @@ package arch
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -13,6 +14,27 @@ func TestWorkflowsUsePatchedGo(t *testing.T) {
 		text := read(t, ".github/workflows/"+name+".yml")
 		if want := "go-version: " + minor + ".x"; !strings.Contains(text, want) || !strings.Contains(text, "check-latest: true") {
 			t.Errorf("%s.yml needs %q and check-latest", name, want)
+		}
+	}
+}
+
+// A campaign that is missing from the workflow never runs, and one without evidence promises
+// nothing.
+func TestCampaignsAreListed(t *testing.T) {
+	list := func(file, pattern string) (names []string) {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(read(t, file), -1) {
+			names = append(names, strings.Fields(strings.ReplaceAll(m[1], ",", " "))...)
+		}
+		slices.Sort(names)
+		return names
+	}
+	want := list("Makefile", `(?m)^campaigns := (.*)$`)
+	for file, pattern := range map[string]string{
+		".github/workflows/nightly.yml": `campaign: \[(.*)\]`,
+		"docs/campaigns.md":             "(?m)^\\| `([a-z-]+)` \\|",
+	} {
+		if got := list(file, pattern); !slices.Equal(got, want) {
+			t.Errorf("%s lists the campaigns\n%v, but the Makefile has\n%v", file, got, want)
 		}
 	}
 }
