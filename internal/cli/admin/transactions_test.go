@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -63,8 +63,8 @@ func TestHangingTransaction(t *testing.T) {
 	v.Expect("None", RunTransactions, "describe-producers", "--topic", "a", "--partition", "0")
 }
 
-// A broker may learn of a topic after the tool. Kafka's tool asks again until its time is up.
-func TestProducersOfUnknownTopicAreAskedAgain(t *testing.T) {
+// A broker may learn of a topic after the tool. Kafka's tool then asks again.
+func TestProducersOfLateTopic(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t)
 	a, err := client.NewAdmin(t.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
@@ -72,11 +72,16 @@ func TestProducersOfUnknownTopicAreAskedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	a.Timeout = time.Second
-	begin := time.Now()
-	_, err = partitionProducers(a, 1, []kafka.TopicPartition{{Topic: "late"}})
-	if took := time.Since(begin); err == nil || took < a.Timeout {
-		t.Errorf("got %v after %v, want an error after at least %v", err, took, a.Timeout)
+	late := []kafka.TopicPartition{{Topic: "late"}}
+	if _, err := askProducers(a, 1, late); client.JavaCode(err) != kerr.UnknownTopicOrPartition.Code {
+		t.Fatalf("before the topic exists: %v", err)
+	}
+	result := make(chan error, 1)
+	go func() { _, err := partitionProducers(a, 1, late); result <- err }()
+	v.Create("late")
+	// For a moment, the broker may know the topic and not have its log.
+	if err := <-result; err != nil && client.JavaCode(err) != kerr.NotLeaderOrFollower.Code {
+		t.Error(err)
 	}
 }
 
