@@ -164,8 +164,9 @@ func TestUnreachable(t *testing.T) {
 		defer a.Close()
 		// A busy machine may need longer than the timeout to connect, which changes the error.
 		wait.Until(t, "a connection", func() bool {
+			connected := a.hook.everConnected()
 			_, err = a.TopicNames()
-			return addr == nobody || a.hook.everConnected()
+			return addr == nobody || connected
 		})
 		var j *JavaError
 		if !errors.As(err, &j) || !strings.HasPrefix(j.Line(), want) {

@@ -78,7 +78,7 @@ func (k *script) run(t *testing.T, c toolCase) {
 			return printed{Name: c.name, Exit: r.Exit, Stdout: lines(r.Stdout, c.tidy), Stderr: lines(r.Stderr, nil)}
 		}
 		want, known := k.golden[c.name]
-		if *record && c.reads() {
+		if software() == peer.Kafka && c.reads() {
 			// Kafka's brokers apply quotas and configs shortly after they report the metadata.
 			<-time.After(time.Second)
 		}
