@@ -59,7 +59,8 @@ nightly: ## all campaigns below; takes hours, and needs root
 	$(MAKE) -k -j1 $(campaigns)
 
 ## Campaigns:
-# -seed 0 draws a new seed. The tiers above use fixed ones, so that they repeat.
+# -seed 0 draws a new seed, and SEED is the first of a new range. The tiers above use fixed ones, so that they repeat.
+SEED := $(shell date +%s)
 long := go test -tags integration,system -count=1 -timeout 3h -v
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
@@ -69,19 +70,20 @@ stress: ## the tests of node and cli, 20 times beside a process that takes one c
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
 
 seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five hours of CPU
-	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
-	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
+	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -first $(SEED) -seeds 20000
+	$(long) ./internal/sim -run 'TestDangerousSteps$$' -first $(SEED) -seeds 10000
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -seeds 500 -losses 200
 	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestSalvage$$|TestScenarios$$' -seeds 100
 	$(long) ./internal/partition/storage -all-seeds
-	$(long) ./internal/sim/zksim -run 'TestMigration$$' -seeds 1500
+	$(long) ./internal/cluster/controller -run RandomOperations -rapid.seed 0 -rapid.checks 5000
+	$(long) ./internal/sim/zksim -run 'TestMigration$$' -first $(SEED) -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
 	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
 
 rot: ## damages segments, in the simulator and under load; about an hour
-	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -seeds 5000
-	$(long) ./internal/sim -run 'TestSlowDisks' -seeds 1000
+	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -first $(SEED) -seeds 5000
+	$(long) ./internal/sim -run 'TestSlowDisks' -first $(SEED) -seeds 1000
 	$(long) ./test/chaos -seed 0 -run TestAlternation -alternations 20
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
 	$(long) ./test/chaos -seed 0 -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
@@ -89,7 +91,7 @@ rot: ## damages segments, in the simulator and under load; about an hour
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 	$(long) ./test/chaos -seed 0 -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	$(long) ./test/takeover -seed 0 -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
+	$(long) ./test/takeover -seed 0 -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
 	for run in 1 2 3 4; do $(long) ./test/chaos -seed 0 -run 'TestHistory$$' -faults 171 || exit; done
@@ -104,7 +106,7 @@ failover: ## times the answer to silent and killed nodes, next to Kafka, and how
 	$(long) ./test/chaos -seed 0 -run 'TestSilentClients$$' -silent-clients 10
 
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
-	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -seeds 5000
+	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -first $(SEED) -seeds 5000
 	$(long) ./test/chaos -seed 0 -run TestLostSite -lost-sites 40
 
 undelete: ## deletes and restores topics: the model, its mutants, and 50 topics that Kafka then serves
@@ -117,11 +119,13 @@ tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the histor
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
 
 standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
-	$(long) ./internal/sim/pairsim -skip TestTogether -seeds 5000 -mutants 1000
+	$(long) ./internal/sim/pairsim -skip TestTogether -seed $(SEED) -seeds 5000 -mutants 1000
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 20s
 
 together: ## all features at once: in the simulators, and in the history test with a standby and with S3; 40 minutes
-	$(long) ./internal/sim ./internal/sim/tiersim ./internal/sim/pairsim -run 'TestTogether$$' -seeds 2000
+	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
+	$(long) ./internal/sim/pairsim -run 'TestTogether$$' -seed $(SEED) -seeds 2000
+	$(long) ./internal/sim/tiersim -run 'TestTogether$$' -seeds 2000
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -each-fault 3
 	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -tiered -each-fault 3
 
@@ -135,11 +139,12 @@ size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 20 
 	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
-	$(long) ./test/chaos -seed 0 -run Mixed -mixtures
+	$(long) ./test/chaos -seed 0 -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
 	$(long) ./test/takeover -seed 0 -run Compact -compact-all
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000
+	$(long) ./internal/mirror -run Guards -guards
 	$(long) ./test/mirror -seed 0 -run Interchange -replacements 10
 	$(long) ./test/mirror -seed 0 -run Kills -kills 100
 	$(long) ./test/mirror -seed 0 -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
@@ -160,7 +165,7 @@ rule-files: ## jmx_exporter's series next to the real agent's, and the time for 
 	$(long) ./test/dashboards -run RuleFile -rules '$(abspath $(or $(RULES),test/dashboards/testdata/rules))' -partitions 10000
 
 extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
-	$(long) ./test/extremes -requests 1000000 -list-length 200000
+	$(long) ./test/extremes -seed $(SEED) -requests 1000000 -list-length 200000
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000

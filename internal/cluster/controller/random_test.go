@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"flag"
 	"fmt"
 	"testing"
 	"time"
@@ -12,6 +13,14 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
+
+// Rapid draws a new seed by default. The campaign asks for that with -rapid.seed 0.
+func TestMain(m *testing.M) {
+	if err := flag.Set("rapid.seed", "1"); err != nil { // the command line wins
+		panic(err)
+	}
+	m.Run()
+}
 
 // TestRandomOperations registers, crashes and stops brokers, changes ISRs, moves replicas, and
 // creates and deletes topics. After every step, the invariants must hold, no epoch may have
