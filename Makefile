@@ -5,7 +5,7 @@ campaigns := suites stress seeds mutants chaos rot history faults failover sites
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
-	@sed -n 's/^\([a-z]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
+	@sed -n 's/^\([a-z-]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
 
 build: ## bin/highwater, static
 	CGO_ENABLED=0 go build -trimpath -o bin/highwater ./cmd/highwater
@@ -40,7 +40,7 @@ docs: ## docs/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite
 
 ## Tiers of tests:
-setup: ## installs what the tiers need; the only target that calls apt-get
+setup: ## installs what the tiers need; the only target that installs packages
 	.ci/run setup
 
 test: ## go test ./...; needs only Go
@@ -55,16 +55,17 @@ integration: ## real processes, next to Kafka and with other clients
 system: ## power cuts, network cuts and packages; needs root
 	APT=no .ci/run system
 
-nightly: ## all campaigns below; takes hours, and needs root
+nightly: ## all campaigns below; takes most of a day on two cores, and needs root
 	$(MAKE) -k -j1 $(campaigns)
 
 ## Campaigns:
-# -seed 0 draws a new seed, and SEED is the first of a new range. The tiers above use fixed ones, so that they repeat.
-SEED := $(shell date +%s)
+# Each campaign gets a new seed, unless SEED names one. The tiers above use fixed ones, so that they repeat.
+SEED := $(or $(SEED),$(shell date +%s))
 long := go test -tags integration,system -count=1 -timeout 3h -v
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
-	$(long) -p 1 ./test/chaos ./test/compat ./test/guides ./test/replay ./test/takeover
+	$(long) -p 1 ./test/chaos ./test/takeover -seed $(SEED)
+	$(long) -p 1 ./test/compat ./test/guides ./test/replay
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
@@ -75,7 +76,7 @@ seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -seeds 500 -losses 200
 	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestSalvage$$|TestScenarios$$' -seeds 100
 	$(long) ./internal/partition/storage -all-seeds
-	$(long) ./internal/cluster/controller -run RandomOperations -rapid.seed 0 -rapid.checks 5000
+	$(long) ./internal/cluster/controller -run RandomOperations -rapid.seed $(SEED) -rapid.checks 5000
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -first $(SEED) -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
@@ -84,30 +85,30 @@ mutants: ## removes one rule at a time; the simulator or the log's model must no
 rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -first $(SEED) -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -first $(SEED) -seeds 1000
-	$(long) ./test/chaos -seed 0 -run TestAlternation -alternations 20
+	$(long) ./test/chaos -seed $(SEED) -run TestAlternation -alternations 20
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
-	$(long) ./test/chaos -seed 0 -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
+	$(long) ./test/chaos -seed $(SEED) -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
-	$(long) ./test/chaos -seed 0 -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
+	$(long) ./test/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	$(long) ./test/takeover -seed 0 -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
+	$(long) ./test/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
-	for run in 1 2 3 4; do $(long) ./test/chaos -seed 0 -run 'TestHistory$$' -faults 171 || exit; done
-	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -faults 24 -broker kafka
+	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
 
 faults: ## the same with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
-	for run in 1 2; do $(long) ./test/chaos -seed 0 -run 'TestHistory$$' -each-fault 11 || exit; done
-	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -each-fault 1 -broker kafka
+	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 20 minutes
-	$(long) ./test/chaos -seed 0 -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
-	$(long) ./test/chaos -seed 0 -run 'TestSilentClients$$' -silent-clients 10
+	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
+	$(long) ./test/chaos -seed $(SEED) -run 'TestSilentClients$$' -silent-clients 10
 
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
 	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -first $(SEED) -seeds 5000
-	$(long) ./test/chaos -seed 0 -run TestLostSite -lost-sites 40
+	$(long) ./test/chaos -seed $(SEED) -run TestLostSite -lost-sites 40
 
 undelete: ## deletes and restores topics: the model, its mutants, and 50 topics that Kafka then serves
 	$(long) ./internal/sim/keptsim -seeds 5000 -mutants 2000
@@ -116,7 +117,7 @@ undelete: ## deletes and restores topics: the model, its mutants, and 50 topics 
 tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
 	$(long) ./internal/sim/tiersim -skip TestTogether -seeds 5000 -mutants 2000
 	$(long) ./test/tiered
-	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -tiered -each-fault 3
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
 
 standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
 	$(long) ./internal/sim/pairsim -skip TestTogether -seed $(SEED) -seeds 5000 -mutants 1000
@@ -126,11 +127,11 @@ together: ## all features at once: in the simulators, and in the history test wi
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
 	$(long) ./internal/sim/pairsim -run 'TestTogether$$' -seed $(SEED) -seeds 2000
 	$(long) ./internal/sim/tiersim -run 'TestTogether$$' -seeds 2000
-	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -each-fault 3
-	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -together -tiered -each-fault 3
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
-	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
+	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
 
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
 	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)
@@ -139,21 +140,21 @@ size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 20 
 	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
-	$(long) ./test/chaos -seed 0 -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
-	$(long) ./test/takeover -seed 0 -run Compact -compact-all
+	$(long) ./test/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
+	$(long) ./test/takeover -seed $(SEED) -run Compact -compact-all
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000
 	$(long) ./internal/mirror -run Guards -guards
-	$(long) ./test/mirror -seed 0 -run Interchange -replacements 10
-	$(long) ./test/mirror -seed 0 -run Kills -kills 100
-	$(long) ./test/mirror -seed 0 -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
-	$(long) ./test/mirror -seed 0 -run Memory -parallel 1 -backlog 4096
+	$(long) ./test/mirror -seed $(SEED) -run Interchange -replacements 10
+	$(long) ./test/mirror -seed $(SEED) -run Kills -kills 100
+	$(long) ./test/mirror -seed $(SEED) -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
+	$(long) ./test/mirror -seed $(SEED) -run Memory -parallel 1 -backlog 4096
 
 migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
-	$(long) ./test/migration -seed 0 -run 'TestMigration$$' -kafka 3.6.0
-	$(long) ./test/migration -seed 0 -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
+	$(long) ./test/migration -seed $(SEED) -run 'TestMigration$$' -kafka 3.6.0
+	$(long) ./test/migration -seed $(SEED) -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// Rapid draws a new seed by default. The campaign asks for that with -rapid.seed 0.
+// Rapid would draw a new seed in each run. Only the campaign passes another one.
 func TestMain(m *testing.M) {
 	if err := flag.Set("rapid.seed", "1"); err != nil { // the command line wins
 		panic(err)
