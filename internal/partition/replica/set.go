@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -270,6 +271,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	s.settleClaims()
 	defer s.releaseKept()
 	s.removeRenamed(changes)
+	s.pruneAbsent(image, changes)
 	for c := range changes.Topics() {
 		if c.Deleted {
 			s.removeDeleted(c.ID, c.Name)
@@ -505,6 +507,22 @@ func (s *Set) setAbsent(p kafka.TopicPartition, err error) (known bool) {
 		s.absent[p] = err
 	}
 	return known
+}
+
+// pruneAbsent forgets the absent partitions of deleted topics. It asks the image, because a new
+// topic may have the name.
+func (s *Set) pruneAbsent(image *metadata.Image, changes *metadata.Changes) {
+	for c := range changes.Topics() {
+		if c.Deleted || c.Former != "" {
+			s.mu.Lock()
+			maps.DeleteFunc(s.absent, func(tp kafka.TopicPartition, _ error) bool {
+				t := image.Topic(tp.Topic)
+				return t == nil || !t.Has(tp.Partition)
+			})
+			s.mu.Unlock()
+			return
+		}
+	}
 }
 
 func (s *Set) enter(t *metadata.Topic, r *Replica) {
