@@ -31,6 +31,7 @@ type Copier struct {
 	partitions map[kafka.TopicIDPartition]*partition
 	dirty      []*partition // to be added or forgotten by the next request
 	delayed    []*partition // left out of the session by an error, a throttle or a truncation
+	delays     int          // partitions in delayed that have not been removed since
 	lagging    []*partition // throttled and behind the leader
 	unwritten  []unwritten  // only during Answered
 	unanswered int          // requests in flight: 0, 1, or for a short time 2
@@ -61,7 +62,7 @@ const never = time.Hour
 func (c *Copier) Empty() bool { return len(c.partitions) == 0 }
 
 // Paused reports whether all partitions are delayed and no request is in flight.
-func (c *Copier) Paused() bool { return len(c.partitions) == len(c.delayed) && c.unanswered == 0 }
+func (c *Copier) Paused() bool { return len(c.partitions) == c.delays && c.unanswered == 0 }
 
 // Due reports whether the caller must call Request and send the result. It may ask for a second
 // request while the first one is in flight, to avoid delaying new partitions.
@@ -131,6 +132,7 @@ type partition struct {
 	served   int64            // number of the last request that returned records for it
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
+	delayed  bool             // counted in delays
 	removed  bool
 	lags     bool // throttled, and below the leader's high watermark in this leader epoch
 	listed   bool // contained in lagging
@@ -175,11 +177,25 @@ func (c *Copier) queue(p *partition) {
 func (c *Copier) remove(p *partition) {
 	delete(c.partitions, p.id)
 	p.removed, p.truncation = true, nil
-	if i := slices.Index(c.delayed, p); i >= 0 {
-		c.delayed = slices.Delete(c.delayed, i, i+1)
-	}
+	c.endDelay(p)
 	if p.known {
 		c.queue(p)
+	}
+}
+
+// delay leaves a partition out of the session until p.retry. Neither it nor endDelay searches the
+// list, because all partitions may fail or leave at once.
+func (c *Copier) delay(p *partition) {
+	if !p.delayed {
+		p.delayed, c.delays, c.delayed = true, c.delays+1, append(c.delayed, p)
+	}
+	c.queue(p)
+}
+
+// endDelay lets RetryDelayed drop a partition from the list.
+func (c *Copier) endDelay(p *partition) {
+	if p.delayed {
+		p.delayed, c.delays = false, c.delays-1
 	}
 }
 
@@ -188,6 +204,9 @@ func (c *Copier) remove(p *partition) {
 func (c *Copier) RetryDelayed(now time.Time) time.Duration {
 	next := never
 	c.delayed = slices.DeleteFunc(c.delayed, func(p *partition) bool {
+		if !p.delayed {
+			return true
+		}
 		if p.truncation != nil {
 			return false
 		}
@@ -196,6 +215,7 @@ func (c *Copier) RetryDelayed(now time.Time) time.Duration {
 			return false
 		}
 		p.retry = time.Time{}
+		c.endDelay(p)
 		c.queue(p)
 		return true
 	})
@@ -230,10 +250,7 @@ func (c *Copier) failed(now time.Time, p *partition, err error) {
 	}
 	p.retry = now.Add(backoff(p.failures, c.opts.Backoff))
 	p.failures++
-	if !slices.Contains(c.delayed, p) {
-		c.delayed = append(c.delayed, p)
-	}
-	c.queue(p)
+	c.delay(p)
 }
 
 // lookAtStarts queues partitions if their log start offset has changed since it was last sent to

@@ -1,10 +1,13 @@
 package fetchloop
 
 import (
+	"fmt"
+	"log/slog"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
@@ -124,4 +127,42 @@ func TestCrossedHighWatermark(t *testing.T) {
 	}
 	f(false, 1)
 	f(true, 0)
+}
+
+// All partitions of a fetcher fail when their leader is late, and leave when it dies. The time for
+// each must not depend on their number.
+func BenchmarkFailAll(b *testing.B) {
+	for _, n := range []int{5_000, 50_000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			c, now := NewCopier(&Options{Log: slog.New(slog.DiscardHandler)}, 1, nil, nil), time.Now()
+			for b.Loop() {
+				all := make([]partition, n)
+				for i := range all {
+					c.failed(now, &all[i], kerr.NotLeaderOrFollower)
+				}
+				for i := range all {
+					c.remove(&all[i])
+				}
+				c.RetryDelayed(now)
+				c.dirty = nil
+			}
+		})
+	}
+}
+
+// A fetcher pauses only if all of its remaining partitions are delayed.
+func TestPausedAfterRemovals(t *testing.T) {
+	c := newTruncating(t)
+	f := func(r *replica.Replica, mine, want bool) {
+		t.Helper()
+		c.Update(c.now, r, mine)
+		before := c.Paused()
+		if c.RetryDelayed(c.now); before != want || c.Paused() != want || len(c.delayed) != c.delays {
+			t.Errorf("paused: %v, then %v; %d listed, %d delayed", before, c.Paused(), len(c.delayed), c.delays)
+		}
+	}
+	f(c.second, false, true)
+	f(c.second, true, false)
+	f(c.first, false, false)
+	f(c.first, true, false)
 }

@@ -50,8 +50,7 @@ func (c *Copier) holdBack(now time.Time) time.Duration {
 		}
 		if pause := min(throttle.Pause(now, 0), longestHold); pause > 0 {
 			p.retry, next = now.Add(pause), min(next, pause)
-			c.delayed = append(c.delayed, p)
-			c.queue(p)
+			c.delay(p)
 		}
 		return false
 	})

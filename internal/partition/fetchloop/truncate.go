@@ -5,7 +5,6 @@ package fetchloop
 // partition is left out of the fetch session.
 
 import (
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -49,10 +48,7 @@ func (c *Copier) takeLeaderRange(now time.Time, p *partition, start, end kafka.O
 func (c *Copier) truncate(now time.Time, p *partition, change func(*replica.Replica, replica.Position) error) {
 	r, at := p.replica, p.asked
 	p.truncation, p.retry = &at, now
-	if !slices.Contains(c.delayed, p) {
-		c.delayed = append(c.delayed, p)
-	}
-	c.queue(p)
+	c.delay(p)
 	c.truncating++
 	var err error
 	c.background(func() { err = change(r, at) }, func(now time.Time) {
