@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sort"
 	"strings"
 	"unicode/utf8"
 
@@ -179,12 +178,7 @@ func (t Topic) nameKey() string { return nameKeys + t.Name + "/" + t.ID.String()
 
 // under returns the configs whose keys have a prefix.
 func under(img *metadata.Image, prefix string) []metadata.ConfigEntry {
-	c := img.Config(Resource)
-	if c == nil {
-		return nil
-	}
-	rest := c.Entries[sort.Search(len(c.Entries), func(i int) bool { return c.Entries[i].Name >= prefix }):]
-	return rest[:sort.Search(len(rest), func(i int) bool { return !strings.HasPrefix(rest[i].Name, prefix) })]
+	return img.Config(Resource).Under(prefix)
 }
 
 func set(key string, value *string) *schema.ConfigRecord {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -36,12 +35,8 @@ func NoteKey(kind string, topic kafka.TopicID, partition int32) string {
 
 // NoteKeys returns the keys of the notes of one kind.
 func NoteKeys(image *metadata.Image, kind string) (keys []string) {
-	if c := image.Config(Notes); c != nil {
-		for _, e := range c.Entries {
-			if strings.HasPrefix(e.Name, kind) {
-				keys = append(keys, e.Name)
-			}
-		}
+	for _, e := range image.Config(Notes).Under(kind) {
+		keys = append(keys, e.Name)
 	}
 	return keys
 }
