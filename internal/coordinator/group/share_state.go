@@ -184,26 +184,20 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 // forgetSharedTopics returns the records that remove deleted topics from all share groups. The
 // share coordinators delete their state on their own.
 func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Changes) (out []coordinator.Record) {
-	var deleted []kafka.TopicID
+	deleted, keptChanged := map[kafka.TopicID]bool{}, kept.Changed(changes)
 	for t := range changes.Topics() {
 		if t.Deleted {
-			deleted = append(deleted, t.ID)
+			deleted[t.ID] = true
 		}
 	}
-	if kept.Changed(changes) {
-		for t := range kept.All(old) {
-			deleted = append(deleted, t.ID)
-		}
-		deleted = slices.DeleteFunc(deleted, func(id kafka.TopicID) bool { return kept.Has(s.image, id) || s.image.TopicByID(id) != nil })
-	}
-	if len(deleted) == 0 {
+	if len(deleted) == 0 && !keptChanged {
 		return nil
 	}
 	for _, name := range sortedKeys(s.groups) {
 		if g, ok := s.groups[name].(*shareGroup); ok {
 			changed := shareState{}
-			for _, id := range deleted {
-				if _, ok := g.stored[id]; ok {
+			for id := range g.stored { // any order: stateRecords sorts them
+				if s.image.TopicByID(id) == nil && !kept.Has(s.image, id) && (deleted[id] || kept.Has(old, id)) {
 					changed[id] = shareTopic{}
 				}
 			}

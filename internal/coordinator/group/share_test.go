@@ -13,6 +13,10 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // shareBeat sends a heartbeat to group g, and returns the request for the share coordinators.
@@ -132,4 +136,39 @@ func TestRandomShareGroup(t *testing.T) {
 			t.Fatalf("seed %d: the members only read %v", seed, has)
 		}
 	}
+}
+
+// Every deletion changes the entries of the kept topics, and every shard sees that. So a shard must
+// not decode all entries.
+func TestShareStateOfKeptTopics(t *testing.T) {
+	w := newTopicWorld(t)
+	w.grow("a")
+	_, req := w.shareBeat("m", 0, "a")
+	w.initialized(req, nil)
+	wantTopics := func(want int) {
+		t.Helper()
+		if g, err := w.Shard.shareGroup("g"); err != nil || len(g.stored) != want {
+			t.Fatalf("want %d topics: %+v, %v", want, g, err)
+		}
+	}
+	entry := kept.Topic{ID: w.Shard.image.Topic("a").ID, Name: "a"}
+	records := []schema.Record{entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID}}
+	const others = 1000
+	for i := range others {
+		records = append(records, kept.Topic{ID: metadatatest.TopicID(100 + i)}.Record())
+	}
+	w.change(records...)
+	wantTopics(1)
+
+	d := metadata.NewDelta(w.Shard.image)
+	metadatatest.Replay(t, d, entry.Record())
+	image, changes := d.Apply()
+	w.SetImage(image, changes)
+	if n := testing.AllocsPerRun(1, func() { w.Shard.forgetSharedTopics(image, changes) }); n >= others {
+		t.Errorf("%v allocations with %d kept topics", n, others)
+	}
+	wantTopics(1)
+
+	w.change(entry.Erase(image)[0])
+	wantTopics(0)
 }
