@@ -202,6 +202,9 @@ func forProducer(err error, verifyOnly bool) error {
 			return err
 		}
 	case kerr.NetworkException.Code, kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code:
+	case kerr.OperationNotAttempted.Code:
+		// The coordinator doesn't know another topic of the request yet. Kafka passes this code on,
+		// and producers don't retry after it.
 	default:
 		return err
 	}

@@ -240,6 +240,21 @@ func TestOldClient(t *testing.T) {
 	b.produced(other, kerr.NotEnoughReplicas)
 }
 
+// A coordinator that doesn't know one topic yet attempts none of a request's partitions. Producers
+// must get an error after which they retry.
+func TestCoordinatorLacksAnotherTopic(t *testing.T) {
+	b := newBank(t)
+	p := b.init("x")
+	ask := b.AskTransaction
+	b.AskTransaction = func(q kmsg.AddPartitionsToTxnRequestTransaction, done func(kmsg.AddPartitionsToTxnResponseTransaction, error)) {
+		q.Topics = append(q.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: "new", Partitions: []int32{0}})
+		ask(q, done)
+	}
+	b.produced(b.produceIn("x", p.ProducerID, 0, 0, 12), kerr.NotEnoughReplicas)
+	b.AskTransaction = ask
+	b.produced(b.produceIn("x", p.ProducerID, 0, 0, 12), nil)
+}
+
 // TestLeaderDuringVerification checks the response for a partition whose leadership moves to this
 // broker while it is waiting for the coordinator. It should not be INVALID_TXN_STATE because
 // producers give up on that error.
