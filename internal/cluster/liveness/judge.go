@@ -63,7 +63,7 @@ func (m *Machine) needsPing(now time.Time, l *link, unbacked bool) bool {
 		return true
 	case l.leader && l.Silence > 0 && m.late(now, l.answered):
 		return true // the fetcher may be busy or throttled, but the leader must hear from this node
-	case l.follower && l.Silence > 0 && unbacked && m.passed(now, l.renewed.Add(overdue)):
+	case l.follower && l.Silence > 0 && unbacked && (m.passed(now, l.renewed.Add(overdue)) || m.expiring(now, l.contact)):
 		return true
 	}
 	// The controller wants to know whether the address refuses connections.

@@ -72,7 +72,12 @@ func (m *Machine) unbacked(now time.Time) bool {
 	for _, l := range m.backers {
 		contact, renewed = later(contact, l.contact), later(renewed, l.renewed)
 	}
-	return m.late(now, renewed) || m.passed(now, contact.Add(m.self.Silence-step))
+	return m.late(now, renewed) || m.expiring(now, contact)
+}
+
+// expiring reports whether a proof of contact is about to be too old.
+func (m *Machine) expiring(now, contact time.Time) bool {
+	return m.passed(now, contact.Add(m.self.Silence-step))
 }
 
 // SafeUntil returns a time before which Replaceable is false, unless the Machine gets an event.

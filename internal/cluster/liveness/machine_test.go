@@ -23,6 +23,20 @@ func TestIdleNodesSendNothing(t *testing.T) {
 	}
 }
 
+// On an idle quorum, a voter's fetch proves contact only as of its previous one. With the shortest
+// silence, the controller must also ping those voters if they are its only followers.
+func TestIdleControllerKeepsItsLease(t *testing.T) {
+	w := newWorld(t, 1, func(b []Broker) { b[0].Silence = time.Second })
+	w.SetVoters(w.now, ids{1, 2, 3})
+	w.SetController(w.now, 1, true)
+	w.run(5 * time.Second)
+	for end := w.now.Add(long); w.now.Before(end); w.run(10 * time.Millisecond) {
+		if w.Replaceable(w.now, partition{w, 2}) {
+			t.Fatalf("after %v, writes with acks=1 wait", w.now.Sub(w.began))
+		}
+	}
+}
+
 func TestSignOfLifeAllocatesNothing(t *testing.T) {
 	w := newWorld(t, 1)
 	e := Event{Kind: ReplicaFetch, Node: 2, Epoch: 102, Conn: connection(2, ReplicaFetch)}
