@@ -112,6 +112,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c.broker, c.req, c.version, c.resp = b, req, r.Version, wire.GetFetchResponse()
 	c.reader = replica.Reader{Follower: -1, FollowerEpoch: -1, Committed: req.Isolation == 1, AnyReplica: r.Version >= 11}
 	c.reader.Repairing = req.ReplicaID == extension.RepairReplicaID
+	c.reader.Uncommitted = c.reader.Repairing && req.RackID == extension.UncommittedRack && b.Authorize.isBroker(r)
 	if follower {
 		c.reader = replica.Reader{Follower: req.ReplicaID, FollowerEpoch: req.ReplicaEpoch, Wakeups: &c.wakeups}
 	}

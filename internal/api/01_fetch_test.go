@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -793,4 +794,23 @@ func TestRepairLearnsWhereDamageEnds(t *testing.T) {
 			t.Errorf("replica id %d gets error %d and offset %d", id, p.ErrorCode, p.LastStableOffset)
 		}
 	}
+}
+
+func TestOnlyRepairsReadUncommitted(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	w.produce(produceOf(9, 1, to{1, "a", 0, batchOf(t, "x")}))
+	f := func(id int32, rack string, want bool) {
+		t.Helper()
+		req := fetchReq(12, from{topic: 1, name: "a"})
+		req.ReplicaID, req.Rack, req.MaxWaitMillis = id, rack, 0
+		if p := w.fetch(req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.HighWatermark != 0 || len(p.RecordBatches) > 0 != want {
+			t.Errorf("replica id %d with rack %q gets %+v", id, rack, p)
+		}
+	}
+	f(extension.RepairReplicaID, extension.UncommittedRack, true)
+	f(extension.RepairReplicaID, "", false)
+	f(-1, extension.UncommittedRack, false)
+	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool { return a.Name == "a" }
+	f(extension.RepairReplicaID, extension.UncommittedRack, false)
 }

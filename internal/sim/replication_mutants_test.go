@@ -133,7 +133,7 @@ var replicationMutants = []struct {
 		{"partition/storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
 	}, deleting},
 	{"ReadUncommitted", "consumers read only below the high watermark", []mutant.Edit{
-		{"partition/replica/read.go", `case follower:`, `case true:`},
+		{"partition/replica/read.go", `case follower, reader.Uncommitted:`, `case true:`},
 	}, churning},
 	{"ReadHighWatermarkTwice", "a fetch derives the last stable offset from one reading of the high watermark", []mutant.Edit{
 		{"partition/storage/log.go", `return u

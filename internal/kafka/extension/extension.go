@@ -44,6 +44,8 @@ const (
 	SafeguardsFeature = "highwater.safeguards"
 	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
 	DisksRackPrefix = "highwater.disks:"
+	// UncommittedRack is the rack with which a repair also asks for uncommitted batches.
+	UncommittedRack = "highwater.uncommitted"
 	// RollSoftware is the client software name with which ApiVersions announces a restart. Unlike
 	// a dynamic config, an announcement expires by itself if the roll is interrupted.
 	RollSoftware = "highwater-roll"

@@ -98,10 +98,11 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	if b.Last < offset || i > 0 && b.First <= a.Batches[i-1].Last || !confirmed && next >= 0 && next <= b.Last {
 		return lacks(id, "has batches out of order at offset %d", offset)
 	}
-	if b.Last >= a.HighWatermark {
+	own, ok := r.EpochAt(b.Last)
+	if same := r.Alone && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
 		return fmt.Errorf("broker %d has not committed offset %d", id, b.Last)
 	}
-	if own, ok := r.EpochAt(b.Last); ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
+	if ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
 		return final{&otherEpoch{id, b, own}}
 	}
 	return nil

@@ -2,7 +2,8 @@
 //
 // A batch is only taken if it is committed on its replica, has the leader epoch that this log has
 // for its offsets, and doesn't contradict the batch after it. Two logs with the same epoch at an
-// offset had the same batch there. Only compaction can have changed it since.
+// offset had the same batch there. Only compaction can have changed it since. For a leader that is
+// alone in the ISR, the batch need not be committed.
 //
 // All kinds of topic have the same order of repairs:
 //

@@ -63,6 +63,21 @@ func TestWhole(t *testing.T) {
 	}
 }
 
+// An uncommitted batch may be a former leader's tail. Only its epoch shows that it isn't.
+func TestUncommittedNeedsOwnEpoch(t *testing.T) {
+	f := func(own kafka.LeaderEpoch, known bool, want Verdict) {
+		t.Helper()
+		r := replicas(func(offset kafka.Offset) Answer { return Answer{Batches: batches(offset), Next: -1} })
+		r.Alone, r.EpochAt = true, func(kafka.Offset) (kafka.LeaderEpoch, bool) { return own, known }
+		if p := r.Plan(Range{Span: Span{10, 12}}); p.Verdict != want {
+			t.Errorf("epoch %d, known %v: got verdict %d (%v), want %d", own, known, p.Verdict, p.Why, want)
+		}
+	}
+	f(0, true, Patch)
+	f(1, true, Wait)
+	f(0, false, Wait)
+}
+
 // heldOffsets has the offset of the only batch that the other replica can read of the range 10 to
 // 899. It was compacted while this log was not, and it is damaged after that batch.
 var heldOffsets = map[string]struct {

@@ -20,6 +20,7 @@ type Reader struct {
 	Committed     bool              // isolation.level=read_committed
 	AnyReplica    bool              // may read from a follower (KIP-392; fetch version 11+)
 	Repairing     bool              // a broker that repairs its replica, and otherwise reads like a consumer
+	Uncommitted   bool              // a repair that also reads above the high watermark
 	// ProgressRecorded indicates that this fetch has already read the partition and has been
 	// waiting since. A follower's progress is recorded only once, when its request arrives, because
 	// its broker may have restarted before a later read.
@@ -145,7 +146,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	}
 	limit := hw
 	switch {
-	case follower:
+	case follower, reader.Uncommitted:
 		limit = end
 	case reader.Committed:
 		limit = out.LastStableOffset

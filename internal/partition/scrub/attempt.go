@@ -37,7 +37,7 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Lagging = j.replica.Lags()
 	if a.standing.Alone { // no follower gets past the damage to commit it
-		others.HighWatermark = l.EndOffset()
+		others.Alone, others.HighWatermark = true, l.EndOffset()
 	}
 	if a.standing.OutOfSync && l.Health().AwaitsRepair() {
 		// The first append will make it this log's start too.

@@ -43,7 +43,11 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		return resp, silent[to]
 	}
 	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
-		resp, err := ask(from, fetchRequest(tp, t.ID, offset))
+		req := fetchRequest(tp, t.ID, offset)
+		if r.Alone {
+			req.Rack = extension.UncommittedRack
+		}
+		resp, err := ask(from, req)
 		if err != nil {
 			return repair.Answer{Err: err}
 		}

@@ -165,6 +165,23 @@ func TestUncommitted(t *testing.T) {
 	})
 }
 
+// Followers that stand at a lone leader's damage never learn a newer high watermark.
+func TestLoneLeaderTakesUncommitted(t *testing.T) {
+	w := newWorld(t, 3, false)
+	w.run(func() {
+		w.write(20)
+		w.setISR(1)
+		n := w.nodes[0]
+		n.flip(n.batches()[10], 40, 0)
+		for _, o := range w.nodes[1:] {
+			o.log().SetHighWatermark(w.history[10].BaseOffset())
+		}
+		w.settle()
+		n.wantFindings()
+		n.verify()
+	})
+}
+
 // TestDoubts repairs without the scrubber.
 func TestDoubts(t *testing.T) {
 	f := func(name string, compact bool, at, bit int, doubt func(n *node, b stored)) {

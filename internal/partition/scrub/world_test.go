@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
@@ -219,7 +220,11 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 	}
 	p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}
 	if l := n.log(); l != nil {
-		s, err := l.Read(req.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset, 700, true, l.HighWatermark())
+		fetch, limit := req.(*kmsg.FetchRequest), l.HighWatermark()
+		if fetch.Rack == extension.UncommittedRack {
+			limit = l.EndOffset()
+		}
+		s, err := l.Read(fetch.Topics[0].Partitions[0].FetchOffset, 700, true, limit)
 		defer s.Release()
 		if e, ok := errors.AsType[*logfile.CorruptError](err); ok {
 			err, p.LastStableOffset = kerr.CorruptMessage, e.End
