@@ -56,6 +56,7 @@ type soak struct {
 	*cluster
 	store               string
 	visits, read, moves atomic.Int64
+	failures            atomic.Int64
 
 	mu        sync.Mutex
 	latencies []float64 // of the writes since the last sample, in ms
@@ -78,7 +79,7 @@ func TestSoak(t *testing.T) {
 		load.Go(func() { run(ctx) })
 	}
 	var samples []figures
-	for tick := time.Tick(*soakTime / 120); len(samples) < 120 && !t.Failed(); {
+	for tick := time.Tick(*soakTime / 120); len(samples) < 120 && s.failures.Load() < maxFailures; {
 		<-tick
 		if samples = append(samples, s.sample()); len(samples)%10 == 0 {
 			t.Logf("after %d visits: %s", s.visits.Load(), samples[len(samples)-1])
@@ -86,7 +87,7 @@ func TestSoak(t *testing.T) {
 		}
 	}
 	t.Logf("%d visits, %d records read, %d moves", s.visits.Load(), s.read.Load(), s.moves.Load())
-	if t.Failed() || s.visits.Load() == 0 || s.read.Load() == 0 || s.moves.Load() == 0 {
+	if len(samples) < 120 || s.visits.Load() == 0 || s.read.Load() == 0 || s.moves.Load() == 0 {
 		t.Fatal("the load has failed")
 	}
 	for _, name := range slices.Sorted(maps.Keys(samples[0])) {
@@ -101,6 +102,14 @@ func TestSoak(t *testing.T) {
 			t.Errorf("%s did not level off", name)
 		}
 	}
+}
+
+// maxFailures ends a run early. After fewer errors of the load, its figures are still of use.
+const maxFailures = 100
+
+func (s *soak) fail(format string, args ...any) {
+	s.failures.Add(1)
+	s.t.Errorf("%s: %s", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
 func (f figures) String() string {
@@ -204,7 +213,7 @@ func (s *soak) write(ctx context.Context) {
 			r := &kgo.Record{Topic: topic, Partition: int32(turn % steadyPartitions), Key: []byte{byte(turn)}, Value: value}
 			cl.Produce(ctx, r, func(_ *kgo.Record, err error) {
 				if err != nil && ctx.Err() == nil {
-					s.t.Errorf("write to %s: %v", topic, err)
+					s.fail("write to %s: %v", topic, err)
 				}
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -231,7 +240,7 @@ func (s *soak) consume(ctx context.Context) {
 			}
 			got, want := binary.BigEndian.Uint64(r.Value), &next[r.Topic][r.Partition]
 			if got != *want {
-				s.t.Errorf("%s-%d has record %d at offset %d, want %d", r.Topic, r.Partition, got, r.Offset, *want)
+				s.fail("%s-%d has record %d at offset %d, want %d", r.Topic, r.Partition, got, r.Offset, *want)
 			}
 			*want = got + 1
 			s.read.Add(1)
@@ -250,7 +259,7 @@ func (s *soak) admit(ctx context.Context) {
 			defer func() { <-seats }()
 			number := int(s.visits.Add(1))
 			if err := s.visit(number); err != nil && ctx.Err() == nil {
-				s.t.Errorf("visit %d: %v", number, err)
+				s.fail("visit %d: %v", number, err)
 			}
 		})
 	})
