@@ -292,8 +292,7 @@ func (c *Controller) validateConfigs(res metadata.Resource, after, before map[st
 		if why := kafka.CheckTopicName(res.Name); why != "" {
 			return kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
 		}
-		remote := c.opt.Config != nil && c.opt.Config.RemoteLogStorageSystemEnable()
-		err = config.ValidateTopic(before, after, c.layers(), remote)
+		err = config.ValidateTopic(before, after, c.layers(), c.opt.tiering())
 	case metadata.ResourceBroker:
 		if res.Name == "" {
 			return nil
@@ -393,3 +392,5 @@ func (c *Controller) elrSafety() []Record {
 	}
 	return out
 }
+
+func (o *Options) tiering() bool { return o.Config != nil && o.Config.RemoteLogStorageSystemEnable() }

@@ -193,8 +193,15 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 		return Result{}, err
 	}
 	records := append(k.takeName(name, t.ID), k.c.version(&schema.TopicRecord{Name: name, TopicID: t.ID}))
+	res := metadata.Resource{Type: metadata.ResourceTopic, Name: name}
 	for _, e := range layout.Configs {
-		records = append(records, configRecord(metadata.Resource{Type: metadata.ResourceTopic, Name: name}, e.Name, &e.Value))
+		if err := k.c.pairing.checkTier(res, configChange{e.Name, &e.Value}); err != nil {
+			return Result{}, err
+		}
+		records = append(records, configRecord(res, e.Name, &e.Value))
+	}
+	if layout.Tiered() && !k.c.opt.tiering() {
+		return Result{}, kerr.InvalidConfig.With("The topic is tiered. First set remote.log.storage.system.enable=true on all nodes again.")
 	}
 	incomplete := 0
 	for i, p := range layout.Partitions {

@@ -2,12 +2,15 @@ package controller
 
 import (
 	"math"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
@@ -99,4 +102,24 @@ func TestNoRestorationAsInternalTopic(t *testing.T) {
 	if k.c.Image().Topic(name) != nil {
 		t.Error("it was restored")
 	}
+}
+
+// A broker without tiered storage doesn't start with such a replica, and a standby can't copy it.
+func TestRestorationOfTieredTopic(t *testing.T) {
+	f := func(role pair.Role, want string) {
+		t.Helper()
+		k := sitesWith(t, 1, 2)
+		k.apply(Result{Records: []Record{configRecord(metadata.Resource{Type: metadata.ResourceTopic, Name: "t"}, "remote.storage.enable", new("true"))}})
+		k.setSafeguard(safeguard.KeepDeletedKey, "60000", "")
+		k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
+		k.apply(Result{Records: appendConfigs(nil, pair.State{Role: role}.Record())})
+		command := kept.Command{Deletion: kept.Named(k.c.Image(), "t")[0].Deletion(), Name: "t", Sources: []kept.Source{{Broker: 1}}}
+		if resp := k.do(command.Request()).(*kmsg.AlterPartitionAssignmentsResponse); k.c.Image().Topic("t") != nil {
+			t.Errorf("with the role %q, it was restored", role)
+		} else if !strings.Contains(*resp.ErrorMessage, want) {
+			t.Errorf("got %q, want %q", *resp.ErrorMessage, want)
+		}
+	}
+	f(pair.None, "remote.log.storage.system.enable")
+	f(pair.Primary, "standby detach")
 }
