@@ -71,7 +71,7 @@ func TestCommands(t *testing.T) {
 			t.Errorf("%s without permission: %s", verb, out)
 		}
 	}
-	b.run("doctor", 0, "is the standby")
+	b.run("doctor", 0, "is the standby", "client.id=highwater-local")
 	resp, err := http.Get("http://" + web + "/metrics")
 	must(t, err)
 	defer resp.Body.Close()

@@ -44,6 +44,9 @@ func doctorCommand(m *maintenance) error {
 	if err != nil {
 		return err
 	}
+	if warning := x.Pair.ToolWarning(); warning != "" {
+		m.Env.Println(warning)
+	}
 	for _, line := range (clusterview.Reader{Links: m.Links}).Recovery() {
 		m.recovering = true
 		m.Env.Println(line)

@@ -158,7 +158,7 @@ var safeguardRules = []struct {
 	}},
 	{"FreeSpace", mutant.Edit{planFile, `l.free[to] < p.Copied():`, `false:`}, func(k *losing) {
 		k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) { r.Dirs[0].UsableBytes = 550 }
-		k.after(70, unmoved, "no other broker has free space")
+		k.after(70, unmoved, "lacks free space")
 	}},
 	{"UploadedBytesNeedNoSpace", mutant.Edit{planFile, `Skipped: skipped`, `Skipped: 0`}, func(k *losing) {
 		k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) {
@@ -172,7 +172,7 @@ var safeguardRules = []struct {
 	{"RunningMovesNeedSpace", mutant.Edit{planFile, `l.free[b] -= max(`, `_ = max(`}, func(k *losing) {
 		k.create("u", -1, -1, []int32{1})
 		k.move("u", 1, 2, 4)
-		k.after(70, unmoved, "no other broker has free space")
+		k.after(70, unmoved, "lacks free space")
 	}},
 	{"KeepRacks", mutant.Edit{planFile, `< l.racksOf(p.Replicas):`, `< 0:`}, func(k *losing) {
 		k.answer = func(from kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) { r.Dirs[0].IsCordoned = from == 4 }

@@ -118,7 +118,7 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 
 // refusal says why none of these brokers can take the lost replica of a partition, or is empty.
 func (l *layout) refusal(p balance.Partition, brokers ...kafka.BrokerID) string {
-	why, after := "no other broker has free space for it. Add one", slices.Clone(p.Replicas)
+	why, after := "every other broker has it already, or lacks free space. Add one", slices.Clone(p.Replicas)
 	for _, to := range brokers {
 		switch after[slices.Index(p.Replicas, l.lost)] = to; {
 		case slices.Contains(p.Replicas, to), l.free[to] <= 0, l.free[to] < p.Copied():

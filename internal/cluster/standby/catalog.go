@@ -133,7 +133,7 @@ func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 		add(&c.Notes, "The source's delegation tokens are not copied.")
 	}
 	if on := safeguard.StatusOf(img).On; len(on) > 0 {
-		add(&c.Notes, "Each cluster has its own %s.", few(slices.Sorted(maps.Keys(on))))
+		add(&c.Notes, "Each cluster has its own %s. Set them on the standby too, or they end with a switch.", few(slices.Sorted(maps.Keys(on))))
 	}
 	if err := CheckNodes(img); err != nil {
 		add(&c.Problems, "In the source, %v.", err)

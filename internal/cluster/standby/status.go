@@ -53,6 +53,15 @@ func (s *Status) Summary() string {
 	return fmt.Sprintf("This cluster is %s in term %d. The role of its peer %s is %s.", s.Role, s.Term, s.Peer, RoleName(s.PeerRole))
 }
 
+// ToolWarning returns what a reader must know before running a remedy for this cluster, or "".
+// s may be nil.
+func (s *Status) ToolWarning() string {
+	if s == nil || s.Role.Serves() {
+		return ""
+	}
+	return "Kafka's tools act on the primary, also at this address. For this cluster, put client.id=" + extension.LocalClient + " into their --command-config."
+}
+
 // Loss says what a promotion would lose.
 func (s *Status) Loss() string {
 	if s.Filling {

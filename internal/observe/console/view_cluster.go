@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
@@ -116,7 +117,7 @@ func clusterView(query url.Values) (view, error) {
 		d := diagnose(k, x)
 		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Pair != nil {
-			page.Pair = x.Pair.Summary()
+			page.Pair = strings.TrimSpace(x.Pair.Summary() + " " + x.Pair.ToolWarning())
 			if found := x.Pair.Findings(); len(found) > 0 {
 				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: "highwater standby status has the details."})
 			}
