@@ -324,7 +324,7 @@ func (m *mixture) complaints(n peer.Node) {
 			cause = lines[i+1]
 		}
 		switch {
-		case level == nil || ordinary.MatchString(l+cause):
+		case level == nil || ordinary.MatchString(l+cause) || peer.CausedByElection(n, lines[i:]):
 		case level[1] == "WARN" && ordinaryWarning.MatchString(l):
 		case level[1] != "WARN" || *mixtures:
 			m.t.Errorf("%s node %d logged: %.500s\n%.500s", n.Software(), n.ID(), l, cause)

@@ -245,12 +245,7 @@ func (h *home) noComplaints(t *testing.T, afterCleanStop bool) {
 	for i, l := range lines {
 		level := levelOf.FindStringSubmatch(l)
 		switch {
-		case level == nil || usual.MatchString(l):
-		case strings.Contains(l, "Unexpected error handling request RequestHeader(apiKey=CONTROLLER_REGISTRATION") && i+1 < len(lines) && strings.Contains(lines[i+1], "NotControllerException"):
-		case strings.Contains(l, "Unexpected error handling request RequestHeader(apiKey=FETCH_SNAPSHOT") && i+1 < len(lines) && strings.Contains(lines[i+1], `"this.unalignedRecords" is null`),
-			strings.Contains(l, "Unexpected error UNKNOWN_SERVER_ERROR in FETCH_SNAPSHOT response") && h.node.Software() == peer.Kafka:
-			// Kafka can't encode an error of FetchSnapshot, as after an election during a download.
-			// If the download kept failing, the node would not have started.
+		case level == nil || usual.MatchString(l) || peer.CausedByElection(h.node, lines[i:]):
 		case !afterCleanStop && strings.Contains(l, "Failed to load metadata from __") && i+1 < len(lines) && strings.Contains(lines[i+1], "NotLeaderOrFollowerException"):
 			// After a kill and restart, the metadata still shows the broker as the leader until its
 			// old session expires.
