@@ -97,6 +97,9 @@ func (c *produceCall) beginVerification(r *rpc.Request, v *verification) {
 			p.unverified = kerr.NotLeaderOrFollower
 			continue
 		}
+		if p.unverified = p.replica.CheckRestored(); p.unverified != nil {
+			continue // a late marker would discard the verification
+		}
 		log := p.replica.Log()
 		guard, err := log.BeginVerification(r.Now, batch.ProducerID(), batch.ProducerEpoch(), batch.BaseSequence(), !q.VerifyOnly)
 		if p.unverified = err; err != nil || guard == 0 {

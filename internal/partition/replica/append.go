@@ -97,6 +97,9 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if o.Since != kafka.NoLeaderEpoch && o.Since != ro.since {
 		return storage.Appended{}, kerr.NotLeaderOrFollower
 	}
+	if err := r.CheckRestored(); err != nil {
+		return storage.Appended{}, err
+	}
 	r.countSessionsLocked()
 	if err := r.leader.CheckAppend(o.Acks); err != nil {
 		return storage.Appended{}, err

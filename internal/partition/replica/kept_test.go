@@ -3,14 +3,21 @@ package replica
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // keptDeletions returns the rows of TestDeletions that are about kept logs.
@@ -122,5 +129,154 @@ func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
 	m.commit(metadatatest.Topic(1, "t"), p)
 	if producer := m.replica(0).Log().Producers()[0]; producer.CurrentTxnFirstOffset >= 0 {
 		t.Errorf("the transaction is still open: %+v", producer)
+	}
+}
+
+// missedCommit is a kept topic with two records. Their transaction has committed since.
+type missedCommit struct {
+	*world
+	entry kept.Topic
+	path  string // of the kept log
+}
+
+func newMissedCommit(t *testing.T) *missedCommit {
+	w := &missedCommit{world: newWorld(t), entry: kept.Topic{ID: topicID(1), Name: "a", Epoch: 9}}
+	w.config.MinISR = 2 // so that the high watermark keeps no follower out of the ISR
+	r := w.led(2)
+	for i := range int32(2) {
+		o := recordtest.Sequenced(7, i)
+		o.Transactional = true
+		w.must(appendTo(t, r, 1, recordtest.Batch(t, o, t0.UnixMilli(), "v")).err)
+	}
+	_, err := w.fetch(r, 2, 2)
+	w.must(err)
+	w.apply(w.entry.Record(), &schema.RemoveTopicRecord{TopicID: w.entry.ID})
+	w.apply(w.entry.Ended(w.set.Image(), kept.Outcome{Producer: 7, Committed: true}))
+	w.path = "/d/" + w.dirs()[0]
+	return w
+}
+
+func (w *missedCommit) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// undelete restores the topic from the copy of source. This broker leads in any case.
+func (w *missedCommit) undelete(source kafka.BrokerID) *Replica {
+	w.entry.Restoring = true
+	for _, r := range w.entry.Write(kept.Layout{Sources: []kept.Source{{Broker: source, End: 2, Complete: true}}}) {
+		w.replay(r)
+	}
+	p := partitionRecord(1, 0, self, 2)
+	p.ISR, p.LeaderEpoch, p.LeaderRecoveryState = []int32{self}, int32(w.entry.Epoch), int8(metadata.Recovering)
+	w.apply(topicRecord(1, "a"), p)
+	return w.get("a", 0)
+}
+
+// damage hides the producers of the kept log.
+func (w *missedCommit) damage() (repair func()) {
+	name := w.path + "/" + logfile.SegmentName(0, logfile.LogSuffix)
+	b, err := w.fsys.ReadFile(name, 1<<10)
+	w.must(errors.Join(err, w.fsys.FlipBit(name, 16*8+5), w.fsys.Remove(w.path+"/"+logfile.SegmentName(2, ".snapshot"))))
+	return func() {
+		log, unpaced := w.get("a", 0).Log(), func(int) error { return nil }
+		_, err := log.Health().CheckSuspects(unpaced)
+		w.must(err)
+		fill := func(add func(record.Batch) error) error { return add(b[:len(b)/2]) }
+		_, err = restore.Patch(log, log.Damage(), []restore.Fill{fill}, int64(len(b)/2), t0, unpaced)
+		w.must(err)
+	}
+}
+
+// failWrites makes each write to a segment fail.
+func (w *missedCommit) failWrites(err error) {
+	w.fsys.SetFault(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, logfile.LogSuffix) {
+			return err
+		}
+		return nil
+	})
+}
+
+func (w *missedCommit) fill() (free func()) {
+	w.failWrites(vfs.ErrNoSpace)
+	return func() { w.fsys.SetFault(nil); w.dir.Space().Check() }
+}
+
+// wantWaiting checks that no ISR change is proposed, because any would get the outcome erased.
+func (w *missedCommit) wantWaiting(r *Replica) {
+	w.t.Helper()
+	r.Tick(t0)
+	if _, _ = w.fetch(r, 2, 2); len(w.alters) > 0 || r.Log().EndOffset() != 2 {
+		w.t.Fatalf("%d ISR changes, and the log ends at %d; notes %q", len(w.alters), r.Log().EndOffset(), w.notes)
+	}
+}
+
+func (w *missedCommit) wantEnded(r *Replica, how string) {
+	w.t.Helper()
+	r.Tick(t0)
+	if log := r.Log(); log.RecoveryPoint() != 3 || !w.noted(how+" a transaction") || len(w.alters) != 1 {
+		w.t.Fatalf("%d ISR changes, and the log is synced up to %d; notes %q, failures %v", len(w.alters), log.RecoveryPoint(), w.notes, w.failed)
+	}
+	r.Altered(t0, w.alters[0], ISRResponse{ISR: []kafka.BrokerID{self}, PartitionEpoch: 20})
+	for _, end := range []kafka.Offset{2, 3} {
+		if _, err := w.fetch(r, 2, end); err != nil || (len(w.alters) == 2) != (end == 3) {
+			w.t.Errorf("%d ISR changes after a fetch at %d: %v", len(w.alters), end, err)
+		}
+	}
+	w.must(appendTo(w.t, r, 1, batch(w.t, 1, t0.UnixMilli(), -1, 0)).err)
+}
+
+func TestKeptOutcomesAwaitTheirMarkers(t *testing.T) {
+	f := func(name string, hinder func(*missedCommit) func(), source kafka.BrokerID, want string) {
+		t.Run(name, func(t *testing.T) {
+			w := newMissedCommit(t)
+			relieve := hinder(w)
+			r := w.undelete(source)
+			w.wantWaiting(r)
+			for _, leader := range []int32{self, -1, self} {
+				w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = leader }))
+				w.wantWaiting(r)
+			}
+			relieve()
+			wantErr(t, "append before the marker", appendTo(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)).err, kerr.KafkaStorageError)
+			w.wantEnded(r, want)
+		})
+	}
+	f("damage", (*missedCommit).damage, self, "committed")
+	f("full disk", (*missedCommit).fill, self, "committed")
+	f("damage in another copy", (*missedCommit).damage, 2, "aborted")
+}
+
+func TestKeptOutcomesAwaitOfflineLog(t *testing.T) {
+	w := newMissedCommit(t)
+	w.failWrites(errors.New("broken disk"))
+	w.wantWaiting(w.undelete(self))
+	w.fsys.SetFault(nil)
+	image := w.set.Image()
+	_ = w.dir.Abandon() // it has failed
+	w.open()
+	w.set.Start(t0, image)
+	w.wantEnded(w.get("a", 0), "committed")
+}
+
+func TestKeptOutcomesInPair(t *testing.T) {
+	f := func(next mode) (*missedCommit, *Replica) {
+		w := newMissedCommit(t)
+		free := w.fill()
+		r := w.undelete(self)
+		w.set.setPairing(t0, &pairing{State: pair.State{Role: pair.Frozen}, mode: closed})
+		free()
+		w.wantWaiting(r)
+		w.set.setPairing(t0, &pairing{mode: next})
+		return w, r
+	}
+	w, r := f(open)
+	w.wantEnded(r, "committed")
+	w, r = f(copying)
+	if r.Tick(t0); r.Log().EndOffset() != 2 || len(w.alters) != 1 {
+		t.Errorf("a standby made %d ISR changes, and its log ends at %d", len(w.alters), r.Log().EndOffset())
 	}
 }

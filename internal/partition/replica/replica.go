@@ -29,6 +29,8 @@ type Replica struct {
 	damage        damage
 	pause         pause
 	fetchesFenced atomic.Bool // see fenceFetches
+	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
+	missed atomic.Pointer[missedMarkers]
 
 	leaderThrottled, followerThrottled atomic.Bool
 	replacesLost                       atomic.Bool // the controller is adding it in place of a lost one
@@ -211,6 +213,9 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 	r.leader = replication.NewLeader(replication.LeaderOptions{
 		ID: r.set.opts.ID, MinISR: minISR, LagMax: r.set.opts.LagMax, Cluster: r.set.broker,
 	}, p, end, hw, now)
+	if r.missed.Load() != nil {
+		r.leader.DelayRecovery()
+	}
 	if r.Log().MustFlush() {
 		r.requireSyncLocked(a, end)
 	}
@@ -262,12 +267,13 @@ func (r *Replica) SetMinISR(now time.Time, n int) {
 	})
 }
 
-// Tick makes the leader propose the removal of lagging followers from the ISR. Call it every
-// LagMax/2.
+// Tick makes the leader propose the removal of lagging followers from the ISR. It also retries the
+// markers that could not be written. Call it every LagMax/2, without a lock.
 func (r *Replica) Tick(now time.Time) {
 	if !r.role.Load().leads {
 		return
 	}
+	r.retryMissed(now)
 	_ = r.step(func(a *after) error {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))

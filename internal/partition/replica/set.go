@@ -399,11 +399,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 				c := s.opts.Config(image, t.Name)
 				config = &c
 			}
-			if isSource {
-				r.endKeptTransactions(now, restoration, source, p.LeaderEpoch)
-			} else if restoration.Restoring && state.Recovering { // an unclean election took this copy
-				r.endKeptTransactions(now, restoration, kept.Source{}, p.LeaderEpoch)
-			}
+			r.endKeptTransactions(now, restoration, &p)
 			r.giveUpIfOff(config.Log.Tier.Mode)
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {

@@ -103,6 +103,7 @@ type Leader struct {
 	opts      LeaderOptions
 	partition Partition
 	lacksRack bool // the ISR doesn't meet partition.Racks
+	delayed   bool // see DelayRecovery
 	// epochStart is the start offset of this leader's epoch. A follower must reach it before it may
 	// join the ISR. The latest offset isn't returned to clients until the high watermark has
 	// reached it.
@@ -384,7 +385,7 @@ func (p *Progress) ahead(q *Progress) bool {
 // all committed records and must have reached the start offset of this epoch. Its broker must be
 // live, and registered with the epoch it fetched with.
 func (l *Leader) mayJoin(f *Progress) bool {
-	return f.EndOffset >= l.highWatermark && f.EndOffset >= l.epochStart && l.eligible(f)
+	return f.EndOffset >= l.highWatermark && f.EndOffset >= l.epochStart && l.eligible(f) && !l.delayed
 }
 
 func (l *Leader) eligible(f *Progress) bool {
@@ -399,7 +400,7 @@ func (l *Leader) Tick(now time.Time) Effects {
 	if l.pending != nil {
 		return Effects{}
 	}
-	if l.partition.Recovering {
+	if l.partition.Recovering && !l.delayed {
 		return Effects{Alter: l.propose(slices.Clone(l.partition.ISR))}
 	}
 	keep := make([]kafka.BrokerID, 0, len(l.partition.ISR))
@@ -413,6 +414,14 @@ func (l *Leader) Tick(now time.Time) Effects {
 	}
 	return Effects{Alter: l.propose(keep)}
 }
+
+// DelayRecovery keeps a recovering leader from reporting that it has recovered. Every ISR change
+// reports that, so no follower may join.
+func (l *Leader) DelayRecovery() { l.delayed = true }
+
+// FinishRecovery undoes DelayRecovery. The epoch counts as starting here, so that no follower joins
+// without the records that the recovery has appended.
+func (l *Leader) FinishRecovery() { l.delayed, l.epochStart = false, l.logEnd }
 
 // SafeISR returns how many members must remain if others leave the ISR early.
 func (l *Leader) SafeISR() int { return kafka.SafeISR(l.effectiveMinISR()) }

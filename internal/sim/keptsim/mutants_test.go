@@ -35,7 +35,7 @@ func TestMutants(t *testing.T) {
 	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1)", "s.LastEpoch + 1")
 	f("stale", "only the source is in the ISR", control, "[]kafka.BrokerID{s.Broker}", "append([]kafka.BrokerID{s.Broker}, without(replicas, s.Broker)...)")
 	f("hidden", "a stale log keeps no unchecked records below its start", "partition/replica/follow.go", "&& !hidden", "&& (!hidden || true)")
-	f("empty-source", "a source never leads with an empty log", set, "!source.Missing && s.lacksKept", "false && s.lacksKept")
+	f("empty-source", "a source never leads with an empty log", set, "!source.Missing && s.lacksKept", "false && !source.Missing && s.lacksKept")
 	f("configs", "the configs return with the topic", topic, "l.Configs = c.Entries", "")
 	f("log-start", "deleted records stay deleted", logs, "startOffsets: l.Start", "startOffsets: 0")
 	f("checkpoints", "the checkpoints are written before a log gets its name", logs, "err = cmp.Or(err, d.checkpoints.write(kind))", "_ = kind")
