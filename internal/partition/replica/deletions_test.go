@@ -461,6 +461,26 @@ func TestMovesKeepSavedTails(t *testing.T) {
 	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
 }
 
+// So may the records that a recovery or a repair has set aside.
+func TestMovesKeepAsideFiles(t *testing.T) {
+	f := func(act func(*mover), want ...string) {
+		t.Helper()
+		for _, suffix := range []string{".aside", ".aside.2", ".aside.at-0.0badf00d", ".aside.before-copy-1"} {
+			m := newMover(t)
+			m.must(errors.Join(m.open(), m.writes(20)))
+			w, err := m.fsys.Create("/a/t-0/" + logfile.SegmentName(99, logfile.LogSuffix) + suffix)
+			m.must(err)
+			m.must(w.Close())
+			if act(m); !slices.Equal(m.names(), want) {
+				t.Errorf("%s: directories %q, want %q", suffix, m.names(), want)
+			}
+		}
+	}
+	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-stray")
+	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-stray", "/b/t-0")
+	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
+}
+
 // A log that has failed can't be closed cleanly. It must give up its name all the same, or the
 // replica would get the closed log when it returns.
 func TestFailedLogWithSavedTailMovesAway(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -52,12 +53,11 @@ func (r *Replica) uncleanAfter(log *storage.Log, offset kafka.Offset) bool {
 	return epoch < p.CleanSince
 }
 
-// deleteMoved deletes a log whose partition lives on elsewhere. It sets one with a saved tail
-// aside, because a move doesn't copy that. The caller must hold Set.changing.
+// deleteMoved deletes a log whose partition lives on elsewhere. It sets one with saved records
+// aside, because a move doesn't copy those. The caller must hold Set.changing.
 func (s *Set) deleteMoved(d *Dir, l *storage.Log) {
-	saved := false
-	if d.online() && (storage.SavedTails(l, func(string, kafka.Offset, kafka.Offset) { saved = true }) != nil || saved) {
-		s.markStray("partition", d, l, fmt.Errorf("it has moved without its %s files, so remove it when you have read them", storage.DivergedSuffix))
+	if d.online() && l.MayHaveSavedRecords() {
+		s.markStray("partition", d, l, fmt.Errorf("it has moved without its %s or %s files, so remove it when you have read them", storage.DivergedSuffix, logfile.AsideSuffix))
 		return
 	}
 	s.deleteDir(d, l)

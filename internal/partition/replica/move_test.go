@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -838,8 +839,19 @@ func movePowerCuts(t *testing.T, version metadata.Version) {
 			if len(current) != 1 {
 				t.Fatalf("%s: %q", at, m.names())
 			}
+			files, listErr := m.fsys.List(current[0])
+			m.must(listErr)
+			aside := slices.ContainsFunc(files, func(e fs.DirEntry) bool { return strings.Contains(e.Name(), logfile.AsideSuffix) })
 			m.finish()
-			for _, n := range m.names() {
+			names := m.names()
+			if aside && m.replica(0).Log().Path() != current[0] {
+				i := slices.Index(names, current[0]+"-stray")
+				if i < 0 {
+					t.Fatalf("%s: the move has deleted what the recovery set aside: %q", at, names)
+				}
+				names = slices.Delete(names, i, i+1)
+			}
+			for _, n := range names {
 				if strings.HasSuffix(n, "-future") || strings.HasSuffix(n, "-stray") && version != before37 {
 					t.Fatalf("%s: %q after all moves; notes %q", at, m.names(), m.notes)
 				}
