@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"weak"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -65,14 +67,14 @@ func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
 // carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows
 // readers new segments whose indexes may lack the carried transactions.
 type carriedCheck struct {
-	view *view
+	view weak.Pointer[view] // so that deleted segments can be freed
 	base kafka.Offset
 }
 
 // checkCarried is like checkAborted, for the transactions that are open where a segment begins.
 // Their batches may be only remote, so the producer snapshot names them.
 func (t *Tier) checkCarried(base kafka.Offset) error {
-	if c := t.carried.Load(); c != nil && *c == (carriedCheck{t.log.view.Load(), base}) {
+	if c := t.carried.Load(); c != nil && *c == (carriedCheck{weak.Make(t.log.view.Load()), base}) {
 		return nil
 	}
 	l, wrong := t.log, map[*segment.Segment]bool{}
@@ -88,7 +90,7 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 		err = l.checkedTxns.repairAborted(wrong)
 	}
 	if err == nil {
-		t.carried.Store(&carriedCheck{v, base})
+		t.carried.Store(&carriedCheck{weak.Make(v), base})
 	}
 	return err
 }

@@ -2,8 +2,10 @@ package storage
 
 import (
 	"errors"
+	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -24,4 +26,18 @@ func TestUnreadSnapshotIsNotLost(t *testing.T) {
 	if lacks, err := l.Tier().LacksProducers(); !lacks || err != nil {
 		t.Errorf("without the file: %t, %v", lacks, err)
 	}
+}
+
+func TestCarriedCheckHoldsNoView(t *testing.T) {
+	c := DefaultConfig()
+	c.Tier.Mode = TierOn
+	_, l := faultLog(t, vfs.NewMem(), c)
+	old := weak.Make(l.view.Load())
+	if err := errors.Join(l.Tier().checkCarried(0), l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1))); err != nil {
+		t.Fatal(err)
+	}
+	if runtime.GC(); old.Value() != nil {
+		t.Error("the deleted segments are still in memory")
+	}
+	runtime.KeepAlive(l)
 }
