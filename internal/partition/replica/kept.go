@@ -38,6 +38,7 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 	if !d.online() || !s.mustKeep(l) {
 		return false
 	}
+	s.releaseDue = true
 	t, _ := kept.Get(s.Image(), l.TopicID())
 	if t.AtLeast == kept.ForGood {
 		t.Deleted = storage.NeverGivenUp
@@ -68,6 +69,7 @@ func (s *Set) syncToKeep(t *topic) {
 
 // keepFound keeps the logs of topics that were deleted while a directory was not in use.
 func (s *Set) keepFound(d *Dir) {
+	s.releaseDue = true // for the logs that d has kept before
 	clean, epoch := d.Clean()
 	for _, l := range d.Logs() {
 		// Under any other name, it may be an operator's own copy.
@@ -136,8 +138,23 @@ func (s *Set) lacksKept(tp kafka.TopicPartition) bool {
 	return true
 }
 
+// mayReleaseKept reports whether an entry or the hold on deletions may be gone. Both are configs of
+// brokers.
+func mayReleaseKept(changes *metadata.Changes) bool {
+	for r := range changes.Configs() {
+		if r.Type == metadata.ResourceBroker {
+			return true
+		}
+	}
+	return false
+}
+
 // releaseKept erases the kept logs that have no entry any more. Call it after restoreKept.
 func (s *Set) releaseKept() {
+	if !s.releaseDue {
+		return
+	}
+	s.releaseDue = false
 	image := s.Image()
 	for _, d := range s.Dirs() {
 		for _, id := range d.Kept().Topics() {

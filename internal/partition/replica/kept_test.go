@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -278,5 +279,37 @@ func TestKeptOutcomesInPair(t *testing.T) {
 	w, r = f(copying)
 	if r.Tick(t0); r.Log().EndOffset() != 2 || len(w.alters) != 1 {
 		t.Errorf("a standby made %d ISR changes, and its log ends at %d", len(w.alters), r.Log().EndOffset())
+	}
+}
+
+func TestKeptLogGoesWithEntryAndHold(t *testing.T) {
+	w := newMissedCommit(t)
+	cluster, checks := metadata.Resource{Type: metadata.ResourceBroker}, 0
+	w.set.opts.HoldsDeletions = func(image *metadata.Image) bool { checks++; return image.Config(cluster) != nil }
+	erase := w.entry.Record()
+	erase.Value = nil
+	w.apply(erase, &schema.ConfigRecord{ResourceType: int8(cluster.Type), Name: "hold", Value: new("true")})
+	if w.apply(topicRecord(2, "b")); checks != 1 || w.removed != nil {
+		t.Errorf("%d checks have removed %q; want one that removes nothing", checks, w.removed)
+	}
+	if w.apply(&schema.ConfigRecord{ResourceType: int8(cluster.Type), Name: "hold"}); w.removed == nil {
+		t.Error("the log is still kept")
+	}
+}
+
+// BenchmarkApplyWithKept applies an image without changes, while 10,000 topics are kept.
+func BenchmarkApplyWithKept(b *testing.B) {
+	w := newWorld(b)
+	var deletions []schema.Record
+	for i := range 10_000 {
+		entry := kept.Topic{ID: topicID(i), Name: fmt.Sprint("t", i)}
+		w.replay(topicRecord(i, entry.Name), partitionRecord(i, 0, self))
+		deletions = append(deletions, entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
+	}
+	w.apply()
+	w.apply(deletions...)
+	b.ReportAllocs()
+	for b.Loop() {
+		w.apply()
 	}
 }

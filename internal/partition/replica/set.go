@@ -86,7 +86,8 @@ type Options struct {
 	// AwaitsReports reports whether a recovered quorum has yet to elect a partition's first leader.
 	// Nil means never.
 	AwaitsReports func(*metadata.Image, *metadata.Partition) bool
-	// HoldsDeletions reports whether the metadata may be too old to erase kept logs. May be nil.
+	// HoldsDeletions reports whether the metadata may be too old to erase kept logs. It may depend
+	// only on the configs of brokers. May be nil.
 	HoldsDeletions func(*metadata.Image) bool
 	// Remote is nil unless the broker has tiered storage.
 	Remote Remote
@@ -111,7 +112,7 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning, incomplete, lacking, claims and starting.
+	// replaced, returning, incomplete, lacking, claims, starting and releaseDue.
 	changing   sync.Mutex
 	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
 	replaced   []kafka.TopicPartition        // for noteReplaced
@@ -120,6 +121,7 @@ type Set struct {
 	lacking    []kafka.TopicPartition // for noteIncomplete
 	claims     []kafka.TopicPartition // see claims.go
 	starting   bool                   // true while Start or Revive runs
+	releaseDue bool                   // releaseKept may have work
 
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
 	byName map[string]*topic
@@ -269,6 +271,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 		defer s.applyRacks(now)
 	}
 	s.settleClaims()
+	s.releaseDue = s.releaseDue || mayReleaseKept(changes)
 	defer s.releaseKept()
 	s.removeRenamed(changes)
 	s.pruneAbsent(image, changes)
