@@ -176,6 +176,14 @@ func listeners(img *metadata.Image) (names []string) {
 	return slices.Compact(names)
 }
 
+func (c *Catalog) goneSet() map[kafka.TopicID]bool {
+	gone := make(map[kafka.TopicID]bool, len(c.Gone))
+	for _, id := range c.Gone {
+		gone[id] = true
+	}
+	return gone
+}
+
 // ByID returns the topics by their IDs.
 func (c *Catalog) ByID() map[kafka.TopicID]*Topic {
 	topics := make(map[kafka.TopicID]*Topic, len(c.Topics))

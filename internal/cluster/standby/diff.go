@@ -30,10 +30,10 @@ func (d *Changes) Empty() bool { return len(d.Remove)+len(d.Grow)+len(d.Raise)+l
 
 // Diff compares a standby with its source.
 func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
-	d, topics := new(Changes), c.ByID()
+	d, topics, deleted := new(Changes), c.ByID(), c.goneSet()
 	for t := range img.Topics() {
 		source := topics[t.ID]
-		gone := source == nil && !c.Recovered && (!c.Kafka || slices.Contains(c.Gone, t.ID))
+		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
 		// The first changes keep a topic for good. After the hold it would be kept only for a day.
 		forGood := source == nil && c.Recovered && s.Synced == 0
 		if (gone || forGood) && !Local(t.Name) || source != nil && source.Name != t.Name {

@@ -237,3 +237,17 @@ func TestRejoinDuringHold(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkDiffGone compares a standby with a Kafka cluster that has deleted 10,000 topics.
+func BenchmarkDiffGone(b *testing.B) {
+	d, c := metadata.NewDelta(metadata.Empty()), &Catalog{Kafka: true}
+	for i := range 10_000 {
+		metadatatest.Replay(b, d, metadatatest.Topic(i, fmt.Sprint("t", i)))
+		c.Gone = append(c.Gone, metadatatest.TopicID(i))
+	}
+	img, _ := d.Apply()
+	b.ReportAllocs()
+	for b.Loop() {
+		Diff(img, pair.State{}, c)
+	}
+}

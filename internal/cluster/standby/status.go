@@ -218,9 +218,9 @@ func mismatches(img *metadata.Image, c *Catalog) (out []string) {
 		add(&out, tieredRefused, few(names))
 	}
 	var hidden []string
-	listed := c.ByID()
+	listed, deleted := c.ByID(), c.goneSet()
 	for t := range img.Topics() {
-		if !Local(t.Name) && listed[t.ID] == nil && !slices.Contains(c.Gone, t.ID) {
+		if !Local(t.Name) && listed[t.ID] == nil && !deleted[t.ID] {
 			hidden = append(hidden, t.Name)
 		}
 	}
