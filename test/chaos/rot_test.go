@@ -234,6 +234,47 @@ func TestLostRecords(t *testing.T) {
 	}
 }
 
+// TestLostEnd gives up the last batch of a log. A follower that never had it must get in sync
+// without another write.
+func TestLostEnd(t *testing.T) {
+	t.Parallel()
+	newCluster(t, quickTicks...).loseEnd()
+}
+
+func TestLostEndBesideKafka(t *testing.T) {
+	onlyNightly(t)
+	newMixture(t, false, member{software: peer.Highwater, roles: both, properties: quickTicks},
+		member{software: peer.Highwater, roles: broker, properties: quickTicks}, member{software: peer.Kafka, roles: broker}).loseEnd()
+}
+
+var quickTicks = append([]string{"replica.lag.time.max.ms=6000"}, quickScrub...)
+
+func (c *cluster) loseEnd() {
+	createReplicated(c.t, c.Nodes[0].Addr(), topic, 1, 3)
+	c.await(3)
+	c.Stop(c.Nodes[2])
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[0].Addr()), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.must(err)
+	defer client.Close()
+	for _, value := range []string{"first", "last" + strings.Repeat(" ", 40_000)} {
+		c.must(client.ProduceSync(c.t.Context(), kgo.StringRecord(value)).FirstErr())
+	}
+	c.Freeze(c.Nodes[:2]...) // or one would repair the other
+	for _, n := range c.Nodes[:2] {
+		c.spoil(n, c.segmentsOf(n, topic, 0)[0], 1000, func(b []byte) { b[0] ^= 1 })
+	}
+	c.Thaw(c.Nodes[:2]...)
+	c.Start(c.Nodes[2])
+	for _, n := range c.Nodes[:2] {
+		wait.Until(c.t, "the loss", func() bool { return strings.Contains(n.Output(), "records are lost") })
+	}
+	out, err := peer.Tool(peer.Highwater, "skip-lost", "--bootstrap-server", c.Nodes[0].Addr(), "--topic", topic, "--partition", "0", "--offsets", "1-1", "--yes").CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("skip-lost: %v\n%s", err, out)
+	}
+	c.await(3)
+}
+
 // TestMetadataRot damages the metadata log of a running node, and then its snapshot. The node
 // should replace both, and start again afterwards.
 func TestMetadataRot(t *testing.T) {

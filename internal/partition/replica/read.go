@@ -169,6 +169,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		r.noteRead(log, reader, q.Offset)
 	}
 	if follower && !reader.ProgressRecorded {
+		if out.Records.Len() == 0 && q.Offset < end {
+			r.starved.Store(true)
+		}
 		// As in Kafka, the response contains the high watermark from before this fetch. The
 		// follower receives the new one with its next fetch.
 		q.Offset = out.Records.BatchStart(q.Offset) // keeps the high watermark on a batch boundary

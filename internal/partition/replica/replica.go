@@ -29,6 +29,7 @@ type Replica struct {
 	damage        damage
 	pause         pause
 	fetchesFenced atomic.Bool // see fenceFetches
+	starved       atomic.Bool // a follower below the log end got no records; see trailing_gap.go
 	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
 	missed atomic.Pointer[missedMarkers]
 
@@ -267,13 +268,14 @@ func (r *Replica) SetMinISR(now time.Time, n int) {
 	})
 }
 
-// Tick makes the leader propose the removal of lagging followers from the ISR. It also retries the
-// markers that could not be written. Call it every LagMax/2, without a lock.
+// Tick makes the leader propose the removal of lagging followers from the ISR. It also makes the
+// leader's own appends that are due. Call it every LagMax/2, without a lock.
 func (r *Replica) Tick(now time.Time) {
 	if !r.role.Load().leads {
 		return
 	}
 	r.retryMissed(now)
+	r.closeTrailingGap(now)
 	_ = r.step(func(a *after) error {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))

@@ -1,0 +1,52 @@
+package replica
+
+// A log ends with a gap once its last records are given up. A follower passes a gap only by copying
+// the batch after it, so it stays out of the ISR until the next write. Below min.insync.replicas,
+// that write never comes. So the leader appends a batch without records, like those that compaction
+// leaves.
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/record"
+)
+
+// closeTrailingGap appends that batch if a follower needs it. After an error, the follower's next
+// fetch asks for it again.
+func (r *Replica) closeTrailingGap(now time.Time) {
+	if !r.starved.Swap(false) {
+		return
+	}
+	log := r.Log()
+	end := log.EndOffset()
+	last, err := log.ReadToCopy(end-1, 1, true, end)
+	gap := err == nil && last.Len() == 0
+	if last.Release(); !gap {
+		return
+	}
+	_ = r.step(func(a *after) error {
+		ro := r.role.Load()
+		if r.leader == nil || ro.mode != open || r.CheckRestored() != nil || r.Log() != log || log.EndOffset() != end {
+			return nil
+		}
+		o := record.DefaultBatchOptions(end)
+		o.LeaderEpoch = ro.epoch
+		b := record.NewBuilder(o)
+		b.SetLastOffset(end)
+		empty, err := b.AppendTo(nil)
+		if err != nil {
+			return err
+		}
+		v, err := record.Validate(empty, &record.Options{Partition: r.partition, Origin: record.Replica, LeaderEpoch: ro.epoch})
+		if err != nil {
+			return err
+		}
+		defer v.Release()
+		if _, err := log.AppendAsFollower(v, now); err != nil { // a producer's batch must have records
+			return r.logErrorLocked(err)
+		}
+		r.set.opts.Note("appended an empty batch, so that followers pass the gap at the end of the log", r.partition, nil)
+		r.grownLocked(a, now)
+		return nil
+	})
+}
