@@ -133,11 +133,14 @@ const repairTime = 90 * time.Second
 // checkHealed checks all replicas at the end of a run.
 func (d *partitions) checkHealed() {
 	w := d.c.w
-	v := d.unhealed()
-	for end := w.Now.Add(repairTime); v != nil && v.Invariant == "R8" && w.Now.Before(end); v = d.unhealed() {
-		if w.Run(w.Now.Add(10*time.Second)) != nil {
-			return
+	v := d.awaitHealing()
+	for steps := 0; v != nil && v.Invariant == "R8" && steps < len(d.c.nodes) && d.callOperator(); steps++ {
+		if v = d.awaitHealing(); v == nil && w.failed == nil && !w.abandoned {
+			w.Abandon("all replicas are whole, but the clients ended before the operator came")
 		}
+	}
+	if w.failed != nil || w.abandoned {
+		return
 	}
 	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
 		d.c.Stats["runs that need an unclean election"]++
@@ -146,6 +149,24 @@ func (d *partitions) checkHealed() {
 		w.Fail(v.Invariant, "%s", v.Text)
 	}
 	d.c.Stats["ranges repaired"] += int(d.stats.Repaired.Load())
+}
+
+// awaitHealing returns what is still wrong after repairTime, or nil if the run has ended.
+func (d *partitions) awaitHealing() *Violation {
+	w, v := d.c.w, d.unhealed()
+	for end := w.Now.Add(repairTime); v != nil && v.Invariant == "R8" && w.Now.Before(end); v = d.unhealed() {
+		if w.Run(w.Now.Add(10*time.Second)) != nil || w.abandoned {
+			return nil
+		}
+	}
+	for id := range int32(d.cfg.Partitions) {
+		if p, _ := d.partition(id); v != nil && v.Invariant == "R8" && d.lostTail(id, &p) {
+			d.c.Stats["runs that lost an uncommitted tail"]++
+			w.Abandon("the only copy of uncommitted records is damaged")
+			return nil
+		}
+	}
+	return v
 }
 
 // lostLastLeader returns the topics in which a partition waits for a last leader whose disk was

@@ -1,0 +1,59 @@
+package sim
+
+// After some faults, a partition waits for a person, because any automatic step could lose records.
+// This file follows docs/operations/failures.md in those states, and in no others. The partition
+// must then heal with all its records.
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// callOperator takes one step for a partition without a leader, and reports whether there was one.
+func (d *partitions) callOperator() bool {
+	for id := range int32(d.cfg.Partitions) {
+		p, _ := d.partition(id)
+		if p.Leader != kafka.NoBroker {
+			continue
+		}
+		for _, m := range slices.Concat(p.ISR, p.ELR, p.LastKnownELR) {
+			if n := d.c.node(m); d.struck[rotPlace{m, id}] && n.logOf(id) == nil && !d.awaitsCopy(n, topicName, id) {
+				d.c.Stats["restarts for an offline log"]++
+				d.c.restarted = d.c.w.Now
+				n.restart()
+				return true
+			}
+		}
+		// The old disk may have the records that an incomplete replica lacks.
+		if slices.ContainsFunc(p.Replicas, p.Incomplete) && slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool { return d.awaitsCopy(d.c.node(m), topicName, id) }) {
+			d.c.Stats["elections without a replaced disk"]++
+			topics := []kmsg.ElectLeadersRequestTopic{{Topic: topicName, Partitions: []int32{id}}}
+			d.administer(d.c.nodes[0], &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000, Topics: topics}, func(kmsg.Response) {})
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsCopy reports whether a replica has no files, because its disk was replaced.
+func (d *partitions) awaitsCopy(n *raftNode, topic string, id int32) bool {
+	name := kafka.TopicPartition{Topic: topic, Partition: id}.String()
+	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && n.logIn(topic, id) == nil &&
+		d.segmentsOf(n, "logs/"+name) == nil && d.segmentsOf(n, "logs2/"+name) == nil
+}
+
+// lostTail reports whether a lone leader asks for skip-lost, and only for records that were never
+// committed. The keeper doesn't protect those, and the cluster can't know that nobody needs them.
+func (d *partitions) lostTail(id int32, p *metadata.Partition) bool {
+	if p.Leader == kafka.NoBroker || len(p.ISR) > 1 {
+		return false
+	}
+	findings := d.c.node(p.Leader).broker.replicas.Findings(kafka.TopicPartition{Topic: topicName, Partition: id})
+	first := slices.IndexFunc(findings, func(f repair.Finding) bool { return f.Lost })
+	return first >= 0 && findings[first].First >= d.end(id)
+}
