@@ -259,6 +259,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			c.electSoon() // an election may have been waiting for this broker
 		}
 	}
+	c.delta.DropChanges()
 	c.next = first + kafka.Offset(len(records))
 	return nil
 }
