@@ -40,6 +40,7 @@ var quickDays = []string{
 	"producer.id.expiration.ms=60000", "producer.id.expiration.check.interval.ms=5000",
 	"metadata.log.max.record.bytes.between.snapshots=500000", "metadata.log.segment.ms=30000", "metadata.max.retention.ms=60000",
 	"group.share.min.session.timeout.ms=15000", "group.share.session.timeout.ms=20000", "leader.imbalance.check.interval.seconds=5",
+	"group.share.initialize.retry.interval.ms=5000", // it begins again with each move of the coordinator
 }
 
 // steadyTopics get a constant load.
