@@ -90,7 +90,7 @@ func (out *Read) describe(log *storage.Log, hw kafka.Offset) {
 }
 
 // Read reads a partition for a fetch and stores the result in out. It acquires the partition's lock
-// only for followers.
+// only for readers of uncommitted records.
 func (r *Replica) Read(now time.Time, reader Reader, q ReadRequest, out *Read) error {
 	for {
 		log := r.Log()
@@ -151,9 +151,14 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case reader.Committed:
 		limit = out.LastStableOffset
 	}
-	if follower || reader.Repairing {
+	switch {
+	case reader.Uncommitted:
+		r.mu.Lock() // a truncation meanwhile would look like damage
 		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
-	} else {
+		r.mu.Unlock()
+	case follower || reader.Repairing:
+		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+	default:
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	}
 	if err != nil {
@@ -168,10 +173,10 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if !reader.ProgressRecorded && out.Records.Len() > 0 && !out.Records.Remote() {
 		r.noteRead(log, reader, q.Offset)
 	}
+	if (follower || reader.Repairing) && out.Records.Len() == 0 && q.Offset < limit {
+		r.starved.Store(true)
+	}
 	if follower && !reader.ProgressRecorded {
-		if out.Records.Len() == 0 && q.Offset < end {
-			r.starved.Store(true)
-		}
 		// As in Kafka, the response contains the high watermark from before this fetch. The
 		// follower receives the new one with its next fetch.
 		q.Offset = out.Records.BatchStart(q.Offset) // keeps the high watermark on a batch boundary

@@ -2,8 +2,8 @@ package replica
 
 // A log ends with a gap once its last records are given up. A follower passes a gap only by copying
 // the batch after it, so it stays out of the ISR until the next write. Below min.insync.replicas,
-// that write never comes. So the leader appends a batch without records, like those that compaction
-// leaves.
+// that write never comes. A standby and the readers of __remote_log_metadata wait there too. So the
+// leader appends a batch without records, like those that compaction leaves.
 
 import (
 	"time"
@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// closeTrailingGap appends that batch if a follower needs it. After an error, the follower's next
+// closeTrailingGap appends that batch if a broker needs it. After an error, that broker's next
 // fetch asks for it again.
 func (r *Replica) closeTrailingGap(now time.Time) {
 	if !r.starved.Swap(false) {
@@ -45,7 +45,7 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 		if _, err := log.AppendAsFollower(v, now); err != nil { // a producer's batch must have records
 			return r.logErrorLocked(err)
 		}
-		r.set.opts.Note("appended an empty batch, so that followers pass the gap at the end of the log", r.partition, nil)
+		r.set.opts.Note("appended an empty batch, so that other brokers pass the gap at the end of the log", r.partition, nil)
 		r.grownLocked(a, now)
 		return nil
 	})

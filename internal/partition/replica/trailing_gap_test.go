@@ -10,8 +10,13 @@ import (
 )
 
 func TestTrailingGap(t *testing.T) {
+	t.Run("follower", func(t *testing.T) { trailingGap(t, Reader{Follower: 2, FollowerEpoch: 102}, 2) })
+	t.Run("standby", func(t *testing.T) { trailingGap(t, Reader{Follower: -1, Repairing: true}) })
+}
+
+func trailingGap(t *testing.T, reader Reader, followers ...int32) {
 	w := newWorld(t)
-	r, unpaced := w.led(2), func(int) error { return nil }
+	r, unpaced := w.led(followers...), func(int) error { return nil }
 	log, b := r.Log(), batch(t, 1, t0.UnixMilli(), -1, 0)
 	must := func(errs ...error) {
 		t.Helper()
@@ -22,7 +27,7 @@ func TestTrailingGap(t *testing.T) {
 	f := func(end int64) {
 		t.Helper()
 		var out Read
-		must(r.Read(t0, Reader{Follower: 2, FollowerEpoch: 102}, ReadRequest{Offset: 1, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out))
+		must(r.Read(t0, reader, ReadRequest{Offset: 1, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out))
 		out.Records.Release()
 		if r.Tick(t0); log.EndOffset() != end {
 			t.Fatalf("the log ends at %d, want %d", log.EndOffset(), end)
