@@ -669,7 +669,12 @@ func (b *broker) close() error {
 		if b.replicas == nil {
 			errs = append(errs, d.AbandonAtStart(b.lifecycle.Epoch()))
 		} else {
-			errs = append(errs, d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch())))
+			failed := slices.DeleteFunc(d.Logs(), func(l *storage.Log) bool { return l.Err() == nil })
+			err := d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch()))
+			for _, l := range failed { // the stop then isn't clean
+				err = b.unlessRotten(l, err)
+			}
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)

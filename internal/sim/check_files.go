@@ -135,9 +135,8 @@ func (d *partitions) checkHealed() {
 	w := d.c.w
 	v := d.awaitHealing()
 	for steps := 0; v != nil && v.Invariant == "R8" && steps < len(d.c.nodes) && d.callOperator(); steps++ {
-		if v = d.awaitHealing(); v == nil && w.failed == nil && !w.abandoned {
-			w.Abandon("all replicas are whole, but the clients ended before the operator came")
-		}
+		d.c.operated = w.Now
+		v = d.awaitHealing()
 	}
 	if w.failed != nil || w.abandoned {
 		return
@@ -160,7 +159,7 @@ func (d *partitions) awaitHealing() *Violation {
 		}
 	}
 	for id := range int32(d.cfg.Partitions) {
-		if p, _ := d.partition(id); v != nil && v.Invariant == "R8" && d.lostTail(id, &p) {
+		if p, _ := d.partition(id); v == nil && d.lostTail(id, &p) {
 			d.c.Stats["runs that lost an uncommitted tail"]++
 			w.Abandon("the only copy of uncommitted records is damaged")
 			return nil
@@ -195,7 +194,7 @@ func (d *partitions) unhealed() *Violation {
 			if v == nil && !p.InISR(m) {
 				v = &Violation{"R8", fmt.Sprintf("partition %d on node %d is not in sync", id, m)}
 			}
-			if v == nil {
+			if v == nil || v.Invariant == "R8" && d.lostTail(id, &p) {
 				continue
 			}
 			v.Text += fmt.Sprintf("; own fault %v, leader %d, ISR %v", d.faulty(m, id), p.Leader, p.ISR)

@@ -382,7 +382,7 @@ func (k *partitionCheck) logEnds(id int32, replicas []kafka.BrokerID) (ends []ka
 
 // converged checks at the end of a run that all replicas are equal and in the ISR.
 func (k *partitionCheck) converged(partitions int) {
-	if k.calmAcks == 0 {
+	if k.calmAcks == 0 && k.c.operated.IsZero() {
 		k.c.w.Fail("D18", "nothing was acknowledged after healing")
 	}
 	for id := range int32(partitions) {

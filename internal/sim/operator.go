@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
@@ -22,15 +23,14 @@ func (d *partitions) callOperator() bool {
 			continue
 		}
 		for _, m := range slices.Concat(p.ISR, p.ELR, p.LastKnownELR) {
-			if n := d.c.node(m); d.struck[rotPlace{m, id}] && n.logOf(id) == nil && !d.awaitsCopy(n, topicName, id) {
+			if n := d.c.node(m); d.struck[rotPlace{m, id}] && n.logOf(id) == nil && d.mayLackEnd(n, id) {
 				d.c.Stats["restarts for an offline log"]++
-				d.c.restarted = d.c.w.Now
 				n.restart()
 				return true
 			}
 		}
 		// The old disk may have the records that an incomplete replica lacks.
-		if slices.ContainsFunc(p.Replicas, p.Incomplete) && slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool { return d.awaitsCopy(d.c.node(m), topicName, id) }) {
+		if slices.ContainsFunc(p.Replicas, p.Incomplete) && slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool { return d.awaitsCopy(d.c.node(m), id) }) {
 			d.c.Stats["elections without a replaced disk"]++
 			topics := []kmsg.ElectLeadersRequestTopic{{Topic: topicName, Partitions: []int32{id}}}
 			d.administer(d.c.nodes[0], &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000, Topics: topics}, func(kmsg.Response) {})
@@ -40,20 +40,48 @@ func (d *partitions) callOperator() bool {
 	return false
 }
 
+// mayLackEnd reports whether an offline log has failed before a sync, or is short.
+func (d *partitions) mayLackEnd(n *raftNode, id int32) (short bool) {
+	if r, err := n.broker.replicas.Lookup(topicName, id); err == nil {
+		return r.Log().RecoveryPoint() < r.Log().EndOffset()
+	}
+	tp := kafka.TopicPartition{Topic: topicName, Partition: id}
+	d.c.inspect(func() error {
+		for _, dir := range n.broker.replicas.Dirs() {
+			early, _ := dir.EndsEarly(logfile.PartitionDir{Name: tp.String(), Partition: tp})
+			short = short || early
+		}
+		return nil
+	})
+	return short
+}
+
 // awaitsCopy reports whether a replica has no files, because its disk was replaced.
-func (d *partitions) awaitsCopy(n *raftNode, topic string, id int32) bool {
-	name := kafka.TopicPartition{Topic: topic, Partition: id}.String()
-	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && n.logIn(topic, id) == nil &&
+func (d *partitions) awaitsCopy(n *raftNode, id int32) bool {
+	name := kafka.TopicPartition{Topic: topicName, Partition: id}.String()
+	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && n.logOf(id) == nil &&
 		d.segmentsOf(n, "logs/"+name) == nil && d.segmentsOf(n, "logs2/"+name) == nil
 }
 
 // lostTail reports whether a lone leader asks for skip-lost, and only for records that were never
-// committed. The keeper doesn't protect those, and the cluster can't know that nobody needs them.
+// committed or copied. The keeper doesn't protect those, and the cluster can't know that nobody
+// needs them.
 func (d *partitions) lostTail(id int32, p *metadata.Partition) bool {
 	if p.Leader == kafka.NoBroker || len(p.ISR) > 1 {
 		return false
 	}
 	findings := d.c.node(p.Leader).broker.replicas.Findings(kafka.TopicPartition{Topic: topicName, Partition: id})
 	first := slices.IndexFunc(findings, func(f repair.Finding) bool { return f.Lost })
-	return first >= 0 && findings[first].First >= d.end(id)
+	if first < 0 || findings[first].First < d.end(id) {
+		return false
+	}
+	whole := false // some replica has all committed records
+	for _, m := range p.Replicas {
+		n := d.c.node(m)
+		if l := n.logOf(id); l == nil || m != p.Leader && l.EndOffset() > findings[first].First {
+			return false
+		}
+		whole = whole || d.checkFiles(n, id) == nil
+	}
+	return whole
 }

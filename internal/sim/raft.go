@@ -24,15 +24,15 @@ import (
 
 // RaftCluster is a metadata quorum and its observers.
 type RaftCluster struct {
-	w         *World
-	cfg       RaftConfig
-	net       *Net
-	nodes     []*raftNode // indexed by id - 1; the first cfg.Voters are the voters at the start
-	static    raft.VoterSet
-	calm      bool      // the faults have ended
-	restarted time.Time // when the operator last restarted a node after that
-	change    string    // why the last change of the voters has not succeeded; empty if it has
-	logger    *slog.Logger
+	w        *World
+	cfg      RaftConfig
+	net      *Net
+	nodes    []*raftNode // indexed by id - 1; the first cfg.Voters are the voters at the start
+	static   raft.VoterSet
+	calm     bool      // the faults have ended
+	operated time.Time // the last step of callOperator, which comes after the clients have ended
+	change   string    // why the last change of the voters has not succeeded; empty if it has
+	logger   *slog.Logger
 	// inspecting is set while the simulator itself uses a disk.
 	inspecting bool
 
@@ -345,7 +345,9 @@ func (c *RaftCluster) Run() error {
 	}
 	if repaired && w.failed == nil {
 		c.data.converged(c.data.cfg.Partitions)
-		c.data.served()
+		if c.operated.IsZero() {
+			c.data.served()
+		}
 		c.data.once()
 		c.data.txns.whole(c.data)
 		c.data.anomalies()
