@@ -669,7 +669,7 @@ func (b *broker) close() error {
 		if b.replicas == nil {
 			errs = append(errs, d.AbandonAtStart(b.lifecycle.Epoch()))
 		} else {
-			failed := slices.DeleteFunc(d.Logs(), func(l *storage.Log) bool { return l.Err() == nil })
+			failed := slices.DeleteFunc(slices.Clone(d.Logs()), func(l *storage.Log) bool { return l.Err() == nil })
 			err := d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch()))
 			for _, l := range failed { // the stop then isn't clean
 				err = b.unlessRotten(l, err)
