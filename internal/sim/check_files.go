@@ -96,15 +96,16 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 			return fail("R8", "has damage at byte %d of %s", intact, s.name)
 		}
 	}
+	// A flipped offset or epoch passes the checksum, but is damage like any other.
+	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
+		return fail("R8", "still has findings")
+	}
 	has := make([]bool, len(want))
 	for i, r := range got {
 		if r.offset < 0 || r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
 			return fail("D2", "has a wrong record at offset %d", r.offset)
 		}
 		has[r.offset] = true
-	}
-	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
-		return fail("R8", "still has findings")
 	}
 	wantLive, wantOpen := liveValues(want)
 	gotLive, gotOpen := liveValues(got)
