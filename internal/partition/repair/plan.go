@@ -14,7 +14,8 @@ import (
 // Replicas describes a damaged log, and the way to the other replicas of its partition.
 type Replicas struct {
 	Others []kafka.BrokerID // in the order in which to ask them
-	// Fetch reads a replica's batches from an offset on. Unless Alone is set, the committed ones do.
+	// Fetch reads a replica's batches from an offset on. Unless Alone is set, committed ones
+	// are enough.
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
 	// StartOf returns a replica's log start offset.
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
