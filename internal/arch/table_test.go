@@ -160,7 +160,8 @@ var packages = []row{
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
-		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest"},
+		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
+	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/diskfault", tool, "internal/partition/storage"},
 	{"internal/sim/tiersim", tool, "internal/sim internal/sim/diskfault internal/partition/remote"},
 	{"internal/sim/keptsim", tool, "internal/sim"},

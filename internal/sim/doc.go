@@ -22,7 +22,7 @@
 // faults. Then the faults begin. After a while, the network heals and the cluster must make
 // progress. Checks run after every step. Each check_*.go file contains one family of invariants,
 // numbered as in docs/internals/invariants.md. A violation stops the run and reports the seed, the
-// faults that the violation needs (Shrink), and the last events. The same seed repeats the run:
+// faults that the violation needs (shrink), and the last events. The same seed repeats the run:
 //
 //	go test ./internal/sim -run 'TestPartitions$' -seed=N
 //

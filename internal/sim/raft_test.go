@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/sim/shrink"
 )
 
 var (
@@ -130,7 +132,7 @@ func checkSeed(t *testing.T, run simulation, seed uint64) (*World, *RaftCluster)
 
 // shrinkRun returns the faults that a failed run needs to violate the same invariant.
 func shrinkRun(run simulation, failed *World) []string {
-	return Shrink(failed.Faults, func(only []string) bool {
+	return shrink.Faults(failed.Faults, func(only []string) bool {
 		w := NewWorld(failed.Seed)
 		w.Only = only
 		_, err := run(w)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/sim"
+	"github.com/highwater/highwater/internal/sim/shrink"
 )
 
 var (
@@ -46,7 +47,7 @@ func TestMigration(t *testing.T) {
 	for seed := *firstFlag; seed < *firstFlag+*seedsFlag && (*keepGoingFlag || !t.Failed()); seed++ {
 		c, err := run(seed, nil, nil)
 		if err != nil {
-			needed := sim.Shrink(c.w.Faults, func(only []string) bool {
+			needed := shrink.Faults(c.w.Faults, func(only []string) bool {
 				again, err := run(seed, only, nil)
 				return err != nil && again.w.Failed().Invariant == c.w.Failed().Invariant
 			})

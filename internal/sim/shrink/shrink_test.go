@@ -1,4 +1,4 @@
-package sim
+package shrink
 
 import (
 	"slices"
@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-func TestShrink(t *testing.T) {
+func TestFaults(t *testing.T) {
 	f := func(all, needed string) {
 		t.Helper()
 		want := strings.Fields(needed)
-		got := Shrink(strings.Fields(all), func(only []string) bool {
+		got := Faults(strings.Fields(all), func(only []string) bool {
 			return !slices.ContainsFunc(want, func(name string) bool { return !slices.Contains(only, name) })
 		})
 		if !slices.Equal(got, want) {
@@ -25,9 +25,9 @@ func TestShrink(t *testing.T) {
 	f("a b c d e f g", "a d f")
 }
 
-// TestShrinkRun pretends that a second crash is a violation. Of all faults of a run, two crashes
+// TestFaultsRun pretends that a second crash is a violation. Of all faults of a run, two crashes
 // should remain.
-func TestShrinkRun(t *testing.T) {
+func TestFaultsRun(t *testing.T) {
 	run := func(w *World) (*RaftCluster, error) {
 		c, _ := quorum(func(c *RaftConfig) {
 			c.Voters, c.PowerCut, c.DiskErrorEvery, c.ProposeEvery = 3, false, 0, time.Second

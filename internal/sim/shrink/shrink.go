@@ -1,12 +1,13 @@
-package sim
+// Package shrink finds the faults that a failed run of a simulator needs.
+package shrink
 
 import "slices"
 
-// Shrink returns a part of faults with which a run still fails, and from which no single fault can
+// Faults returns a part of faults with which a run still fails, and from which no single fault can
 // be left out. fails repeats the run with only the given faults.
 //
 // It tries to leave out all faults, then halves, quarters and so on (delta debugging).
-func Shrink(faults []string, fails func(only []string) bool) []string {
+func Faults(faults []string, fails func(only []string) bool) []string {
 	for size := len(faults); size > 0; {
 		before := len(faults)
 		for i := 0; i < len(faults); {
