@@ -338,9 +338,9 @@ func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Re
 		if r.Records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
 			continue
 		}
-		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
-		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
-		if h.Control() || last <= s.Next() && !ps.Get(h.ProducerID()).Expects(h) {
+		// A changed header would leave a wrong producer, which no repair removes. Nearly every
+		// batch of a compacted segment is unexpected, but the scan has most small ones whole.
+		if (h.Control() || !ps.Get(h.ProducerID()).Expects(h)) && (len(h) < size || h.Check() != nil) {
 			if h, err = readChecked(file, at, size); err != nil {
 				return r, err
 			}
