@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -207,14 +209,67 @@ func TestMissingMarkerBesideDamage(t *testing.T) {
 				w.must(n.disk.Remove(f))
 				n.removeIndexes(f)
 			})
-			s, err := n.log().Read(0, 1000, true, w.end())
-			w.must(err)
-			defer s.Release()
-			if txns, err := n.log().AbortedTxns(nil, &s); err == nil && len(txns) == 0 {
+			if txns, err := n.abortedAtStart(); err == nil && len(txns) == 0 {
 				t.Errorf("with damage at offset %d, the aborted record passes for committed", bad)
 			}
 		})
 	}
+}
+
+// The index can't stand in for a damaged marker, because it may be lost too.
+func TestDamagedMarkerWithoutIndex(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort | b", "", "", "")
+		n.whileStopped(func() {
+			n.flip(n.batches()[2], 30, 0)
+			w.must(n.disk.Remove(strings.TrimSuffix(n.segments()[1], logfile.LogSuffix) + logfile.TxnIndexSuffix))
+		})
+		if txns, err := n.abortedAtStart(); !errors.Is(err, kerr.KafkaStorageError) {
+			w.failf("before the repair: %v, %v", txns, err)
+		}
+		n.steps(1)
+		if txns, err := n.abortedAtStart(); err != nil || len(txns) != 1 {
+			w.failf("after the repair: %v, %v", txns, err)
+		}
+	})
+}
+
+func TestIndexStandsInForLostMarker(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort | b", "", "", "")
+		for _, o := range w.nodes {
+			o.flip(o.batches()[2], 30, 0)
+		}
+		n.restart()
+		w.settle()
+		if txns, err := n.abortedAtStart(); err != nil || len(txns) != 1 || n.log().Damage() == nil {
+			w.failf("%v, %v, with the damage %v", txns, err, n.log().Damage())
+		}
+	})
+}
+
+func (n *node) abortedAtStart() ([]storage.AbortedTxn, error) {
+	s, err := n.log().Read(0, 1000, true, n.end())
+	n.must(err)
+	defer s.Release()
+	return n.log().AbortedTxns(nil, &s)
+}
+
+// A start without snapshots reads the producers from all segments.
+func TestDamagedProducerInOldSegment(t *testing.T) {
+	const producerID = 45 // a position in the header
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort | b", "", "", "")
+		n.whileStopped(func() {
+			n.flip(n.batches()[1], producerID, 0)
+			for name := range n.files(func(name string) bool { return strings.HasSuffix(name, logfile.SnapshotSuffix) }) {
+				w.must(n.disk.Remove(name))
+			}
+		})
+		if w.settle(); n.log().LastStableOffset(w.end()) != w.end() {
+			w.failf("a transaction stays open: %+v", n.log().Producers())
+		}
+	})
 }
 
 func TestCleanChecksDigest(t *testing.T) {

@@ -94,10 +94,7 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 		if logfile.UnlessCorrupt(err) != nil {
 			return err
 		}
-		// Behind a damaged batch only the index is left. The batches before it must stay readable.
-		if end = to; l.health.firstStandIn(v, from) != nil {
-			end = from // a reader behind the damage must search for itself
-		}
+		end = from // a reader behind the damage must search for itself
 	}
 	if len(wrong) > 0 {
 		if err := c.repairAborted(wrong); err != nil {
@@ -121,11 +118,9 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
 	missing := c.log.health.firstStandIn(v, from)
-	// If the search ends at damage, the indexes must do. But a missing segment may have taken both
-	// a marker and its entry along.
 	unlessUndecided := func(err error) error {
-		if missing != nil && logfile.UnlessCorrupt(err) == nil && len(begun) > 0 && begun[0].FirstOffset < to {
-			return kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", missing.Err())
+		if len(begun) > 0 && begun[0].FirstOffset < to {
+			return c.log.health.awaitMarker(err, missing)
 		}
 		return err
 	}
@@ -185,6 +180,21 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 			}
 		}
 	}
+}
+
+// awaitMarker converts the error that has ended the search for a marker. missing is a later segment
+// that is missing, or nil. The marker's index entry may be gone too, so readers wait for the
+// repair. If that can't succeed, the *CorruptError stays, and the index must do.
+func (h *Health) awaitMarker(err error, missing *segment.Damage) error {
+	switch {
+	case missing != nil && logfile.UnlessCorrupt(err) == nil:
+		err = missing.Err()
+	case h.repairable(err) && !h.beyondRepair():
+		h.suspectFile(err)
+	default:
+		return err
+	}
+	return kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", err)
 }
 
 // compareMarker compares the current batch of r, a control batch, with its segment's transaction

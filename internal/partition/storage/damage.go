@@ -31,6 +31,8 @@ type Health struct {
 	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
 	missingEnd  atomic.Int64
 	skipMissing atomic.Bool // see SkipMissing
+	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
+	givenUp atomic.Pointer[[]segment.Damage]
 
 	// The log's lock guards these.
 	passesDamage bool   // see GoOnWithoutRepair

@@ -80,12 +80,12 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 	l, wrong := t.log, map[*segment.Segment]bool{}
 	v, open, err := t.openAt(base)
 	if err == nil && len(open) > 0 {
-		err = t.compareCarried(v, base, open, wrong)
+		err = l.health.awaitMarker(t.compareCarried(v, base, open, wrong), nil)
 	}
 	if logfile.IsNotExist(err) && l.view.Load() != v {
 		return ErrChanged
 	}
-	// Behind a damaged batch only the index is left.
+	// Behind a lost batch only the index is left.
 	if err = logfile.UnlessCorrupt(err); err == nil && len(wrong) > 0 {
 		err = l.checkedTxns.repairAborted(wrong)
 	}

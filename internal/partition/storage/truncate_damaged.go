@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -97,13 +98,21 @@ func (h *Health) AwaitsRepair() bool {
 }
 
 // GoOnWithoutRepair loads the producers from the intact batches, if the log awaits a repair. It
-// doesn't if a transaction is open at the damage, because that may have its marker.
+// doesn't if a transaction is open at the damage, because that may have its marker. Readers
+// no longer wait for damaged markers.
 func (h *Health) GoOnWithoutRepair(now time.Time) {
+	h.givenUp.Store(new(h.log.Damage()))
 	h.log.mu.Lock()
 	defer h.log.mu.Unlock()
 	h.passesDamage, h.suspendedAt = true, math.MaxUint64
 	_ = h.resumeProducersLocked(now) // appends get the error
 	h.passesDamage = false
+}
+
+// beyondRepair reports whether the log has damage, and goes on without a repair of it.
+func (h *Health) beyondRepair() bool {
+	ds := h.givenUp.Load()
+	return ds != nil && len(*ds) > 0 && slices.Equal(*ds, h.log.Damage())
 }
 
 // truncatedLocked updates the list after a truncation has made s the active segment. If its last
