@@ -103,11 +103,13 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 		_ = log.Health().AcceptEnd() // an error takes the directory offline
 	}
 	if !log.Incomplete() {
-		if p.Leader == kafka.NoBroker && reports {
-			if reported {
-				return false // ReviewIncomplete comes back
-			}
-			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil) // again, as in ReviewIncomplete
+		if reports && reported && p.Leader == kafka.NoBroker {
+			return false // ReviewIncomplete comes back
+		}
+		if reports && !reported {
+			// The first report may still be on its way. Or an election needs this one again, as in
+			// ReviewIncomplete.
+			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil)
 		}
 		delete(s.incomplete, r)
 		if !s.onProbation(r) {
