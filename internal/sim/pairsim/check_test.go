@@ -153,7 +153,7 @@ func (m *model) saved() string {
 func (m *model) settle(lossy bool) {
 	m.heal()
 	m.quiet = true
-	m.await("equal clusters", m.difference)
+	m.await("equal clusters", func() string { m.allowCopies(); return m.difference() })
 	primary, _ := m.roles()
 	log, saved := m.expired, m.saved()
 	for n := range primary.image.Topic(stream).Partitions() {

@@ -16,6 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/scrub"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/schema"
@@ -48,7 +50,7 @@ func (m *model) roundsTogether() {
 	for _, c := range m.clusters {
 		if m.oneIn(2) {
 			m.reach("racks")
-			c.write(controller.Record{Message: &schema.ConfigRecord{ResourceType: int8(standby.ClusterDefaults.Type), Name: safeguard.MinRacksKey, Value: new("2")}})
+			c.requireRacks("2")
 		}
 	}
 	others := []func(){m.missTombstone, m.promote, m.switchOver, m.takeBack}
@@ -56,6 +58,10 @@ func (m *model) roundsTogether() {
 	for _, i := range m.rng.Perm(len(rounds)) {
 		rounds[i]()
 	}
+}
+
+func (c *cluster) requireRacks(n string) {
+	c.write(controller.Record{Message: &schema.ConfigRecord{ResourceType: int8(standby.ClusterDefaults.Type), Name: safeguard.MinRacksKey, Value: &n}})
 }
 
 // strikeDisks begins some of the run's faults of disks.
@@ -220,6 +226,16 @@ func (p *process) assign(tp kafka.TopicIDPartition, dir kafka.DirectoryID, accep
 		}}}}})
 	if accepted != nil {
 		p.spawn(p, accepted)
+	}
+}
+
+// allowCopies follows the manual if the only replica in a rack must copy its partition again.
+func (m *model) allowCopies() {
+	waits := func(f repair.Finding) bool { return strings.Contains(f.Why, repair.CopyAgain) }
+	for _, p := range slices.Concat(m.clusters[0].brokers, m.clusters[1].brokers) {
+		if p.damaged && slices.ContainsFunc(p.replicas(), func(r *replica.Replica) bool { return slices.ContainsFunc(r.Findings(), waits) }) {
+			p.requireRacks("1")
+		}
 	}
 }
 

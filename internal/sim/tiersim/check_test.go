@@ -213,6 +213,9 @@ func (w *world) read(b *broker, offset kafka.Offset, committed int8) kafka.Offse
 			break
 		}
 		own := w.known(got)
+		for b.damaged && len(want) > 0 && want[0].NextOffset() <= min(w.expired, got.BaseOffset()) {
+			want = want[1:] // no repair can get records that the leader has deleted
+		}
 		if len(want) == 0 || want[0].before == nil && want[0].BaseOffset() > offset { // the oracle lacks the link
 			return got.NextOffset()
 		}

@@ -24,6 +24,15 @@ func TestTogether(t *testing.T) {
 		"refused for lack of space", "deleted early for lack of space", "required two racks", "skipped records that are in remote storage")
 }
 
+// TestRareSeeds repeats runs that have found faults.
+func TestRareSeeds(t *testing.T) {
+	for name, seed := range map[string]uint64{"marker rots, and its index is lost": 561, "producer id rots": 894, "move fails after a quick repair": 1279} {
+		if err := runTogether(t, seed); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func runTogether(t *testing.T, seed uint64) error {
 	return newWorld(t, seed, true).run(func(w *world) {
 		var more []func(*broker)
