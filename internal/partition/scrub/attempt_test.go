@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -218,20 +218,47 @@ func TestMissingMarkerBesideDamage(t *testing.T) {
 
 // The index can't stand in for a damaged marker, because it may be lost too.
 func TestDamagedMarkerWithoutIndex(t *testing.T) {
-	inWorld(t, false, func(w *world, n *node) {
-		w.script("a txn | abort | b", "", "", "")
-		n.whileStopped(func() {
-			n.flip(n.batches()[2], 30, 0)
-			w.must(n.disk.Remove(strings.TrimSuffix(n.segments()[1], logfile.LogSuffix) + logfile.TxnIndexSuffix))
+	for bit := range 8 * record.HeaderSize {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a txn | abort | b", "", "", "")
+			n.whileStopped(func() {
+				n.flip(n.batches()[2], bit/8, bit%8)
+				n.removeAll(logfile.TxnIndexSuffix)
+			})
+			n.wantAbortAfterRepair()
 		})
-		if txns, err := n.abortedAtStart(); !errors.Is(err, kerr.KafkaStorageError) {
-			w.failf("before the repair: %v, %v", txns, err)
-		}
-		n.steps(1)
-		if txns, err := n.abortedAtStart(); err != nil || len(txns) != 1 {
-			w.failf("after the repair: %v, %v", txns, err)
-		}
+	}
+}
+
+// Damage that holds up the rebuilding of an index must not wait for the scrub.
+func TestDamageBeforeLostIndex(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn abort | b", "", "", "")
+		n.whileStopped(func() {
+			n.flip(n.batches()[1], record.HeaderSize+5, 0)
+			n.removeAll(logfile.TxnIndexSuffix)
+		})
+		n.wantAbortAfterRepair()
 	})
+}
+
+func (n *node) removeAll(suffix string) {
+	for name := range n.files(func(name string) bool { return strings.HasSuffix(name, suffix) }) {
+		n.must(n.disk.Remove(name))
+	}
+}
+
+// wantAbortAfterRepair requires that the log's only transaction never passes for committed, and
+// that asking for it starts the repair.
+func (n *node) wantAbortAfterRepair() {
+	txns, err := n.abortedAtStart()
+	if err != nil {
+		n.steps(1)
+		txns, err = n.abortedAtStart()
+	}
+	if err != nil || len(txns) != 1 {
+		n.failf("the aborted transactions are %v: %v", txns, err)
+	}
 }
 
 func TestIndexStandsInForLostMarker(t *testing.T) {
@@ -262,9 +289,7 @@ func TestDamagedProducerInOldSegment(t *testing.T) {
 		w.script("a txn | abort | b", "", "", "")
 		n.whileStopped(func() {
 			n.flip(n.batches()[1], producerID, 0)
-			for name := range n.files(func(name string) bool { return strings.HasSuffix(name, logfile.SnapshotSuffix) }) {
-				w.must(n.disk.Remove(name))
-			}
+			n.removeAll(logfile.SnapshotSuffix)
 		})
 		if w.settle(); n.log().LastStableOffset(w.end()) != w.end() {
 			w.failf("a transaction stays open: %+v", n.log().Producers())

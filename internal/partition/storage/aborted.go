@@ -125,7 +125,11 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 		return err
 	}
 	for {
-		b, err := r.Next()
+		next := r.Next
+		if len(open) > 0 {
+			next = r.nextInTxn
+		}
+		b, err := next()
 		for len(begun) > 0 {
 			if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
 				break
@@ -246,6 +250,7 @@ func (c *txnIndexCheck) repairAborted(wrong map[*segment.Segment]bool) error {
 	for _, name := range changed {
 		l.dir.note("rebuilt transaction index, because it did not match the log", "partition", l.partition, "file", name)
 	}
+	l.health.suspectFile(err)
 	return err
 }
 

@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -34,7 +36,29 @@ func (l *Log) batchesIn(v *view, offset kafka.Offset) *BatchReader {
 
 // Next returns at least the header of the next batch, or nil at the end. It is valid until the next
 // call.
-func (r *BatchReader) Next() (record.Batch, error) {
+func (r *BatchReader) Next() (record.Batch, error) { return r.nextFrom(r.from) }
+
+// markerBatchSize is the size of every batch with a transaction marker.
+var markerBatchSize = len(record.MarkerBatch(0, 0, 0, 0, 0, record.Marker{Type: record.Abort}))
+
+// nextInTxn is Next for a search for markers. Damage can make one look like any other batch, so it
+// returns a *CorruptError for each damaged batch of that size.
+func (r *BatchReader) nextInTxn() (record.Batch, error) {
+	h, err := r.nextFrom(math.MinInt64)
+	if h == nil || r.size != markerBatchSize {
+		return h, err
+	}
+	b, err := r.Whole()
+	if err != nil {
+		return nil, err
+	}
+	if b.Check() != nil || b.LastOffset() < r.seg.Base || b.LastOffset() >= r.seg.Next() {
+		return nil, logfile.CorruptAt(r.File(), r.pos, "the batch has a wrong checksum or offset")
+	}
+	return h, nil
+}
+
+func (r *BatchReader) nextFrom(offset kafka.Offset) (record.Batch, error) {
 	for {
 		if r.seg == nil {
 			if len(r.segments) == 0 {
@@ -52,7 +76,7 @@ func (r *BatchReader) Next() (record.Batch, error) {
 		}
 		if !ok {
 			r.Close()
-		} else if r.head.LastOffset() >= r.from {
+		} else if r.head.LastOffset() >= offset {
 			return r.head, nil
 		}
 	}

@@ -119,7 +119,7 @@ func (t *Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.Produce
 	r := t.log.batchesIn(v, base)
 	defer r.Close()
 	for len(open) > 0 {
-		b, err := r.Next()
+		b, err := r.nextInTxn()
 		if b == nil || err != nil {
 			return err
 		}
