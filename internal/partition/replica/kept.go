@@ -238,10 +238,9 @@ func (r *Replica) endKeptTransactions(now time.Time, from kept.Restoration, p *m
 
 // retryMissed writes the markers that endKeptTransactions has left. It takes Set.changing.
 func (r *Replica) retryMissed(now time.Time) {
-	if r.missed.Load() == nil {
+	if r.missed.Load() == nil || !r.set.changing.TryLock() { // the other replicas' ticks must not wait
 		return
 	}
-	r.set.changing.Lock()
 	defer r.set.changing.Unlock()
 	m, ro := r.missed.Load(), r.role.Load()
 	if m == nil || !ro.leads || ro.mode == closed {
