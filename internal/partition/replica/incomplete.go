@@ -106,7 +106,7 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 		if reports && reported && p.Leader == kafka.NoBroker {
 			return false // ReviewIncomplete comes back
 		}
-		if reports && !reported {
+		if reports && !reported && s.returning[r.key()].passed(s.opts.ID, p) {
 			// The first report may still be on its way. Or an election needs this one again, as in
 			// ReviewIncomplete.
 			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil)

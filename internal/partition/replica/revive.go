@@ -56,7 +56,7 @@ func (s *Set) onProbation(r *Replica) bool {
 func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
 	state, returns := s.returning[r.key()]
 	switch {
-	case p.Directory(s.opts.ID) == kafka.DirLost:
+	case p.Directory(s.opts.ID) == kafka.DirLost, returns && p.Incomplete(s.opts.ID):
 		if !state.passed(s.opts.ID, p) {
 			return true
 		}

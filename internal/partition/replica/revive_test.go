@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/schema"
@@ -64,6 +65,9 @@ func TestProbation(t *testing.T) {
 			for i, s := range states {
 				if set(s, kafka.DirLost); i == 0 {
 					m.set.Revive(t0, d, nil, withoutDir)
+				}
+				if keepsLog { // it may have reported a missing segment, which is repaired now
+					set(s, extension.IncompleteDir(0))
 				}
 				if got := slices.ContainsFunc(m.asked, func(a asked) bool { return a.dir == d.ID }); got != s.reports {
 					t.Fatalf("%+v: reported %v", s, got)
