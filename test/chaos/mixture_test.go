@@ -305,9 +305,11 @@ var ordinary = regexp.MustCompile(`NotController|NOT_CONTROLLER|NotLeaderOrFollo
 
 // ordinaryWarning matches the warnings that elections, restarts and new topics cause. Kafka takes a
 // new log for stray if it was killed before it wrote the log's topic ID. Highwater saves a tail
-// above its high watermark if a snapshot hides whether the election was clean.
+// above its high watermark if a snapshot hides whether the election was clean. Its brokers say
+// what they notice while a killed controller has no successor.
 var ordinaryWarning = regexp.MustCompile(`Error in response for fetch request|marked as failed|Received UNKNOWN_TOPIC_ID|Non-monotonic update|marked stray|` +
 	`already been closed|Performing controller activation|resigned as leader|no active controller is known|` +
+	`verdict=(isolated|follower_lost|follower_silent) |` +
 	`saved records before truncating them.* lacks offsets \d+ to \d+: they are in`)
 
 var logLevel = regexp.MustCompile(`^\[[^]]*\] (WARN|ERROR|FATAL) `)
