@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // from is one partition in a Fetch request.
@@ -813,4 +814,42 @@ func TestOnlyRepairsReadUncommitted(t *testing.T) {
 	f(-1, extension.UncommittedRack, false)
 	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool { return a.Name == "a" }
 	f(extension.RepairReplicaID, extension.UncommittedRack, false)
+}
+
+// BenchmarkCatchUp lets a follower copy one batch of each partition again, 100 in each response.
+// The disk calls for a partition must not depend on the number of partitions.
+func BenchmarkCatchUp(b *testing.B) {
+	for _, n := range []int{500, 5000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			w, all := newWorld(b), make([]from, n)
+			w.topic(1, "a", n, 1, 2)
+			for i := range int32(n) {
+				all[i] = from{1, "a", i, 0, 0}
+				w.fill(to{1, "a", i, nil}, "x")
+				w.replicate("a", i, 2, 1)
+			}
+			maxBytes, calls := int32(100*len(batchOf(b, "x"))), 0
+			w.fsys.SetFault(func(vfs.Op) error { calls++; return nil })
+			var session int32
+			b.ReportAllocs()
+			for b.Loop() {
+				changed := all
+				for epoch := range int32(n / 100) {
+					req := fetchReq(12, changed...)
+					req.ReplicaID, req.MaxBytes, req.SessionID, req.SessionEpoch = 2, maxBytes, session, epoch
+					resp := w.fetch(req)
+					session, changed = resp.SessionID, nil
+					for _, p := range resp.Topics[0].Partitions {
+						if len(p.RecordBatches) > 0 {
+							changed = append(changed, from{1, "a", p.Partition, 1, 0})
+						}
+					}
+					if len(changed) != 100 {
+						b.Fatalf("response %d has records of %d partitions", epoch, len(changed))
+					}
+				}
+			}
+			b.ReportMetric(float64(calls)/float64(b.N*n), "diskcalls/partition")
+		})
+	}
 }

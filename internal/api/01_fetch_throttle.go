@@ -33,7 +33,7 @@ func (c *fetchCall) readThrottled(now time.Time, rep *replica.Replica, err error
 	if rep.FollowerLags(c.reader.Follower, p.FetchOffset) {
 		count = &t.lagging
 		if pause := throttle.Pause(now, t.lagging); pause > 0 {
-			// A read of no bytes still reports errors and records the follower's progress. The
+			// A read of no bytes still checks the position and records the follower's progress. The
 			// partition isn't watched, because its records would end the wait at once.
 			watched := len(c.open)
 			c.read(now, rep, nil, p, q, 0, false)

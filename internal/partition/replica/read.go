@@ -151,7 +151,13 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case reader.Committed:
 		limit = out.LastStableOffset
 	}
+	// A fetch whose response is full still visits its other partitions. Opening their files each
+	// time would make a catch-up quadratic. From the high watermark on, a follower's progress needs
+	// the start of the batch, so the file is read.
+	skipped := q.MaxBytes <= 0 && !q.MinOneBatch && log.LocalStartOffset() <= q.Offset && q.Offset < min(hw, limit, end)
 	switch {
+	case skipped:
+		out.Records = storage.Slice{FirstEntryIncomplete: true}
 	case reader.Uncommitted:
 		r.mu.Lock() // a truncation meanwhile would look like damage
 		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)

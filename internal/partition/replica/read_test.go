@@ -424,3 +424,37 @@ func TestFollowerAtLogStartJoinsLater(t *testing.T) {
 	wantErr(t, "an earlier process", err, kerr.NotLeaderOrFollower)
 	f(3, 1)
 }
+
+// A read for a full response doesn't use the disk below the high watermark. It still checks the
+// offset, and reports whether records were left out.
+func TestReadOfNoBytes(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	for range 3 {
+		appendTo(t, r, 1, batch(t, 2, t0.UnixMilli(), -1, 0))
+	}
+	if _, err := w.fetch(r, 2, 4); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Log().AdvanceStartOffset(2); err != nil {
+		t.Fatal(err)
+	}
+	f := func(reader Reader, offset kafka.Offset, wantMore, wantDisk bool, wantErr error) {
+		t.Helper()
+		disk := false
+		w.fsys.SetFault(func(vfs.Op) error { disk = true; return nil })
+		var out Read
+		err := r.Read(t0, reader, ReadRequest{Offset: offset, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
+		defer out.Records.Release()
+		if more := out.Records.FirstEntryIncomplete; more != wantMore || disk != wantDisk || !errors.Is(err, wantErr) || r.HighWatermark() != 4 {
+			t.Errorf("more %v, disk %v, error %v, high watermark %d", more, disk, err, r.HighWatermark())
+		}
+	}
+	follower := Reader{Follower: 2, FollowerEpoch: 102}
+	f(consumer, 1, false, false, kerr.OffsetOutOfRange)
+	f(consumer, 2, true, false, nil)
+	f(consumer, 4, false, false, nil)
+	f(consumer, 7, false, false, kerr.OffsetOutOfRange)
+	f(follower, 3, true, false, nil)
+	f(follower, 5, true, true, nil) // inside a batch
+}
