@@ -138,7 +138,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	if c.awaitsRemote() {
 		return c.waitRemote(r.Received.Add(b.Config().RemoteFetchMaxWait()), quiet)
 	}
-	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent {
+	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent || c.session.Overdue(n) {
 		c.respond(r)
 		return nil
 	}

@@ -401,6 +401,7 @@ type FetchContext struct {
 	usesIDs  bool
 	session  *fetchSession // only for an incremental fetch
 	epoch    int32         // the session's epoch while this is its newest fetch
+	replaces bool          // it has ended a waiting fetch of its session
 	flat     []SessionPartition
 }
 
@@ -453,6 +454,7 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 	session.mu.Unlock()
 	s.mu.Unlock()
 	if overtaken != nil {
+		c.replaces = true
 		overtaken()
 	}
 	for _, f := range left {
@@ -462,6 +464,16 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 		session.fetches.Note(req.ReplicaID, now)
 	}
 	return c
+}
+
+// maxRevisits is the number of partitions from which Overdue is true. The value is a guess.
+const maxRevisits = 32
+
+// Overdue reports whether a fetch that has visited so many partitions must respond without waiting.
+// Partitions become quiet only with a response. A follower that gets new partitions one by one
+// replaces each waiting fetch with the next, which would visit all earlier partitions again.
+func (c *FetchContext) Overdue(visited int) bool {
+	return c.follower && c.replaces && visited >= maxRevisits
 }
 
 func (c *FetchContext) refuse(err error) *FetchContext {

@@ -853,3 +853,50 @@ func BenchmarkCatchUp(b *testing.B) {
 		})
 	}
 }
+
+// growSession adds n idle partitions to a follower's session, one with each request. It doesn't
+// wait for responses. It returns how many partitions they have reported.
+func (w *world) growSession(n int32) (reported int) {
+	req := fetchReq(12, from{1, "a", 0, 0, 0})
+	req.ReplicaID, req.SessionEpoch = 2, 0
+	session := w.fetch(req).SessionID
+	defer w.Sessions.remove(session)
+	endPrevious := func() {}
+	for i := int32(1); i <= n; i++ {
+		req = fetchReq(12, from{1, "a", i, 0, 0})
+		req.ReplicaID, req.SessionID, req.SessionEpoch, req.MaxWaitMillis = 2, session, i, 500
+		r, p := w.begin(w.Fetch, req)
+		endPrevious()
+		endPrevious = func() { finish(r, p) }
+		if p == nil {
+			reported += len(answer(w.t, r, kmsg.NewPtrFetchResponse()).Topics[0].Partitions)
+		}
+	}
+	endPrevious()
+	return reported
+}
+
+// A follower that keeps replacing its waiting fetch gets a response now and then.
+func TestReplacedFetches(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 201, 1, 2)
+	if got := w.growSession(10); got != 0 {
+		t.Errorf("%d of 10 partitions were reported", got)
+	}
+	if got := w.growSession(200); got < 150 || got > 200 {
+		t.Errorf("%d of 200 partitions were reported", got)
+	}
+}
+
+func BenchmarkGrowSession(b *testing.B) {
+	for _, n := range []int{200, 2000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			w := newWorld(b)
+			w.topic(1, "a", n+1, 1, 2)
+			b.ReportAllocs()
+			for b.Loop() {
+				w.growSession(int32(n))
+			}
+		})
+	}
+}
