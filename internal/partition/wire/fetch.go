@@ -261,6 +261,8 @@ type FetchTopicResponse struct {
 	Name       string
 	ID         kafka.TopicID
 	Partitions []FetchPartitionResponse
+
+	used int // the largest length of Partitions since Put, which clears only that many
 }
 
 // FetchPartitionResponse is the response for one partition. Add returns one with Kafka's defaults.
@@ -312,9 +314,10 @@ func GetFetchResponse() *FetchResponse {
 func (f *FetchResponse) Put() {
 	n := 0
 	for i := range f.Topics[:cap(f.Topics)] {
-		p := f.Topics[:cap(f.Topics)][i].Partitions
-		clear(p[:cap(p)])
-		n += cap(p)
+		t := &f.Topics[:cap(f.Topics)][i]
+		clear(t.Partitions[:t.used])
+		t.used = 0
+		n += cap(t.Partitions)
 	}
 	if n <= KeptPartitions && cap(f.Topics) <= KeptPartitions {
 		fetchResponses.Put(f)
@@ -336,12 +339,17 @@ func (f *FetchResponse) Add(name string, id kafka.TopicID, partition int32) *Fet
 		t.Name, t.ID, t.Partitions = name, id, t.Partitions[:0]
 		last++
 	}
-	p := Extend(&f.Topics[last].Partitions)
+	p := f.Topics[last].extend()
 	*p = FetchPartitionResponse{
 		Partition: partition, LastStableOffset: -1, LogStartOffset: -1, DivergingEpoch: -1, DivergingEndOffset: -1,
 		LeaderID: -1, LeaderEpoch: -1, SnapshotEndOffset: -1, SnapshotEpoch: -1, PreferredReadReplica: -1,
 	}
 	return p
+}
+
+func (t *FetchTopicResponse) extend() *FetchPartitionResponse {
+	t.used = max(t.used, len(t.Partitions)+1)
+	return Extend(&t.Partitions)
 }
 
 // AppendTo appends the response to r, which then owns the file ranges.

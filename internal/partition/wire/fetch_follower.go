@@ -131,7 +131,7 @@ func (f *FetchResponse) Decode(body []byte, version int16, intern func([]byte) s
 		d.topic(flexible, byID, &t.Name, &t.ID, intern)
 		t.Partitions = t.Partitions[:0]
 		for m := d.ArrayLen(flexible, size); m > 0 && !d.failed; m-- {
-			Extend(&t.Partitions).decode(&d, version)
+			t.extend().decode(&d, version)
 		}
 		if flexible {
 			d.SkipTags()

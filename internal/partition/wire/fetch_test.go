@@ -1,0 +1,43 @@
+package wire
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// A pooled response must not keep records alive, not even those from before a Reset.
+func TestPutDropsRecords(t *testing.T) {
+	f := new(FetchResponse)
+	for i := range int32(6) {
+		f.Add(fmt.Sprint(i/3), kafka.TopicID{}, i).Records = []byte{1}
+	}
+	all := [][]FetchPartitionResponse{f.Topics[0].Partitions, f.Topics[1].Partitions}
+	f.Reset()
+	f.Add("a", kafka.TopicID{}, 0).Records = []byte{1}
+	f.Put()
+	for i := range 6 {
+		if all[i/3][i%3].Records != nil {
+			t.Errorf("partition %d still has records", i)
+		}
+	}
+}
+
+// BenchmarkSmallAfterLarge reuses a large response for one partition.
+func BenchmarkSmallAfterLarge(b *testing.B) {
+	for _, n := range []int32{300, 3000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			f := GetFetchResponse()
+			for i := range n {
+				f.Add("a", kafka.TopicID{}, i)
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				f.Put()
+				f = GetFetchResponse()
+				f.Add("a", kafka.TopicID{}, 0)
+			}
+		})
+	}
+}
