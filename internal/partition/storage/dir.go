@@ -57,8 +57,9 @@ type Dir struct {
 
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
 	logs map[kafka.TopicPartition]*Log
-	// sorted contains all of logs in order. It is nil if they have changed since it was built.
-	sorted []*Log
+	// sorted contains all of logs in order, except those in added. Any change other than an
+	// addition sets it to nil, and added then has no meaning.
+	sorted, added []*Log
 	// futures contains the logs of replicas moving into this directory.
 	futures    map[kafka.TopicPartition]*Log
 	metadata   *Log                                  // see OpenLog
@@ -495,7 +496,9 @@ func (d *Dir) register(l *Log) error {
 		return fmt.Errorf("log of %v is already open in %s", l.partition, d.path)
 	}
 	of[l.partition] = l
-	d.sorted = nil
+	if d.sorted != nil && !l.future {
+		d.added = append(d.added, l)
+	}
 	d.checkpoints.moved()
 	d.pendingWork.enlist(l)
 	return nil
@@ -637,10 +640,26 @@ func (d *Dir) logsLocked() []*Log {
 		for _, l := range d.logs {
 			d.sorted = append(d.sorted, l)
 		}
-		slices.SortFunc(d.sorted, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+		slices.SortFunc(d.sorted, compareLogs)
+	} else if d.sorted != nil && len(d.added) > 0 {
+		slices.SortFunc(d.added, compareLogs)
+		d.sorted = mergeLogs(d.sorted, d.added)
 	}
+	d.added = nil
 	return d.sorted
 }
+
+// mergeLogs merges two sorted lists into a new one. It is fast if added is short.
+func mergeLogs(sorted, added []*Log) []*Log {
+	out := make([]*Log, 0, len(sorted)+len(added))
+	for _, l := range added {
+		i, _ := slices.BinarySearchFunc(sorted, l, compareLogs)
+		out, sorted = append(append(out, sorted[:i]...), l), sorted[i:]
+	}
+	return append(out, sorted...)
+}
+
+func compareLogs(a, b *Log) int { return comparePartitions(a.partition, b.partition) }
 
 // All returns the open logs, including replicas moving into this directory. The caller must not
 // modify the slice.
@@ -655,8 +674,7 @@ func (d *Dir) allAndMetadata() (logs []*Log, metadata *Log) {
 	defer d.mu.Unlock()
 	logs = d.logsLocked()
 	if len(d.futures) > 0 {
-		logs = slices.AppendSeq(slices.Clone(logs), maps.Values(d.futures))
-		slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+		logs = mergeLogs(logs, slices.SortedFunc(maps.Values(d.futures), compareLogs))
 	}
 	return logs, d.metadata
 }
