@@ -179,7 +179,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if !reader.ProgressRecorded && out.Records.Len() > 0 && !out.Records.Remote() {
 		r.noteRead(log, reader, q.Offset)
 	}
-	if (follower || reader.Repairing) && out.Records.Len() == 0 && q.Offset < limit {
+	if (follower || reader.Repairing) && !skipped && out.Records.Len() == 0 && q.Offset < limit {
 		r.starved.Store(true)
 	}
 	if follower && !reader.ProgressRecorded {

@@ -27,7 +27,7 @@ func trailingGap(t *testing.T, reader Reader, followers ...int32) {
 	f := func(end int64) {
 		t.Helper()
 		var out Read
-		must(r.Read(t0, reader, ReadRequest{Offset: 1, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out))
+		must(r.Read(t0, reader, ReadRequest{Offset: 1, MaxBytes: 1, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out))
 		out.Records.Release()
 		if r.Tick(t0); log.EndOffset() != end {
 			t.Fatalf("the log ends at %d, want %d", log.EndOffset(), end)
