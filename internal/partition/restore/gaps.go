@@ -76,6 +76,9 @@ func newGapCheck(l *storage.Log, rw *storage.Rewrite) (*gapCheck, error) {
 	var aborted []logfile.AbortedEntry
 	for _, s := range rw.Segments(0, math.MaxInt64) {
 		entries, err := s.AbortedFrom(s.Base)
+		if s.Damages() != nil { // its index may have been removed with it
+			err = logfile.UnlessNotExist(err)
+		}
 		if err != nil {
 			return nil, err
 		}
