@@ -139,7 +139,7 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 	}
 	for i, p := range plans {
 		switch why := cmp.Or(p.Why, err).Error(); {
-		case p.Verdict == repair.Wait && damage[i].Kind == segment.Missing:
+		case (p.Verdict == repair.Wait || p.Verdict == repair.Replace) && damage[i].Kind == segment.Missing:
 			all = append(all, findingOf(damage[i], why+"; if no file is missing, stop the node and delete the partition's "+logfile.SegmentListFile))
 		case p.Verdict == repair.Lost && !damage[i].Kind.Gone(): // missing offsets need no operator
 			for _, s := range p.Lost {

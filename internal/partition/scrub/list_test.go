@@ -2,7 +2,9 @@ package scrub
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -48,6 +50,13 @@ func lostFileModel(t testing.TB, seed uint64) error {
 			w.failf("a read at %d passes to %d", b.BaseOffset(), got)
 		}
 		n.steps(3)
+		// Without the lost marker, an aborted tombstone looks like one that the others must have.
+		// The replica then copies its partition again.
+		if strings.Contains(fmt.Sprint(n.replica().Findings()), "it lacks the tombstone") {
+			w.setISR(2, 3)
+			n.steps(8)
+			w.setISR(2, 3, 1)
+		}
 		n.verify()
 		n.crash()
 		n.check()
@@ -118,10 +127,35 @@ func wrongListModel(t testing.TB, seed uint64) error {
 		}
 		w.settle()
 		w.settle()
+		w.followListAdvice()
 		for _, n := range w.nodes {
 			n.verify()
 		}
 	})
+}
+
+// followListAdvice deletes one list if the findings of all replicas advise that. Each of them is
+// waiting for a whole copy of the compacted log then.
+func (w *world) followListAdvice() {
+	for _, n := range w.nodes {
+		if !strings.Contains(fmt.Sprint(n.replica().Findings()), "delete the partition's "+logfile.SegmentListFile) {
+			return
+		}
+	}
+	w.nodes[0].whileStopped(w.nodes[0].removeList)
+	w.settle()
+}
+
+func TestIndexRemovedWithSegment(t *testing.T) {
+	if err := errors.Join(lostFileModel(t, 80), lostFileModel(t, 1655)); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAllListsAreOutdated(t *testing.T) {
+	if err := wrongListModel(t, 180); err != nil {
+		t.Error(err)
+	}
 }
 
 // truncatedInMissingModel truncates a log inside a missing segment. The offsets below that may be
