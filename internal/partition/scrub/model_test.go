@@ -320,7 +320,7 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			w.write(90)
 			n := w.nodes[0]
 			n.clean()
-			all := n.batches()
+			all, intact := n.batches(), n.files(isSegment)
 			if b := all[len(all)-2]; kind == "start" {
 				n.zero(b, 0, 20)
 				n.crash()
@@ -368,7 +368,7 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 				}
 				return
 			}
-			n.verifyAtomic(before, kind == "gap" || kind == "missing" || kind == "listed")
+			n.verifyAtomic(intact, before, kind == "gap" || kind == "missing" || kind == "listed")
 			if w.settle(); kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
 				n.repairer.Step()
 			}
@@ -407,14 +407,15 @@ func (n *node) lose(i int) {
 
 // verifyAtomic checks that a repair has changed nothing, or else is complete and has kept the
 // damaged bytes.
-func (n *node) verifyAtomic(before map[string][]byte, missing bool) {
+func (n *node) verifyAtomic(intact, before map[string][]byte, missing bool) {
 	now := n.files(isSegment)
 	maps.DeleteFunc(now, func(name string, b []byte) bool { return before[name] == nil && len(b) == 0 })
 	if maps.EqualFunc(before, now, bytes.Equal) {
 		return
 	}
-	// No source was compacted, so the new segments have every batch.
-	if n.verify(); len(n.batches()) != len(n.history) {
+	// No source was compacted, so the new segments have every batch. Or a patch has restored a
+	// range that compaction had left alone.
+	if n.verify(); len(n.batches()) != len(n.history) && !maps.EqualFunc(intact, now, bytes.Equal) {
 		n.failf("only some segments were replaced")
 	}
 	if missing {
