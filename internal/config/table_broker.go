@@ -463,7 +463,7 @@ var brokerKeys = []*Key{
 	{Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000", Check: atLeast(1), Importance: Low, Update: ReadOnly,
 		Effect: InForce, Doc: "How long a broker with a failed log directory tries to notify the controller before it stops."},
 	{Name: "log.initial.task.delay.ms", Type: Long, Default: "30000", Check: atLeast(0), Importance: Low, Update: ReadOnly, Internal: true,
-		Effect: NoEffect, Why: internalKnobs, Doc: "Delay between the startup and the first background tasks for logs."},
+		Effect: InForce, Doc: "Delay before the first check for log segments to delete, if it is below log.retention.check.interval.ms."},
 	{Name: "group.share.delivery.count.limit", Type: Int, Default: "5", Check: between(2, 10), Importance: Medium, Update: ReadOnly,
 		Effect: InForce, Doc: "Maximum number of delivery attempts for a record in a share group."},
 	{Name: "group.share.max.delivery.count.limit", Type: Int, Default: "10", Check: between(5, 25), Importance: Medium, Update: ReadOnly,

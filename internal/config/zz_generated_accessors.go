@@ -747,6 +747,11 @@ func (b *Broker) LogIndexSizeMaxBytes() int {
 	return int(b.value("log.index.size.max.bytes").Int)
 }
 
+// LogInitialTaskDelay returns log.initial.task.delay.ms.
+func (b *Broker) LogInitialTaskDelay() time.Duration {
+	return millis(b.value("log.initial.task.delay.ms").Int)
+}
+
 // LogLocalRetentionBytes returns log.local.retention.bytes.
 func (b *Broker) LogLocalRetentionBytes() int64 {
 	return b.value("log.local.retention.bytes").Int

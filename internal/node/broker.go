@@ -148,6 +148,7 @@ func (n *Node) createWorkers() {
 	b.disks = storageloop.New(storageloop.Options{
 		Dirs: storageDirs(n.dirs.forPartitions()), Log: logging.Named(n.log, logging.Storage),
 		RecoveryThreads:         c.NumRecoveryThreadsPerDataDir(),
+		InitialDelay:            max(c.LogInitialTaskDelay(), time.Millisecond),
 		RetentionCheck:          c.LogRetentionCheckInterval(),
 		RecoveryPointCheckpoint: c.LogFlushOffsetCheckpointInterval(),
 		StartOffsetCheckpoint:   c.LogFlushStartOffsetCheckpointInterval(),

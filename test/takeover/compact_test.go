@@ -38,7 +38,7 @@ func TestCompactAndHandBack(t *testing.T) {
 			d := unpack(t, c.name, false)
 			want := expected(t, c.expect)
 			wrong := c.complaints(t, d)
-			n := d.start(t, peer.Highwater, "", slices.Concat(alone, []string{"log.cleaner.backoff.ms=100", "log.retention.check.interval.ms=3600000"})...)
+			n := d.start(t, peer.Highwater, "", slices.Concat(alone, noRetention, []string{"log.cleaner.backoff.ms=100"})...)
 			w := d.overwrite(t, n, want)
 			d.awaitCleaned(t, w.active)
 			state := d.ask(t, n)

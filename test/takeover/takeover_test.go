@@ -22,7 +22,9 @@ func TestMain(m *testing.M) {
 
 // quiet disables the cleaner and retention, to prevent a node from changing the data while the
 // tests compare it.
-var quiet = []string{"log.cleaner.enable=false", "log.retention.check.interval.ms=3600000", "log.initial.task.delay.ms=3600000"}
+var quiet = append([]string{"log.cleaner.enable=false"}, noRetention...)
+
+var noRetention = []string{"log.retention.check.interval.ms=3600000", "log.initial.task.delay.ms=3600000"}
 
 // alone allows a single node to create Kafka's internal topics.
 var alone = []string{"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "offsets.topic.replication.factor=1"}

@@ -20,6 +20,7 @@ type Options struct {
 
 	RecoveryThreads int // num.recovery.threads.per.data.dir
 
+	InitialDelay            time.Duration // log.initial.task.delay.ms
 	RetentionCheck          time.Duration // log.retention.check.interval.ms
 	RecoveryPointCheckpoint time.Duration // log.flush.offset.checkpoint.interval.ms
 	StartOffsetCheckpoint   time.Duration // log.flush.start.offset.checkpoint.interval.ms
@@ -85,6 +86,7 @@ func New(o Options) *Loop {
 			*d = kafkas
 		}
 	}
+	byDefault(&o.InitialDelay, 30*time.Second)
 	byDefault(&o.RetentionCheck, 5*time.Minute)
 	byDefault(&o.RecoveryPointCheckpoint, time.Minute)
 	byDefault(&o.StartOffsetCheckpoint, time.Minute)
@@ -325,7 +327,7 @@ func (d *dirLoop) keep() {
 	t := time.NewTicker(tick)
 	defer t.Stop()
 	began := time.Now()
-	retention, producers := began.Add(d.firstRound()), began.Add(d.o.ProducerExpirationCheck)
+	retention, producers := began.Add(min(d.o.InitialDelay, d.o.RetentionCheck)), began.Add(d.o.ProducerExpirationCheck)
 	var retained time.Time
 	for {
 		select {
@@ -397,10 +399,6 @@ func (d *dirLoop) retain(now time.Time) {
 		}
 	}
 }
-
-// firstRound is the delay before the first run of retention: at most 30 seconds, as in Kafka
-// (log.initial.task.delay.ms).
-func (d *dirLoop) firstRound() time.Duration { return min(d.o.RetentionCheck, 30*time.Second) }
 
 // reportGaps is the goroutine that checks once, after startup, whether records are missing in the
 // middle of a log. It reads the end of every segment, which can take a while on a slow disk with

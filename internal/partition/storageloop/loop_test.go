@@ -136,6 +136,32 @@ func TestGapIsTold(t *testing.T) {
 	})
 }
 
+func TestInitialDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, c := openDir(t, vfs.NewMem(), "d"), storage.DefaultConfig()
+		c.SegmentBytes, c.RetentionBytes = 1000, 1
+		loop := New(Options{Dirs: []*storage.Dir{dir}, Log: quiet, InitialDelay: 90 * time.Second})
+		if err := loop.Load(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		loop.Start()
+		defer loop.Close(9)
+		log, err := dir.Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, c, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range int32(4) {
+			appendTo(t, log, 7, i)
+		}
+		for minute := 1; minute <= 2; minute++ {
+			time.Sleep(time.Minute)
+			if start := log.LogStartOffset(); (start > 0) != (minute == 2) {
+				t.Errorf("after %d minutes, the log starts at %d", minute, start)
+			}
+		}
+	})
+}
+
 // TestBackground runs two minutes of a node's background work: syncing a rolled segment
 // immediately, respecting flush.ms, deleting segments by retention and later removing their files,
 // expiring producers, writing checkpoints, and removing a deleted partition after its delay.
