@@ -242,6 +242,31 @@ func TestDamageBeforeLostIndex(t *testing.T) {
 	})
 }
 
+func TestRaisedOffsetBeforeMarker(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | b | abort | c", "", "", "")
+		n.whileStopped(func() {
+			n.flip(n.batches()[2], 3, 0)
+			n.removeAll(logfile.TxnIndexSuffix)
+		})
+		n.wantAbortAfterRepair()
+	})
+}
+
+func TestLostBatchBeforeMarker(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | sized | abort | c", "", "", "") // the batch has the size of a marker
+		for _, o := range w.nodes {
+			o.flip(o.batches()[2], record.HeaderSize+5, 0)
+		}
+		n.whileStopped(func() { n.removeAll(logfile.TxnIndexSuffix) })
+		w.settle()
+		if txns, err := n.abortedAtStart(); err == nil && len(txns) == 0 {
+			w.failf("the aborted record passes for committed")
+		}
+	})
+}
+
 func (n *node) removeAll(suffix string) {
 	for name := range n.files(func(name string) bool { return strings.HasSuffix(name, suffix) }) {
 		n.must(n.disk.Remove(name))

@@ -125,11 +125,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 		return err
 	}
 	for {
-		next := r.Next
-		if len(open) > 0 {
-			next = r.nextInTxn
-		}
-		b, err := next()
+		b, err := r.nextChecked(len(open) > 0)
 		for len(begun) > 0 {
 			if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
 				break

@@ -41,19 +41,25 @@ func (r *BatchReader) Next() (record.Batch, error) { return r.nextFrom(r.from) }
 // markerBatchSize is the size of every batch with a transaction marker.
 var markerBatchSize = len(record.MarkerBatch(0, 0, 0, 0, 0, record.Marker{Type: record.Abort}))
 
-// nextInTxn is Next for a search for markers. Damage can make one look like any other batch, so it
-// returns a *CorruptError for each damaged batch of that size.
-func (r *BatchReader) nextInTxn() (record.Batch, error) {
+// nextChecked is Next for a search for markers. It returns a *CorruptError for an offset outside
+// the segment. Damage can make a marker look like any other batch. So within a transaction it also
+// verifies each batch of that size, while a repair may help.
+func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 	h, err := r.nextFrom(math.MinInt64)
-	if h == nil || r.size != markerBatchSize {
-		return h, err
-	}
-	b, err := r.Whole()
-	if err != nil {
+	if h == nil {
 		return nil, err
 	}
-	if b.Check() != nil || b.LastOffset() < r.seg.Base || b.LastOffset() >= r.seg.Next() {
-		return nil, logfile.CorruptAt(r.File(), r.pos, "the batch has a wrong checksum or offset")
+	if h.LastOffset() < r.seg.Base || h.LastOffset() >= r.seg.Next() {
+		return nil, logfile.CorruptAt(r.File(), r.pos, "the batch ends at offset %d, outside its segment", h.LastOffset())
+	}
+	if inTxn && r.size == markerBatchSize {
+		b, err := r.Whole()
+		if err != nil {
+			return nil, err
+		}
+		if err := b.Check(); err != nil && !r.log.health.beyondRepair() {
+			return nil, logfile.CorruptAt(r.File(), r.pos, "%v", err)
+		}
 	}
 	return h, nil
 }

@@ -119,7 +119,7 @@ func (t *Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.Produce
 	r := t.log.batchesIn(v, base)
 	defer r.Close()
 	for len(open) > 0 {
-		b, err := r.nextInTxn()
+		b, err := r.nextChecked(true)
 		if b == nil || err != nil {
 			return err
 		}
