@@ -276,6 +276,7 @@ func (s *Set) DirFailed(failed *storage.Dir, why error) {
 // assign reports the directory of a replica to the controller, unless the metadata is already up to
 // date or the metadata version doesn't support directories. The caller must hold Set.changing.
 func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
+	s.noteCaughtUp(r, p)
 	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return
 	}

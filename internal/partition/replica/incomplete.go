@@ -160,7 +160,7 @@ func (s *Set) ReviewIncomplete() {
 		case (all || state.stuck > 0) && offset != state.seen: // the others may have given up already
 			state.stuck, state.seen = state.stuck+1, offset
 		}
-		if state.waived() {
+		if state.waived() && s.returning[r.key()].passed(s.opts.ID, &p) {
 			// Other controllers hold an election for each report, but with the old directory.
 			s.opts.Assigned(r.key(), d.ID, nil)
 		}

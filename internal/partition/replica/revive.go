@@ -51,6 +51,14 @@ func (s *Set) onProbation(r *Replica) bool {
 	return s.returning[r.key()] != reported || s.incomplete[r] != nil
 }
 
+// noteCaughtUp ends the probation of a replica that is in sync, even if it still lacks an old
+// segment.
+func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
+	if s.returning[r.key()] != reported && copied.passed(s.opts.ID, p) {
+		s.returning[r.key()] = reported
+	}
+}
+
 // withholds reports whether the controller must not learn yet that r is in d. It is called for
 // each change of the partition.
 func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
