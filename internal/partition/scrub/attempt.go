@@ -131,6 +131,8 @@ func lostIn(plans []repair.Plan) (lost []repair.Span) {
 	return lost
 }
 
+const wrongList = "no file is missing, stop the node and delete the partition's " + logfile.SegmentListFile
+
 // findingsOf describes the damage of a segment that wasn't patched because of err.
 func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []repair.Finding) {
 	var together repair.Span
@@ -139,8 +141,10 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 	}
 	for i, p := range plans {
 		switch why := cmp.Or(p.Why, err).Error(); {
-		case (p.Verdict == repair.Wait || p.Verdict == repair.Replace) && damage[i].Kind == segment.Missing:
-			all = append(all, findingOf(damage[i], why+"; if no file is missing, stop the node and delete the partition's "+logfile.SegmentListFile))
+		case p.Verdict == repair.Wait && damage[i].Kind == segment.Missing:
+			all = append(all, findingOf(damage[i], why+"; if "+wrongList))
+		case p.Verdict == repair.Replace && damage[i].Kind == segment.Missing:
+			all = append(all, findingOf(damage[i], why+"; if every replica says this, and "+wrongList))
 		case p.Verdict == repair.Lost && !damage[i].Kind.Gone(): // missing offsets need no operator
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
