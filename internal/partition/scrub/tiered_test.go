@@ -67,3 +67,28 @@ func TestReadDuringReplaceFindsAbortOfRemoteRecords(t *testing.T) {
 		f("after")
 	})
 }
+
+// Without a segment's snapshot, only the batches before it tell which transactions are open there.
+func TestDamageHidesOpenTransactionOfRemoteRecords(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		n.config.Tier = storage.TierConfig{Mode: storage.TierOn, LocalTime: -1}
+		n.restart()
+		w.script("txn | b | abort | c", "", "", "")
+		_, err := n.log().Tier().DeleteUploaded(1, n.log().Revision(), w.now)
+		w.must(err)
+		n.whileStopped(func() {
+			n.removeAll("2" + logfile.SnapshotSuffix)
+			n.removeAll(logfile.TxnIndexSuffix)
+		})
+		n.flip(n.batches()[0], 3, 0) // in its offset
+		aborted := 0
+		count := func(logfile.AbortedEntry) bool { aborted++; return true }
+		if err = n.log().Tier().EachAborted(2, count); err != nil {
+			n.steps(1)
+			err = n.log().Tier().EachAborted(2, count)
+		}
+		if err != nil || aborted != 1 {
+			w.failf("a reader gets %d aborted transactions: %v", aborted, err)
+		}
+	})
+}

@@ -80,8 +80,9 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 	l, wrong := t.log, map[*segment.Segment]bool{}
 	v, open, err := t.openAt(base)
 	if err == nil && len(open) > 0 {
-		err = l.health.awaitMarker(t.compareCarried(v, base, open, wrong), nil)
+		err = t.compareCarried(v, base, open, wrong)
 	}
+	err = l.health.awaitMarker(err, nil)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
 		return ErrChanged
 	}
