@@ -404,6 +404,23 @@ func TestOutdatedLogStandsDown(t *testing.T) {
 	f("/migration", `{"kraft_metadata_offset":5,"kraft_metadata_epoch":9}`, "epoch 9")
 }
 
+func TestDeletionUnderABrokerIsNotUndone(t *testing.T) {
+	for _, path := range []string{"/kafka-acl/Topic/orders", "/kafka-acl-extended/prefixed/Group/g", "/delegation_token/tokens/i03arAQcQBqYhQvCd19NlQ", "/brokers/topics/single"} {
+		t.Run(path, func(t *testing.T) {
+			b := migrated(t)
+			b.brokerTakesOver()
+			for _, below := range []string{"/*/*/*", "/*/*", "/*", ""} {
+				for _, node := range b.zk.Tree().Match(path + below) {
+					b.remove(node)
+				}
+			}
+			if b.expect(migration.RolledBack, "outdated -1 "+path); b.has(path) {
+				t.Error("it is back")
+			}
+		})
+	}
+}
+
 func TestRollback(t *testing.T) {
 	b := migrated(t)
 	b.register(3, func(q *kmsg.BrokerRegistrationRequest) { q.IsMigratingZkBroker = false })

@@ -12,6 +12,8 @@ type Node struct {
 	Data    []byte
 	Version int32 // counts the changes of Data
 	Changed int64 // the zxid of the last change of Data, or of the creation
+	// ChildrenChanged is the zxid at which a child was last created or deleted.
+	ChildrenChanged int64
 }
 
 // Tree contains nodes by their paths.

@@ -128,7 +128,7 @@ func (s *session) fetch(v *visit) error {
 		if err != nil {
 			return err
 		}
-		v.node = znode.Node{Data: data, Version: stat.Version, Changed: stat.Mzxid}
+		v.node = znode.Node{Data: data, Version: stat.Version, Changed: stat.Mzxid, ChildrenChanged: stat.Pzxid}
 		if stat.NumChildren == 0 {
 			return nil
 		}

@@ -39,7 +39,9 @@ func TestRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := func(data string) znode.Node { return znode.Node{Data: []byte(data), Version: 3, Changed: 9} }
+	node := func(data string) znode.Node {
+		return znode.Node{Data: []byte(data), Version: 3, Changed: 9, ChildrenChanged: 7}
+	}
 	want := znode.Tree{
 		"/t": {}, "/t/a": node("A"), "/t/a/p": {}, "/t/a/p/0": {}, "/t/a/p/0/state": node("S"), "/t/a/p/1": {}, "/t/b": node("B"),
 		"/acl": {}, "/id": node("I"),

@@ -153,8 +153,8 @@ func (s *server) respond(r request) (code int32, body []byte) {
 			}
 		}
 	}
-	// The zxid of the last change is 9, and the version is 3.
-	stat := encode(int64(1), int64(9), int64(0), int64(0), 3, 0, 0, int64(0), len(data), len(children), int64(0))
+	// The zxid of the last change is 9, that of the children 7, and the version is 3.
+	stat := encode(int64(1), int64(9), int64(0), int64(0), 3, 0, 0, int64(0), len(data), len(children), int64(7))
 	switch {
 	case r.opcode == opSync:
 		return 0, encode(r.path)

@@ -165,6 +165,9 @@ func (m *Mirror) Ahead(image *metadata.Image, c *Control) string {
 			if m.read.tree[d.path].Changed > c.Migration.changed {
 				return d.path + " has changed while a broker was the controller"
 			}
+			if d.have == nil && d.want != nil && m.read.tree[parent(d.path)].ChildrenChanged > c.Migration.changed {
+				return d.path + " is missing, and its directory has changed while a broker was the controller"
+			}
 		}
 	}
 	return ""

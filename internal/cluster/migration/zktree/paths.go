@@ -54,6 +54,7 @@ var (
 	Patterns = slices.Concat(AssignmentPatterns, quotaPatterns, []string{
 		statePattern, topicConfigs + "*", nodeConfigs + "*", literalACLs + "*/*", prefixedACLs + "*/*",
 		tokensDir + "*", producerPath, reassignmentPath, configChanges, literalChanges, prefixedChanges, tokenChanges,
+		parent(topicsDir), parent(tokensDir), literalACLs + "*", prefixedACLs + "*", // they show deletions
 	})
 
 	quotaPatterns = []string{userConfigs + "*", configDir + "clients/*", userConfigs + "*/clients/*", configDir + "ips/*"}

@@ -22,7 +22,7 @@ type Store struct {
 func New(tree znode.Tree) *Store {
 	s := &Store{tree: znode.Tree{}}
 	for path, node := range tree {
-		s.tree[path], s.zxid = node, max(s.zxid, node.Changed)
+		s.tree[path], s.zxid = node, max(s.zxid, node.Changed, node.ChildrenChanged)
 	}
 	return s
 }
@@ -92,6 +92,12 @@ func (s *Store) Commit(ops []znode.Op) error {
 			return err
 		}
 	}
+	for _, op := range ops {
+		if dir, exists := s.tree[parent(op.Path)]; exists && op.Kind != znode.Set && op.Kind != znode.Check {
+			dir.ChildrenChanged = s.zxid
+			s.tree[parent(op.Path)] = dir
+		}
+	}
 	return nil
 }
 
@@ -113,7 +119,7 @@ func (s *Store) apply(op znode.Op) error {
 	case op.Version != znode.AnyVersion && op.Version != node.Version:
 		return znode.Conflict(op, "it has another version")
 	case op.Kind == znode.Set:
-		s.tree[op.Path] = znode.Node{Data: op.Data, Version: node.Version + 1, Changed: s.zxid}
+		s.tree[op.Path] = znode.Node{Data: op.Data, Version: node.Version + 1, Changed: s.zxid, ChildrenChanged: node.ChildrenChanged}
 	case op.Kind == znode.Delete:
 		for path := range s.tree {
 			if parent(path) == op.Path {
