@@ -24,6 +24,7 @@ type check struct {
 
 	ruler    any          // the last one that has raised /controller_epoch
 	mirrored kafka.Offset // the last offset in /migration
+	wentBack *quorum      // the last one that has completed the way back
 
 	// The gaps in Kafka's protocol that this run has met.
 	late     map[string]bool // subjects that a broker has written to ZooKeeper after a claim
@@ -163,7 +164,10 @@ func (k *check) committed(by any, ops []znode.Op) {
 		k.ruler = by
 		k.twoRules = k.twoRules || k.byHand && !isTerm && slices.ContainsFunc(k.c.brokers, func(b *broker) bool { return b.setting == kraftMode || b.mode == kraftMode })
 	case at == atRelease:
-		if t.q.image.ZkMigration() == metadata.Migrating && !k.byHand {
+		// A deposed controller that has missed the whole migration only ends its own late claim.
+		missed := k.wentBack == t.q && t.image.ZkMigration() != metadata.Migrating
+		if t.q.image.ZkMigration() == metadata.Migrating && !k.byHand && !missed {
+			k.wentBack = t.q
 			k.released(t)
 		}
 	case by != k.ruler:
@@ -183,7 +187,7 @@ func (k *check) committed(by any, ops []znode.Op) {
 // released checks that the way back leaves nothing behind. If a successor has changed the log, Z8
 // notices whether that matters.
 func (k *check) released(t *term) {
-	k.equal(t.image, "at the release", nil)
+	k.equal(t.image, "at the release", k.spared(t))
 	if k.c.w.Now.Sub(k.c.faults.last) < 3*sessionTimeout {
 		return
 	}
@@ -197,6 +201,19 @@ func (k *check) released(t *term) {
 			}
 		}
 	}
+}
+
+// spared returns the subjects that a broker has created after the claim, and that the controller
+// reports instead of deleting them on a guess.
+func (k *check) spared(t *term) map[string]bool {
+	subjects, waits := maps.Clone(k.late), t.driver.Status().Waiting
+	maps.DeleteFunc(subjects, func(subject string, _ bool) bool {
+		return !slices.ContainsFunc(waits, func(w migration.Wait) bool { return strings.Contains(w.Text, "/"+subject+" differs") })
+	})
+	for f := range factsOf(t.image) { // in any order
+		delete(subjects, f.subject)
+	}
+	return subjects
 }
 
 // topicsKept checks Z5.

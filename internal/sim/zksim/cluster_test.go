@@ -77,6 +77,18 @@ func TestMigration(t *testing.T) {
 	}
 }
 
+func TestRareSeeds(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		1798700008: "a broker creates an ACL just before the way back",
+		1798700072: "a deposed controller claims after the way back",
+		1798700123: "an ACL is deleted while a broker is the controller",
+	} {
+		if _, err := run(seed, nil, nil); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
 func TestSeedRepeatsRun(t *testing.T) {
 	for seed := range uint64(3) {
 		first, _ := run(seed, nil, func(string) {})
