@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -97,8 +98,9 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 		}
 	}
 	// A flipped offset or epoch passes the checksum, but is damage like any other.
-	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
-		return fail("R8", "still has findings")
+	findings := n.broker.replicas.Findings(l.Partition())
+	if slices.ContainsFunc(findings, func(f repair.Finding) bool { return !f.Missing }) {
+		return fail("R8", "still has damage")
 	}
 	has := make([]bool, len(want))
 	for i, r := range got {
@@ -106,6 +108,9 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 			return fail("D2", "has a wrong record at offset %d", r.offset)
 		}
 		has[r.offset] = true
+	}
+	if len(findings) > 0 {
+		return fail("R8", "still lacks a segment")
 	}
 	wantLive, wantOpen := liveValues(want)
 	gotLive, gotOpen := liveValues(got)

@@ -166,8 +166,8 @@ func (d *partitions) served() {
 			d.c.w.Fail("G6", "no consumer has partition %d after healing", id)
 		}
 	}
-	if d.cfg.MoveEvery > 0 {
-		return // the coordinators move until shortly before the clients stop
+	if d.cfg.MoveEvery > 0 || !d.c.operated.IsZero() {
+		return // coordinators moved, or a partition had no leader, until the clients stopped
 	}
 	if d.cfg.Members > 0 && d.groups.calm == 0 {
 		d.c.w.Fail("G6", "no member has committed an offset after healing")

@@ -345,9 +345,7 @@ func (c *RaftCluster) Run() error {
 	}
 	if repaired && w.failed == nil {
 		c.data.converged(c.data.cfg.Partitions)
-		if c.operated.IsZero() {
-			c.data.served()
-		}
+		c.data.served()
 		c.data.once()
 		c.data.txns.whole(c.data)
 		c.data.anomalies()

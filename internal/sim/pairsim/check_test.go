@@ -154,6 +154,7 @@ func (m *model) settle(lossy bool) {
 	m.heal()
 	m.quiet = true
 	m.await("equal clusters", func() string { m.allowCopies(); return m.difference() })
+	m.restoreRacks()
 	primary, _ := m.roles()
 	log, saved := m.expired, m.saved()
 	for n := range primary.image.Topic(stream).Partitions() {

@@ -38,6 +38,7 @@ type cluster struct {
 	decoded  pair.State // of image
 	active   *controller.Controller
 	headless bool // the agents can't reach the controller
+	racked   bool // it requires replicas in two racks
 	restores int  // from older files; each ends all processes, and so their requests
 	brokers  []*process
 	// changed is called when the role or the step of a switch has changed.

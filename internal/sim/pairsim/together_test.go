@@ -50,6 +50,7 @@ func (m *model) roundsTogether() {
 	for _, c := range m.clusters {
 		if m.oneIn(2) {
 			m.reach("racks")
+			c.racked = true
 			c.requireRacks("2")
 		}
 	}
@@ -235,6 +236,15 @@ func (m *model) allowCopies() {
 	for _, p := range slices.Concat(m.clusters[0].brokers, m.clusters[1].brokers) {
 		if p.damaged && slices.ContainsFunc(p.replicas(), func(r *replica.Replica) bool { return slices.ContainsFunc(r.Findings(), waits) }) {
 			p.requireRacks("1")
+		}
+	}
+}
+
+// restoreRacks undoes allowCopies.
+func (m *model) restoreRacks() {
+	for _, c := range m.clusters {
+		if c.racked {
+			c.requireRacks("2")
 		}
 	}
 }
