@@ -405,7 +405,8 @@ func TestOutdatedLogStandsDown(t *testing.T) {
 }
 
 func TestDeletionUnderABrokerIsNotUndone(t *testing.T) {
-	for _, path := range []string{"/kafka-acl/Topic/orders", "/kafka-acl-extended/prefixed/Group/g", "/delegation_token/tokens/i03arAQcQBqYhQvCd19NlQ", "/brokers/topics/single"} {
+	for _, path := range []string{"/kafka-acl/Topic/orders", "/kafka-acl-extended/prefixed/Group/g", "/delegation_token/tokens/i03arAQcQBqYhQvCd19NlQ",
+		"/brokers/topics/single", "/config/users/admin", "/config/clients/app1", "/config/ips/127.0.0.9", "/config/users/alice/clients/app1", "/config/users/alice/clients"} {
 		t.Run(path, func(t *testing.T) {
 			b := migrated(t)
 			b.brokerTakesOver()

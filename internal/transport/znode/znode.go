@@ -12,7 +12,7 @@ type Node struct {
 	Data    []byte
 	Version int32 // counts the changes of Data
 	Changed int64 // the zxid of the last change of Data, or of the creation
-	// ChildrenChanged is the zxid at which a child was last created or deleted.
+	// ChildrenChanged is the zxid when a child was last created or deleted, or of the creation.
 	ChildrenChanged int64
 }
 

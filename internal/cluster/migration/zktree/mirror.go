@@ -165,12 +165,26 @@ func (m *Mirror) Ahead(image *metadata.Image, c *Control) string {
 			if m.read.tree[d.path].Changed > c.Migration.changed {
 				return d.path + " has changed while a broker was the controller"
 			}
-			if d.have == nil && d.want != nil && m.read.tree[parent(d.path)].ChildrenChanged > c.Migration.changed {
+			if m.mayBeDeleted(d, c) {
 				return d.path + " is missing, and its directory has changed while a broker was the controller"
 			}
 		}
 	}
 	return ""
+}
+
+// mayBeDeleted reports whether a broker may have deleted a node that the log has. Changes after a
+// claim don't count, because Kafka's controller writes before it sets /migration.
+func (m *Mirror) mayBeDeleted(d difference, c *Control) bool {
+	if d.have != nil || d.want == nil || *d.want == emptyConfig || !storable(d.path) {
+		return false
+	}
+	for path := parent(d.path); path != ""; path = parent(path) { // Kafka deletes empty parents too
+		if dir, exists := m.read.tree[path]; exists {
+			return dir.ChildrenChanged > c.Migration.changed && (!c.Controller.KRaft() || dir.ChildrenChanged < c.Controller.changed)
+		}
+	}
+	return false
 }
 
 // Write is a group of operations that must be in one transaction.

@@ -262,3 +262,19 @@ func TestNodeTooLargeForZooKeeper(t *testing.T) {
 		}
 	}
 }
+
+// Kafka's controller sets /migration neither with its claim, nor before the end of a batch.
+func TestHalfWrittenTopicOfKafka(t *testing.T) {
+	p := newPair(t)
+	p.commit(znode.Op{Kind: znode.Set, Path: ControllerPath, Data: p.zk.Tree()[ControllerPath].Data, Version: znode.AnyVersion})
+	metadatatest.Replay(p, p.log, metadatatest.Topic(9, "new"), metadatatest.Partition(9, 0, 1))
+	image, _ := p.log.Apply()
+	for _, w := range p.mirror.Update(image, &p.control) {
+		p.commit(w...)
+		p.read()
+		p.control.Migration.Offset, p.control.Migration.Epoch = -1, -1
+		if evidence := p.mirror.Ahead(image, &p.control); evidence != "" || !p.control.Interrupted() {
+			t.Errorf("after %s %s: %q", w[0].Kind, w[0].Path, evidence)
+		}
+	}
+}

@@ -54,7 +54,9 @@ var (
 	Patterns = slices.Concat(AssignmentPatterns, quotaPatterns, []string{
 		statePattern, topicConfigs + "*", nodeConfigs + "*", literalACLs + "*/*", prefixedACLs + "*/*",
 		tokensDir + "*", producerPath, reassignmentPath, configChanges, literalChanges, prefixedChanges, tokenChanges,
-		parent(topicsDir), parent(tokensDir), literalACLs + "*", prefixedACLs + "*", // they show deletions
+		// These directories show deletions.
+		parent(topicsDir), parent(tokensDir), literalACLs + "*", prefixedACLs + "*",
+		parent(userConfigs), userConfigs + "*/clients", configDir + "clients", configDir + "ips",
 	})
 
 	quotaPatterns = []string{userConfigs + "*", configDir + "clients/*", userConfigs + "*/clients/*", configDir + "ips/*"}

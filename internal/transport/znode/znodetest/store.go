@@ -113,7 +113,7 @@ func (s *Store) apply(op znode.Op) error {
 	case op.Kind == znode.Create && !hasParent && parent(op.Path) != "":
 		return znode.Conflict(op, "its parent doesn't exist")
 	case op.Kind == znode.Create:
-		s.tree[op.Path] = znode.Node{Data: op.Data, Changed: s.zxid}
+		s.tree[op.Path] = znode.Node{Data: op.Data, Changed: s.zxid, ChildrenChanged: s.zxid}
 	case !exists:
 		return znode.Conflict(op, "it doesn't exist")
 	case op.Version != znode.AnyVersion && op.Version != node.Version:
