@@ -92,3 +92,30 @@ func TestDamageHidesOpenTransactionOfRemoteRecords(t *testing.T) {
 		}
 	})
 }
+
+// The transactions that are known to be open before a lost batch can still expose a lost index.
+func TestLostBatchHidesNoAbortOfRemoteRecords(t *testing.T) {
+	for _, indexLost := range []bool{false, true} {
+		inWorld(t, false, func(w *world, n *node) {
+			n.config.Tier = storage.TierConfig{Mode: storage.TierOn, LocalTime: -1}
+			n.restart()
+			w.script("txn | b | abort | c", "", "", "")
+			for _, o := range w.nodes {
+				o.flip(o.batches()[1], 30, 0)
+			}
+			_, err := n.log().Tier().DeleteUploaded(1, n.log().Revision(), w.now)
+			w.must(err)
+			n.whileStopped(func() {
+				if n.removeAll("2" + logfile.SnapshotSuffix); indexLost {
+					n.removeAll(logfile.TxnIndexSuffix)
+				}
+			})
+			w.settle()
+			aborted := 0
+			err = n.log().Tier().EachAborted(2, func(logfile.AbortedEntry) bool { aborted++; return true })
+			if aborted != 1 && (err == nil || !indexLost) {
+				w.failf("index lost: %v; a reader gets %d aborted transactions: %v", indexLost, aborted, err)
+			}
+		})
+	}
+}

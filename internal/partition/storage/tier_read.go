@@ -79,15 +79,17 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 	}
 	l, wrong := t.log, map[*segment.Segment]bool{}
 	v, open, err := t.openAt(base)
-	if err == nil && len(open) > 0 {
-		err = t.compareCarried(v, base, open, wrong)
+	switch err = l.health.awaitMarker(err, nil); {
+	case err == nil: // behind a lost header only the index is left
+		err = logfile.UnlessCorrupt(l.health.awaitMarker(t.compareCarried(v, base, open, wrong), nil))
+	case logfile.UnlessCorrupt(err) == nil && base > v.segments[0].Base:
+		// A lost batch hides which transactions are open, so all earlier ones are checked.
+		err = t.checkOutcomes(v.segments[0].Base, base)
 	}
-	err = l.health.awaitMarker(err, nil)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
 		return ErrChanged
 	}
-	// Behind a lost batch only the index is left.
-	if err = logfile.UnlessCorrupt(err); err == nil && len(wrong) > 0 {
+	if err == nil && len(wrong) > 0 {
 		err = l.checkedTxns.repairAborted(wrong)
 	}
 	if err == nil {
