@@ -70,9 +70,10 @@ func (p *partition) segment(i int) {
 	}
 	if w.truncation != nil && w.truncation.File == s.log {
 		w.gone += p.scan.size - w.truncation.Position
-		if !p.unflushed(i) {
-			// Kafka recovers this segment only because of a bad index. The segments after it are
-			// kept.
+		if p.unflushed(i) && i+1 < len(p.segments) && w.truncation.Highwater == "" {
+			w.truncation.Highwater = "truncates this segment too, but keeps the segments after it as " + logfile.AsideSuffix + " files."
+		}
+		if s.recoveredAlone() {
 			p.closeCut()
 		}
 	}
@@ -119,9 +120,6 @@ func (p *partition) closeCut() {
 	text := fmt.Sprintf("truncates the log to offset %d when it recovers the segment. That removes %d bytes with at least %s", w.truncation.Offset, w.gone, plural(int(w.lost), "record"))
 	if n := p.forecast.DroppedSegments; n > 0 {
 		text += fmt.Sprintf(", and %s after it", plural(n, "segment"))
-		if w.truncation.Highwater == "" {
-			w.truncation.Highwater = "truncates this segment too, but keeps the segments after it as " + logfile.AsideSuffix + " files."
-		}
 	}
 	w.truncation.Kafka = text + "."
 	p.forecast.TruncatedTo, p.forecast.TruncatedBytes, p.forecast.TruncatedRecords = w.truncation.Offset, w.gone, w.lost
@@ -262,7 +260,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		default:
 			f.Kafka = "does not detect this."
 		}
-		if p.recovers(e.i) && !last && p.unflushed(e.i) {
+		if !e.s.recoveredAlone() && !last && p.unflushed(e.i) {
 			// The segments after this one are also lost.
 			f.Severity = Error
 			w.truncation = f

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -211,4 +212,33 @@ func TestTornEndAfterCleanShutdown(t *testing.T) {
 	log := files[segment]
 	f(log[:len(log)-7], true)
 	f(slices.Concat(log, log[:30]), false)
+}
+
+// Kafka truncates a segment without an index when it loads it. The recovery of the log then finds
+// nothing wrong, and keeps the later segments.
+func TestTornSegmentWithoutIndex(t *testing.T) {
+	const archive, dir = "single-4.4-torn", "1/data/stream-2"
+	m, file := unpack(t, archive, dir), dir+"/"+logfile.SegmentName(0, logfile.LogSuffix)
+	putFile(t, m, file, fixture.Archive(t, archive)[file][:5000])
+	r := runCheck(t, m, dir)
+	d, err := storage.OpenDir("1/data", storage.Options{FS: m, Files: storage.NewFiles(m, 100)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	part, _ := logfile.ParseDirName(path.Base(dir))
+	_, ours, err := d.Open(part, storage.DefaultConfig(), testNow(t))
+	p, text := r.partition(path.Base(dir)), textOf(r, Warning)
+	if err != nil || p.EndOffset != 7750 || p.DroppedSegments > 0 || strings.Contains(text, logfile.AsideSuffix) != (ours.DroppedSegments > 0) {
+		t.Errorf("the forecast is %+v, and Highwater drops %d segments (%v):\n%s", p, ours.DroppedSegments, err, text)
+	}
+}
+
+func TestBadMetadataRecordBelowSnapshot(t *testing.T) {
+	const archive, dir, segment = "single-4.4", "1/data/" + metadataDir, "/00000000000000000000.log"
+	m := unpack(t, archive, dir)
+	putFile(t, m, dir+segment, fixture.Archive(t, archive)["1/data/streams-empty-counts-changelog-1"+segment])
+	r := runCheck(t, m, dir)
+	if !slices.ContainsFunc(r.Findings, func(f *Finding) bool { return f.Check == "metadata-record" && strings.HasPrefix(f.Kafka, "starts") }) {
+		t.Error(textOf(r, Warning))
+	}
 }

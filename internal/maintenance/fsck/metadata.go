@@ -153,8 +153,11 @@ func (m *metadataLog) fail(offset kafka.Offset, err error) {
 		return
 	}
 	m.failed = true
-	m.p.findings.add(Error, m.dir, "metadata-record", "the controller stops when it reads the record. A broker logs an error and continues without it.", "offset %d: %v", offset, err).at(-1, offset).
-		Highwater = "stops when it reads the record."
+	f := m.p.findings.add(Error, m.dir, "metadata-record", "the controller stops when it reads the record. A broker logs an error and continues without it.", "offset %d: %v", offset, err).at(-1, offset)
+	f.Highwater = "stops when it reads the record."
+	if offset < m.p.newestSnapshot {
+		f.Kafka = "starts from a later snapshot. Only a node that fetches this part of the log reads the record."
+	}
 }
 
 // compare compares the snapshots up to an offset with the replayed state.
@@ -166,6 +169,10 @@ func (m *metadataLog) compare(upTo kafka.Offset) {
 			m.p.findings.add(Warning, name, "metadata-snapshot", "does not detect this. It may reject a follower's request for the snapshot.", "it has epoch %d, but the record before its end has epoch %d", id.Epoch, m.epoch)
 		}
 		d := m.load(id)
+		if d != nil && m.failed && id.Offset == m.p.newestSnapshot { // a start replays the log from here
+			m.delta, m.end, m.failed = d, id.Offset, false
+			continue
+		}
 		if d == nil || m.failed || m.end != id.Offset || m.delta.InTransaction() {
 			continue
 		}

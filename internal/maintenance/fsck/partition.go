@@ -448,13 +448,11 @@ func (p *partition) readTxnIndexes() {
 }
 
 // recovers reports whether Kafka reads and verifies the whole segment at startup.
-func (p *partition) recovers(i int) bool {
-	s := p.segments[i]
-	if s.offsetIndex == "" || s.badTxnIndex {
-		return true
-	}
-	return p.unflushed(i)
-}
+func (p *partition) recovers(i int) bool { return p.segments[i].recoveredAlone() || p.unflushed(i) }
+
+// recoveredAlone reports whether Kafka recovers the segment when it loads it. That comes before the
+// recovery of the log, and keeps the later segments.
+func (s *segment) recoveredAlone() bool { return s.offsetIndex == "" || s.badTxnIndex }
 
 // synced returns the offset below which the log is known to have been synced. Highwater truncates
 // nothing below it.
