@@ -51,6 +51,13 @@ func AppendQuorumState(dst []byte, e raft.Election) []byte {
 	return fmt.Appendf(dst, `,"data_version":%d}`, version)
 }
 
+// mandatoryFields has the fields that Kafka requires in each version of the file. A node must not
+// take a damaged votedId for no vote.
+var mandatoryFields = [][]string{
+	{"clusterId", "leaderId", "leaderEpoch", "votedId", "appliedOffset", "currentVoters"},
+	{"leaderId", "leaderEpoch", "votedId", "votedDirectoryId"},
+}
+
 // ParseQuorumState parses the content of the file.
 func ParseQuorumState(data []byte) (raft.Election, error) {
 	var s struct {
@@ -76,6 +83,11 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 	}
 	if *s.DataVersion > 1 {
 		return raft.Election{}, fmt.Errorf("data_version: %w", &logfile.VersionError{Version: strconv.Itoa(int(*s.DataVersion))})
+	}
+	for _, name := range mandatoryFields[*s.DataVersion] {
+		if !bytes.Contains(data, []byte(`"`+name+`"`)) {
+			return raft.Election{}, fmt.Errorf("%s is missing", name)
+		}
 	}
 	if s.LeaderEpoch == nil || *s.LeaderEpoch < 0 {
 		return raft.Election{}, errors.New("leaderEpoch is missing or negative")

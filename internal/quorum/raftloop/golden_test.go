@@ -59,7 +59,8 @@ func TestQuorumStateRefused(t *testing.T) {
 			t.Errorf("taken: %q", good[:i])
 		}
 	}
-	for _, s := range []string{`{}`, `{"data_version":2,"leaderEpoch":1}`, `{"data_version":1,"leaderEpoch":-1}`, `[]`,
+	for _, s := range []string{`{}`, `{"data_version":2,"leaderEpoch":1}`, `[]`,
+		`{"leaderId":1,"leaderEpoch":-1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
 		`{"leaderId":1,"leaderEpoch":3,"votedId":2,"votedDirectoryId":"x","data_version":1}`} {
 		if _, err := ParseQuorumState([]byte(s)); err == nil {
 			t.Errorf("taken: %s", s)
