@@ -142,7 +142,8 @@ func checkBatchAt(l *storage.Log, offset kafka.Offset) error {
 func (m *Copy) align(from *storage.Log, now time.Time) error {
 	l := m.log
 	start, end := from.LocalStartOffset(), from.EndOffset()
-	if l.LocalStartOffset() > start { // from was truncated below its start
+	// Either from was truncated below its start, or l has forgotten the remote records.
+	if l.LocalStartOffset() > start || from.Tier().HasRemoteOnly() && l.LogStartOffset() > from.LogStartOffset() {
 		return l.StartCopyAt(from, start, now)
 	}
 	next := l.EndOffset()

@@ -238,6 +238,7 @@ type Prefix struct {
 	Producers  []logfile.SnapshotEntry // at End
 
 	lacksProducers bool
+	copied         bool // from another log, which may have lost its epochs
 }
 
 // StartAfter empties the log, and lets it continue a prefix. A crash leaves that, or a part of the
@@ -282,7 +283,7 @@ func (t *Tier) prefix() (p *Prefix, err error) {
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks}
+	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks, copied: true}
 	p.Epochs = below(l.epochs.list(), p.End)
 	p.Producers, err = t.producersAt(l.view.Load(), 0)
 	return p, err

@@ -210,7 +210,7 @@ func (l *Log) restartLocked(p *Prefix, now time.Time) error {
 		return err
 	}
 	ps := producer.NewState(offset)
-	if logStart < offset && (len(p.Epochs) > 0 || l.tier.On()) {
+	if logStart < offset && (len(p.Epochs) > 0 || p.copied || l.tier.On()) {
 		if err := l.tier.storeLocked(p); err != nil {
 			return err
 		}

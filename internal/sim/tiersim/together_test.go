@@ -26,6 +26,9 @@ func TestTogether(t *testing.T) {
 
 // TestRareSeeds repeats runs that have found faults.
 func TestRareSeeds(t *testing.T) {
+	if err := run(t, 3464); err != nil {
+		t.Errorf("a log without its epochs moves while tiering is off: %v", err)
+	}
 	for name, seed := range map[string]uint64{"marker rots, and its index is lost": 561, "producer id rots": 894, "move fails after a quick repair": 1279} {
 		if err := runTogether(t, seed); err != nil {
 			t.Errorf("%s: %v", name, err)
