@@ -43,7 +43,6 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 	if i := slices.IndexFunc(brokers, func(id kafka.BrokerID) bool { return !c.active(id) }); i >= 0 {
 		return nil, kerr.BrokerNotAvailable.With("Broker %d is not active.", brokers[i])
 	}
-	c.Resume()
 	copied := func() Result {
 		out := append(make([]Record, 0, len(records)+2), Record{&schema.BeginTransactionRecord{Name: new("ZK Migration")}, 0})
 		for _, r := range records {
@@ -57,7 +56,7 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 		out := c.updateLeaders(nil, u, func(p *metadata.Partition) bool { return leaderless(p) || p.Reassigning() })
 		return Result{Records: append(out, Record{&schema.EndTransactionRecord{}, 0})}
 	}
-	return []func() Result{copied, finished}, nil
+	return []func() Result{copied, c.Resume, finished}, nil
 }
 
 // owner says who may change the metadata.
@@ -70,7 +69,27 @@ const (
 )
 
 // Resume reports that this controller holds the claim in ZooKeeper.
-func (c *Controller) Resume() { c.reportedOwner = max(c.reportedOwner, ownerKRaft) }
+//
+// The brokers in ZooKeeper mode will then get all partitions again. That makes a leader forget that
+// it has asked for a larger ISR, and acknowledge records without the new member. So each partition
+// whose ISR can grow gets a new leader epoch, in which that request fails.
+func (c *Controller) Resume() (res Result) {
+	if c.reportedOwner != ownerUnknown {
+		return res
+	}
+	c.reportedOwner = ownerKRaft
+	image := c.Image()
+	for t := range image.Topics() {
+		for id, p := range t.Partitions() {
+			if b := image.Broker(p.Leader); b != nil && b.MigratingZk && len(p.ISR) < len(p.Replicas) {
+				r := schema.NewPartitionChangeRecord()
+				r.TopicID, r.PartitionID, r.Leader = t.ID, id, int32(p.Leader)
+				res.Records = append(res.Records, c.version(r))
+			}
+		}
+	}
+	return res
+}
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster
 // back. Brokers in migration mode can still start and stop, but no partition changes with them.

@@ -23,7 +23,7 @@ func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration
 	if job.Halt {
 		d.active.Halt()
 	} else if job.Resume {
-		d.active.Resume()
+		steps = append(steps, d.active.Resume)
 	} else if steps, err = d.active.Import(job.Copy.Records, job.Copy.Brokers); err != nil {
 		done(migration.Outcome{Err: err})
 		return nil

@@ -46,7 +46,7 @@ type Copy struct {
 type Outcome struct {
 	Err    error
 	Tree   znode.Tree   // of Read
-	Offset kafka.Offset // of the controller's last record after Copy or Halt
+	Offset kafka.Offset // of the controller's last record after one of its jobs
 }
 
 // Event is something to log or measure.
@@ -106,7 +106,7 @@ type Driver struct {
 	mirror  *zktree.Mirror // nil unless the Driver holds the claim and knows the tree
 	written kafka.Offset   // ZooKeeper has the metadata up to here; -1 if that is unknown
 	// floor is the offset that the image must reach before the Driver goes on. It is that of the
-	// last Copy or Halt.
+	// last Copy, Resume or Halt.
 	floor    kafka.Offset
 	halted   bool
 	handOver time.Time // when the wait for the brokers' last answers ends
@@ -125,6 +125,7 @@ func (d *Driver) SetImage(image *metadata.Image) {
 		d.due = time.Time{}
 	}
 	d.image = image
+	d.Brokers.SetNewest(image)
 }
 
 // ready reports whether the image has all that earlier controllers have committed.
@@ -301,7 +302,12 @@ func (d *Driver) copy(_ time.Time, contents *zktree.Contents, brokers []kafka.Br
 // resume goes on after the copy, in a new epoch or after a failure.
 func (d *Driver) resume(now time.Time, tree znode.Tree) {
 	mirror := zktree.NewMirror(zktree.Parse(tree, d.opt.Passwords), d.opt.Passwords)
-	follow := func() { d.job = &Job{Resume: true, then: func(time.Time, Outcome) { d.follow(mirror) }} }
+	follow := func() {
+		d.job = &Job{Resume: true, then: func(_ time.Time, o Outcome) {
+			d.floor = o.Offset
+			d.follow(mirror)
+		}}
+	}
 	switch d.outdated = mirror.Ahead(d.image, &d.control); {
 	case d.outdated != "":
 		d.standDown(now)

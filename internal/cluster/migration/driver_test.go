@@ -533,3 +533,16 @@ func TestOldRequestDeletesNoNewTopic(t *testing.T) {
 		t.Error("the request is still there")
 	}
 }
+
+func TestNewControllerOutdatesRequestsForALargerISR(t *testing.T) {
+	b := newBed(t)
+	b.set("/brokers/topics/orders/partitions/0/state", `{"leader":2,"leader_epoch":50,"isr":[2]}`)
+	b.start(1, 2, 3)
+	for _, want := range []kafka.LeaderEpoch{51, 52} { // after the copy, and after an election
+		b.expect(migration.DualWrite)
+		if p, _ := b.image().Topic("orders").Partition(0); p.Leader != 2 || p.LeaderEpoch != want {
+			t.Errorf("%+v, want the leader epoch %d", p, want)
+		}
+		b.elect()
+	}
+}

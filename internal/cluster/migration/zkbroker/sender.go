@@ -1,6 +1,7 @@
 package zkbroker
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -22,6 +23,7 @@ type Sender struct {
 	listener string
 	epoch    int32           // the controller epoch in ZooKeeper
 	image    *metadata.Image // nil while nothing may be sent
+	newest   *metadata.Image // see SetNewest; nil before its first call
 	peers    map[kafka.BrokerID]*peer
 }
 
@@ -78,6 +80,11 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 	s.image, s.epoch = image, epoch
 }
 
+// SetNewest passes the newest committed image. A broker that is fenced in it, or has registered
+// again, gets nothing older. A starting broker accepts any broker epoch, so while ZooKeeper is away
+// it could lead a partition that has long had another leader.
+func (s *Sender) SetNewest(image *metadata.Image) { s.newest = image }
+
 // Stop ends all sending until the next Publish.
 func (s *Sender) Stop() {
 	s.image = nil
@@ -88,7 +95,8 @@ func (s *Sender) Stop() {
 func (s *Sender) recipients() iter.Seq2[*metadata.Broker, *peer] {
 	return func(yield func(*metadata.Broker, *peer) bool) {
 		for _, id := range slices.Sorted(maps.Keys(s.peers)) {
-			if b := s.image.Broker(id); !b.Fenced && !yield(b, s.peers[id]) {
+			b, now := live(s.image, id), live(cmp.Or(s.newest, s.image), id)
+			if b != nil && now != nil && now.Epoch == b.Epoch && !yield(b, s.peers[id]) {
 				return
 			}
 		}

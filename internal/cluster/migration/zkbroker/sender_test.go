@@ -163,3 +163,14 @@ func TestRestartedBrokerWaitsForNoOldAnswer(t *testing.T) {
 	b.Answered(b.now, next[0], next[0].Body.ResponseKind(), nil)
 	b.expect("leaders 2 a-0>2", "metadata 2 live [1 2 3] a-0>2 a-1>2")
 }
+
+func TestNewProcessGetsNoOldImage(t *testing.T) {
+	for _, r := range []schema.Record{zkBroker(102), &schema.FenceBrokerRecord{ID: 1, Epoch: 101}} {
+		b := newBed(t)
+		b.publish(move(0, 1, 1))
+		metadatatest.Replay(b, b.log, r)
+		image, _ := b.log.Apply()
+		b.SetNewest(image)
+		b.expect()
+	}
+}
