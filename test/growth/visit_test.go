@@ -55,10 +55,27 @@ func (c *cluster) visit(number int) error {
 	if err = work(ctx, cl, name, shares); crashes {
 		crash()
 	} else if err == nil {
-		err = cl.EndTransaction(ctx, number%3 != 0)
+		err = c.endTransaction(ctx, cl, name, number%3 != 0)
 	}
 	cl.Close()
 	return errors.Join(err, c.cleanUp(name, shares))
+}
+
+// endTransaction accepts one refusal. As in Kafka, a coordinator that has not yet heard of its
+// successor answers from its old state, which lacks the transaction. The successor must have it.
+func (c *cluster) endTransaction(ctx context.Context, cl *kgo.Client, name string, how kgo.TransactionEndTry) error {
+	refusal := cl.EndTransaction(ctx, how)
+	if !errors.Is(refusal, kerr.InvalidTxnState) {
+		return refusal
+	}
+	c.t.Logf("%s: %v", name, refusal)
+	return wait.Poll(func() error {
+		found, err := kadm.NewClient(c.admin).DescribeTransactions(ctx, name)
+		if state := found[name].State; err == nil && state != "Ongoing" {
+			return fmt.Errorf("the transaction has the state %q after %w", state, refusal)
+		}
+		return err
+	})
 }
 
 // dialDuring returns a dialer whose connections end with a context, as if the process had died.
