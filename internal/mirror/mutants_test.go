@@ -58,8 +58,6 @@ func TestMutants(t *testing.T) {
 		"resume", `if differ(c.TopicID, source.ID) {`, `if false {`)
 	add("PositionEpoch", "a position holds only within its epoch",
 		"resume", `source.Survives(c.Next, c.Epoch); {`, `source.Survives(c.Next, -1); {`)
-	add("Latest", "records before the first position are lacking",
-		"resume", `offset > source.Start`, `false`)
 	add("Replay", "records that are already copied are not copied again",
 		"resume", `target.Stable <= c.Copy.expected()`, `true`)
 	add("Doubles", "exactly-once stops where it would double",
@@ -146,6 +144,8 @@ func TestGuards(t *testing.T) {
 		"restore", `return inconclusive, nil`, `return settled, nil`)
 	add("UncertainSource", "TestTruncationWithExpiredCopy", "records that a restore may have replaced count as lacking",
 		"restore", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
+	add("Latest", "TestStartAtLatest", "records before the first position are lacking",
+		"resume", `offset > source.Start`, `false`)
 	pkg = "cli/mirroring"
 	add("UnmovedOffset", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)

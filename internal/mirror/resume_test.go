@@ -116,3 +116,11 @@ func TestRestoreAfterUpgrade(t *testing.T) {
 		equal(t, restored, true)
 	}
 }
+
+// TestStartAtLatest checks that skipped records count as lacking, and don't look like a restore.
+func TestStartAtLatest(t *testing.T) {
+	l := new(longLog)
+	c, err := flowOf(t).Resume(Start{Saved: NoPosition, Source: l.between(0, 5), Target: l.between(0, 0), Reset: 5, Writes: new(Writes)})
+	equal(t, err, nil)
+	equal(t, []any{c.Next, c.Copy.Complete, c.findings.Unproven}, []any{int64(5), int64(5), false})
+}
