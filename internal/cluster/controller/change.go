@@ -162,14 +162,13 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	if r.ISR == nil && (len(b.isr) > 0 || b.elr) && !slices.Equal(b.isr, b.now.ISR) {
 		r.ISR = kafka.Int32s(b.isr)
 	}
-	// Before 3.6 and in ZooKeeper mode, a smaller ISR requires a new leader epoch (KAFKA-15021).
-	if (b.facts.LeaderEpochBumpRequiredOnIsrShrink || b.migrating) && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
+	// Before 3.6, a smaller ISR requires a new leader epoch (KAFKA-15021).
+	if b.facts.LeaderEpochBumpRequiredOnIsrShrink && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
 		r.Leader = int32(b.now.Leader)
 	}
 	b.lastKnownLeader(r)
 	b.assignment(r)
-	// In ZooKeeper mode, Kafka 3.6.0 and 3.6.1 ignore new replicas without a new leader epoch.
-	if b.migrating && r.Leader == noLeaderChange && (r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil) {
+	if b.migrating && r.Leader == noLeaderChange && zkModeNeedsEpoch(r, len(b.replicas)) {
 		r.Leader = int32(b.now.Leader)
 	}
 	if b.recovery != b.now.Recovery {
@@ -371,4 +370,11 @@ func brokerIDs(ids []int32) []kafka.BrokerID {
 		out[i] = kafka.BrokerID(id)
 	}
 	return out
+}
+
+// nextLeaderEpoch returns the record that gives a partition's leader a new leader epoch.
+func (c *Controller) nextLeaderEpoch(id kafka.TopicIDPartition, leader kafka.BrokerID) Record {
+	r := schema.NewPartitionChangeRecord()
+	r.TopicID, r.PartitionID, r.Leader = id.TopicID, id.Partition, int32(leader)
+	return c.version(r)
 }

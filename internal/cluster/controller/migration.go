@@ -1,7 +1,7 @@
 package controller
 
 // The migration from ZooKeeper (KIP-866), as far as it changes the controller's decisions. Package
-// migration drives it through Import, Resume and Halt.
+// migration drives it through Import, Resume, Renew and Halt.
 
 import (
 	"fmt"
@@ -52,11 +52,12 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 	}
 	// ZooKeeper's controller may have been stopped before an election or the end of a reassignment.
 	finished := func() Result {
+		c.Resume()
 		u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: kafka.NoBroker}
 		out := c.updateLeaders(nil, u, func(p *metadata.Partition) bool { return leaderless(p) || p.Reassigning() })
 		return Result{Records: append(out, Record{&schema.EndTransactionRecord{}, 0})}
 	}
-	return []func() Result{copied, c.Resume, finished}, nil
+	return []func() Result{copied, finished}, nil
 }
 
 // owner says who may change the metadata.
@@ -69,26 +70,32 @@ const (
 )
 
 // Resume reports that this controller holds the claim in ZooKeeper.
-//
-// The brokers in ZooKeeper mode will then get all partitions again. That makes a leader forget that
-// it has asked for a larger ISR, and acknowledge records without the new member. So each partition
-// whose ISR can grow gets a new leader epoch, in which that request fails.
-func (c *Controller) Resume() (res Result) {
-	if c.reportedOwner != ownerUnknown {
-		return res
+func (c *Controller) Resume() {
+	if c.reportedOwner == ownerUnknown {
+		c.reportedOwner = ownerKRaft
 	}
-	c.reportedOwner = ownerKRaft
+}
+
+// Renew gives the leaders of partitions a new leader epoch. Their pending AlterPartition requests
+// then fail. It also works after Halt.
+func (c *Controller) Renew(partitions []kafka.TopicIDPartition) (res Result) {
 	image := c.Image()
-	for t := range image.Topics() {
-		for id, p := range t.Partitions() {
-			if b := image.Broker(p.Leader); b != nil && b.MigratingZk && len(p.ISR) < len(p.Replicas) {
-				r := schema.NewPartitionChangeRecord()
-				r.TopicID, r.PartitionID, r.Leader = t.ID, id, int32(p.Leader)
-				res.Records = append(res.Records, c.version(r))
-			}
+	for _, id := range partitions {
+		if t := image.TopicByID(id.TopicID); t != nil {
+			p, _ := t.Partition(id.Partition)
+			res.Records = append(res.Records, c.nextLeaderEpoch(id, p.Leader))
 		}
 	}
 	return res
+}
+
+// zkModeNeedsEpoch reports whether brokers in ZooKeeper mode need a new leader epoch with a change.
+//
+// Kafka 3.6.0 and 3.6.1 ignore new replicas without one. A smaller ISR needs one (KAFKA-15021), and
+// so does any other ISR that can still grow. Its leader then ignores the AlterPartition response,
+// and learns the state only once; see zkbroker.Sender.Repeats.
+func zkModeNeedsEpoch(r *schema.PartitionChangeRecord, replicas int) bool {
+	return r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil || r.ISR != nil && len(r.ISR) < replicas
 }
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster

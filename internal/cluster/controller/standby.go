@@ -225,9 +225,7 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 			if epoch, ok := resigned[id]; command.Step > 0 {
 				res.Records = append(res.Records, p.withEpoch(id, s.Epoch))
 			} else if q.Leader != kafka.NoBroker && (command.Renew || ok && epoch == q.LeaderEpoch) {
-				r := schema.NewPartitionChangeRecord()
-				r.TopicID, r.PartitionID, r.Leader = t.ID, n, int32(q.Leader)
-				res.Records = append(res.Records, p.c.version(r))
+				res.Records = append(res.Records, p.c.nextLeaderEpoch(id, q.Leader))
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// Migrate does a Copy, Resume or Halt job of the migration's Driver for an epoch. It calls done
+// Migrate does a job that the migration's Driver has for the controller of an epoch. It calls done
 // once, after the commit, unless it returns an error.
 func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) error {
 	if d.active == nil || d.active.Epoch() != epoch {
@@ -20,11 +20,17 @@ func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration
 	}
 	var steps []func() controller.Result
 	var err error
-	if job.Halt {
+	switch {
+	case job.Halt:
 		d.active.Halt()
-	} else if job.Resume {
-		steps = append(steps, d.active.Resume)
-	} else if steps, err = d.active.Import(job.Copy.Records, job.Copy.Brokers); err != nil {
+	case job.Resume:
+		d.active.Resume()
+	case job.Renew != nil:
+		steps = append(steps, func() controller.Result { return d.active.Renew(job.Renew) })
+	default:
+		steps, err = d.active.Import(job.Copy.Records, job.Copy.Brokers)
+	}
+	if err != nil {
 		done(migration.Outcome{Err: err})
 		return nil
 	}

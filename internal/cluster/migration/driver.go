@@ -27,11 +27,12 @@ type Options struct {
 
 // Job is work that a Driver needs done. Exactly one of its fields is set.
 type Job struct {
-	Read   []string   // patterns to read from ZooKeeper
-	Commit []znode.Op // a transaction in ZooKeeper
-	Copy   *Copy      // for the controller's Import
-	Resume bool       // for the controller's Resume
-	Halt   bool       // for the controller's Halt
+	Read   []string                 // patterns to read from ZooKeeper
+	Commit []znode.Op               // a transaction in ZooKeeper
+	Copy   *Copy                    // for the controller's Import
+	Resume bool                     // for the controller's Resume
+	Renew  []kafka.TopicIDPartition // for the controller's Renew
+	Halt   bool                     // for the controller's Halt
 
 	then func(now time.Time, o Outcome)
 }
@@ -106,7 +107,7 @@ type Driver struct {
 	mirror  *zktree.Mirror // nil unless the Driver holds the claim and knows the tree
 	written kafka.Offset   // ZooKeeper has the metadata up to here; -1 if that is unknown
 	// floor is the offset that the image must reach before the Driver goes on. It is that of the
-	// last Copy, Resume or Halt.
+	// controller's last job.
 	floor    kafka.Offset
 	halted   bool
 	handOver time.Time // when the wait for the brokers' last answers ends
@@ -139,8 +140,10 @@ func (d *Driver) Next(now time.Time) *Job {
 	if d.busy || !d.ready() {
 		return nil
 	}
-	switch due := !now.Before(d.due); {
+	switch due, repeats := !now.Before(d.due), d.Brokers.Repeats(d.image); {
 	case d.job != nil:
+	case d.mirror != nil && repeats != nil:
+		d.job = &Job{Renew: repeats, then: func(_ time.Time, o Outcome) { d.floor = o.Offset }}
 	case d.mirror == nil && due:
 		d.look()
 	case d.mirror != nil && (due || d.image.Provenance().Offset != d.written):

@@ -28,7 +28,7 @@ type ZooKeeper interface {
 type Options struct {
 	Driver    migration.Options
 	ZooKeeper ZooKeeper
-	// Controller does the jobs Copy, Resume and Halt.
+	// Controller does the jobs Copy, Resume, Renew and Halt.
 	Controller func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome))
 	// Send sends a request to a broker, in the version that it has.
 	Send func(r *zkbroker.Request, done func(kmsg.Response, error))

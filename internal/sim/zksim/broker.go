@@ -322,6 +322,7 @@ func (b *broker) obey(o *order) error {
 		// A broker ignores a state whose leader it doesn't know to be alive.
 		known := s.leader == b.id || slices.Contains(b.live, s.leader)
 		if r := b.open(s); known && r.id == s.id && (s.leaderEpoch > r.leaderEpoch || s.leaderEpoch == r.leaderEpoch && o.kraft) {
+			b.c.check.ordered(r, s)
 			r.become(s)
 		}
 	}

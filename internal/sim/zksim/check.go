@@ -75,6 +75,13 @@ func (k *check) acknowledged(r *replica) {
 	k.records[id] = known
 }
 
+// ordered checks Z9 for a state that a replica is about to take from a LeaderAndIsr.
+func (k *check) ordered(r *replica, s state) {
+	if r.leads() && s.leaderEpoch == r.leaderEpoch && s.partitionEpoch == r.partitionEpoch && len(r.isr) < len(r.replicas) {
+		k.fail("Z9", "broker %d gets its state again, and would forget a request for a larger ISR: %s", r.b.id, s.describe())
+	}
+}
+
 // unhealthy describes a partition that doesn't work, or returns "". It is the measure for Z2.
 func (k *check) unhealthy() string {
 	c := k.c

@@ -30,7 +30,7 @@ func run(seed uint64, only []string, trace func(string)) (*Cluster, error) {
 	return c, c.Run()
 }
 
-// TestMigration interrupts migrations at random moments, and checks Z1 to Z8.
+// TestMigration interrupts migrations at random moments, and checks Z1 to Z9.
 func TestMigration(t *testing.T) {
 	if *seedFlag != 0 {
 		var only []string

@@ -14,6 +14,7 @@ func TestMutants(t *testing.T) {
 		control  = "cluster/migration/zktree/control.go"
 		mirror   = "cluster/migration/zktree/mirror.go"
 		requests = "cluster/migration/zkbroker/requests.go"
+		sender   = "cluster/migration/zkbroker/sender.go"
 		seam     = "cluster/controller/migration.go"
 	)
 	var all []mutant.Mutant
@@ -48,6 +49,12 @@ func TestMutants(t *testing.T) {
 		mutant.Edit{requests, `len(stop.Topics) > 0 {`, `false {`})
 	add("FullWithChangesOnly", "a full LeaderAndIsr has all partitions of its broker",
 		mutant.Edit{requests, `r.leaderAndISR(full, all)`, `r.leaderAndISR(full, changed)`})
+	add("RepeatAll", "a broker gets all partitions only with new leader epochs",
+		mutant.Edit{sender, ` || p.repeats(id, s.image) != nil`, ``})
+	add("RepeatUnanswered", "a LeaderAndIsr without an answer is not sent again",
+		mutant.Edit{sender, `p.sent, p.round = nil, nil`, ``})
+	add("RepeatResponse", "an ISR that can grow further comes with a new leader epoch",
+		mutant.Edit{seam, `len(r.ISR) < replicas`, `len(r.ISR) < 2`})
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	mutant.Test(t, all, func(_ string, seed uint64) error {
 		_, err := run(seed, nil, nil)

@@ -33,7 +33,7 @@ type peer struct {
 	// everything.
 	sent        *metadata.Image
 	brokerEpoch kafka.BrokerEpoch
-	// held has every replica that the broker may have, as far as this controller knows. StopReplica
+	// held has the newest state of every replica that the broker may have been sent. StopReplica
 	// names topics without their ids. So it must be answered before a new topic of the same name is
 	// announced, and must never be sent afterwards.
 	held *metadata.Image
@@ -103,10 +103,45 @@ func (s *Sender) recipients() iter.Seq2[*metadata.Broker, *peer] {
 	}
 }
 
+// Repeats returns the partitions of an image that need a new leader epoch. Until that is published,
+// their leaders get no request.
+//
+// A leader that gets a state again forgets that it has asked for a larger ISR. It then acknowledges
+// records without the new member. So a state whose ISR can grow goes to its leader at most once.
+func (s *Sender) Repeats(image *metadata.Image) (out []kafka.TopicIDPartition) {
+	for b, p := range s.recipients() {
+		out = append(out, p.repeats(b.ID, image)...)
+	}
+	return out
+}
+
+func (p *peer) repeats(leader kafka.BrokerID, image *metadata.Image) (out []kafka.TopicIDPartition) {
+	if p.sent != nil { // it gets only changes
+		return nil
+	}
+	for held := range p.held.Topics() {
+		t := image.TopicByID(held.ID)
+		for n, old := range held.Partitions() {
+			if t == nil || old.Leader != leader || len(old.ISR) == len(old.Replicas) {
+				continue
+			}
+			if now, _ := t.Partition(n); now.PartitionEpoch == old.PartitionEpoch {
+				out = append(out, kafka.TopicIDPartition{TopicID: t.ID, Partition: n})
+			}
+		}
+	}
+	return out
+}
+
+// blocked reports whether a broker's next request waits for an answer or for another image.
+func (s *Sender) blocked(id kafka.BrokerID, p *peer) bool {
+	return p.inFlight != nil || p.repeats(id, s.image) != nil
+}
+
 // Next returns the requests to send now. Each needs one call of Answered.
 func (s *Sender) Next(now time.Time) (out []*Request) {
 	for b, p := range s.recipients() {
-		if p.inFlight != nil || now.Before(p.retry) {
+		if now.Before(p.retry) || s.blocked(b.ID, p) {
 			continue
 		}
 		first := b.Epoch != p.brokerEpoch
@@ -126,7 +161,7 @@ func (s *Sender) Next(now time.Time) (out []*Request) {
 	return out
 }
 
-// Answered handles the outcome of a request. A request that has failed is sent again.
+// Answered handles the outcome of a request. After a failure, Next tries again.
 func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err error) {
 	p := s.peers[r.Broker]
 	if p == nil || p.inFlight != r {
@@ -144,9 +179,12 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 		return
 	}
 	p.retry = now.Add(retryBackoff)
-	// Kafka fails a full request if it has any log without a topic id. The partitions matter more
-	// than the search for stray logs.
-	if req, ok := r.Body.(*kmsg.LeaderAndISRRequest); ok && resp != nil && errorCode(resp) == kerr.UnknownServerError.Code {
+	switch req, ok := r.Body.(*kmsg.LeaderAndISRRequest); {
+	case ok && resp == nil: // the broker may have obeyed, so this request must not be repeated
+		p.sent, p.round = nil, nil
+	case ok && errorCode(resp) == kerr.UnknownServerError.Code:
+		// Kafka fails a full request if it has any log without a topic id. The partitions matter
+		// more than the search for stray logs.
 		req.Type = incremental
 	}
 }
@@ -165,8 +203,8 @@ func errorCode(resp kmsg.Response) int16 {
 
 // Deadline returns when Next must be called again. Zero means that only an event can change that.
 func (s *Sender) Deadline() (at time.Time) {
-	for _, p := range s.recipients() {
-		if p.inFlight == nil && (len(p.round) > 0 || p.sent != s.image) && (at.IsZero() || p.retry.Before(at)) {
+	for b, p := range s.recipients() {
+		if !s.blocked(b.ID, p) && (len(p.round) > 0 || p.sent != s.image) && (at.IsZero() || p.retry.Before(at)) {
 			at = p.retry
 		}
 	}

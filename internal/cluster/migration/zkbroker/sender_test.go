@@ -174,3 +174,17 @@ func TestNewProcessGetsNoOldImage(t *testing.T) {
 		b.expect()
 	}
 }
+
+func TestUnansweredStateIsNotRepeated(t *testing.T) {
+	b, alone := newBed(t), move(0, 1, 1, 2).(*schema.PartitionChangeRecord)
+	alone.ISR = []int32{1}
+	b.publish(alone)
+	b.Answered(b.now, b.Next(b.now)[0], nil, kerr.NetworkException)
+	b.now = b.now.Add(time.Minute)
+	b.expect()
+	if got := b.Repeats(b.image); len(got) != 1 || !b.Sender.Deadline().IsZero() {
+		t.Errorf("repeats %v, deadline %v", got, b.Sender.Deadline())
+	}
+	b.publish(alone)
+	b.expect("metadata 0 live [1 2 3] a-0>1 a-1>2", "leaders 2 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
+}
