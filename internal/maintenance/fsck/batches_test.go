@@ -3,6 +3,7 @@ package fsck
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"path"
 	"slices"
 	"strings"
@@ -233,12 +234,21 @@ func TestTornSegmentWithoutIndex(t *testing.T) {
 	}
 }
 
-func TestBadMetadataRecordBelowSnapshot(t *testing.T) {
-	const archive, dir, segment = "single-4.4", "1/data/" + metadataDir, "/00000000000000000000.log"
-	m := unpack(t, archive, dir)
-	putFile(t, m, dir+segment, fixture.Archive(t, archive)["1/data/streams-empty-counts-changelog-1"+segment])
+// A start replays the log from the newest snapshot, so only a bad record after that stops it.
+func TestBadMetadataRecordsAroundSnapshot(t *testing.T) {
+	const archive, dir = "single-4.4", "1/data/" + metadataDir
+	m, file := unpack(t, archive, dir), dir+"/"+logfile.SegmentName(0, logfile.LogSuffix)
+	log := slices.Clone(fixture.Archive(t, archive)[file])
+	for rest := log; len(rest) > 0; {
+		size := 12 + binary.BigEndian.Uint32(rest[8:])
+		rest[22] |= 0x20 // a control batch, whose records have no keys
+		binary.BigEndian.PutUint32(rest[17:], crc32.Checksum(rest[21:size], crc32.MakeTable(crc32.Castagnoli)))
+		rest = rest[size:]
+	}
+	putFile(t, m, file, log)
 	r := runCheck(t, m, dir)
-	if !slices.ContainsFunc(r.Findings, func(f *Finding) bool { return f.Check == "metadata-record" && strings.HasPrefix(f.Kafka, "starts") }) {
+	bad := slices.DeleteFunc(slices.Clone(r.Findings), func(f *Finding) bool { return f.Check != "metadata-record" })
+	if len(bad) != 2 || !strings.HasPrefix(bad[0].Kafka, "starts") || bad[0].Highwater != "" || !strings.HasPrefix(bad[1].Highwater, "stops") {
 		t.Error(textOf(r, Warning))
 	}
 }

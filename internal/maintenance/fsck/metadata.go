@@ -154,8 +154,9 @@ func (m *metadataLog) fail(offset kafka.Offset, err error) {
 	}
 	m.failed = true
 	f := m.p.findings.add(Error, m.dir, "metadata-record", "the controller stops when it reads the record. A broker logs an error and continues without it.", "offset %d: %v", offset, err).at(-1, offset)
-	f.Highwater = "stops when it reads the record."
-	if offset < m.p.newestSnapshot {
+	if offset >= m.p.newestSnapshot {
+		f.Highwater = "stops when it reads the record."
+	} else {
 		f.Kafka = "starts from a later snapshot. Only a node that fetches this part of the log reads the record."
 	}
 }
