@@ -238,7 +238,6 @@ type Prefix struct {
 	Producers  []logfile.SnapshotEntry // at End
 
 	lacksProducers bool
-	copied         bool // from another log, which may have lost its epochs
 }
 
 // StartAfter empties the log, and lets it continue a prefix. A crash leaves that, or a part of the
@@ -246,7 +245,7 @@ type Prefix struct {
 func (t *Tier) StartAfter(p *Prefix, now time.Time) error {
 	l := t.log
 	return l.truncate(p.End, func() error {
-		if err := l.restartLocked(p, now); err != nil {
+		if err := l.restartLocked(p, true, now); err != nil {
 			return fmt.Errorf("start %v after its remote records: %w", l.partition, err)
 		}
 		l.hw.Store(p.End)
@@ -283,7 +282,7 @@ func (t *Tier) prefix() (p *Prefix, err error) {
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks, copied: true}
+	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks}
 	p.Epochs = below(l.epochs.list(), p.End)
 	p.Producers, err = t.producersAt(l.view.Load(), 0)
 	return p, err

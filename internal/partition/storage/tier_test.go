@@ -41,3 +41,11 @@ func TestCarriedCheckHoldsNoView(t *testing.T) {
 	}
 	runtime.KeepAlive(l)
 }
+
+// The copy of a log that has lost its epochs still has its remote records, even if tiering is off.
+func TestPrefixWithoutEpochsIsRemote(t *testing.T) {
+	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	if err := l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1)); err != nil || !l.Tier().HasRemoteOnly() {
+		t.Errorf("the log has no remote records: %v", err)
+	}
+}

@@ -116,7 +116,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		if l.tier.HasRemoteOnly() { // the producers at offset are unknown, so it begins like a new replica
 			offset = start
 		}
-		return l.restartLocked(&Prefix{Start: start, End: offset}, now)
+		return l.restartLocked(&Prefix{Start: start, End: offset}, l.tier.On(), now)
 	}
 	writers, err := l.tailWritersLocked(offset)
 	if err != nil {
@@ -178,15 +178,16 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 		logStart = offset
 	}
 	return l.truncate(offset, func() error {
-		if err := l.restartLocked(&Prefix{Start: logStart, End: offset}, now); err != nil {
+		if err := l.restartLocked(&Prefix{Start: logStart, End: offset}, l.tier.On(), now); err != nil {
 			return fmt.Errorf("truncate %v fully: %w", l.partition, err)
 		}
 		return nil
 	})
 }
 
-// restartLocked replaces all segments with an empty one after a prefix.
-func (l *Log) restartLocked(p *Prefix, now time.Time) error {
+// restartLocked replaces all segments with an empty one after a prefix. uploaded means that the
+// records of the prefix are in remote storage.
+func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	offset, logStart := p.End, p.Start
 	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
@@ -210,7 +211,7 @@ func (l *Log) restartLocked(p *Prefix, now time.Time) error {
 		return err
 	}
 	ps := producer.NewState(offset)
-	if logStart < offset && (len(p.Epochs) > 0 || p.copied || l.tier.On()) {
+	if logStart < offset && uploaded {
 		if err := l.tier.storeLocked(p); err != nil {
 			return err
 		}
