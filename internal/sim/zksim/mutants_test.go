@@ -52,7 +52,7 @@ func TestMutants(t *testing.T) {
 	add("RepeatAll", "a broker gets all partitions only with new leader epochs",
 		mutant.Edit{sender, ` || p.repeats(id, s.image) != nil`, ``})
 	add("RepeatUnanswered", "a LeaderAndIsr without an answer is not sent again",
-		mutant.Edit{sender, `p.sent, p.round = nil, nil`, ``})
+		mutant.Edit{sender, `!repeatable(req, r.Broker)`, `false`})
 	add("RepeatResponse", "an ISR that can grow further comes with a new leader epoch",
 		mutant.Edit{seam, `len(r.ISR) < replicas`, `len(r.ISR) < 2`})
 	defer debug.SetGCPercent(debug.SetGCPercent(400))

@@ -14,8 +14,9 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// retryBackoff is the pause after a request has failed, as in Kafka.
-const retryBackoff = 100 * time.Millisecond
+// retryBackoff is the pause after a request has failed, as in Kafka. If each attempt costs new
+// leader epochs, the pause doubles up to maxBackoff.
+const retryBackoff, maxBackoff = 100 * time.Millisecond, 5 * time.Second
 
 // Sender decides which requests a controller sends to the brokers in ZooKeeper mode.
 type Sender struct {
@@ -42,6 +43,10 @@ type peer struct {
 	inFlight *Request
 	retry    time.Time
 	err      error // of the last request
+
+	// These last until a round is complete.
+	backoff     time.Duration
+	keepsStrays bool // the broker fails a full LeaderAndIsr
 }
 
 // Request is a request for a broker. Its version is set.
@@ -66,7 +71,7 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 		if b := image.Broker(id); b == nil || !b.MigratingZk {
 			delete(s.peers, id)
 		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
-			p.sent, p.round, p.err = nil, nil, nil
+			p.sent, p.round, p.err, p.keepsStrays = nil, nil, nil, false
 			if b.Epoch != p.brokerEpoch { // the new process refuses a request for the old one
 				p.inFlight = nil
 			}
@@ -153,6 +158,9 @@ func (s *Sender) Next(now time.Time) (out []*Request) {
 			p.held = p.sent
 		}
 		if len(p.round) > 0 {
+			if req, ok := p.round[0].(*kmsg.LeaderAndISRRequest); ok && p.keepsStrays {
+				req.Type = incremental
+			}
 			to, _ := b.Endpoint(s.listener) // the controller has checked it at the registration
 			p.inFlight = &Request{b.ID, to, p.round[0], first}
 			out = append(out, p.inFlight)
@@ -175,18 +183,38 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 		err = kerr.ForCode(errorCode(resp))
 	}
 	if p.err = err; err == nil {
-		p.round = p.round[1:]
+		if p.round = p.round[1:]; len(p.round) == 0 {
+			p.backoff, p.keepsStrays = 0, false
+		}
 		return
 	}
 	p.retry = now.Add(retryBackoff)
-	switch req, ok := r.Body.(*kmsg.LeaderAndISRRequest); {
-	case ok && resp == nil: // the broker may have obeyed, so this request must not be repeated
-		p.sent, p.round = nil, nil
-	case ok && errorCode(resp) == kerr.UnknownServerError.Code:
-		// Kafka fails a full request if it has any log without a topic id. The partitions matter
-		// more than the search for stray logs.
-		req.Type = incremental
+	req, ok := r.Body.(*kmsg.LeaderAndISRRequest)
+	if !ok {
+		return
 	}
+	// Kafka fails a full request if it has any log without a topic id. The partitions matter more
+	// than the search for stray logs.
+	if req.Type == full && resp != nil && errorCode(resp) == kerr.UnknownServerError.Code {
+		p.keepsStrays = true
+	}
+	if !repeatable(req, r.Broker) { // the broker may have obeyed, even if it has reported an error
+		p.sent, p.round = nil, nil
+		p.backoff = min(max(2*p.backoff, retryBackoff), maxBackoff)
+		p.retry = now.Add(p.backoff)
+	}
+}
+
+// repeatable reports whether a broker may get a request twice; see Sender.Repeats.
+func repeatable(req *kmsg.LeaderAndISRRequest, to kafka.BrokerID) bool {
+	for _, t := range req.TopicStates {
+		for _, p := range t.PartitionStates {
+			if p.Leader == int32(to) && len(p.ISR) < len(p.Replicas) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func errorCode(resp kmsg.Response) int16 {

@@ -175,16 +175,32 @@ func TestNewProcessGetsNoOldImage(t *testing.T) {
 	}
 }
 
-func TestUnansweredStateIsNotRepeated(t *testing.T) {
+// A broker may have obeyed a request that fails.
+func TestFailedStateIsNotRepeated(t *testing.T) {
 	b, alone := newBed(t), move(0, 1, 1, 2).(*schema.PartitionChangeRecord)
 	alone.ISR = []int32{1}
 	b.publish(alone)
-	b.Answered(b.now, b.Next(b.now)[0], nil, kerr.NetworkException)
-	b.now = b.now.Add(time.Minute)
-	b.expect()
-	if got := b.Repeats(b.image); len(got) != 1 || !b.Sender.Deadline().IsZero() {
-		t.Errorf("repeats %v, deadline %v", got, b.Sender.Deadline())
+	f := func(resp kmsg.Response, err error, pause time.Duration) {
+		t.Helper()
+		b.Answered(b.now, b.Next(b.now)[0], resp, err)
+		if got := b.Repeats(b.image); len(got) != 1 || !b.Sender.Deadline().IsZero() || b.Next(b.now.Add(time.Hour)) != nil {
+			t.Fatalf("repeats %v, deadline %v", got, b.Sender.Deadline())
+		}
+		b.publish(alone)
+		if b.now = b.now.Add(pause); !b.Sender.Deadline().Equal(b.now) {
+			t.Fatalf("the deadline is %v, want %v", b.Sender.Deadline(), b.now)
+		}
+		b.Answered(b.now, b.Next(b.now)[0], new(kmsg.UpdateMetadataResponse), nil)
 	}
-	b.publish(alone)
-	b.expect("metadata 0 live [1 2 3] a-0>1 a-1>2", "leaders 2 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
+	f(nil, kerr.NetworkException, retryBackoff)
+	f(&kmsg.LeaderAndISRResponse{ErrorCode: kerr.UnknownServerError.Code}, nil, 2*retryBackoff)
+	b.expect("leaders 1 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
+}
+
+func TestFullISRIsRepeated(t *testing.T) {
+	b := newBed(t)
+	b.publish(move(0, 1, 1, 2))
+	b.Answered(b.now, b.Next(b.now)[0], nil, kerr.NetworkException)
+	b.now = b.Sender.Deadline()
+	b.expect("leaders 1 a-0>1", "metadata 1 live [1 2 3] a-0>1")
 }
