@@ -145,7 +145,7 @@ func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
 }
 
 // run puts the state last, because the records may span batches. Without it the others do no harm,
-// and the command is repeated.
+// and what remains of the command is repeated.
 func (p *pairing) run(x *Context, command *standby.Command) (res Result, err error) {
 	img, s := p.c.Image(), command.State
 	if s.Version != p.state().Version {

@@ -26,7 +26,7 @@ const (
 // pairing is the Set's view of the cluster's role. It is immutable.
 type pairing struct {
 	pair.State
-	text    string
+	from    *metadata.Config // has the state and the rewinds; nil outside a pair
 	mode    mode
 	rewinds pair.Forks
 }
@@ -44,13 +44,13 @@ func (s *Set) ReviewRole(now time.Time) {
 // applyRole stops all appends if an image changes the mode. Its result starts the new mode, and
 // must follow the image's partitions, because some replicas may no longer lead.
 func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
-	old, text := s.pairing.Load(), pair.Text(image)
-	if text == "" && old.text == "" {
+	old, from := s.pairing.Load(), image.Config(pair.Resource)
+	if pair.Text(image) == "" && old.from == nil {
 		return func() {}
 	}
 	next := *old
-	if text != old.text {
-		next = pairing{State: pair.Of(image), text: text, rewinds: pair.Index(pair.Rewinds.Read(image))}
+	if from != old.from { // a controller may have failed between the rewinds and the state
+		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
 	}
 	switch {
 	case next.Role == pair.Standby:

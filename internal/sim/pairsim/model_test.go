@@ -62,6 +62,8 @@ func TestRareSeeds(t *testing.T) {
 		866:  "a fetch from a former leader times out after the new one has answered",
 		1712: "a follower copies a compacted log that is about to be truncated",
 		3706: "the receipt lacks a fork, and the new primary has deleted it",
+
+		1798701205: "a controller fails after it has removed the last rewind",
 	} {
 		if err := run(t, seed); err != nil {
 			t.Errorf("%s: %v", what, err)
