@@ -180,6 +180,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		r.noteRead(log, reader, q.Offset)
 	}
 	if (follower || reader.Repairing) && !skipped && out.Records.Len() == 0 && q.Offset < limit {
+		if !ro.leads && q.MinOneBatch && limit == end { // only a leader can close the gap
+			return kerr.OffsetOutOfRange.With("%v has no records from offset %d on", r.partition, q.Offset)
+		}
 		r.starved.Store(true)
 	}
 	if follower && !reader.ProgressRecorded {
