@@ -126,3 +126,7 @@ func TestLostFiles(t *testing.T) {
 	}
 	sweep(t, 30, losing(*kindsFlag, nil), reach...)
 }
+
+func TestRareFiles(t *testing.T) {
+	checkSeed(t, losing("", nil), 1798701619) // a follower stands in the leader's missing segment
+}

@@ -99,7 +99,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 		return lacks(id, "has batches out of order at offset %d", offset)
 	}
 	own, ok := r.EpochAt(b.Last)
-	if same := r.Alone && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
+	if same := r.Leads && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
 		return fmt.Errorf("broker %d has not committed offset %d", id, b.Last)
 	}
 	if ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {

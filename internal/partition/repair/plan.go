@@ -14,16 +14,16 @@ import (
 // Replicas describes a damaged log, and the way to the other replicas of its partition.
 type Replicas struct {
 	Others []kafka.BrokerID // in the order in which to ask them
-	// Fetch reads a replica's batches from an offset on. Unless Alone is set, committed ones
+	// Fetch reads a replica's batches from an offset on. Unless Leads is set, committed ones
 	// are enough.
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
 	// StartOf returns a replica's log start offset.
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
 
 	Start, HighWatermark kafka.Offset
-	// Alone is set for a leader without a follower in sync. The followers may stand at its damage,
-	// where they learn no high watermark. So it also takes uncommitted batches of its own epochs.
-	Alone bool
+	// Leads is set for the leader. Followers may stand at its damage, where they learn no high
+	// watermark. So it also takes uncommitted batches of its own epochs.
+	Leads bool
 	// Lagging is set if the rest of the log will come from Leader, which may have dropped the
 	// tombstones for another replica's records.
 	Lagging   bool

@@ -68,7 +68,7 @@ func TestUncommittedNeedsOwnEpoch(t *testing.T) {
 	f := func(own kafka.LeaderEpoch, known bool, want Verdict) {
 		t.Helper()
 		r := replicas(func(offset kafka.Offset) Answer { return Answer{Batches: batches(offset), Next: -1} })
-		r.Alone, r.EpochAt = true, func(kafka.Offset) (kafka.LeaderEpoch, bool) { return own, known }
+		r.Leads, r.EpochAt = true, func(kafka.Offset) (kafka.LeaderEpoch, bool) { return own, known }
 		if p := r.Plan(Range{Span: Span{10, 12}}); p.Verdict != want {
 			t.Errorf("epoch %d, known %v: got verdict %d (%v), want %d", own, known, p.Verdict, p.Why, want)
 		}

@@ -35,9 +35,9 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	}
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
-	others.Lagging = j.replica.Lags()
+	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
 	if a.standing.Alone { // no follower gets past the damage to commit it
-		others.Alone, others.HighWatermark = true, l.EndOffset()
+		others.HighWatermark = l.EndOffset()
 	}
 	if a.standing.OutOfSync && l.Health().AwaitsRepair() {
 		// The first append will make it this log's start too.
