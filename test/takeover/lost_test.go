@@ -57,6 +57,11 @@ func TestLostQuorum(t *testing.T) {
 	d.unchanged(t, before, "")
 	recover("--yes", "--controller", filepath.Join(d.homes[1].path, "server.properties"))
 
+	// As controllers, the other two could lead beside the new quorum.
+	for _, h := range []*home{d.homes[2], d.homes[3]} {
+		h.properties += fmt.Sprintf("\nprocess.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:%d", h.broker)
+		h.controller = 0
+	}
 	n := d.startTogether(t, peer.Kafka, quiet...)
 	// The copy was not provably complete, so the operator confirms the configs.
 	confirm := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", n.Addr(), "--alter", "--entity-type", "brokers",
