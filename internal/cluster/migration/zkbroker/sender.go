@@ -73,7 +73,7 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
 			p.sent, p.round, p.err, p.keepsStrays = nil, nil, nil, false
 			if b.Epoch != p.brokerEpoch { // the new process refuses a request for the old one
-				p.inFlight = nil
+				p.inFlight, p.retry, p.backoff = nil, time.Time{}, 0
 			}
 		}
 	}

@@ -204,3 +204,11 @@ func TestFullISRIsRepeated(t *testing.T) {
 	b.now = b.Sender.Deadline()
 	b.expect("leaders 1 a-0>1", "metadata 1 live [1 2 3] a-0>1")
 }
+
+func TestRestartedBrokerInheritsNoPause(t *testing.T) {
+	b := newBed(t)
+	b.publish(move(0, 2, 1, 2))
+	b.Answered(b.now, b.Next(b.now)[0], nil, kerr.NetworkException)
+	b.publish(zkBroker(200))
+	b.expect("metadata 0 live [1 2 3] a-0>2 a-1>2", "leaders 2 a-0>2", "metadata 2 live [1 2 3] a-0>2 a-1>2")
+}
