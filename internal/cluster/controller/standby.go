@@ -144,8 +144,8 @@ func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
 	return p.checkTier(res, ch)
 }
 
-// run puts the state last, because the records may span batches. Without it the others do no harm,
-// and what remains of the command is repeated.
+// run puts the state and its lists into the last batch. Without that the other records do no harm,
+// and the command is repeated.
 func (p *pairing) run(x *Context, command *standby.Command) (res Result, err error) {
 	img, s := p.c.Image(), command.State
 	if s.Version != p.state().Version {
@@ -153,15 +153,6 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	}
 	if s.Version++; command.Release {
 		s.Released = p.c.next
-	}
-	if command.Receipt != nil {
-		res.Records = appendConfigs(res.Records, pair.Receipt.Write(img, command.Receipt)...)
-	}
-	if command.Rewinds != nil {
-		res.Records = appendConfigs(res.Records, pair.Rewinds.Write(img, command.Rewinds)...)
-	}
-	if command.Reached != nil {
-		res.Records = appendConfigs(res.Records, standby.Reached.Write(img, command.Reached)...)
 	}
 	if command.Catalog != nil {
 		err = p.copyCatalog(x, command.Catalog, &res)
@@ -171,7 +162,18 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.FirstProducer > max(img.NextProducerID(), 0) {
 		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducer}, 0})
 	}
+	head := len(res.Records)
+	if command.Receipt != nil {
+		res.Records = appendConfigs(res.Records, pair.Receipt.Write(img, command.Receipt)...)
+	}
+	if command.Rewinds != nil {
+		res.Records = appendConfigs(res.Records, pair.Rewinds.Write(img, command.Rewinds)...)
+	}
+	if command.Reached != nil {
+		res.Records = appendConfigs(res.Records, standby.Reached.Write(img, command.Reached)...)
+	}
 	res.Records = appendConfigs(res.Records, s.Record())
+	res.Tail = len(res.Records) - head
 	if command.Why != "" {
 		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Why}})
 	}
