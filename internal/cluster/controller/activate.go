@@ -54,7 +54,7 @@ func (c *Controller) Activate(inTransaction bool, bootstrap []Record) (Result, e
 	if !version.Known() {
 		return Result{}, fmt.Errorf("the first checkpoint has metadata.version %d, which this release does not support", version)
 	}
-	migration, err := c.beginMigration(version)
+	migration, err := c.Migration.begin(version)
 	if err != nil {
 		return Result{}, err
 	}

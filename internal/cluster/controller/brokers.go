@@ -48,7 +48,7 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	if old != nil && !same && c.hasSession(old, x) && !c.supersedes(old, req) && !c.restarted(old, req, x.Now) {
 		return nil, 0, errDuplicate
 	}
-	if err := c.checkMode(req); err != nil {
+	if err := c.Migration.checkMode(req); err != nil {
 		return nil, 0, err
 	}
 	var dirs []kafka.DirectoryID
@@ -338,7 +338,7 @@ func (c *Controller) nextState(b *metadata.Broker, p *heartbeatState, req *kmsg.
 }
 
 func (c *Controller) leadsAny(id kafka.BrokerID) bool {
-	if c.owner() == ownerZooKeeper {
+	if c.Migration.owner() == ownerZooKeeper {
 		return false // the leaders in the image no longer count
 	}
 	for t := range c.Image().Topics() {

@@ -103,7 +103,7 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		replicas: p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).HasBetterPeer },
 		starting: func(b kafka.BrokerID) bool { return c.heart.starting(b) || c.heart.reviving(b, p) },
-		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.owner() == ownerZooKeeper, migrating: img.ZkMigration().Running(),
+		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.Migration.owner() == ownerZooKeeper, migrating: img.ZkMigration().Running(),
 		waits: c.awaitsReports(p),
 		obeys: func(id kafka.BrokerID) bool { b := img.Broker(id); return b != nil && safeguard.Obeys(b.Features) },
 	}

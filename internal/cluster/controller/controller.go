@@ -178,8 +178,7 @@ type Controller struct {
 	tokens   tokenIndex
 	recovery recovery
 	// querying is set while electByConfig waits for a query.
-	querying      bool
-	reportedOwner owner // by Resume or Halt; see Controller.owner
+	querying bool
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.
 	lagging map[kafka.BrokerID]time.Time
@@ -193,6 +192,7 @@ type Controller struct {
 	leaderRacks safeguard.LeaderRacks
 	replacer    replacer
 	pairing     pairing
+	Migration   Migration
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -202,7 +202,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
-	c.replacer.c, c.pairing.c = c, c
+	c.replacer.c, c.pairing.c, c.Migration.c = c, c, c
 	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)

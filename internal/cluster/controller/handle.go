@@ -9,7 +9,7 @@ import (
 // Handle runs the operation for a request. It is used by the loop, the API table and the simulator.
 // ok is false if the controller does not handle this type of request.
 func (c *Controller) Handle(x Context, req kmsg.Request) (Result, bool) {
-	if err := c.screen(req); err != nil {
+	if err := c.Migration.screen(req); err != nil {
 		return Result{Response: schema.ErrorResponse(req, err)}, true
 	}
 	if res, ok := c.pairing.handle(&x, req); ok {

@@ -1,8 +1,5 @@
 package controller
 
-// The migration from ZooKeeper (KIP-866), as far as it changes the controller's decisions. Package
-// migration drives it through Import, Resume, Renew and Halt.
-
 import (
 	"fmt"
 	"slices"
@@ -16,13 +13,20 @@ import (
 	"github.com/highwater/highwater/internal/transport/znode"
 )
 
+// Migration is the migration from ZooKeeper (KIP-866), as far as it changes the controller's
+// decisions. Package migration drives it through Import, Resume, Renew and Halt.
+type Migration struct {
+	c             *Controller
+	reportedOwner owner // by Resume or Halt; see Migration.owner
+}
+
 func migrationState(s metadata.ZkMigration) Record {
 	return Record{&schema.ZkMigrationStateRecord{ZkMigrationState: int8(s)}, 0}
 }
 
-// beginMigration returns the records that a new cluster needs in order to migrate.
-func (c *Controller) beginMigration(v metadata.Version) ([]Record, error) {
-	if !c.opt.Migrates {
+// begin returns the records that a new cluster needs in order to migrate.
+func (m *Migration) begin(v metadata.Version) ([]Record, error) {
+	if !m.c.opt.Migrates {
 		return nil, nil
 	}
 	if !v.Migratable() {
@@ -35,12 +39,12 @@ func (c *Controller) beginMigration(v metadata.Version) ([]Record, error) {
 // Import returns the decisions that copy ZooKeeper's metadata in one transaction. The caller makes
 // and applies each before the next, with no other decision between them. brokers must contain all
 // that have replicas.
-func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) ([]func() Result, error) {
-	if c.Image().ZkMigration() != metadata.PreMigration {
+func (m *Migration) Import(records []schema.Record, brokers []kafka.BrokerID) ([]func() Result, error) {
+	if m.c.Image().ZkMigration() != metadata.PreMigration {
 		return nil, kerr.InvalidRequest.With("The metadata has already been copied from ZooKeeper.")
 	}
 	// Nothing would move the leaders away from a broker that was fenced before it had any.
-	if i := slices.IndexFunc(brokers, func(id kafka.BrokerID) bool { return !c.active(id) }); i >= 0 {
+	if i := slices.IndexFunc(brokers, func(id kafka.BrokerID) bool { return !m.c.active(id) }); i >= 0 {
 		return nil, kerr.BrokerNotAvailable.With("Broker %d is not active.", brokers[i])
 	}
 	copied := func() Result {
@@ -52,9 +56,9 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 	}
 	// ZooKeeper's controller may have been stopped before an election or the end of a reassignment.
 	finished := func() Result {
-		c.Resume()
+		m.Resume()
 		u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: kafka.NoBroker}
-		out := c.updateLeaders(nil, u, func(p *metadata.Partition) bool { return leaderless(p) || p.Reassigning() })
+		out := m.c.updateLeaders(nil, u, func(p *metadata.Partition) bool { return leaderless(p) || p.Reassigning() })
 		return Result{Records: append(out, Record{&schema.EndTransactionRecord{}, 0})}
 	}
 	return []func() Result{copied, finished}, nil
@@ -70,20 +74,20 @@ const (
 )
 
 // Resume reports that this controller holds the claim in ZooKeeper.
-func (c *Controller) Resume() {
-	if c.reportedOwner == ownerUnknown {
-		c.reportedOwner = ownerKRaft
+func (m *Migration) Resume() {
+	if m.reportedOwner == ownerUnknown {
+		m.reportedOwner = ownerKRaft
 	}
 }
 
 // Renew gives the leaders of partitions a new leader epoch. Their pending AlterPartition requests
 // then fail. It also works after Halt.
-func (c *Controller) Renew(partitions []kafka.TopicIDPartition) (res Result) {
-	image := c.Image()
+func (m *Migration) Renew(partitions []kafka.TopicIDPartition) (res Result) {
+	image := m.c.Image()
 	for _, id := range partitions {
 		if t := image.TopicByID(id.TopicID); t != nil {
 			p, _ := t.Partition(id.Partition)
-			res.Records = append(res.Records, c.nextLeaderEpoch(id, p.Leader))
+			res.Records = append(res.Records, m.c.nextLeaderEpoch(id, p.Leader))
 		}
 	}
 	return res
@@ -100,23 +104,23 @@ func zkModeNeedsEpoch(r *schema.PartitionChangeRecord, replicas int) bool {
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster
 // back. Brokers in migration mode can still start and stop, but no partition changes with them.
-func (c *Controller) Halt() { c.reportedOwner = ownerZooKeeper }
+func (m *Migration) Halt() { m.reportedOwner = ownerZooKeeper }
 
 // owner is the migration's gate for all changes.
 //
 // An earlier controller may have given the cluster back, unless a broker runs in KRaft mode. The
 // log doesn't say so, and a change would then be acknowledged and lost. Waiting for the claim costs
 // little, because brokers in ZooKeeper mode hear of no change before it.
-func (c *Controller) owner() owner {
-	switch state := c.Image().ZkMigration(); {
+func (m *Migration) owner() owner {
+	switch state := m.c.Image().ZkMigration(); {
 	case state == metadata.PreMigration:
 		return ownerZooKeeper
-	case c.reportedOwner != ownerUnknown:
-		return c.reportedOwner
-	case !state.Running() || !c.opt.Migrates:
+	case m.reportedOwner != ownerUnknown:
+		return m.reportedOwner
+	case !state.Running() || !m.c.opt.Migrates:
 		return ownerKRaft
 	}
-	for b := range c.Image().Brokers() {
+	for b := range m.c.Image().Brokers() {
 		if !b.MigratingZk && !b.Fenced {
 			return ownerKRaft
 		}
@@ -125,8 +129,8 @@ func (c *Controller) owner() owner {
 }
 
 // screen returns an error for a request that the migration doesn't allow at this point.
-func (c *Controller) screen(req kmsg.Request) error {
-	if !c.Image().ZkMigration().Running() {
+func (m *Migration) screen(req kmsg.Request) error {
+	if !m.c.Image().ZkMigration().Running() {
 		return nil
 	}
 	switch q := req.(type) {
@@ -147,7 +151,7 @@ func (c *Controller) screen(req kmsg.Request) error {
 			}
 		}
 	}
-	switch c.owner() {
+	switch m.owner() {
 	case ownerZooKeeper:
 		return kerr.NotController.With("ZooKeeper controls this cluster. See highwater migrate status.")
 	case ownerUnknown:
@@ -157,25 +161,25 @@ func (c *Controller) screen(req kmsg.Request) error {
 }
 
 // checkMode returns an error if a broker may not register in its mode at this point.
-func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
-	state := c.Image().ZkMigration()
+func (m *Migration) checkMode(req *kmsg.BrokerRegistrationRequest) error {
+	state := m.c.Image().ZkMigration()
 	switch {
-	case !req.IsMigratingZkBroker && c.owner() == ownerZooKeeper:
+	case !req.IsMigratingZkBroker && m.owner() == ownerZooKeeper:
 		return kerr.BrokerIDNotRegistered.With("ZooKeeper controls this cluster, so brokers in KRaft mode cannot register.")
 	case !req.IsMigratingZkBroker:
 		return nil
-	case !c.opt.Migrates || !state.Running():
+	case !m.c.opt.Migrates || !state.Running():
 		return kerr.BrokerIDNotRegistered.With("Controller does not support registering ZK brokers.")
-	case !slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool { return l.Name == c.opt.BrokerListener }):
-		return kerr.InvalidRegistration.With("Broker does not have the current inter.broker.listener %s", c.opt.BrokerListener)
+	case !slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool { return l.Name == m.c.opt.BrokerListener }):
+		return kerr.InvalidRegistration.With("Broker does not have the current inter.broker.listener %s", m.c.opt.BrokerListener)
 	}
 	return nil
 }
 
-// mayFinishMigration reports whether the last step is due. Kafka takes it as soon as a controller
+// mayFinish reports whether the last step is due. Kafka takes it as soon as a controller
 // without the setting leads, which would leave brokers in ZooKeeper mode without a controller. A
 // log without any broker may be from a cluster that has gone back to ZooKeeper.
-func (c *Controller) mayFinishMigration() bool {
-	image := c.Image()
-	return !c.opt.Migrates && image.ZkMigration() == metadata.Migrating && image.NumZkBrokers() == 0 && len(slices.Collect(image.Brokers())) > 0
+func (m *Migration) mayFinish() bool {
+	image := m.c.Image()
+	return !m.c.opt.Migrates && image.ZkMigration() == metadata.Migrating && image.NumZkBrokers() == 0 && len(slices.Collect(image.Brokers())) > 0
 }

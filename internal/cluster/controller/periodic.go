@@ -68,7 +68,7 @@ func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	switch {
-	case c.mayFinishMigration():
+	case c.Migration.mayFinish():
 		return Result{Records: []Record{migrationState(metadata.PostMigration)}}
 	case due(p.judge):
 		return Result{Records: c.act(now)}

@@ -22,13 +22,13 @@ func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration
 	var err error
 	switch {
 	case job.Halt:
-		d.active.Halt()
+		d.active.Migration.Halt()
 	case job.Resume:
-		d.active.Resume()
+		d.active.Migration.Resume()
 	case job.Renew != nil:
-		steps = append(steps, func() controller.Result { return d.active.Renew(job.Renew) })
+		steps = append(steps, func() controller.Result { return d.active.Migration.Renew(job.Renew) })
 	default:
-		steps, err = d.active.Import(job.Copy.Records, job.Copy.Brokers)
+		steps, err = d.active.Migration.Import(job.Copy.Records, job.Copy.Brokers)
 	}
 	if err != nil {
 		done(migration.Outcome{Err: err})

@@ -38,7 +38,7 @@ func TestMutants(t *testing.T) {
 	add("ReleaseWithoutAnswers", "the release waits for the brokers' answers",
 		mutant.Edit{driver, `d.Brokers.Reached(d.floor) ||`, `true ||`})
 	add("NoHalt", "the controller changes nothing on the way back",
-		mutant.Edit{seam, `c.reportedOwner = ownerZooKeeper`, ``})
+		mutant.Edit{seam, `m.reportedOwner = ownerZooKeeper`, ``})
 	add("ChangeBeforeClaim", "a new controller accepts no change before its claim",
 		mutant.Edit{seam, `return ownerUnknown`, `return ownerKRaft`})
 	add("StateVersionBehind", "the version of a state is the partition epoch",
