@@ -338,7 +338,7 @@ func (d *Driver) standDown(now time.Time) {
 	switch m := d.control.Migration; {
 	case !d.halted:
 		d.halt()
-	case d.holdsClaim() || m.Rollback && !d.control.Controller.KRaft():
+	case d.holdsClaim() || d.claimedLate() || m.Rollback && !d.control.Controller.KRaft():
 		d.release()
 	case d.outdated != "":
 		d.pause(now, append(d.inKRaftMode(stranded), waitFor(Outdated, kafka.NoBroker, "ZooKeeper has changes that the metadata log lacks: %s. "+
@@ -346,6 +346,13 @@ func (d *Driver) standDown(now time.Time) {
 	default:
 		d.pause(now, d.inKRaftMode(stranded)...)
 	}
+}
+
+// claimedLate reports whether a deposed controller of this quorum has claimed the cluster for a
+// copy. It can't make one, and its claim keeps the brokers from electing a controller.
+func (d *Driver) claimedLate() bool {
+	c := d.control.Controller
+	return c.KRaft() && c.KRaftEpoch < d.epoch && slices.Contains(d.opt.Voters(), c.ID) && !d.control.Migration.Copied()
 }
 
 const stranded = "The controllers have lost their claim in ZooKeeper, so no leader can change. Restart it in ZooKeeper mode. " +

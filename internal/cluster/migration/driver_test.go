@@ -546,3 +546,18 @@ func TestNewControllerOutdatesRequestsForALargerISR(t *testing.T) {
 		b.elect()
 	}
 }
+
+func TestLateClaimAfterTheWayBack(t *testing.T) {
+	b := migrated(t)
+	b.elect()
+	b.must(b.zk.Commit(b.control().RequestRollback()))
+	b.expect(migration.RolledBack)
+	for _, id := range []kafka.BrokerID{3001, 4001} { // the second is of another quorum
+		c := b.control()
+		b.must(b.zk.Commit(append(c.Claim(b.now, id, b.epoch-1), c.Record(-1, -1)...)))
+		b.expect(migration.RolledBack)
+		if stays := b.has("/controller"); stays != (id == 4001) {
+			t.Errorf("the claim of %d stays: %t", id, stays)
+		}
+	}
+}
