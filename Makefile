@@ -80,7 +80,8 @@ seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -first $(SEED) -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
-	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
+	$(long) ./internal/sim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
+	$(long) ./internal/sim/zksim -run Mutant -mutants 1500
 
 rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -first $(SEED) -seeds 5000

@@ -211,7 +211,7 @@ func (k *check) released(t *term) {
 }
 
 // spared returns the subjects that a broker has created after the claim, and that the controller
-// reports instead of deleting them on a guess.
+// reports instead of deleting them on a guess. It adds those written after its last read.
 func (k *check) spared(t *term) map[string]bool {
 	subjects, waits := maps.Clone(k.late), t.driver.Status().Waiting
 	maps.DeleteFunc(subjects, func(subject string, _ bool) bool {
@@ -220,6 +220,7 @@ func (k *check) spared(t *term) map[string]bool {
 	for f := range factsOf(t.image) { // in any order
 		delete(subjects, f.subject)
 	}
+	maps.Copy(subjects, t.unread)
 	return subjects
 }
 
@@ -264,6 +265,9 @@ func (k *check) allocated(first int64) {
 func (k *check) direct(subject string) {
 	if k.c.zk.claimed() {
 		k.late[subject] = true
+		if t, ok := k.ruler.(*term); ok && t.unread != nil {
+			t.unread[subject] = true
+		}
 		k.c.count("gap: a broker wrote " + strings.Split(subject, "/")[0] + " to ZooKeeper after the claim")
 	}
 }

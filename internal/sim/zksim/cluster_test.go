@@ -79,12 +79,8 @@ func TestMigration(t *testing.T) {
 
 func TestRareSeeds(t *testing.T) {
 	for seed, what := range map[uint64]string{
-		1798700008: "a broker creates an ACL just before the way back",
 		1798700072: "a deposed controller claims after the way back",
-		1798700123: "an ACL is deleted while a broker is the controller",
-		1798700898: "a new controller repeats a state while its leader asks for a larger ISR",
-		1798701121: "the same on the way back",
-		1798701387: "a broker restarts twice while ZooKeeper is away",
+		1798700822: "a broker creates an ACL just before the way back",
 	} {
 		if _, err := run(seed, nil, nil); err != nil {
 			t.Errorf("%s: %v", what, err)

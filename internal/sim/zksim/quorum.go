@@ -53,6 +53,7 @@ type term struct {
 	next    kafka.Offset
 	image   *metadata.Image // what the Driver has
 	alarm   time.Time
+	unread  map[string]bool // subjects that brokers have written since the halt or a later read
 }
 
 func newQuorum(c *Cluster) *quorum {
@@ -247,7 +248,7 @@ func (t *term) turn() {
 		for _, r := range d.Brokers.Next(now) {
 			to := t.c.broker(int32(r.Broker))
 			call(&t.process, to.serving(), func(answer func(error)) { answer(to.obey(orderOf(r.Body))) }, func(err error, ok bool) {
-				if ok {
+				if ok && !t.c.chance(0.02) { // or the connection ends before the answer
 					d.Brokers.Answered(t.c.w.Now, r, responseTo(r.Body, kerr.Code(err)), nil)
 				} else {
 					d.Brokers.Answered(t.c.w.Now, r, nil, kerr.NetworkException)
@@ -285,6 +286,9 @@ func (t *term) start(job *migration.Job) {
 		})
 	}
 	c.faults.reach(momentOf(job))
+	if job.Halt || job.Read != nil && t.unread != nil {
+		t.unread = map[string]bool{}
+	}
 	switch {
 	case job.Read != nil:
 		c.zk.read(&t.process, job.Read, func(tree znode.Tree, err error) { done(migration.Outcome{Tree: tree, Err: err}) })
