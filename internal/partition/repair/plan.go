@@ -245,6 +245,9 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		same := sameAs{Range: d}
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
 		switch {
+		case d.MayBeIntact && errors.Is(err, errGapEnd):
+			// This isn't final: a readable range doesn't keep the replica from committing its gap.
+			h.refusals = append(h.refusals, errors.Unwrap(err))
 		case err != nil:
 			h.refusals = append(h.refusals, err)
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {

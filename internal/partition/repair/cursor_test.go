@@ -1,0 +1,96 @@
+package repair
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+var outOfRange = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1}
+
+// trailingGap returns a compacted leader's view of a follower that has the offsets below 15, and
+// whose log ends at 20. The digest of each batch is 1.
+func trailingGap(highWatermark kafka.Offset, inGap Answer) *Replicas {
+	r := replicas(func(offset kafka.Offset) Answer {
+		a := Answer{HighWatermark: highWatermark, Next: -1}
+		switch {
+		case offset < 15:
+			a.Batches = batches(offset)
+			a.Batches[0].Digest = 1
+		case offset < 20:
+			return inGap
+		case offset > 20:
+			return outOfRange
+		}
+		return a
+	})
+	r.Leads, r.Compacted = true, true
+	r.StartOf = func(kafka.BrokerID) (kafka.Offset, error) { return 0, nil }
+	return r
+}
+
+func TestPlanWithTrailingGap(t *testing.T) {
+	var r *Replicas
+	f := func(name string, d Range, want Verdict) {
+		t.Helper()
+		if p := r.Plan(d); p.Verdict != want {
+			t.Errorf("%s: got verdict %d (%v), want %d", name, p.Verdict, p.Why, want)
+		}
+	}
+	damaged := Range{Span: Span{10, 20}}
+	differs := Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 4}
+
+	r = trailingGap(20, outOfRange)
+	f("up to the log end", damaged, Replace)
+	f("into the gap", Range{Span: Span{10, 17}}, Replace)
+	f("beyond the log end", Range{Span: Span{10, 21}}, Wait)
+	f("only in the gap", Range{Span: Span{15, 20}}, Lost)
+	f("other batches", differs, Replace)
+	f("same batches", Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
+	f("no batches", Range{Span: Span{15, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
+	r.Compacted = false
+	f("not compacted", damaged, Replace)
+
+	for _, highWatermark := range []kafka.Offset{12, 15, 17} {
+		r = trailingGap(highWatermark, outOfRange)
+		f("uncommitted, damaged", damaged, Wait)
+		f("uncommitted, other batches", differs, Wait)
+		r.Compacted = false
+		f("uncommitted, not compacted", Range{Span: Span{10, 25}}, Lost)
+	}
+
+	r = trailingGap(20, Answer{HighWatermark: 20, Next: -1}) // Kafka, or Highwater 0.3.0
+	f("empty answer, damaged", damaged, Wait)
+	f("empty answer, other batches", differs, Wait)
+}
+
+func TestWholeWithTrailingGap(t *testing.T) {
+	n := 0
+	fill, err := trailingGap(20, outOfRange).Whole(2, 20)
+	if err = errors.Join(err, fill(func([]byte) error { n++; return nil })); err != nil || n != 15 {
+		t.Errorf("got %d batches: %v", n, err)
+	}
+	refused := func(name string, at kafka.Offset, a Answer, wantFinal bool) {
+		t.Helper()
+		r := trailingGap(20, outOfRange)
+		fetch := r.Fetch
+		r.Fetch = func(id kafka.BrokerID, offset kafka.Offset) Answer {
+			if offset == at {
+				return a
+			}
+			return fetch(id, offset)
+		}
+		if _, err := r.Whole(2, 20); err == nil || IsFinal(err) != wantFinal {
+			t.Errorf("%s: got %v, final %v", name, err, IsFinal(err))
+		}
+	}
+	refused("truncated", 20, outOfRange, true)
+	refused("a later batch", 19, Answer{Batches: batches(19), HighWatermark: 20, Next: -1}, true)
+	refused("a begun batch", 14, Answer{Batches: batches(14), HighWatermark: 20, Next: 15}, true)
+	refused("damaged", 15, corrupt, true)
+	for _, at := range []kafka.Offset{15, 19, 20} {
+		refused("timeout", at, Answer{Err: errors.New("timeout")}, false)
+	}
+}
