@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kerr"
 )
 
 // Cursor reads all committed batches of one replica, a fetch at a time. Gaps are normal there, and
@@ -18,7 +17,7 @@ type Cursor struct {
 	floor kafka.Offset // no batch may begin below it
 	begun kafka.Offset // the offset of a batch that the last answer has cut off, if it is above 0
 
-	afterBatch bool // the last answer ended with a whole batch, so the log reached Next
+	afterBatch bool // the last answer ended with a whole batch
 }
 
 // ErrEnd says that a Cursor has reached the replica's high watermark.
@@ -27,8 +26,8 @@ var ErrEnd = errors.New("no further batch is committed")
 // Read passes the batches of the next fetch that begin below end to add.
 func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
 	a := r.fetchBatch(c.From, c.Next)
-	if c.afterBatch && a.Resume == NoEnd && errors.Is(a.Err, kerr.OffsetOutOfRange) && end != NoEnd {
-		return c.passTrailingGap(r, end)
+	if c.afterBatch && a.Resume == NoEnd && a.GapEnd > c.Next && end != NoEnd {
+		return c.passTrailingGap(r, min(a.GapEnd, end))
 	}
 	batches, err := r.usable(c.From, &a, c.Next)
 	c.afterBatch = len(batches) > 0 && a.Next <= 0
@@ -60,28 +59,24 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 	return nil
 }
 
-// errGapEnd says that a replica's batches stop at a gap, and that its log end is unknown.
-var errGapEnd = errors.New("the end of that gap is not known to be committed")
-
-// passTrailingGap moves to the replica's log end, so that its last gap counts like any other.
-//
-// A follower answers OFFSET_OUT_OF_RANGE both in that gap and beyond its log, but not at the log
-// end itself. So the gap ends at the high watermark if that offset is in range, and the one before
-// it is not. Kafka and Highwater 0.3.0 give an empty answer in the gap, which proves nothing.
+// passTrailingGap moves over the gap at the end of the replica's log, up to end. That gap may stand
+// for lost records, so the copy must not hide that another replica has them.
 func (c *Cursor) passTrailingGap(r *Replicas, end kafka.Offset) error {
-	if logEnd := c.HighWatermark; logEnd > c.Next {
-		at, before := r.Fetch(c.From, logEnd).Err, r.Fetch(c.From, logEnd-1).Err
-		for _, err := range []error{at, before} {
-			if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) {
-				return fmt.Errorf("broker %d: %w", c.From, err)
-			}
+	if !r.Compacted && c.Next < r.UnreadableEnd { // only the verdict Lost may drop these offsets
+		return lacks(c.From, "doesn't have offset %d", c.Next)
+	}
+	for _, id := range r.Others {
+		if id == c.From {
+			continue
 		}
-		if at == nil && before != nil {
-			c.Next, c.floor, c.afterBatch = min(logEnd, end), logEnd, false
-			return nil
+		if held, err := r.holdsAny(id, Span{c.Next, end}); err != nil {
+			return err
+		} else if held {
+			return lacks(c.From, "lacks records from offset %d on that broker %d has", c.Next, id)
 		}
 	}
-	return final{fmt.Errorf("broker %d doesn't have offset %d, and %w", c.From, c.Next, errGapEnd)}
+	c.Next, c.floor, c.afterBatch = end, end, false
+	return nil
 }
 
 // NoEnd lets a Cursor read up to the high watermark.

@@ -8,7 +8,10 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-var outOfRange = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1}
+var (
+	outOfRange = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1, GapEnd: -1}
+	statedGap  = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1, GapEnd: 20}
+)
 
 // trailingGap returns a compacted leader's view of a follower that has the offsets below 15, and
 // whose log ends at 20. The digest of each batch is 1.
@@ -42,7 +45,7 @@ func TestPlanWithTrailingGap(t *testing.T) {
 	damaged := Range{Span: Span{10, 20}}
 	differs := Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 4}
 
-	r = trailingGap(20, outOfRange)
+	r = trailingGap(20, statedGap)
 	f("up to the log end", damaged, Replace)
 	f("into the gap", Range{Span: Span{10, 17}}, Replace)
 	f("beyond the log end", Range{Span: Span{10, 21}}, Wait)
@@ -51,15 +54,26 @@ func TestPlanWithTrailingGap(t *testing.T) {
 	f("same batches", Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
 	f("no batches", Range{Span: Span{15, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
 	r.Compacted = false
-	f("not compacted", damaged, Replace)
+	f("not compacted, other batches", differs, Replace)
+	r.UnreadableEnd = 20
+	f("not compacted, damaged", damaged, Lost)
 
-	for _, highWatermark := range []kafka.Offset{12, 15, 17} {
-		r = trailingGap(highWatermark, outOfRange)
-		f("uncommitted, damaged", damaged, Wait)
-		f("uncommitted, other batches", differs, Wait)
-		r.Compacted = false
-		f("uncommitted, not compacted", Range{Span: Span{10, 25}}, Lost)
+	r = trailingGap(12, statedGap)
+	f("uncommitted, damaged", damaged, Replace)
+	f("uncommitted, other batches", differs, Replace)
+
+	fetch := r.Fetch
+	r.Others = []kafka.BrokerID{2, 3}
+	r.Fetch = func(id kafka.BrokerID, offset kafka.Offset) Answer {
+		switch {
+		case id == 2:
+			return fetch(id, offset)
+		case offset == 17:
+			return Answer{Batches: batches(17), HighWatermark: 20, Next: -1}
+		}
+		return corrupt
 	}
+	f("another replica has a record in the gap", damaged, Wait)
 
 	r = trailingGap(20, Answer{HighWatermark: 20, Next: -1}) // Kafka, or Highwater 0.3.0
 	f("empty answer, damaged", damaged, Wait)
@@ -68,13 +82,13 @@ func TestPlanWithTrailingGap(t *testing.T) {
 
 func TestWholeWithTrailingGap(t *testing.T) {
 	n := 0
-	fill, err := trailingGap(20, outOfRange).Whole(2, 20)
+	fill, err := trailingGap(20, statedGap).Whole(2, 20)
 	if err = errors.Join(err, fill(func([]byte) error { n++; return nil })); err != nil || n != 15 {
 		t.Errorf("got %d batches: %v", n, err)
 	}
 	refused := func(name string, at kafka.Offset, a Answer, wantFinal bool) {
 		t.Helper()
-		r := trailingGap(20, outOfRange)
+		r := trailingGap(20, statedGap)
 		fetch := r.Fetch
 		r.Fetch = func(id kafka.BrokerID, offset kafka.Offset) Answer {
 			if offset == at {
@@ -86,11 +100,8 @@ func TestWholeWithTrailingGap(t *testing.T) {
 			t.Errorf("%s: got %v, final %v", name, err, IsFinal(err))
 		}
 	}
-	refused("truncated", 20, outOfRange, true)
-	refused("a later batch", 19, Answer{Batches: batches(19), HighWatermark: 20, Next: -1}, true)
+	refused("truncated", 15, outOfRange, true)
 	refused("a begun batch", 14, Answer{Batches: batches(14), HighWatermark: 20, Next: 15}, true)
 	refused("damaged", 15, corrupt, true)
-	for _, at := range []kafka.Offset{15, 19, 20} {
-		refused("timeout", at, Answer{Err: errors.New("timeout")}, false)
-	}
+	refused("timeout", 15, Answer{Err: errors.New("timeout")}, false)
 }

@@ -21,6 +21,8 @@ type Replicas struct {
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
 
 	Start, HighWatermark kafka.Offset
+	// UnreadableEnd is the end of the log's last range that can't be read, or 0.
+	UnreadableEnd kafka.Offset
 	// Leads is set for the leader. Followers may stand at its damage, where they learn no high
 	// watermark. So it also takes uncommitted batches of its own epochs.
 	Leads bool
@@ -245,9 +247,6 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		same := sameAs{Range: d}
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
 		switch {
-		case d.MayBeIntact && errors.Is(err, errGapEnd):
-			// This isn't final: a readable range doesn't keep the replica from committing its gap.
-			h.refusals = append(h.refusals, errors.Unwrap(err))
 		case err != nil:
 			h.refusals = append(h.refusals, err)
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {

@@ -57,7 +57,7 @@ type Read struct {
 	// log changes.
 	NeedsFetch bool
 	// DamageEnd comes with an error for a repair. Unless it is 0, nothing can be read from the
-	// requested offset up to it.
+	// requested offset up to it. With OFFSET_OUT_OF_RANGE, it is the log end after a trailing gap.
 	DamageEnd kafka.Offset
 	// Log is the log from which Records were read.
 	Log *storage.Log
@@ -159,7 +159,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case skipped:
 		out.Records = storage.Slice{FirstEntryIncomplete: true}
 	case reader.Uncommitted:
-		r.mu.Lock() // a truncation meanwhile would look like damage
+		r.mu.Lock() // a truncation meanwhile would look like damage, or like a trailing gap
+		end = log.EndOffset()
+		limit = end
 		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 		r.mu.Unlock()
 	case follower || reader.Repairing:
@@ -181,6 +183,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	}
 	if (follower || reader.Repairing) && !skipped && out.Records.Len() == 0 && q.Offset < limit {
 		if !ro.leads && q.MinOneBatch && limit == end { // only a leader can close the gap
+			out.DamageEnd = end
 			return kerr.OffsetOutOfRange.With("%v has no records from offset %d on", r.partition, q.Offset)
 		}
 		r.starved.Store(true)

@@ -36,6 +36,11 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
+	for _, d := range l.Damage() {
+		if !d.Kind.Readable() {
+			others.UnreadableEnd = max(others.UnreadableEnd, d.End)
+		}
+	}
 	if a.standing.Alone { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}

@@ -97,6 +97,8 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 	a := repair.Answer{Err: kerr.ForCode(p.ErrorCode), HighWatermark: p.HighWatermark, Next: kafka.NoOffset}
 	if errors.Is(a.Err, kerr.CorruptMessage) {
 		a.Resume = p.LastStableOffset
+	} else if errors.Is(a.Err, kerr.OffsetOutOfRange) {
+		a.GapEnd = p.LastStableOffset
 	}
 	for rest := p.RecordBatches; len(rest) > 0; {
 		b, after, err := record.Next(rest)

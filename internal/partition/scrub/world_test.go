@@ -229,6 +229,12 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 		if e, ok := errors.AsType[*logfile.CorruptError](err); ok {
 			err, p.LastStableOffset = kerr.CorruptMessage, e.End
 		}
+		if err == nil && s.Len() == 0 && fetch.Rack == extension.UncommittedRack { // a trailing gap?
+			var out replica.Read
+			err = n.replica().Read(w.now, replica.Reader{Follower: -1, AnyReplica: true, Repairing: true, Uncommitted: true},
+				replica.ReadRequest{Offset: fetch.Topics[0].Partitions[0].FetchOffset, MinOneBatch: true, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
+			p.LastStableOffset = out.DamageEnd
+		}
 		p.ErrorCode, p.HighWatermark, p.RecordBatches = kerr.Code(err), l.HighWatermark(), make([]byte, s.Len())
 		_, _ = s.ReadAt(p.RecordBatches, 0)
 	}
