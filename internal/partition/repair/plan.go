@@ -156,6 +156,9 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
+		if !r.Lagging { // the same goes for the next holders, unless only the leader's log will do
+			held.holders = slices.DeleteFunc(held.holders, func(id kafka.BrokerID) bool { return held.sizes[id] < all.Size })
+		}
 		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
@@ -238,11 +241,13 @@ type holding struct {
 	refusals []error          // of the others
 	unknown  error            // nil if all refusals are final
 
-	contradicting *otherEpoch // one of the refusals, or nil
+	sizes         map[kafka.BrokerID]int64 // of the batches of each holder
+	contradicting *otherEpoch              // one of the refusals, or nil
 }
 
 func (r *Replicas) askHolders(d Range) (h holding) {
 	var without []kafka.BrokerID
+	h.sizes = map[kafka.BrokerID]int64{}
 	for _, id := range r.Others {
 		same := sameAs{Range: d}
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
@@ -258,6 +263,7 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		case same.at == 0:
 			without = append(without, id)
 		default:
+			h.sizes[id] = same.at
 			if h.holders = append(h.holders, id); h.first == nil {
 				h.first, h.size = fill, same.at
 			}

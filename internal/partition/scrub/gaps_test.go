@@ -426,3 +426,17 @@ func TestDamageInCopiedCompaction(t *testing.T) {
 	f("a b x c y d e x g | f", "x y", "x", "repaired")
 	f("a b x c d e y+z g | f", "x", "x y", "waits") // it would lose an intact record
 }
+
+// Only node 2 has d, but its log can't be copied yet. Node 3's log is no substitute.
+func TestNoFallbackToFewerRecords(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c d x | e", "", "x", "d x")
+		all := n.batches()
+		n.zero(all[2], 0, 1000)
+		w.nodes[1].flip(all[0], 40, 0)
+		w.settle()
+		if got := strings.Join(n.keys(), " "); got != "a b c d e" {
+			w.failf("the log has %q", got)
+		}
+	})
+}
