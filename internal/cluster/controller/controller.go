@@ -105,8 +105,6 @@ type Result struct {
 	// written or none.
 	Records []Record
 	Atomic  bool
-	// Tail is the number of records at the end that share a batch, if they fit into one.
-	Tail int
 	// Response may be sent once these records, and all records before them, are committed.
 	Response kmsg.Response
 	// Appended, if not nil, must be called after Apply with the offset of the last applied record,

@@ -144,8 +144,8 @@ func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
 	return p.checkTier(res, ch)
 }
 
-// run puts the state and its lists into the last batch. Without that the other records do no harm,
-// and the command is repeated.
+// run puts the state after the other changes, because the records may span batches. Without it they
+// do no harm, and the command is repeated.
 func (p *pairing) run(x *Context, command *standby.Command) (res Result, err error) {
 	img, s := p.c.Image(), command.State
 	if s.Version != p.state().Version {
@@ -162,18 +162,8 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.FirstProducer > max(img.NextProducerID(), 0) {
 		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducer}, 0})
 	}
-	head := len(res.Records)
-	if command.Receipt != nil {
-		res.Records = appendConfigs(res.Records, pair.Receipt.Write(img, command.Receipt)...)
-	}
-	if command.Rewinds != nil {
-		res.Records = appendConfigs(res.Records, pair.Rewinds.Write(img, command.Rewinds)...)
-	}
-	if command.Reached != nil {
-		res.Records = appendConfigs(res.Records, standby.Reached.Write(img, command.Reached)...)
-	}
-	res.Records = appendConfigs(res.Records, s.Record())
-	res.Tail = len(res.Records) - head
+	lists := map[pair.List][]pair.Fork{pair.Receipt: command.Receipt, pair.Rewinds: command.Rewinds, standby.Reached: command.Reached}
+	res.Records = appendConfigs(res.Records, s.Write(img, lists)...)
 	if command.Why != "" {
 		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Why}})
 	}

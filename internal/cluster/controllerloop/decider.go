@@ -273,7 +273,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	records := res.Records
 	elected := d.active.UncleanElections(records)
 	for len(records) > 0 {
-		values, n, err := encode(records, res.Tail)
+		values, n, err := encode(records)
 		if err != nil {
 			return false, err
 		}
@@ -321,9 +321,8 @@ func (d *Decider) resign() {
 }
 
 // encode returns the encoded values of the first n records, which is as many as fit into one batch.
-// n is 0 if the first record alone is too large. All values share one buffer. tail is that of the
-// Result.
-func encode(records []controller.Record, tail int) (values [][]byte, n int, err error) {
+// n is 0 if the first record alone is too large. All values share one buffer.
+func encode(records []controller.Record) (values [][]byte, n int, err error) {
 	var buf []byte
 	ends := make([]int, 0, min(len(records), maxBatchRecords))
 	for _, r := range records {
@@ -339,9 +338,6 @@ func encode(records []controller.Record, tail int) (values [][]byte, n int, err 
 		}
 		buf = grown
 		ends = append(ends, len(buf))
-	}
-	if head := len(records) - tail; 0 < head && head < len(ends) && len(ends) < len(records) {
-		ends = ends[:head]
 	}
 	values = make([][]byte, len(ends))
 	start := 0

@@ -504,17 +504,12 @@ func TestEncodeCuts(t *testing.T) {
 	for range maxBatchRecords + 5 {
 		records = append(records, controller.Record{Message: r})
 	}
-	values, n, err := encode(records, 0)
+	values, n, err := encode(records)
 	if err != nil || n != maxBatchRecords || len(values) != n {
 		t.Fatalf("%d %d %v", len(values), n, err)
 	}
-	if _, n, _ = encode(records[n:], 2); n != 5 {
+	if _, n, _ = encode(records[n:]); n != 5 {
 		t.Fatal(n)
-	}
-	for tail, want := range map[int]int{5: maxBatchRecords, 7: maxBatchRecords - 2, len(records): maxBatchRecords} {
-		if values, n, _ = encode(records, tail); n != want || len(values) != n {
-			t.Errorf("with a tail of %d, the first batch has %d records, want %d", tail, n, want)
-		}
 	}
 }
 

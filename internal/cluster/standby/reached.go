@@ -7,7 +7,7 @@ import (
 
 // Reached has offsets that a standby's copies have had. Without its source, nothing else would show
 // that it has lost a log.
-const Reached pair.List = pair.Prefix + "reached/"
+const Reached pair.List = "reached"
 
 // reached returns the next list, or nil. The list is large, so it is only written when an end has
 // doubled or fallen.

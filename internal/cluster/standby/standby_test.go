@@ -179,7 +179,7 @@ func TestCompactionFollowsTheSource(t *testing.T) {
 func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
 	fork := pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}, End: 5}
 	var records []schema.Record
-	for _, r := range pair.Rewinds.Write(metadata.Empty(), []pair.Fork{fork}) {
+	for _, r := range new(pair.State).Write(metadata.Empty(), map[pair.List][]pair.Fork{pair.Rewinds: {fork}}) {
 		records = append(records, r)
 	}
 	f := func(compacted, whole, ends bool) {

@@ -2,9 +2,10 @@ package pair
 
 import (
 	"encoding/json"
+	"fmt"
+	"maps"
 	"math"
 	"slices"
-	"strconv"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -38,24 +39,32 @@ type List string
 
 const (
 	// Receipt has the forks of this cluster's last promotion, while it stays the primary.
-	Receipt List = Prefix + "receipt/"
+	Receipt List = "receipt"
 	// Rewinds has the partitions that a standby must truncate to a fork before it copies them.
-	Rewinds List = Prefix + "rewinds/"
+	Rewinds List = "rewinds"
 )
 
 // pieceBytes is below the 32,767 bytes that a config's value may have.
 const pieceBytes = 30000
 
-func (l List) key(piece int) string { return string(l) + strconv.Itoa(piece) }
+const piecePrefix = Prefix + "lists/"
+
+// Pieces names the configs that hold a list's JSON.
+type Pieces struct {
+	Generation int64 // differs from that of the list before
+	Count      int
+}
+
+func (l List) key(generation int64, piece int) string {
+	return fmt.Sprintf("%s%s/%d/%d", piecePrefix, l, generation, piece)
+}
 
 // Read decodes the list. Don't call it for each partition.
 func (l List) Read(img *metadata.Image) (forks []Fork) {
 	var b []byte
-	for i := 0; img.Config(Resource) != nil; i++ {
-		text, ok := img.ConfigValue(Resource, l.key(i))
-		if !ok {
-			break
-		}
+	pieces := Of(img).Lists[l]
+	for i := range pieces.Count {
+		text, _ := img.ConfigValue(Resource, l.key(pieces.Generation, i))
 		b = append(b, text...)
 	}
 	if b == nil || json.Unmarshal(b, &forks) != nil {
@@ -64,21 +73,45 @@ func (l List) Read(img *metadata.Image) (forks []Fork) {
 	return forks
 }
 
-// Write returns the records that replace the list.
-func (l List) Write(img *metadata.Image, forks []Fork) (out []*schema.ConfigRecord) {
-	if len(forks) > 0 {
-		b, _ := json.Marshal(forks) // never fails for plain values, and is ASCII
-		for piece := range slices.Chunk(b, pieceBytes) {
-			out = append(out, set(l.key(len(out)), new(string(piece))))
+// Write returns the records that store the state and replace the lists that are not nil. It sets
+// s.Lists.
+//
+// A list may be larger than a batch, and the controller may fail after any batch. So new pieces get
+// keys that the old state doesn't name, and the state's record switches all lists at once. Unused
+// pieces are deleted after it, including those that a failed controller has left.
+func (s *State) Write(img *metadata.Image, lists map[List][]Fork) (out []*schema.ConfigRecord) {
+	s.Lists = map[List]Pieces{}
+	maps.Copy(s.Lists, Of(img).Lists)
+	for _, l := range slices.Sorted(maps.Keys(lists)) {
+		if forks := lists[l]; len(forks) > 0 {
+			pieces := Pieces{Generation: s.Lists[l].Generation + 1}
+			b, _ := json.Marshal(forks) // never fails for plain values, and is ASCII
+			for piece := range slices.Chunk(b, pieceBytes) {
+				out = append(out, set(l.key(pieces.Generation, pieces.Count), new(string(piece))))
+				pieces.Count++
+			}
+			s.Lists[l] = pieces
+		} else if forks != nil {
+			delete(s.Lists, l)
 		}
 	}
-	for {
-		key := l.key(len(out))
-		if _, ok := img.ConfigValue(Resource, key); !ok {
-			return out
+	return append(append(out, s.Record()), s.unusedPieces(img)...)
+}
+
+// unusedPieces returns the records that delete the pieces which the state doesn't name.
+func (s *State) unusedPieces(img *metadata.Image) (out []*schema.ConfigRecord) {
+	used := map[string]bool{}
+	for l, pieces := range s.Lists { // in any order
+		for i := range pieces.Count {
+			used[l.key(pieces.Generation, i)] = true
 		}
-		out = append(out, set(key, nil))
 	}
+	for _, e := range img.Config(Resource).Under(piecePrefix) {
+		if !used[e.Name] {
+			out = append(out, set(e.Name, nil))
+		}
+	}
+	return out
 }
 
 // Forks has forks by partition.

@@ -79,6 +79,9 @@ type State struct {
 	Filling bool `json:",omitempty"`
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
 	OwnACLs []kafka.UUID `json:",omitempty"`
+
+	// Lists locates the lists that are not empty. Only Write sets it.
+	Lists map[List]Pieces `json:",omitempty"`
 }
 
 // Mark is a point in the history of a cluster's metadata.

@@ -40,7 +40,9 @@ func (w *world) promoted() (before, after *metadata.Image) {
 	before, _ = d.Apply()
 	d = metadata.NewDelta(before)
 	s := pair.State{Role: pair.Primary, Promotion: pair.Promotion{Epoch: 100, Producer: promotedProducer}}
-	metadatatest.Replay(w.t, d, s.Record(), pair.Receipt.Write(before, forks)[0])
+	for _, r := range s.Write(before, map[pair.List][]pair.Fork{pair.Receipt: forks}) {
+		metadatatest.Replay(w.t, d, r)
+	}
 	after, _ = d.Apply()
 	return before, after
 }

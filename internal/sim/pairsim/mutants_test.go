@@ -30,7 +30,7 @@ func TestMutants(t *testing.T) {
 	f("topics", "only a primary changes topics, quotas and ACLs", control, "copied && !s.Role.Serves()", "false")
 	f("configs", "only a primary changes configs", control, " && !ownGroups", " && ownGroups")
 	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
-	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Record())", "append(appendConfigs(nil, s.Record()), res.Records...)")
+	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Write(img, lists)...)", "append(appendConfigs(nil, s.Write(img, lists)...), res.Records...)")
 	f("ready", "the primary hands over only to a complete copy", next, "p.Ready && ", "")
 	f("ends", "the copy must reach the frozen ends", next, " && own.End == source.End", "")
 	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")

@@ -68,7 +68,7 @@ func forgetForks(c *cluster) {
 	for i := range forks {
 		forks[i].End, forks[i].LastEpoch = pair.UnknownEnd, c.state().Epoch-1
 	}
-	for _, r := range pair.Receipt.Write(c.image, forks) {
+	for _, r := range new(c.state()).Write(c.image, map[pair.List][]pair.Fork{pair.Receipt: forks}) {
 		c.write(controller.Record{Message: r})
 	}
 }
