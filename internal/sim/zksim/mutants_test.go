@@ -50,7 +50,7 @@ func TestMutants(t *testing.T) {
 	add("FullWithChangesOnly", "a full LeaderAndIsr has all partitions of its broker",
 		mutant.Edit{requests, `r.leaderAndISR(full, all)`, `r.leaderAndISR(full, changed)`})
 	add("RepeatAll", "a broker gets all partitions only with new leader epochs",
-		mutant.Edit{sender, ` || p.repeats(id, s.image) != nil`, ``})
+		mutant.Edit{sender, ` || p.repeats(s.image) != nil`, ``})
 	add("RepeatUnanswered", "a LeaderAndIsr without an answer is not sent again",
 		mutant.Edit{sender, `!repeatable(req, r.Broker)`, `false`})
 	add("RepeatResponse", "an ISR that can grow further comes with a new leader epoch",

@@ -38,6 +38,9 @@ type peer struct {
 	// names topics without their ids. So it must be answered before a new topic of the same name is
 	// announced, and must never be sent afterwards.
 	held *metadata.Image
+	// unrepeatable has the partitions whose state in held the broker must not get again. It is
+	// valid while sent is nil.
+	unrepeatable []kafka.TopicIDPartition
 
 	round    []kmsg.Request
 	inFlight *Request
@@ -71,7 +74,8 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 		if b := image.Broker(id); b == nil || !b.MigratingZk {
 			delete(s.peers, id)
 		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
-			p.sent, p.round, p.err, p.keepsStrays = nil, nil, nil, false
+			p.startOver(id)
+			p.err, p.keepsStrays = nil, false
 			if b.Epoch != p.brokerEpoch { // the new process refuses a request for the old one
 				p.inFlight, p.retry, p.backoff = nil, time.Time{}, 0
 			}
@@ -79,7 +83,7 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 	}
 	for b := range image.Brokers() {
 		if b.MigratingZk && s.peers[b.ID] == nil {
-			s.peers[b.ID] = &peer{held: image}
+			s.peers[b.ID] = &peer{held: image, unrepeatable: unrepeatableIn(image, b.ID)}
 		}
 	}
 	s.image, s.epoch = image, epoch
@@ -110,27 +114,25 @@ func (s *Sender) recipients() iter.Seq2[*metadata.Broker, *peer] {
 
 // Repeats returns the partitions of an image that need a new leader epoch. Until that is published,
 // their leaders get no request.
-//
-// A leader that gets a state again forgets that it has asked for a larger ISR. It then acknowledges
-// records without the new member. So a state whose ISR can grow goes to its leader at most once.
 func (s *Sender) Repeats(image *metadata.Image) (out []kafka.TopicIDPartition) {
-	for b, p := range s.recipients() {
-		out = append(out, p.repeats(b.ID, image)...)
+	for _, p := range s.recipients() {
+		out = append(out, p.repeats(image)...)
 	}
 	return out
 }
 
-func (p *peer) repeats(leader kafka.BrokerID, image *metadata.Image) (out []kafka.TopicIDPartition) {
-	if p.sent != nil { // it gets only changes
-		return nil
-	}
-	for held := range p.held.Topics() {
-		t := image.TopicByID(held.ID)
-		for n, old := range held.Partitions() {
-			if t == nil || old.Leader != leader || len(old.ISR) == len(old.Replicas) {
-				continue
-			}
-			if now, _ := t.Partition(n); now.PartitionEpoch == old.PartitionEpoch {
+// onlyOnce reports whether a broker may get a partition's state at most once.
+//
+// A leader that gets a state again forgets that it has asked for a larger ISR. It then acknowledges
+// records without the new member. So a state whose ISR can grow goes to its leader at most once.
+func onlyOnce[ID ~int32](to, leader ID, isr, replicas []ID) bool {
+	return to == leader && len(isr) != len(replicas)
+}
+
+func unrepeatableIn(image *metadata.Image, to kafka.BrokerID) (out []kafka.TopicIDPartition) {
+	for t := range image.Topics() {
+		for n, p := range t.Partitions() {
+			if onlyOnce(to, p.Leader, p.ISR, p.Replicas) {
 				out = append(out, kafka.TopicIDPartition{TopicID: t.ID, Partition: n})
 			}
 		}
@@ -138,15 +140,37 @@ func (p *peer) repeats(leader kafka.BrokerID, image *metadata.Image) (out []kafk
 	return out
 }
 
+// startOver makes the broker's next round a full one.
+func (p *peer) startOver(id kafka.BrokerID) {
+	if p.sent != nil {
+		p.sent, p.round, p.unrepeatable = nil, nil, unrepeatableIn(p.held, id)
+	}
+}
+
+func (p *peer) repeats(image *metadata.Image) (out []kafka.TopicIDPartition) {
+	if p.sent != nil { // it gets only changes
+		return nil
+	}
+	for _, id := range p.unrepeatable {
+		if t := image.TopicByID(id.TopicID); t != nil {
+			old, _ := p.held.TopicByID(id.TopicID).Partition(id.Partition)
+			if now, _ := t.Partition(id.Partition); now.PartitionEpoch == old.PartitionEpoch {
+				out = append(out, id)
+			}
+		}
+	}
+	return out
+}
+
 // blocked reports whether a broker's next request waits for an answer or for another image.
-func (s *Sender) blocked(id kafka.BrokerID, p *peer) bool {
-	return p.inFlight != nil || p.repeats(id, s.image) != nil
+func (s *Sender) blocked(p *peer) bool {
+	return p.inFlight != nil || p.repeats(s.image) != nil
 }
 
 // Next returns the requests to send now. Each needs one call of Answered.
 func (s *Sender) Next(now time.Time) (out []*Request) {
 	for b, p := range s.recipients() {
-		if now.Before(p.retry) || s.blocked(b.ID, p) {
+		if now.Before(p.retry) || s.blocked(p) {
 			continue
 		}
 		first := b.Epoch != p.brokerEpoch
@@ -199,17 +223,17 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 		p.keepsStrays = true
 	}
 	if !repeatable(req, r.Broker) { // the broker may have obeyed, even if it has reported an error
-		p.sent, p.round = nil, nil
+		p.startOver(r.Broker)
 		p.backoff = min(max(2*p.backoff, retryBackoff), maxBackoff)
 		p.retry = now.Add(p.backoff)
 	}
 }
 
-// repeatable reports whether a broker may get a request twice; see Sender.Repeats.
+// repeatable reports whether a broker may get a request twice.
 func repeatable(req *kmsg.LeaderAndISRRequest, to kafka.BrokerID) bool {
 	for _, t := range req.TopicStates {
 		for _, p := range t.PartitionStates {
-			if p.Leader == int32(to) && len(p.ISR) < len(p.Replicas) {
+			if onlyOnce(int32(to), p.Leader, p.ISR, p.Replicas) {
 				return false
 			}
 		}
@@ -231,8 +255,8 @@ func errorCode(resp kmsg.Response) int16 {
 
 // Deadline returns when Next must be called again. Zero means that only an event can change that.
 func (s *Sender) Deadline() (at time.Time) {
-	for b, p := range s.recipients() {
-		if !s.blocked(b.ID, p) && (len(p.round) > 0 || p.sent != s.image) && (at.IsZero() || p.retry.Before(at)) {
+	for _, p := range s.recipients() {
+		if !s.blocked(p) && (len(p.round) > 0 || p.sent != s.image) && (at.IsZero() || p.retry.Before(at)) {
 			at = p.retry
 		}
 	}
