@@ -14,7 +14,7 @@ import (
 )
 
 // Migration is the migration from ZooKeeper (KIP-866), as far as it changes the controller's
-// decisions. Package migration drives it through Import, Resume, Renew and Halt.
+// decisions. Package migration drives it through Confirm, Import, Resume, Renew and Halt.
 type Migration struct {
 	c             *Controller
 	reportedOwner owner // by Resume or Halt; see Migration.owner
@@ -35,6 +35,9 @@ func (m *Migration) begin(v metadata.Version) ([]Record, error) {
 	}
 	return []Record{migrationState(metadata.PreMigration)}, nil
 }
+
+// Confirm returns a record whose commit proves that this controller had no successor yet.
+func (*Migration) Confirm() Result { return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}} }
 
 // Import returns the decisions that copy ZooKeeper's metadata in one transaction. The caller makes
 // and applies each before the next, with no other decision between them. brokers must contain all

@@ -21,6 +21,8 @@ func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration
 	var steps []func() controller.Result
 	var err error
 	switch {
+	case job.Confirm:
+		steps = append(steps, d.active.Migration.Confirm)
 	case job.Halt:
 		d.active.Migration.Halt()
 	case job.Resume:

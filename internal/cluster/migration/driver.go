@@ -27,12 +27,13 @@ type Options struct {
 
 // Job is work that a Driver needs done. Exactly one of its fields is set.
 type Job struct {
-	Read   []string                 // patterns to read from ZooKeeper
-	Commit []znode.Op               // a transaction in ZooKeeper
-	Copy   *Copy                    // for the controller's Import
-	Resume bool                     // for the controller's Resume
-	Renew  []kafka.TopicIDPartition // for the controller's Renew
-	Halt   bool                     // for the controller's Halt
+	Read    []string                 // patterns to read from ZooKeeper
+	Commit  []znode.Op               // a transaction in ZooKeeper
+	Copy    *Copy                    // for the controller's Import
+	Resume  bool                     // for the controller's Resume
+	Renew   []kafka.TopicIDPartition // for the controller's Renew
+	Halt    bool                     // for the controller's Halt
+	Confirm bool                     // for the controller's Confirm
 
 	then func(now time.Time, o Outcome)
 }
@@ -276,14 +277,20 @@ func (d *Driver) release() {
 
 // claimForCopy takes the cluster from ZooKeeper's controller. The next look reads what that has
 // left. /migration may be from an earlier migration, so it is reset.
-func (d *Driver) claimForCopy(now time.Time, _ *zktree.Contents, _ []kafka.BrokerID) {
-	d.step, d.waits = Copying, nil
-	ops := d.control.Claim(now, d.opt.NodeID, d.epoch)
-	if d.control.Migration.Damaged {
-		d.events = append(d.events, Event{Kind: Replaced})
-	}
-	d.control.Migration.Rollback = false
-	d.claim(now, append(ops, d.control.Record(-1, -1)...), d.look)
+//
+// A deposed controller must not claim a cluster that its successor has copied and given back. The
+// next one would take that claim for the copy's, and overwrite ZooKeeper with an outdated log. So
+// the controller confirms that it still leads. Any claim since the look makes this one fail.
+func (d *Driver) claimForCopy(time.Time, *zktree.Contents, []kafka.BrokerID) {
+	d.job = &Job{Confirm: true, then: func(now time.Time, _ Outcome) {
+		d.step, d.waits = Copying, nil
+		ops := d.control.Claim(now, d.opt.NodeID, d.epoch)
+		if d.control.Migration.Damaged {
+			d.events = append(d.events, Event{Kind: Replaced})
+		}
+		d.control.Migration.Rollback = false
+		d.claim(now, append(ops, d.control.Record(-1, -1)...), d.look)
+	}}
 }
 
 func (d *Driver) claim(now time.Time, ops []znode.Op, then func()) {
@@ -350,6 +357,7 @@ func (d *Driver) standDown(now time.Time) {
 
 // claimedLate reports whether a deposed controller of this quorum has claimed the cluster for a
 // copy. It can't make one, and its claim keeps the brokers from electing a controller.
+// Older releases make such claims; see claimForCopy.
 func (d *Driver) claimedLate() bool {
 	c := d.control.Controller
 	return c.KRaft() && c.KRaftEpoch < d.epoch && slices.Contains(d.opt.Voters(), c.ID) && !d.control.Migration.Copied()

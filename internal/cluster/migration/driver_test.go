@@ -561,3 +561,20 @@ func TestLateClaimAfterTheWayBack(t *testing.T) {
 		}
 	}
 }
+
+func TestDeposedControllerDoesNotClaim(t *testing.T) {
+	b := newBed(t)
+	b.start(1, 2, 3)
+	deposed, epoch := b.driver, b.epoch
+	deposed.SetImage(b.image())
+	b.elect()
+	b.expect(migration.DualWrite)
+	b.must(b.zk.Commit(b.control().RequestRollback()))
+	b.expect(migration.RolledBack)
+	b.epoch = epoch // of the following jobs
+	for job := deposed.Next(b.now); job != nil; job = deposed.Next(b.now) {
+		if deposed.Finished(b.now, job, b.do(job)); b.has("/controller") {
+			t.Fatal("it has claimed a cluster that has gone back")
+		}
+	}
+}

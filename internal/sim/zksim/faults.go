@@ -27,7 +27,7 @@ func momentOf(job *migration.Job) moment {
 		return slices.ContainsFunc(job.Commit, func(op znode.Op) bool { return op.Kind == kind && op.Path == path })
 	}
 	switch {
-	case job.Read != nil || job.Resume || job.Renew != nil:
+	case job.Read != nil || job.Confirm || job.Resume || job.Renew != nil:
 		return atRead
 	case job.Copy != nil:
 		return atCopy

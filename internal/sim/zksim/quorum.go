@@ -296,7 +296,7 @@ func (t *term) start(job *migration.Job) {
 		c.zk.write(t, job.Commit, func(err error) { done(migration.Outcome{Err: err}) })
 	default:
 		t.after(c.latency(), func() {
-			c.w.Log("%v: copy %t, resume %t, renew %v, halt %t", t, job.Copy != nil, job.Resume, job.Renew, job.Halt)
+			c.w.Log("%v: confirm %t, copy %t, resume %t, renew %v, halt %t", t, job.Confirm, job.Copy != nil, job.Resume, job.Renew, job.Halt)
 			c.check.must(t.decider.Migrate(c.w.Now, t.epoch, job, done))
 		})
 	}
