@@ -49,7 +49,7 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 		return func() {}
 	}
 	next := *old
-	if from != old.from { // very long lists don't share a batch with the state
+	if from != old.from {
 		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
 	}
 	switch {
