@@ -170,7 +170,7 @@ func (s *Set) noteMissing() {
 		for tp := range missing {
 			if r, err := s.Lookup(tp.Topic, tp.Partition); err != nil || r.Log().EndOffset() > 0 {
 				delete(missing, tp) // deleted in the meantime, or the log was moved manually
-			} else if p, _ := r.state(); s.isAdded(&p) {
+			} else if p, _ := r.state(); s.isAdded(d, tp, &p) {
 				delete(missing, tp)
 			}
 		}

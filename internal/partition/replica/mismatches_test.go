@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -50,6 +51,34 @@ func TestMissingPartitions(t *testing.T) {
 	if len(w.notes) != 0 {
 		t.Errorf("told again: %q", w.notes)
 	}
+}
+
+// A replica is moved away and back while a checkpoint still lists it. That is no loss, unless the
+// replica could be elected, or nothing shows that it was deleted.
+func TestMovedAwayAndBack(t *testing.T) {
+	f := func(renamedTo string, isr []int32, wantLoss bool) {
+		t.Helper()
+		w := newWorld(t)
+		w.apply(topicRecord(1, "a"), partitionRecord(1, 0, self))
+		s := appendTo(t, w.get("a", 0), 1, batch(t, 4, t0.UnixMilli(), -1, 0))
+		if err := errors.Join(s.err, w.dir.Close(1), w.fsys.Rename("/d/a-0", renamedTo)); err != nil {
+			t.Fatal(err)
+		}
+		back := partitionRecord(1, 0, self+1, self)
+		back.ISR = isr
+		w.replay(back)
+		w.open()
+		w.dir.Loaded()
+		image, _ := w.delta.Apply()
+		w.set.Start(t0, image)
+		if incomplete := w.get("a", 0).Log().Incomplete(); incomplete != wantLoss || w.noted("directory is missing") != wantLoss {
+			t.Errorf("%s, ISR %v: incomplete is %t, notes %q", renamedTo, isr, incomplete, w.notes)
+		}
+	}
+	const deleted = "/d/a-0.0123456789abcdef0123456789abcdef-delete"
+	f(deleted, []int32{self + 1}, false)
+	f(deleted, []int32{self + 1, self}, true)
+	f("/elsewhere", []int32{self + 1}, true)
 }
 
 // A replica that had failed is reported in its directory again. The operator has nothing to do.

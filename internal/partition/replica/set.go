@@ -462,9 +462,11 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	return r
 }
 
-// isAdded reports whether a reassignment is adding this broker's replica, which can't lead yet.
-func (s *Set) isAdded(p *metadata.Partition) bool {
-	return slices.Contains(p.Adding, s.opts.ID) && !slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), s.opts.ID)
+// isAdded reports whether a reassignment has added this broker's replica, which can't lead yet. A
+// further reassignment takes it out of Adding, and then only its deleted log shows that it left.
+func (s *Set) isAdded(d *Dir, tp kafka.TopicPartition, p *metadata.Partition) bool {
+	added := slices.Contains(p.Adding, s.opts.ID) || d.WasDeleted(tp)
+	return added && !slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), s.opts.ID)
 }
 
 // createLog creates a log in the directory it belongs to. If there are multiple candidates, it
@@ -480,7 +482,7 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 			delete(s.preferred, tp)
 			if had, incomplete := extension.IncompleteEnd(p.Directory(s.opts.ID)); incomplete {
 				_ = log.Health().MarkEndMissing(max(had, 1)) // an error takes the directory offline
-			} else if s.isAdded(p) {
+			} else if s.isAdded(d, tp, p) {
 				_ = log.Health().AcceptEnd() // a checkpoint may still list the replica that was moved away
 			}
 			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost && !p.Incomplete(s.opts.ID) {

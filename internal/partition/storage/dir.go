@@ -66,6 +66,7 @@ type Dir struct {
 	listed     []logfile.PartitionDir                // see Partitions
 	refused    map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
 	missing    map[kafka.TopicPartition]kafka.Offset // see TakeMissing
+	deleted    map[kafka.TopicPartition]bool         // see WasDeleted
 	corruption error                                 // see Corruption
 	notes      []Note                                // see TakeNotes
 	err        error

@@ -20,6 +20,12 @@ func (d *Dir) Loaded() {
 	d.checkpoints.prune(d.stateOf)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.deleted = map[kafka.TopicPartition]bool{}
+	for _, p := range d.listed {
+		if p.Kind == logfile.Deleted && missing[p.Partition] > 0 {
+			d.deleted[p.Partition] = true
+		}
+	}
 	d.listed, d.missing = nil, missing
 }
 
@@ -56,4 +62,12 @@ func (d *Dir) TakeMissing() map[kafka.TopicPartition]kafka.Offset {
 	missing := d.missing
 	d.missing = nil
 	return missing
+}
+
+// WasDeleted reports whether the start found a missing partition's directory renamed for deletion.
+// A checkpoint lists such a log until it is next written.
+func (d *Dir) WasDeleted(p kafka.TopicPartition) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.deleted[p]
 }
