@@ -144,8 +144,8 @@ func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
 	return p.checkTier(res, ch)
 }
 
-// run puts the state after the other changes, because the records may span batches. Without it they
-// do no harm, and the command is repeated.
+// run puts the state after the other changes, because the records may span batches. If the state
+// isn't written, the earlier records do no harm, and the command is repeated.
 func (p *pairing) run(x *Context, command *standby.Command) (res Result, err error) {
 	img, s := p.c.Image(), command.State
 	if s.Version != p.state().Version {

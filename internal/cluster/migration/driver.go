@@ -279,8 +279,9 @@ func (d *Driver) release() {
 // left. /migration may be from an earlier migration, so it is reset.
 //
 // A deposed controller must not claim a cluster that its successor has copied and given back. The
-// next one would take that claim for the copy's, and overwrite ZooKeeper with an outdated log. So
-// the controller confirms that it still leads. Any claim since the look makes this one fail.
+// next controller would take that claim for the copy's, and overwrite ZooKeeper with an outdated
+// log. So the controller confirms that it still leads. Its claim fails if another followed the
+// look.
 func (d *Driver) claimForCopy(time.Time, *zktree.Contents, []kafka.BrokerID) {
 	d.job = &Job{Confirm: true, then: func(now time.Time, _ Outcome) {
 		d.step, d.waits = Copying, nil

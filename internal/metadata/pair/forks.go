@@ -51,7 +51,7 @@ const piecePrefix = Prefix + "lists/"
 
 // Pieces names the configs that hold a list's JSON.
 type Pieces struct {
-	Generation int64 // differs from that of the list before
+	Generation int64 // counts the writes since the list was last empty
 	Count      int
 }
 

@@ -26,7 +26,7 @@ const (
 // pairing is the Set's view of the cluster's role. It is immutable.
 type pairing struct {
 	pair.State
-	from    *metadata.Config // has the state and the rewinds; nil outside a pair
+	from    string // the state's text, which changes with the rewinds; empty outside a pair
 	mode    mode
 	rewinds pair.Forks
 }
@@ -44,8 +44,8 @@ func (s *Set) ReviewRole(now time.Time) {
 // applyRole stops all appends if an image changes the mode. Its result starts the new mode, and
 // must follow the image's partitions, because some replicas may no longer lead.
 func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
-	old, from := s.pairing.Load(), image.Config(pair.Resource)
-	if pair.Text(image) == "" && old.from == nil {
+	old, from := s.pairing.Load(), pair.Text(image)
+	if from == "" && old.from == "" {
 		return func() {}
 	}
 	next := *old
