@@ -105,3 +105,28 @@ func TestWholeWithTrailingGap(t *testing.T) {
 	refused("damaged", 15, corrupt, true)
 	refused("timeout", 15, Answer{Err: errors.New("timeout")}, false)
 }
+
+// Broker 3 has a record in broker 2's trailing gap, but this log expects another epoch there.
+func TestOtherEpochInTrailingGap(t *testing.T) {
+	f := func(intact Span, want Verdict) {
+		t.Helper()
+		r := trailingGap(20, statedGap)
+		fetch := r.Fetch
+		r.Others = []kafka.BrokerID{2, 3}
+		r.EpochAt = func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.LeaderEpoch(offset / 15), true }
+		r.Fetch = func(id kafka.BrokerID, offset kafka.Offset) Answer {
+			switch {
+			case id == 2:
+				return fetch(id, offset)
+			case intact.First <= offset && offset < intact.End:
+				return Answer{Batches: batches(offset), HighWatermark: 20, Next: -1}
+			}
+			return corrupt
+		}
+		if p := r.Plan(Range{Span: Span{10, 20}}); p.Verdict != want {
+			t.Errorf("%v: got verdict %d (%v), want %d", intact, p.Verdict, p.Why, want)
+		}
+	}
+	f(Span{0, 20}, Copy)
+	f(Span{17, 18}, Wait) // between the probes of holdsAny
+}

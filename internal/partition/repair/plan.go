@@ -156,9 +156,6 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
-		if !r.Lagging { // the same goes for the next holders, unless only the leader's log will do
-			held.holders = slices.DeleteFunc(held.holders, func(id kafka.BrokerID) bool { return held.sizes[id] < all.Size })
-		}
 		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
@@ -235,19 +232,21 @@ func (r *Replicas) commonStart(d Range) kafka.Offset {
 // holding has the answers to the question who has a whole range, with or without gaps.
 type holding struct {
 	holders  []kafka.BrokerID // those with batches in the range come first
-	size     int64            // of the batches of the first holder
-	first    Fill             // the batches of the first holder
+	size     int64            // of first
+	first    Fill             // the batches of the first holder, even if a larger one displaced it
 	same     Fill             // the batches that the range had, if a holder has those
 	refusals []error          // of the others
 	unknown  error            // nil if all refusals are final
 
-	sizes         map[kafka.BrokerID]int64 // of the batches of each holder
-	contradicting *otherEpoch              // one of the refusals, or nil
+	contradicting *otherEpoch // one of the refusals, or nil
 }
 
 func (r *Replicas) askHolders(d Range) (h holding) {
 	var without []kafka.BrokerID
-	h.sizes = map[kafka.BrokerID]int64{}
+	var largest int64
+	// Without compaction, a smaller holder may have lost records. But a replica that lags can only
+	// take its leader's log.
+	onlyLargest := !r.Compacted && !r.Lagging
 	for _, id := range r.Others {
 		same := sameAs{Range: d}
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
@@ -262,8 +261,11 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 			return holding{holders: []kafka.BrokerID{id}, same: fill}
 		case same.at == 0:
 			without = append(without, id)
+		case onlyLargest && same.at < largest:
 		default:
-			h.sizes[id] = same.at
+			if onlyLargest && same.at > largest {
+				h.holders, largest = nil, same.at
+			}
 			if h.holders = append(h.holders, id); h.first == nil {
 				h.first, h.size = fill, same.at
 			}
@@ -272,7 +274,7 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 	if h.size == 0 {
 		h.first = nothing
 	}
-	if h.size == 0 || !d.Missing { // a replica without any batch may have lost the same file
+	if h.size == 0 || !d.Missing && !onlyLargest { // the others may have lost the same file
 		h.holders = append(h.holders, without...)
 	}
 	if !allFinal(h.refusals) {

@@ -4,6 +4,7 @@ package repair
 // deletes the last copy. So a search goes from one end of a replica's damage to the next.
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -27,7 +28,7 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 			try += min((low-from)/stepShare, (high-low)/2)
 		}
 		a := r.fetchBatch(id, try)
-		switch batches, err := r.usable(id, &a, try); {
+		switch batches, err := anyEpoch(r.usable(id, &a, try)); {
 		case len(batches) > 0 && batches[0].First >= s.First:
 			if high = min(try, batches[0].First); batches[0].Last < s.End {
 				first = min(first, batches[0].First) // it may lie beyond a gap
@@ -43,6 +44,15 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 		}
 	}
 	return first, nil
+}
+
+// anyEpoch lets a search see a batch that contradicts this log's leader epochs. It can't be taken,
+// but the replica has it, and this log's epochs may be the wrong ones.
+func anyEpoch(batches []Batch, err error) ([]Batch, error) {
+	if e, ok := errors.AsType[*otherEpoch](err); ok && len(batches) == 0 {
+		return []Batch{e.batch}, nil
+	}
+	return batches, err
 }
 
 // resumption returns the first offset after lost that a replica has, or end.
@@ -83,7 +93,7 @@ func (r *Replicas) holdsAny(id kafka.BrokerID, s Span) (bool, error) {
 		probes = append(probes, s.End-back)
 	}
 	for _, offset := range probes {
-		switch batches, err := r.read(id, offset); {
+		switch batches, err := anyEpoch(r.read(id, offset)); {
 		case len(batches) > 0 && batches[0].First < s.End:
 			return true, nil
 		case len(batches) == 0 && !IsFinal(err):

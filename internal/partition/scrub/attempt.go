@@ -100,6 +100,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 			if answered && unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
 				return nil, false
 			}
+			// Also if the leader is no holder. Two damaged replicas may wait for each other.
 			a.needsCopy = a.needsCopy || answered && final && !d.Kind.Readable()
 		}
 		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy && !d.Kind.Readable(); !ready {

@@ -429,14 +429,65 @@ func TestDamageInCopiedCompaction(t *testing.T) {
 
 // Only node 2 has d, but its log can't be copied yet. Node 3's log is no substitute.
 func TestNoFallbackToFewerRecords(t *testing.T) {
+	f := func(name, words string, leader int32) {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(w *world, n *node) {
+				w.script(words, "y", "y x", "y d x")
+				w.setISR(leader, 1)
+				all := n.batches()
+				n.zero(all[4], 0, 1000)
+				w.nodes[1].flip(all[0], 40, 0)
+				w.settle()
+				if got := strings.Join(n.keys(), " "); got != "p q a b c d e" {
+					w.failf("the log has %q", got)
+				}
+			})
+		})
+	}
+	f("no other gap", "p q a b c d x | e", 2)
+	f("an earlier gap", "p q y a b c d x | e", 2)
+	f("an earlier gap, node 3 leads", "p q y a b c d x | e", 3)
+}
+
+// The leader is asked first. If it lacks d, a log without gaps doesn't copy it, but asks to skip x.
+func TestNoCopyOfFewerRecords(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.script("a b c d x | e", "", "x", "d x")
+		w.setISR(3, 2, 1)
 		all := n.batches()
 		n.zero(all[2], 0, 1000)
 		w.nodes[1].flip(all[0], 40, 0)
-		w.settle()
-		if got := strings.Join(n.keys(), " "); got != "a b c d e" {
-			w.failf("the log has %q", got)
+		n.check()
+		n.steps(3 * stuckAttempts)
+		if f := n.replica().Findings(); len(f) != 1 || !f[0].Lost || f[0].First != 4 {
+			w.failf("the findings are %+v", f)
+		}
+	})
+}
+
+// Nodes 1 and 2 each need the other's log, which is damaged. Only a copy ends that wait, although
+// the leader has fewer records. It must delete no intact one.
+func TestCopyFromLeaderWithFewerRecords(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a y b c d first x e f | g h i second z | j", "y x", "y z", "y x z first second")
+		w.setISR(3, 2, 1)
+		other := w.nodes[1]
+		n.zero(n.batches()[9], 0, 1000)
+		other.zero(other.batches()[3], 0, 200)
+		other.check()
+		n.check()
+		other.steps(1)
+		if n.steps(8); n.log() != nil {
+			w.failf("node 1 has made no copy")
+		}
+		w.setISR(3, 2)
+		n.steps(8)
+		w.setISR(3, 2, 1)
+		if n.steps(1); n.log().Damage() != nil {
+			w.failf("node 1 still waits")
+		}
+		if !n.hasFileWith(logPath, "first") || !other.hasFileWith(logPath, "second") {
+			w.failf("an intact record was deleted")
 		}
 	})
 }
