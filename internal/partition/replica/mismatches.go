@@ -163,7 +163,7 @@ func list(partitions []kafka.TopicPartition) string {
 // noteMissing reports the partitions that were recreated empty because their directory is missing.
 func (s *Set) noteMissing() {
 	for _, d := range s.Dirs() {
-		missing := d.TakeMissing()
+		missing := d.Missing().Take()
 		if !d.online() {
 			continue
 		}

@@ -465,7 +465,7 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 // isAdded reports whether a reassignment has added this broker's replica, which can't lead yet. A
 // further reassignment takes it out of Adding, and then only its deleted log shows that it left.
 func (s *Set) isAdded(d *Dir, tp kafka.TopicPartition, p *metadata.Partition) bool {
-	added := slices.Contains(p.Adding, s.opts.ID) || d.WasDeleted(tp)
+	added := slices.Contains(p.Adding, s.opts.ID) || d.Missing().WasDeleted(tp)
 	return added && !slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), s.opts.ID)
 }
 

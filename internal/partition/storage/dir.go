@@ -55,6 +55,8 @@ type Dir struct {
 	// taken before a Log's locks.
 	saving sync.Mutex
 
+	missing MissingLogs
+
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
 	logs map[kafka.TopicPartition]*Log
 	// sorted contains all of logs in order, except those in added. Any change other than an
@@ -62,13 +64,11 @@ type Dir struct {
 	sorted, added []*Log
 	// futures contains the logs of replicas moving into this directory.
 	futures    map[kafka.TopicPartition]*Log
-	metadata   *Log                                  // see OpenLog
-	listed     []logfile.PartitionDir                // see Partitions
-	refused    map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
-	missing    map[kafka.TopicPartition]kafka.Offset // see TakeMissing
-	deleted    map[kafka.TopicPartition]bool         // see WasDeleted
-	corruption error                                 // see Corruption
-	notes      []Note                                // see TakeNotes
+	metadata   *Log                           // see OpenLog
+	listed     []logfile.PartitionDir         // see Partitions
+	refused    map[kafka.TopicPartition]error // errors of logs that couldn't be opened
+	corruption error                          // see Corruption
+	notes      []Note                         // see TakeNotes
 	err        error
 	onFail     func() // see NotifyFailure
 	closed     bool
@@ -559,9 +559,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	if err != nil {
 		return nil, d.fail(fmt.Errorf("create log %s: %w", l.path, err))
 	}
-	d.mu.Lock()
-	had := d.missing[l.partition]
-	d.mu.Unlock()
+	had := d.missing.end(l.partition)
 	if had > 0 && l.isReplica() {
 		if err := l.health.MarkEndMissing(had); err != nil {
 			return nil, err

@@ -4,10 +4,18 @@ package storage
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
+
+// MissingLogs has the partitions that are in a checkpoint, but had no log at startup.
+type MissingLogs struct {
+	mu      sync.Mutex // taken after the Dir's mu
+	ends    map[kafka.TopicPartition]kafka.Offset
+	deleted map[kafka.TopicPartition]bool
+}
 
 // Loaded must be called when all partitions are open. It drops their values from the checkpoints
 // read at startup. It keeps the values of logs that couldn't be opened, so the next start treats
@@ -20,13 +28,8 @@ func (d *Dir) Loaded() {
 	d.checkpoints.prune(d.stateOf)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.deleted = map[kafka.TopicPartition]bool{}
-	for _, p := range d.listed {
-		if p.Kind == logfile.Deleted && missing[p.Partition] > 0 {
-			d.deleted[p.Partition] = true
-		}
-	}
-	d.listed, d.missing = nil, missing
+	d.missing.set(missing, d.listed)
+	d.listed = nil
 }
 
 // stateOf reports whether a partition has an open log, and whether it has one that couldn't be
@@ -54,20 +57,40 @@ func LacksLogs(dirs []*Dir) bool {
 	})
 }
 
-// TakeMissing returns the partitions that are in the checkpoint but had no log at startup, with
-// the end that it had. It clears the list.
-func (d *Dir) TakeMissing() map[kafka.TopicPartition]kafka.Offset {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	missing := d.missing
-	d.missing = nil
-	return missing
+// Missing returns what Loaded has found.
+func (d *Dir) Missing() *MissingLogs { return &d.missing }
+
+func (m *MissingLogs) set(ends map[kafka.TopicPartition]kafka.Offset, listed []logfile.PartitionDir) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.ends, m.deleted = ends, map[kafka.TopicPartition]bool{}
+	for _, p := range listed {
+		if p.Kind == logfile.Deleted && ends[p.Partition] > 0 {
+			m.deleted[p.Partition] = true
+		}
+	}
+}
+
+// end returns the end that a missing log had, or 0.
+func (m *MissingLogs) end(p kafka.TopicPartition) kafka.Offset {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ends[p]
+}
+
+// Take returns the partitions with the ends that they had, and clears the list.
+func (m *MissingLogs) Take() map[kafka.TopicPartition]kafka.Offset {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ends := m.ends
+	m.ends = nil
+	return ends
 }
 
 // WasDeleted reports whether the start found a missing partition's directory renamed for deletion.
 // A checkpoint lists such a log until it is next written.
-func (d *Dir) WasDeleted(p kafka.TopicPartition) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.deleted[p]
+func (m *MissingLogs) WasDeleted(p kafka.TopicPartition) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.deleted[p]
 }
