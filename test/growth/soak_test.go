@@ -189,7 +189,7 @@ func (s *soak) sample() figures {
 
 // every calls do at an interval, until the context ends.
 func every(ctx context.Context, interval time.Duration, do func()) {
-	for tick := time.Tick(interval); ; do() {
+	for tick := time.Tick(interval); ctx.Err() == nil; do() {
 		select {
 		case <-ctx.Done():
 			return
