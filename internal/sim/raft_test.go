@@ -53,6 +53,9 @@ func TestRaft(t *testing.T) {
 		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks", "clocks set forward", "clocks set back")
 }
 
+// A leader of five voters gets one fetch before a long pause, and one after it.
+func TestFetchesAroundPause(t *testing.T) { checkSeed(t, quorum(nil), 1798703048) }
+
 // sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth
 // seed twice to check that both runs are equal. A run that reaches nothing proves nothing, so each
 // of the Stats in reach must occur within the usual number of seeds. It returns the sum of the

@@ -336,6 +336,9 @@ func (l *leaderState) heard(now time.Time, r *Raft, key ReplicaKey) {
 	if i < 0 {
 		return
 	}
+	if expired := !now.Before(l.checkQuorumAt); expired {
+		l.fetchedSince = nil // they were before a pause, and prove nothing now
+	}
 	if !slices.Contains(l.fetchedSince, key.ID) {
 		l.fetchedSince = append(l.fetchedSince, key.ID)
 	}
