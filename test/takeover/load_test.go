@@ -46,6 +46,7 @@ type book struct {
 	errs    []error
 	trimmed map[string]int64 // by topic-partition: the log start offset set by DeleteRecords
 	gone    map[string]bool  // deleted topics
+	newest  map[place]int64  // the last timestamp of each partition
 }
 
 var codecs = []struct {
@@ -179,10 +180,22 @@ func (b *book) settings(ctx context.Context, t *testing.T, admin *kadm.Client, t
 	}
 }
 
+// nextTimestamp rises with each call. Asked for the largest timestamp, Kafka 3.3 can name the last
+// offset of its batch (KAFKA-16310), so the last record must have it.
+func (b *book) nextTimestamp(p place) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.newest == nil {
+		b.newest = map[place]int64{}
+	}
+	b.newest[p] = max(b.newest[p]+1, time.Now().UnixMilli())
+	return time.UnixMilli(b.newest[p])
+}
+
 // produce passes n records for partition p to cl. Keys repeat, and some values are tombstones.
 func (b *book) produce(ctx context.Context, cl *kgo.Client, r *rand.Rand, p place, n int, what string, aborted bool) {
-	for i := range n {
-		rec := &kgo.Record{Topic: p.topic, Partition: p.partition, Key: fmt.Appendf(nil, "key-%d", r.IntN(20)), Value: word(r, r.IntN(300)), Timestamp: time.UnixMilli(time.Now().UnixMilli() + int64(i))}
+	for range n {
+		rec := &kgo.Record{Topic: p.topic, Partition: p.partition, Key: fmt.Appendf(nil, "key-%d", r.IntN(20)), Value: word(r, r.IntN(300)), Timestamp: b.nextTimestamp(p)}
 		if r.IntN(8) == 0 {
 			rec.Value = nil
 		}
