@@ -3,6 +3,9 @@ package raft_test
 import (
 	"fmt"
 	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // lastVoterRunning returns a quorum in which voters 1 and 2 are down and have refused voter 3.
@@ -46,5 +49,20 @@ func TestBeginQuorumEpochClearsRefusalOfSender(t *testing.T) {
 	s.step(fmt.Sprintf("ask 3 begin from=2 epoch=%d", r.Status().Epoch+1))
 	if got := r.Status(); got.Leader != 2 || got.MajorityGone {
 		t.Errorf("the leader is %d and MajorityGone is %v, want 2 and false", got.Leader, got.MajorityGone)
+	}
+}
+
+// A leader of five voters needs two fetches. One from before a long pause doesn't count.
+func TestFetchBeforePauseKeepsNoLeader(t *testing.T) {
+	for _, before := range [][]int{{2}, {2, 3}} { // one of these leaves a single fetch counted
+		s := newScenario(t, "nodes 5")
+		for _, id := range before {
+			s.step(fmt.Sprintf("ask 1 fetch from=%d", id))
+		}
+		s.now = s.now.Add(time.Minute)
+		s.step("ask 1 fetch from=4", "advance 1ms")
+		if got := s.nodes[0].r.Status(); got.Role == raft.Leader {
+			t.Errorf("fetches from %v, a pause, and one fetch: node 1 still leads", before)
+		}
 	}
 }
