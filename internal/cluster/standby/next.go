@@ -177,7 +177,7 @@ func (v *View) AwaitsEnds() bool {
 }
 
 func sameLogs(v *View) bool {
-	return v.Reports != nil && pair.Rewinds.Read(v.Image) == nil && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
+	return v.Reports != nil && v.State.Lists[pair.Rewinds].Count == 0 && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
 		// A log whose records were all deleted has no epoch.
 		sameEpoch := own.LastEpoch == source.LastEpoch || source.LastEpoch == kafka.NoLeaderEpoch
 		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && source.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
