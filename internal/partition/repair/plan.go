@@ -68,6 +68,7 @@ const (
 	Replace                // replace the log's beginning (Replicas.Whole), or else skip Plan.Lost
 	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
 	Copy                   // the log contradicts the replicas that have the range, so it must be copied again
+	Ask                    // like Lost, but a holder may have compacted Plan.Lost, so an operator must agree
 	Keep                   // no replica has anything better for a range that may be intact
 )
 
@@ -169,6 +170,19 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		return Plan{Verdict: Wait, Why: err, Start: r.commonStart(d)}
 	}
 	return r.confirmLost(p)
+}
+
+// WithoutReplace returns what is left of a plan if no holder's log can replace this one.
+//
+// A copy takes the leader's log, even if that lacks intact records. Only compaction can justify
+// that. A log without a sign of it keeps its records, and names the offsets that nobody has.
+func (r *Replicas) WithoutReplace(p Plan) Plan {
+	if p.Lost != nil {
+		p.Verdict = Ask
+		return r.confirmLost(p)
+	}
+	p.Verdict = Copy // also if the leader is no holder: two replicas may wait for each other
+	return p
 }
 
 // hasAllBefore reports whether a replica has a record for each offset of this log below end.

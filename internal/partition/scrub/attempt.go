@@ -100,8 +100,9 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 			if answered && unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
 				return nil, false
 			}
-			// Also if the leader is no holder. Two damaged replicas may wait for each other.
-			a.needsCopy = a.needsCopy || answered && final && !d.Kind.Readable()
+			if answered && final && !d.Kind.Readable() {
+				p = a.sourcesFor(d).WithoutReplace(p)
+			}
 		}
 		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy && !d.Kind.Readable(); !ready {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
@@ -149,9 +150,9 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 		switch why := cmp.Or(p.Why, err).Error(); {
 		case p.Verdict == repair.Wait && damage[i].Kind == segment.Missing:
 			all = append(all, findingOf(damage[i], why+"; if "+wrongList))
-		case p.Verdict == repair.Replace && damage[i].Kind == segment.Missing:
+		case (p.Verdict == repair.Replace || p.Verdict == repair.Copy) && damage[i].Kind == segment.Missing:
 			all = append(all, findingOf(damage[i], why+"; if every replica says this, and "+wrongList))
-		case p.Verdict == repair.Lost && !damage[i].Kind.Gone(): // missing offsets need no operator
+		case p.Verdict == repair.Ask, p.Verdict == repair.Lost && !damage[i].Kind.Gone():
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}

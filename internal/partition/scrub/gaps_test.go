@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -490,4 +491,29 @@ func TestCopyFromLeaderWithFewerRecords(t *testing.T) {
 			w.failf("an intact record was deleted")
 		}
 	})
+}
+
+// Only node 1 has "own", and nobody can read x. A copy of the leader's log would drop both, although
+// nothing here shows compaction. So the operator decides, and loses only x.
+func TestNoCopyOverLastIntactRecord(t *testing.T) {
+	for _, missing := range []bool{false, true} {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a own b | c x d | e", "", "own x", "own x")
+			if w.setISR(2, 3); missing {
+				n.purge(false, 1)
+			} else {
+				n.flip(n.batches()[4], 40, 0)
+			}
+			n.check()
+			n.steps(4 * stuckAttempts)
+			if f := n.replica().Findings(); len(f) != 1 || !f[0].Lost || f[0].First != 4 || f[0].Last != 4 {
+				w.failf("missing=%t: the findings are %+v", missing, f)
+			}
+			w.must(n.replica().AllowSkip(repair.Span{First: 4, End: 5}))
+			n.steps(2)
+			if got := strings.Join(n.keys(), " "); got != "a own b c d e" || n.log().Damage() != nil {
+				w.failf("missing=%t: the log has %q, and the damage %v", missing, got, n.log().Damage())
+			}
+		})
+	}
 }
