@@ -55,6 +55,8 @@ func (v *View) SafeguardNotices() []Notice {
 		ignoring = append(ignoring, fmt.Sprint(id))
 	}
 	all.add(ignoring, "Nodes that ignore "+strings.Join(slices.Sorted(maps.Keys(s.On)), ", "), safeguard.IgnoringAdvice)
+	all.add(s.Invalid, "Configs that have no effect, because their values are invalid",
+		"Set or delete them with kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default.")
 	if v.Racks.Min > 1 {
 		v.noticeRacks(&all)
 	}

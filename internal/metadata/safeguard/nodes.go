@@ -40,29 +40,35 @@ func Ignoring(image *metadata.Image) (ids []kafka.BrokerID) {
 type Status struct {
 	On       map[string]string `json:"on"` // the keys that are switched on, and their values; or nil
 	Ignoring []kafka.BrokerID  `json:"ignoring,omitempty"`
+	Invalid  []string          `json:"invalid,omitempty"` // the keys that are off because of their values
 
 	Moves    int    `json:"moves,omitempty"`    // that rebuild replicas of a lost broker
 	Obstacle string `json:"obstacle,omitempty"` // see ObstacleNote
 	Rolling  bool   `json:"rolling,omitempty"`  // the broker has heard from a roll lately
 }
 
-// StatusOf returns the zero value if all safeguards are off, and their moves have ended.
+// StatusOf returns the zero value if all safeguards are meant to be off, and their moves have
+// ended.
 func StatusOf(image *metadata.Image) Status {
-	on := map[string]string{}
+	s := Status{On: map[string]string{}, Moves: len(NoteKeys(image, MoveNote))}
 	for _, key := range Keys {
-		if text, ok := image.ConfigValue(clusterDefaults, key); ok && exceeds(Parse(key, &text), Parse(key, nil)) {
-			on[key] = text
+		text, ok := image.ConfigValue(clusterDefaults, key)
+		if !ok {
+			continue
+		}
+		if _, err := config.BrokerTable.Lookup(key).Parse(text); err != nil {
+			s.Invalid = append(s.Invalid, key)
+		} else if exceeds(Parse(key, &text), Parse(key, nil)) {
+			s.On[key] = text
 		}
 	}
-	moves := len(NoteKeys(image, MoveNote))
-	switch {
-	case len(on) == 0 && moves == 0:
+	if len(s.On) > 0 {
+		s.Ignoring = Ignoring(image)
+		s.Obstacle, _ = image.ConfigValue(Notes, ObstacleNote)
+	} else if s.Moves == 0 && s.Invalid == nil {
 		return Status{}
-	case len(on) == 0:
-		return Status{On: on, Moves: moves}
 	}
-	obstacle, _ := image.ConfigValue(Notes, ObstacleNote)
-	return Status{On: on, Ignoring: Ignoring(image), Moves: moves, Obstacle: obstacle}
+	return s
 }
 
 // Value returns the value of a key.
