@@ -82,6 +82,8 @@ type Plan struct {
 	Size    int64 // of the batches for the range, for Patch and Replace
 	// Start, if not 0, is an offset in a missing range below which no replica has anything.
 	Start kafka.Offset
+	// Transactional is set if other replicas have sent records or markers of transactions.
+	Transactional bool
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
@@ -96,6 +98,9 @@ const CopyAgain = "the node copies the partition again once a whole replica lead
 
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
+
+// moveInstead is the advice for Ask. A skip could bring deleted or aborted records back.
+const moveInstead = "if the topic was ever compacted, don't skip them, but reassign the partition without this replica, and then back"
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
@@ -120,7 +125,9 @@ func (r *Replicas) Plan(d Range) Plan {
 	case d.MayBeIntact:
 		all = r.gatherAll(d)
 	}
-	return r.planUnproven(d, all, held)
+	p := r.planUnproven(d, all, held)
+	p.Transactional = all.Transactional
+	return p
 }
 
 // proves reports whether batches with a record for every offset are those that a range had. A
@@ -137,7 +144,7 @@ func (r *Replicas) proves(d Range, all gathered) bool {
 func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	partial := errors.Is(all.err, errPartial)
 	// The later transaction indexes may have been made without batches that the range never had.
-	thinned := r.Compacted || partial || all.transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
+	thinned := r.Compacted || partial || all.Transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
 	thinned = thinned || r.Lagging && all.complete() && !slices.Equal(all.Holders, []kafka.BrokerID{r.Leader})
 	if !thinned && r.HasCompactionGaps != nil && (all.Holders != nil || held.holders != nil) {
 		var err error
@@ -178,7 +185,7 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 // that. A log without a sign of it keeps its records, and names the offsets that nobody has.
 func (r *Replicas) WithoutReplace(p Plan) Plan {
 	if p.Lost != nil {
-		p.Verdict = Ask
+		p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, moveInstead)
 		return r.confirmLost(p)
 	}
 	p.Verdict = Copy // also if the leader is no holder: two replicas may wait for each other
@@ -203,9 +210,8 @@ func nothing(func([]byte) error) error { return nil }
 // gathered is a patch with all complete batches that any replicas have of a range.
 type gathered struct {
 	Plan
-	digest        uint64
-	transactional bool
-	err           error
+	digest uint64
+	err    error
 }
 
 func (g *gathered) complete() bool { return g.err == nil && g.Lost == nil }
@@ -216,7 +222,7 @@ func (r *Replicas) gatherAll(d Range) (g gathered) {
 		g.Holders, g.Lost, g.Why, err = r.gather(d.Span, add)
 		return err
 	}, func(b Batch) {
-		g.Size, g.digest, g.transactional = g.Size+int64(len(b.Bytes)), g.digest+b.Digest, g.transactional || b.Transactional
+		g.Size, g.digest, g.Transactional = g.Size+int64(len(b.Bytes)), g.digest+b.Digest, g.Transactional || b.Transactional
 	})
 	return g
 }

@@ -25,6 +25,8 @@ type attempt struct {
 	standing  replica.Membership
 	skip      repair.Span // an operator has given these offsets up, if they are lost
 	needsCopy bool        // no repair can remove some of the damage
+
+	transactional bool // of any plan
 }
 
 func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
@@ -83,6 +85,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 		if a.pauseAfter(began); a.settle(d, p) {
 			return nil, false
 		}
+		a.transactional = a.transactional || p.Transactional
 		a.stepDown(p.Holders, d.End > a.log.HighWatermark() && !d.Kind.Readable())
 		allowed := p.Lost != nil && a.skip.First <= p.Lost[0].First && p.Lost[len(p.Lost)-1].End <= a.skip.End
 		// Missing files leave no bytes that an operator could save, and may be gone on purpose.

@@ -464,7 +464,7 @@ func TestMutants(t *testing.T) {
 	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/patch.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
 	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "storage/damage.go", `gaps > 1`, `gaps > 9`)
 	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `held.holders == nil && held.unknown == nil:`, `held.holders == nil:`)
-	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `all.transactional && (`, `false && (`)
+	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `all.Transactional && (`, `false && (`)
 	add("CopySameGap", "a replica with the same gap is no source", gapCase("nobody has it"), "repair/plan.go", `case d.MayBeIntact && same.digest == d.LocalDigest:`, `case false:`)
 	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/scan.go", `want.Size > v.size ||`, ``)
 	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)

@@ -50,3 +50,36 @@ func TestConsumerStartsOver(t *testing.T) {
 		}
 	})
 }
+
+// The damage has the lost record x, and a marker that the others still have. Readers must not take
+// its transaction for committed while the repair waits for an operator.
+func TestMarkerBesideLostRecord(t *testing.T) {
+	for _, othersDamaged := range []bool{false, true} {
+		inWorld(t, false, func(w *world, n *node) {
+			const words = "a txn own | abort x d | e"
+			if othersDamaged {
+				w.script(words, "", "", "")
+				for _, o := range w.nodes[1:] {
+					o.flip(o.batches()[4], 40, 0)
+					o.check()
+				}
+			} else {
+				w.script(words, "", "own x", "own x")
+			}
+			w.setISR(2, 3)
+			n.zero(n.batches()[3], 0, 130)
+			n.whileStopped(func() { n.removeAll(".txnindex") })
+			n.check()
+			n.steps(4 * stuckAttempts)
+			if f := n.replica().Findings(); len(f) != 1 || !f[0].Lost {
+				w.failf("othersDamaged=%t: the findings are %+v", othersDamaged, f)
+			}
+			read, err := n.log().Read(1, 1, true, n.log().EndOffset())
+			w.must(err)
+			defer read.Release()
+			if aborted, err := n.log().AbortedTxns(nil, &read); err == nil && len(aborted) == 0 {
+				t.Errorf("othersDamaged=%t: the transaction counts as committed", othersDamaged)
+			}
+		})
+	}
+}

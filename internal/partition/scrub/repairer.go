@@ -223,7 +223,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		j.pause = lostPause
 	}
 	if skips := a.skipWhileStopped(); skips || lost > 0 && lost == len(findings) {
-		j.log.Health().GoOnWithoutRepair(r.o.Now())
+		j.log.Health().GoOnWithoutRepair(r.o.Now(), a.transactional && !skips)
 	}
 	j.replica.SetFindings(findings, lost > 0)
 	left := j.log.Damage()

@@ -189,7 +189,7 @@ func (h *Health) awaitMarker(err error, missing *segment.Damage) error {
 	switch {
 	case missing != nil && logfile.UnlessCorrupt(err) == nil:
 		err = missing.Err()
-	case h.repairable(err) && !h.beyondRepair():
+	case h.repairable(err) && (!h.beyondRepair() || h.awaitsMarkers.Load()):
 		h.suspectFile(err)
 	default:
 		return err

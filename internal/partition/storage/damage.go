@@ -29,8 +29,9 @@ type Health struct {
 	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
 	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
-	missingEnd  atomic.Int64
-	skipMissing atomic.Bool // see SkipMissing
+	missingEnd    atomic.Int64
+	skipMissing   atomic.Bool // see SkipMissing
+	awaitsMarkers atomic.Bool // see GoOnWithoutRepair
 	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
 	givenUp atomic.Pointer[[]segment.Damage]
 

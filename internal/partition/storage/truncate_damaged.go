@@ -99,8 +99,9 @@ func (h *Health) AwaitsRepair() bool {
 
 // GoOnWithoutRepair loads the producers from the intact batches, if the log awaits a repair. It
 // doesn't if a transaction is open at the damage, because that may have its marker. Readers
-// no longer wait for damaged markers.
-func (h *Health) GoOnWithoutRepair(now time.Time) {
+// no longer wait for damaged markers, unless another replica may still have them.
+func (h *Health) GoOnWithoutRepair(now time.Time, markersElsewhere bool) {
+	h.awaitsMarkers.Store(markersElsewhere)
 	h.givenUp.Store(new(h.log.Damage()))
 	h.log.mu.Lock()
 	defer h.log.mu.Unlock()
