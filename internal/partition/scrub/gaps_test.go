@@ -493,7 +493,7 @@ func TestCopyFromLeaderWithFewerRecords(t *testing.T) {
 	})
 }
 
-// Only node 1 has "own", and nobody can read x. A copy of the leader's log would drop both, although
+// Only node 1 has "own", and nobody can read x. Copying the leader would drop both, although
 // nothing here shows compaction. So the operator decides, and loses only x.
 func TestNoCopyOverLastIntactRecord(t *testing.T) {
 	for _, missing := range []bool{false, true} {
