@@ -181,15 +181,44 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 
 // WithoutReplace returns what is left of a plan if no holder's log can replace this one.
 //
-// A copy takes the leader's log, even if that lacks intact records. Only compaction can justify
-// that. A log without a sign of it keeps its records, and names the offsets that nobody has.
+// A copy takes the leader's log, even if that lacks intact records. So it needs a sign of
+// compaction, here or at a holder. Otherwise the log stays, and names the offsets that nobody has.
 func (r *Replicas) WithoutReplace(p Plan) Plan {
-	if p.Lost != nil {
-		p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, moveInstead)
-		return r.confirmLost(p)
+	compacted, unknown := p.Lost == nil, error(nil)
+	for i := 0; i < len(p.Holders) && !compacted; i++ {
+		var err error
+		if compacted, err = r.showsCompaction(p.Holders[i]); err != nil && !IsFinal(err) {
+			unknown = err
+		}
 	}
-	p.Verdict = Copy // also if the leader is no holder: two replicas may wait for each other
-	return p
+	switch {
+	case compacted: // also if the leader is no holder: two replicas may wait for each other
+		p.Verdict = Copy
+		return p
+	case unknown != nil:
+		return Plan{Verdict: Wait, Why: unknown}
+	}
+	p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, moveInstead)
+	return r.confirmLost(p)
+}
+
+// showsCompaction reports whether a replica has a batch that lacks records, or more gaps than the
+// one that a lost file leaves.
+func (r *Replicas) showsCompaction(id kafka.BrokerID) (shows bool, err error) {
+	next, gaps := r.Start, 0
+	err = r.copyFrom(id, Span{0, r.HighWatermark}, func(b Batch) error {
+		if b.First > next {
+			gaps++
+		}
+		if next, shows = b.Last+1, gaps > 1 || !b.Full; shows {
+			return ErrEnd
+		}
+		return nil
+	})
+	if shows {
+		return true, nil
+	}
+	return false, err
 }
 
 // hasAllBefore reports whether a replica has a record for each offset of this log below end.

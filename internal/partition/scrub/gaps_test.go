@@ -494,11 +494,11 @@ func TestCopyFromLeaderWithFewerRecords(t *testing.T) {
 }
 
 // Only node 1 has "own", and nobody can read x. Copying the leader would drop both, although
-// nothing here shows compaction. So the operator decides, and loses only x.
+// no log shows compaction. So the operator decides, and loses only x.
 func TestNoCopyOverLastIntactRecord(t *testing.T) {
 	for _, missing := range []bool{false, true} {
 		inWorld(t, false, func(w *world, n *node) {
-			w.script("a own b | c x d | e", "", "own x", "own x")
+			w.script("a b c own | x d | e", "", "own x", "own x")
 			if w.setISR(2, 3); missing {
 				n.purge(false, 1)
 			} else {
@@ -511,7 +511,7 @@ func TestNoCopyOverLastIntactRecord(t *testing.T) {
 			}
 			w.must(n.replica().AllowSkip(repair.Span{First: 4, End: 5}))
 			n.steps(2)
-			if got := strings.Join(n.keys(), " "); got != "a own b c d e" || n.log().Damage() != nil {
+			if got := strings.Join(n.keys(), " "); got != "a b c own d e" || n.log().Damage() != nil {
 				w.failf("missing=%t: the log has %q, and the damage %v", missing, got, n.log().Damage())
 			}
 		})

@@ -56,7 +56,7 @@ func TestConsumerStartsOver(t *testing.T) {
 func TestMarkerBesideLostRecord(t *testing.T) {
 	for _, othersDamaged := range []bool{false, true} {
 		inWorld(t, false, func(w *world, n *node) {
-			const words = "a txn own | abort x d | e"
+			const words = "a txn b | abort x own d | e"
 			if othersDamaged {
 				w.script(words, "", "", "")
 				for _, o := range w.nodes[1:] {
