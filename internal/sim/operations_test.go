@@ -26,6 +26,8 @@ func TestRareOperations(t *testing.T) {
 	checkSeed(t, operated(nil), 2507) // a crash brings back deleted records on a leader
 	checkSeed(t, operated(nil), 953)  // a follower is out of range with two fetches in flight
 	checkSeed(t, operated(nil), 902)  // a follower empties a log that its leader can no longer check
+
+	checkSeed(t, operated(nil), 1798701475) // an unreached leader is needed for min.insync.replicas
 }
 
 // TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.

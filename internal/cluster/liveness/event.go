@@ -153,7 +153,7 @@ var verdicts = [VerdictKinds]struct {
 	DiskFull:           {"disk_full", "log directory is full; partitions with enough replicas on disks with room go on without it", false},
 	DiskRecovered:      {"disk_recovered", "log directory is well again", true},
 	ControllerSlow:     {"controller_slow", "metadata log is slow; resigning in favor of a voter with a faster disk", false},
-	Unreachable:        {"unreachable", "followers answer this broker, but none reaches it; check its inter-broker listener. If that lasts, it hands over its partitions", false},
+	Unreachable:        {"unreachable", "followers answer this broker, but none reaches it; check its inter-broker listener. If that lasts, it hands over the partitions that can spare it", false},
 }
 
 // String returns the name for metrics.

@@ -1,0 +1,26 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
+	f := func(minISR int, isr []int32, want int) {
+		t.Helper()
+		w, p := newWorld(t), partitionRecord(1, 0, self, 2, 3)
+		w.config.MinISR, p.ISR = minISR, isr
+		w.apply(topicRecord(1, "a"), p)
+		w.assigned = nil
+		if w.set.HandOverUnreached(t0.Add(time.Minute), []kafka.BrokerID{2, 3}, t0); len(w.assigned) != want {
+			t.Errorf("min.insync.replicas=%d, ISR %v: %d handovers, want %d", minISR, isr, len(w.assigned), want)
+		}
+	}
+	f(2, []int32{self, 2, 3}, 1)
+	f(1, []int32{self, 2}, 1)
+	f(1, []int32{self}, 0)
+	f(2, []int32{self, 2}, 0)
+	f(3, []int32{self, 2, 3}, 0)
+}
