@@ -99,8 +99,8 @@ const CopyAgain = "the node copies the partition again once a whole replica lead
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
 
-// moveInstead is the advice for Ask. A skip could bring deleted or aborted records back.
-const moveInstead = "if the topic was ever compacted, don't skip them, but reassign the partition without this replica, and then back"
+// moveInstead goes with Ask. After compaction, a skip can show deleted or aborted records.
+const moveInstead = "skip them only if the topic was never compacted, or no replica is intact; otherwise back up this replica's directory, and reassign the replica to another broker"
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
