@@ -111,6 +111,9 @@ func (k *votersCheck) added(n *raftNode, s raft.Status, key raft.ReplicaKey) {
 	if key != m.key() {
 		return // it has lost its disk since it caught up
 	}
+	if e, ok := entryAt(k.c.commit.lost[key], s.EpochStart); m.forgot && ok && e.epoch == s.Epoch {
+		return // it had caught up before it lost its log
+	}
 	if m.log == nil {
 		k.c.w.Fail("K8", "leader %d adds voter %v, which never started", n.id, key)
 		return

@@ -56,6 +56,9 @@ func TestRaft(t *testing.T) {
 // A leader of five voters gets one fetch before a long pause, and one after it.
 func TestFetchesAroundPause(t *testing.T) { checkSeed(t, quorum(nil), 1798703048) }
 
+// A node loses its log while its last answer is on the way to the leader, which then adds it.
+func TestNewVoterLosesLog(t *testing.T) { checkSeed(t, quorum(nil), 1798715403) }
+
 // sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth
 // seed twice to check that both runs are equal. A run that reaches nothing proves nothing, so each
 // of the Stats in reach must occur within the usual number of seeds. It returns the sum of the
