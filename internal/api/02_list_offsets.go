@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -131,5 +132,6 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 		return err
 	}
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
+	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
 	return nil
 }

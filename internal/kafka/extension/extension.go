@@ -30,6 +30,8 @@ var (
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)
 	Undelete        = field("AlterPartitionReassignments", 18584)
 	KeptOutcome     = field("AlterPartition", 18584)
+	CompactedLog    = field("ListOffsets, partition", 18519)
+	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
 	StandbyCommand  = field("AlterPartition", 18610)
 )
@@ -87,6 +89,16 @@ func (f Field) Get(tags *kmsg.Tags) (value []byte) {
 	})
 	return value
 }
+
+// SetIf adds the field as one byte, if on is true.
+func (f Field) SetIf(tags *kmsg.Tags, on bool) {
+	if on {
+		f.Set(tags, []byte{1})
+	}
+}
+
+// IsSet reports whether the field is present.
+func (f Field) IsSet(tags *kmsg.Tags) bool { return f.Get(tags) != nil }
 
 // SetJSON is Set for a struct of plain values.
 func (f Field) SetJSON(tags *kmsg.Tags, v any) {

@@ -19,6 +19,9 @@ type Replicas struct {
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
 	// StartOf returns a replica's log start offset.
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
+	// WasCompacted asks a replica whether compaction may have changed its log. Kafka and Highwater
+	// 0.3.0 never say so.
+	WasCompacted func(kafka.BrokerID) (bool, error)
 
 	Start, HighWatermark kafka.Offset
 	// UnreadableEnd is the end of the log's last range that can't be read, or 0.
@@ -37,7 +40,8 @@ type Replicas struct {
 	// damage. It may have copied the work of another replica's cleaner.
 	HasCompactionGaps func() (bool, error)
 
-	missing bool // Range.Missing of the current plan
+	missing    bool // Range.Missing of the current plan
+	sawPartial bool // Whole has read a batch that lacks records, which only a cleaner makes
 }
 
 // Range is a damaged range of the log.
@@ -99,8 +103,10 @@ const CopyAgain = "the node copies the partition again once a whole replica lead
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
 
-// moveInstead goes with Ask. After compaction, a skip can show deleted or aborted records.
-const moveInstead = "skip them only if the topic was never compacted, or no replica is intact; otherwise back up this replica's directory, and reassign the replica to another broker"
+const moveReplica = "back up this replica's directory, and reassign the replica to another broker"
+
+// skipOrMove goes with Ask. After compaction, a skip can show deleted or aborted records.
+const skipOrMove = "skip them only if the topic was never compacted, or no replica is intact; otherwise " + moveReplica
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
@@ -146,10 +152,14 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	// The later transaction indexes may have been made without batches that the range never had.
 	thinned := r.Compacted || partial || all.Transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
 	thinned = thinned || r.Lagging && all.complete() && !slices.Equal(all.Holders, []kafka.BrokerID{r.Leader})
+	replace := Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
 	if !thinned && r.HasCompactionGaps != nil && (all.Holders != nil || held.holders != nil) {
 		var err error
 		if thinned, err = r.HasCompactionGaps(); err != nil {
 			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
+		}
+		if all.err == nil && !d.MayBeIntact { // the gaps may be earlier losses
+			replace.Lost, replace.Fill = all.Lost, all.Fill
 		}
 	}
 	switch {
@@ -160,11 +170,12 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	case held.holders != nil && d.Missing && held.size == 0 && held.unknown != nil:
 		return Plan{Verdict: Wait, Why: held.unknown} // the holders may have lost the range too
 	case held.holders != nil && (thinned || d.MayBeIntact):
-		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
+		return replace
 	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
-		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
+		replace.Lost, replace.Fill = all.Lost, held.first
+		return replace
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
 	}
@@ -181,44 +192,37 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 
 // WithoutReplace returns what is left of a plan if no holder's log can replace this one.
 //
-// A copy takes the leader's log, even if that lacks intact records. So it needs a sign of
-// compaction, here or at a holder. Otherwise the log stays, and names the offsets that nobody has.
+// A copy takes the leader's log, even if that lacks intact records. So it needs proof of
+// compaction. Gaps are none, because losses leave them too. Without proof the log stays, and names
+// the offsets that nobody has.
 func (r *Replicas) WithoutReplace(p Plan) Plan {
-	compacted, unknown := p.Lost == nil, error(nil)
-	for i := 0; i < len(p.Holders) && !compacted; i++ {
-		var err error
-		if compacted, err = r.showsCompaction(p.Holders[i]); err != nil && !IsFinal(err) {
-			unknown = err
-		}
-	}
-	switch {
+	switch compacted, unknown := r.anyCompacted(); {
 	case compacted: // also if the leader is no holder: two replicas may wait for each other
 		p.Verdict = Copy
 		return p
 	case unknown != nil:
 		return Plan{Verdict: Wait, Why: unknown}
+	case p.Lost == nil:
+		p.Why = fmt.Errorf("%w; if this lasts, %s", p.Why, moveReplica)
+		return p
 	}
-	p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, moveInstead)
+	p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, skipOrMove)
 	return r.confirmLost(p)
 }
 
-// showsCompaction reports whether a replica has a batch that lacks records, or more gaps than the
-// one that a lost file leaves.
-func (r *Replicas) showsCompaction(id kafka.BrokerID) (shows bool, err error) {
-	next, gaps := r.Start, 0
-	err = r.copyFrom(id, Span{0, r.HighWatermark}, func(b Batch) error {
-		if b.First > next {
-			gaps++
-		}
-		if next, shows = b.Last+1, gaps > 1 || !b.Full; shows {
-			return ErrEnd
-		}
-		return nil
-	})
-	if shows {
+// anyCompacted reports whether any replica is known to be compacted. The others may have copied it.
+func (r *Replicas) anyCompacted() (compacted bool, unknown error) {
+	if r.Compacted || r.sawPartial {
 		return true, nil
 	}
-	return false, err
+	for _, id := range r.Others {
+		if was, err := r.WasCompacted(id); err != nil {
+			unknown = fmt.Errorf("broker %d: %w", id, err)
+		} else if was {
+			return true, nil
+		}
+	}
+	return false, unknown
 }
 
 // hasAllBefore reports whether a replica has a record for each offset of this log below end.
@@ -363,7 +367,8 @@ func (e *otherEpoch) plan() Plan {
 // The holder may have been compacted beyond end. It then lacks records that later ones supersede,
 // and this log has those. It lacks a tombstone or a marker only with all that this applies to.
 func (r *Replicas) Whole(id kafka.BrokerID, end kafka.Offset) (Fill, error) {
-	return twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) }, func(Batch) {})
+	return twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) },
+		func(b Batch) { r.sawPartial = r.sawPartial || !b.Full })
 }
 
 // twice calls read now, and returns a Fill that calls it again and compares the results.

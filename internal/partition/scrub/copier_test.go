@@ -16,11 +16,12 @@ import (
 )
 
 // beyondRepair returns a damaged node whose log contradicts the others: they lack its damaged
-// record, and also the intact record "own". All are in sync.
+// record, and also the intact record "own". All are in sync, and the leader was compacted.
 func (w *world) beyondRepair() *node {
 	w.script("a txn | abort bad b | c own d | e", "", "bad own", "bad own")
 	w.history = slices.Delete(slices.Delete(w.history, 6, 7), 3, 4)
 	w.setISR(2, 1, 3)
+	w.nodes[1].log().SetCleanedTo(8)
 	n := w.nodes[0]
 	n.flip(n.batches()[3], 40, 0)
 	n.check()

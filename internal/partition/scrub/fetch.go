@@ -60,6 +60,15 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		}
 		return startOf(resp.(*kmsg.ListOffsetsResponse))
 	}
+	r.WasCompacted = func(id kafka.BrokerID) (bool, error) {
+		m, err := ask(id, startRequest(tp))
+		if err != nil {
+			return false, err
+		}
+		resp := m.(*kmsg.ListOffsetsResponse)
+		_, err = startOf(resp)
+		return err == nil && extension.CompactedLog.IsSet(&resp.Topics[0].Partitions[0].UnknownTags), err
+	}
 	return r, nil
 }
 

@@ -216,6 +216,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 		if offset, ok := w.offsets[req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp]; ok {
 			start.Offset = offset
 		}
+		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{start}}}}, nil
 	}
 	p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}
