@@ -120,7 +120,7 @@ func (n *Node) createWorkers() {
 			b.tiers.update(r)
 		},
 		Failed:   n.replicaFailed,
-		Assigned: b.uplink.Assign,
+		Assigned: b.uplink.Assign, AssignedSameLog: b.uplink.AssignSameLog,
 		Moving:   func(r *replica.Replica) { b.mover.Add(r) },
 		Cordoned: n.dirs.isCordoned,
 		Sync:     b.syncer.Add,

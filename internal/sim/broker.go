@@ -608,8 +608,8 @@ func (b *broker) recover() error {
 				w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
 			}
 		},
-		Assigned: b.assign,
-		Moving:   func(*replica.Replica) {},
+		Assigned: b.assign, AssignedSameLog: b.assignSameLog,
+		Moving: func(*replica.Replica) {},
 		Sync: func(leaders []*replica.Replica) {
 			leaders = slices.Clone(leaders)
 			if b.syncing == nil {

@@ -525,6 +525,7 @@ type assignment struct {
 	partition kafka.TopicIDPartition
 	dir       kafka.DirectoryID
 	accepted  func() // may be nil
+	sameLog   bool
 }
 
 // assign reports a replica's directory, as package uplink does.
@@ -534,7 +535,15 @@ func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepte
 	} else if dir == kafka.DirLost {
 		b.n.c.Stats["damaged replicas handed over"]++
 	}
-	if b.assigning = append(b.assigning, assignment{p, dir, accepted}); len(b.assigning) == 1 {
+	b.queueAssignment(assignment{partition: p, dir: dir, accepted: accepted})
+}
+
+func (b *broker) assignSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
+	b.queueAssignment(assignment{partition: p, dir: dir, sameLog: true})
+}
+
+func (b *broker) queueAssignment(a assignment) {
+	if b.assigning = append(b.assigning, a); len(b.assigning) == 1 {
 		b.soon(b.sendAssignment)
 	}
 }
@@ -545,6 +554,7 @@ func (b *broker) sendAssignment() error {
 	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{ID: a.dir, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
 		TopicID: a.partition.TopicID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: a.partition.Partition}},
 	}}}}
+	extension.SameLog.SetIf(&req.Directories[0].Topics[0].Partitions[0].UnknownTags, a.sameLog)
 	b.ask(req, b.n.clock().Add(5*time.Second), func(_ kmsg.Response, err error) {
 		if err == nil {
 			if b.assigning = b.assigning[1:]; a.accepted != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -78,7 +79,7 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 					if p.Leader == id && d.ID == kafka.DirLost {
 						c.handedOver(id, x.Now)
 					}
-					records = c.assignDirectory(records, topic, q.Partition, p, b, d.ID)
+					records = c.assignDirectory(records, topic, q.Partition, p, b, d.ID, extension.SameLog.IsSet(&q.UnknownTags))
 				}
 				out.ErrorCode = kerr.Code(err)
 				outTopic.Partitions = append(outTopic.Partitions, out)
@@ -91,15 +92,16 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 }
 
 // assignDirectory records a replica's directory. If that directory has since failed, the replica is
-// removed from the ISR.
-func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int32, p metadata.Partition, b *metadata.Broker, dir kafka.DirectoryID) []Record {
+// removed from the ISR. sameLog says that a replica that was reported as lost has kept its log.
+func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int32, p metadata.Partition, b *metadata.Broker, dir kafka.DirectoryID, sameLog bool) []Record {
 	ch := c.change(t, id, &p)
 	ch.moved, ch.dir = b.ID, dir
 	// A lost replica may return with a shorter log in the same broker epoch. Only a new leader
 	// epoch then fences its earlier fetches, which would bring it into the ISR without their
 	// records.
 	ch.newEpoch = dir == kafka.DirLost && p.Leader != kafka.NoBroker && p.Leader != b.ID
-	if p.Leader != kafka.NoBroker && lacksDirectory(b, &p) && b.HasDirectory(dir) {
+	kept := sameLog && p.Directory(b.ID) == kafka.DirLost
+	if p.Leader != kafka.NoBroker && lacksDirectory(b, &p) && b.HasDirectory(dir) && !kept {
 		// The broker may have replaced the lost log with an empty one, so it must leave the ELR.
 		ch.unclean = b.ID
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // twoReplicas returns a cluster in which broker 1 leads t-0, broker 2 follows, and both are needed
@@ -30,11 +31,15 @@ func (k *cluster) restartWith(id int32, incarnation byte, d [16]byte) {
 }
 
 // reportDir reports the directory of a broker's replica of t-0.
-func (k *cluster) reportDir(id int32, d [16]byte) {
+func (k *cluster) reportDir(id int32, d [16]byte, flags ...extension.Field) {
 	k.t.Helper()
+	partitions := make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)
+	for _, f := range flags {
+		f.SetIf(&partitions[0].UnknownTags, true)
+	}
 	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: id, BrokerEpoch: k.epoch(id), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
 		ID: d, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
-			TopicID: k.c.Image().Topic("t").ID, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1),
+			TopicID: k.c.Image().Topic("t").ID, Partitions: partitions,
 		}},
 	}}})
 }
@@ -175,4 +180,19 @@ func TestLostReplicaBeginsALeaderEpoch(t *testing.T) {
 	k.expect("t", 0, "leader=1 epoch=2 replicas=[1 2] isr=[1] elr=[2]")
 	k.checkInvariants(t)
 	k.checkReplay()
+}
+
+// The next leader is alone in the ISR, and may lose committed records in a power failure.
+func TestResignedLeaderStaysEligible(t *testing.T) {
+	f := func(between kafka.DirectoryID, want string, flags ...extension.Field) {
+		t.Helper()
+		k := twoReplicas(t)
+		k.reportDir(1, between)
+		k.reportDir(1, dir(1, 0), flags...)
+		k.expect("t", 0, "leader=2 epoch=1 replicas=[1 2] isr=[2]"+want)
+		k.checkInvariants(t)
+	}
+	f(kafka.DirLost, " elr=[1]", extension.SameLog)
+	f(kafka.DirLost, "")
+	f(extension.IncompleteDir(0), "", extension.SameLog)
 }

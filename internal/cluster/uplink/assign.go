@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -35,6 +36,7 @@ type assignments struct {
 type assignment struct {
 	dir      kafka.DirectoryID
 	accepted func()
+	sameLog  bool
 }
 
 // Assign reports to the controller which log directory contains, or will contain, a replica of this
@@ -44,12 +46,20 @@ type assignment struct {
 // assignment. It is never called if a later call for the same replica has replaced this one, or if
 // the replica is no longer known to the controller.
 func (u *Uplink) Assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
-	a := &u.assignments
+	u.assignments.add(p, assignment{dir: dir, accepted: accepted})
+}
+
+// AssignSameLog is Assign for a replica that was reported as lost, but has kept its log.
+func (u *Uplink) AssignSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
+	u.assignments.add(p, assignment{dir: dir, sameLog: true})
+}
+
+func (a *assignments) add(p kafka.TopicIDPartition, as assignment) {
 	a.mu.Lock()
 	if a.ready == nil {
 		a.ready = make(map[kafka.TopicIDPartition]assignment)
 	}
-	a.ready[p] = assignment{dir, accepted}
+	a.ready[p] = as
 	a.mu.Unlock()
 	a.send()
 }
@@ -175,6 +185,7 @@ func (u *Uplink) assignDirectories(where map[kafka.TopicIDPartition]assignment, 
 		}
 		q := kmsg.NewAssignReplicasToDirsRequestDirectoryTopicPartition()
 		q.Partition = p.Partition
+		extension.SameLog.SetIf(&q.UnknownTags, as.sameLog)
 		d.Topics[j].Partitions = append(d.Topics[j].Partitions, q)
 	}
 	u.Ask(req, time.Now().Add(assignTimeout), func(m kmsg.Response, err error) {

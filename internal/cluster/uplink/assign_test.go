@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -32,6 +33,9 @@ func TestAssign(t *testing.T) {
 				for _, topic := range d.Topics {
 					for _, p := range topic.Partitions {
 						n++
+						if got := extension.SameLog.IsSet(&p.UnknownTags); got != (d.ID[0] == 9) {
+							t.Errorf("partition %d in directory %d: same log: %t", p.Partition, d.ID[0], got)
+						}
 						tries[p.Partition]++
 						out := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
 						out.Partition = p.Partition
@@ -95,7 +99,7 @@ func TestAssign(t *testing.T) {
 		for p := range int32(3 * maxAssignments) {
 			assign(100+p, 8)
 		}
-		assign(100, 9)
+		u.AssignSameLog(kafka.TopicIDPartition{TopicID: kafka.TopicID{1}, Partition: 100}, kafka.DirectoryID{9})
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		mu.Lock()

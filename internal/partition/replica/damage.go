@@ -152,7 +152,7 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 	if !spared || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return false
 	}
-	r.HandOver()
+	r.resign()
 	return true
 }
 

@@ -280,5 +280,9 @@ func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
 	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return
 	}
-	s.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, d.ID, nil)
+	if r.resigned.Load() && s.opts.AssignedSameLog != nil {
+		s.opts.AssignedSameLog(r.key(), d.ID)
+		return
+	}
+	s.opts.Assigned(r.key(), d.ID, nil)
 }

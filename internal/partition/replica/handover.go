@@ -23,6 +23,13 @@ func (r *Replica) HandOver() {
 	}
 }
 
+// resign is HandOver for a leader whose log stays in service. It loses no record, so it may stay in
+// the ELR. The mark never ends, because a log that is replaced or reopened gets a new Replica.
+func (r *Replica) resign() {
+	r.resigned.Store(true)
+	r.HandOver()
+}
+
 // handOverAbsent lets other replicas take over from one whose log couldn't be opened or created.
 func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition) {
 	tp := kafka.TopicPartition{Topic: t.Name, Partition: id}

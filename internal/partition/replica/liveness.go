@@ -43,8 +43,8 @@ func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 // It first waits for a session, because a follower that can't reach the controller either must not
 // become the leader. But it doesn't wait until they count as lagging.
 //
-// A replica that hands over also leaves the ELR. So the others must meet min.insync.replicas and
-// the rule for racks, or too few eligible replicas would have the committed records.
+// The others must meet min.insync.replicas and the rule for racks, because a controller of 0.3.0
+// also removes this replica from the ELR.
 func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since time.Time) {
 	if len(followers) == 0 || now.Sub(since) < min(s.opts.Session+time.Second, s.opts.LagMax*3/4) {
 		return
@@ -57,7 +57,7 @@ func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since
 		others := s.others(p.ISR)
 		reached := slices.ContainsFunc(others, func(id kafka.BrokerID) bool { return !slices.Contains(followers, id) })
 		if !reached && len(others) >= max(1, s.opts.Config(s.Image(), r.partition.Topic).MinISR) && s.spans(&p, others) {
-			r.HandOver()
+			r.resign()
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
@@ -23,4 +24,22 @@ func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
 	f(1, []int32{self}, 0)
 	f(2, []int32{self, 2}, 0)
 	f(3, []int32{self, 2, 3}, 0)
+}
+
+func TestResignedLeaderReportsSameLog(t *testing.T) {
+	f := func(name string, want bool, handOver func(*Replica)) {
+		t.Helper()
+		w, got := newWorld(t), false
+		w.set.opts.AssignedSameLog = func(kafka.TopicIDPartition, kafka.DirectoryID) { got = true }
+		handOver(w.led(2))
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) {
+			c.Leader, c.ISR, c.Directories = 2, []int32{2}, []kafka.DirectoryID{kafka.DirLost, kafka.DirUnassigned}
+		}))
+		if got != want {
+			t.Errorf("%s: same log: %t", name, got)
+		}
+	}
+	f("damaged", true, func(r *Replica) { r.StepDown(nil, true) })
+	f("unreached", true, func(r *Replica) { r.set.HandOverUnreached(t0.Add(time.Minute), []kafka.BrokerID{2}, t0) })
+	f("lost for another reason", false, func(*Replica) {})
 }

@@ -29,6 +29,7 @@ type Replica struct {
 	damage        damage
 	pause         pause
 	fetchesFenced atomic.Bool // see fenceFetches
+	resigned      atomic.Bool // see resign
 	starved       atomic.Bool // a broker below the log end got no records; see trailing_gap.go
 	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
 	missed atomic.Pointer[missedMarkers]

@@ -60,6 +60,9 @@ type Options struct {
 	// the metadata. This must be reported to the controller. accepted, if not nil, must be called
 	// without a lock once the controller has committed the directory.
 	Assigned func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func())
+	// AssignedSameLog, if not nil, replaces Assigned for a replica that was reported as lost only
+	// to get another leader.
+	AssignedSameLog func(p kafka.TopicIDPartition, dir kafka.DirectoryID)
 	// Moving is called when there is work for Replica.Move. It must not block.
 	Moving func(*Replica)
 	// Moved, if not nil, is called after a replica has moved between two log directories.
