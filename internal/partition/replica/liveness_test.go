@@ -9,12 +9,14 @@ import (
 )
 
 func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
+	var racks kafka.RackRule
 	f := func(minISR int, isr []int32, want int) {
 		t.Helper()
 		w, p := newWorld(t), partitionRecord(1, 0, self, 2, 3)
 		w.config.MinISR, p.ISR = minISR, isr
 		w.apply(topicRecord(1, "a"), p)
 		w.assigned = nil
+		w.set.racks.Store(&racks)
 		if w.set.HandOverUnreached(t0.Add(time.Minute), []kafka.BrokerID{2, 3}, t0); len(w.assigned) != want {
 			t.Errorf("min.insync.replicas=%d, ISR %v: %d handovers, want %d", minISR, isr, len(w.assigned), want)
 		}
@@ -24,6 +26,10 @@ func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
 	f(1, []int32{self}, 0)
 	f(2, []int32{self, 2}, 0)
 	f(3, []int32{self, 2, 3}, 0)
+	racks = kafka.RackRule{Min: 2, Racks: map[kafka.BrokerID]string{self: "a", 2: "b", 3: "b"}}
+	f(2, []int32{self, 2, 3}, 0)
+	racks.Racks[3] = "a"
+	f(2, []int32{self, 2, 3}, 1)
 }
 
 func TestResignedLeaderReportsSameLog(t *testing.T) {
