@@ -24,7 +24,7 @@ func (r *Replica) HandOver() {
 }
 
 // resign is HandOver for a leader whose log stays in service. It loses no record, so it may stay in
-// the ELR. The mark never ends, because a log that is replaced or reopened gets a new Replica.
+// the ELR. The mark never ends: a log that is reopened or copied again gets a new Replica.
 func (r *Replica) resign() {
 	r.resigned.Store(true)
 	r.HandOver()

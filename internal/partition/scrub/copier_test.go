@@ -158,3 +158,20 @@ func TestCopySkipsRemoteRecords(t *testing.T) {
 		}
 	})
 }
+
+// With too few racks in the ISR, only this replica's return would empty the ELR.
+func TestEligibleReplicaStaysOnline(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.beyondRepair()
+		w.elr = []int32{1}
+		w.setISR(2, 3)
+		if n.steps(8 * stuckAttempts); n.log() == nil || n.repairer.copier.current != nil {
+			w.failf("a copy has begun that can't take over")
+		}
+		w.elr = nil
+		w.setISR(2, 3)
+		if n.steps(8 * stuckAttempts); n.log().Damage() != nil {
+			w.failf("the log is still damaged")
+		}
+	})
+}

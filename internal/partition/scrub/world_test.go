@@ -36,6 +36,8 @@ const logPath = "/d/a-0"
 // world has the three replicas of one partition, each on its own in-memory disk. The tests write to
 // the logs directly.
 type world struct {
+	elr []int32 // for the next setISR
+
 	t       testing.TB
 	rng     *rand.Rand
 	now     time.Time
@@ -89,6 +91,7 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 // setISR changes the partition's ISR. Its first member leads, unless that is -1.
 func (w *world) setISR(isr ...int32) {
 	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
+	p.EligibleLeaderReplicas = w.elr
 	if p.Leader, p.ISR = -1, isr; len(isr) > 0 {
 		p.Leader = isr[0]
 		p.ISR = slices.DeleteFunc(isr, func(id int32) bool { return id < 0 })
