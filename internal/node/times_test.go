@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/record"
@@ -204,6 +205,29 @@ func TestExpiredPartition(t *testing.T) {
 		if when == "at first" {
 			stop(t, n)
 			n = startOn(t, c, fsys)
+		}
+	}
+}
+
+func TestListOffsetsTellsRepairOfCompaction(t *testing.T) {
+	t.Parallel()
+	c, fsys := inMemory(t)
+	n := startOn(t, c, fsys)
+	defer stop(t, n)
+	for _, policy := range []string{"compact", "delete"} {
+		if _, err := kadm.NewClient(client(t, n)).CreateTopic(patient(t), 1, 1, map[string]*string{"cleanup.policy": &policy}, policy); err != nil {
+			t.Fatal(err)
+		}
+		settle(t, n)
+		for _, id := range []int32{-1, extension.RepairReplicaID} {
+			req := &kmsg.ListOffsetsRequest{Version: 9, ReplicaID: id, Topics: []kmsg.ListOffsetsRequestTopic{{
+				Topic: policy, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -2}},
+			}}}
+			p := exchange(t, n, req, kmsg.NewPtrListOffsetsResponse()).Topics[0].Partitions[0]
+			must(t, p.ErrorCode)
+			if got := extension.CompactedLog.IsSet(&p.UnknownTags); got != (policy == "compact" && id != -1) {
+				t.Errorf("cleanup.policy=%s, replica id %d: compacted: %t", policy, id, got)
+			}
 		}
 	}
 }

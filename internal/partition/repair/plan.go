@@ -103,7 +103,7 @@ const CopyAgain = "the node copies the partition again once a whole replica lead
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
 
-const moveReplica = "back up this replica's directory, and reassign the replica to another broker"
+const moveReplica = "back up this replica's directory, and reassign the replica to another broker; records that no other replica has are then only in the backup"
 
 // skipOrMove goes with Ask. After compaction, a skip can show deleted or aborted records.
 const skipOrMove = "skip them only if the topic was never compacted, or no replica is intact; otherwise " + moveReplica
@@ -158,8 +158,9 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		if thinned, err = r.HasCompactionGaps(); err != nil {
 			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
 		}
-		if all.err == nil && !d.MayBeIntact { // the gaps may be earlier losses
-			replace.Lost, replace.Fill = all.Lost, all.Fill
+		if thinned && held.holders != nil && !d.MayBeIntact {
+			replace.Size = max(held.size, held.largest)
+			replace = r.planBesideGaps(replace, all)
 		}
 	}
 	switch {
@@ -190,20 +191,43 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	return r.confirmLost(p)
 }
 
+// planBesideGaps returns what is left of a Replace if only this log's gaps suggest compaction. They
+// may be earlier losses. So a holder that has less than the others together needs proof.
+func (r *Replicas) planBesideGaps(p Plan, all gathered) Plan {
+	if all.err == nil && !all.Transactional { // a marker may lie in one of the gaps
+		p.Lost, p.Fill = all.Lost, all.Fill
+	}
+	if all.err == nil && p.Size >= all.Size {
+		return p
+	}
+	compacted, unknown := r.anyCompacted()
+	if compacted {
+		return p
+	}
+	p.Why = errors.New("no single replica has all records that are left of the range")
+	return r.askOperator(p, cmp.Or(all.err, unknown))
+}
+
 // WithoutReplace returns what is left of a plan if no holder's log can replace this one.
 //
 // A copy takes the leader's log, even if that lacks intact records. So it needs proof of
-// compaction. Gaps are none, because losses leave them too. Without proof the log stays, and names
-// the offsets that nobody has.
+// compaction. Gaps are none, because losses leave them too.
 func (r *Replicas) WithoutReplace(p Plan) Plan {
-	switch compacted, unknown := r.anyCompacted(); {
-	case compacted: // also if the leader is no holder: two replicas may wait for each other
-		p.Verdict = Copy
-		return p
+	compacted, unknown := r.anyCompacted()
+	if !compacted {
+		return r.askOperator(p, unknown)
+	}
+	p.Verdict = Copy // also if the leader is no holder: two replicas may wait for each other
+	return p
+}
+
+// askOperator returns a plan that keeps the log, and names the offsets that may be skipped.
+func (r *Replicas) askOperator(p Plan, unknown error) Plan {
+	switch {
 	case unknown != nil:
 		return Plan{Verdict: Wait, Why: unknown}
 	case p.Lost == nil:
-		p.Why = fmt.Errorf("%w; if this lasts, %s", p.Why, moveReplica)
+		p.Verdict, p.Why = Wait, fmt.Errorf("%w; if this lasts, %s", p.Why, moveReplica)
 		return p
 	}
 	p.Verdict, p.Why = Ask, fmt.Errorf("%w; %s", p.Why, skipOrMove)
@@ -286,6 +310,7 @@ func (r *Replicas) commonStart(d Range) kafka.Offset {
 type holding struct {
 	holders  []kafka.BrokerID // those with batches in the range come first
 	size     int64            // of first
+	largest  int64            // the size of each holder, or 0 if they may differ
 	first    Fill             // the batches of the first holder, even if a larger one displaced it
 	same     Fill             // the batches that the range had, if a holder has those
 	refusals []error          // of the others
@@ -296,7 +321,6 @@ type holding struct {
 
 func (r *Replicas) askHolders(d Range) (h holding) {
 	var without []kafka.BrokerID
-	var largest int64
 	// Without compaction, a smaller holder may have lost records. But a replica that lags can only
 	// take its leader's log.
 	onlyLargest := !r.Compacted && !r.Lagging
@@ -314,10 +338,10 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 			return holding{holders: []kafka.BrokerID{id}, same: fill}
 		case same.at == 0:
 			without = append(without, id)
-		case onlyLargest && same.at < largest:
+		case onlyLargest && same.at < h.largest:
 		default:
-			if onlyLargest && same.at > largest {
-				h.holders, largest = nil, same.at
+			if onlyLargest && same.at > h.largest {
+				h.holders, h.largest = nil, same.at
 			}
 			if h.holders = append(h.holders, id); h.first == nil {
 				h.first, h.size = fill, same.at

@@ -249,3 +249,14 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 	f("in another epoch", func(b *Batch) { b.Epoch = 1 })
 	f("thinned", func(b *Batch) { b.Full = false })
 }
+
+// A replica that doesn't answer may be the one that was compacted, so nothing counts as lost yet.
+func TestUnknownCompaction(t *testing.T) {
+	for err, want := range map[error]Verdict{nil: Ask, errors.New("timeout"): Wait} {
+		r := replicas(func(kafka.Offset) Answer { return Answer{Err: kerr.CorruptMessage} })
+		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, err }
+		if p := r.WithoutReplace(Plan{Verdict: Replace, Lost: []Span{{10, 11}}, Why: ErrDiffers}); p.Verdict != want {
+			t.Errorf("after %v: got verdict %d, want %d", err, p.Verdict, want)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package scrub
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// Only node 1 has "own", and nobody can read x. Copying the leader would drop both, although
+// no replica was compacted. So the operator decides, and loses only x.
+func TestNoCopyOverLastIntactRecord(t *testing.T) {
+	f := func(words, lacks, othersLack, want string) {
+		t.Helper()
+		for _, missing := range []bool{false, true} {
+			inWorld(t, false, func(w *world, n *node) {
+				w.script(words, lacks, othersLack, othersLack)
+				if w.setISR(2, 3); missing {
+					n.purge(false, 1)
+				} else {
+					n.flip(n.batches()[4-len(strings.Fields(lacks))], 40, 0)
+				}
+				n.check()
+				n.steps(4 * stuckAttempts)
+				if f := n.replica().Findings(); len(f) != 1 || !f[0].Lost || f[0].First != 4 || f[0].Last != 4 {
+					w.failf("%s, missing=%t: the findings are %+v", words, missing, f)
+				}
+				w.must(n.replica().AllowSkip(repair.Span{First: 4, End: 5}))
+				n.steps(2)
+				if got := strings.Join(n.keys(), " "); got != want || n.log().Damage() != nil {
+					w.failf("%s, missing=%t: the log has %q, and the damage %v", words, missing, got, n.log().Damage())
+				}
+			})
+		}
+	}
+	f("a b c own | x d | e", "", "own x", "a b c own d e")
+	f("a own b | c x d | e", "", "own x", "a own b c d e")
+	f("a y c own | x d | e", "y", "y own x", "a c own d e")
+}
+
+// The topic is no longer compacted, and only other replicas were cleaned.
+func TestCopyNeedsProofOfCompaction(t *testing.T) {
+	f := func(words string, cleaned kafka.BrokerID, wantCopy bool) {
+		t.Helper()
+		inWorld(t, false, func(w *world, n *node) {
+			w.script(words, "", "p txn abort", "p txn abort")
+			w.setISR(2, 3)
+			if cleaned > 0 {
+				w.nodes[cleaned-1].log().SetCleanedTo(6)
+			}
+			n.flip(n.batches()[4], 40, 0)
+			n.check()
+			n.steps(8 * stuckAttempts)
+			if copied := n.log().Damage() == nil; copied != wantCopy {
+				w.failf("%s, cleaned on %d: copied=%t, and the findings are %+v", words, cleaned, copied, n.replica().Findings())
+			}
+		})
+	}
+	f("a b c txn | abort d | e", 0, false)
+	f("a b c txn | abort d | e", 2, true)
+	f("a b c txn | abort d | e", 3, true)
+	f("a o+p+q c txn | abort d | e", 0, true)
+}
+
+// All have skipped y. Only node 2 still has "d x", but it is damaged before them for a while.
+func TestOldGapAllowsNoSmallerLog(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a y p b c d x | e", "y", "y", "y d x")
+		w.setISR(3, 2, 1)
+		other := w.nodes[1]
+		n.zero(n.batches()[2], 0, 1000)
+		other.flip(other.batches()[3], 40, 0)
+		other.check()
+		n.check()
+		n.steps(4 * stuckAttempts)
+		other.steps(2)
+		n.steps(8)
+		if got := strings.Join(n.keys(), " "); got != "a p b c d x e" {
+			w.failf("the log has %q", got)
+		}
+	})
+}
+
+// A skip would fill in the aborted record, but its marker lies in a gap of this log.
+func TestNoSkipFillsInTransaction(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a own b | c txn x d | f abort g | e", "txn abort", "own x d", "own x d")
+		w.setISR(2, 3)
+		n.zero(n.batches()[3], 0, 1000)
+		n.check()
+		n.steps(4 * stuckAttempts)
+		if f := n.replica().Findings(); len(f) != 1 || f[0].Lost || !strings.Contains(f[0].Why, "reassign") {
+			w.failf("the findings are %+v", f)
+		}
+	})
+}
