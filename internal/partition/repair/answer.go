@@ -83,6 +83,7 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 		if err := r.refuse(id, a, i, offset); err != nil {
 			return a.Batches[:i], err
 		}
+		r.sawPartial = r.sawPartial || !a.Batches[i].Full
 	}
 	if a.Damaged {
 		return a.Batches, lacks(id, "is damaged after offset %d", a.Batches[len(a.Batches)-1].Last)

@@ -41,7 +41,7 @@ type Replicas struct {
 	HasCompactionGaps func() (bool, error)
 
 	missing    bool // Range.Missing of the current plan
-	sawPartial bool // Whole has read a batch that lacks records, which only a cleaner makes
+	sawPartial bool // a replica has sent a batch that lacks records, which only a cleaner makes
 }
 
 // Range is a damaged range of the log.
@@ -96,6 +96,9 @@ type Fill func(add func(batch []byte) error) error
 
 // ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
+
+// ErrLagging says that the leader's log, the only one that a lagging replica can take, won't do.
+var ErrLagging = errors.New("the replica must catch up with a leader first")
 
 // CopyAgain is the advice for a replica that no repair can make whole.
 const CopyAgain = "the node copies the partition again once a whole replica leads, and the others meet min.insync.replicas and highwater.min.insync.racks"
@@ -160,7 +163,7 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		}
 		if thinned && held.holders != nil && !d.MayBeIntact {
 			replace.Size = max(held.size, held.largest)
-			replace = r.planBesideGaps(replace, all)
+			replace = r.planBesideGaps(d, replace, all)
 		}
 	}
 	switch {
@@ -192,12 +195,13 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 }
 
 // planBesideGaps returns what is left of a Replace if only this log's gaps suggest compaction. They
-// may be earlier losses. So a holder that has less than the others together needs proof.
-func (r *Replicas) planBesideGaps(p Plan, all gathered) Plan {
+// may be earlier losses. So a holder needs proof if it may have less than the range had, and less
+// than the others together.
+func (r *Replicas) planBesideGaps(d Range, p Plan, all gathered) Plan {
 	if all.err == nil && !all.Transactional { // a marker may lie in one of the gaps
 		p.Lost, p.Fill = all.Lost, all.Fill
 	}
-	if all.err == nil && p.Size >= all.Size {
+	if all.err == nil && p.Size >= all.Size || d.Size > 0 && p.Size >= d.Size {
 		return p
 	}
 	compacted, unknown := r.anyCompacted()
@@ -205,6 +209,9 @@ func (r *Replicas) planBesideGaps(p Plan, all gathered) Plan {
 		return p
 	}
 	p.Why = errors.New("no single replica has all records that are left of the range")
+	if r.Lagging { // it can take any holder's log afterwards
+		p.Lost, p.Why = nil, ErrLagging
+	}
 	return r.askOperator(p, cmp.Or(all.err, unknown))
 }
 
@@ -225,7 +232,7 @@ func (r *Replicas) WithoutReplace(p Plan) Plan {
 func (r *Replicas) askOperator(p Plan, unknown error) Plan {
 	switch {
 	case unknown != nil:
-		return Plan{Verdict: Wait, Why: unknown}
+		return Plan{Verdict: Wait, Holders: p.Holders, Why: unknown}
 	case p.Lost == nil:
 		p.Verdict, p.Why = Wait, fmt.Errorf("%w; if this lasts, %s", p.Why, moveReplica)
 		return p
@@ -391,8 +398,7 @@ func (e *otherEpoch) plan() Plan {
 // The holder may have been compacted beyond end. It then lacks records that later ones supersede,
 // and this log has those. It lacks a tombstone or a marker only with all that this applies to.
 func (r *Replicas) Whole(id kafka.BrokerID, end kafka.Offset) (Fill, error) {
-	return twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) },
-		func(b Batch) { r.sawPartial = r.sawPartial || !b.Full })
+	return twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) }, func(Batch) {})
 }
 
 // twice calls read now, and returns a Fill that calls it again and compares the results.

@@ -260,3 +260,38 @@ func TestUnknownCompaction(t *testing.T) {
 		}
 	}
 }
+
+// This log has gaps, and no replica says that it was compacted. Broker 2 lacks the offsets 11 and
+// 12, and broker 3 only 12.
+func TestSmallerHolderBesideGaps(t *testing.T) {
+	type situation struct {
+		size                   int64 // of the range
+		down, lagging, partial bool
+	}
+	f := func(c situation, want Verdict) {
+		t.Helper()
+		r := replicas(nil)
+		r.Others, r.Leader, r.Lagging = []kafka.BrokerID{2, 3}, 2, c.lagging
+		r.HasCompactionGaps = func() (bool, error) { return true, nil }
+		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, nil }
+		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
+			if from == 3 && c.down {
+				return Answer{Err: errors.New("timeout")}
+			}
+			if offset == 12 || from == 2 && offset == 11 {
+				offset = 13
+			}
+			theirs := batches(offset)
+			theirs[0].Full = !c.partial || offset != 13
+			return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
+		}
+		if p := r.Plan(Range{Span: Span{10, 14}, Size: c.size, Bytes: func(int64, int) []byte { return nil }}); p.Verdict != want {
+			t.Errorf("%+v: got verdict %d (%v), want %d", c, p.Verdict, p.Why, want)
+		}
+	}
+	f(situation{size: 15}, Replace)
+	f(situation{size: 15, down: true}, Wait)
+	f(situation{size: 10, down: true}, Replace)
+	f(situation{size: 15, down: true, partial: true}, Replace)
+	f(situation{size: 15, lagging: true}, Wait)
+}

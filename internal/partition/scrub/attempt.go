@@ -255,7 +255,7 @@ func (a *attempt) replace(holders []kafka.BrokerID) (final, unfit bool, err erro
 	final, unfit = true, true
 	if a.others.Lagging {
 		if !slices.Contains(holders, a.standing.Leader) {
-			return false, false, errors.New("the replica must catch up with a leader first")
+			return false, false, repair.ErrLagging
 		}
 		holders = []kafka.BrokerID{a.standing.Leader}
 		defer func() { a.sealed = 0 }()
