@@ -83,3 +83,26 @@ func TestMarkerBesideLostRecord(t *testing.T) {
 		})
 	}
 }
+
+// After a crash, readers verify a segment up to a position. It is then truncated below that, and
+// gets batches of other sizes.
+func TestTruncationBelowVerifiedPosition(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c d e f | g", "", "", "")
+		n.crash()
+		read := func(end int64) int {
+			s, err := n.log().Read(0, 1<<20, true, end)
+			defer s.Release()
+			w.must(err)
+			return s.Len()
+		}
+		read(3)
+		w.must(n.log().TruncateTo(1, w.now))
+		w.history = w.history[:1]
+		const words = "longer keys than before"
+		w.script(words, "", words, words)
+		if got := read(w.end()); int64(got) != n.log().Size() {
+			w.failf("a read returns %d of %d bytes", got, n.log().Size())
+		}
+	})
+}

@@ -218,6 +218,7 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	s.SetDamages(damaged)
 	s.Expect(logfile.ListedSegment{})
 	s.SetEnd(next, pos)
+	s.checkedFrom.Store(min(s.checkedFrom.Load(), pos)) // a verified position above it would lie in a new batch
 	if pos < size {
 		s.preallocated = false
 		if err := f.Truncate(pos); err != nil {
