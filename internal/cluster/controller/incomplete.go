@@ -75,7 +75,7 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 	if len(live) == 1 {
 		return live[i]
 	}
-	copies, ok := c.copies(b, key, live)
+	copies, ok := c.copies(b, key, live, live[i])
 	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next query must have it too
 	if b.next.AskSupersets(key, live[i]); !ok {
 		return kafka.NoBroker

@@ -66,14 +66,14 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	}
 	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live)
+		copies, ok := c.copies(b, key, live, kafka.NoBroker)
 		if ok {
 			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 		}
 		return unclean.Best(copies), !ok
 	}
 	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live)
+		copies, ok := c.copies(b, key, live, p.LastKnownELR[0])
 		b.next.AskSupersets(key, p.LastKnownELR[0])
 		if copies = unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1); ok && len(copies) > 0 {
 			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
@@ -87,9 +87,16 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 }
 
 // copies returns what the last query found. If ok is false, the next query will ask the brokers.
-func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
+//
+// A query that has run out of time ignores brokers that have started since. But it must have asked
+// trusted, whose copy leads unless another one is found to have more.
+func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) (copies []unclean.Copy, ok bool) {
 	candidates := c.candidates(live)
-	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
+	copies, ok = b.done.Copies(key, candidates)
+	if ok && slices.Contains(live, trusted) {
+		ok = slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Broker == trusted })
+	}
+	if !ok || b.together {
 		b.next.Add(key, candidates)
 	}
 	b.waits = b.waits || !ok

@@ -222,3 +222,30 @@ func TestUncleanElectionByDynamicDefault(t *testing.T) {
 		t.Errorf("the leaders are %d and %d", a, b)
 	}
 }
+
+// The last leader crashes again during the query, and loses records. The query runs out of time
+// without its copy, so nothing has been compared yet.
+func TestLastLeaderRestartsDuringQuery(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.gone(2)
+	k.gone(1)
+	for _, id := range []int32{2, 1} {
+		k.register(id, 2)
+		k.heartbeat(id)
+	}
+	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+	res := k.c.Tick(k.now)
+	answerLogs(k.now, res.Query, map[kafka.BrokerID][]int32{2: {0, 0}})
+	k.gone(1)
+	k.register(1, 3)
+	k.heartbeat(1)
+	for res = k.apply(res.Then()); res.Query != nil; res = k.apply(res.Then()) {
+		answerLogs(k.now, res.Query, map[kafka.BrokerID][]int32{1: {0}, 2: {0, 0}})
+	}
+	if p := k.partition("t", 0); p.Leader != 2 {
+		t.Errorf("the longer copy doesn't lead: %+v", p)
+	}
+}
