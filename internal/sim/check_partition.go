@@ -329,10 +329,17 @@ func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 			continue
 		}
 		r, err := n.broker.replicas.Lookup(topicName, id)
-		if err == nil && r.Log().EndOffset() < k.end(id) {
+		if err == nil && r.Log().EndOffset() < k.end(id) && !k.barred(r, m, state) {
 			k.c.w.Fail("I2", "partition %d is committed up to %d, the log of node %d ends at %d, and it may be elected: ISR %v, ELR %v", id, k.end(id), m, r.Log().EndOffset(), state.ISR, state.ELR)
 		}
 	}
+}
+
+// barred reports whether a member of the ELR knows that it lacks records, and can't be elected for
+// now. The check applies again if its broker is unfenced without a report.
+func (k *partitionCheck) barred(r *replica.Replica, id kafka.BrokerID, state *metadata.Partition) bool {
+	b := k.newest.Broker(id)
+	return !state.InISR(id) && r.Log().Incomplete() && (state.Incomplete(id) || b != nil && b.Fenced)
 }
 
 // fetched checks the response to a fetch from an earlier process of a broker. The fetch must be

@@ -68,6 +68,11 @@ func TestTogether(t *testing.T) {
 	sweep(t, 14, together, reach...)
 }
 
+func TestRareTogether(t *testing.T) {
+	checkSeed(t, together, 1798700433) // an eligible replica truncates into a missing segment
+	checkSeed(t, together, 1798701996) // the last leader restarts while its copy is compared
+}
+
 func pairsOf(features []feature) (pairs []string) {
 	for i, f := range features {
 		for _, other := range features[i+1:] {

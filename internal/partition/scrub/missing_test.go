@@ -200,3 +200,22 @@ func TestMissingSegmentMayBeUploaded(t *testing.T) {
 		}
 	})
 }
+
+// A truncation into a missing segment ends the log before it. The offsets below the cut may be
+// committed, so the replica must not count as whole until it has them again.
+func TestTruncationIntoMissingSegment(t *testing.T) {
+	for offset, want := range map[int64]int64{1: 0, 2: 2, 3: 3} {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a | b c d | e", "", "", "")
+			gone := n.segments()[1]
+			n.whileStopped(func() { w.must(n.disk.Remove(gone)) })
+			w.must(n.log().TruncateTo(offset, w.now))
+			for range 2 {
+				if got := n.log().Health().MissingEnd(); got != want {
+					w.failf("truncated to %d: the log ends at %d, and lacks records up to %d", offset, n.log().EndOffset(), got)
+				}
+				n.crash()
+			}
+		})
+	}
+}

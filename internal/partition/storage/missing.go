@@ -71,6 +71,19 @@ func (h *Health) MarkEndMissing(end kafka.Offset) error {
 	return nil
 }
 
+// markMissingBelow prepares a truncation into a missing segment. The log will end before that
+// segment, and so lack the records up to offset.
+func (h *Health) markMissingBelow(offset kafka.Offset) error {
+	inside := func(d segment.Damage) bool { return d.First < offset && offset < d.End }
+	if h.MissingEnd() > 0 || !slices.ContainsFunc(h.MissingSegments(), inside) {
+		return nil
+	}
+	if err := h.AcceptEnd(); err != nil { // one that the log has reached
+		return err
+	}
+	return h.MarkEndMissing(offset)
+}
+
 // AcceptEnd forgets that the log once had a higher end offset.
 func (h *Health) AcceptEnd() error {
 	l := h.log

@@ -21,6 +21,9 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 	if err := l.health.checkTruncation(offset); err != nil {
 		return err
 	}
+	if err := l.health.markMissingBelow(offset); err != nil {
+		return err
+	}
 	return l.truncate(offset, func() error {
 		if err := l.truncateLocked(offset, now); err != nil {
 			return fmt.Errorf("truncate %v to %d: %w", l.partition, offset, err)
