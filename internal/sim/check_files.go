@@ -163,6 +163,10 @@ func (d *partitions) awaitHealing() *Violation {
 		if w.Run(w.Now.Add(10*time.Second)) != nil || w.abandoned {
 			return nil
 		}
+		// The last step of a repair changes the metadata, which must still reach all nodes.
+		if d.unhealed() == nil && (w.Run(w.Now.Add(3*time.Second)) != nil || w.abandoned) {
+			return nil
+		}
 	}
 	for id := range int32(d.cfg.Partitions) {
 		if p, _ := d.partition(id); v == nil && d.lostTail(id, &p) {
@@ -296,6 +300,10 @@ func (l findingsLog) Warn(msg string, args ...any) {
 	for _, a := range args {
 		if tp, ok := a.(kafka.TopicPartition); ok {
 			l.b.finding(tp, "logs: %s %v", msg, args)
+			// For its followers, a leader with another replica's log is like a new leader.
+			if strings.HasPrefix(msg, "replaced compacted log") && l.b.replicas.Membership(tp).Leader == l.b.n.id {
+				l.b.n.c.data.checkNewLeader(tp.Partition)
+			}
 		}
 	}
 }
