@@ -75,7 +75,7 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 	if len(live) == 1 {
 		return live[i]
 	}
-	copies, ok := c.copies(b, key, live, live[i])
+	copies, ok := c.copies(b, key, live)
 	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next query must have it too
 	if b.next.AskSupersets(key, live[i]); !ok {
 		return kafka.NoBroker
@@ -83,6 +83,9 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 	answered := slices.DeleteFunc(slices.Clone(copies), func(k unclean.Copy) bool { return k.Err != nil })
 	fit := unclean.Containing(answered, live[i], p.LeaderEpoch-1)
 	if len(fit) == 0 && !p.Incomplete(live[i]) {
+		if c.asksAgain(b, key, live, copies, live[i]) {
+			return kafka.NoBroker
+		}
 		return live[i] // as if the copies couldn't be compared
 	}
 	best := unclean.Best(fit)

@@ -66,19 +66,21 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	}
 	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live, kafka.NoBroker)
+		copies, ok := c.copies(b, key, live)
 		if ok {
 			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 		}
 		return unclean.Best(copies), !ok
 	}
 	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live, p.LastKnownELR[0])
+		copies, ok := c.copies(b, key, live)
 		b.next.AskSupersets(key, p.LastKnownELR[0])
-		if copies = unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1); ok && len(copies) > 0 {
-			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+		better := unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1)
+		if !ok || len(better) == 0 {
+			return kafka.NoBroker, !ok || c.asksAgain(b, key, live, copies, p.LastKnownELR[0])
 		}
-		return unclean.Best(copies), !ok
+		b.compared = append(b.compared, Comparison{key.TopicPartition, better})
+		return unclean.Best(better), false
 	}
 	if ch.lastResort != nil {
 		ch.lastResort = func() kafka.BrokerID { return c.electAmongIncomplete(b, key, ch) }
@@ -87,20 +89,30 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 }
 
 // copies returns what the last query found. If ok is false, the next query will ask the brokers.
-//
-// A query that has run out of time ignores brokers that have started since. But it must have asked
-// trusted, whose copy leads unless another one is found to have more.
-func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) (copies []unclean.Copy, ok bool) {
+func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
 	candidates := c.candidates(live)
-	copies, ok = b.done.Copies(key, candidates)
-	if ok && slices.Contains(live, trusted) {
-		ok = slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Broker == trusted })
-	}
-	if !ok || b.together {
+	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
 		b.next.Add(key, candidates)
 	}
 	b.waits = b.waits || !ok
 	return copies, ok
+}
+
+// asksAgain reports whether the election of trusted waits for another query, because a missing
+// answer may hide a longer copy. It waits for a session, after which a broker that has crashed is
+// fenced. A new process of trusted is always asked.
+func (c *Controller) asksAgain(b *ballot, key unclean.Partition, live []kafka.BrokerID, copies []unclean.Copy, trusted kafka.BrokerID) bool {
+	if b.together || len(copies) == len(live) && !slices.ContainsFunc(copies, unclean.Copy.MayAnswer) {
+		return false
+	}
+	if slices.Contains(live, trusted) && !slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Broker == trusted }) {
+		b.next.Add(key, c.candidates(live))
+	} else if !b.next.Repeat(b.done, key, c.candidates(live), c.opt.SessionTimeout) {
+		return false
+	}
+	b.next.AskSupersets(key, trusted)
+	b.waits = true
+	return true
 }
 
 func (c *Controller) candidates(live []kafka.BrokerID) (all []unclean.Candidate) {

@@ -223,29 +223,40 @@ func TestUncleanElectionByDynamicDefault(t *testing.T) {
 	}
 }
 
-// The last leader crashes again during the query, and loses records. The query runs out of time
-// without its copy, so nothing has been compared yet.
-func TestLastLeaderRestartsDuringQuery(t *testing.T) {
-	k := newCluster(t, bootstrap(33))
-	k.c.opt.CompareCopies = true
-	k.run(1, 2)
-	k.create("t", -1, -1, []int32{1, 2})
-	k.gone(2)
-	k.gone(1)
-	for _, id := range []int32{2, 1} {
-		k.register(id, 2)
-		k.heartbeat(id)
+// The last leader, broker 1, has lost a record. A missing answer doesn't show that it is the best.
+func TestLastLeaderWaitsForAnswers(t *testing.T) {
+	f := func(silent kafka.BrokerID, queries int, restarts bool, want kafka.BrokerID) {
+		t.Helper()
+		k := newCluster(t, bootstrap(33))
+		k.c.opt.CompareCopies = true
+		k.run(1, 2)
+		k.create("t", -1, -1, []int32{1, 2})
+		k.gone(2)
+		k.gone(1)
+		for _, id := range []int32{2, 1} {
+			k.register(id, 2)
+			k.heartbeat(id)
+		}
+		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		for i, res := 1, k.c.Tick(k.now); res.Query != nil; i, res = i+1, k.apply(res.Then()) {
+			logs := map[kafka.BrokerID][]int32{1: {0}, 2: {0, 0}}
+			if i <= queries {
+				delete(logs, silent)
+			}
+			if answerLogs(k.now, res.Query, logs); restarts && i == queries {
+				k.gone(int32(silent))
+				k.register(int32(silent), 3)
+				k.heartbeat(int32(silent))
+			}
+		}
+		if got := k.partition("t", 0).Leader; got != want {
+			t.Errorf("broker %d misses %d queries, restarts=%t: leader %d, want %d", silent, queries, restarts, got, want)
+		}
 	}
-	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
-	res := k.c.Tick(k.now)
-	answerLogs(k.now, res.Query, map[kafka.BrokerID][]int32{2: {0, 0}})
-	k.gone(1)
-	k.register(1, 3)
-	k.heartbeat(1)
-	for res = k.apply(res.Then()); res.Query != nil; res = k.apply(res.Then()) {
-		answerLogs(k.now, res.Query, map[kafka.BrokerID][]int32{1: {0}, 2: {0, 0}})
+	for _, silent := range []kafka.BrokerID{1, 2} {
+		f(silent, 1, true, 2)
+		f(silent, 5, false, 2) // a session
+		f(silent, 6, false, 1) // it sends heartbeats, but the controller can't reach it
 	}
-	if p := k.partition("t", 0); p.Leader != 2 {
-		t.Errorf("the longer copy doesn't lead: %+v", p)
-	}
+	f(1, 6, true, 2)
 }

@@ -28,6 +28,7 @@ type LogEndQuery struct {
 	Task
 	copies   map[Partition][]*Copy
 	byBroker map[kafka.BrokerID][]*Copy
+	repeats  map[Partition]int // see Repeat
 }
 
 // Partition is a partition during one leader epoch without a leader. A replica answers only once it
@@ -93,6 +94,19 @@ func (s *LogEndQuery) Add(p Partition, candidates []Candidate) {
 		c := &Copy{Candidate: k, End: kafka.NoOffset, Epoch: kafka.NoLeaderEpoch, Err: errNoAnswer, of: p, found: kafka.NoLeaderEpoch, high: p.LeaderEpoch}
 		s.copies[p], s.byBroker[k.Broker] = append(s.copies[p], c), append(s.byBroker[k.Broker], c)
 	}
+}
+
+// Repeat is Add for a partition whose answers in last were not enough. It returns false instead
+// once such queries have had longer than patience.
+func (s *LogEndQuery) Repeat(last *LogEndQuery, p Partition, candidates []Candidate, patience time.Duration) bool {
+	if time.Duration(last.repeats[p])*Timeout >= patience {
+		return false
+	}
+	if s.Add(p, candidates); s.repeats == nil {
+		s.repeats = map[Partition]int{}
+	}
+	s.repeats[p] = last.repeats[p] + 1
+	return true
 }
 
 // AskSupersets makes the query also compare the copies of a partition with that of its last
