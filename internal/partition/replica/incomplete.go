@@ -98,8 +98,12 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	if state == nil {
 		return false
 	}
+	end := log.Health().MissingEnd()
+	if end > 0 { // a truncation may have caused it
+		state.dir = extension.IncompleteDir(end)
+	}
 	reported, reports := p.Directory(s.opts.ID) == state.dir, s.mustReport(state, p)
-	if p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
+	if end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
 		_ = log.Health().AcceptEnd() // an error takes the directory offline
 	}
 	if !log.Incomplete() {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -215,6 +216,29 @@ func TestTruncationIntoMissingSegment(t *testing.T) {
 					w.failf("truncated to %d: the log ends at %d, and lacks records up to %d", offset, n.log().EndOffset(), got)
 				}
 				n.crash()
+			}
+		})
+	}
+}
+
+// The controller must learn of that end, also for a member of the ISR, and if a review runs during
+// the truncation.
+func TestNewMissingEndIsReported(t *testing.T) {
+	for i := range 40 {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a | b c d | e", "", "", "")
+			w.dirs = []kafka.DirectoryID{extension.IncompleteDir(0), kafka.DirUnassigned, kafka.DirUnassigned}
+			w.setISR([]int32{2, 3, 1}[:2+i%2]...)
+			gone := n.segments()[1]
+			n.whileStopped(func() { w.must(n.disk.Remove(gone)) })
+			l, set, done := n.log(), n.options.Replicas, make(chan error, 1)
+			go func() { done <- l.TruncateTo(3, w.now) }()
+			for len(done) == 0 {
+				set.ReviewIncomplete()
+			}
+			w.must(<-done)
+			if set.ReviewIncomplete(); l.Health().MissingEnd() != 3 || !set.ReportingIncomplete() {
+				w.failf("the missing end is %d; reporting: %t", l.Health().MissingEnd(), set.ReportingIncomplete())
 			}
 		})
 	}

@@ -36,7 +36,8 @@ const logPath = "/d/a-0"
 // world has the three replicas of one partition, each on its own in-memory disk. The tests write to
 // the logs directly.
 type world struct {
-	elr []int32 // for the next setISR
+	elr  []int32             // for the next setISR
+	dirs []kafka.DirectoryID // the same, unless it is nil
 
 	t       testing.TB
 	rng     *rand.Rand
@@ -92,6 +93,9 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 func (w *world) setISR(isr ...int32) {
 	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
 	p.EligibleLeaderReplicas = w.elr
+	if w.dirs != nil {
+		p.Directories = w.dirs
+	}
 	if p.Leader, p.ISR = -1, isr; len(isr) > 0 {
 		p.Leader = isr[0]
 		p.ISR = slices.DeleteFunc(isr, func(id int32) bool { return id < 0 })

@@ -41,6 +41,8 @@ func IsMissingMark(name string) bool {
 
 // Incomplete reports whether the log is known to lack records that it once had.
 func (l *Log) Incomplete() bool {
+	l.mu.Lock() // a truncation can turn a missing segment into a missing end
+	defer l.mu.Unlock()
 	return l.health.MissingEnd() > 0 || len(l.health.MissingSegments()) > 0
 }
 
