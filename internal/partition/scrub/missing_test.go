@@ -243,3 +243,25 @@ func TestNewMissingEndIsReported(t *testing.T) {
 		})
 	}
 }
+
+// No intact batch follows the one whose base offset has moved beyond the recovery point.
+func TestMovedBatchBeforeZeros(t *testing.T) {
+	f := func(words string, compacted bool) {
+		t.Helper()
+		inWorld(t, compacted, func(w *world, n *node) {
+			w.script(words, "", "", "")
+			all := n.batches()
+			n.flip(all[2], 7, 2) // 2 becomes 6
+			n.zero(all[3], 0, 1000)
+			if n.crash(); n.log() == nil || n.log().EndOffset() != w.end() {
+				w.failf("%s, compacted=%t: the log is offline, or has another end", words, compacted)
+			}
+			w.settle()
+			n.verify()
+		})
+	}
+	f("a b c d |", false)
+	f("a b c d |", true)
+	f("a b c d | e", false)
+	f("a b c d", false)
+}

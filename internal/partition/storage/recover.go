@@ -647,5 +647,9 @@ func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b
 	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
 		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
+	// Damage after it would count as an unsynced tail, and end the log. So a scan must decide.
+	if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset && l.scanned != s && l.isReplica() {
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset %d leaves a gap across the recovery point", b.FirstOffset)
+	}
 	return nil
 }
