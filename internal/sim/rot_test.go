@@ -44,9 +44,20 @@ func TestFullDisksAndRot(t *testing.T) {
 	sweep(t, 10, crowded, "full directories resumed", "directories resumed after refusals", "writes waited for space")
 }
 
+func TestRareDamage(t *testing.T) {
+	checkSeed(t, crowded, 1798702844) // a base offset flips beyond the recovery point, before zeros
+
+	checkSeed(t, quorum(scrubbing), 1798703850) // a first start gets EIO for the bootstrap checkpoint
+}
+
 // TestMetadataRot flips bits in the metadata log while its scrub replaces what it finds.
 func TestMetadataRot(t *testing.T) {
-	sweep(t, 10, quorum(func(c *RaftConfig) { rotting(c); c.ScrubEvery = 200 * time.Millisecond }), "bits flipped", "snapshots for repairs")
+	sweep(t, 10, quorum(scrubbing), "bits flipped", "snapshots for repairs")
+}
+
+func scrubbing(c *RaftConfig) {
+	rotting(c)
+	c.ScrubEvery = 200 * time.Millisecond
 }
 
 // rotMutants break rules of the repair. Package scrub has those about which batches it takes.

@@ -30,7 +30,9 @@ func (s Stored) Contents() (records, snapshot, formatted bool, err error) {
 		return false, false, false, fmt.Errorf("list %s: %w", s.Path(), err)
 	}
 	_, err = s.FS.Stat(s.LogDir + "/" + BootstrapFile)
-	formatted = err == nil
+	if formatted = err == nil; !formatted && !errors.Is(err, fs.ErrNotExist) {
+		return false, false, false, fmt.Errorf("look for %s: %w", BootstrapFile, err)
+	}
 	for _, e := range entries {
 		if id, ok := ParseSnapshotName(e.Name()); ok {
 			snapshot, formatted = snapshot || id.Offset > 0, formatted || id.Offset == 0
