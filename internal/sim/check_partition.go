@@ -49,6 +49,7 @@ type written struct {
 }
 
 type progress struct {
+	longest       kafka.Offset // the highest log end offset
 	highWatermark kafka.Offset
 	leads         kafka.LeaderEpoch // the epoch in which it leads, or -1
 	end           kafka.Offset      // the log's end offset
@@ -186,6 +187,7 @@ func (k *partitionCheck) look(b *broker) {
 			p.isr = nil
 		}
 		end := r.Log().EndOffset()
+		p.longest = max(p.longest, end)
 		if hw == p.highWatermark && end == p.end && (leads && p.leads == epoch || !leads && p.leads < 0) {
 			continue // nothing has changed since the previous step
 		}
@@ -335,11 +337,12 @@ func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 	}
 }
 
-// barred reports whether a member of the ELR knows that it lacks records, and can't be elected for
-// now. The check applies again if its broker is unfenced without a report.
+// barred reports whether a member of the ELR has been truncated into a missing segment, and can't
+// be elected for now. The check applies again if its broker is unfenced without a report.
 func (k *partitionCheck) barred(r *replica.Replica, id kafka.BrokerID, state *metadata.Partition) bool {
-	b := k.newest.Broker(id)
-	return !state.InISR(id) && r.Log().Incomplete() && (state.Incomplete(id) || b != nil && b.Fenced)
+	b, p := k.newest.Broker(id), k.replicas[r]
+	truncated := p != nil && p.longest >= k.end(r.Partition().Partition)
+	return truncated && !state.InISR(id) && r.Log().Incomplete() && (state.Incomplete(id) || b != nil && b.Fenced)
 }
 
 // fetched checks the response to a fetch from an earlier process of a broker. The fetch must be
