@@ -269,10 +269,12 @@ var (
 	// - A partition added to a topic is an error at first.
 	// - A replica that moves between directories is truncated to its own end.
 	// - A controller registers before it becomes the leader, or before there is one. It retries.
+	// - Kafka 3.3 logs an error if a broker does the same.
 	// - Kafka 3.3 cancels its controller's timers when it stops.
 	// - A controller on a busy machine is slow.
 	usual = regexp.MustCompile(`partition=__cluster_metadata-0.*Recovering unflushed segment|Reloading from producer snapshot and rebuilding producer state|` +
 		`Expected partition made-\S+ with topic id \S+ to exist, but it was missing. Creating|Performing controller activation|unable to start processing because of (?:Timeout|RejectedExecution)Exception|Exceptionally slow controller event|controller event queue overloaded|config key has no effect|` +
+		`registerBroker: unable to start processing because of NotControllerException|` +
 		`RegistrationResponseHandler: channel manager timed out before sending the request|` +
 		`ReplicaAlterLogDirsThread-\d+\]: Truncating partition|Truncating to \d+ has no effect|` +
 		"`log.cleaner.enable` is deprecated|Attempting to close NetworkClient that has already been closed|resigned as leader; this node is shutting down")
