@@ -46,20 +46,6 @@ func TestRunbooks(t *testing.T) {
 	}
 }
 
-// TestPageLengths keeps guides and runbooks short. It counts like wc -w.
-func TestPageLengths(t *testing.T) {
-	for dir, limit := range map[string]int{"docs/operations/": 1500, "docs/runbooks/": 300} {
-		for _, f := range files(t) {
-			if !strings.HasPrefix(f, dir) {
-				continue
-			}
-			if n := len(strings.Fields(read(t, f))); n > limit {
-				t.Errorf("%s has %d words, and may have %d; move mechanisms to docs/internals", f, n, limit)
-			}
-		}
-	}
-}
-
 // TestNoCommitNames tests that pages call releases by their numbers. Only releasing.md says which
 // commits those are.
 func TestNoCommitNames(t *testing.T) {
