@@ -182,6 +182,15 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		return replace
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
+	case held.holders != nil:
+		// The holders lack different records. That is no loss if their cleaners have removed them.
+		compacted, unknown := r.anyCompacted()
+		if compacted {
+			return replace
+		}
+		if unknown != nil {
+			return Plan{Verdict: Wait, Why: unknown}
+		}
 	}
 	p, err := Plan{Verdict: Lost, Lost: all.Lost, Why: all.Why, Fill: all.Fill}, all.err
 	if !partial && (r.Compacted || thinned && (d.Missing || all.complete())) { // a part could lack its tombstones

@@ -132,6 +132,31 @@ func TestUnevenCompaction(t *testing.T) {
 	}
 }
 
+// TestHoldersLackDifferentRecords damages the only replica that no cleaner has touched, in a topic
+// that is no longer compacted. Both others lack offset 11, and each lacks one more.
+func TestHoldersLackDifferentRecords(t *testing.T) {
+	f := func(compacted bool, unknown error, want Verdict) {
+		t.Helper()
+		r := replicas(nil)
+		r.Others = []kafka.BrokerID{2, 3}
+		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return compacted, unknown }
+		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
+			for offset == 11 || offset == 10+kafka.Offset(from) {
+				offset++
+			}
+			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+		}
+		for _, missing := range []bool{false, true} {
+			if p := r.Plan(Range{Span: Span{10, 15}, Missing: missing}); p.Verdict != want {
+				t.Errorf("compacted %v (%v), missing %v: got verdict %d (%v), want %d", compacted, unknown, missing, p.Verdict, p.Why, want)
+			}
+		}
+	}
+	f(true, nil, Replace)
+	f(false, errors.New("timeout"), Wait)
+	f(false, nil, Lost)
+}
+
 func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
 		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `a.Next; c.Next < end {`, `a.Next; false {`}}},
