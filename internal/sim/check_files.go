@@ -227,7 +227,7 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 				return
 			}
 			for _, s := range slices.Concat(d.newestSegments(n, "logs/"+name, depth), d.newestSegments(n, "logs2/"+name, depth)) {
-				for _, b := range s.batches() {
+				for b := range s.intactBatches() {
 					if b.BaseOffset() != d.end(id) || b.NextOffset() > to {
 						continue
 					}

@@ -166,6 +166,24 @@ func (f file) batches() iter.Seq2[int, record.Batch] {
 	}
 }
 
+// intactBatches is like batches, but goes on after damage. If an open file is cut, the next append
+// lands at the old end, behind a hole of zeros.
+func (f file) intactBatches() iter.Seq[record.Batch] {
+	return func(yield func(record.Batch) bool) {
+		for at := 0; at < len(f.data); {
+			b, _, err := record.Next(f.data[at:])
+			if err != nil || b == nil || b.Check() != nil {
+				at++
+				continue
+			}
+			if !yield(b) {
+				return
+			}
+			at += len(b)
+		}
+	}
+}
+
 // strike applies a fault to the files of l, which may be closed.
 func (d *partitions) strike(r *rand.Rand, n *raftNode, l *storage.Log, f FileFault) {
 	segments := d.segmentsOf(n, l.Path())

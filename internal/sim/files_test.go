@@ -8,6 +8,9 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 )
 
 var kindsFlag = flag.String("kinds", "", "TestLostFiles runs the kinds of fault that match this expression")
@@ -129,4 +132,17 @@ func TestLostFiles(t *testing.T) {
 
 func TestRareFiles(t *testing.T) {
 	checkSeed(t, losing("", nil), 1798701619) // a follower stands in the leader's missing segment
+}
+
+// A batch that is appended to a file that was cut while it was open isn't lost.
+func TestBatchBehindHole(t *testing.T) {
+	cut := recordtest.Batch(t, record.DefaultBatchOptions(0), 1000, "cut")
+	appended := recordtest.Batch(t, record.DefaultBatchOptions(1), 1000, "appended")
+	for remaining := range record.HeaderSize {
+		f := file{data: slices.Concat(cut, appended)}
+		clear(f.data[remaining:len(cut)])
+		if got := slices.Collect(f.intactBatches()); len(got) != 1 || got[0].BaseOffset() != 1 {
+			t.Errorf("with %d bytes before the hole, found %d batches, want only the appended one", remaining, len(got))
+		}
+	}
 }

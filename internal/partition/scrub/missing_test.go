@@ -265,3 +265,24 @@ func TestMovedBatchBeforeZeros(t *testing.T) {
 	f("a b c d | e", false)
 	f("a b c d", false)
 }
+
+// TestAppendAfterCut cuts the open files of two replicas. Only those get the next record, behind a
+// hole. It must survive the repair, also after a restart.
+func TestAppendAfterCut(t *testing.T) {
+	for _, interrupt := range []func(*node){func(*node) {}, (*node).restart, (*node).crash} {
+		inWorld(t, false, func(w *world, _ *node) {
+			w.script("a b c", "", "", "")
+			last := w.batchOf("d", nil)
+			w.history = append(w.history, last)
+			for i, n := range w.nodes[:2] {
+				n.cutFile(n.batches()[1+i], 15*i)
+				n.append(last)
+				n.sync()
+				interrupt(n)
+			}
+			w.settle()
+			w.nodes[0].verify()
+			w.nodes[1].verify()
+		})
+	}
+}
