@@ -41,6 +41,20 @@ type Options struct {
 	Getenv func(string) string
 	// RemoteStore, if not nil, takes the place of the store that Config names.
 	RemoteStore tiered.Store
+
+	rewind *raftloop.Rewind // see PrepareRestart
+}
+
+// PrepareRestart reports whether a node that has failed with err must be started again, and changes
+// the options for that start. This happens after a restore, if the node's metadata log is ahead of
+// the quorum's by records that don't matter.
+func (o *Options) PrepareRestart(err error) bool {
+	if o.rewind = raftloop.HarmlessRewind(err); o.rewind == nil {
+		return false
+	}
+	o.Log.Warn("the quorum lacks this node's newest metadata records, probably after a restore; none of them is needed, so the node starts again without them",
+		"firstOffset", o.rewind.To, "lastOffset", o.rewind.From-1)
+	return true
 }
 
 // FilesOf returns how many file descriptors the logs should keep open in a process limited to limit

@@ -40,7 +40,7 @@ func (n *Node) openQuorum(ctx context.Context) error {
 		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})
 	var err error
-	if n.quorum, err = newMetadataLog(n.dirs, n.peers).open(ctx); err != nil {
+	if n.quorum, err = newMetadataLog(n.dirs, n.peers).open(ctx, n.opts.rewind); err != nil {
 		n.peers.close()
 		return err
 	}
@@ -49,8 +49,8 @@ func (n *Node) openQuorum(ctx context.Context) error {
 	return nil
 }
 
-func (m *metadataLog) open(ctx context.Context) (*raftloop.Loop, error) {
-	quorum, err := m.openOnce()
+func (m *metadataLog) open(ctx context.Context, rewind *raftloop.Rewind) (*raftloop.Loop, error) {
+	quorum, err := m.openOnce(rewind)
 	if !m.mayFetchAgain(ctx, err) {
 		return quorum, err
 	}
@@ -61,10 +61,10 @@ func (m *metadataLog) open(ctx context.Context) (*raftloop.Loop, error) {
 	if failed != nil {
 		return nil, m.metadataError(errors.Join(err, failed))
 	}
-	return m.openOnce() // like the next start after a crash here
+	return m.openOnce(nil) // like the next start after a crash here
 }
 
-func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
+func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) {
 	dirs := storageDirs(m.dirs.list)
 	// The start has ended earlier if this directory couldn't be opened.
 	dir := dirs[slices.IndexFunc(dirs, func(d *storage.Dir) bool { return d.Path() == m.static.MetadataLogDir })]
@@ -106,6 +106,7 @@ func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
 		return l, nil
 	}
 	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
+	o.Rewind = rewind
 	quorum, err := raftloop.Open(o, time.Now())
 	return quorum, m.metadataError(err)
 }

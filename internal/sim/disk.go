@@ -243,3 +243,33 @@ func readTree(disk vfs.FS, dir string) ([]file, error) {
 	}
 	return files, nil
 }
+
+// restoration is a node's state after all nodes were restored from copies of different ages.
+type restoration struct {
+	restored bool             // its log may be ahead of the quorum's
+	rewind   *raftloop.Rewind // for its next start
+	// refusal is set while the node is down, and waits for the operator.
+	refusal *raftloop.ForkError
+}
+
+// forked ends a node with a ForkError. Like the server, it starts again if that loses nothing.
+func (n *raftNode) forked(err error) {
+	n.c.w.Log("n%d ends: %v", n.id, err)
+	n.crashWith(true, true)
+	if n.rewind = raftloop.HarmlessRewind(err); n.rewind == nil {
+		n.refusal, _ = errors.AsType[*raftloop.ForkError](err)
+		return
+	}
+	if n.canVote {
+		n.c.Stats["voters rewound"]++
+	} else {
+		n.c.Stats["brokers rewound"]++
+	}
+	n.startAfter(10 * time.Millisecond)
+}
+
+func (n *raftNode) takeRewind() *raftloop.Rewind {
+	w := n.rewind
+	n.rewind = nil
+	return w
+}

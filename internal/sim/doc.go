@@ -8,6 +8,7 @@
 // nodes. TestScenarios runs fixed sequences of faults in a quorum, TestDetection single failures in
 // a calm cluster, and TestSalvage the recovery from a lost quorum. TestLostFiles removes and cuts
 // segments, compacts, and revives directories. TestLostMetadata takes parts of a metadata log.
+// TestRestoredNodes restores all nodes from copies of different ages.
 //
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.

@@ -47,6 +47,7 @@ type raftNode struct {
 	cutOpenFile bool
 	// beforeStart changes the disk before the next process starts. It may be nil.
 	beforeStart func()
+	restoration
 	// moved is how often the node has changed its address. The old addresses still lead to it.
 	moved uint16
 	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.
@@ -397,8 +398,9 @@ func (n *raftNode) start() {
 		QuorumFetchMaxBytes: n.c.cfg.FetchBytes, QuorumFetchSnapshotMaxBytes: n.c.cfg.ChunkBytes,
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
 		CleanInterval: 5 * time.Second, ScrubInterval: n.c.cfg.ScrubEvery, ProposesWhenActive: n.c.data != nil,
-		Rand: w.Rand(fmt.Sprintf("raft %d", n.id)),
-		Lost: func() bool { return n.short || n.emptied && !n.c.cfg.Storage },
+		Rand:   w.Rand(fmt.Sprintf("raft %d", n.id)),
+		Rewind: n.takeRewind(),
+		Lost:   func() bool { return n.short || n.emptied && !n.c.cfg.Storage },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
 		Background: func(work func() error, done func(error) error) error {
 			w.After(time.Duration(w.Rand("loading").IntN(3000))*time.Millisecond, func() {
@@ -527,6 +529,8 @@ func (n *raftNode) guard(f func() error) {
 		r := n.c.w.Rand("disk errors")
 		n.crashWith(r.IntN(2) == 0, true)
 		n.startAfter(upTo(r, time.Second))
+	case n.restored && errors.As(err, new(*raftloop.ForkError)):
+		n.forked(err)
 	case n.rotten:
 		n.c.w.Log("n%d ends: %v", n.id, err)
 		n.c.Stats["flipped bits found"]++

@@ -412,7 +412,7 @@ func (o owner) take(dir string) error {
 	if os.Geteuid() != 0 || o == (owner{}) {
 		return nil
 	}
-	for _, name := range []string{"meta.properties", "recovery-point-offset-checkpoint", "__cluster_metadata-0"} {
+	for _, name := range []string{logfile.LockFile, "meta.properties", "recovery-point-offset-checkpoint", "__cluster_metadata-0"} {
 		err := filepath.WalkDir(filepath.Join(dir, name), func(path string, _ fs.DirEntry, err error) error {
 			if err == nil {
 				err = os.Lchown(path, o.uid, o.gid)

@@ -266,46 +266,76 @@ func runNode(e *tool.Env, file string, c *config.Broker, run runOptions) int {
 		o.Dial = run.network.Dialer(0)
 	}
 	o.Following = run.following
-	n, err := node.Start(e.Context, o)
-	if err != nil {
-		if e.Context.Err() != nil { // a signal arrived during startup
+	for {
+		n, err := node.Start(e.Context, o)
+		switch {
+		case err == nil:
+		case e.Context.Err() != nil: // a signal arrived during startup
 			return 0
+		case o.PrepareRestart(err):
+			continue
+		default:
+			return fatalStart(e, err, "")
 		}
-		return fatalStart(e, err, "")
+		logStarted(log, c, time.Since(begin))
+		notify("READY=1")
+		if run.started != nil {
+			run.started(c)
+			run.started = nil
+			e.Flush()
+		}
+		failure := awaitEnd(e.Context, n, log)
+		if o.PrepareRestart(failure) {
+			stopNode(n, log) // after an unclean stop, the next start recovers the logs
+			continue
+		}
+		status := 0
+		if failure != nil {
+			log.Error("node cannot continue", "error", failure)
+			status = 1
+		}
+		notify("STOPPING=1")
+		if !stopNode(n, log) {
+			return 1
+		}
+		log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] shut down completed", c.NodeID))
+		return status
 	}
-	// Testcontainers waits for one of these two lines of Kafka's.
+}
+
+// logStarted logs two lines of Kafka's. Testcontainers waits for one of them.
+func logStarted(log *slog.Logger, c *config.Broker, took time.Duration) {
 	if c.IsBroker {
 		log.Info(fmt.Sprintf("[BrokerLifecycleManager id=%d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.", c.NodeID))
 	}
-	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond),
+	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", took.Round(time.Millisecond),
 		"highwater", tool.Version)
+}
+
+// awaitEnd returns the error with which a node fails, or nil when it is asked to stop.
+func awaitEnd(ctx context.Context, n *node.Node, log *slog.Logger) error {
 	defer startTrimmer()()
-	notify("READY=1")
-	if run.started != nil {
-		run.started(c)
-		e.Flush()
-	}
-	status := 0
 	select {
-	case <-e.Context.Done():
-		if errors.Is(context.Cause(e.Context), errInputEnded) {
-			log.Warn("parent process exited; stopping")
-		} else {
-			log.Info("terminating process due to signal")
-		}
 	case err := <-n.Failed():
-		log.Error("node cannot continue", "error", err)
-		status = 1
+		return err
+	case <-ctx.Done():
 	}
-	notify("STOPPING=1")
+	if errors.Is(context.Cause(ctx), errInputEnded) {
+		log.Warn("parent process exited; stopping")
+	} else {
+		log.Info("terminating process due to signal")
+	}
+	return nil
+}
+
+func stopNode(n *node.Node, log *slog.Logger) (clean bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	if err := n.Stop(ctx); err != nil {
+	err := n.Stop(ctx)
+	if err != nil {
 		log.Error("node did not stop cleanly", "error", err)
-		return 1
 	}
-	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] shut down completed", c.NodeID))
-	return status
+	return err == nil
 }
 
 // tuneRuntime tunes the garbage collector and checks the limit on open file descriptors, returning

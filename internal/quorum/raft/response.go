@@ -86,7 +86,9 @@ func (r *Raft) common(now time.Time, n Node, errorCode int16, leader, epoch int3
 	case e < r.epoch || errorCode == kerr.UnknownLeaderEpoch.Code:
 		if e < r.epoch && errorCode == kerr.UnknownLeaderEpoch.Code && n.ID == r.leader && l != kafka.NoBroker {
 			r.note(true, "the former leader is in an older epoch than this node, so the quorum may have another history. If controllers with "+
-				"empty disks have elected each other, stop them, and see highwater help quorum-recover", "leaderEpoch", r.epoch, "controller", n.ID, "itsEpoch", e)
+				"empty disks have elected each other, stop them, and see highwater help quorum-recover. If they were restored from older snapshots "+
+				"than this node, stop it, and run highwater metadata-rewind --from LOGEND --to 0 on its metadata log directory",
+				"leaderEpoch", r.epoch, "controller", n.ID, "itsEpoch", e, "logEnd", r.log.end)
 		}
 		// Either the response is outdated, or the sender has not heard of this epoch yet.
 		return true, errorCode != kerr.UnknownLeaderEpoch.Code

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/quorum/fork"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -24,6 +25,9 @@ import (
 // So the first response of a leader is held back. The replica fetches a batch that it already has
 // and that the leader must have too, and compares the checksums. They cover timestamps, so two
 // histories don't have the same. A snapshot has no batches to compare; see origin.go.
+//
+// If the leader lacks something, more such requests find the offset at which the logs part. A
+// common beginning means that the quorum has gone back in time; see rewind.go.
 //
 // A quorum that quorum-recover began may replace anything. Its epochs identify it.
 
@@ -42,6 +46,9 @@ type pendingFetch struct {
 	// held is the response to Send while the leader is asked for the batch own, and nil before.
 	held *raft.Response
 	own  record.Batch
+	// search is set once the leader is known to lack records. difference says how that showed.
+	search     *fork.Search
+	difference string
 }
 
 func (f *pendingFetch) request() *kmsg.FetchRequest { return f.Msg.(*kmsg.FetchRequest) }
@@ -82,9 +89,16 @@ func (r *Replica) fetchAnswered(now time.Time, f pendingFetch, ev raft.Response)
 		return r.Step(now, *cmp.Or(f.held, &ev)) // raft ignores a response that is outdated
 	case s.Superseded:
 		return r.Step(now, ev)
+	case f.search != nil:
+		result := compare(f.own, p)
+		if atLeadersEnd := len(p.RecordBatches) == 0 && p.SnapshotID.EndOffset < 0; atLeadersEnd {
+			result = fork.Different
+		}
+		f.search.Compared(f.own.BaseOffset(), f.own.NextOffset(), result)
+		return r.continueSearch(f)
 	case f.held != nil:
-		if differs(f.own, p) {
-			return r.otherHistory("the batch at offset %d differs", f.own.BaseOffset())
+		if compare(f.own, p) == fork.Different {
+			return r.searchFork(f, f.held, "the batch at offset %d differs", f.own.BaseOffset())
 		}
 		if fetchResult(f.held).DivergingEpoch.Epoch < 0 {
 			r.compared = from
@@ -96,7 +110,7 @@ func (r *Replica) fetchAnswered(now time.Time, f pendingFetch, ev raft.Response)
 	switch end := p.DivergingEpoch; {
 	case end.Epoch >= 0:
 		if end.EndOffset < committed {
-			return r.otherHistory("only the records below offset %d are the same, but those below %d are committed", end.EndOffset, committed)
+			return r.searchFork(f, &ev, "only the records below offset %d are the same, but those below %d are committed", end.EndOffset, committed)
 		}
 		shared = min(shared, end.EndOffset)
 		if epoch, ok := r.epochAt(shared - 1); !ok || epoch != kafka.LeaderEpoch(end.Epoch) {
@@ -117,6 +131,25 @@ func (r *Replica) fetchAnswered(now time.Time, f pendingFetch, ev raft.Response)
 		return r.Step(now, ev)
 	}
 	return r.askForBatch(f, &ev, shared-1)
+}
+
+// searchFork begins to look for the first batch that the leader lacks. The last arguments describe
+// the leader's log.
+func (r *Replica) searchFork(f pendingFetch, held *raft.Response, format string, args ...any) error {
+	f.held, f.difference = held, fmt.Sprintf(format, args...)
+	f.search = fork.NewSearch(r.log.StartOffset(), r.log.EndOffset())
+	return r.continueSearch(f)
+}
+
+// continueSearch asks for the next batch, or returns the error that ends this replica.
+func (r *Replica) continueSearch(f pendingFetch) error {
+	if offset, more := f.search.Next(); more {
+		return r.askForBatch(f, f.held, offset)
+	}
+	if offset, proven := f.search.Fork(); proven && offset < r.log.EndOffset() {
+		return r.forkedAt(offset)
+	}
+	return r.otherHistory("%s", f.difference)
 }
 
 // askForBatch holds a response back, and asks its sender for the batch with a record of this log.
@@ -161,14 +194,20 @@ func (r *Replica) epochBefore(offset kafka.Offset) (epoch kafka.LeaderEpoch) {
 	return epoch
 }
 
-// differs reports whether the leader has something else in place of a batch. A leader that has
-// deleted the batch, or sends a damaged one, proves nothing.
-func differs(own record.Batch, p *kmsg.FetchResponseTopicPartition) bool {
+// compare compares a batch with the leader's answer to askForBatch. A leader that has deleted the
+// batch, or sends a damaged one, proves nothing.
+func compare(own record.Batch, p *kmsg.FetchResponseTopicPartition) fork.Comparison {
 	if p.DivergingEpoch.Epoch >= 0 {
-		return true
+		return fork.Different
 	}
 	b, _, err := record.Next(p.RecordBatches)
-	return err == nil && b != nil && b.Check() == nil && b.CRC() != own.CRC()
+	switch {
+	case err != nil || b == nil || b.Check() != nil:
+		return fork.Unknown
+	case b.CRC() != own.CRC():
+		return fork.Different
+	}
+	return fork.Same
 }
 
 // otherHistory returns the error that stops this node. The arguments describe the leader's log.
@@ -183,8 +222,10 @@ func (r *Replica) otherHistory(format string, args ...any) error {
 		"Don't empty them: a controller that is also a broker has its partitions there. "+
 		"On nodes of that history that are only brokers, move away __cluster_metadata-0: partitions that the quorum doesn't know are then renamed to -stray. "+
 		"Then start the controllers of the history that you keep, and the others after them. "+
-		"If no controller has all of that history, see highwater help quorum-recover",
-		ErrOtherHistory, r.Status().Epoch, fmt.Sprintf(format, args...), r.describeHistory(), r.opt.MetadataLogDir)
+		"If no controller has all of that history, see highwater help quorum-recover. "+
+		"If instead you have restored the controllers from much older snapshots than this node, and want their state, "+
+		"run this command and start the node again: highwater metadata-rewind --from %d --to 0 %s",
+		ErrOtherHistory, r.Status().Epoch, fmt.Sprintf(format, args...), r.describeHistory(), r.opt.MetadataLogDir, r.log.EndOffset(), r.opt.MetadataLogDir)
 }
 
 // describeHistory returns sentences by which an operator can recognise this node's history. It

@@ -35,7 +35,8 @@ type siteNode struct {
 	r      *Replica // nil while the node is down
 	active bool
 	seen   [][]byte
-	err    error // why it stopped
+	err    error   // why it stopped
+	rewind *Rewind // for its next start
 }
 
 func newSite(t *testing.T, voters int, seed uint64) *site {
@@ -73,6 +74,7 @@ func (s *site) start(ids ...int) {
 		r, err := OpenReplica(Options{
 			NodeID: kafka.BrokerID(id), FS: n.disk, MetadataLogDir: "data", Controller: id <= s.voters, ControllerListener: "C", Rand: s.rand, ProposesWhenActive: true,
 			Endpoints: []raft.Endpoint{{Listener: "C", Host: "h", Port: uint16(id)}}, QuorumVoters: staticVoters(s.voters), MetadataMaxRetentionBytes: 1,
+			Rewind:  n.rewind,
 			Lost:    func() bool { return id == s.lost },
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(n.disk, dir) },
 		}, s.now, func(m raft.Send) { s.queue = append(s.queue, func() { s.pass(n, r, m) }) })

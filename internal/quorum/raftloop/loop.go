@@ -104,7 +104,9 @@ func (l *Loop) run() {
 			return
 		}
 		if err != nil {
-			l.log.Error("metadata log failed", "error", err)
+			if HarmlessRewind(err) == nil {
+				l.log.Error("metadata log failed", "error", err)
+			}
 			l.failed <- err
 			return
 		}

@@ -34,6 +34,8 @@ type Options struct {
 	// Lost, if set, is called after OpenLog. It reports whether the log lacks records that it once
 	// had. A voter then doesn't vote until it has caught up.
 	Lost func() bool
+	// Rewind, if set, is carried out after OpenLog. See HarmlessRewind.
+	Rewind *Rewind
 	// ProposesWhenActive promises that a leader proposes nothing until Callbacks.Leader has named
 	// it, as controllers do, Kafka's too. A record then proves that the start of its epoch is
 	// committed, even if quorum-state doesn't say so.

@@ -77,15 +77,20 @@ func (r *Replica) checkOrigin(d *download) error {
 	return nil
 }
 
-// ownOrigin reads this node's newest snapshot and the log after it.
 func (r *Replica) ownOrigin() (*origin, error) {
-	own, from := newOrigin(), r.log.StartOffset()
+	own := newOrigin()
+	return own, r.scanAll(own.note)
+}
+
+// scanAll calls show for each record of this node's newest snapshot, and of the log after it.
+func (r *Replica) scanAll(show func(value []byte)) error {
+	from := r.log.StartOffset()
 	if id, ok := r.LatestSnapshot(); ok {
-		if _, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(id), id, own.note); err != nil {
-			return nil, fmt.Errorf("%w; move %s away, and the node fetches the metadata again", err, r.dir)
+		if _, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(id), id, show); err != nil {
+			return fmt.Errorf("%w; move %s away, and the node fetches the metadata again", err, r.dir)
 		}
 		from = max(from, id.Offset)
 	}
-	_, err := r.scan(from, own.note)
-	return own, err
+	_, err := r.scan(from, show)
+	return err
 }

@@ -133,6 +133,14 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 	if r.log, err = opt.OpenLog(r.dir, recoveryPoint); err != nil {
 		return nil, err
 	}
+	if w := opt.Rewind; w != nil {
+		saved, err := r.rewind(now, *w)
+		if err != nil {
+			return nil, errors.Join(err, r.log.Close())
+		}
+		election.Committed = min(election.Committed, w.To)
+		r.slog.Info("rewound metadata log", "from", w.From, "to", w.To, "savedIn", saved)
+	}
 	state, committed, err := r.recover(now)
 	if err != nil {
 		return nil, errors.Join(err, r.log.Close())
