@@ -63,7 +63,7 @@ func TestUndelete(t *testing.T) {
 	u.await(3)
 	u.delete("stays-deleted")
 	if *mixtures {
-		released, err := peer.Released(peer.LastRelease)
+		released, err := peer.Released(peer.BeforeSegmentLists)
 		u.must(err)
 		u.serveWith(peer.Highwater, released)
 		u.serveWith(peer.Kafka, "")

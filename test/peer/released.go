@@ -9,7 +9,10 @@ import (
 )
 
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
-const LastRelease = "0c244578"
+const LastRelease = "af207874"
+
+// BeforeSegmentLists is the last release that keeps neither lists of segments nor deleted topics.
+const BeforeSegmentLists = "0c244578"
 
 // BeforeFailureDetection is the last release that neither detects failures nor revives disks.
 const BeforeFailureDetection = "e2cecd2b"

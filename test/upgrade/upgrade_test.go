@@ -27,12 +27,21 @@ type release struct {
 	commit string
 	// coordinators is set if its directories contain groups, transactions and ACLs.
 	coordinators bool
+	// tiered is set if they contain a tiered topic with its bucket, and a kept topic.
+	tiered bool
+}
+
+var releases = []release{
+	{commit: "a36bd74"},
+	{commit: "e2cecd2b", coordinators: true},
+	{commit: "0c244578", coordinators: true},
+	{commit: "af207874", coordinators: true, tiered: true},
 }
 
 // TestReleases starts a node on the directories of each release. It should serve the same records,
 // offsets, topics, configs and credentials, and accept new records.
 func TestReleases(t *testing.T) {
-	for _, r := range []release{{"a36bd74", false}, {"e2cecd2b", true}, {"0c244578", true}} {
+	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
 			name := "highwater-" + r.commit
 			n := start(t, fixture.Unpack(t, name))
@@ -71,6 +80,7 @@ func start(t *testing.T, dir string) *node {
 		t.Fatal(err)
 	}
 	moved := strings.NewReplacer("127.0.0.1:29701", n.Addr(), "127.0.0.1:29702", n.Controller(),
+		"root=bucket", "root="+filepath.Join(dir, "bucket"),
 		"one,two", filepath.Join(dir, "one")+","+filepath.Join(dir, "two")).Replace(string(old))
 	if err := os.WriteFile(n.Config(), []byte(moved+"highwater.http.listener="+n.http+"\n"), 0o644); err != nil {
 		t.Fatal(err)
@@ -116,13 +126,18 @@ func (n *node) contents(t *testing.T, r release) string {
 		"configs --describe --topic compacted", "configs --describe --broker-defaults", "configs --describe --user ann"}
 	if r.coordinators {
 		for _, isolation := range []kgo.IsolationLevel{kgo.ReadCommitted(), kgo.ReadUncommitted()} {
-			sum(n.read(t, "txn", isolation), func(r *kgo.Record) string { return fmt.Sprintf("%d %s\n", r.Offset, r.Value) })
+			sum(n.read(t, "txn", isolation), offsetAndValue)
 		}
 		commands = append(commands, "consumer-groups --describe --group classic", "consumer-groups --describe --group consumer",
 			"share-groups --describe --group queue", "groups --list", "acls --list")
 	}
 	for _, command := range commands {
 		out.WriteString(n.tool(t, "", command))
+	}
+	if r.tiered {
+		sum(n.read(t, "tiered", kgo.ReadUncommitted()), offsetAndValue)
+		n.tool(t, "", "undelete --yes --topic kept")
+		sum(n.read(t, "kept", kgo.ReadUncommitted()), offsetAndValue)
 	}
 	return out.String()
 }
@@ -171,6 +186,8 @@ func describe(r *kgo.Record) string {
 	return fmt.Sprintf("%s %d %d %d %d %s %d %s\n", r.Topic, r.Partition, r.Offset, r.Timestamp.UnixMilli(), size(r.Key), r.Key, size(r.Value),
 		strings.Join(headers, ","))
 }
+
+func offsetAndValue(r *kgo.Record) string { return fmt.Sprintf("%d %s\n", r.Offset, r.Value) }
 
 // sameLines compares two texts, apart from the order of their lines and from white space.
 func sameLines(t *testing.T, want, got string) {
