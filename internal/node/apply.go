@@ -88,6 +88,7 @@ func (n *Node) applyToReplicas(u *update) {
 		return
 	}
 	n.logTopics(u.old, u.image, u.changes)
+	n.warnOfSharedAddresses(u)
 	now := time.Now()
 	if n.phase.is(stopping) && handedOver(u.image, n.id) {
 		n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders

@@ -22,7 +22,7 @@ func laggingView() *View {
 	v := &View{Reports: map[kafka.BrokerID]*Report{}}
 	for _, id := range []kafka.BrokerID{1, 2, 3} {
 		v.Brokers = append(v.Brokers, safety.Broker{ID: id, Live: true})
-		v.Reports[id] = &Report{Metadata: &kmsg.MetadataResponse{
+		v.Reports[id] = &Report{Addr: fmt.Sprintf("host%d:9092", id), Metadata: &kmsg.MetadataResponse{
 			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1}, {NodeID: 2}, {NodeID: 3}},
 			Topics: []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{
 				{Leader: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}},
@@ -75,6 +75,10 @@ func TestDoctor(t *testing.T) {
 	type dirs = []kmsg.DescribeLogDirsResponseDir
 	const link = "only behind broker 1"
 	f(func(*Diagnosis) {}, link)
+	f(func(x *Diagnosis) { x.Reports[3].Addr = "host2:9092" }, "advertises host2:9092, and so does broker 2")
+	f(func(x *Diagnosis) { // it has replaced broker 4
+		x.Brokers, x.Reports[4] = append(x.Brokers, safety.Broker{ID: 4}), x.Reports[3]
+	}, link)
 	f(func(x *Diagnosis) { x.Partitions = x.Partitions[:1] }, "no evidence")
 	f(func(x *Diagnosis) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
 	f(func(x *Diagnosis) { x.Brokers[2].Live = false }, "network path to the active controller")

@@ -79,6 +79,9 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	if absent := x.absence(id); absent != "" {
 		return []string{absent}
 	}
+	if shared := x.sharedAddress(id); shared != "" {
+		return []string{shared} // all other evidence may be about the wrong broker
+	}
 	lines := append(x.strain(id, "It"), x.damage(id)...)
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
@@ -155,11 +158,23 @@ func (x *Diagnosis) absence(id kafka.BrokerID) string {
 	return ""
 }
 
+// sharedAddress explains a broker that advertises the address of another live one, or returns "".
+func (x *Diagnosis) sharedAddress(id kafka.BrokerID) string {
+	addr := x.Reports[id].Addr
+	for _, other := range x.Brokers {
+		if other.ID != id && other.Live && x.Reports[other.ID].Addr == addr {
+			return fmt.Sprintf("It advertises %s, and so does broker %d. Requests for one of them reach the other. "+
+				"Give each its own address in advertised.listeners, and restart the one that you change.", addr, other.ID)
+		}
+	}
+	return ""
+}
+
 // strain lists a broker's failed or full disks and its pauses. The limits are guesses.
 func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
-			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Repair or replace the disk, and run: %s --bootstrap-server …", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
+			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Its server log has the cause. Repair or replace the disk, or correct the files' owner, and run: %s --bootstrap-server …", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
 		} else if full := fullDir(subject, &d); full != "" {
 			lines = append(lines, full)
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {
