@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +93,8 @@ func (l *logDirs) open(spaceFreed func()) error {
 		}
 	}
 	for path, err := range l.identity.lost {
-		l.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", "repair or replace the disk, and run: "+repair.ReviveCommand(l.id, absolute(path))+" --bootstrap-server …")
+		fix := cmp.Or(storageloop.PermissionAdvice(path, err), "repair or replace the disk")
+		l.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", fix+", and run: "+repair.ReviveCommand(l.id, absolute(path))+" --bootstrap-server …")
 	}
 	return nil
 }

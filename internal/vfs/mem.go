@@ -338,6 +338,9 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	return memInfo{name: path.Base(name), size: int64(len(n.data)), dir: n.dir, mod: n.mod}, nil
 }
 
+// LinkTarget returns "", because a Mem has no symbolic links.
+func (m *Mem) LinkTarget(string) string { return "" }
+
 // SetModTime sets the modification time. The time survives a power failure if the file's name does.
 func (m *Mem) SetModTime(name string, t time.Time) error {
 	m.mu.Lock()

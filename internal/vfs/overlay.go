@@ -233,6 +233,9 @@ func (o *Overlay) Stat(name string) (fs.FileInfo, error) {
 	return n.info(path.Base(name)), nil
 }
 
+// LinkTarget returns the target of the base's link. A link that was renamed here is a directory.
+func (o *Overlay) LinkTarget(name string) string { return o.base.LinkTarget(name) }
+
 // SetModTime sets the modification time that Stat returns.
 func (o *Overlay) SetModTime(name string, t time.Time) error {
 	o.mu.Lock()

@@ -22,9 +22,12 @@ type FS interface {
 	// ReadFile returns the content of a small file. If the file is larger than max bytes, it
 	// returns an error that wraps ErrTooLarge, without allocating memory for the content.
 	ReadFile(name string, max int64) ([]byte, error)
-	// List returns the entries of a directory, sorted by name.
+	// List returns the entries of a directory, sorted by name. An entry describes a symbolic link
+	// itself, so its IsDir is false. Stat follows the link.
 	List(dir string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
+	// LinkTarget returns where a symbolic link points, or "" unless name is known to be one.
+	LinkTarget(name string) string
 	// SetModTime sets the modification time that Stat returns.
 	SetModTime(name string, t time.Time) error
 	// Mkdir creates a single directory. It fails with fs.ErrNotExist if the parent is missing, and

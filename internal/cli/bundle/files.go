@@ -17,6 +17,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 const (
@@ -75,7 +77,7 @@ func (c *collector) writeDisks(_ context.Context, w io.Writer) error {
 // walk visits everything in the data directories. It goes on after an error, and returns the first.
 // A file that vanishes is no error, since the node may be running.
 func (c *collector) walk(ctx context.Context, visit func(path string, d fs.DirEntry) error) (first error) {
-	for _, dir := range c.dirs() {
+	for _, dir := range withLinkedPartitions(c.dirs()) {
 		root := filepath.Clean(dir) + string(filepath.Separator) // follows a link to the directory
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && d.Name() == "lost+found" && d.IsDir() {
@@ -97,6 +99,20 @@ func (c *collector) walk(ctx context.Context, visit func(path string, d fs.DirEn
 		}
 	}
 	return first
+}
+
+// withLinkedPartitions adds the partitions that are symbolic links, which WalkDir doesn't enter.
+func withLinkedPartitions(dirs []string) (all []string) {
+	for _, dir := range dirs {
+		all = append(all, dir)
+		entries, _ := os.ReadDir(dir) // the walk reports the error
+		for _, e := range entries {
+			if logfile.IsPartitionLink(e) {
+				all = append(all, filepath.Join(dir, e.Name()))
+			}
+		}
+	}
+	return all
 }
 
 func (c *collector) writeListing(ctx context.Context, w io.Writer) error {

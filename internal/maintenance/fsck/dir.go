@@ -55,6 +55,9 @@ func (d *logDir) read() error {
 			d.directory(name)
 			continue
 		}
+		if e.Type()&fs.ModeSymlink != 0 && d.link(e) {
+			continue
+		}
 		if d.only == "" {
 			d.state.Files++
 		}

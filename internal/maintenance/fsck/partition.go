@@ -170,6 +170,7 @@ func (p *partition) list() bool {
 		p.unreadable(p.path, err)
 		return false
 	}
+	p.checkWritable(entries)
 	var logs, indexes, swaps, deleted, cleaned []string
 	listed := false
 	minCleaned := kafka.Offset(math.MaxInt64)

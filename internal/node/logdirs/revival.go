@@ -150,7 +150,9 @@ func (r *Revival) check() (m logfile.Meta, err error) {
 	if err != nil {
 		return m, stillBroken(err)
 	}
-	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != "lost+found" })
+	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool {
+		return logfile.IsPartitionLink(e) || e.IsDir() && e.Name() != "lost+found"
+	})
 	m, err = logfile.ReadMeta(r.FS, r.Path)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && used >= 0:

@@ -118,6 +118,16 @@ func RenamedDir(p kafka.TopicPartition, unique [16]byte, suffix string) string {
 	return topic + tail
 }
 
+// IsPartitionLink reports whether an entry of a log directory is a symbolic link with the name of a
+// partition's directory. Its target may be missing.
+func IsPartitionLink(e fs.DirEntry) bool {
+	if e.Type()&fs.ModeSymlink == 0 {
+		return false
+	}
+	_, ok := ParseDirName(e.Name())
+	return ok
+}
+
 // PartitionDir describes the directory of a partition.
 type PartitionDir struct {
 	Name      string // of the directory

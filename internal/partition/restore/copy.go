@@ -34,6 +34,9 @@ type Copy struct {
 // NewCopy creates an empty copy, if the disk has free space for as much as the partition has now.
 func NewCopy(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, now time.Time) (*Copy, error) {
 	c, fsys := &Copy{Dir: d, Partition: p, TopicID: id}, d.FS()
+	if target := fsys.LinkTarget(c.path()); target != "" { // TakeOver can't rename between disks
+		return nil, fmt.Errorf("%s is a symbolic link to %s. While another replica leads, stop this node, move the files out of that directory, and start the node", c.path(), target)
+	}
 	if l := d.Log(p); l != nil && !d.Space().CanSpare(int(l.Size())) {
 		return nil, fmt.Errorf("%w: the copy needs %d more bytes in %s", vfs.ErrNoSpace, l.Size(), d.Path())
 	}

@@ -214,7 +214,7 @@ func (e *ForeignDirError) Error() string {
 // Partitions lists the partition directories by name. If there is any other directory, it returns a
 // *ForeignDirError. The only exception is lost+found, which every ext4 file system has in its root.
 // The list doesn't contain __cluster_metadata-0, since its log belongs to package raft.
-// Nor does it contain kept logs; see Kept.
+// Nor does it contain kept logs; see Kept. It does contain symbolic links; see links.go.
 //
 // The list is cached until Loaded because listing 100,000 names takes a while. This is safe because
 // no other process may change a locked directory.
@@ -231,7 +231,9 @@ func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 	}
 	out := make([]logfile.PartitionDir, 0, len(entries))
 	for _, e := range entries {
-		if !e.IsDir() || e.Name() == logfile.RemoteIndexCacheDir || e.Name() == logfile.LostAndFoundDir {
+		if logfile.IsPartitionLink(e) {
+			d.syncer.linked.Store(true)
+		} else if !e.IsDir() || e.Name() == logfile.RemoteIndexCacheDir || e.Name() == logfile.LostAndFoundDir {
 			continue
 		}
 		p, ok := logfile.ParseDirName(e.Name())
@@ -388,6 +390,10 @@ func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 }
 
 func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
+	// The metadata log's owner would take that error for damage, and set the link aside.
+	if err := d.checkLink(l.path); err != nil && !o.whole {
+		return Recovery{}, err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastFlush.Store(new(o.now))
@@ -651,7 +657,13 @@ func comparePartitions(a, b kafka.TopicPartition) int {
 // returning the new name for RemovePartition. unique becomes part of the name, as 32 hexadecimal
 // digits.
 func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
-	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.DeleteDirSuffix), true)
+	name, err = d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.DeleteDirSuffix), true)
+	if err == nil && d.isLink(name) {
+		if err := d.markTarget(name); err != nil {
+			d.note("could not mark the log behind a symbolic link as deleted", "partition", l.partition, "error", err)
+		}
+	}
+	return name, err
 }
 
 // MarkStray syncs and closes a log that isn't in the metadata, and renames its directory to
@@ -710,6 +722,11 @@ func (d *Dir) RemovePartition(name string) error {
 	p, ok := logfile.ParseDirName(name)
 	if !ok || p.Kind != logfile.Deleted {
 		return fmt.Errorf("remove partition: %s is not the name of a deleted partition", name)
+	}
+	if target := d.o.FS.LinkTarget(d.path + "/" + name); target != "" {
+		if err := d.emptyTarget(name); err != nil { // another disk must not take this one offline
+			d.note("the files behind the symbolic link of a deleted partition stay until you remove them", "link", name, "target", target, "error", err)
+		}
 	}
 	if err := d.o.FS.RemoveAll(d.path + "/" + name); err != nil {
 		return d.fail(fmt.Errorf("remove deleted log: %w", err))

@@ -88,7 +88,7 @@ func (k *KeptLogs) find(p logfile.PartitionDir) (stays bool) {
 	d := k.dir
 	path := d.path + "/" + p.Name
 	b, err := d.o.FS.ReadFile(path+"/"+logfile.KeptFile, logfile.MaxKeptSize)
-	if logfile.IsNotExist(err) {
+	if logfile.IsNotExist(err) && d.checkLink(path) == nil { // a missing disk may have a kept log
 		return false
 	}
 	about, valid := logfile.DecodeKept(b)
@@ -215,7 +215,9 @@ func (k *KeptLogs) GiveUpOldest() (erased []KeptLog) {
 	}
 	var oldest []KeptLog
 	for _, id := range topics {
-		if logs := k.Of(id); oldest == nil || logs != nil && logs[0].Deleted < oldest[0].Deleted {
+		// Erasing a log on another disk would free nothing here.
+		logs := slices.DeleteFunc(k.Of(id), func(l KeptLog) bool { return k.dir.isLink(l.Name) })
+		if len(oldest) == 0 || len(logs) > 0 && logs[0].Deleted < oldest[0].Deleted {
 			oldest = logs
 		}
 	}

@@ -284,8 +284,13 @@ func (d *dirLoop) reportFailure() bool {
 	d.failed = true
 	d.mu.Unlock()
 	if !alreadyFailed {
-		d.o.Log.Error("log directory failed and its partitions are offline; repair or replace the disk, and run highwater revive-dir",
-			"dir", d.dir.Path(), "partitions", len(d.dir.Logs()), "error", err)
+		log := d.o.Log.With("dir", d.dir.Path(), "partitions", len(d.dir.Logs()), "error", err)
+		if fix := PermissionAdvice(d.dir.Path(), err); fix != "" {
+			log.Error("log directory failed and its partitions are offline; the node may not use one of its files",
+				"fix", fix+"; then start the node, or run highwater revive-dir if it still runs")
+		} else {
+			log.Error("log directory failed and its partitions are offline; repair or replace the disk, and run highwater revive-dir")
+		}
 		d.o.DirFailed(d.dir, err)
 		d.mu.Lock()
 		d.released = true

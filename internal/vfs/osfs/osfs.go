@@ -58,7 +58,8 @@ func open(path string, flag int) (vfs.File, error) {
 }
 
 func openFile(path string, flag int) (*os.File, error) {
-	return withReserve(func() (*os.File, error) { return os.OpenFile(path, flag, 0o644) })
+	o, err := withReserve(func() (*os.File, error) { return os.OpenFile(path, flag, 0o644) })
+	return o, withOwner(err)
 }
 
 // openFd opens a file without the costs of an os.File. Close it with closeFd.
@@ -66,7 +67,7 @@ func openFd(path string, flag int) (int, error) {
 	return withReserve(func() (int, error) {
 		fd, err := retry(func() (int, error) { return unix.Open(path, flag|unix.O_CLOEXEC, 0) })
 		if err != nil {
-			return 0, &fs.PathError{Op: "open", Path: path, Err: err}
+			return 0, withOwner(&fs.PathError{Op: "open", Path: path, Err: err})
 		}
 		return fd, nil
 	})
@@ -159,6 +160,12 @@ func (f *FS) List(dir string) ([]fs.DirEntry, error) { return list(f.path(dir)) 
 // Stat describes a file or directory.
 func (f *FS) Stat(name string) (fs.FileInfo, error) { return os.Stat(f.path(name)) }
 
+// LinkTarget returns where a symbolic link points, or "".
+func (f *FS) LinkTarget(name string) string {
+	target, _ := os.Readlink(f.path(name)) // it is empty after an error
+	return target
+}
+
 // SetModTime sets the modification time of a file.
 func (f *FS) SetModTime(name string, t time.Time) error {
 	return os.Chtimes(f.path(name), time.Time{}, t)
@@ -222,7 +229,7 @@ func (f *FS) Lock(name string) (vfs.Unlocker, error) {
 	}
 	o, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
-		return nil, err
+		return nil, withOwner(err)
 	}
 	err = unix.FcntlFlock(o.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart})
 	if err != nil {
