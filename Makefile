@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -102,6 +102,9 @@ history: ## groups and transactions under 684 faults, and Kafka as a control; ab
 faults: ## the same with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
 	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
+
+drills: ## the same disasters for Kafka and for Highwater, which must not do worse; a quarter of an hour
+	$(long) ./test/drills -parallel 4 $(ARGS)
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 20 minutes
 	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)

@@ -200,6 +200,7 @@ var packages = []row{
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
 	{"test/guides", tool, "test/peer"},
 	{"test/dashboards", tool, "test/peer"},
+	{"test/drills", tool, "test/peer"},
 	{"test/lesson", tool, "test/peer"},
 	{"test/extremes", tool, "test/peer internal/schema"},
 	{"test/replay", tool, "test/peer"},

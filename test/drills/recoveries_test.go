@@ -1,0 +1,209 @@
+//go:build integration
+
+package drills
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// recoveries are disasters that meet Highwater's own guards and repairs.
+var recoveries = []drill{
+	{name: "controller-cannot-ask", setup: setup{brokers: 2, voters: dedicated, logins: true}, run: leaderLosesTail},
+	{name: "stale-follower", setup: setup{brokers: 2, voters: dedicated, logins: true}, run: staleFollower, quick: true},
+	{name: "stale-follower-under-kafka", setup: setup{brokers: 2, voters: dedicated, kafkaControllers: true}, run: staleFollower},
+	{name: "broker-never-returns", setup: setup{brokers: 3, voters: firstNode}, run: brokerNeverReturns, quick: true},
+	{name: "restored-segments", setup: setup{brokers: 1, voters: firstNode, properties: []string{"highwater.scrub.interval.ms=1000"}}, run: restoredSegments, quick: true},
+	{name: "new-disk", setup: setup{brokers: 1, voters: firstNode, twoDisks: true}, run: newDisk, quick: true},
+	{name: "snapshots-seconds-apart", setup: setup{brokers: 1, voters: dedicated}, run: snapshotsSecondsApart, quick: true},
+	{name: "accepted-loss", setup: setup{brokers: 3, voters: firstNode}, run: acceptedLoss, quick: true},
+	{name: "linked-partition", setup: setup{brokers: 1, voters: firstNode}, run: linkedPartition, quick: true},
+	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser, quick: true},
+	{name: "copied-address", setup: setup{brokers: 2, voters: firstNode}, run: copiedAddress, quick: true},
+	{name: "freed-space", setup: setup{brokers: 2, voters: firstNode, smallDisk: 2}, run: freedSpace},
+}
+
+// All hosts lose power. The leader loses its unsynced tail, and the follower doesn't.
+func leaderLosesTail(c *cluster) {
+	p := c.create("t", "2:1")
+	p.write(20)
+	p.awaitCheckpoints(2)
+	c.killAll()
+	p.loseTail(2, 15)
+	p.giveUp(15, 20)
+	c.bringBack(c.ids()...)
+}
+
+// The follower has long been down when the leader loses power. Its log is whole, but far shorter.
+func staleFollower(c *cluster) {
+	p := c.create("t", "1:2")
+	p.write(10)
+	c.stop(2)
+	p.write(180)
+	p.writeSegments(1)
+	p.awaitCheckpoints(1)
+	c.killAll()
+	p.loseTail(1, 195)
+	p.giveUp(195, 200)
+	c.bringBack(c.ids()...)
+}
+
+// One broker is dead and never had a record. The other two lose power.
+func brokerNeverReturns(c *cluster) {
+	c.stop(3)
+	p := c.create("t", "2:1:3", "min.insync.replicas=2")
+	p.write(20)
+	p.awaitCheckpoints(1, 2)
+	c.killAll()
+	p.loseTail(1, 15)
+	p.loseTail(2, 15)
+	p.giveUp(15, 20)
+	c.bringBack(1, 2)
+}
+
+// A topic is deleted by mistake, created again, and filled from a backup. Those segments have
+// higher leader epochs than the new topic. Later the broker is killed.
+func restoredSegments(c *cluster) {
+	old, backup := c.create("t", "1"), filepath.Join(c.home, "backup")
+	for range 3 { // each restart raises the leader epoch
+		old.write(1)
+		c.stop(1)
+		c.copyDir(old.dir(1), backup)
+		c.start(1)
+	}
+	c.run(c.tool("topics", "--delete", "--topic", "t"))
+	wait.Until(c.t, "the deletion", func() bool {
+		_, err := old.state()
+		return errors.Is(err, kerr.UnknownTopicOrPartition)
+	})
+	c.partitions = nil
+	p := c.create("t", "1")
+	wait.For(c.t, "the new log", func() error { _, err := p.startOffset(); return err })
+	c.stop(1)
+	c.remove(backup, "partition.metadata")
+	c.copyDir(backup, p.dir(1))
+	p.written = old.written
+	c.bringBack(1)
+
+	p.write(20)
+	p.awaitCheckpoints(1) // meanwhile the scrub reads the log
+	c.killAll()
+	c.bringBack(1)
+}
+
+// One of two disks is replaced. It had the only replicas of topics and of groups' offsets.
+func newDisk(c *cluster) {
+	for _, topic := range []string{"t", "u", "v", "w"} {
+		p := c.create(topic, "1")
+		p.write(10)
+		if filepath.Dir(p.dir(1)) == c.disk(1, 2) {
+			p.giveUp(0, 10)
+		}
+	}
+	c.addGroups()
+	c.awaitMetadata(1) // the controller learns which disk has which replica
+	c.stop(1)
+	c.files(c.disk(1, 2), "?-0")
+	c.files(c.disk(1, 2), "__consumer_offsets-*")
+	c.replaceDisk(1, 2)
+	c.bringBackWith(remedy{guard: "the old disk may still have the synced records"}, 1)
+}
+
+// The broker's snapshot is a few seconds newer than the controller's. Nothing changed in between.
+func snapshotsSecondsApart(c *cluster) {
+	c.create("t", "1").write(10)
+	c.awaitMetadata(1)
+	c.snapshot(controller)
+	c.awaitMetadata(1)
+	c.awaitMetadata(1)
+	c.snapshot(1)
+	c.killAll()
+	c.restoreSnapshots(controller, 1)
+	c.bringBack(controller, 1)
+}
+
+// While one broker is down, the oldest segments are deleted on the others. Once the operator has
+// accepted that loss, a restart must not ask again.
+func acceptedLoss(c *cluster) {
+	c.stop(3)
+	p := c.create("t", "2:1:3", "min.insync.replicas=2")
+	p.writeSegments(4)
+	c.stop(2, 1)
+	p.removeOldest(1, 2)
+	p.removeOldest(2, 2)
+	p.giveUp(0, 20)
+	c.bringBackWith(remedy{guard: "broker 3 may have the synced records"}, 1, 2)
+
+	leader := p.leader()
+	c.stop(leader)
+	c.bringBack(leader)
+}
+
+// A partition is moved to a larger disk, and a symbolic link takes its place.
+func linkedPartition(c *cluster) {
+	p := c.create("t", "1")
+	p.writeSegments(2)
+	c.stop(1)
+	link, target := p.dir(1), filepath.Join(c.home, "t-0")
+	c.must(os.Rename(link, target))
+	c.must(os.Symlink(target, link))
+	c.bringBack(1)
+}
+
+// Another user has restored the segments. Kafka fails too, and the advice must fit the cause.
+func filesOfAnotherUser(c *cluster) {
+	const nobody = 65534
+	p := c.create("t", "1")
+	p.writeSegments(2)
+	c.stop(1)
+	for _, name := range c.files(p.dir(1), "0*") {
+		c.must(os.Chown(name, nobody, nobody))
+	}
+	c.bringBackWith(remedy{kafka: "chown -R 0 1/disk1"}, 1)
+}
+
+// A broker is restarted with the advertised.listeners of another one. Both sides need the file
+// corrected, and Highwater must say so.
+func copiedAddress(c *cluster) {
+	c.create("t", "1:2", "min.insync.replicas=2").write(10)
+	c.stop(2)
+	taken := c.nodes.Node(1).Addr()
+	c.configure(2, fmt.Sprintf("advertised.listeners=CLIENT://%s,INTERNAL://127.0.0.1:%d", taken, c.ports[1].internal))
+	c.start(2)
+	if c.software == peer.Highwater {
+		wait.Until(c.t, "doctor and the log to name the address", func() bool {
+			findings, _ := c.tool("doctor").Output() // it exits with 1
+			return strings.Contains(string(findings), "advertises "+taken) && strings.Contains(c.nodes.Node(2).Output(), "advertises the same address")
+		})
+	}
+	c.stop(2)
+	c.configure(2)
+	c.bringBack(2)
+}
+
+// A follower's disk is nearly full, so the operator deletes its oldest segments.
+func freedSpace(c *cluster) {
+	p := c.create("t", "1:2", "segment.bytes=4194304")
+	p.valueSize = 200_000
+	p.write(265) // 51 of 64 MiB
+	p.valueSize = 1
+	c.stop(2)
+	full := c.freeMiB()
+	p.removeOldest(2, 7)
+	freed := c.freeMiB()
+	c.bringBack(2)
+
+	time.Sleep(maxDelay) // no event shows that a repair will never begin
+	if now := c.freeMiB(); now < (full+freed)/2 {
+		c.t.Errorf("the deletion raised the free space from %d to %d MiB, and %d are left", full, freed, now)
+	}
+}
