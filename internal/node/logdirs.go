@@ -93,7 +93,7 @@ func (l *logDirs) open(spaceFreed func()) error {
 		}
 	}
 	for path, err := range l.identity.lost {
-		fix := cmp.Or(storageloop.PermissionAdvice(path, err), "repair or replace the disk")
+		fix := cmp.Or(vfs.PermissionAdvice(path, err), "repair or replace the disk")
 		l.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", fix+", and run: "+repair.ReviveCommand(l.id, absolute(path))+" --bootstrap-server …")
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"syscall"
 )
 
@@ -46,4 +47,27 @@ func DiskFailed(err error) bool {
 // TooLarge returns the error of ReadFile for a file of size bytes if the limit is max.
 func TooLarge(name string, size, max int64) error {
 	return fmt.Errorf("read %s: %w: %d bytes, at most %d are expected", name, ErrTooLarge, size, max)
+}
+
+// DeniedError is "permission denied", with the facts that explain it.
+type DeniedError struct {
+	Owner string // describes the file's owner and mode
+	User  string // of this process: a name, or else a number
+}
+
+func (e *DeniedError) Error() string {
+	return fmt.Sprintf("%v (%s, and this process runs as %s)", syscall.EACCES, e.Owner, e.User)
+}
+
+func (e *DeniedError) Unwrap() error { return syscall.EACCES }
+
+// PermissionAdvice says how to repair a directory that has failed because of a file's owner or
+// mode, as after sudo cp. It returns "" for other errors.
+func PermissionAdvice(dir string, err error) string {
+	denied, ok := errors.AsType[*DeniedError](err)
+	if !ok {
+		return ""
+	}
+	quoted := "'" + strings.ReplaceAll(dir, "'", `'\''`) + "/'" // the slash follows a link
+	return fmt.Sprintf("as root, run `chown -R %s %s && chmod -R u+rwX %s`", denied.User, quoted, quoted)
 }

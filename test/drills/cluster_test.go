@@ -29,7 +29,7 @@ type setup struct {
 	logins bool
 	// kafkaControllers runs Kafka as the dedicated controllers on Highwater's side too.
 	kafkaControllers bool
-	// unprivileged makes the nodes obey the owners and modes of files, although the drill runs as root.
+	// unprivileged makes the nodes obey the owners and modes of files. That needs root.
 	unprivileged bool
 	properties   []string
 }

@@ -285,7 +285,7 @@ func (d *dirLoop) reportFailure() bool {
 	d.mu.Unlock()
 	if !alreadyFailed {
 		log := d.o.Log.With("dir", d.dir.Path(), "partitions", len(d.dir.Logs()), "error", err)
-		if fix := PermissionAdvice(d.dir.Path(), err); fix != "" {
+		if fix := vfs.PermissionAdvice(d.dir.Path(), err); fix != "" {
 			log.Error("log directory failed and its partitions are offline; the node may not use one of its files",
 				"fix", fix+"; then start the node, or run highwater revive-dir if it still runs")
 		} else {

@@ -172,7 +172,7 @@ func (f *FS) SetModTime(name string, t time.Time) error {
 }
 
 // Mkdir creates one directory.
-func (f *FS) Mkdir(dir string) error { return os.Mkdir(f.path(dir), 0o755) }
+func (f *FS) Mkdir(dir string) error { return withOwner(os.Mkdir(f.path(dir), 0o755)) }
 
 // MkdirAll creates a directory and its parents.
 func (f *FS) MkdirAll(dir string) error { return os.MkdirAll(f.path(dir), 0o755) }
@@ -181,19 +181,19 @@ func (f *FS) MkdirAll(dir string) error { return os.MkdirAll(f.path(dir), 0o755)
 func (f *FS) Rename(oldName, newName string) error {
 	from, to := f.path(oldName), f.path(newName)
 	if err := unix.Rename(from, to); err != nil { // os.Rename refuses to replace an empty directory
-		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+		return withOwner(&os.LinkError{Op: "rename", Old: from, New: to, Err: err})
 	}
 	return nil
 }
 
 // Remove removes a file or an empty directory.
-func (f *FS) Remove(name string) error { return os.Remove(f.path(name)) }
+func (f *FS) Remove(name string) error { return withOwner(os.Remove(f.path(name))) }
 
 // RemoveAll removes a directory tree.
 func (f *FS) RemoveAll(name string) error {
 	defer reserve.refill()
 	_, err := withReserve(func() (bool, error) { return true, os.RemoveAll(f.path(name)) })
-	return err
+	return withOwner(err)
 }
 
 // SyncDir makes the names in dir durable.

@@ -10,6 +10,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // CheckWritable returns an error if owner and mode keep this process from changing a file or a
@@ -22,27 +24,40 @@ func (f *FS) CheckWritable(name string) error {
 	return nil
 }
 
-// withOwner adds the file's owner to "permission denied". For a new file, it is the directory's.
+// withOwner puts a vfs.DeniedError in place of "permission denied". If the file can't be seen, it
+// describes the nearest directory that can.
 func withOwner(err error) error {
-	denied, ok := errors.AsType[*fs.PathError](err)
-	if !ok || !errors.Is(err, unix.EACCES) {
+	if !errors.Is(err, unix.EACCES) {
 		return err
 	}
-	var st unix.Stat_t
-	subject := "it"
-	if unix.Stat(denied.Path, &st) != nil {
-		if unix.Stat(filepath.Dir(denied.Path), &st) != nil {
-			return err
+	switch e := err.(type) {
+	case *fs.PathError:
+		if e.Op == "remove" {
+			e.Err = denied(filepath.Dir(e.Path))
+		} else {
+			e.Err = denied(e.Path)
 		}
-		subject = "its directory"
+	case *os.LinkError:
+		e.Err = denied(filepath.Dir(e.New))
 	}
-	cause := fmt.Errorf("%w (%s belongs to %s with mode %03o, and this process runs as %s)", denied.Err, subject, userName(int(st.Uid)), st.Mode&0o777, userName(os.Geteuid()))
-	return &fs.PathError{Op: denied.Op, Path: denied.Path, Err: cause}
+	return err
+}
+
+func denied(path string) error {
+	var st unix.Stat_t
+	for unix.Stat(path, &st) != nil {
+		if path == filepath.Dir(path) {
+			return unix.EACCES
+		}
+		path = filepath.Dir(path)
+	}
+	owner := fmt.Sprintf("%s belongs to %s with mode %03o", filepath.Base(path), userName(int(st.Uid)), st.Mode&0o777)
+	return &vfs.DeniedError{Owner: owner, User: userName(os.Geteuid())}
 }
 
 func userName(uid int) string {
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
 		return u.Username
 	}
-	return fmt.Sprint("user ", uid)
+	return strconv.Itoa(uid)
 }
