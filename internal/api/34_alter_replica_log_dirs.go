@@ -43,6 +43,10 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		respond(r, resp)
 		return nil
 	}
+	if extension.AcceptLoss.IsSet(&req.UnknownTags) {
+		b.acceptLosses(r, &req)
+		return nil
+	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
 	var order []kafka.TopicPartition
 	to := make(map[kafka.TopicPartition]string)
@@ -95,5 +99,22 @@ func (b *Broker) skipLost(r *rpc.Request, s repair.Skip) {
 	resp.Topics = []kmsg.AlterReplicaLogDirsResponseTopic{{
 		Topic: s.Topic, Partitions: []kmsg.AlterReplicaLogDirsResponseTopicPartition{{Partition: s.Partition, ErrorCode: kerr.Code(err)}},
 	}}
+	respond(r, resp)
+}
+
+// acceptLosses handles the request that kafka-leader-election sends before an unclean election. It
+// needs the same permission as the election, which reports a denial.
+func (b *Broker) acceptLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsRequest) {
+	var asked, accepted []repair.AcceptedLoss
+	small := len(extension.AcceptLoss.Get(&req.UnknownTags)) <= repair.MaxAcceptedLossBytes
+	if small && b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil && extension.AcceptLoss.GetJSON(&req.UnknownTags, &asked) {
+		for _, a := range asked {
+			if b.Replicas().AcceptLoss(r.Received, kafka.TopicPartition{Topic: a.Topic, Partition: a.Partition}, a.LeaderEpoch) {
+				accepted = append(accepted, a)
+			}
+		}
+	}
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	extension.AcceptLoss.SetJSON(&resp.UnknownTags, accepted)
 	respond(r, resp)
 }

@@ -21,6 +21,9 @@ var ownBrokerKeys = []*Key{
 			"During highwater roll, a broker waits at least 1200 ms without this key."},
 	{Name: "highwater.deleted.topics.retention.ms", Type: Long, Default: "0", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "How long the logs of a deleted topic are kept for highwater undelete. 0 keeps none, and -1 sets no limit. Set it only as the cluster's dynamic default."},
+	{Name: "highwater.election.wait.ms", Type: Long, Default: "15000", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "How long a partition waits for a better copy if the replica that Kafka would elect has lost its unsynced records, as in a power failure. " +
+			"Then the best running replica leads. With -1 it waits for all of its brokers, or for an unclean election. The value of that replica's broker counts."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},

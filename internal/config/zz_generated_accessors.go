@@ -526,6 +526,11 @@ func (b *Broker) HighwaterDeletedTopicsRetention() time.Duration {
 	return millis(b.value("highwater.deleted.topics.retention.ms").Int)
 }
 
+// HighwaterElectionWait returns highwater.election.wait.ms.
+func (b *Broker) HighwaterElectionWait() time.Duration {
+	return millis(b.value("highwater.election.wait.ms").Int)
+}
+
 // HighwaterFailureDetectionEnable returns highwater.failure.detection.enable.
 func (b *Broker) HighwaterFailureDetectionEnable() bool {
 	return b.value("highwater.failure.detection.enable").Bool

@@ -45,6 +45,25 @@ func (p *Partition) Incomplete(id kafka.BrokerID) bool {
 	return ok
 }
 
+// Ranked reports whether an incomplete replica may lead if no running one has a better copy.
+func (p *Partition) Ranked(id kafka.BrokerID) bool { return p.Directory(id) == extension.RankedDir }
+
+// Barred reports whether an incomplete replica must not lead while another may have its records.
+func (p *Partition) Barred(id kafka.BrokerID) bool { return p.Incomplete(id) && !p.Ranked(id) }
+
+// Trusted returns the replicas whose copies a leaderless partition goes on from, because Kafka
+// would elect them. It returns nil if the partition waits for a whole member of the ISR or the ELR.
+func (p *Partition) Trusted() []kafka.BrokerID {
+	eligible := slices.Concat(p.ISR, p.ELR)
+	switch {
+	case len(eligible) == 0:
+		return p.LastKnownELR
+	case slices.ContainsFunc(eligible, func(id kafka.BrokerID) bool { return !p.Incomplete(id) }):
+		return nil
+	}
+	return eligible
+}
+
 // Directory returns the log directory of a broker's replica, or DirMigrating if it is unknown.
 func (p *Partition) Directory(id kafka.BrokerID) kafka.DirectoryID {
 	if i := slices.Index(p.Replicas, id); i >= 0 && i < len(p.Directories) {

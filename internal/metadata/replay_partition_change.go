@@ -40,6 +40,10 @@ func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
 	if to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched || to != p.Leader && p.Incomplete(to) {
 		p.CleanSince = p.LeaderEpoch + 1
 	}
+	// A ranked replica that is reported as whole again may win an election that only looks clean.
+	if p.Leader == kafka.NoBroker && r.Directories != nil && slices.ContainsFunc(p.Replicas, p.Ranked) {
+		p.CleanSince = p.LeaderEpoch + 1
+	}
 	replicas := p.Replicas
 	if r.Replicas != nil {
 		replicas = brokerIDs(r.Replicas)

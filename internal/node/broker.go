@@ -52,6 +52,7 @@ type brokerSide struct {
 	alters   *alters
 	fetchers *fetchloop.Loop
 	ticks    ticker
+	reviews  ticker
 	judged   atomic.Pointer[replica.Set] // replicas, once they have started
 
 	listening map[string]config.Endpoint // the bound listeners by name; guarded by Node.applyMu
@@ -92,6 +93,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
 		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus,
 	})
+	b.reviews.start(time.Second, b.replicas.Review)
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)
@@ -137,6 +139,8 @@ func (n *Node) createWorkers() {
 			}
 			n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
+		LogEnds:        b.uplink.SetLogEnds,
+		ElectionWait:   func() time.Duration { return n.Config().HighwaterElectionWait() },
 		AwaitsReports:  controller.AwaitsReports,
 		HoldsDeletions: controller.HoldsDeletions,
 		Withheld:       b.standby.Withheld,
@@ -208,6 +212,7 @@ func (n *Node) stopLogs(context.Context) error {
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()
+	b.reviews.stop()
 	b.mover.Stop()
 	b.syncer.Stop()
 	b.alters.close()

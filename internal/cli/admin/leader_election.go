@@ -128,6 +128,9 @@ func leaderElection(e *tool.Env) error {
 	var u *uncleanElection
 	if unclean {
 		u = queryLogEnds(e, links, of)
+		if err := u.acceptLosses(); err != nil {
+			return err
+		}
 	}
 	return electLeaders(ad, e, name, u, of)
 }
@@ -198,6 +201,9 @@ func electLeaders(a *client.Admin, e *tool.Env, kind string, unclean *uncleanEle
 		}
 		inner := client.ExecutionError(err)
 		return &client.JavaError{Class: "java.lang.RuntimeException", Text: inner.Line(), Inner: inner}
+	}
+	if unclean != nil {
+		unclean.countAccepted(r.(*kmsg.ElectLeadersResponse))
 	}
 	const notNeeded = 84 // ELECTION_NOT_NEEDED
 	var elected, kept, failed []string

@@ -28,6 +28,8 @@ type uncleanElection struct {
 	query unclean.LogEndQuery
 	// leaderless contains the partitions in the query.
 	leaderless map[kafka.TopicPartition]unclean.Partition
+	// accepted has the brokers that have accepted the loss of records; see acceptLosses.
+	accepted map[kafka.TopicPartition][]int32
 
 	// The newest metadata:
 	addrs      map[kafka.BrokerID]string
@@ -37,7 +39,7 @@ type uncleanElection struct {
 // queryLogEnds looks at the replicas before the election, while their logs can't change. of is
 // nil for all partitions.
 func queryLogEnds(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *uncleanElection {
-	u := &uncleanElection{e: e, links: links, leaderless: map[kafka.TopicPartition]unclean.Partition{}}
+	u := &uncleanElection{e: e, links: links, leaderless: map[kafka.TopicPartition]unclean.Partition{}, accepted: map[kafka.TopicPartition][]int32{}}
 	chosen := make(map[kafka.TopicPartition]bool, len(of))
 	for _, k := range of {
 		chosen[k] = true

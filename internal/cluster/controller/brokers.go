@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -261,6 +262,7 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 		next = stateFenced
 	}
 	p.failedDirs = slices.Clone(req.OfflineLogDirs)
+	c.takeLogEnds(&p.logEnds, extension.LogEnds.Get(&req.UnknownTags), x.Now)
 	var records []Record
 	switch next {
 	case stateFenced, stateShutdownNow:

@@ -241,11 +241,7 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		return b.now.Leader, false // until a whole replica is in sync
 	}
 	if b.lastResort != nil {
-		if b.election != electUnclean && b.trusted() == nil && b.now.Leader == kafka.NoBroker || b.starting != nil && slices.ContainsFunc(b.replicas, b.starting) {
-			return kafka.NoBroker, false
-		}
-		leader = b.lastResort()
-		return leader, leader != kafka.NoBroker
+		return b.electLastResort()
 	}
 	last, choose := b.returningLeader(), b.succeed
 	if b.election == electUnclean {

@@ -114,6 +114,9 @@ func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int
 		}
 	}
 	u := leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}
+	if p.Incomplete(b.ID) && after.Ranked(b.ID) {
+		u.remove = kafka.NoBroker // it has lost nothing more
+	}
 	if b.HasDirectory(dir) {
 		// A reassignment may have waited for an incomplete replica.
 		if !p.Incomplete(b.ID) && (after.Leader != kafka.NoBroker || p.Directory(b.ID) != kafka.DirLost) {

@@ -50,6 +50,7 @@ type heartbeatState struct {
 	shutdown kafka.Offset
 	// failedDirs are the directories that the latest heartbeat reported as offline.
 	failedDirs [][16]byte
+	logEnds    logEnds
 }
 
 func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {

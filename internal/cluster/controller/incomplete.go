@@ -3,16 +3,19 @@ package controller
 // A broker reports a replica that is known to lack records; see extension.IncompleteDir. That
 // replica counts as offline, so no clean election chooses it. But it may be the one that the
 // partition waits for: a member of the ISR or the ELR, or the last known leader. Call that the
-// trusted copy. The controller then compares the copies, and considers those that contain the
-// trusted one:
+// trusted copy. Kafka would elect it. The controller compares the running copies instead, and
+// considers those that contain the trusted one. The best of them leads as soon as one of these
+// holds:
 //
-//   - The best of them leads if it is not incomplete, and reaches the end that the trusted one had.
-//     Only records of the last leader prove that, because a former one may have another tail.
-//   - Otherwise it leads once all replicas have answered, because no better one can turn up.
+//  1. It is whole, and reaches the end that the trusted one had. Only records of the last leader
+//     prove that, because a former one may have another tail.
+//  2. All replicas have answered, so no better copy can turn up.
+//  3. The trusted replica is not barred: it is whole, or its broker has ended the wait (see package
+//     candidacy). If the copies can't be compared, it then leads itself.
+//  4. The election is an unclean one.
 //
-// An unclean election takes the best copy at once, and prefers a whole one among equals. All of
-// these elections count as unclean, so the other replicas save what they truncate. An incomplete
-// leader stays so until it is repaired, and gives way to the first whole replica in its ISR.
+// After each of these elections, the other replicas save what they truncate. An incomplete leader
+// stays so until it is repaired, and gives way to the first whole replica in its ISR.
 
 import (
 	"slices"
@@ -23,82 +26,123 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// trusted returns the replicas whose copies a leaderless partition goes on from, or nil if it must
-// wait for one that can be elected cleanly.
+// trusted is metadata.Partition.Trusted for the state after this change.
 func (b *change) trusted() []kafka.BrokerID {
-	eligible := slices.Concat(b.isr, b.elrNext)
-	switch {
-	case len(eligible) == 0:
-		return b.now.LastKnownELR
-	case b.allIncomplete(eligible):
-		return eligible
+	next := *b.now
+	next.ISR, next.ELR = b.isr, b.elrNext
+	return next.Trusted()
+}
+
+// kafkasChoice returns the one of live that Kafka would elect without an unclean election, or
+// NoBroker. Among several, it prefers one that is not barred.
+func (b *change) kafkasChoice(live []kafka.BrokerID) kafka.BrokerID {
+	choices := slices.Concat(b.isr, b.elrNext)
+	if len(choices) == 0 {
+		choices = b.now.LastKnownELR
 	}
-	return nil
+	choice := kafka.NoBroker
+	for _, id := range choices {
+		if slices.Contains(live, id) && (choice == kafka.NoBroker || b.now.Barred(choice) && !b.now.Barred(id)) {
+			choice = id
+		}
+	}
+	return choice
+}
+
+// electLastResort implements elect for a partition with an incomplete replica and without a clean
+// choice.
+func (b *change) electLastResort() (leader kafka.BrokerID, unclean bool) {
+	trusted := b.trusted()
+	awaitsWholeReplica := b.election != electUnclean && trusted == nil && b.now.Leader == kafka.NoBroker
+	timeIsUp := slices.ContainsFunc(trusted, b.now.Ranked)
+	awaitsStart := !timeIsUp && b.starting != nil && slices.ContainsFunc(b.replicas, b.starting)
+	if awaitsWholeReplica || awaitsStart {
+		return kafka.NoBroker, false
+	}
+	leader = b.lastResort()
+	// For Kafka this election is clean. So the others stay in the ISR, and writes go on.
+	keepsOthers := b.now.Ranked(leader) && (slices.Contains(b.isr, leader) || slices.Contains(b.elrNext, leader))
+	return leader, leader != kafka.NoBroker && !keepsOthers
 }
 
 func (b *change) allIncomplete(ids []kafka.BrokerID) bool {
 	return !slices.ContainsFunc(ids, func(id kafka.BrokerID) bool { return !b.now.Incomplete(id) })
 }
 
-// runningCopies returns the replicas that may lead as a last resort, the incomplete ones last.
+// runningCopies returns the replicas that may lead as a last resort. Their order decides among
+// equal copies: first the whole ones, then the ranked ones, then the barred ones.
 func (c *Controller) runningCopies(p *metadata.Partition) []kafka.BrokerID {
-	var whole, incomplete []kafka.BrokerID
+	var whole, ranked, barred []kafka.BrokerID
 	for _, id := range p.Replicas {
-		if c.mayLead(id, p) {
+		switch {
+		case c.mayLead(id, p):
 			whole = append(whole, id)
-		} else if b := c.registration(id); b != nil && b.Active() && p.Incomplete(id) {
-			incomplete = append(incomplete, id)
+		case c.active(id) && p.Ranked(id):
+			ranked = append(ranked, id)
+		case c.active(id) && p.Barred(id):
+			barred = append(barred, id)
 		}
 	}
-	return append(whole, incomplete...)
+	return slices.Concat(whole, ranked, barred)
 }
 
-// electAmongIncomplete returns the leader of a partition with an incomplete replica and without a
-// clean choice, or NoBroker.
+// electAmongIncomplete is a change.lastResort.
 func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *change) kafka.BrokerID {
 	p, live := ch.now, c.runningCopies(ch.now)
 	if ch.election == electUnclean {
-		if len(live) == 0 {
-			return kafka.NoBroker
-		}
-		if len(live) > 1 {
-			if best, wait := ch.choose(live); wait || best != kafka.NoBroker {
-				return best
-			}
-		}
-		return live[0]
+		return ch.chooseAnyOf(live)
 	}
-	i := slices.IndexFunc(live, func(id kafka.BrokerID) bool { return slices.Contains(ch.trusted(), id) })
-	if i < 0 || len(live) == 1 && len(p.Replicas) > 1 && p.Incomplete(live[i]) {
+	trusted := ch.kafkasChoice(live)
+	switch {
+	case !slices.Contains(ch.trusted(), trusted):
+		return kafka.NoBroker
+	case len(live) == 1 && len(p.Replicas) > 1 && p.Barred(trusted):
+		return kafka.NoBroker
+	case len(live) == 1:
+		return trusted
+	}
+	copies, ok := c.comparedCopies(b, key, live, trusted)
+	if !ok {
 		return kafka.NoBroker
 	}
-	if len(live) == 1 {
-		return live[i]
+	best := trusted
+	if fit := unclean.Containing(copies, trusted, p.LeaderEpoch-1); len(fit) > 0 {
+		best = unclean.Best(fit)
 	}
-	copies, ok := c.copies(b, key, live)
-	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next query must have it too
-	if b.next.AskSupersets(key, live[i]); !ok {
+	if p.Barred(trusted) && !replaces(p, copies, best, trusted) && !allAnswered(p, copies) {
+		if slices.ContainsFunc(copies, unclean.Copy.MayAnswer) || len(copies) < len(live) {
+			c.electSoon()
+		}
 		return kafka.NoBroker
 	}
-	answered := slices.DeleteFunc(slices.Clone(copies), func(k unclean.Copy) bool { return k.Err != nil })
-	fit := unclean.Containing(answered, live[i], p.LeaderEpoch-1)
-	if len(fit) == 0 && !p.Incomplete(live[i]) {
-		if c.asksAgain(b, key, live, copies, live[i]) {
-			return kafka.NoBroker
-		}
-		return live[i] // as if the copies couldn't be compared
+	if !p.Incomplete(trusted) && c.asksAgain(b, key, live, copies, trusted) {
+		return kafka.NoBroker
 	}
-	best := unclean.Best(fit)
-	had, _ := extension.IncompleteEnd(p.Directory(live[i]))
-	whole := slices.ContainsFunc(fit, func(k unclean.Copy) bool {
-		return k.Broker == best && !p.Incomplete(best) && (had == 0 || k.End >= had && k.Epoch == p.LeaderEpoch-1)
+	b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+	return best
+}
+
+// chooseAnyOf returns the winner of an unclean election, or NoBroker if there is none yet.
+func (b *change) chooseAnyOf(live []kafka.BrokerID) kafka.BrokerID {
+	if len(live) == 0 {
+		return kafka.NoBroker
+	}
+	if len(live) > 1 {
+		if best, wait := b.choose(live); wait || best != kafka.NoBroker {
+			return best
+		}
+	}
+	return live[0]
+}
+
+// replaces reports whether the copy of best has all that the trusted one is known to have lost.
+func replaces(p *metadata.Partition, copies []unclean.Copy, best, trusted kafka.BrokerID) bool {
+	had, _ := extension.IncompleteEnd(p.Directory(trusted))
+	return !p.Incomplete(best) && slices.ContainsFunc(copies, func(k unclean.Copy) bool {
+		return k.Broker == best && (had == 0 || k.End >= had && k.Epoch == p.LeaderEpoch-1)
 	})
-	if whole || len(answered) == len(p.Replicas) {
-		b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
-		return best
-	}
-	if slices.ContainsFunc(copies, unclean.Copy.MayAnswer) || len(copies) < len(live) {
-		c.electSoon()
-	}
-	return kafka.NoBroker
+}
+
+func allAnswered(p *metadata.Partition, copies []unclean.Copy) bool {
+	return len(copies) == len(p.Replicas) && !slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Err != nil })
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -14,8 +15,10 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// copyOf describes a broker that returns. had is the end of an incomplete copy, or -1.
+// copyOf describes a broker that returns. had is the end of an incomplete copy, -1 or ranked.
 type copyOf struct{ end, had int }
+
+const ranked = -2
 
 // stopAndReturn stops the brokers 3, 2 and 1, so that only 1 is eligible, and starts some again.
 func stopAndReturn(t *testing.T, level metadata.Version, copies map[int32]copyOf) (*cluster, func(Result)) {
@@ -32,9 +35,14 @@ func stopAndReturn(t *testing.T, level metadata.Version, copies map[int32]copyOf
 			if k.register(id, 2); c.had >= 0 {
 				k.reportDir(id, extension.IncompleteDir(int64(c.had)))
 			}
-			k.heartbeat(id)
+			if c.had == ranked {
+				k.reportDir(id, extension.RankedDir)
+			}
 			logs[kafka.BrokerID(id)] = make([]int32, c.end)
 		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(copies)) {
+		k.heartbeat(id)
 	}
 	finish := func(res Result) {
 		for res = k.apply(res); res.Query != nil; res = k.apply(res.Then()) {
@@ -74,6 +82,11 @@ func TestIncompleteReplica(t *testing.T) {
 	f("a missing segment, and only shorter copies", copies{1: {10, 0}, 2: {9, whole}, 3: {9, whole}}, 1, 1)
 	f("two incomplete copies", copies{1: {5, 10}, 2: {10, 0}}, none, 2)
 	f("all are incomplete", copies{1: {5, 10}, 2: {7, 10}, 3: {6, 10}}, 2, 2)
+	f("alone after the wait", copies{1: {5, ranked}}, 1, 1)
+	f("a stale copy after the wait", copies{1: {5, ranked}, 2: {2, whole}}, 1, 1)
+	f("a longer copy after the wait", copies{1: {5, ranked}, 2: {7, 10}}, 2, 2)
+	f("an equal copy that lacks a segment", copies{1: {5, ranked}, 2: {5, 0}}, 1, 1)
+	f("the eligible replica is away", copies{2: {7, ranked}, 3: {6, ranked}}, none, 2)
 }
 
 // An incomplete replica catches up and joins the ISR while its missing segment is still repaired.
@@ -215,5 +228,24 @@ func TestReassignmentToIncompleteLeader(t *testing.T) {
 	}
 	if k.reportDir(1, k.c.registration(1).LogDirs[0]); len(k.partition("t", 0).Replicas) != 1 {
 		t.Errorf("the reassignment doesn't end: %+v", k.partition("t", 0))
+	}
+}
+
+// The last leader knows of no loss, so the partition must not wait for broker 3.
+func TestWholeLastLeaderBesideLongerIncompleteCopy(t *testing.T) {
+	if k, _ := stopAndReturn(t, 33, map[int32]copyOf{1: {5, -1}, 2: {7, 10}}); k.partition("t", 0).Leader != 2 {
+		t.Errorf("%+v", k.partition("t", 0))
+	}
+}
+
+// Brokers 1 and 2 have waived the same segment. A failover must keep the rest of the ISR.
+func TestFailoverBetweenRankedReplicas(t *testing.T) {
+	k, finish := stopAndReturn(t, 33, map[int32]copyOf{1: {10, ranked}, 2: {10, 0}, 3: {10, 0}})
+	k.alterISR(1, "t", 0, 1, 2, 3)
+	k.reportDir(2, extension.RankedDir)
+	k.gone(1)
+	finish(k.c.Tick(k.now))
+	if p := k.partition("t", 0); p.Leader != 2 || !slices.Equal(p.ISR, []kafka.BrokerID{2, 3}) {
+		t.Errorf("%+v", p)
 	}
 }

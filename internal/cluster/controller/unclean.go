@@ -66,15 +66,10 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	}
 	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live)
-		if ok {
-			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
-		}
-		return unclean.Best(copies), !ok
+		return c.chooseUnclean(b, key, live, ch.kafkasChoice(live))
 	}
 	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		copies, ok := c.copies(b, key, live)
-		b.next.AskSupersets(key, p.LastKnownELR[0])
+		copies, ok := c.comparedCopies(b, key, live, p.LastKnownELR[0])
 		better := unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1)
 		if !ok || len(better) == 0 {
 			return kafka.NoBroker, !ok || c.asksAgain(b, key, live, copies, p.LastKnownELR[0])
@@ -85,7 +80,50 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	if ch.lastResort != nil {
 		ch.lastResort = func() kafka.BrokerID { return c.electAmongIncomplete(b, key, ch) }
 	}
+	if kind == electUnclean && b.together && len(c.runningCopies(p)) == 0 {
+		c.offerNewDisk(key, ch)
+	}
 	return ch.build()
+}
+
+// chooseUnclean is a change.choose. trusted is the replica that Kafka would elect without an
+// unclean election, or NoBroker.
+func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) (best kafka.BrokerID, wait bool) {
+	copies, ok := c.comparedCopies(b, key, live, trusted)
+	if !ok {
+		return kafka.NoBroker, true
+	}
+	b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+	// Without a trusted replica, Kafka takes the first. If that can never be asked, no other is
+	// known to be better.
+	if trusted == kafka.NoBroker && len(copies) > 0 && copies[0].End < 0 && !copies[0].MayAnswer() {
+		trusted = copies[0].Broker
+	}
+	if trusted == kafka.NoBroker {
+		return unclean.Best(copies), false
+	}
+	return unclean.BestBeside(copies, trusted), false
+}
+
+// offerNewDisk lets an operator's election start a partition with an empty log, on a broker that no
+// longer has the replica's directory. Only the operator knows that the old disk is lost.
+func (c *Controller) offerNewDisk(key unclean.Partition, ch *change) {
+	for _, id := range ch.replicas {
+		if e := c.reportedEnd(id, key); e != nil && e.End == kafka.NoOffset {
+			ch.moved, ch.dir = id, kafka.DirUnassigned // the broker chooses one
+			ch.lastResort = func() kafka.BrokerID { return id }
+			return
+		}
+	}
+}
+
+// comparedCopies is like copies, but also uses the heartbeats, and compares each copy with that of
+// trusted.
+func (c *Controller) comparedCopies(b *ballot, key unclean.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) ([]unclean.Copy, bool) {
+	copies, ok := c.copies(b, key, live)
+	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next query must have it too
+	b.next.AskSupersets(key, trusted)
+	return c.withReports(b.done, key, copies, trusted), ok
 }
 
 // copies returns what the last query found. If ok is false, the next query will ask the brokers.

@@ -82,10 +82,10 @@ func (d *Decider) runQuery(now time.Time, res controller.Result, r *request) {
 func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.TopicPartition) {
 	for _, c := range compared {
 		log := d.log.With("partition", c.Partition.String(), "copies", fmt.Sprintf("%q", c.Copies))
-		if best := unclean.Best(c.Copies); best != kafka.NoBroker {
-			log.Info("chose the best copy for an unclean election", "broker", best)
+		if unclean.Best(c.Copies) != kafka.NoBroker {
+			log.Info("chose the best copy for an unclean election", "broker", d.leaderOf(c.Partition))
 		} else {
-			log.Warn("no replica reported its log end; the unclean election follows the order of the replicas")
+			log.Warn("no replica reported its log end; the unclean election follows Kafka's rule")
 		}
 	}
 	for _, p := range elected {

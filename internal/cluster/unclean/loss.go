@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // Loss is what can be known about the records that an election has lost, while the replicas that
@@ -39,6 +40,33 @@ func (s *LogEndQuery) AskOpen(p Partition) {
 	})
 }
 
+// Overlooked returns the replicas that Kafka's unclean election would wrongly leave out, because
+// they are listed as offline. Those are the ones with a better copy than the replica that it would
+// elect. If it would elect none, it is the best copy, or else all replicas without a log.
+func (s *LogEndQuery) Overlooked(p Partition, offline func(kafka.BrokerID) bool) (found []kafka.BrokerID) {
+	var online, others []Copy
+	for _, c := range s.copies[p] {
+		if offline(c.Broker) {
+			others = append(others, *c)
+		} else {
+			online = append(online, *c)
+		}
+	}
+	if best := Best(others); len(online) == 0 && best != kafka.NoBroker {
+		return []kafka.BrokerID{best}
+	}
+	noLogs := len(online) == 0 && !slices.ContainsFunc(others, func(c Copy) bool { return !c.lacksLog() })
+	for _, c := range others {
+		if noLogs || len(online) > 0 && online[0].End >= 0 && Best([]Copy{online[0], c}) == c.Broker {
+			found = append(found, c.Broker)
+		}
+	}
+	return found
+}
+
+// lacksLog reports whether the broker has answered that it has no usable log.
+func (c Copy) lacksLog() bool { return c.End < 0 && kerr.Code(c.Err) == kerr.KafkaStorageError.Code }
+
 // Loss describes the election of leader, which took place after the query.
 func (s *LogEndQuery) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.BrokerID) Loss {
 	l := Loss{Topic: p.Topic, Leader: leader, Away: slices.Clone(replicas), From: kafka.NoOffset}
@@ -64,6 +92,10 @@ func (l Loss) Lines() (lines []string) {
 	}
 	if l.Topic == kafka.TransactionStateTopic {
 		add("The coordinator may have forgotten open transactions. Look for them with kafka-transactions.sh find-hanging.")
+	}
+	if l.From < 0 && len(own) > 0 && own[0].lacksLog() {
+		add("Lost: all records. Broker %d had no log, so the partition starts again at offset 0.", l.Leader)
+		return lines
 	}
 	if l.From < 0 {
 		add("The lost range is unknown, because the end of the new leader's log is unknown.")

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -54,10 +55,12 @@ type Copy struct {
 
 	of        Partition
 	open      []Transaction
-	low, high kafka.LeaderEpoch // the inclusive range of epochs that remain to be tried
-	found     kafka.LeaderEpoch // the lowest epoch so far that reaches End, or -1
-	leader    *Copy             // the last leader's copy, until this one is compared with it
-	extends   bool              // it has all records of the last leader's copy
+	low, high kafka.LeaderEpoch    // the inclusive range of epochs that remain to be tried
+	found     kafka.LeaderEpoch    // the lowest epoch so far that reaches End, or -1
+	leader    *Copy                // the last leader's copy, until this one is compared with it
+	extends   bool                 // it has all records of the last leader's copy
+	diverges  bool                 // it is known to lack some of them
+	epochs    []extension.EpochEnd // only from a heartbeat
 }
 
 func (c Copy) String() string {
@@ -151,6 +154,26 @@ func Best(copies []Copy) kafka.BrokerID {
 		}
 	}
 	return best.Broker
+}
+
+// BestBeside is Best for an unclean election that Kafka would give to trusted. No copy wins that is
+// known to lack some of that one's records. If they can't be compared, trusted wins, unless its log
+// is known to be empty.
+func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
+	i := slices.IndexFunc(copies, func(c Copy) bool { return c.Broker == trusted && c.End >= 0 })
+	if i < 0 {
+		return trusted
+	}
+	own := copies[i]
+	best := Best(slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool {
+		otherLastRecord := c.End == own.End && c.Epoch != own.Epoch && own.Epoch >= 0
+		return c.End < own.End || c.diverges || otherLastRecord
+	}))
+	unknown := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })
+	if unknown >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return c.End > 0 }) {
+		return copies[unknown].Broker
+	}
+	return best
 }
 
 // Supersets returns the copies that have every record of the last leader's copy, and more. A leader
@@ -334,6 +357,7 @@ func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 			}
 			if err == nil {
 				c.extends = p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
+				c.diverges = !c.extends && p.DivergingEpoch.EndOffset >= 0 && p.DivergingEpoch.EndOffset < leaders[c].End
 			} else if !permanent(err) && kerr.Code(err) != kerr.OffsetOutOfRange.Code {
 				failed = append(failed, c)
 			}

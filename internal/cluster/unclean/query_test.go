@@ -50,3 +50,19 @@ func TestLossNamesBetterCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestBestBeside(t *testing.T) {
+	f := func(name string, other Copy, want kafka.BrokerID) {
+		t.Helper()
+		if got := BestBeside([]Copy{other, logOf(1, 2, 10)}, 1); got != want {
+			t.Errorf("%s: broker %d wins", name, got)
+		}
+	}
+	diverged := logOf(2, 3, 12)
+	diverged.diverges = true
+	f("longer", logOf(2, 2, 12), 2)
+	f("longer and newer", logOf(2, 3, 12), 2)
+	f("newer, but shorter", logOf(2, 3, 8), 1)
+	f("another last record", logOf(2, 3, 10), 1)
+	f("longer, but with other records", diverged, 1)
+}

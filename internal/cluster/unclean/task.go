@@ -80,6 +80,9 @@ func (t *Task) Deadline() time.Time {
 	return t.end
 }
 
+// Now returns the time of the last Step or answer.
+func (t *Task) Now() time.Time { return t.now }
+
 // Done reports whether the task is complete or its time is up. Later answers are ignored.
 func (t *Task) Done() bool { return t.expired || t.open+len(t.queue)+len(t.timers) == 0 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -54,6 +55,7 @@ type Uplink struct {
 
 	report atomic.Pointer[[]byte] // see SetReport
 	disks  atomic.Pointer[[]byte] // see SetDisks
+	ends   atomic.Pointer[[]byte] // see SetLogEnds
 
 	wake chan struct{} // capacity 1
 	stop chan struct{}
@@ -146,6 +148,9 @@ func (u *Uplink) send(q lifecycle.Request) {
 	}
 	if disks := u.disks.Load(); disks != nil {
 		liveness.SetDisks(hb, *disks)
+	}
+	if ends := u.ends.Load(); ends != nil {
+		extension.LogEnds.Set(&hb.UnknownTags, *ends)
 	}
 	for _, d := range q.OfflineDirs {
 		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
@@ -246,6 +251,12 @@ func (u *Uplink) SetReport(report []byte) {
 // SetDisks does the same with the descriptions of disks.
 func (u *Uplink) SetDisks(disks []byte) {
 	u.disks.Store(&disks)
+	u.Report()
+}
+
+// SetLogEnds does the same with the ends of the logs that have no leader.
+func (u *Uplink) SetLogEnds(ends []byte) {
+	u.ends.Store(&ends)
 	u.Report()
 }
 

@@ -19,6 +19,7 @@ type Field struct {
 var (
 	MissedBrokers   = field("BrokerHeartbeat", 18519)
 	DiskHealth      = field("BrokerHeartbeat", 18520)
+	LogEnds         = field("BrokerHeartbeat", 18521)
 	MigrationStatus = field("DescribeCluster", 18519)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
@@ -28,6 +29,7 @@ var (
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)
+	AcceptLoss      = field("AlterReplicaLogDirs", 18585)
 	Undelete        = field("AlterPartitionReassignments", 18584)
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
@@ -123,6 +125,9 @@ func IncompleteDir(end kafka.Offset) (id kafka.DirectoryID) {
 	binary.BigEndian.PutUint64(id[8:], uint64(end))
 	return id
 }
+
+// RankedDir is the IncompleteDir of a replica whose partition no longer waits for a better copy.
+var RankedDir = IncompleteDir(kafka.NoOffset)
 
 // IncompleteEnd returns the argument of IncompleteDir. ok is false for any other ID.
 func IncompleteEnd(id kafka.DirectoryID) (end kafka.Offset, ok bool) {

@@ -77,7 +77,5 @@ func (x *Diagnosis) wayOut(d Damage) string {
 		}
 		return fmt.Sprintf("They are not copied from another replica yet: %s. To go on: %s.", d.Why, repair.ReturnOrRetire)
 	}
-	return fmt.Sprintf("So this replica isn't elected while another one may have them. Start all brokers of the partition. "+
-		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: "+
-		"`kafka-leader-election.sh --bootstrap-server … --election-type unclean --topic %s --partition %d`.", d.Partition.Topic, d.Partition.Partition)
+	return awaitsBetterCopy(d)
 }

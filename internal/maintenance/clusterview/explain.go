@@ -116,6 +116,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	}
 	if len(missing) > 0 {
 		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", list(missing)))
+		lines = append(lines, x.awaitsOldDisk(id, list)...)
 	}
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", Many(moving, "partition")))

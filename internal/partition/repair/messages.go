@@ -23,6 +23,8 @@ type Finding struct {
 	Skipped bool `json:"skipped,omitzero"`
 	// Missing is set if the files with these offsets are gone. The replica then isn't elected.
 	Missing bool `json:"missing,omitzero"`
+	// Unsynced is set for a missing end that had never been synced. The wait for it is limited.
+	Unsynced bool `json:"unsynced,omitzero"`
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`
@@ -86,6 +88,20 @@ func SkipOf(req *kmsg.AlterReplicaLogDirsRequest) (s Skip, ok bool) {
 	ok = extension.SkipLost.GetJSON(&req.UnknownTags, &s)
 	return s, ok
 }
+
+// AcceptedLoss lets a replica that lacks records take part in an operator's unclean election. The
+// field extension.AcceptLoss has a list of them. In the response, it has those that took effect.
+type AcceptedLoss struct {
+	Topic       string            `json:"topic"`
+	Partition   int32             `json:"partition"`
+	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
+}
+
+// The limits of one request. So many losses fit, even with the longest names.
+const (
+	MaxAcceptedLosses    = 1000
+	MaxAcceptedLossBytes = 400 * MaxAcceptedLosses
+)
 
 // Revive asks a broker to take an offline log directory into service again. That can take long, so
 // the broker answers at once, and the tool asks again with Poll.

@@ -86,6 +86,12 @@ func (r *Replicas) heldInPart(s Span) error {
 	return nil
 }
 
+// LacksAll reports whether a replica has answered that it has no batch of s.
+func (r *Replicas) LacksAll(id kafka.BrokerID, s Span) bool {
+	held, err := r.holdsAny(id, s)
+	return !held && err == nil
+}
+
 // holdsAny reports whether a replica has a batch within s, or across one of its ends.
 func (r *Replicas) holdsAny(id kafka.BrokerID, s Span) (bool, error) {
 	probes := []kafka.Offset{s.First}

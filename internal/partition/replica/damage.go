@@ -233,6 +233,8 @@ type Membership struct {
 	ISR        []kafka.BrokerID
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Alone      bool              // it leads, and no other replica is in sync
+	// LeaderIncomplete is set if the leader was elected although it lacks records.
+	LeaderIncomplete bool
 	// OthersMeetMinISR is set if another broker leads, and the others in the ISR meet
 	// min.insync.replicas. If this one is a member, they must also be in enough racks. It is never
 	// set while this one is in the ELR.
@@ -254,7 +256,7 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		others--
 	}
 	return Membership{
-		Leader: p.Leader, ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
+		Leader: p.Leader, LeaderIncomplete: p.Incomplete(p.Leader), ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
 		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)) &&
 			(!p.InISR(id) || s.spans(&p, s.others(p.ISR))) && !slices.Contains(p.ELR, id),
 		OutOfSync: s.replaceable(&p) && !slices.Contains(p.ELR, id),

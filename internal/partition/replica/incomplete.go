@@ -5,7 +5,7 @@ package replica
 // extension.IncompleteDir. No controller elects such a replica cleanly. It follows as usual, and
 // reports its real directory once it has caught up and its missing segments are repaired.
 //
-// Highwater's controller elects it if no better copy can turn up, or in an unclean election.
+// Package candidacy decides how long a partition without a leader waits for a better copy.
 
 import (
 	"errors"
@@ -17,24 +17,25 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // incomplete is the state of a replica that lacks records. Set.changing guards it.
 type incomplete struct {
-	dir kafka.DirectoryID // to report
-	// stuck counts the reviews since all replicas were incomplete and running, but had no leader.
-	// Only those count that have seen new metadata, at the offset seen.
-	stuck int
-	seen  kafka.Offset
+	candidacy.Wait
+	had kafka.Offset // the end that the log had, or 0 if it lacks only segments
 }
 
-// stuckReviews is how long Highwater's controller may need to elect the best of several incomplete
-// replicas. Other controllers never do. The replicas then report their real directories, so that
-// the usual rules apply. The value is a guess.
-const stuckReviews = 20
-
-func (i *incomplete) waived() bool { return i.stuck >= stuckReviews }
+// dir returns the directory to report.
+func (i *incomplete) dir() kafka.DirectoryID {
+	if i.Stage() == candidacy.Barred {
+		return extension.IncompleteDir(i.had)
+	}
+	return extension.RankedDir
+}
 
 // MustSkipRecovery reports whether a log that has lost its end since a clean stop must be opened
 // without recovery, so that it keeps its end offset. An only replica with a damaged end would be
@@ -62,8 +63,9 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		return
 	}
 	if len(p.Replicas) > 1 {
-		s.incomplete[r] = &incomplete{dir: extension.IncompleteDir(log.Health().MissingEnd())}
+		s.incomplete[r] = &incomplete{had: log.Health().MissingEnd()}
 		s.lacking = append(s.lacking, r.partition)
+		s.stepIncomplete(now, r, p)
 		return
 	}
 	// The missing segments of a tiered log may be uploaded. A repair fetches them or gives them up.
@@ -80,15 +82,59 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	}
 }
 
-// noteIncomplete reports the new incomplete replicas in one line. A power failure can make many.
+// noteIncomplete reports the new incomplete replicas in one line, and those whose wait has ended in
+// another. A power failure can make many.
 func (s *Set) noteIncomplete() {
-	if len(s.lacking) == 0 {
+	if len(s.lacking) > 0 {
+		slices.SortFunc(s.lacking, comparePartitions)
+		s.opts.Note("replicas lack records, and won't lead while others may have them", s.lacking[0],
+			fmt.Errorf("the records of %s are copied once another replica leads. For records that were never synced, the wait ends after highwater.election.wait.ms. "+
+				"If a partition stays without a leader, highwater doctor names the way out", list(s.lacking)))
+	}
+	if len(s.ranked) > 0 {
+		slices.SortFunc(s.ranked, comparePartitions)
+		s.opts.Note("replicas that lack records no longer wait for a better copy, and may lead", s.ranked[0],
+			fmt.Errorf("a broker that returns with more records of %s saves them in %s files", list(s.ranked), storage.DivergedSuffix))
+	}
+	s.lacking, s.ranked = nil, nil
+}
+
+// stepIncomplete advances the wait of a replica, if it lacks records. It must be called for each
+// change of the partition, before the replica's directory is reported.
+func (s *Set) stepIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
+	state, log := s.incomplete[r], r.Log()
+	if state == nil || !log.Incomplete() {
 		return
 	}
-	slices.SortFunc(s.lacking, comparePartitions)
-	s.opts.Note("replicas lack records, and won't lead while others may have them", s.lacking[0],
-		fmt.Errorf("the records of %s are copied once another replica leads. If none does, highwater doctor names the way out", list(s.lacking)))
-	s.lacking = nil
+	if p.Leader == s.opts.ID {
+		for _, d := range log.Health().MissingSegments() {
+			_ = log.Health().Waive(d) // the next review tries again
+		}
+	}
+	facts := candidacy.Facts{Image: s.Image(), Partition: p, ID: s.opts.ID, Loss: lossOf(log), TailWait: candidacy.DefaultTailWait}
+	if s.opts.ElectionWait != nil {
+		facts.TailWait = s.opts.ElectionWait()
+	}
+	barred := state.Stage() == candidacy.Barred
+	state.Step(now, facts)
+	if barred && state.Stage() != candidacy.Barred && facts.Loss != candidacy.WaivedSegments {
+		s.ranked = append(s.ranked, r.partition)
+	}
+}
+
+// lossOf classifies what an incomplete log lacks. If it has just become whole, the answer is the
+// cautious one.
+func lossOf(log *storage.Log) candidacy.Loss {
+	h := log.Health()
+	segments := h.MissingSegments() // first, because a truncation can turn one into a missing end
+	switch {
+	case h.LacksSyncedEnd(), slices.ContainsFunc(segments, func(d segment.Damage) bool { return !h.Waived(d) }):
+	case h.MissingEnd() > 0:
+		return candidacy.UnsyncedTail
+	case len(segments) > 0:
+		return candidacy.WaivedSegments
+	}
+	return candidacy.SyncedRecords
 }
 
 // reportIncomplete reports a replica that lacks records. It returns false if the real directory may
@@ -100,19 +146,19 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	}
 	end := log.Health().MissingEnd()
 	if end > 0 { // a truncation may have caused it
-		state.dir = extension.IncompleteDir(end)
+		state.had = end
 	}
-	reported, reports := p.Directory(s.opts.ID) == state.dir, s.mustReport(state, p)
+	reported, reports := p.Directory(s.opts.ID) == state.dir(), s.mustReport(state, p)
 	if end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
 		_ = log.Health().AcceptEnd() // an error takes the directory offline
 	}
 	if !log.Incomplete() {
 		if reports && reported && p.Leader == kafka.NoBroker {
-			return false // ReviewIncomplete comes back
+			return false // reviewIncomplete comes back
 		}
 		if reports && !reported && s.returning[r.key()].passed(s.opts.ID, p) {
 			// The first report may still be on its way. Or an election needs this one again, as in
-			// ReviewIncomplete.
+			// reviewIncomplete.
 			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil)
 		}
 		delete(s.incomplete, r)
@@ -122,7 +168,7 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 		return false
 	}
 	if reports && !reported {
-		s.opts.Assigned(r.key(), state.dir, nil)
+		s.opts.Assigned(r.key(), state.dir(), nil)
 	}
 	return reports || p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
 }
@@ -130,7 +176,7 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 // mustReport reports whether the metadata must show a replica as incomplete. A recovered quorum
 // compares all copies by itself.
 func (s *Set) mustReport(state *incomplete, p *metadata.Partition) bool {
-	return !state.waived() && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
+	return state.Stage() != candidacy.Unreported && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
 }
 
 // ReportingIncomplete reports whether the metadata has yet to show an incomplete replica. The
@@ -139,32 +185,26 @@ func (s *Set) ReportingIncomplete() bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	for r, state := range s.incomplete { // any order
-		if p, ok := r.state(); ok && r.role.Load().offline == nil && s.mustReport(state, &p) && p.Directory(s.opts.ID) != state.dir {
+		if p, ok := r.state(); ok && r.role.Load().offline == nil && s.mustReport(state, &p) && p.Directory(s.opts.ID) != state.dir() {
 			return true
 		}
 	}
 	return false
 }
 
-// ReviewIncomplete reports the replicas that have become whole. Call it about once a second.
-func (s *Set) ReviewIncomplete() {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	s.noteIncomplete()
+// reviewIncomplete advances the waits, and reports the replicas that have become whole.
+func (s *Set) reviewIncomplete(now time.Time) {
+	defer s.noteIncomplete()
 	for _, r := range slices.SortedFunc(maps.Keys(s.incomplete), compareReplicas) {
 		p, ok := r.state()
 		if !ok || r.role.Load().offline != nil {
 			delete(s.incomplete, r)
 			continue
 		}
-		state, offset, d := s.incomplete[r], s.Image().Provenance().Offset, s.dirOf(r.Log())
-		switch all := !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return !p.Incomplete(id) }); {
-		case !s.onlyLacksLeader(&p):
-			state.stuck = 0
-		case (all || state.stuck > 0) && offset != state.seen: // the others may have given up already
-			state.stuck, state.seen = state.stuck+1, offset
-		}
-		if state.waived() && s.returning[r.key()].passed(s.opts.ID, &p) {
+		s.stepIncomplete(now, r, &p)
+		d := s.dirOf(r.Log())
+		awaited := p.InISR(s.opts.ID) || slices.Contains(p.ELR, s.opts.ID) || slices.Contains(p.Trusted(), s.opts.ID)
+		if awaited && s.incomplete[r].Stage() == candidacy.Unreported && s.returning[r.key()].passed(s.opts.ID, &p) {
 			// Other controllers hold an election for each report, but with the old directory.
 			s.opts.Assigned(r.key(), d.ID, nil)
 		}
@@ -172,18 +212,10 @@ func (s *Set) ReviewIncomplete() {
 	}
 }
 
-// onlyLacksLeader reports whether a partition has no leader although all of its brokers run.
-func (s *Set) onlyLacksLeader(p *metadata.Partition) bool {
-	return p.Leader == kafka.NoBroker && !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
-		b := s.Image().Broker(id)
-		return b == nil || !b.Active()
-	})
-}
-
 // missingEnd returns the finding for a log that has lost its end, if it has.
 func (r *Replica) missingEnd() []repair.Finding {
 	if end := r.Log().Health().MissingEnd(); end > 0 {
-		return []repair.Finding{{First: r.Log().EndOffset(), Last: end - 1, Missing: true, Why: "the log has lost its end"}}
+		return []repair.Finding{{First: r.Log().EndOffset(), Last: end - 1, Missing: true, Unsynced: lossOf(r.Log()) == candidacy.UnsyncedTail, Why: "the log has lost its end"}}
 	}
 	return nil
 }

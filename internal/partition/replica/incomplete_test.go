@@ -2,12 +2,15 @@ package replica
 
 import (
 	"errors"
+	"math/rand/v2"
 	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -38,10 +41,10 @@ func TestRepairedWithoutLeader(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
 	w.place(-1, extension.IncompleteDir(0))
-	w.set.incomplete[r] = &incomplete{dir: extension.IncompleteDir(0)}
-	w.set.ReviewIncomplete()
+	w.set.incomplete[r] = &incomplete{}
+	w.set.Review(t0)
 	w.place(-1, w.dir.ID)
-	if w.set.ReviewIncomplete(); len(w.assigned) != 1 || len(w.set.incomplete) != 0 {
+	if w.set.Review(t0); len(w.assigned) != 1 || len(w.set.incomplete) != 0 {
 		t.Errorf("reported %v after the metadata had the directory, and kept %v", w.assigned, w.set.incomplete)
 	}
 }
@@ -65,4 +68,41 @@ func TestFailedFollowerOutsideTheISRIsFenced(t *testing.T) {
 	if w.set.RefuseFailed(); !r.Stopped() {
 		t.Error("the log still waits")
 	}
+}
+
+// The kind of a loss must survive restarts, although the first one overwrites the checkpoints.
+func TestKindOfLostEnd(t *testing.T) {
+	f := func(name string, want candidacy.Loss, before func(*world, *storage.Log) error) {
+		t.Helper()
+		w := newWorld(t)
+		r := w.led()
+		appendTo(t, r, 1, batch(t, 3, 0, -1, 0))
+		l := r.Log()
+		if err := errors.Join(before(w, l), w.dir.Checkpoints().WriteHighWatermarks()); err != nil {
+			t.Fatal(err)
+		}
+		w.fsys = w.fsys.Crash(rand.New(rand.NewPCG(1, 1)))
+		if err := errors.Join(w.fsys.RemoveAll(l.Path()+"/"+logfile.SegmentName(3, logfile.LogSuffix)),
+			vfs.WriteFileAtomic(w.fsys, l.Path(), logfile.SegmentName(0, logfile.LogSuffix), nil)); err != nil {
+			t.Fatal(err)
+		}
+		for _, start := range []func(){w.open, w.restart} {
+			start()
+			if l := w.dir.Log(r.partition); l.Health().MissingEnd() != 3 || lossOf(l) != want {
+				t.Errorf("%s: loss %d up to %d, want %d", name, lossOf(l), l.Health().MissingEnd(), want)
+			}
+		}
+	}
+	f("no sync", candidacy.UnsyncedTail, func(*world, *storage.Log) error { return nil })
+	f("below the recovery point", candidacy.SyncedRecords, func(w *world, l *storage.Log) error {
+		return errors.Join(l.Flush(3), w.dir.Checkpoints().WriteRecoveryPoints())
+	})
+	f("in a listed segment", candidacy.SyncedRecords, func(_ *world, l *storage.Log) error {
+		_, err := l.Seal(t0)
+		return errors.Join(err, l.Flush(3))
+	})
+	f("flush.messages=1", candidacy.SyncedRecords, func(w *world, _ *storage.Log) error {
+		w.config.Log.FlushMessages = 1
+		return nil
+	})
 }

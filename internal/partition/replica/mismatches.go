@@ -129,7 +129,7 @@ func (s *Set) noteMissingDirs() {
 		s.opts.Note("partitions are offline because a log directory is missing", partitions[0], fmt.Errorf("log.dirs contains no directory with ID %v, which held %s. "+
 			"Is it missing from log.dirs, or not mounted? If its disk is permanently lost, each partition is copied here once another broker leads it. "+
 			"If one stays without a leader, start all brokers that have its records, keep the controllers running, and run kafka-leader-election.sh --election-type unclean. "+
-			"That does not elect this broker, so it can stay up. Partitions without another replica are lost", id, list(partitions)))
+			"If no running replica has a log, that election starts the partition here without its records", id, list(partitions)))
 	}
 }
 

@@ -280,7 +280,7 @@ func (s *Set) waitsBecause(tp kafka.TopicPartition, key kafka.TopicIDPartition, 
 	case broken != nil:
 		return "its log is damaged; the broker tries to repair it from another replica"
 	case missing && len(p.Replicas) == 1:
-		return "its only copy is not in the directory; restore the old disk and restart the broker, or delete the topic"
+		return "its only copy is not in the directory; restore the old disk and restart the broker, or start it empty with an unclean election"
 	case missing:
 		return "it is copied once another replica leads; highwater doctor says why none does"
 	case absent != nil:

@@ -63,6 +63,10 @@ type Options struct {
 	// AssignedSameLog, if not nil, replaces Assigned for a replica that was reported as lost only
 	// to get another leader.
 	AssignedSameLog func(p kafka.TopicIDPartition, dir kafka.DirectoryID)
+	// LogEnds, if not nil, gets the field extension.LogEnds for all further heartbeats.
+	LogEnds func(report []byte)
+	// ElectionWait returns highwater.election.wait.ms. Nil means the default.
+	ElectionWait func() time.Duration
 	// Moving is called when there is work for Replica.Move. It must not block.
 	Moving func(*Replica)
 	// Moved, if not nil, is called after a replica has moved between two log directories.
@@ -115,13 +119,16 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning, incomplete, lacking, claims, starting and releaseDue.
+	// replaced, returning, incomplete, lacking, ranked, leaderless, claims, starting and
+	// releaseDue.
 	changing   sync.Mutex
 	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
 	replaced   []kafka.TopicPartition        // for noteReplaced
 	returning  map[kafka.TopicIDPartition]probation
 	incomplete map[*Replica]*incomplete
 	lacking    []kafka.TopicPartition // for noteIncomplete
+	ranked     []kafka.TopicPartition // for noteIncomplete
+	leaderless leaderless
 	claims     []kafka.TopicPartition // see claims.go
 	starting   bool                   // true while Start or Revive runs
 	releaseDue bool                   // releaseKept may have work
@@ -150,6 +157,7 @@ type topic struct {
 func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
 		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation), incomplete: make(map[*Replica]*incomplete)}
+	s.leaderless.partitions = make(map[kafka.TopicPartition]bool)
 	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
 	s.pairing.Store(new(pairing))
 	s.setImage(metadata.Empty())
@@ -341,6 +349,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.noteMissing()
 	s.noteIncomplete()
 	s.noteRenamed(image)
+	s.reportLogEnds()
 }
 
 func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic, partitions iter.Seq2[int32, metadata.Partition]) {
@@ -367,6 +376,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 			continue
 		}
+		if p.Leader == kafka.NoBroker {
+			s.leaderless.partitions[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
+		}
 		source, isSource := restoration.Awaits(s.opts.ID, id, &p)
 		if r == nil {
 			if isSource && !source.Missing && s.lacksKept(kafka.TopicPartition{Topic: t.Name, Partition: id}) {
@@ -390,6 +402,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		} else if r.role.Load().offline != nil {
 			r.HandOver()
 		} else if l := r.Log(); l.Dir().Err() == nil && r.movesTo() == nil {
+			s.stepIncomplete(now, r, &p)
 			s.assign(r, s.dirOf(l), &p)
 		}
 		r.setAdding(p.Adding)

@@ -331,3 +331,17 @@ func (a *attempt) skipWhileStopped() bool {
 	}
 	return skip
 }
+
+// waiveWithLeader waives the missing segments of a follower that its leader lacks too. The
+// partition then loses nothing more if this replica leads next.
+func (a *attempt) waiveWithLeader() {
+	leader, health := a.standing.Leader, a.log.Health()
+	if !a.standing.LeaderIncomplete || leader == a.o.ID {
+		return
+	}
+	for _, d := range health.MissingSegments() {
+		if !health.Waived(d) && a.others.LacksAll(leader, span(d)) {
+			_ = health.Waive(d) // the next attempt tries again
+		}
+	}
+}

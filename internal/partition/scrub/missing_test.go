@@ -234,10 +234,10 @@ func TestNewMissingEndIsReported(t *testing.T) {
 			l, set, done := n.log(), n.options.Replicas, make(chan error, 1)
 			go func() { done <- l.TruncateTo(3, w.now) }()
 			for len(done) == 0 {
-				set.ReviewIncomplete()
+				set.Review(w.now)
 			}
 			w.must(<-done)
-			if set.ReviewIncomplete(); l.Health().MissingEnd() != 3 || !set.ReportingIncomplete() {
+			if set.Review(w.now); l.Health().MissingEnd() != 3 || !set.ReportingIncomplete() {
 				w.failf("the missing end is %d; reporting: %t", l.Health().MissingEnd(), set.ReportingIncomplete())
 			}
 		})

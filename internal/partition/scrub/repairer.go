@@ -93,7 +93,7 @@ func (r *Repairer) Step() {
 			r.save(j.log.Dir())
 		}
 	}
-	r.o.Replicas.ReviewIncomplete()
+	r.o.Replicas.Review(r.o.Now()) // a repaired replica is reported at once
 	r.copier.step(jobs)
 	maps.DeleteFunc(r.jobs, func(_ *storage.Log, j *job) bool {
 		over := !slices.Contains(jobs, j) && r.o.Now().Sub(j.cleared).Abs() >= suspectPause
@@ -222,6 +222,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if lost == len(findings) {
 		j.pause = lostPause
 	}
+	a.waiveWithLeader()
 	if skips := a.skipWhileStopped(); skips || lost > 0 && lost == len(findings) {
 		j.log.Health().GoOnWithoutRepair(r.o.Now(), a.transactional && !skips)
 	}

@@ -28,8 +28,12 @@ type Health struct {
 	log *Log
 	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
-	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
-	missingEnd    atomic.Int64
+	// missingEnd and missingTail are the ends of the synced and the unsynced records that the log
+	// has lost, or 0; see missing.go.
+	missingEnd, missingTail atomic.Int64
+	// waived has the end offsets of the missing segments that Waive has marked. It may be nil.
+	waived atomic.Pointer[[]kafka.Offset]
+
 	skipMissing   atomic.Bool // see SkipMissing
 	awaitsMarkers atomic.Bool // see GoOnWithoutRepair
 	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.

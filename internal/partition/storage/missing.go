@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -27,16 +28,18 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
-// The marks are named after the end that the log had, and after the base offset of a segment.
+// Each mark is named after an offset.
 const (
-	missingEndSuffix     = ".missing-end" + logfile.DeletedSuffix
-	missingSegmentSuffix = ".missing-segment" + logfile.DeletedSuffix
+	missingEndSuffix     = ".missing-end" + logfile.DeletedSuffix     // the end of the synced records
+	missingTailSuffix    = ".missing-tail" + logfile.DeletedSuffix    // the end of the unsynced ones
+	missingSegmentSuffix = ".missing-segment" + logfile.DeletedSuffix // the segment's base offset
+	waivedSuffix         = ".missing-waived" + logfile.DeletedSuffix  // the segment's end; see Waive
 )
 
 // IsMissingMark reports whether a file in a log's directory says that the log lacks records.
 func IsMissingMark(name string) bool {
 	_, suffix, ok := logfile.ParseSegmentName(name)
-	return ok && (suffix == missingEndSuffix || suffix == missingSegmentSuffix)
+	return ok && slices.Contains([]string{missingEndSuffix, missingTailSuffix, missingSegmentSuffix, waivedSuffix}, suffix)
 }
 
 // Incomplete reports whether the log is known to lack records that it once had.
@@ -48,18 +51,56 @@ func (l *Log) Incomplete() bool {
 
 // MissingEnd returns the end offset that the log once had, or 0 if it has reached that.
 func (h *Health) MissingEnd() kafka.Offset {
-	if end := h.missingEnd.Load(); end > h.log.EndOffset() {
+	if end := max(h.missingEnd.Load(), h.missingTail.Load()); end > h.log.EndOffset() {
 		return end
 	}
 	return 0
 }
+
+// LacksSyncedEnd reports whether the missing end includes records that had been synced. A power
+// failure can't have caused that.
+func (h *Health) LacksSyncedEnd() bool { return h.missingEnd.Load() > h.log.EndOffset() }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
 func (h *Health) MissingSegments() []segment.Damage {
 	return slices.DeleteFunc(h.log.Damage(), func(d segment.Damage) bool { return d.Kind != segment.Absent || d.End <= h.log.start.Load() })
 }
 
-// MarkEndMissing records that the log once had this end offset, unless it knows of one already.
+// Waive records that the partition has gone on without a missing segment. The segment stays
+// missing, and can be repaired. The mark has its end offset, so it doesn't cover a later loss of
+// the next segment.
+func (h *Health) Waive(d segment.Damage) error {
+	l := h.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h.Waived(d) || !slices.Contains(h.MissingSegments(), d) {
+		return nil
+	}
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	if err := h.mark(d.End, waivedSuffix); err != nil {
+		return err
+	}
+	h.waived.Store(new(append(h.waivedEnds(), d.End)))
+	return nil
+}
+
+// Waived reports whether Waive was called for a missing segment.
+func (h *Health) Waived(d segment.Damage) bool {
+	ends := h.waived.Load()
+	return ends != nil && slices.Contains(*ends, d.End)
+}
+
+func (h *Health) waivedEnds() []kafka.Offset {
+	if ends := h.waived.Load(); ends != nil {
+		return slices.Clone(*ends)
+	}
+	return nil
+}
+
+// MarkEndMissing records that the log had synced the records below end, unless it knows of such an
+// end already.
 func (h *Health) MarkEndMissing(end kafka.Offset) error {
 	l := h.log
 	l.mu.Lock()
@@ -77,10 +118,10 @@ func (h *Health) MarkEndMissing(end kafka.Offset) error {
 // segment, and so lack the records up to offset.
 func (h *Health) markMissingBelow(offset kafka.Offset) error {
 	inside := func(d segment.Damage) bool { return d.First < offset && offset < d.End }
-	if h.MissingEnd() > 0 || !slices.ContainsFunc(h.MissingSegments(), inside) {
+	if h.LacksSyncedEnd() || !slices.ContainsFunc(h.MissingSegments(), inside) {
 		return nil
 	}
-	if err := h.AcceptEnd(); err != nil { // one that the log has reached
+	if err := h.forgetEnd(&h.missingEnd, missingEndSuffix); err != nil { // one that the log has reached
 		return err
 	}
 	return h.MarkEndMissing(offset)
@@ -88,14 +129,18 @@ func (h *Health) markMissingBelow(offset kafka.Offset) error {
 
 // AcceptEnd forgets that the log once had a higher end offset.
 func (h *Health) AcceptEnd() error {
+	return errors.Join(h.forgetEnd(&h.missingEnd, missingEndSuffix), h.forgetEnd(&h.missingTail, missingTailSuffix))
+}
+
+func (h *Health) forgetEnd(known *atomic.Int64, suffix string) error {
 	l := h.log
-	end := h.missingEnd.Swap(0)
+	end := known.Swap(0)
 	if end == 0 {
 		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := h.unmark(end, missingEndSuffix)
+	err := h.unmark(end, suffix)
 	if err == nil && end > l.EndOffset() { // a mark that the log has reached means nothing
 		err = l.fs.SyncDir(l.path)
 	}
@@ -161,6 +206,10 @@ func (h *Health) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
 // endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
 func (h *Health) endAbsenceLocked(s *segment.Segment) {
 	if s.Absent() {
+		if d := s.Damages()[0]; h.Waived(d) {
+			h.waived.Store(new(slices.DeleteFunc(h.waivedEnds(), func(end kafka.Offset) bool { return end == d.End })))
+			_ = h.unmark(d.End, waivedSuffix)
+		}
 		s.SetDamages(nil)
 		_ = h.unmark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
 	}
@@ -199,17 +248,41 @@ func (l *Log) isReplica() bool { return l.hasCheckpoints() && !l.future }
 
 // markMissingEnd compares the end of the recovered log with its checkpoints and marks.
 func (l *opening) markMissingEnd(names []string, end kafka.Offset) error {
-	marks := namedOffsets(names, missingEndSuffix)
-	had := slices.Max(append([]kafka.Offset{l.recoveryPoint, l.highWatermark}, marks...))
+	synced := l.syncedEnd()
+	if err := l.markEnd(&l.health.missingEnd, missingEndSuffix, names, synced, end); err != nil {
+		return err
+	}
+	return l.markEnd(&l.health.missingTail, missingTailSuffix, names, l.highWatermark, max(end, l.health.missingEnd.Load()))
+}
+
+// syncedEnd returns an offset below which the log had synced all records. The checkpoint of the
+// recovery point may be a minute old.
+func (l *opening) syncedEnd() kafka.Offset {
+	if l.config.Load().FlushMessages == 1 { // no record is committed before its sync
+		return max(l.recoveryPoint, l.highWatermark)
+	}
+	synced := l.recoveryPoint
+	for _, e := range l.stored {
+		if e.Size >= 0 { // a segment is listed after its sync, but the list alone may be wrong
+			synced = max(synced, min(e.End, l.highWatermark))
+		}
+	}
+	return synced
+}
+
+// markEnd keeps the highest of had and the marks with this suffix, if that is above end.
+func (l *opening) markEnd(known *atomic.Int64, suffix string, names []string, had, end kafka.Offset) error {
+	marks := namedOffsets(names, suffix)
+	had = slices.Max(append([]kafka.Offset{had}, marks...))
 	if had > end && l.isReplica() {
-		if err := l.health.mark(had, missingEndSuffix); err != nil {
+		if err := l.health.mark(had, suffix); err != nil {
 			return err
 		}
-		l.health.missingEnd.Store(had)
+		known.Store(had)
 	}
 	for _, o := range marks {
-		if o != l.health.missingEnd.Load() {
-			if err := l.health.unmark(o, missingEndSuffix); err != nil {
+		if o != known.Load() {
+			if err := l.health.unmark(o, suffix); err != nil {
 				return err
 			}
 		}
@@ -257,6 +330,22 @@ func (l *opening) findMissingSegments(names []string) error {
 			if err := l.health.unmark(base, missingSegmentSuffix); err != nil {
 				return err
 			}
+		}
+	}
+	return l.loadWaivers(namedOffsets(names, waivedSuffix), marks)
+}
+
+// loadWaivers keeps the waivers of the segments that were already missing before this start, and
+// still end where they did. marked has their base offsets.
+func (l *opening) loadWaivers(ends, marked []kafka.Offset) error {
+	for _, end := range ends {
+		same := func(s *segment.Segment) bool {
+			return s.Absent() && slices.Contains(marked, s.Base) && s.Damages()[0].End == end
+		}
+		if slices.ContainsFunc(l.segments, same) {
+			l.health.waived.Store(new(append(l.health.waivedEnds(), end)))
+		} else if err := l.health.unmark(end, waivedSuffix); err != nil {
+			return err
 		}
 	}
 	return nil

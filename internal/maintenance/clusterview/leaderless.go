@@ -1,0 +1,58 @@
+package clusterview
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+const uncleanElection = "kafka-leader-election.sh --bootstrap-server … --election-type unclean"
+
+func electionCommand(p kafka.TopicPartition) string {
+	return fmt.Sprintf("%s --topic %s --partition %d", uncleanElection, p.Topic, p.Partition)
+}
+
+// awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.
+func awaitsBetterCopy(d Damage) string {
+	why := "So this replica isn't elected while another one may have them."
+	if d.Unsynced {
+		why = "They were never synced, as after a power failure. The partition waits for the brokers in its Isr or Elr. " +
+			"When those are back, it waits for a better copy only for highwater.election.wait.ms."
+	}
+	return fmt.Sprintf("%s Start all brokers of the partition. "+
+		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: `%s`.", why, electionCommand(d.Partition))
+}
+
+// awaitsOldDisk explains the leaderless partitions of which a broker has no log, although none of
+// its directories has failed.
+func (x *Diagnosis) awaitsOldDisk(id kafka.BrokerID, list func([]string) string) (lines []string) {
+	r := x.Reports[id]
+	if slices.ContainsFunc(r.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return d.ErrorCode != 0 }) {
+		return nil
+	}
+	var waiting []safety.Partition
+	var names []string
+	othersOffline := false
+	for _, p := range x.Partitions {
+		switch {
+		case p.Leader != kafka.NoBroker:
+		case slices.Contains(p.Replicas, id) && r.lacks(KeyOf(p.ID)):
+			waiting, names = append(waiting, p), append(names, p.ID.String())
+		default:
+			othersOffline = true
+		}
+	}
+	const advice = "If it has a new disk, the old one may have the records of %s. Mount that again and restart the broker, and start all other brokers. " +
+		"If the disk is lost, elect the best of the remaining copies. A partition without one starts empty: `%s`."
+	if len(waiting) > 1 && !othersOffline {
+		return []string{fmt.Sprintf(advice, list(names), uncleanElection+" --all-topic-partitions")}
+	}
+	for _, p := range waiting {
+		lines = append(lines, fmt.Sprintf(advice, p.ID, electionCommand(KeyOf(p.ID))))
+	}
+	return lines
+}

@@ -1,0 +1,56 @@
+package scrub
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/segment"
+)
+
+func (n *node) loseSegment(i int) {
+	gone := n.segments()[i]
+	n.whileStopped(func() { n.must(n.disk.Remove(gone)) })
+}
+
+func (n *node) hasWaivedAll() bool {
+	h := n.log().Health()
+	missing := h.MissingSegments()
+	return len(missing) > 0 && !slices.ContainsFunc(missing, func(d segment.Damage) bool { return !h.Waived(d) })
+}
+
+// Broker 2 leads without a segment that this follower lacks too, and broker 3 is away.
+func TestFollowerWaivesWhatItsLeaderLacks(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | b | c | d | e", "", "", "")
+		w.dirs = []kafka.DirectoryID{extension.IncompleteDir(0), extension.IncompleteDir(0), kafka.DirUnassigned}
+		w.setISR(2, 1)
+		n.loseSegment(1)
+		w.nodes[1].loseSegment(1)
+		silent := w.nodes[1:]
+		w.asked = func(to *node) error {
+			if slices.Contains(silent, to) {
+				return kerr.NetworkException
+			}
+			return nil
+		}
+		if n.steps(4); n.hasWaivedAll() {
+			w.failf("the segment is waived, although the leader has not answered")
+		}
+		silent = w.nodes[2:]
+		n.steps(40)
+		if n.crash(); !n.hasWaivedAll() || !w.nodes[1].hasWaivedAll() {
+			w.failf("waived by the follower: %t, by the leader: %t", n.hasWaivedAll(), w.nodes[1].hasWaivedAll())
+		}
+		if n.loseSegment(2); n.hasWaivedAll() {
+			w.failf("the waiver covers a later loss")
+		}
+		silent = nil
+		n.steps(40)
+		if n.loseSegment(1); n.hasWaivedAll() {
+			w.failf("the waiver has outlived the repair")
+		}
+	})
+}
