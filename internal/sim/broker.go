@@ -18,12 +18,14 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/coordinator/txnloop"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -61,6 +63,7 @@ type broker struct {
 	watch        *watching
 	report       []byte // on its neighbors, for the heartbeats
 	disks        []byte // the same for directories
+	logEnds      []byte // and for the logs without a leader
 	waiting      uint64 // calls that wait for the slow disk
 	// ticks says when decider, lifecycle and watch are due next; zero if nothing is planned.
 	ticks [3]time.Time
@@ -176,15 +179,28 @@ func (b *broker) control() {
 		o.QuorumNodes = append(o.QuorumNodes, v.Key.ID)
 	}
 	b.controlling = &controlling{b: b, beats: make(map[kafka.BrokerID]beat)}
-	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.log(), Ask: b.askBroker})
+	if b.n.c.data.cfg.KeepLeaders {
+		o.LeaderImbalanceCheckInterval = 0
+	}
+	options := controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.log()}
+	if b.n.c.data.cfg.Controllers != likeKafka {
+		options.Ask = b.askBroker
+	}
+	b.decider = controllerloop.NewDecider(options)
 }
 
 // askBroker sends a controller's request before or after an unclean election.
 func (b *broker) askBroker(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
 	n := b.n
-	n.client(to, forVerification, brokerListener).request(req, 0, timeout, func(m kmsg.Response, err error) {
-		n.perform(b.life, func() { done(n.clock(), m, err) })
-	})
+	answer := func(m kmsg.Response, err error) { n.perform(b.life, func() { done(n.clock(), m, err) }) }
+	switch n.c.data.cfg.Controllers {
+	case asking:
+		n.client(to, forVerification, brokerListener).request(req, 0, timeout, answer)
+	case withoutLogin:
+		n.c.w.After(0, func() { answer(nil, unclean.ErrNoListener) })
+	case firewalled:
+		n.c.w.After(timeout, func() { answer(nil, kerr.RequestTimedOut) })
+	}
 }
 
 // registerController keeps registering this controller with the active one until the metadata
@@ -200,6 +216,9 @@ func (b *broker) registerController() error {
 	l.Name, l.Host, l.Port = controllerListener, b.n.endpoint().Host, 9093
 	req.Listeners = append(req.Listeners, l)
 	for _, have := range b.registration.Features {
+		if have.Name == safeguard.Feature.Name && b.n.c.data.cfg.Controllers == likeKafka {
+			continue
+		}
 		f := kmsg.NewControllerRegistrationRequestFeature()
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = have.Name, have.MinSupportedVersion, have.MaxSupportedVersion
 		req.Features = append(req.Features, f)
@@ -458,6 +477,7 @@ func (b *broker) tell(q lifecycle.Request) {
 	}
 	liveness.SetReport(hb, b.report)
 	liveness.SetDisks(hb, b.disks)
+	extension.LogEnds.Set(&hb.UnknownTags, b.logEnds)
 	b.askOnce(hb, b.n.c.data.cfg.Timeouts.Session/2, func(m kmsg.Response, err error) {
 		a := lifecycle.Answer{Err: err}
 		if err == nil {
@@ -609,6 +629,10 @@ func (b *broker) recover() error {
 			}
 		},
 		Assigned: b.assign, AssignedSameLog: b.assignSameLog,
+		LogEnds: func(report []byte) {
+			b.logEnds = report
+			b.lifecycle.Report(b.n.clock())
+		},
 		Moving: func(*replica.Replica) {},
 		Sync: func(leaders []*replica.Replica) {
 			leaders = slices.Clone(leaders)
@@ -641,6 +665,7 @@ func (b *broker) recover() error {
 	}
 	b.startReplicas()
 	b.startScrub()
+	b.in(time.Second, b.review)
 	b.maintain()
 	if b.n.c.data.losesFiles() {
 		b.soon(b.keepLogs)
@@ -655,6 +680,12 @@ func (b *broker) recover() error {
 	}
 	b.in(lagMax/2, tick)
 	b.in(time.Duration(w.Rand("checkpoints").IntN(5000))*time.Millisecond, b.checkpoint)
+	return nil
+}
+
+func (b *broker) review() error {
+	b.in(time.Second, b.review)
+	b.replicas.Review(b.n.clock())
 	return nil
 }
 

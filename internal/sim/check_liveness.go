@@ -204,8 +204,9 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if now.InISR(id) || !now.HasReplica(id) || c.image.Broker(id).Fenced {
 			continue
 		}
-		if was.Leader == kafka.NoBroker && was.Incomplete(id) && now.Leader != kafka.NoBroker && now.CleanSince == now.LeaderEpoch {
-			continue // an election among incomplete replicas, after which the others save their tails
+		offline := !c.image.Broker(id).HasDirectory(was.Directory(id)) // it lacks records, or has a new disk
+		if was.Leader == kafka.NoBroker && offline && now.Leader != kafka.NoBroker && now.CleanSince == now.LeaderEpoch {
+			continue // an unclean election, after which the others save their tails
 		}
 		have, need := countRacks(c.image, replication.Partition{Replicas: now.Replicas, AddingReplicas: now.Adding}, now.ISR)
 		if len(now.ISR) < remain || have < need || !was.InISR(now.Leader) {

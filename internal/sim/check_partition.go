@@ -33,7 +33,9 @@ type partitionCheck struct {
 	crashed map[kafka.BrokerID]crashed
 	// thin contains the partitions that a cancelled reassignment has left with fewer than
 	// min.insync.replicas complete copies, until their ISR is large enough again.
-	thin     map[int32]bool
+	thin map[int32]bool
+	// watch, if not nil, is called after each change of newest.
+	watch    func(before *metadata.Image)
 	acks     int
 	calmAcks int
 
@@ -99,6 +101,9 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	k.newest, _ = k.delta.Apply()
 	k.checkRegistrations(b)
 	k.whole()
+	if k.watch != nil {
+		k.watch(old)
+	}
 	if t := k.newest.Topic(topicName); t != nil {
 		for id, p := range t.Partitions() {
 			var was metadata.Partition

@@ -10,6 +10,8 @@
 // segments, compacts, and revives directories. TestLostMetadata takes parts of a metadata log.
 // TestRestoredNodes restores all nodes from copies of different ages.
 //
+// TestFloor cuts the power of all nodes, and compares the elections with Kafka's.
+//
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.
 //

@@ -33,7 +33,7 @@ func TestMutants(t *testing.T) {
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}
-	for _, m := range lossMutants() {
+	for _, m := range append(lossMutants(), floorMutants...) {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
 	}
 	for _, m := range rackMutants {

@@ -65,6 +65,10 @@ type DataConfig struct {
 	BusyEvery time.Duration
 	// WithoutELR turns eligible leader replicas off.
 	WithoutELR bool
+	// Controllers says how the controllers learn about the copies of a partition.
+	Controllers ControllerKind
+	// KeepLeaders turns auto.leader.rebalance.enable off.
+	KeepLeaders bool
 	// Assignment, if not nil, has the replicas of each partition.
 	Assignment [][]int32
 
@@ -72,6 +76,16 @@ type DataConfig struct {
 	Operations OperationsConfig
 	Files      FilesConfig
 }
+
+// ControllerKind says whether a controller can ask the brokers where their logs end.
+type ControllerKind int
+
+const (
+	asking       ControllerKind = iota
+	withoutLogin                // its questions fail at once
+	firewalled                  // its questions time out
+	likeKafka                   // it never compares copies
+)
 
 // Timeouts contains Kafka's ways to notice a failure.
 type Timeouts struct {

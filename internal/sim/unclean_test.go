@@ -297,8 +297,8 @@ func (d *disaster) best(live []kafka.BrokerID) kafka.BrokerID {
 	return best
 }
 
-// command surveys and elects like kafka-leader-election, and checks the report.
-func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, firstLost kafka.Offset) {
+// survey asks for the log ends like kafka-leader-election.
+func (d *disaster) survey(live []kafka.BrokerID) (*unclean.LogEndQuery, unclean.Partition) {
 	var s unclean.LogEndQuery
 	var candidates []unclean.Candidate
 	for _, id := range live {
@@ -313,6 +313,12 @@ func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, first
 		}
 		return s.Done()
 	})
+	return &s, p
+}
+
+// command surveys and elects like kafka-leader-election, and checks the report.
+func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, firstLost kafka.Offset) {
+	s, p := d.survey(live)
 	insist(d, 1, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: stricken.Topic, Partitions: []int32{0}}}},
 		func(r *kmsg.ElectLeadersResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 	loss := s.Loss(p, d.state().Replicas, d.state().Leader)

@@ -1,0 +1,257 @@
+package sim
+
+import (
+	"bytes"
+	"errors"
+	"path"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/mutant"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// TestFloor cuts the power of all nodes, twice. They return late, never, with a new disk, without
+// their segments, or from an old copy. The partition must not do worse than with Kafka (F1 to F7).
+func TestFloor(t *testing.T) {
+	sweep(t, 150, runBlackouts, "waits that ended", "copies better than Kafka's", "brokers that never return", "new disks", "backups restored",
+		"synced records lost", "waits for the ISR or the ELR", "waits for synced records", "empty leaders", "tails saved")
+}
+
+// blackout is one schedule. Node 1 is the controller, and may have a replica.
+type blackout struct {
+	*floorCheck
+	replicas []kafka.BrokerID
+	minISR   int
+	backups  map[kafka.BrokerID][2][]file
+}
+
+var bothDirs = [2]string{"logs", "logs2"}
+
+func runBlackouts(w *World) (c *RaftCluster, err error) {
+	r := w.Rand("blackout")
+	cfg := DataConfig{
+		MinISR: 1 + r.IntN(2), WithoutELR: r.IntN(3) == 0, Controllers: ControllerKind(r.IntN(4)), KeepLeaders: true, Files: FilesConfig{Disk: diskReplaced},
+		PartitionBytes: 1 << 16, SegmentBytes: int32(500 + r.IntN(3000)), AlterTimeout: time.Second, Timeouts: longTimeouts, Silences: defaultSilence,
+	}
+	c = NewDataCluster(w, RaftConfig{
+		Voters: 1, Observers: 3, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
+		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
+	}, cfg)
+	defer func() {
+		if w.Failed() != nil {
+			_, err = recover(), w.Failed()
+		}
+	}()
+	defer c.data.endTasks()
+	w.Log("min.insync.replicas %d, without ELR %v, controllers of kind %d", cfg.MinISR, cfg.WithoutELR, cfg.Controllers)
+	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}}
+	b := &blackout{floorCheck: d.checkFloor(), minISR: cfg.MinISR, backups: map[kafka.BrokerID][2][]file{}}
+	b.compares = cfg.Controllers != likeKafka
+	b.createTopic()
+	for range 2 {
+		b.writeAndAge()
+		written := b.logOf(b.state().Leader)
+		b.cutPower()
+		b.recoverPartition(b.survivors(written))
+	}
+	return c, nil
+}
+
+func (b *blackout) createTopic() {
+	for _, n := range b.nodes {
+		n.start()
+	}
+	b.until("the brokers", b.serving)
+	for _, i := range b.rand.Perm(len(b.nodes))[:[]int{1, 2, 2, 3, 3, 3}[b.rand.IntN(6)]] {
+		b.replicas = append(b.replicas, b.nodes[i].id)
+	}
+	insist(b.disaster, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
+		Topic: stricken.Topic, NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: kafka.Int32s(b.replicas)}},
+		Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: minISRKey, Value: new(strconv.Itoa(b.minISR))}},
+	}}}, func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
+	b.pass(2 * time.Second)
+}
+
+// writeSome writes a few records, and lets the followers learn that they are committed.
+func (b *blackout) writeSome() {
+	for range 1 + b.rand.IntN(10) {
+		b.write(nil, -1)
+	}
+	b.pass(600 * time.Millisecond)
+}
+
+// writeAndAge writes records. In between it copies the replicas, and stops some.
+func (b *blackout) writeAndAge() {
+	for _, i := range b.rand.Perm(len(b.replicas)) {
+		b.writeSome()
+		n := b.node(b.replicas[i])
+		b.backups[n.id] = [2][]file{n.backUp(bothDirs[0]), n.backUp(bothDirs[1])}
+		if n.id != 1 && len(b.state().ISR) > b.minISR && b.rand.IntN(3) == 0 {
+			b.kill(n.id, true)
+		}
+	}
+	b.writeSome()
+}
+
+func (b *blackout) cutPower() {
+	for _, n := range b.nodes {
+		if !n.up {
+			continue
+		}
+		switch fate := b.rand.IntN(12); {
+		case !slices.Contains(b.replicas, n.id) || fate < 2:
+			n.crashWith(true, false)
+		case fate == 2:
+			b.replaceDisks(n)
+		case fate == 3:
+			b.removeSyncedRecords(n)
+		case fate == 4:
+			n.restore(bothDirs[0], b.backups[n.id][0])
+			n.restore(bothDirs[1], b.backups[n.id][1])
+		default:
+			b.inspect(b.replica(n.id).Log().Dir().Checkpoints().WriteHighWatermarks)
+			n.crashWith(false, false)
+		}
+	}
+}
+
+func (b *blackout) replaceDisks(n *raftNode) {
+	b.Stats["new disks"]++
+	b.w.Log("n%d gets new disks", n.id)
+	b.lostSynced[n.id] = true
+	n.crashWith(true, false)
+	b.inspect(func() error { return errors.Join(n.disk.RemoveAll(bothDirs[0]), n.disk.RemoveAll(bothDirs[1])) })
+}
+
+func (b *blackout) removeSyncedRecords(n *raftNode) {
+	b.Stats["synced records lost"]++
+	b.w.Log("n%d loses its newest segment", n.id)
+	l := b.replica(n.id).Log()
+	b.inspect(func() error { return errors.Join(l.Flush(l.EndOffset()), l.Dir().Checkpoints().WriteRecoveryPoints()) })
+	b.lostSynced[n.id], n.lostEnds = len(b.replicas) > 1, true // an only replica has nothing to wait for
+	n.crashWith(true, false)
+	newest := b.data.newestSegments(n, l.Path(), 1)[0]
+	b.inspect(func() error { return vfs.WriteFileAtomic(n.disk, l.Path(), path.Base(newest.name), nil) })
+}
+
+// recoverPartition starts most nodes, and calls the operator if the partition stays offline. The
+// other nodes start only when it has a leader.
+func (b *blackout) recoverPartition(survived []record.Batch) {
+	epoch := b.state().LeaderEpoch
+	spread := []time.Duration{time.Second, 25 * time.Second}[b.rand.IntN(2)]
+	returning := b.replicas[b.rand.IntN(len(b.replicas))]
+	var away []*raftNode
+	for _, n := range b.nodes {
+		if n.id != 1 && n.id != returning && b.rand.IntN(3) == 0 {
+			b.Stats["brokers that never return"]++
+			away = append(away, n)
+		} else {
+			n.startAfter(upTo(b.rand, spread))
+		}
+	}
+	led := func() bool {
+		p := b.state()
+		return p.LeaderEpoch > epoch && p.Leader != kafka.NoBroker && b.node(p.Leader).up && b.serving()
+	}
+	b.pass(spread)
+	for end := b.w.Now.Add(2*longTimeouts.Session + floorDelay); !led() && b.w.Now.Before(end); {
+		b.pass(time.Second)
+	}
+	if !led() {
+		b.electByCommand()
+	}
+	noticed := b.state().CleanSince > epoch
+	for _, n := range away {
+		n.start()
+	}
+	b.until("the full ISR", func() bool {
+		p := b.state()
+		return b.serving() && len(p.ISR) == len(p.Replicas) && !slices.ContainsFunc(p.Replicas, p.Incomplete)
+	})
+	b.pass(time.Second)
+	clear(b.lostSynced)
+	// Without ELR, nothing shows a loss that the last leader itself has not noticed.
+	if noticed || !b.data.cfg.WithoutELR || b.sawIncompleteChoice {
+		b.checkSurvivors(survived)
+	}
+	b.sawIncompleteChoice = false
+}
+
+// electByCommand does what kafka-leader-election does. One run must end the wait (F6).
+func (b *blackout) electByCommand() {
+	if b.choice == kafka.NoBroker {
+		b.Stats["waits for the ISR or the ELR"]++
+	} else {
+		b.Stats["waits for synced records"]++
+	}
+	b.commanded = true
+	defer func() { b.commanded = false }()
+	p, image := b.state(), b.data.newest
+	query, key := b.survey(slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return !b.node(id).up }))
+	offline := func(id kafka.BrokerID) bool { return !image.Broker(id).HasDirectory(p.Directory(id)) }
+	for _, id := range query.Overlooked(key, offline) {
+		n := b.node(id)
+		n.perform(n.life, func() { n.broker.replicas.AcceptLoss(n.clock(), stricken, p.LeaderEpoch) })
+	}
+	b.pass(2 * time.Second)
+	req := &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000}
+	insist(b.disaster, 1, req, func(r *kmsg.ElectLeadersResponse) int16 { return r.ErrorCode })
+	b.must(b.state().Leader != kafka.NoBroker, "F6", "the unclean election has elected nobody: %+v", b.state())
+	if len(b.stored(b.state().Leader)) == 0 {
+		b.Stats["empty leaders"]++
+	}
+}
+
+// survivors returns the written batches that a recovery finds on any disk.
+func (b *blackout) survivors(written []record.Batch) []record.Batch {
+	most := 0
+	for _, id := range b.replicas {
+		for log := b.stored(id); most < len(written) && bytes.HasPrefix(log, slices.Concat(written[:most+1]...)); {
+			most++
+		}
+	}
+	return written[:most]
+}
+
+// checkSurvivors checks that each of these batches is in all logs, or was saved (F7).
+func (b *blackout) checkSurvivors(survived []record.Batch) {
+	log := b.stored(b.state().Leader)
+	var saved []byte
+	for _, id := range b.replicas {
+		b.must(bytes.Equal(b.stored(id), log), "F7", "the log of node %d differs from the leader's", id)
+		for _, f := range b.node(id).backUp(b.replica(id).Log().Path()) {
+			if path.Ext(f.name) == storage.DivergedSuffix {
+				saved = append(saved, f.data...)
+			}
+		}
+	}
+	for _, batch := range survived {
+		if !bytes.Contains(log, batch) {
+			b.must(bytes.Contains(saved, batch), "F7", "offset %d has survived the power failure, and is gone now", batch.BaseOffset())
+			b.Stats["tails saved"]++
+		}
+	}
+}
+
+// floorMutants break the rules of elections after a failure.
+var floorMutants = []lossMutant{
+	{"WaitForEver", "the wait for an unsynced tail ends", mutant.Edit{waitFile, `f.Loss == UnsyncedTail && f.TailWait >= 0`, `false`}, runBlackouts},
+	{"WaitForEverUnderKafka", "a ranked replica is reported as whole to Kafka's controllers", mutant.Edit{waitFile, `return f.rankedLimit()`, ``}, runBlackouts},
+	{"NoWaitForTail", "a partition waits for a better copy", mutant.Edit{waitFile, `return f.TailWait, f.runs`, `return 0, f.runs`}, runBlackouts},
+	{"SyncedLikeTail", "a loss of synced records bars a replica", mutant.Edit{"partition/replica/incomplete.go", `case h.LacksSyncedEnd(),`, `case`}, runBlackouts},
+	{"IgnoreReportedEnds", "a controller that can't ask uses the heartbeats", mutant.Edit{"cluster/unclean/reported.go", `if e == nil ||`, `if true ||`}, runBlackouts},
+	{"ElectBesideELR", "the last leader waits for a member of the ELR", mutant.Edit{"cluster/controller/change.go", `len(b.elrNext) == 0 && len(last) == 1`, `len(last) == 1`}, runBlackouts},
+	{"ElectFirstCopy", "no copy wins that is worse than Kafka's choice", mutant.Edit{"cluster/controller/incomplete.go", `best = unclean.Best(fit)`, `best = live[0]`}, runBlackouts},
+	{"NewDiskNeverLeads", "an operator can elect a replica with a new disk", mutant.Edit{"cluster/controller/unclean.go", `c.offerNewDisk(key, ch)`, ``}, runBlackouts},
+}
+
+const waitFile = "partition/candidacy/wait.go"
