@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // brokers returns the ids of all brokers.
@@ -56,6 +57,7 @@ type QuorumReplica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 func (a *Admin) DescribeQuorum() (*QuorumState, error) {
 	t := kmsg.NewDescribeQuorumRequestTopic()
 	t.Topic, t.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{}}
+	extension.UnreachedVoters.SetIf(&t.Partitions[0].UnknownTags, true)
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = append(req.Topics, t)
 	r, err := a.Controller("describeMetadataQuorum", req)

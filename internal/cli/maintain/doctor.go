@@ -82,7 +82,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 		m.printList(x.Pair.Findings())
 		found = len(x.Pair.Findings()) > 0
 	}
-	for _, n := range slices.Concat(x.SafeguardNotices(), x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
+	for _, n := range slices.Concat(x.QuorumNotices(), x.SafeguardNotices(), x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
 		found = true
 		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}

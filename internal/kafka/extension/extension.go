@@ -3,6 +3,7 @@ package extension
 import (
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -35,6 +36,7 @@ var (
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
+	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
 )
 
@@ -136,3 +138,13 @@ func IncompleteEnd(id kafka.DirectoryID) (end kafka.Offset, ok bool) {
 	}
 	return kafka.Offset(binary.BigEndian.Uint64(id[8:])), true
 }
+
+// UnreachedVoter is an entry of UnreachedVoters: an address of a voter that isn't known to work.
+type UnreachedVoter struct {
+	ID      kafka.BrokerID `json:"id"`
+	Host    string         `json:"host"`
+	Port    uint16         `json:"port"`
+	Pending bool           `json:"pending,omitempty"` // the leader is still trying it
+}
+
+func (v UnreachedVoter) String() string { return fmt.Sprintf("%d at %s:%d", v.ID, v.Host, v.Port) }

@@ -98,6 +98,7 @@ func (s Reader) ReadQuorum(v *View, proven bool) error {
 		}
 		proof.Add(q.DescribeQuorumResponseTopicPartition)
 		v.Quorum, v.Voters, v.StaticVoters = q, proof.Voters(proven), q.Leader.ReplicaDirectoryID == [16]byte{}
+		v.Reach = proof.Reach()
 		decided := proof.Decided() && (!proof.NeverCaughtUp() || waited >= safety.VoterLag)
 		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
 		return v.HasMajority() && (decided || !proven) || waited > 2*safety.VoterLag, nil

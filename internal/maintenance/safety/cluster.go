@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // Cluster describes a cluster at one moment.
@@ -15,6 +16,7 @@ type Cluster struct {
 	Partitions []Partition
 	// Voters are the members of the controller quorum. Without them, no step is safe.
 	Voters []Voter
+	Reach  Reach
 	// StaticVoters is true at kraft.version 0, where voters can't be removed.
 	StaticVoters bool
 	Racks        kafka.RackRule
@@ -33,6 +35,13 @@ type Broker struct {
 type Voter struct {
 	ID   kafka.BrokerID
 	Live bool // it is the leader, or has caught up with the leader within VoterLag
+}
+
+// Reach has the voters that the active controller can't connect to. They count for its commits,
+// because they fetch. They don't count for the election of its successor.
+type Reach struct {
+	Leader    kafka.BrokerID
+	Unreached []extension.UnreachedVoter
 }
 
 // VoterLag is the time after which a voter that hasn't caught up no longer counts. It is the
@@ -185,6 +194,28 @@ func (c *Cluster) quorum() (live, needed int) {
 		}
 	}
 	return live, len(c.Voters)/2 + 1
+}
+
+// needsLeader reports whether unreachable voters would keep the others from replacing the active
+// controller.
+func (c *Cluster) needsLeader() bool {
+	reachable, unreachable := 0, 0
+	for _, v := range c.Voters {
+		switch {
+		case !v.Live || v.ID == c.Reach.Leader:
+		case slices.ContainsFunc(c.Reach.Unreached, func(u extension.UnreachedVoter) bool { return u.ID == v.ID && !u.Pending }):
+			unreachable++
+		default:
+			reachable++
+		}
+	}
+	_, needed := c.quorum()
+	return unreachable > 0 && reachable < needed
+}
+
+// keepsLeader reports whether the active controller still runs and votes.
+func (c *Cluster) keepsLeader() bool {
+	return slices.Contains(c.Voters, Voter{ID: c.Reach.Leader, Live: true})
 }
 
 func without(list, ids []kafka.BrokerID) []kafka.BrokerID {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // Liveness finds out which nodes are alive, from a series of DescribeQuorum responses. Its
@@ -72,8 +73,20 @@ func (p *Liveness) Voters(proven bool) (voters []Voter) {
 	return voters
 }
 
-// Decided reports whether each voter is either proven, or has not caught up within VoterLag.
+// Reach returns which voters the leader can't connect to. Leaders of Kafka and of Highwater 0.4.0
+// report none.
+func (p *Liveness) Reach() Reach {
+	r := Reach{Leader: kafka.BrokerID(p.newest.LeaderID)}
+	extension.UnreachedVoters.GetJSON(&p.newest.UnknownTags, &r.Unreached)
+	return r
+}
+
+// Decided reports whether each voter is either proven, or has not caught up within VoterLag. The
+// leader must also have tried their addresses.
 func (p *Liveness) Decided() bool {
+	if slices.ContainsFunc(p.Reach().Unreached, func(u extension.UnreachedVoter) bool { return u.Pending }) {
+		return false
+	}
 	return !slices.ContainsFunc(p.newest.CurrentVoters, func(v replicaState) bool { return p.recent(v) && !p.proven(v) })
 }
 

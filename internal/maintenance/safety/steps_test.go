@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // TestSteps checks the texts and the special cases. TestSafety in package sim compares verdicts
@@ -67,4 +68,24 @@ func TestSteps(t *testing.T) {
 	c.Partitions[0].Leader, c.Partitions[0].ISR = kafka.NoBroker, nil
 	f(SetMinISR(c, 1), "a-0 would stay offline")
 	f(SetMinISR(c, 1, "b"), yes)
+}
+
+func TestUnreachableVoters(t *testing.T) {
+	c := &Cluster{
+		Voters: []Voter{{7, true}, {8, true}, {9, true}},
+		Reach:  Reach{Leader: 7, Unreached: []extension.UnreachedVoter{{ID: 9, Host: "h", Port: 1}}},
+	}
+	f := func(v Verdict, want string) {
+		t.Helper()
+		if got, err := json.Marshal(v); err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("got %s, %v\nwant %s", got, err, want)
+		}
+	}
+	f(Stop(c, 7), "can't reach [9 at h:1]")
+	f(RemoveController(c, 7), "can't reach")
+	f(Stop(c, 9), `"safe":true`) // the restart that corrects the address
+	f(Stop(c), `"risks":[{"node":7,"quorum":true}]`)
+	c.Voters = append(c.Voters, Voter{10, true}, Voter{11, true})
+	f(Stop(c, 7), `"safe":true`)
+	f(Stop(c, 7, 8), "can't reach")
 }

@@ -62,7 +62,7 @@ type trial struct {
 }
 
 func newTrial(c *Cluster) *trial {
-	after := &Cluster{Brokers: slices.Clone(c.Brokers), Partitions: slices.Clone(c.Partitions), Voters: slices.Clone(c.Voters), Racks: c.Racks}
+	after := &Cluster{Brokers: slices.Clone(c.Brokers), Partitions: slices.Clone(c.Partitions), Voters: slices.Clone(c.Voters), Reach: c.Reach, Racks: c.Racks}
 	return &trial{before: c, after: after, moved: map[int]bool{}, reasons: []Reason{}}
 }
 
@@ -79,6 +79,8 @@ func (t *trial) verdict() Verdict {
 		t.refuse(NoQuorum, "the controllers have no majority now: %d of %d are in sync", live, len(t.before.Voters))
 	} else if live, needed := t.after.quorum(); live < needed {
 		t.refuse(NoQuorum, "the controllers would lose their majority: %d of %d in sync, %d needed", live, len(t.after.Voters), needed)
+	} else if t.after.needsLeader() && !t.after.keepsLeader() {
+		t.refuse(NoQuorum, "the controllers could not elect another leader, because the active one can't reach %v", t.after.Reach.Unreached)
 	}
 	for i := range t.after.Partitions {
 		t.checkPartition(i)
@@ -117,6 +119,9 @@ func (t *trial) checkPartition(i int) {
 
 func (t *trial) risks() []Risk {
 	c, byNode := t.after, map[kafka.BrokerID]Risk{}
+	if c.needsLeader() && c.keepsLeader() {
+		byNode[c.Reach.Leader] = Risk{Quorum: true}
+	}
 	if live, needed := c.quorum(); live == needed {
 		for _, v := range c.Voters {
 			if v.Live {

@@ -150,7 +150,7 @@ func (d *diagnosis) problems() []problem {
 			all = append(all, problem{Title: fmt.Sprintf("Broker %d needs attention", f.Broker), Causes: f.Lines})
 		}
 	}
-	for _, n := range append(d.SafeguardNotices(), d.TierNotices()...) {
+	for _, n := range slices.Concat(d.QuorumNotices(), d.SafeguardNotices(), d.TierNotices()) {
 		all = append(all, problem{Title: n.Title, Causes: []string{clusterview.FirstFew(n.Names)}, Advice: n.Advice})
 	}
 	for _, v := range d.Voters {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata"
@@ -129,7 +130,12 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	if err := checkBrokers(image, &proof, safety.FetchedOnce); err != nil {
 		return nil, err
 	}
-	return m.describeCluster(image, proof.Voters(true))
+	c, err := m.describeCluster(image, proof.Voters(true))
+	if err != nil {
+		return nil, err
+	}
+	c.Reach = proof.Reach()
+	return c, nil
 }
 
 func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) (*safety.Cluster, error) {
@@ -200,6 +206,7 @@ func checkBrokers(image *metadata.Image, proof *safety.Liveness, least safety.Co
 func (m *Monitor) describeQuorum(ctx context.Context) (q *kmsg.DescribeQuorumResponseTopicPartition, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	extension.UnreachedVoters.SetIf(&req.Topics[0].Partitions[0].UnknownTags, true)
 	var resp *kmsg.DescribeQuorumResponse
 	done := make(chan error, 1)
 	// A shorter timeout could fail the clients' requests, which share the connection.

@@ -40,6 +40,8 @@ type leaderState struct {
 	// it has responded to the requests waiting for that commit.
 	removed bool
 
+	probes []probe
+
 	change *voterChange
 	// reported holds what the voters have reported about themselves at kraft.version 0, where the
 	// log has no voter set.

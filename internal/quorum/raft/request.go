@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -352,6 +353,9 @@ func (r *Raft) handleDescribeQuorum(now time.Time, m *kmsg.DescribeQuorumRequest
 				}
 				resp.Nodes = append(resp.Nodes, n)
 			}
+		}
+		if extension.UnreachedVoters.IsSet(&m.Topics[0].Partitions[0].UnknownTags) {
+			extension.UnreachedVoters.SetJSON(&p.UnknownTags, r.probeVoters(now))
 		}
 		for i := range r.lead.observers {
 			o := &r.lead.observers[i]

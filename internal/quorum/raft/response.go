@@ -13,6 +13,9 @@ import (
 )
 
 func (r *Raft) response(now time.Time, ev *Response) {
+	if r.lead != nil {
+		r.lead.probeAnswered(now, ev)
+	}
 	n, req, ok := r.answered(ev.Corr)
 	if !ok {
 		return

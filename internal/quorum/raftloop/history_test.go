@@ -1,6 +1,7 @@
 package raftloop
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -28,6 +29,8 @@ type site struct {
 	lost   int // a node that starts as if it had lost records
 	nodes  [10]siteNode
 	queue  []func()
+	// advertised has the ports of the nodes that advertise a wrong one.
+	advertised map[int]int
 }
 
 type siteNode struct {
@@ -72,8 +75,8 @@ func (s *site) start(ids ...int) {
 		}
 		var r *Replica
 		r, err := OpenReplica(Options{
-			NodeID: kafka.BrokerID(id), FS: n.disk, MetadataLogDir: "data", Controller: id <= s.voters, ControllerListener: "C", Rand: s.rand, ProposesWhenActive: true,
-			Endpoints: []raft.Endpoint{{Listener: "C", Host: "h", Port: uint16(id)}}, QuorumVoters: staticVoters(s.voters), MetadataMaxRetentionBytes: 1,
+			NodeID: kafka.BrokerID(id), DirectoryID: kafka.DirectoryID{1, byte(id)}, FS: n.disk, MetadataLogDir: "data", Controller: id <= s.voters, ControllerListener: "C", Rand: s.rand, ProposesWhenActive: true,
+			Endpoints: []raft.Endpoint{{Listener: "C", Host: "h", Port: uint16(cmp.Or(s.advertised[id], id))}}, QuorumVoters: staticVoters(s.voters), MetadataMaxRetentionBytes: 1,
 			Rewind:  n.rewind,
 			Lost:    func() bool { return id == s.lost },
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(n.disk, dir) },
