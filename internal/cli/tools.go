@@ -101,7 +101,7 @@ func tasks() []task {
 		{"Recover", []Tool{
 			{Name: "revive-dir", Summary: "bring a failed log directory back without a restart", Run: maintain.RunReviveDir, Own: true},
 			{Name: "skip-lost", Summary: "let readers go on past records that no replica has", Run: maintain.RunSkipLost, Own: true},
-			{Name: "metadata-rewind", Summary: "let a restored node give up metadata that the quorum lacks", Run: serve.RunMetadataRewind, Own: true},
+			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
 		}},
 		{"Mirror and migrate", []Tool{

@@ -42,6 +42,9 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 			continue
 		case unreadable(err):
 			return id, accessError(fmt.Errorf("read %s: %w", name, err))
+		case err != nil && dir != c.MetadataLogDir && !errors.As(err, new(*logfile.VersionError)):
+			id.lost[dir] = fmt.Errorf("%w. %s", err, metaError(fsys, c, dir, err).Hint) // as in Kafka
+			continue
 		case err != nil:
 			return id, metaError(fsys, c, dir, err)
 		case m.NodeID == kafka.NoBroker && m.Version == 0:
@@ -108,7 +111,7 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 
 // metaError returns the error for an invalid meta.properties. Its hint describes what the file
 // should contain.
-func metaError(fsys vfs.FS, c *config.Broker, dir string, err error) error {
+func metaError(fsys vfs.FS, c *config.Broker, dir string, err error) *StartError {
 	e := &StartError{Text: err.Error(), Err: err}
 	var version *logfile.VersionError
 	if errors.As(err, &version) {

@@ -14,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node/metalog"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs"
@@ -78,12 +77,16 @@ func (s *shared) isOwnController(b config.HostPort) bool {
 	})
 }
 
+// useOtherCopy is advice for the only controller.
+const useOtherCopy = "Every other broker has a copy too. To use that, or one from highwater.metadata.backup.dir, stop all nodes and run " +
+	"`highwater quorum-recover --force --lost none --controller FILE DIR`, with this node's properties file and the copy's log directory. "
+
 // lostError adds a hint to an error of metalog.Start.Lost.
 func (m *metadataLog) lostError(err error) error {
 	if !errors.As(err, new(metalog.OnlyCopyError)) {
 		return accessError(err)
 	}
-	hint := fmt.Sprintf("Restore it from a backup, because %s. To start a new cluster instead, move away %s and the directories of the partitions. Nothing was changed.",
+	hint := fmt.Sprintf("Restore it from a backup, because %s. "+useOtherCopy+"To start a new cluster instead, move away %s and the directories of the partitions. Nothing was changed.",
 		m.noOthers(), m.recoveryPoints())
 	return &StartError{Text: err.Error(), Hint: hint, Err: err}
 }
@@ -172,9 +175,10 @@ func (m *metadataLog) metadataError(err error) error {
 	}
 	hint := m.fetchAgain()
 	if m.rules.SoleVoter() {
-		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. If there is no backup, remove the line of %s from %s, %s. "+
-			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.",
-			m.static.MetadataLogDir, metadataPartition, m.noOthers(), metadataPartition.Topic, m.recoveryPoints(), storage.LowerCountAdvice)
+		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. "+useOtherCopy+
+			"If there is no copy, run `highwater metadata-rewind --accept-loss %[1]s`. "+
+			"The node then continues with the intact beginning of the log, and renames partitions that are not in it to -stray.",
+			m.static.MetadataLogDir, metadataPartition, m.noOthers())
 	}
 	var c *logfile.CorruptError
 	if errors.As(err, &c) {

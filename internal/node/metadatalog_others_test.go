@@ -128,10 +128,21 @@ func TestControllerFetchesDamagedMetadata(t *testing.T) {
 	})
 }
 
-// TestFirstVoterFetchesDamagedMetadata damages the controller that was formatted as the only one,
-// after two others have joined. Its only bootstrap server is a follower.
 func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 	t.Parallel()
+	var damaged []byte
+	c := restartFirstVoter(t, func(c *config.Broker) { damaged = damageMetadata(t, c, firstSegment) })
+	expectKept(t, c, firstSegment, damaged)
+}
+
+func TestFirstVoterFetchesLostMetadata(t *testing.T) {
+	t.Parallel()
+	restartFirstVoter(t, func(c *config.Broker) { noError(t, os.Remove(c.MetadataLogDir+metadataDir+firstSegment)) })
+}
+
+// restartFirstVoter damages the controller that was formatted as the only one, after two others
+// have joined. Its only bootstrap server is a follower. It must vote again.
+func restartFirstVoter(t *testing.T, damage func(*config.Broker)) *config.Broker {
 	d := newDynamicCluster(t, 3, 1)
 	for i := 1; i < 3; i++ {
 		d.configs[i] = d.configure(i+1, d.ports[i], "log.dirs="+d.configs[i].MetadataLogDir, "controller.quorum.auto.join.enable=true")
@@ -154,11 +165,11 @@ func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 		leader = electionOf(t, d.configs[1]).Leader
 		return fmt.Sprint(leader > 1)
 	})
-	damaged := damageMetadata(t, c, firstSegment)
+	damage(c)
 	follower := 5 - int(leader)
 	d.nodes[0] = start(t, d.configure(1, d.ports[0], "log.dirs="+c.MetadataLogDir, fmt.Sprint("controller.quorum.bootstrap.servers=127.0.0.1:", d.ports[follower-1])))
-	expectKept(t, c, firstSegment, damaged)
 	awaitVote(t, c)
+	return c
 }
 
 // awaitRecords waits until a controller has records of a leader.

@@ -138,7 +138,7 @@ var damages = []damage{
 	{name: "meta.properties is garbage", do: on("{TWO}/meta.properties", garbage), is: refusedStart, says: `two/meta\.properties is corrupt: node ID not found[\s\S]*node\.id=1, cluster\.id=\S{22}, and directory\.id=`},
 	{name: "meta.properties is missing in one directory", do: on("{TWO}/meta.properties", gone), is: refusedStart, says: "No `meta\\.properties` found in .*two [\\s\\S]*disk is mounted[\\s\\S]*from log\\.dirs"},
 	{name: "meta.properties of a later Kafka", do: on("{TWO}/meta.properties", replaced("version=1", "version=2")), is: refusedStart, says: `two/meta\.properties is corrupt: unknown version "2"[\s\S]*Start that version`},
-	{name: "meta.properties has an id that is none", do: on("{TWO}/meta.properties", replaced("directory.id=", "directory.id=x")), is: refusedStart, says: `two/meta\.properties is corrupt: directory\.id[\s\S]*node\.id=1, cluster\.id=`},
+	{name: "meta.properties has an id that is none", do: on("{ONE}/meta.properties", replaced("directory.id=", "directory.id=x")), is: refusedStart, says: `one/meta\.properties is corrupt: directory\.id[\s\S]*node\.id=1, cluster\.id=`},
 	{name: "meta.properties has an id that Kafka reserves", do: on("{TWO}/meta.properties", func(b []byte) []byte {
 		return regexp.MustCompile(`(?m)^directory\.id=.*`).ReplaceAll(b, []byte("directory.id=AAAAAAAAAAAAAAAAAAAAAQ"))
 	}), is: refusedStart, says: `Invalid reserved directory ID AAAAAAAAAAAAAAAAAAAAAQ found in \S+/two[\s\S]*directory\.id=`},
@@ -192,12 +192,12 @@ var damages = []damage{
 		on("{ONE}/__cluster_metadata-0", nil)(t, one, two)
 		on("{ONE}/recovery-point-offset-checkpoint", gone)(t, one, two)
 	}, is: refusedStart, says: `one/__cluster_metadata-0 has no records, but there are partitions, such as .*one/\S+-0[\s\S]*from a backup`},
-	{name: "the last batch of the metadata log is missing", do: on("{ONE}/__cluster_metadata-0/*.log", withoutLast), is: refusedStart, says: `one/__cluster_metadata-0 ends at offset \d+, but everything below \d+ was synced[\s\S]*from a backup.*remove the line of __cluster_metadata from \S+/one/recovery-point-offset-checkpoint`,
-		fix: on("{ONE}/recovery-point-offset-checkpoint", func(b []byte) []byte {
-			lines := strings.Split(string(b), "\n")
-			kept := slices.DeleteFunc(lines[2:], func(l string) bool { return strings.HasPrefix(l, "__cluster_metadata ") })
-			return fmt.Appendf(nil, "%s\n%d\n%s", lines[0], len(kept)-1, strings.Join(kept, "\n"))
-		})},
+	{name: "the last batch of the metadata log is missing", do: on("{ONE}/__cluster_metadata-0/*.log", withoutLast), is: refusedStart, says: `one/__cluster_metadata-0 ends at offset \d+, but everything below \d+ was synced[\s\S]*from a backup.*highwater metadata-rewind --accept-loss \S+/one`,
+		fix: func(t *testing.T, one, _ string) {
+			if out, err := peer.Tool(peer.Highwater, "metadata-rewind", "--accept-loss", one).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}},
 
 	{name: "the metadata log of a later Kafka", do: on("{ONE}/__cluster_metadata-0/*.log", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. Valid feature levels are from 7 to \d+\. It is that of the metadata log in .*one[\s\S]*kafka-features\.sh downgrade --metadata 4\.4-IV2`},
 	{name: "a metadata snapshot of a later Kafka", do: func(t *testing.T, one, _ string) {

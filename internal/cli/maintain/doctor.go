@@ -40,6 +40,7 @@ func doctorCommand(m *maintenance) error {
 	x, err := clusterview.Reader{Links: m.Links}.Diagnose(interval, true)
 	if x != nil && x.NoQuorum != nil {
 		m.Env.Printf("No active controller answers, so leaders and ISRs may be outdated (%v).\n", x.NoQuorum)
+		m.Env.Println("Start a majority of the controllers. One that has lost metadata doesn't vote until the others have a leader. If no majority has its metadata, see highwater help quorum-recover.")
 	}
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
@@ -72,21 +73,22 @@ func (s *server) start() {
 	}
 }
 
-// restoreController takes a controller back to before a broker has started and created topics.
-func restoreController(t *testing.T, topics ...string) (broker *server) {
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
+}
+
+// newCluster formats two nodes. run starts them, creates topics, and stops them.
+func newCluster(t *testing.T) (controller, broker *server, run func(topics ...string)) {
 	ports, err := freeport.Find(2)
-	check(err)
+	noError(t, err)
 	address := fmt.Sprint("127.0.0.1:", ports[1])
 	common := fmt.Sprintf("controller.listener.names=CONTROLLER\ncontroller.quorum.voters=9@127.0.0.1:%d\n", ports[0])
-	controller := newServer(t, common+fmt.Sprintf("process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://127.0.0.1:%d\n", ports[0]))
+	controller = newServer(t, common+fmt.Sprintf("process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://127.0.0.1:%d\n", ports[0]))
 	broker = newServer(t, common+"process.roles=broker\nnode.id=1\nlisteners=PLAINTEXT://"+address+"\n")
-	run := func(topics ...string) {
+	return controller, broker, func(topics ...string) {
 		controller.start()
 		broker.start()
 		for _, topic := range topics {
@@ -99,12 +101,17 @@ func restoreController(t *testing.T, topics ...string) (broker *server) {
 		broker.stop()
 		controller.stop()
 	}
+}
+
+// restoreController takes a controller back to before a broker has restarted and created topics.
+func restoreController(t *testing.T, topics ...string) (broker *server) {
+	controller, broker, run := newCluster(t)
 	run("early")
 	snapshot := t.TempDir()
-	check(os.CopyFS(snapshot, os.DirFS(controller.dir)))
+	noError(t, os.CopyFS(snapshot, os.DirFS(controller.dir)))
 	run(topics...)
-	check(os.RemoveAll(controller.dir))
-	check(os.Rename(snapshot, controller.dir))
+	noError(t, os.RemoveAll(controller.dir))
+	noError(t, os.Rename(snapshot, controller.dir))
 	controller.start()
 	return broker
 }
@@ -147,5 +154,49 @@ func TestMetadataRewind(t *testing.T) {
 		broker.expectFile("late-0.*-stray")
 		broker.expectFile(saved)
 		broker.stop()
+	}
+}
+
+const firstSegment = "/__cluster_metadata-0/00000000000000000000.log"
+
+// TestOnlyControllerAcceptsLoss damages the last batches of the only controller's log, and runs the
+// command from its message.
+func TestOnlyControllerAcceptsLoss(t *testing.T) {
+	f := func(damage func(log []byte, intact int) []byte) {
+		controller, broker, run := newCluster(t)
+		run("early")
+		intact, err := os.ReadFile(controller.dir + firstSegment)
+		noError(t, err)
+		run()
+		log, err := os.ReadFile(controller.dir + firstSegment)
+		noError(t, err)
+		noError(t, os.WriteFile(controller.dir+firstSegment, damage(log, len(intact)), 0o644))
+		if refusal := controller.tryStart(); !strings.Contains(refusal, "highwater metadata-rewind --accept-loss "+controller.dir) {
+			t.Fatalf("the controller's start: %q", refusal)
+		}
+		expectTool(t, 1, "not the only voter", serve.RunMetadataRewind, "--accept-loss", broker.dir)
+		expectTool(t, 0, "Start the node", serve.RunMetadataRewind, "--accept-loss", controller.dir)
+		run("late")
+		broker.expectFile("early-0")
+	}
+	f(func(log []byte, intact int) []byte { return log[:intact] })
+	f(func(log []byte, intact int) []byte {
+		log[intact+record.HeaderSize] ^= 1
+		return log
+	})
+}
+
+// TestOnlyControllerTakesBrokersCopy follows the advice for a log that is lost or damaged.
+func TestOnlyControllerTakesBrokersCopy(t *testing.T) {
+	for _, content := range []string{"", strings.Repeat("no batch", 100)} {
+		controller, broker, run := newCluster(t)
+		run("early")
+		noError(t, os.WriteFile(controller.dir+firstSegment, []byte(content), 0o644))
+		if refusal := controller.tryStart(); !strings.Contains(refusal, "highwater quorum-recover --force --lost none --controller FILE DIR") {
+			t.Fatalf("the controller's start: %q", refusal)
+		}
+		expectTool(t, 0, "Done", serve.RunQuorumRecover, "--yes", "--force", "--lost", "none", "--controller", controller.file, broker.dir)
+		run("late")
+		broker.expectFile("early-0")
 	}
 }

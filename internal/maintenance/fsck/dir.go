@@ -27,10 +27,12 @@ type logDir struct {
 	findings findings
 	meta     logfile.Meta
 	hasMeta  bool // meta.properties could be read
-	missing  bool // meta.properties is missing
-	offsets  map[string]map[kafka.TopicPartition]kafka.Offset
-	dirs     []logfile.PartitionDir
-	checks   []*partition // in the order of dirs
+	// unusableMeta is set if meta.properties has an error that only takes this directory offline.
+	unusableMeta bool
+	missing      bool // meta.properties is missing
+	offsets      map[string]map[kafka.TopicPartition]kafka.Offset
+	dirs         []logfile.PartitionDir
+	checks       []*partition // in the order of dirs
 }
 
 func (d *logDir) name(base string) string { return d.path + "/" + base }
@@ -119,13 +121,16 @@ func (d *logDir) readMeta() {
 	if err == nil {
 		d.meta, err = logfile.DecodeMeta(b)
 	}
+	d.unusableMeta = err != nil && !errors.As(err, new(*logfile.VersionError))
 	does := "takes the directory offline, and stops if it was the last one or has the metadata log."
 	if err == nil && d.meta.Version == 0 && d.meta.NodeID == kafka.NoBroker {
 		err, does = errors.New("node ID not found"), "does not start."
 	}
 	if err != nil {
 		f := d.findings.add(Error, name, "meta-properties", does, "%v", err)
-		f.Highwater = "does not start."
+		if !d.unusableMeta {
+			f.Highwater = "does not start."
+		}
 		f.WayOut = "write a new one with version=1, the cluster's cluster.id, the node's node.id, and the directory.id that the metadata has for this directory."
 		if errors.Is(err, fs.ErrPermission) {
 			f.WayOut = letRead

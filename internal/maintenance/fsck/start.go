@@ -120,6 +120,9 @@ func (c *Check) rehearse() *Start {
 func (h *rehearsal) refused() error {
 	all := h.c.findings.list
 	for _, d := range h.c.dirs {
+		if h.skips(d) {
+			continue
+		}
 		all = append(all[:len(all):len(all)], d.findings.list...)
 		for _, p := range d.checks {
 			if p.meta {
@@ -133,6 +136,11 @@ func (h *rehearsal) refused() error {
 		}
 	}
 	return nil
+}
+
+// skips reports whether the node starts without a directory because of its meta.properties.
+func (h *rehearsal) skips(d *logDir) bool {
+	return d.unusableMeta && d.path != h.metadataDir() && len(h.c.dirs) > 1
 }
 
 // metadataDir returns the log directory containing the metadata log, or "".
@@ -150,6 +158,11 @@ func (h *rehearsal) metadataDir() string {
 
 func (h *rehearsal) open() error {
 	for _, d := range h.c.dirs {
+		if h.skips(d) {
+			h.lost = append(h.lost, d.path)
+			h.out.OfflineDirs = append(h.out.OfflineDirs, d.path)
+			continue
+		}
 		dir, err := storage.OpenDir(d.path, storage.Options{FS: h.fs, Files: h.files, ProducerExpiration: storage.Never})
 		var disk *fs.PathError
 		if errors.As(err, &disk) && d.path != h.metadataDir() {

@@ -39,13 +39,15 @@ type OnlyCopyError struct{ error }
 
 // SoleVoter reports whether this node is the only voter, in which case no other node has the
 // metadata.
+func (s *Start) SoleVoter() bool { return s.beginsAlone() && !s.othersJoined() }
+
+// beginsAlone reports whether this node would be the only voter if its log were empty.
 //
 // The voters of a dynamic quorum are in the log, which may be lost. The checkpoint from the format
 // command contains the first voters. A node that is the only one of them would lead with that
-// checkpoint alone, so it counts as the only voter, even if others have joined later. Without the
-// checkpoint, a node can't lead. It then counts as the only voter if the configuration names no
-// other controller to fetch from.
-func (s *Start) SoleVoter() bool {
+// checkpoint alone, even if others have joined later. Without the checkpoint, a node can't lead. It
+// then counts as alone if the configuration names no other controller to fetch from.
+func (s *Start) beginsAlone() bool {
 	if len(s.Voters) > 0 {
 		return s.Controller && len(s.Voters) == 1 && s.Voters[0] == s.ID
 	}
@@ -53,6 +55,13 @@ func (s *Start) SoleVoter() bool {
 		return s.Controller && first.Only(s.ID)
 	}
 	return s.Controller && len(s.Others) == 0
+}
+
+// othersJoined reports whether this node has committed records together with other voters, and can
+// ask one. The only voter saves no high watermark.
+func (s *Start) othersJoined() bool {
+	e, err := s.Files.QuorumState()
+	return err == nil && e.Committed > 0 && len(s.Others) > 0
 }
 
 // Lost reports whether the log has neither records nor a snapshot although it must have had some.
@@ -69,7 +78,7 @@ func (s *Start) Lost(synced kafka.Offset, dirs []*storage.Dir) (bool, error) {
 		return false, err // opening the log will reveal its contents
 	case synced > 0:
 		return true, s.lost("has no records, but everything below offset %d was synced there", synced)
-	case !s.SoleVoter():
+	case !s.beginsAlone():
 		if records || formatted || !s.Controller {
 			return false, nil
 		}

@@ -425,8 +425,8 @@ func (l *opening) wayOut(err error, c *logfile.CorruptError) error {
 	var version *logfile.VersionError
 	switch {
 	case strings.HasSuffix(c.File, logfile.LogSuffix) && l.whole:
-		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
-			err, l.partition.Topic, l.dir.path, logfile.RecoveryPointsFile, LowerCountAdvice)
+		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too, and %s/%s says that it was synced",
+			err, l.dir.path, logfile.RecoveryPointsFile)
 	case strings.HasSuffix(c.File, logfile.LogSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. The replica is copied again once another one leads. "+
 			"Or restore the file. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.dir.path, logfile.RecoveryPointsFile, LowerCountAdvice)

@@ -235,6 +235,18 @@ func (d deletion) run(t *testing.T) {
 	}
 }
 
+// rewindTo returns an action that stops the node, and rewinds its log.
+func rewindTo(offset kafka.Offset) func(*metadataNode) error {
+	return func(n *metadataNode) error {
+		w := Rewind{From: n.r.log.EndOffset(), To: offset}
+		if err := n.stop(); err != nil {
+			return err
+		}
+		_, err := Stored{FS: n.r.opt.FS, LogDir: "data"}.Rewind(w, [16]byte{}, n.now)
+		return err
+	}
+}
+
 func TestDeletions(t *testing.T) {
 	var want []string
 	for i := range 30 {
@@ -381,6 +393,31 @@ func TestDeletions(t *testing.T) {
 				// requests it again.
 				if end := n.r.log.EndOffset(); end < 3 || end > 5 || n.r.log.StartOffset() != 0 {
 					t.Errorf("the log has %d to %d", n.r.log.StartOffset(), end)
+				}
+			},
+		}},
+		"Committed records are truncated, and the snapshots with them are removed.": {{
+			voters: 1, act: rewindTo(8),
+			prepare: func(n *metadataNode) error {
+				return errors.Join(n.propose(0, 5), n.snapshot(), n.propose(5, 10), n.snapshot(), n.propose(10, 15))
+			},
+			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+				saved := slices.ContainsFunc(n.names(t, fsys), func(name string) bool { return strings.HasSuffix(name, storage.DivergedSuffix) })
+				least := 15
+				if saved {
+					least = 7
+				}
+				if kept := len(n.seen); kept < least || done && kept > 7 || !slices.Equal(n.seen, want[:kept]) {
+					t.Errorf("the records are %q", n.seen)
+				}
+			},
+		}},
+		"`__cluster_metadata-0` is set aside as `-stray`.": {{
+			voters: 3, prepare: copied, act: rewindTo(0),
+			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+				_, err := fsys.Stat(fmt.Sprintf("%s.%032d-stray/%020d.log", n.r.dir, 0, 0))
+				if unchanged := !done && n.r.log.EndOffset() == 5; err != nil && !unchanged {
+					t.Error(err)
 				}
 			},
 		}},

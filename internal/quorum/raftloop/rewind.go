@@ -98,6 +98,24 @@ func (s Stored) Rewind(w Rewind, unique [16]byte, now time.Time) (saved string, 
 	return s.SetAside(true, unique)
 }
 
+// AcceptLoss lets the next start of the only voter go on with the intact beginning of its log, as
+// after a power failure. Any other voter would then vote without records that it has acknowledged.
+func (s Stored) AcceptLoss() (err error) {
+	lock, err := s.FS.Lock(s.LogDir + "/" + logfile.LockFile)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Unlock()) }()
+	election, err := s.QuorumState()
+	if err != nil {
+		return err
+	}
+	if election.Committed > 0 || len(election.Voters) > 1 { // the only voter saves no high watermark
+		return errors.New("this node is not the only voter: name the controllers in its file, and start it while they run, so that it fetches the metadata")
+	}
+	return storage.ForgetRecoveryPoint(s.FS, s.LogDir, metadataPartition)
+}
+
 func (r *Replica) checkLogEnd(w Rewind) error {
 	if end := r.log.EndOffset(); end != w.From {
 		return fmt.Errorf("the log in %s ends at offset %d, not at %d: start the node, and use the offsets that it names if it stops again", r.dir, end, w.From)
