@@ -132,6 +132,10 @@ func (c *Controller) alterPartition(records []Record, req *kmsg.AlterPartitionRe
 	if err := c.checkAlterPartition(req, q, isr, &p); err != nil {
 		return records, err
 	}
+	if epoch, ok := epochAboveLog(q, p.LeaderEpoch); ok {
+		id := kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}
+		return append(records, c.withEpoch(id, epoch)), kerr.FencedLeaderEpoch
+	}
 	ch := c.change(t, q.Partition, &p)
 	if c.uncleanElection(t.Name) {
 		ch.election = electUnclean

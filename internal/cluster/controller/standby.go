@@ -215,30 +215,13 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 		for n, q := range t.Partitions() {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
 			if epoch, ok := resigned[id]; command.Step > 0 {
-				res.Records = append(res.Records, p.withEpoch(id, s.Epoch))
+				res.Records = append(res.Records, p.c.withEpoch(id, s.Epoch))
 			} else if q.Leader != kafka.NoBroker && (command.Renew || ok && epoch == q.LeaderEpoch) {
 				res.Records = append(res.Records, p.c.nextLeaderEpoch(id, q.Leader))
 			}
 		}
 	}
 	return nil
-}
-
-// withEpoch returns the record that changes only a partition's epochs.
-func (p *pairing) withEpoch(id kafka.TopicIDPartition, epoch kafka.LeaderEpoch) Record {
-	img := p.c.Image()
-	q, _ := img.TopicByID(id.TopicID).Partition(id.Partition)
-	record := p.c.partitionRecord(id.TopicID, id.Partition, q.Replicas, q.Replicas)
-	r := record.Message.(*schema.PartitionRecord)
-	r.ISR, r.AddingReplicas, r.RemovingReplicas = kafka.Int32s(q.ISR), kafka.Int32s(q.Adding), kafka.Int32s(q.Removing)
-	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(q.Leader), int8(q.Recovery), int32(epoch), int32(q.PartitionEpoch)+1
-	for i := range r.Directories {
-		r.Directories[i] = q.Directory(q.Replicas[i])
-	}
-	if img.ELREnabled() {
-		r.EligibleLeaderReplicas, r.LastKnownELR = kafka.Int32s(q.ELR), kafka.Int32s(q.LastKnownELR)
-	}
-	return record
 }
 
 func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result) error {
@@ -283,7 +266,7 @@ func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result)
 		res.Records = append(res.Records, Record{r, 0})
 	}
 	for _, r := range d.Raise {
-		partitions = append(partitions, p.withEpoch(r.TopicIDPartition, r.Epoch))
+		partitions = append(partitions, p.c.withEpoch(r.TopicIDPartition, r.Epoch))
 	}
 	res.Records = slices.Concat(res.Records, partitions, c.clearELRs(res.Records))
 	return nil

@@ -35,6 +35,7 @@ var (
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
+	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)

@@ -452,8 +452,8 @@ func (e *segmentWalk) batch(b record.Batch, pos int64, frame frameKind) error {
 	return p.times.timeBatch(e.s.base, first, last, b.MaxTimestamp())
 }
 
-// epochFits checks that leader epochs don't decrease, and reports whether b can be used. No
-// checksum covers the epoch. So if a single batch is higher than its neighbors, and
+// epochFits checks that leader epochs fall only after a restore, and reports whether b can be used.
+// No checksum covers the epoch. So if a single batch is higher than its neighbors, and
 // leader-epoch-checkpoint doesn't confirm it, that batch is the damaged one.
 func (e *segmentWalk) epochFits(b record.Batch, pos int64) bool {
 	w := &e.p.walk
@@ -462,6 +462,8 @@ func (e *segmentWalk) epochFits(b record.Batch, pos int64) bool {
 	switch {
 	case epoch > w.epoch:
 		w.raise = &epochRaise{e.s.log, pos, b.BaseOffset(), b.LastOffset(), w.epoch}
+	case epoch < w.epoch && e.p.mayFallAt(b.BaseOffset(), epoch):
+		e.fallenEpoch(b, pos, raise)
 	case epoch < w.epoch:
 		broken := e.broken
 		f := e.defect("batch-epoch", pos, false, b, "the batch of offsets %d to %d has leader epoch %d after %d", b.BaseOffset(), b.LastOffset(), epoch, w.epoch)

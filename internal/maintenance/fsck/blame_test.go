@@ -99,7 +99,7 @@ func TestDamagedLeaderEpochInDuplicate(t *testing.T) {
 			last.SetPartitionLeaderEpoch(1 << 20)
 			return b
 		})
-		if text := textOf(p.blames(dir, log), Error); !strings.Contains(text, "move the damaged copy, "+dir+",") {
+		if text := textOf(p.blames(dir), Error); !strings.Contains(text, "move the damaged copy, "+dir+",") {
 			t.Errorf("no advice to move %s:\n%s", dir, text)
 		}
 	}

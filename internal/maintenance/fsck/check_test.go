@@ -461,6 +461,13 @@ func TestFaults(t *testing.T) {
 		{"a batch with a wrong checksum", func() { edit(log, func(d []byte) []byte { d[100] ^= 4; return d }) }, log, "batch-crc", Error, "can't read past"},
 		{"a batch of a lower leader epoch", func() {
 			edit(log, func(d []byte) []byte { record.Batch(d).SetPartitionLeaderEpoch(7); return d })
+		}, log, "batch-epoch", Warning, "serves the records"},
+		{"a lower leader epoch that the history lacks", func() {
+			edit(log, func(d []byte) []byte {
+				record.Batch(d).SetPartitionLeaderEpoch(7)
+				record.Batch(d[firstBatch(d):]).SetPartitionLeaderEpoch(6)
+				return d
+			})
 		}, log, "batch-epoch", Error, "does not detect this"},
 		{"a count that the records do not have", func() {
 			edit(log, func(d []byte) []byte {

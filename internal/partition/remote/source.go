@@ -134,8 +134,17 @@ func (c *cursor) check(b record.Batch) error {
 	if b.BaseOffset() < floor || b.LastOffset() < b.BaseOffset() || b.LastOffset() >= end {
 		return fmt.Errorf("it has the offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), floor, end-1)
 	}
-	if want, ok := (tiered.History{Epochs: s.Epochs, End: end}).At(b.LastOffset()); ok && b.Magic() >= 2 && b.PartitionLeaderEpoch() != want {
+	want, ok := (tiered.History{Epochs: s.Epochs, End: end}).At(b.LastOffset())
+	if !ok || b.Magic() < 2 {
+		return nil
+	}
+	if b.PartitionLeaderEpoch() < want {
 		return fmt.Errorf("it has leader epoch %d, but the catalogue has %d", b.PartitionLeaderEpoch(), want)
+	}
+	// A higher epoch is a flipped bit, or a leader with older metadata has dropped it from the
+	// history. Either way the records are intact, and readers get them with the catalogue's epoch.
+	if b.PartitionLeaderEpoch() > want {
+		b.SetPartitionLeaderEpoch(want)
 	}
 	return nil
 }

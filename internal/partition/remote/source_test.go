@@ -76,3 +76,14 @@ func TestIndex(t *testing.T) {
 		f(&source{store: store}, 100, len(store.log))
 	}
 }
+
+// A log that was newer than the metadata has epochs that its history, and so the catalogue, lacks.
+func TestEpochAboveCatalogue(t *testing.T) {
+	store, p := newSegment(t, 4, 1)
+	want := slices.Clone(store.log)
+	record.Batch(store.log).SetPartitionLeaderEpoch(4)
+	s := source{store: store}
+	if b, _, err := s.read(t.Context(), p, 0, p.End, make([]byte, len(want))); err != nil || !bytes.Equal(b.bytes, want) {
+		t.Errorf("got %+v, %v", b, err)
+	}
+}

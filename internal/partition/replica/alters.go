@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replication"
 )
@@ -102,6 +103,9 @@ func (q *AlterRequest) add(r *Replica, c *replication.ISRChange) {
 	}
 	if !c.Recovered {
 		p.LeaderRecoveryState = 1
+	}
+	if c.LogEpoch > 0 {
+		extension.LogEpoch.SetJSON(&p.UnknownTags, c.LogEpoch)
 	}
 	t := &q.Topics[len(q.Topics)-1]
 	t.Partitions = append(t.Partitions, p)

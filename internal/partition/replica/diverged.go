@@ -17,7 +17,8 @@ import (
 func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 	log, doubted := r.Log(), Copy{r}.Doubted(p)
 	offset = max(offset, log.LocalStartOffset())
-	if !r.isAt(p) || offset >= p.Offset || !doubted && !r.mayBeCommitted(log, offset) {
+	newer := p.LastEpoch > p.LeaderEpoch // the metadata knows nothing of these records
+	if !r.isAt(p) || offset >= p.Offset || !doubted && !newer && !r.mayBeCommitted(log, offset) {
 		return nil
 	}
 	lost := fmt.Sprintf("leader %d lacks offsets %d to %d", p.Leader, offset, p.Offset-1)

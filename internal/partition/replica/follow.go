@@ -105,7 +105,8 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	var v *record.Validated
 	if len(f.Records) > 0 {
 		o := fetchOptions.Get().(*record.Options)
-		o.Partition, o.Origin, o.LeaderEpoch = r.partition, record.Replica, p.LeaderEpoch
+		o.Partition, o.Origin = r.partition, record.Replica
+		f.Records, o.LeaderEpoch = r.copyable(now, p, f.Records)
 		var err error
 		v, err = record.Validate(f.Records, o)
 		fetchOptions.Put(o)

@@ -132,6 +132,11 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 
 	if q.LastFetchedEpoch != kafka.NoLeaderEpoch {
 		epoch, epochEnd := ro.endOfEpoch(log, q.LastFetchedEpoch)
+		if matches := epoch == q.LastFetchedEpoch && q.Offset <= epochEnd; follower && !matches {
+			if e, end, ok := r.endOfUnlistedEpoch(ro, log, reader.Follower, q); ok {
+				epoch, epochEnd = e, end
+			}
+		}
 		if epochEnd == kafka.NoOffset {
 			return kerr.OffsetOutOfRange.With("Could not determine the end offset of the last fetched epoch %d from the request", q.LastFetchedEpoch)
 		}

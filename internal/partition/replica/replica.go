@@ -28,9 +28,10 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damage        damage
 	pause         pause
-	fetchesFenced atomic.Bool // see fenceFetches
-	resigned      atomic.Bool // see resign
-	starved       atomic.Bool // a broker below the log end got no records; see trailing_gap.go
+	fetchesFenced atomic.Bool                  // see fenceFetches
+	resigned      atomic.Bool                  // see resign
+	starved       atomic.Bool                  // a broker below the log end got no records; see trailing_gap.go
+	newerBatches  atomic.Pointer[newerBatches] // usually nil
 	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
 	missed atomic.Pointer[missedMarkers]
 
@@ -57,7 +58,8 @@ type Replica struct {
 	abortsDue bool  // damage has hidden the transactions of a promotion; see resumeAbortsLocked
 	after     after // state of the step that holds the lock; a field to avoid an allocation
 
-	fetchedIn *role // the role during the last fetch that a leader has accepted
+	fetchedIn *role       // the role during the last fetch that a leader has accepted
+	raise     *epochRaise // usually nil; see newer_log.go
 
 	// These fields are only for metrics.
 	countedISR int   // size of the ISR at the last call of countISRLocked
@@ -175,6 +177,7 @@ func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
 		r.Follow(replication.Partition{Leader: kafka.NoBroker, LeaderEpoch: p.LeaderEpoch - 1})
 	}
 	began := false
+	var raise *replication.ISRChange
 	err := r.step(func(a *after) error {
 		ro := r.role.Load()
 		switch {
@@ -183,12 +186,18 @@ func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
 			r.applyLocked(a, r.leader.Update(p, now))
 			r.followers.moved() // one that has left the ISR must be able to join again
 		case ro.epoch > p.LeaderEpoch: // this image is older than the replica's state
+		case r.askForEpochLocked(a, now, p):
+			raise = a.alter
 		default:
 			began = !ro.leads
 			return r.leadLocked(a, now, p, minISR)
 		}
 		return nil
 	})
+	if raise != nil {
+		r.noteNewerLog("asking for a higher leader epoch, because the log is newer than the metadata", raise)
+		r.following()
+	}
 	if err == nil && began {
 		r.following()
 	}
@@ -230,6 +239,7 @@ func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
 		if ro := r.role.Load(); ro.offline == nil {
 			r.role.Store(&role{leader: p.Leader, epoch: p.LeaderEpoch})
+			r.raise = nil
 			r.resignLocked(kerr.NotLeaderOrFollower)
 			r.deletions.fail(kerr.NotLeaderOrFollower)
 		}
@@ -273,6 +283,7 @@ func (r *Replica) SetMinISR(now time.Time, n int) {
 // leader's own appends that are due. Call it every LagMax/2, without a lock.
 func (r *Replica) Tick(now time.Time) {
 	if !r.role.Load().leads {
+		r.expireRaise(now)
 		return
 	}
 	r.retryMissed(now)
@@ -296,6 +307,9 @@ type ISRResponse struct {
 // Altered applies the controller's response to c, a change passed to Options.Alter. It reports
 // whether c must be sent again.
 func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRResponse) (again bool) {
+	if c.LogEpoch > 0 {
+		return r.raiseAnswered(now, c, response.Err)
+	}
 	_ = r.step(func(a *after) error {
 		switch {
 		case r.leader == nil:

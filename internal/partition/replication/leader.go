@@ -78,6 +78,8 @@ type ISRChange struct {
 	LeaderEpoch    kafka.LeaderEpoch
 	PartitionEpoch kafka.PartitionEpoch
 	Recovered      bool // the leader recovery state changes to RECOVERED
+	// LogEpoch, if not 0, asks for a leader epoch above this one, which the leader's log has.
+	LogEpoch kafka.LeaderEpoch
 }
 
 // ISRMember is a member of the proposed ISR, with its broker epoch in the view of the leader

@@ -34,6 +34,7 @@ type job struct {
 	sealed      kafka.Offset
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
+	unanswered  time.Time // when a doubt last had to stay open
 	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
@@ -132,6 +133,9 @@ func (r *Repairer) examine(j *job) {
 	}
 	if now := r.o.Now(); j.unexplained < 2 || now.Sub(j.cleared).Abs() >= suspectPause {
 		n, err := j.log.Health().CheckSuspects(r.unpaced)
+		if err == nil && r.settleDoubts(j) {
+			n, err = j.log.Health().CheckSuspects(r.unpaced)
+		}
 		if !passing(err) || n > 0 && len(j.log.Damage()) == 0 {
 			if j.unexplained++; j.unexplained == 2 {
 				r.o.Log.Warn("a read or a clean failed, but the check found no damaged batch; run highwater fsck", "partition", j.log.Partition(), "dir", j.log.Path(), "error", err)

@@ -53,6 +53,7 @@ func TestEveryBit(t *testing.T) {
 		check := func() []segment.Damage {
 			_, err := n.log().Health().CheckSegment(0, w.now, func(int) error { return nil })
 			w.must(err)
+			n.repairer.examine(n.repairer.jobOf(n.log())) // only another replica can refute a higher epoch
 			return n.log().Damage()
 		}
 		for _, b := range []stored{all[0], all[5], all[last]} {

@@ -38,6 +38,7 @@ type Health struct {
 	awaitsMarkers atomic.Bool // see GoOnWithoutRepair
 	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
 	givenUp atomic.Pointer[[]segment.Damage]
+	doubts  epochDoubts
 
 	// The log's lock guards these.
 	passesDamage bool   // see GoOnWithoutRepair
@@ -203,7 +204,8 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 			s.SetDamages(v.found)
 			l.dir.repairQueue.add(l)
 		}
-		if v.sealed && v.found == nil {
+		h.doubt(v.doubts...)
+		if v.sealed && v.found == nil && v.doubts == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest})
 		}
 	})

@@ -257,12 +257,27 @@ func (l *Log) LatestEpoch() (epoch kafka.LeaderEpoch, ok bool) {
 
 // AssignEpoch records that epoch starts at offset. A new leader calls it with its log end offset
 // before it appends anything. The file is written later because an epoch without records isn't
-// needed after a crash. AssignEpoch returns an error if the log has failed.
+// needed after a crash, unless it is lower than the log's latest one. AssignEpoch returns an error
+// if the log has failed.
 func (l *Log) AssignEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
+	latest, _ := l.LatestEpoch()
 	l.epochs.assign(epoch, offset)
+	if epoch >= latest {
+		return nil
+	}
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	if err := l.writeFallenEpochs(); err != nil {
+		return l.fail(err)
+	}
 	return nil
 }
 

@@ -55,6 +55,10 @@ type opening struct {
 	stored, unmatched []logfile.ListedSegment           // see readList
 	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
 	scanned           *segment.Segment                  // the last one that scanAtStart has read
+
+	formerEnds []kafka.Offset // the offsets of the producer snapshots before recovery
+	doubts     []EpochDoubt
+	epochFell  bool // recovery has accepted a lower leader epoch after a higher one
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.
@@ -157,6 +161,9 @@ func (l *opening) open() error {
 			return err
 		}
 	}
+	if err := l.finishEpochs(); err != nil {
+		return err
+	}
 	l.hw.Store(max(l.LocalStartOffset(), min(l.highWatermark, end)))
 	if err := l.settleList(); err != nil {
 		return err
@@ -219,6 +226,7 @@ func (l *opening) findSegments(names []string) error {
 	}
 	slices.SortFunc(segments, func(a, b *segment.Segment) int { return cmp.Compare(a.Base, b.Base) })
 	slices.Sort(l.snapshots.offsets)
+	l.formerEnds = slices.Clone(l.snapshots.offsets)
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
 		if !ok || suffix != logfile.IndexSuffix && suffix != logfile.TimeIndexSuffix && suffix != logfile.TxnIndexSuffix {
@@ -540,7 +548,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
 		}
 		if err == nil {
-			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
+			if facts, err = l.checkBatch(s, b, pos, next); err != nil {
 				err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
 				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
@@ -550,6 +558,9 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			}
 			if err == nil && facts.LeaderEpoch > epoch {
 				err = l.checkRaised(f, pos, size, epoch, &facts)
+			}
+			if err == nil && facts.LeaderEpoch >= 0 && facts.LeaderEpoch < epoch {
+				err = l.checkFallen(s, f, pos, size, epoch, &facts)
 			}
 		}
 		var c *logfile.CorruptError
@@ -578,15 +589,19 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		if err := from.idx.Add(pos, &facts); err != nil {
 			return 0, false, fmt.Errorf("recover the index of %s: %w", s.File.Path(), err)
 		}
-		if !below { // the history was synced with this segment
+		doubted := l.isDoubted(&facts)
+		if !below && !doubted { // below, the history was synced with this segment
 			l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset, facts.LastOffset)
+		}
+		if facts.LeaderEpoch >= 0 && !doubted {
+			epoch = facts.LeaderEpoch
 		}
 		if facts.FirstOffset >= known {
 			if e, ok := ps.Apply(&facts); ok {
 				aborted = append(aborted, e)
 			}
 		}
-		next, good, epoch = facts.LastOffset+1, pos+int64(len(b)), max(epoch, facts.LeaderEpoch)
+		next, good = facts.LastOffset+1, pos+int64(len(b))
 		if good-reported >= 1<<20 {
 			l.dir.recovered.Add(good - reported)
 			reported = good
@@ -601,10 +616,9 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	return tailBytes, zeros, nil
 }
 
-// checkBatch verifies the checksum of a batch during recovery and that its offsets and leader epoch
-// continue the segment. A lower epoch means that a power failure has restored a batch that had been
-// truncated.
-func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (record.Facts, error) {
+// checkBatch verifies the checksum of a batch during recovery and that its offsets continue the
+// segment.
+func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset) (record.Facts, error) {
 	if err := b.Check(); err != nil {
 		return record.Facts{}, err
 	}
@@ -614,9 +628,6 @@ func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next
 	}
 	if f.LastOffset < f.FirstOffset || f.LastOffset < next || !s.Fits(f.LastOffset) {
 		return f, fmt.Errorf("offsets %d to %d don't follow %d in a segment that begins at %d", f.FirstOffset, f.LastOffset, next-1, s.Base)
-	}
-	if f.LeaderEpoch >= 0 && f.LeaderEpoch < epoch {
-		return f, fmt.Errorf("leader epoch %d after %d", f.LeaderEpoch, epoch)
 	}
 	return f, nil
 }

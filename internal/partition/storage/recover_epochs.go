@@ -6,6 +6,7 @@ package storage
 import (
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -85,15 +86,82 @@ func (l *opening) contradictsHistory(b record.Batch) bool {
 // checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.
 // It is damaged if the history doesn't know it, and the following batch goes back. Recovery would
 // blame that one, and no leader could tell where a log with an unknown epoch diverges.
+//
+// If there is evidence that the epochs did fall after it, the batch is only doubted.
 func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
-	if known, _ := l.epochs.at(b.LastOffset); known == b.LeaderEpoch {
+	known, listed := l.epochs.at(b.LastOffset)
+	if known == b.LeaderEpoch || l.isDoubted(b) {
 		return nil
 	}
+	following, err := followingEpoch(f, pos, size, b)
+	goesBack := following >= max(before, 0) && following < b.LeaderEpoch
+	if !goesBack {
+		return err
+	}
+	if !l.mayFallAt(b.LastOffset+1, following) {
+		return logfile.CorruptAt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, following)
+	}
+	if listed && known < b.LeaderEpoch {
+		l.doubts = append(l.doubts, EpochDoubt{b.LastOffset, b.LeaderEpoch, known})
+	}
+	l.epochFell = true
+	return nil
+}
+
+// checkFallen verifies the leader epoch of a batch that has a lower one than the batch before it.
+// A leader with older metadata writes such batches (epoch_doubts.go). A single one without any
+// evidence of that has a flipped bit, or was truncated and has returned after a power failure.
+func (l *opening) checkFallen(s *segment.Segment, f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
+	following, err := followingEpoch(f, pos, size, b)
+	if err != nil {
+		return err
+	}
+	staysLower := l.epochsMayFall() && following >= 0 && following < before
+	passedScan := l.scanned == s && b.LastOffset < l.recoveryPoint
+	if !staysLower && !passedScan && !l.mayFallAt(b.FirstOffset, b.LeaderEpoch) {
+		return logfile.CorruptAt(s.File.Path(), pos, "leader epoch %d after %d", b.LeaderEpoch, before)
+	}
+	l.epochFell = true
+	return nil
+}
+
+// mayFallAt reports whether other files support that a lower leader epoch begins at an offset.
+// Either the history has it there, or the log was once opened with that end, as after a restore.
+func (l *opening) mayFallAt(offset kafka.Offset, epoch kafka.LeaderEpoch) bool {
+	listed, _ := epochAt(l.epochs.stored, offset)
+	return l.epochsMayFall() && (listed == epoch || slices.Contains(l.formerEnds, offset))
+}
+
+// followingEpoch returns the leader epoch of the batch that continues b, which is at pos, or -1.
+func followingEpoch(f vfs.File, pos, size int64, b *record.Facts) (kafka.LeaderEpoch, error) {
 	scan := segment.ScanHeaders(f, pos+int64(b.Size), size)
 	defer scan.Close()
 	h, _, _, ok, err := scan.Next()
-	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {
-		return logfile.CorruptAt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, h.PartitionLeaderEpoch())
+	if !ok || h.BaseOffset() != b.LastOffset+1 {
+		return kafka.NoLeaderEpoch, logfile.UnlessCorrupt(err)
 	}
-	return logfile.UnlessCorrupt(err)
+	return h.PartitionLeaderEpoch(), nil
+}
+
+// isDoubted reports whether the leader epoch of a batch must stay out of the history.
+func (l *opening) isDoubted(b *record.Facts) bool {
+	return slices.ContainsFunc(l.doubts, func(d EpochDoubt) bool { return d.LastOffset == b.LastOffset })
+}
+
+// finishEpochs passes the doubts on. After a fall it writes the history, because the next recovery
+// may not find the same snapshots.
+func (l *opening) finishEpochs() error {
+	l.health.doubt(l.doubts...)
+	if !l.epochFell {
+		return nil
+	}
+	return l.writeFallenEpochs()
+}
+
+// writeFallenEpochs writes the history as evidence for mayFallAt. A full disk is no reason to fail.
+func (l *Log) writeFallenEpochs() error {
+	if err := l.epochs.write(l.fs, l.path, math.MaxInt64); !vfs.NoSpace(err) {
+		return err
+	}
+	return nil
 }

@@ -37,14 +37,14 @@ func (t *RepairQueue) add(l *Log, suspects ...kafka.Offset) {
 	t.logs[l] = slices.Compact(all)
 }
 
-// Logs returns the open logs with damage or suspects, sorted by partition.
+// Logs returns the open logs with damage, suspects or doubts, sorted by partition.
 func (t *RepairQueue) Logs() []*Log {
 	d := t.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var logs []*Log
 	for l, suspects := range t.logs { // any order
-		if d.logs[l.partition] != l || len(suspects)+len(l.Damage()) == 0 {
+		if d.logs[l.partition] != l || len(suspects)+len(l.Damage())+len(l.health.EpochDoubts()) == 0 {
 			delete(t.logs, l)
 		} else {
 			logs = append(logs, l)
@@ -72,6 +72,7 @@ func (t *RepairQueue) CheckRereads(n int) {
 			if s.Len() > 0 && !s.intact() {
 				l.health.Suspect(s.seg.Base)
 			}
+			l.health.doubtFirstBatch(&s)
 			s.Release()
 		}
 	}

@@ -51,6 +51,7 @@ type scanResult struct {
 	thinned bool            // it lacks records above the log start, outside of the damage
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
+	doubts     []EpochDoubt
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
@@ -75,6 +76,11 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 		v.known = l.recoveryPoint
 	}
 	err := v.read(false, func(int) error { return nil })
+	for _, d := range v.doubts {
+		if d.LastOffset < l.recoveryPoint { // above it, the history may just be behind
+			l.doubts = append(l.doubts, d)
+		}
+	}
 	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
 	return err
 }
@@ -228,7 +234,7 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 }
 
 // checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history
-// in the same way, it is the history that is wrong.
+// in the same way, it is the history that is wrong. For a higher epoch, see epoch_doubts.go.
 func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 	contradicts := func(o *segment.IntactBatch) bool {
 		want, ok := v.l.epochs.at(o.Next - 1)
@@ -243,6 +249,11 @@ func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 		}
 	}
 	want, _ := v.l.epochs.at(b.Next - 1)
+	doubt := EpochDoubt{b.Next - 1, b.Epoch, want}
+	if b.Epoch > want && v.l.epochsMayFall() && !v.l.health.doubts.isWrong(doubt) {
+		v.doubts = append(v.doubts, doubt)
+		return ""
+	}
 	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.Epoch, logfile.EpochsFile, want)
 }
 

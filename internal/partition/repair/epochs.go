@@ -1,0 +1,45 @@
+package repair
+
+import (
+	"errors"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// WrongEpoch decides about an intact batch that ends at the offset last, and has a higher leader
+// epoch than the one that its log's history lists. The first rule that applies decides:
+//
+//  1. A replica has the batch in the listed epoch: the higher one is wrong.
+//  2. A replica hasn't answered: that is returned as unknown.
+//  3. A replica has it in the same epoch: that is right.
+//  4. A replica has compacted it away, and no cleaner will do so here: it counts as wrong, since a
+//     repair can do without it.
+//  5. Nothing speaks against it, so it stays.
+func (r *Replicas) WrongEpoch(last kafka.Offset, epoch, listed kafka.LeaderEpoch, willCompact bool) (wrong bool, unknown error) {
+	confirmed, compacted := false, false
+	for _, id := range r.Others {
+		a := r.Fetch(id, last)
+		if len(a.Batches) == 0 {
+			if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
+				unknown = errors.Join(errUnanswered, a.Err)
+			}
+			continue
+		}
+		switch b := a.Batches[0]; {
+		case b.Last == last && b.Epoch == listed:
+			return true, nil
+		case b.Last == last && b.Epoch == epoch:
+			confirmed = true
+		case b.First > last && !willCompact:
+			was, err := r.WasCompacted(id)
+			compacted, unknown = compacted || was, errors.Join(unknown, err)
+		}
+	}
+	if unknown != nil {
+		return false, unknown
+	}
+	return compacted && !confirmed, nil
+}
+
+var errUnanswered = errors.New("a replica may have the batch, but hasn't sent it")

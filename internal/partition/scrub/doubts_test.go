@@ -1,0 +1,100 @@
+package scrub
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// writeEpochs commits one batch for each leader epoch on all replicas, without a sync.
+func (w *world) writeEpochs(epochs ...kafka.LeaderEpoch) {
+	for _, epoch := range epochs {
+		b := w.batchOf(fmt.Sprint("k", w.end()), nil)
+		b.SetPartitionLeaderEpoch(epoch)
+		w.history = append(w.history, b)
+		for _, n := range w.nodes {
+			n.append(b)
+		}
+	}
+}
+
+func (n *node) kill() {
+	n.must(n.dir.Abandon())
+	n.start()
+}
+
+// TestFallenEpochs has logs that were restored under older metadata, and then written to in a lower
+// epoch. They must stay whole, and nothing in them is damaged.
+func TestFallenEpochs(t *testing.T) {
+	endings := map[string]func(n *node, kafkas []logfile.EpochStart){
+		"running": func(*node, []logfile.EpochStart) {},
+		"stopped": func(n *node, _ []logfile.EpochStart) { n.restart() },
+		"killed":  func(n *node, _ []logfile.EpochStart) { n.kill(); n.kill() },
+		"synced":  func(n *node, _ []logfile.EpochStart) { n.sync(); n.crash() },
+		"without checkpoints": func(n *node, _ []logfile.EpochStart) {
+			n.restart()
+			n.must(n.disk.Remove("/d/" + logfile.RecoveryPointsFile))
+			n.kill()
+		},
+		"killed under Kafka": func(n *node, kafkas []logfile.EpochStart) {
+			n.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.EpochsFile, logfile.EncodeEpochs(kafkas)))
+			n.removeAll(logfile.SnapshotSuffix)
+			n.kill()
+		},
+	}
+	for _, restored := range [][]kafka.LeaderEpoch{{4}, {0, 2, 4}, {0, 0, 2, 2, 4, 4}, {3, 3, 5000}} {
+		for _, later := range [][]kafka.LeaderEpoch{{0}, {1}, {2}, {1, 1}, {2, 2, 2}, {2, 3}, {2, 4}, {1, 6}} {
+			for name, end := range endings {
+				t.Run(fmt.Sprint(restored, later, name), func(t *testing.T) {
+					inWorld(t, false, func(w *world, n *node) {
+						w.writeEpochs(restored...)
+						n.restart()
+						w.writeEpochs(later...)
+						end(n, kafkasHistory(w))
+						w.settle()
+						n.verify()
+						if found := n.options.Stats.Found.Load(); found > 0 || len(n.files(isAside)) > 0 {
+							w.failf("found %d damaged ranges, or set files aside", found)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// kafkasHistory returns the leader epochs as Kafka keeps them: a new one removes all that aren't
+// lower.
+func kafkasHistory(w *world) (entries []logfile.EpochStart) {
+	last := kafka.NoLeaderEpoch
+	for _, b := range w.history {
+		if b.PartitionLeaderEpoch() == last {
+			continue
+		}
+		last = b.PartitionLeaderEpoch()
+		for len(entries) > 0 && entries[len(entries)-1].Epoch >= last {
+			entries = entries[:len(entries)-1]
+		}
+		entries = append(entries, logfile.EpochStart{Epoch: last, Start: b.BaseOffset()})
+	}
+	return entries
+}
+
+// A flipped epoch looks like a fallen one. It is served until another replica can tell.
+func TestDoubtWaitsForAnswer(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c", "", "", "")
+		n.flip(n.batches()[1], 15, 2)
+		w.asked = func(*node) error { return errors.New("timeout") }
+		w.settle()
+		_, err := n.consume(1)
+		w.must(err)
+		w.asked = nil
+		n.steps(2)
+		n.verify()
+	})
+}

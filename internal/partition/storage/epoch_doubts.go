@@ -1,0 +1,122 @@
+package storage
+
+// Leader epochs usually rise within a log. But a restored log can be newer than the metadata, and
+// its leader then appends in a lower epoch. The history must rise, so it drops the higher epochs,
+// as in Kafka. Their batches are intact, but have a higher epoch than the history from then on.
+//
+// A flipped bit can look exactly the same, because no checksum covers the epoch. So such a batch is
+// only a doubt, and is served. It becomes damage if another replica shows that its epoch is wrong.
+// Doubts aren't stored: each scan finds them again.
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// EpochDoubt is a batch with the right checksum, and a higher leader epoch than the history has.
+type EpochDoubt struct {
+	LastOffset kafka.Offset
+	Epoch      kafka.LeaderEpoch // in the batch
+	Listed     kafka.LeaderEpoch // in the history
+}
+
+// epochsMayFall is false for the metadata log, because Raft takes its epochs from the log itself.
+func (l *Log) epochsMayFall() bool { return l.hasCheckpoints() }
+
+// maxDoubts limits each list of epochDoubts. A log has at most one for each epoch or flipped bit.
+const maxDoubts = 1000
+
+// epochDoubts has the doubts of a log. Its lock stands alone.
+type epochDoubts struct {
+	mu    sync.Mutex
+	open  []EpochDoubt
+	wrong []EpochDoubt // scans count these as damage
+}
+
+// withDoubt adds d to a list that lacks it. A full list drops its oldest entry.
+func withDoubt(list []EpochDoubt, d EpochDoubt) []EpochDoubt {
+	if slices.Contains(list, d) {
+		return list
+	}
+	if len(list) == maxDoubts {
+		list = list[1:]
+	}
+	return append(list, d)
+}
+
+func (e *epochDoubts) add(d EpochDoubt) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.open = withDoubt(e.open, d)
+}
+
+func (e *epochDoubts) settle(d EpochDoubt, wrong bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.open = slices.DeleteFunc(e.open, func(o EpochDoubt) bool { return o == d })
+	if wrong {
+		e.wrong = withDoubt(e.wrong, d)
+	}
+}
+
+func (e *epochDoubts) isWrong(d EpochDoubt) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Contains(e.wrong, d)
+}
+
+// EpochDoubts returns the doubts that wait for SettleDoubt.
+func (h *Health) EpochDoubts() []EpochDoubt {
+	h.doubts.mu.Lock()
+	defer h.doubts.mu.Unlock()
+	return slices.Clone(h.doubts.open)
+}
+
+// SettleDoubt ends a doubt. If the batch's epoch is wrong, CheckSuspects will find it damaged.
+func (h *Health) SettleDoubt(d EpochDoubt, wrong bool) {
+	h.doubts.settle(d, wrong)
+	if wrong {
+		h.Suspect(d.LastOffset)
+	}
+}
+
+// doubt puts the log into the repair queue with these doubts, if there are any.
+func (h *Health) doubt(doubts ...EpochDoubt) {
+	for _, d := range doubts {
+		h.doubts.add(d)
+		h.log.dir.repairQueue.add(h.log)
+	}
+}
+
+// doubtFirstBatch compares the first batch of a slice with the history.
+func (h *Health) doubtFirstBatch(s *Slice) {
+	b, ok := s.firstHeader()
+	if !ok {
+		return
+	}
+	if listed, ok := h.log.epochs.at(b.LastOffset()); ok && b.PartitionLeaderEpoch() > listed {
+		h.doubt(EpochDoubt{b.LastOffset(), b.PartitionLeaderEpoch(), listed})
+	}
+}
+
+// EpochOfBatchBefore reads the leader epoch of the batch that ends right before an offset. ok is
+// false if there is no such batch, or if it can't be read.
+func (l *Log) EpochOfBatchBefore(end kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	s, _ := l.ReadToCopy(end-1, 1, true, l.EndOffset()) // it reports its own errors
+	defer s.Release()
+	b, ok := s.firstHeader()
+	if !ok || b.NextOffset() != end {
+		return kafka.NoLeaderEpoch, false
+	}
+	return b.PartitionLeaderEpoch(), true
+}
+
+// firstHeader reads the header of the slice's first batch, if that has a leader epoch.
+func (s *Slice) firstHeader() (record.Batch, bool) {
+	b := make(record.Batch, record.HeaderSize)
+	_, err := s.ReadAt(b, 0)
+	return b, err == nil && b.Magic() >= 2
+}
