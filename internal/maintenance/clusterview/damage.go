@@ -3,6 +3,7 @@ package clusterview
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
@@ -68,6 +69,21 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 	return lines
 }
 
+// repairAdvice says what lets a repair go on. Brokers report the reason only as text.
+func (x *Diagnosis) repairAdvice(d Damage, p safety.Partition) string {
+	stopped := func(id kafka.BrokerID) bool {
+		b, _ := x.Cluster.Broker(id)
+		return !b.Live
+	}
+	switch {
+	case strings.Contains(d.Why, "no space left"), strings.Contains(d.Why, "quota exceeded"):
+		return "To copy them: enlarge the disk, or move replicas away from it."
+	case slices.ContainsFunc(p.Replicas, stopped):
+		return "To go on: " + repair.ReturnOrRetire + "."
+	}
+	return "The broker keeps trying."
+}
+
 // wayOut says how a replica that lacks records gets them back, or its partition a leader.
 func (x *Diagnosis) wayOut(d Damage) string {
 	i := slices.IndexFunc(x.Partitions, func(p safety.Partition) bool { return KeyOf(p.ID) == d.Partition })
@@ -75,7 +91,7 @@ func (x *Diagnosis) wayOut(d Damage) string {
 		if d.Why == "" {
 			return "They are being copied from another replica."
 		}
-		return fmt.Sprintf("They are not copied from another replica yet: %s. To go on: %s.", d.Why, repair.ReturnOrRetire)
+		return fmt.Sprintf("They are not copied from another replica yet: %s. %s", d.Why, x.repairAdvice(d, x.Partitions[i]))
 	}
 	return awaitsBetterCopy(d)
 }

@@ -197,6 +197,10 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	}
 	var findings []repair.Finding
 	for rest := j.known; len(rest) > 0; {
+		if n, f := a.postponeOldest(rest); n > 0 {
+			findings, rest = append(findings, f), rest[n:]
+			continue
+		}
 		n := 1
 		for n < len(rest) && rest[n].Segment == rest[0].Segment {
 			n++
