@@ -54,7 +54,7 @@ func TestDrills(t *testing.T) {
 	case testing.Short():
 		sides = []peer.Software{peer.Highwater}
 	}
-	for _, d := range slices.Concat(recoveries, incidents) {
+	for _, d := range slices.Concat(recoveries, restores, incidents) {
 		if testing.Short() && !d.quick {
 			continue
 		}

@@ -127,8 +127,8 @@ func (c *cluster) readAll(o *outcome, nodes []peer.Node) {
 	}
 }
 
-// advisedCommand matches a command in backquotes, or on an indented line of its own.
-var advisedCommand = regexp.MustCompile("(?m)(?:`|^ +)((?:kafka-[a-z-]+\\.sh|highwater|mv|chown) [^`\n]+)")
+// advisedCommand matches a command in backquotes, on an indented line, or after a colon.
+var advisedCommand = regexp.MustCompile("(?m)(?:`|^ +|: )((?:kafka-[a-z-]+\\.sh|highwater|chown) [^`(\n]+)")
 
 // advice returns the commands in the errors of the nodes that have exited, or else in the
 // output of doctor.
@@ -148,8 +148,8 @@ func (c *cluster) advice(r remedy, nodes []peer.Node) (commands []string) {
 	}
 	c.t.Logf("the operator reads:\n%s", text)
 	for _, match := range advisedCommand.FindAllStringSubmatch(text, -1) {
-		if !slices.Contains(commands, match[1]) {
-			commands = append(commands, match[1])
+		if command := strings.TrimSpace(match[1]); !slices.Contains(commands, command) {
+			commands = append(commands, command)
 		}
 	}
 	return commands

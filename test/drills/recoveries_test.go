@@ -24,7 +24,6 @@ var recoveries = []drill{
 	{name: "broker-never-returns", setup: setup{brokers: 3, voters: firstNode}, run: brokerNeverReturns, quick: true},
 	{name: "restored-segments", setup: setup{brokers: 1, voters: firstNode, properties: []string{"highwater.scrub.interval.ms=1000"}}, run: restoredSegments, quick: true},
 	{name: "new-disk", setup: setup{brokers: 1, voters: firstNode, twoDisks: true}, run: newDisk, quick: true},
-	{name: "snapshots-seconds-apart", setup: setup{brokers: 1, voters: dedicated}, run: snapshotsSecondsApart, quick: true},
 	{name: "accepted-loss", setup: setup{brokers: 3, voters: firstNode}, run: acceptedLoss, quick: true},
 	{name: "linked-partition", setup: setup{brokers: 1, voters: firstNode}, run: linkedPartition, quick: true},
 	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser, quick: true},
@@ -116,19 +115,6 @@ func newDisk(c *cluster) {
 	c.files(c.disk(1, 2), "__consumer_offsets-*")
 	c.replaceDisk(1, 2)
 	c.bringBackWith(remedy{guard: "the old disk may still have the synced records"}, 1)
-}
-
-// The broker's snapshot is a few seconds newer than the controller's. Nothing changed in between.
-func snapshotsSecondsApart(c *cluster) {
-	c.create("t", "1").write(10)
-	c.awaitMetadata(1)
-	c.snapshot(controller)
-	c.awaitMetadata(1)
-	c.awaitMetadata(1)
-	c.snapshot(1)
-	c.killAll()
-	c.restoreSnapshots(controller, 1)
-	c.bringBack(controller, 1)
 }
 
 // While one broker is down, the oldest segments are deleted on the others. Once the operator has
