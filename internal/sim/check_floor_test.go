@@ -75,6 +75,8 @@ func (k *floorCheck) changed(before *metadata.Image) {
 		}
 	}
 	if was.Leader == kafka.NoBroker && now.Leader != kafka.NoBroker {
+		// A broker that registers after a crash leaves the ELR. The same batch may elect a leader.
+		was.ELR = slices.DeleteFunc(slices.Clone(was.ELR), func(id kafka.BrokerID) bool { return image.Broker(id).Epoch != before.Broker(id).Epoch })
 		k.checkElection(&was, now.Leader)
 	}
 	choice := kafka.NoBroker

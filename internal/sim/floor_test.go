@@ -59,8 +59,9 @@ func runBlackouts(w *World) (c *RaftCluster, err error) {
 	for range 2 {
 		b.writeAndAge()
 		written := b.logOf(b.state().Leader)
+		epoch := b.state().LeaderEpoch
 		b.cutPower()
-		b.recoverPartition(b.survivors(written))
+		b.recoverPartition(epoch, b.survivors(written))
 	}
 	return c, nil
 }
@@ -70,8 +71,9 @@ func (b *blackout) createTopic() {
 		n.start()
 	}
 	b.until("the brokers", b.serving)
-	for _, i := range b.rand.Perm(len(b.nodes))[:[]int{1, 2, 2, 3, 3, 3}[b.rand.IntN(6)]] {
-		b.replicas = append(b.replicas, b.nodes[i].id)
+	hosts := b.nodes[b.rand.IntN(2):]
+	for _, i := range b.rand.Perm(len(hosts))[:[]int{1, 2, 2, 3, 3, 3}[b.rand.IntN(6)]] {
+		b.replicas = append(b.replicas, hosts[i].id)
 	}
 	insist(b.disaster, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
 		Topic: stricken.Topic, NumPartitions: -1, ReplicationFactor: -1,
@@ -102,9 +104,15 @@ func (b *blackout) writeAndAge() {
 	b.writeSome()
 }
 
+// cutPower may spare a controller without a replica. That one then fences the brokers in any order,
+// so the last leader may be among those that return.
 func (b *blackout) cutPower() {
+	spared := !slices.Contains(b.replicas, 1) && b.rand.IntN(4) > 0
+	if spared {
+		defer b.pass(longTimeouts.Session + 2*time.Second)
+	}
 	for _, n := range b.nodes {
-		if !n.up {
+		if !n.up || spared && n.id == 1 {
 			continue
 		}
 		switch fate := b.rand.IntN(12); {
@@ -144,9 +152,8 @@ func (b *blackout) removeSyncedRecords(n *raftNode) {
 }
 
 // recoverPartition starts most nodes, and calls the operator if the partition stays offline. The
-// other nodes start only when it has a leader.
-func (b *blackout) recoverPartition(survived []record.Batch) {
-	epoch := b.state().LeaderEpoch
+// other nodes start only when it has a leader. epoch is the leader epoch before the failure.
+func (b *blackout) recoverPartition(epoch kafka.LeaderEpoch, survived []record.Batch) {
 	spread := []time.Duration{time.Second, 25 * time.Second}[b.rand.IntN(2)]
 	returning := b.replicas[b.rand.IntN(len(b.replicas))]
 	var away []*raftNode
@@ -154,7 +161,7 @@ func (b *blackout) recoverPartition(survived []record.Batch) {
 		if n.id != 1 && n.id != returning && b.rand.IntN(3) == 0 {
 			b.Stats["brokers that never return"]++
 			away = append(away, n)
-		} else {
+		} else if !n.up {
 			n.startAfter(upTo(b.rand, spread))
 		}
 	}

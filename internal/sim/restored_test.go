@@ -47,6 +47,7 @@ func runRestore(w *World) (c *RaftCluster, err error) {
 	c = c.restoredFrom(copies)
 	defer c.data.endTasks()
 	d = &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, records: d.records}
+	d.checkFloor()
 	for _, n := range c.nodes {
 		n.startAfter(upTo(r, 10*time.Second))
 	}
