@@ -21,6 +21,9 @@ func (r *Replicas) WrongEpoch(last kafka.Offset, epoch, listed kafka.LeaderEpoch
 	for _, id := range r.Others {
 		a := r.Fetch(id, last)
 		if len(a.Batches) == 0 {
+			if a.Err == nil { // its log may end right there
+				a = r.Fetch(id, last+1)
+			}
 			if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
 				unknown = errors.Join(errUnanswered, a.Err)
 			}

@@ -167,10 +167,10 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		r.mu.Lock() // a truncation meanwhile would look like damage, or like a trailing gap
 		end = log.EndOffset()
 		limit = end
-		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 		r.mu.Unlock()
 	case follower || reader.Repairing:
-		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	default:
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	}

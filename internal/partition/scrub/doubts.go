@@ -1,29 +1,60 @@
 package scrub
 
-// settleDoubts asks the other replicas about the batches whose leader epochs are in doubt. Readers
-// get those batches meanwhile.
-func (r *Repairer) settleDoubts(j *job) (anyWrong bool) {
-	l := j.log
-	doubts := l.Health().EpochDoubts()
-	if len(doubts) == 0 || r.o.Now().Sub(j.unanswered).Abs() < maxPause {
-		return false
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// doubtPatience is how long other replicas wait before a batch whose leader epoch is in doubt. It
+// is a guess, below the default of replica.lag.time.max.ms.
+const doubtPatience = 20 * time.Second
+
+// doubting is the state of a log with open doubts.
+type doubting struct{ since, asked time.Time }
+
+// settleDoubts asks the other replicas about the batches whose leader epochs are in doubt.
+func (r *Repairer) settleDoubts(j *job) {
+	health, now := j.log.Health(), r.o.Now()
+	doubts := health.EpochDoubts()
+	if len(doubts) == 0 {
+		return
 	}
-	others, err := r.o.replicasOf(l.Partition(), l.TopicID())
+	if j.doubting.since.IsZero() {
+		j.doubting.since = now
+	}
+	if now.Sub(j.doubting.since).Abs() >= doubtPatience {
+		health.ReleaseDoubted()
+		if now.Sub(j.doubting.asked).Abs() < maxPause {
+			return
+		}
+	}
+	j.doubting.asked = now
+	others, err := r.o.replicasOf(j.log.Partition(), j.log.TopicID())
 	if err != nil {
-		return false
+		return
 	}
 	for _, d := range doubts {
-		if d.LastOffset < l.LocalStartOffset() || d.LastOffset >= l.EndOffset() {
-			l.Health().SettleDoubt(d, false)
-			continue
+		if r.decide(j.log, others, d) {
+			health.EndDoubt(d)
 		}
-		wrong, unknown := others.WrongEpoch(d.LastOffset, d.Epoch, d.Listed, l.Config().Compact)
-		if unknown != nil {
-			j.unanswered = r.o.Now()
-			continue
-		}
-		l.Health().SettleDoubt(d, wrong)
-		anyWrong = anyWrong || wrong
 	}
-	return anyWrong
+	if len(health.EpochDoubts()) == 0 {
+		j.doubting = doubting{}
+	}
+}
+
+// decide reports whether a doubt is over. A batch with a wrong epoch is then known as damaged.
+func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.EpochDoubt) bool {
+	if d.LastOffset < l.LocalStartOffset() || d.LastOffset >= l.EndOffset() {
+		return true
+	}
+	wrong, unknown := others.WrongEpoch(d.LastOffset, d.Epoch, d.Listed, l.Config().Compact)
+	if !wrong {
+		return unknown == nil
+	}
+	l.Health().RefuteEpoch(d)
+	_, err := l.Health().CheckSuspects(r.unpaced)
+	return err == nil
 }

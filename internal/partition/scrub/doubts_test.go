@@ -84,15 +84,28 @@ func kafkasHistory(w *world) (entries []logfile.EpochStart) {
 	return entries
 }
 
-// A flipped epoch looks like a fallen one. It is served until another replica can tell.
+// A flipped epoch looks like a fallen one. Until another replica can tell, consumers get it. Other
+// replicas wait, but not for ever.
 func TestDoubtWaitsForAnswer(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.script("a b c", "", "", "")
 		n.flip(n.batches()[1], 15, 2)
 		w.asked = func(*node) error { return errors.New("timeout") }
-		w.settle()
-		_, err := n.consume(1)
-		w.must(err)
+		copyable := func(offset kafka.Offset) int {
+			s, _ := n.log().ReadUndoubted(offset, 1000, true, 3)
+			defer s.Release()
+			return s.Len() / len(w.history[0])
+		}
+		n.check()
+		n.restart()
+		n.steps(1)
+		if _, err := n.consume(1); err != nil || copyable(0) != 1 || copyable(1) != 0 || copyable(2) != 1 {
+			w.failf("a consumer gets %v, and a replica %d batches", err, copyable(0))
+		}
+		n.steps(3)
+		if copyable(0) != 3 {
+			w.failf("replicas still wait")
+		}
 		w.asked = nil
 		n.steps(2)
 		n.verify()

@@ -34,7 +34,7 @@ type job struct {
 	sealed      kafka.Offset
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
-	unanswered  time.Time // when a doubt last had to stay open
+	doubting    doubting
 	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
@@ -133,10 +133,7 @@ func (r *Repairer) examine(j *job) {
 	}
 	if now := r.o.Now(); j.unexplained < 2 || now.Sub(j.cleared).Abs() >= suspectPause {
 		n, err := j.log.Health().CheckSuspects(r.unpaced)
-		if err == nil && r.settleDoubts(j) {
-			n, err = j.log.Health().CheckSuspects(r.unpaced)
-		}
-		if !passing(err) || n > 0 && len(j.log.Damage()) == 0 {
+		if !passing(err) || n > 0 && len(j.log.Damage())+len(j.log.Health().EpochDoubts()) == 0 {
 			if j.unexplained++; j.unexplained == 2 {
 				r.o.Log.Warn("a read or a clean failed, but the check found no damaged batch; run highwater fsck", "partition", j.log.Partition(), "dir", j.log.Path(), "error", err)
 			}
@@ -144,6 +141,7 @@ func (r *Repairer) examine(j *job) {
 			j.replica.SetFindings(j.replica.Findings(), j.unexplained >= 2)
 		}
 	}
+	r.settleDoubts(j)
 	damage := j.log.Damage()
 	if slices.Equal(damage, j.known) {
 		return

@@ -5,14 +5,17 @@ package storage
 // as in Kafka. Their batches are intact, but have a higher epoch than the history from then on.
 //
 // A flipped bit can look exactly the same, because no checksum covers the epoch. So such a batch is
-// only a doubt, and is served. It becomes damage if another replica shows that its epoch is wrong.
-// Doubts aren't stored: each scan finds them again.
+// only a doubt, and consumers get it. It becomes damage if another replica shows that its epoch is
+// wrong. Other replicas wait for that answer, so that they don't copy a flipped bit. The answer
+// isn't stored: each scan raises the doubt again.
 
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -31,6 +34,9 @@ const maxDoubts = 1000
 
 // epochDoubts has the doubts of a log. Its lock stands alone.
 type epochDoubts struct {
+	// holding is set while other replicas must not copy the batches of the open doubts.
+	holding atomic.Bool
+
 	mu    sync.Mutex
 	open  []EpochDoubt
 	wrong []EpochDoubt // scans count these as damage
@@ -50,16 +56,16 @@ func withDoubt(list []EpochDoubt, d EpochDoubt) []EpochDoubt {
 func (e *epochDoubts) add(d EpochDoubt) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if len(e.open) == 0 {
+		e.holding.Store(true)
+	}
 	e.open = withDoubt(e.open, d)
 }
 
-func (e *epochDoubts) settle(d EpochDoubt, wrong bool) {
+func (e *epochDoubts) refute(d EpochDoubt) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.open = slices.DeleteFunc(e.open, func(o EpochDoubt) bool { return o == d })
-	if wrong {
-		e.wrong = withDoubt(e.wrong, d)
-	}
+	e.wrong = withDoubt(e.wrong, d)
 }
 
 func (e *epochDoubts) isWrong(d EpochDoubt) bool {
@@ -68,19 +74,50 @@ func (e *epochDoubts) isWrong(d EpochDoubt) bool {
 	return slices.Contains(e.wrong, d)
 }
 
-// EpochDoubts returns the doubts that wait for SettleDoubt.
+// EpochDoubts returns the doubts that wait for EndDoubt.
 func (h *Health) EpochDoubts() []EpochDoubt {
 	h.doubts.mu.Lock()
 	defer h.doubts.mu.Unlock()
 	return slices.Clone(h.doubts.open)
 }
 
-// SettleDoubt ends a doubt. If the batch's epoch is wrong, CheckSuspects will find it damaged.
-func (h *Health) SettleDoubt(d EpochDoubt, wrong bool) {
-	h.doubts.settle(d, wrong)
-	if wrong {
-		h.Suspect(d.LastOffset)
+// RefuteEpoch makes CheckSuspects find a doubted batch damaged. End the doubt after that.
+func (h *Health) RefuteEpoch(d EpochDoubt) {
+	h.doubts.refute(d)
+	h.Suspect(d.LastOffset)
+}
+
+// EndDoubt forgets a doubt.
+func (h *Health) EndDoubt(d EpochDoubt) {
+	e := &h.doubts
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.open = slices.DeleteFunc(e.open, func(o EpochDoubt) bool { return o == d })
+	if len(e.open) == 0 {
+		e.holding.Store(false)
 	}
+}
+
+// ReleaseDoubted lets other replicas copy doubted batches, until all doubts have ended.
+func (h *Health) ReleaseDoubted() { h.doubts.holding.Store(false) }
+
+// ReadUndoubted is ReadToCopy, but ends before a doubted batch. If that is the first one, it
+// returns KAFKA_STORAGE_ERROR.
+func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	limit := end
+	if l.health.doubts.holding.Load() {
+		for _, d := range l.health.EpochDoubts() {
+			if d.LastOffset >= offset {
+				limit = min(limit, d.LastOffset)
+			}
+		}
+	}
+	s, err := l.ReadToCopy(offset, maxBytes, minOneBatch, limit)
+	if err == nil && limit < end && s.Len() == 0 && !s.FirstEntryIncomplete {
+		s.Release()
+		return Slice{}, kerr.KafkaStorageError.With("the leader epoch at offset %d of %v is being compared with other replicas", limit, l.partition)
+	}
+	return s, err
 }
 
 // doubt puts the log into the repair queue with these doubts, if there are any.

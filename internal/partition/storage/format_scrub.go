@@ -126,6 +126,10 @@ func (t *RepairQueue) SaveScrub(progress *ScrubProgress) error {
 		for _, damage := range l.Damage() {
 			bases = append(bases, damage.Segment)
 		}
+		for _, doubt := range l.health.EpochDoubts() {
+			v := l.view.Load()
+			bases = append(bases, v.segments[v.floor(doubt.LastOffset)].Base)
+		}
 		slices.Sort(bases)
 		for _, base := range slices.Compact(bases) {
 			s.Damaged = append(s.Damaged, ScrubPlace{l.partition, base})
