@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -204,6 +205,17 @@ func (c *cluster) killAll() {
 	for _, n := range live {
 		c.nodes.SetReachable(n, true)
 	}
+}
+
+// killFollowerFirst ends a follower, and all other nodes once it has left the ISRs. That settles
+// which replica is the last leader. After killAll alone, Kafka's controller fences the brokers in
+// the order of a hash table, and the two sides would not face the same choice.
+func (c *cluster) killFollowerFirst(id int) {
+	c.nodes.Kill(c.nodes.Node(id))
+	for _, p := range c.partitions {
+		wait.For(c.t, "the follower to leave the ISR", p.checkInSync)
+	}
+	c.killAll()
 }
 
 func (c *cluster) liveBrokers() []peer.Node {

@@ -93,7 +93,7 @@ func shortLogs(c *cluster) {
 	p := c.create("t", "1:2", "min.insync.replicas=2")
 	p.write(20)
 	p.awaitCheckpoints(1, 2)
-	c.killAll()
+	c.killFollowerFirst(2)
 	p.loseTail(1, 15)
 	p.loseTail(2, 18)
 	p.giveUp(15, 20)
@@ -109,7 +109,10 @@ func destroyedLeader(c *cluster) {
 	p.write(10)
 	c.stop(2)
 	p.giveUp(10, 20)
-	c.bringBackWith(remedy{kafka: "kafka-leader-election.sh --bootstrap-server … --election-type unclean --all-topic-partitions"}, 1)
+	c.bringBackWith(remedy{
+		kafka: "kafka-leader-election.sh --bootstrap-server … --election-type unclean --all-topic-partitions",
+		named: "kafka-leader-election.sh --election-type unclean",
+	}, 1)
 }
 
 // Segments below /tmp vanish while the broker runs. A quiet topic loses its only one.

@@ -21,6 +21,7 @@ import (
 type remedy struct {
 	guard string // why Highwater may wait where Kafka goes on; see docs/differences.md
 	kafka string // the command without which Kafka doesn't go on either
+	named string // the words with which doctor names that command, if it prints no complete one
 }
 
 // operatorDelay is when the operator steps in, if a remedy allows it. Highwater's bounded waits
@@ -47,15 +48,22 @@ func (c *cluster) bringBackWith(r remedy, ids ...int) {
 	nodes := append(c.nodes.Live(), c.nodes.ByID(ids...)...)
 	begin := time.Now()
 	c.launch(nodes)
-	if o.failure = await(nodes, unaided, c.checkWritable); o.failure != nil {
+	o.failure = wait.Poll(func() error {
+		err := await(nodes, unaided, c.checkWritable)
+		if err == nil {
+			return nil
+		}
 		// Advice is followed even where none should be needed, to show what it leads to.
-		if o.commands = c.advice(r, nodes); len(o.commands) > 0 {
-			c.shell(o.commands...)
-			c.launch(nodes)
+		o.commands = c.advice(r, nodes)
+		if allRun := len(c.nodes.Live()) == len(nodes); allRun && len(o.commands) == 0 {
+			return err // doctor may know more next time
 		}
-		if len(o.commands) > 0 || unaided < wait.Patience {
-			o.failure = await(nodes, wait.Patience, c.checkWritable)
-		}
+		return wait.Final(err)
+	})
+	if len(o.commands) > 0 {
+		c.shell(o.commands...)
+		c.launch(nodes)
+		o.failure = await(nodes, wait.Patience, c.checkWritable)
 	}
 	o.writable = time.Since(begin)
 	for _, p := range c.partitions {
@@ -133,8 +141,12 @@ var advisedCommand = regexp.MustCompile("(?m)(?:`|^ +|: )((?:kafka-[a-z-]+\\.sh|
 // advice returns the commands in the errors of the nodes that have exited, or else in the
 // output of doctor.
 func (c *cluster) advice(r remedy, nodes []peer.Node) (commands []string) {
+	var onKafka []string
+	if r.kafka != "" {
+		onKafka = []string{r.kafka}
+	}
 	if c.software == peer.Kafka {
-		return without([]string{r.kafka}, []string{""})
+		return onKafka
 	}
 	var text string
 	for _, n := range nodes {
@@ -151,6 +163,9 @@ func (c *cluster) advice(r remedy, nodes []peer.Node) (commands []string) {
 		if command := strings.TrimSpace(match[1]); !slices.Contains(commands, command) {
 			commands = append(commands, command)
 		}
+	}
+	if onlyNamed := commands == nil && r.named != "" && strings.Contains(text, r.named); onlyNamed {
+		return onKafka
 	}
 	return commands
 }

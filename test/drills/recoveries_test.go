@@ -36,7 +36,7 @@ func leaderLosesTail(c *cluster) {
 	p := c.create("t", "2:1")
 	p.write(20)
 	p.awaitCheckpoints(2)
-	c.killAll()
+	c.killFollowerFirst(1)
 	p.loseTail(2, 15)
 	p.giveUp(15, 20)
 	c.bringBack(c.ids()...)
