@@ -77,7 +77,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	b.found.RecoverShortLogs(image, n.id, n.log.Warn)
 	b.found = logdirs.Start{}
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
-		return topicConfig(n.Config(), image, tp.Topic).Log
+		return replica.RecoveryConfig(topicConfig(n.Config(), image, tp.Topic).Log, image, tp)
 	}); err != nil {
 		return loadError(err)
 	}

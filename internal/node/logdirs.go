@@ -426,7 +426,7 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 		Await:    func(what string, holds func() bool) error { return awaitOutcome(ctx, what, holds) },
 		Recover: func(d *storage.Dir) (_ map[kafka.TopicPartition]error, err error) {
 			image := o.Image()
-			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config { return topicConfig(o.Config(), image, tp.Topic).Log })
+			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config { return replica.RecoveryConfig(topicConfig(o.Config(), image, tp.Topic).Log, image, tp) })
 			if err != nil {
 				return nil, err
 			}

@@ -138,21 +138,26 @@ func (p *partition) awaitCheckpoints(ids ...int) {
 func (p *partition) loseTail(id, first int) {
 	p.c.t.Helper()
 	segments := p.c.files(p.dir(id), "*.log")
-	active := segments[len(segments)-1]
-	content, err := os.ReadFile(active)
+	p.cutSegment(id, segments[len(segments)-1], first)
+}
+
+// cutSegment removes the unsynced records from first on from one segment.
+func (p *partition) cutSegment(id int, segment string, first int) {
+	p.c.t.Helper()
+	content, err := os.ReadFile(segment)
 	p.c.must(err)
 	key := bytes.Index(content, []byte(p.written[first]))
 	if key < 0 {
-		p.c.t.Fatalf("record %d is not in %s", first, active)
+		p.c.t.Fatalf("record %d is not in %s", first, segment)
 	}
 	batch := 0
 	for next := 0; next < key; next += 12 + int(binary.BigEndian.Uint32(content[next+8:])) {
 		batch = next
 	}
 	if offset := int64(binary.BigEndian.Uint64(content[batch:])); offset < p.checkpoint(id, recoveryPoints) {
-		p.c.t.Fatalf("offset %d of %s was synced", offset, active)
+		p.c.t.Fatalf("offset %d of %s was synced", offset, segment)
 	}
-	p.c.must(os.Truncate(active, int64(batch)))
+	p.c.must(os.Truncate(segment, int64(batch)))
 }
 
 // removeOldest removes a replica's n oldest segments with their indexes.

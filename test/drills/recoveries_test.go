@@ -24,6 +24,9 @@ var recoveries = []drill{
 	{name: "broker-never-returns", setup: setup{brokers: 3, voters: firstNode}, run: brokerNeverReturns, quick: true},
 	{name: "restored-segments", setup: setup{brokers: 1, voters: firstNode, properties: []string{"highwater.scrub.interval.ms=1000"}}, run: restoredSegments, quick: true},
 	{name: "new-disk", setup: setup{brokers: 1, voters: firstNode, twoDisks: true}, run: newDisk, quick: true},
+	{name: "new-disk-under-kafka", setup: setup{brokers: 1, voters: dedicated, twoDisks: true, kafkaControllers: true}, run: newDisk},
+	{name: "synced-end-under-kafka", setup: setup{brokers: 2, voters: dedicated, kafkaControllers: true}, run: syncedEndLost},
+	{name: "gap-before-roll", setup: setup{brokers: 1, voters: firstNode}, run: gapBeforeRoll, quick: true},
 	{name: "accepted-loss", setup: setup{brokers: 3, voters: firstNode}, run: acceptedLoss, quick: true},
 	{name: "linked-partition", setup: setup{brokers: 1, voters: firstNode}, run: linkedPartition, quick: true},
 	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser, quick: true},
@@ -54,6 +57,32 @@ func staleFollower(c *cluster) {
 	p.loseTail(1, 195)
 	p.giveUp(195, 200)
 	c.bringBack(c.ids()...)
+}
+
+// The leader loses synced records, and the follower is stale. The election must not choose it.
+func syncedEndLost(c *cluster) {
+	p := c.create("t", "1:2")
+	p.write(10)
+	c.stop(2)
+	p.writeSegments(2)
+	c.stop(1)
+	segments := c.files(p.dir(1), "*.log")
+	c.remove(p.dir(1), strings.TrimSuffix(filepath.Base(segments[len(segments)-1]), "log")+"*")
+	p.giveUp(20, 30)
+	c.bringBackWith(remedy{guard: "Kafka's controller can't tell whether broker 2 has the synced records"}, 1, 2)
+}
+
+// The power fails before the sync of a segment that has just rolled. Its end is lost, but the next
+// segment has reached the disk.
+func gapBeforeRoll(c *cluster) {
+	p := c.create("t", "1")
+	p.writeSegments(2)
+	c.killAll()
+	c.must(os.WriteFile(filepath.Join(c.disk(1, 1), recoveryPoints), []byte("0\n1\nt 0 0\n"), 0o644))
+	c.must(os.RemoveAll(filepath.Join(p.dir(1), "highwater-segments.deleted")))
+	p.cutSegment(1, c.files(p.dir(1), "*.log")[0], 5)
+	p.giveUp(5, 10)
+	c.bringBack(1)
 }
 
 // One broker is dead and never had a record. The other two lose power.

@@ -293,7 +293,7 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 	for range max(h.c.Workers, 1) {
 		wg.Go(func() { // ends when work is closed, below
 			for p := range work {
-				_, _, err := d.Open(p, h.config(p.Partition.Topic), time.Now())
+				_, _, err := d.Open(p, replica.RecoveryConfig(h.config(p.Partition.Topic), h.image, p.Partition), time.Now())
 				if err == nil || d.Err() != nil {
 					continue
 				}

@@ -56,6 +56,15 @@ func MustSkipRecovery(image *metadata.Image, id kafka.BrokerID, tp kafka.TopicPa
 	return p.InISR(id) && !image.MetadataVersion().Facts().DirectoryAssignmentSupported
 }
 
+// RecoveryConfig returns the config with which to open a log of the partition. image may be nil.
+func RecoveryConfig(c storage.Config, image *metadata.Image, tp kafka.TopicPartition) storage.Config {
+	if image != nil && image.Topic(tp.Topic) != nil {
+		p, _ := image.Topic(tp.Topic).Partition(tp.Partition)
+		c.OnlyReplica = len(p.Replicas) == 1
+	}
+	return c
+}
+
 // checkIncomplete must be called for a new replica, before its directory is reported.
 func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
 	log := r.Log()

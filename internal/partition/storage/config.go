@@ -29,6 +29,8 @@ type Config struct {
 	// HasStandby is set if another cluster follows the log start offset. It may have records that
 	// all replicas here have lost.
 	HasStandby bool
+	// OnlyReplica is set if no other broker has a copy. Only recovery uses it.
+	OnlyReplica bool
 
 	// FlushMessages is flush.messages, the number of records after which an append must be synced.
 	// MaxInt64 means never.

@@ -177,6 +177,25 @@ func TestGapKeepsTransactionIndexes(t *testing.T) {
 	}
 }
 
+// An only replica keeps the segments after an unsynced gap, unless a marker may be missing.
+func TestGapInOnlyReplica(t *testing.T) {
+	for transactional, want := range map[bool]kafka.Offset{false: 3, true: 1} {
+		fsys, c := vfs.NewMem(), DefaultConfig()
+		c.OnlyReplica, c.SegmentBytes = true, 100
+		d, l := faultLog(t, fsys, c)
+		for sequence := range int32(3) {
+			o := recordtest.Sequenced(8, sequence)
+			o.ProducerEpoch, o.Transactional = 0, transactional
+			appendBatch(t, l, recordtest.Batch(t, o, 1000, "v"), record.Client, 1000)
+		}
+		must(t, d.Abandon())
+		removeSegment(t, fsys, 1)
+		if _, l, r := reopen(t, fsys, c); l.EndOffset() != want {
+			t.Errorf("transactional %t: the log ends at %d, want %d: %v", transactional, l.EndOffset(), want, r.Notes)
+		}
+	}
+}
+
 // logFiles returns the names of all .log files, including those that were set aside or deleted.
 func logFiles(t *testing.T, fsys *vfs.Mem) []string {
 	t.Helper()
