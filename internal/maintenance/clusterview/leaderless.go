@@ -10,7 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
-const uncleanElection = "kafka-leader-election.sh --bootstrap-server … --election-type unclean"
+// uncleanElection names our own tool. Under Kafka's controllers, Kafka's tool would leave out the
+// replicas that lack records, and might elect a stale one.
+const uncleanElection = "highwater leader-election --bootstrap-server … --election-type unclean"
 
 func electionCommand(p kafka.TopicPartition) string {
 	return fmt.Sprintf("%s --topic %s --partition %d", uncleanElection, p.Topic, p.Partition)
