@@ -88,7 +88,7 @@ func (l *logDirs) open(spaceFreed func()) error {
 	for _, d := range l.forPartitions() {
 		// A foreign directory among the partitions aborts the start, so look for one before
 		// anything is written.
-		if _, err := d.Partitions(); err != nil && l.static.IsBroker {
+		if err := l.listPartitions(d.Dir); err != nil && l.static.IsBroker {
 			return errors.Join(loadError(err), l.abandon())
 		}
 	}
@@ -97,6 +97,15 @@ func (l *logDirs) open(spaceFreed func()) error {
 		l.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", fix+", and run: "+repair.ReviveCommand(l.id, absolute(path))+" --bootstrap-server …")
 	}
 	return nil
+}
+
+// listPartitions must be called before the logs of a directory are opened.
+func (l *logDirs) listPartitions(d *storage.Dir) error {
+	aliases, err := d.IgnoreAliases(l.static.LogDirs)
+	for _, a := range aliases {
+		l.log.Warn("ignoring a symbolic link to a log that is in log.dirs already", "link", a.Link, "log", a.Of, "fix", "remove the link")
+	}
+	return err
 }
 
 // outOfFiles implements api.Broker.OutOfFiles. Idle files are closed at the limit.
@@ -425,8 +434,13 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 		Register: func(id kafka.DirectoryID) { o.betweenImages(func() { b.uplink.DirRevived(id) }) },
 		Await:    func(what string, holds func() bool) error { return awaitOutcome(ctx, what, holds) },
 		Recover: func(d *storage.Dir) (_ map[kafka.TopicPartition]error, err error) {
+			if err := o.dirs.listPartitions(d); err != nil {
+				return nil, err
+			}
 			image := o.Image()
-			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config { return replica.RecoveryConfig(topicConfig(o.Config(), image, tp.Topic).Log, image, tp) })
+			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config {
+				return replica.RecoveryConfig(topicConfig(o.Config(), image, tp.Topic).Log, image, tp)
+			})
 			if err != nil {
 				return nil, err
 			}

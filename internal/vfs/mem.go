@@ -341,6 +341,9 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 // LinkTarget returns "", because a Mem has no symbolic links.
 func (m *Mem) LinkTarget(string) string { return "" }
 
+// FileID returns the name, which is the only path to a file.
+func (m *Mem) FileID(name string) (string, error) { return path.Clean(name), nil }
+
 // SetModTime sets the modification time. The time survives a power failure if the file's name does.
 func (m *Mem) SetModTime(name string, t time.Time) error {
 	m.mu.Lock()

@@ -236,6 +236,9 @@ func (o *Overlay) Stat(name string) (fs.FileInfo, error) {
 // LinkTarget returns the target of the base's link. A link that was renamed here is a directory.
 func (o *Overlay) LinkTarget(name string) string { return o.base.LinkTarget(name) }
 
+// FileID returns the ID of the base's file.
+func (o *Overlay) FileID(name string) (string, error) { return o.base.FileID(name) }
+
 // SetModTime sets the modification time that Stat returns.
 func (o *Overlay) SetModTime(name string, t time.Time) error {
 	o.mu.Lock()

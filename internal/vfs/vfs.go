@@ -28,6 +28,8 @@ type FS interface {
 	Stat(name string) (fs.FileInfo, error)
 	// LinkTarget returns where a symbolic link points, or "" unless name is known to be one.
 	LinkTarget(name string) string
+	// FileID returns a text that is the same for all paths that lead to one file or directory.
+	FileID(name string) (string, error)
 	// SetModTime sets the modification time that Stat returns.
 	SetModTime(name string, t time.Time) error
 	// Mkdir creates a single directory. It fails with fs.ErrNotExist if the parent is missing, and

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -221,4 +222,22 @@ func freedSpace(c *cluster) {
 	if now := c.freeMiB(); now < (full+freed)/2 {
 		c.t.Errorf("the deletion raised the free space from %d to %d MiB, and %d are left", full, freed, now)
 	}
+}
+
+// TestLinkIntoOtherLogDir moves a partition to the node's other disk, and leaves a link. It is no
+// drill, because Kafka refuses to start with two directories of one partition.
+func TestLinkIntoOtherLogDir(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, peer.Highwater, setup{brokers: 1, voters: firstNode, twoDisks: true})
+	p := c.create("t", "1")
+	p.write(10)
+	c.awaitMetadata(1)
+	c.stop(1)
+	link, target := filepath.Join(c.disk(1, 1), "t-0"), filepath.Join(c.disk(1, 2), "t-0")
+	c.must(os.Rename(link, target))
+	c.must(os.Symlink(target, link))
+	c.bringBack(1)
+	c.stop(1)
+	c.bringBack(1) // now the metadata has the real place
+	judge(t, c, nil)
 }

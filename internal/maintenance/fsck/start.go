@@ -174,7 +174,13 @@ func (h *rehearsal) open() error {
 			return err
 		}
 		h.dirs = append(h.dirs, &replica.Dir{Dir: dir, ID: d.meta.DirectoryID, Name: d.path})
-		if _, err := dir.Partitions(); err != nil {
+	}
+	var paths []string
+	for _, d := range h.dirs {
+		paths = append(paths, d.Path())
+	}
+	for _, d := range h.dirs {
+		if _, err := d.IgnoreAliases(paths); err != nil {
 			return err
 		}
 	}

@@ -37,6 +37,47 @@ func (d *Dir) checkLink(link string) error {
 	return nil
 }
 
+// Alias is a symbolic link to a log that the node also finds under another path.
+type Alias struct{ Link, Of string }
+
+// IgnoreAliases takes the aliases out of Partitions, and returns them. The same files would
+// otherwise be opened twice, and one of the two logs be deleted as a redundant copy. logDirs has
+// the paths of all log directories. Of several paths, the real one counts, or else the first.
+func (d *Dir) IgnoreAliases(logDirs []string) (aliases []Alias, err error) {
+	listed, err := d.Partitions()
+	if err != nil || !d.syncer.linked.Load() {
+		return nil, err
+	}
+	owners := map[string]string{} // by FileID
+	for _, dir := range logDirs {
+		entries, _ := d.o.FS.List(dir) // no log is opened in a directory that can't be read
+		for _, e := range entries {
+			p, isPartition := logfile.ParseDirName(e.Name())
+			id, err := d.o.FS.FileID(dir + "/" + e.Name())
+			if err == nil && isPartition && isOpened(p) && (e.IsDir() || owners[id] == "") {
+				owners[id] = path.Join(dir, e.Name())
+			}
+		}
+	}
+	listed = slices.DeleteFunc(slices.Clone(listed), func(p logfile.PartitionDir) bool {
+		link := path.Join(d.path, p.Name)
+		id, _ := d.o.FS.FileID(link) // checkLink reports a broken one
+		if !isOpened(p) || !d.isLink(p.Name) || owners[id] == "" || owners[id] == link {
+			return false
+		}
+		aliases = append(aliases, Alias{link, owners[id]})
+		return true
+	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.listed = listed
+	return aliases, nil
+}
+
+func isOpened(p logfile.PartitionDir) bool {
+	return p.Kind == logfile.Current || p.Kind == logfile.Future
+}
+
 // isLink reports whether a name in the log directory is a symbolic link.
 func (d *Dir) isLink(name string) bool { return d.o.FS.LinkTarget(d.path+"/"+name) != "" }
 

@@ -166,6 +166,15 @@ func (f *FS) LinkTarget(name string) string {
 	return target
 }
 
+// FileID returns the device and the inode.
+func (f *FS) FileID(name string) (string, error) {
+	var st unix.Stat_t
+	if err := unix.Stat(f.path(name), &st); err != nil {
+		return "", &fs.PathError{Op: "stat", Path: f.path(name), Err: err}
+	}
+	return fmt.Sprint(st.Dev, ":", st.Ino), nil
+}
+
 // SetModTime sets the modification time of a file.
 func (f *FS) SetModTime(name string, t time.Time) error {
 	return os.Chtimes(f.path(name), time.Time{}, t)
