@@ -13,8 +13,8 @@ import (
 //
 //  1. No-ops and elections of the quorum change no metadata.
 //  2. Registrations, fencing and directories describe processes. The new ones report them again.
-//  3. ISRs and ELRs say which replicas were complete. Among copies of different ages, the newer
-//     state is no more true than the older one.
+//  3. A change of the ISR matters if it leaves this node's replica eligible, and another one not.
+//     The quorum may still trust that stale replica, and elect it.
 //  4. A partition's new leader matters on its replicas, if it has several. The quorum can give the
 //     same leader epoch to another one. Replicas compare only epochs and offsets, so they would
 //     keep different records at the same offsets.
@@ -23,8 +23,9 @@ import (
 //  6. Everything else matters: somebody has asked for it, and nothing would repeat it.
 type Tail struct {
 	node kafka.BrokerID
-	// replicated is true for the partitions with one replica on this node and more on others.
-	replicated map[partition]bool
+	// replicated has the newest state of the partitions with one replica on this node and more on
+	// others.
+	replicated map[partition]*members
 	topicNames map[kafka.UUID]string
 
 	changes []string // at most maxChanges
@@ -36,12 +37,18 @@ type partition struct {
 	number int32
 }
 
+type members struct{ replicas, isr, elr []int32 }
+
+func (m *members) isStale(id int32) bool {
+	return !slices.Contains(m.isr, id) && !slices.Contains(m.elr, id)
+}
+
 // maxChanges keeps a message readable.
 const maxChanges = 10
 
 // NewTail returns an empty tail of a node's log.
 func NewTail(node kafka.BrokerID) *Tail {
-	return &Tail{node: node, replicated: make(map[partition]bool), topicNames: make(map[kafka.UUID]string)}
+	return &Tail{node: node, replicated: make(map[partition]*members), topicNames: make(map[kafka.UUID]string)}
 }
 
 // Learn must be called with all of the node's metadata records, before the first Add.
@@ -50,16 +57,30 @@ func (t *Tail) Learn(value []byte) {
 	case *schema.TopicRecord:
 		t.topicNames[r.TopicID] = strings.Clone(r.Name)
 	case *schema.PartitionRecord:
-		t.setReplicas(partition{r.TopicID, r.PartitionID}, r.Replicas)
+		t.update(partition{r.TopicID, r.PartitionID}, members{r.Replicas, r.ISR, r.EligibleLeaderReplicas})
 	case *schema.PartitionChangeRecord:
-		if len(r.Replicas) > 0 {
-			t.setReplicas(partition{r.TopicID, r.PartitionID}, r.Replicas)
-		}
+		t.update(partition{r.TopicID, r.PartitionID}, members{r.Replicas, r.ISR, r.EligibleLeaderReplicas})
 	}
 }
 
-func (t *Tail) setReplicas(p partition, replicas []int32) {
-	t.replicated[p] = len(replicas) > 1 && slices.Contains(replicas, int32(t.node))
+// update replaces the lists that are not nil.
+func (t *Tail) update(p partition, next members) {
+	if old := t.replicated[p]; old != nil {
+		if len(next.replicas) == 0 {
+			next.replicas = old.replicas
+		}
+		if next.isr == nil {
+			next.isr = old.isr
+		}
+		if next.elr == nil {
+			next.elr = old.elr
+		}
+	}
+	if len(next.replicas) > 1 && slices.Contains(next.replicas, int32(t.node)) {
+		t.replicated[p] = &next
+	} else {
+		delete(t.replicated, p)
+	}
 }
 
 // Add adds a metadata record of the tail.
@@ -90,11 +111,15 @@ func (t *Tail) Add(value []byte) {
 func (t *Tail) addPartitionChange(r *schema.PartitionChangeRecord) {
 	reassigns := len(r.Replicas)+len(r.AddingReplicas)+len(r.RemovingReplicas) > 0
 	electsLeader := r.Leader >= 0
+	m := t.replicated[partition{r.TopicID, r.PartitionID}]
 	switch {
 	case reassigns:
 		t.note("a reassignment in " + t.topic(r.TopicID))
-	case electsLeader && t.replicated[partition{r.TopicID, r.PartitionID}]:
+	case m == nil:
+	case electsLeader:
 		t.note("new leaders in " + t.topic(r.TopicID))
+	case r.ISR != nil && !m.isStale(int32(t.node)) && slices.ContainsFunc(m.replicas, m.isStale):
+		t.note("a replica out of sync in " + t.topic(r.TopicID))
 	}
 }
 

@@ -21,8 +21,9 @@ func TestTail(t *testing.T) {
 		tail := NewTail(1)
 		tail.Learn(encode(&schema.TopicRecord{Name: "t", TopicID: topic}))
 		for number, replicas := range [][]int32{{1, 2}, {1}, {2, 3}} {
-			tail.Learn(encode(&schema.PartitionRecord{TopicID: topic, PartitionID: int32(number), Replicas: replicas}))
+			tail.Learn(encode(&schema.PartitionRecord{TopicID: topic, PartitionID: int32(number), Replicas: replicas, ISR: replicas}))
 		}
+		tail.Learn(value)
 		tail.Add(value)
 		tail.Add(value)
 		if got := tail.Changes(); got != want {
@@ -32,7 +33,7 @@ func TestTail(t *testing.T) {
 	const shared, alone, elsewhere = 0, 1, 2
 	const noLeader, sameLeader = -1, -2
 	change := func(number, leader int32, replicas ...int32) []byte {
-		return encode(&schema.PartitionChangeRecord{TopicID: topic, PartitionID: number, Leader: leader, ISR: []int32{1}, Replicas: replicas})
+		return encode(&schema.PartitionChangeRecord{TopicID: topic, PartitionID: number, Leader: leader, ISR: []int32{1, 2}, Replicas: replicas})
 	}
 	f(encode(&schema.NoOpRecord{}), "")
 	f(encode(schema.NewRegisterBrokerRecord()), "")
@@ -42,6 +43,11 @@ func TestTail(t *testing.T) {
 	f(change(alone, 1), "")
 	f(change(elsewhere, 3), "")
 
+	shrink := func(isr ...int32) []byte {
+		return encode(&schema.PartitionChangeRecord{TopicID: topic, PartitionID: shared, Leader: sameLeader, ISR: isr})
+	}
+	f(shrink(2), "")
+	f(shrink(1), "a replica out of sync in topic t")
 	f(change(shared, 2), "new leaders in topic t")
 	f(change(elsewhere, sameLeader, 2, 4), "a reassignment in topic t")
 	f(encode(&schema.TopicRecord{Name: "t", TopicID: topic}), "new partitions of topic t")

@@ -29,13 +29,14 @@ type ForkError struct {
 	Rewind Rewind
 	// Changes describes what the rewind would lose. It is empty if nothing of that matters.
 	Changes string
+	first   kafka.Offset // the first offset that the leader lacks
 	logDir  string
 }
 
 func (e *ForkError) Unwrap() error { return ErrOtherHistory }
 
 func (e *ForkError) Error() string {
-	lacks := fmt.Sprintf("%v: its leader lacks the metadata at offsets %d to %d", ErrOtherHistory, e.Rewind.To, e.Rewind.From-1)
+	lacks := fmt.Sprintf("%v: its leader lacks the metadata at offsets %d to %d", ErrOtherHistory, e.first, e.Rewind.From-1)
 	if e.Changes != "" {
 		lacks += ", with " + e.Changes
 	}
@@ -48,7 +49,7 @@ func (e *ForkError) Error() string {
 // HarmlessRewind returns the rewind with which a replica that ended with err may be opened again
 // without asking the operator. It returns nil if there is none.
 func HarmlessRewind(err error) *Rewind {
-	if e, ok := errors.AsType[*ForkError](err); ok && e.Changes == "" {
+	if e, ok := errors.AsType[*ForkError](err); ok && e.Changes == "" && e.Rewind.To > 0 {
 		return &e.Rewind
 	}
 	return nil
@@ -70,7 +71,11 @@ func (r *Replica) forkedAt(offset kafka.Offset) error {
 			tail.AddVoters()
 		}
 	}
-	return &ForkError{Rewind: Rewind{From: r.log.EndOffset(), To: offset}, Changes: tail.Changes(), logDir: r.opt.MetadataLogDir}
+	e := &ForkError{Rewind: Rewind{From: r.log.EndOffset(), To: offset}, Changes: tail.Changes(), first: offset, logDir: r.opt.MetadataLogDir}
+	if offset < r.lowestRewind() {
+		e.Rewind.To = 0 // the node must fetch all metadata again
+	}
+	return e
 }
 
 // Rewind rewinds the log of a stopped node, and returns the name under which it has kept the
@@ -129,11 +134,7 @@ func (r *Replica) rewind(now time.Time, w Rewind) (saved string, err error) {
 	if err := r.checkLogEnd(w); err != nil {
 		return "", err
 	}
-	// The first segment may begin below the oldest snapshot, but no start could use those records.
-	oldest := r.log.StartOffset()
-	if oldest > 0 && len(r.snapshots) > 0 {
-		oldest = max(oldest, r.snapshots[0].id.Offset)
-	}
+	oldest := r.lowestRewind()
 	if w.To < oldest || w.To >= w.From {
 		return "", fmt.Errorf("the log in %s has the offsets %d to %d, and not %d", r.dir, oldest, w.From-1, w.To)
 	}
@@ -157,6 +158,16 @@ func (r *Replica) rewind(now time.Time, w Rewind) (saved string, err error) {
 		return "", err
 	}
 	return saved, r.log.Flush()
+}
+
+// lowestRewind returns the lowest offset at which the log can end. The first segment may begin
+// below the oldest snapshot, but no start could use those records.
+func (r *Replica) lowestRewind() kafka.Offset {
+	start := r.log.StartOffset()
+	if start > 0 && len(r.snapshots) > 0 {
+		return max(start, r.snapshots[0].id.Offset)
+	}
+	return start
 }
 
 // saveTail copies the records that a rewind removes to a file like those of partitions.
