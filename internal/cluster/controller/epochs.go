@@ -23,7 +23,7 @@ const (
 // than the metadata; see replica/newer_log.go. ok is false if the epoch stays.
 func epochAboveLog(q *kmsg.AlterPartitionRequestTopicPartition, current kafka.LeaderEpoch) (epoch kafka.LeaderEpoch, ok bool) {
 	var inLog kafka.LeaderEpoch
-	if !extension.LogEpoch.GetJSON(&q.UnknownTags, &inLog) || inLog <= current || inLog > maxRestoredEpoch {
+	if !extension.LogEpoch.GetJSON(&q.UnknownTags, &inLog) || inLog < max(current, 1) || inLog > maxRestoredEpoch {
 		return current, false
 	}
 	return inLog + restoredEpochMargin, true

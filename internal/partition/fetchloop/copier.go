@@ -473,6 +473,9 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		if err == nil {
 			c.charge(now, p, q)
 		}
+		if err == nil && len(q.Records) > 0 && p.replica.AwaitsNewerBatches(now, p.asked) {
+			err = replica.ErrNewerBatches
+		}
 		if len(q.Records) > 0 || p.replica.Log().LogStartOffset() != p.asked.LogStart {
 			c.queue(p)
 		}

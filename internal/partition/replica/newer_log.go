@@ -49,6 +49,16 @@ func newerEpoch(log *storage.Log, current kafka.LeaderEpoch) (epoch kafka.Leader
 	return latest, !readable || inBatch > current
 }
 
+// reusesEpoch reports whether a log has records of the epoch that it is about to begin. Another
+// replica may have more of them, and would take them for this leader's.
+func reusesEpoch(log *storage.Log, p replication.Partition) bool {
+	if latest, _ := log.LatestEpoch(); latest != p.LeaderEpoch || latest == 0 || len(p.Replicas) == 1 {
+		return false
+	}
+	inBatch, readable := log.EpochOfBatchBefore(log.EndOffset())
+	return readable && inBatch == p.LeaderEpoch
+}
+
 // askForEpochLocked asks for a higher leader epoch if the log needs one. It reports whether the
 // replica must wait before it leads.
 func (r *Replica) askForEpochLocked(a *after, now time.Time, p replication.Partition) (wait bool) {
@@ -59,7 +69,7 @@ func (r *Replica) askForEpochLocked(a *after, now time.Time, p replication.Parti
 		return false
 	}
 	inLog, newer := newerEpoch(r.Log(), p.LeaderEpoch)
-	if !newer {
+	if !newer && !reusesEpoch(r.Log(), p) {
 		return false
 	}
 	// To a controller that doesn't know LogEpoch, this changes nothing.
@@ -171,6 +181,16 @@ type newerBatches struct {
 	at       Position
 	size     int
 	checksum uint32
+}
+
+// ErrNewerBatches is why a follower pauses while AwaitsNewerBatches holds.
+var ErrNewerBatches = fmt.Errorf("the leader's next batch is from a later leader epoch, as after a restore; it is copied if it stays for %v", newerBatchDelay)
+
+// AwaitsNewerBatches reports whether the response to a fetch at p was dropped, and the next one
+// would be too.
+func (r *Replica) AwaitsNewerBatches(now time.Time, p Position) bool {
+	last := r.newerBatches.Load()
+	return last != nil && last.at == p && now.Sub(last.since).Abs() < newerBatchDelay && r.Log().EndOffset() == p.Offset
 }
 
 // copyable returns the part of a response to a fetch at p that may be copied, up to the first batch

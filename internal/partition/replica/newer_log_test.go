@@ -67,6 +67,15 @@ func TestNewerLogAsksForEpoch(t *testing.T) {
 	})
 }
 
+// A follower may have more records of that epoch, and would keep them.
+func TestLogWithTheNewEpochAsksForAnother(t *testing.T) {
+	w, r := restoredReplica(t, 0, 1)
+	w.makeLeader(self)
+	if s := appendTo(t, r, 1, batch(t, 1, 1000, -1, 0)); s.err == nil || len(w.alters) != 1 || w.alters[0].LogEpoch != 1 {
+		t.Errorf("an append gives %v, and the requests are %v", s.err, w.alters)
+	}
+}
+
 // copyOneBatch lets a follower fetch once, as broker 2.
 func copyOneBatch(now time.Time, leader, follower *Replica) error {
 	p, _ := follower.Position()
@@ -131,6 +140,9 @@ func TestNewerBatchMustRepeat(t *testing.T) {
 		p, _ := r.Position()
 		if err := r.AppendFetched(t0.Add(after), p, Fetched{Records: b}); err != nil || r.Log().EndOffset() != wantEnd {
 			t.Errorf("after %v the log ends at %d (%v), want %d", after, r.Log().EndOffset(), err, wantEnd)
+		}
+		if pauses := r.AwaitsNewerBatches(t0.Add(after), p); pauses != (after < newerBatchDelay) {
+			t.Errorf("after %v the follower pauses: %t", after, pauses)
 		}
 	}
 	f(0, 1000, 0)
