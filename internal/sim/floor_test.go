@@ -254,7 +254,7 @@ var floorMutants = []lossMutant{
 	{"WaitForEver", "the wait for an unsynced tail ends", mutant.Edit{waitFile, `f.Loss == UnsyncedTail && f.TailWait >= 0`, `false`}, runBlackouts},
 	{"WaitForEverUnderKafka", "a ranked replica is reported as whole to Kafka's controllers", mutant.Edit{waitFile, `return f.rankedLimit()`, ``}, runBlackouts},
 	{"NoWaitForTail", "a partition waits for a better copy", mutant.Edit{waitFile, `return f.TailWait, f.runs`, `return 0, f.runs`}, runBlackouts},
-	{"SyncedLikeTail", "a loss of synced records bars a replica", mutant.Edit{"partition/replica/incomplete.go", `case h.LacksSyncedEnd(),`, `case`}, runBlackouts},
+	{"SyncedLikeTail", "a loss of synced records bars a replica", mutant.Edit{"partition/replica/incomplete.go", `case h.LacksSyncedEnd():`, ``}, runBlackouts},
 	{"IgnoreReportedEnds", "a controller that can't ask uses the heartbeats", mutant.Edit{"cluster/unclean/reported.go", `if e == nil ||`, `if true ||`}, runBlackouts},
 	{"ElectBesideELR", "the last leader waits for a member of the ELR", mutant.Edit{"cluster/controller/change.go", `len(b.elrNext) == 0 && len(last) == 1`, `len(last) == 1`}, runBlackouts},
 	{"ElectFirstCopy", "no copy wins that is worse than Kafka's choice", mutant.Edit{"cluster/controller/incomplete.go", `best = unclean.Best(fit)`, `best = live[0]`}, runBlackouts},

@@ -44,6 +44,7 @@ func TestElectionByHeartbeats(t *testing.T) {
 	}
 	f("no reports", 1, func(*cluster, kafka.LeaderEpoch) {})
 	f("only the other one reports", 1, func(k *cluster, e kafka.LeaderEpoch) { k.reportEnd(2, e, 2) })
+	f("the other one has all that was lost", 2, func(k *cluster, e kafka.LeaderEpoch) { k.reportEnd(2, e, 10) })
 	f("the last leader is empty", 2, func(k *cluster, e kafka.LeaderEpoch) { k.reportEnd(1, e, 0) })
 	f("a stale copy", 1, func(k *cluster, e kafka.LeaderEpoch) { k.reportEnd(1, e, 5); k.reportEnd(2, e, 2) })
 	f("a longer copy", 2, func(k *cluster, e kafka.LeaderEpoch) { k.reportEnd(1, e, 5); k.reportEnd(2, e, 7) })

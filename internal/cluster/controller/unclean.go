@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -66,7 +67,7 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	}
 	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		return c.chooseUnclean(b, key, live, ch.kafkasChoice(live))
+		return c.chooseUnclean(b, key, p, live, ch.kafkasChoice(live))
 	}
 	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
 		copies, ok := c.comparedCopies(b, key, live, p.LastKnownELR[0])
@@ -88,7 +89,7 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 
 // chooseUnclean is a change.choose. trusted is the replica that Kafka would elect without an
 // unclean election, or NoBroker.
-func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) (best kafka.BrokerID, wait bool) {
+func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, p *metadata.Partition, live []kafka.BrokerID, trusted kafka.BrokerID) (best kafka.BrokerID, wait bool) {
 	copies, ok := c.comparedCopies(b, key, live, trusted)
 	if !ok {
 		return kafka.NoBroker, true
@@ -99,8 +100,10 @@ func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, live []kafk
 	if trusted == kafka.NoBroker && len(copies) > 0 && copies[0].End < 0 && !copies[0].MayAnswer() {
 		trusted = copies[0].Broker
 	}
-	if trusted == kafka.NoBroker {
-		return unclean.Best(copies), false
+	best = unclean.Best(copies)
+	had, _ := extension.IncompleteEnd(p.Directory(trusted))
+	if provenWhole := had > 0 && replaces(p, copies, best, trusted); provenWhole || trusted == kafka.NoBroker {
+		return best, false
 	}
 	return unclean.BestBeside(copies, trusted), false
 }

@@ -8,7 +8,8 @@
 //	loss                                       the wait ends
 //	only a tail that was never synced          after highwater.election.wait.ms
 //	segments that the partition has waived     at once
-//	synced records                             when all replicas run, and each lacks records
+//	other segments                             when all replicas run, and each lacks records
+//	synced records at its end                  never
 //
 // The controller ends any wait earlier if it finds a whole copy, or has compared all of them. So
 // does an unclean election. Kafka's controllers never look for a better copy, so under them a lost

@@ -37,7 +37,8 @@ type Loss int8
 
 // The losses, the worst one first.
 const (
-	SyncedRecords  Loss = iota // a bad disk, or a deletion
+	SyncedEnd      Loss = iota // a bad disk, or a deletion
+	SyncedSegments             // the same, but the others would truncate nothing synced
 	UnsyncedTail               // a power failure
 	WaivedSegments             // the partition has already had a leader without them
 )
@@ -103,7 +104,7 @@ func (f Facts) limit(stage Stage) (limit time.Duration, limited bool) {
 func (f Facts) barredLimit() (limit time.Duration, limited bool) {
 	onlyTail := f.Loss == UnsyncedTail && f.TailWait >= 0
 	switch {
-	case !f.mayBeElected():
+	case !f.mayBeElected() || f.Loss == SyncedEnd:
 		return 0, false
 	case onlyTail && NoControllerCompares(f.Image):
 		return 0, true

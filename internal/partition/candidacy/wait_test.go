@@ -72,14 +72,16 @@ func TestStages(t *testing.T) {
 	f("no limit", "h", UnsyncedTail, never, never, wait(-time.Millisecond))
 	f("a leader", "h", UnsyncedTail, never, never, led)
 	f("a member of the ELR is away", "h", UnsyncedTail, never, never, elr(4))
-	f("synced records", "h", SyncedRecords, never, never)
-	f("synced records, and no whole copy", "h", SyncedRecords, 15, 21, allRun)
+	f("synced records", "h", SyncedEnd, never, never)
+	f("a synced end, and no whole copy", "k", SyncedEnd, never, never, allRun)
+	f("segments", "h", SyncedSegments, never, never)
+	f("segments, and no whole copy", "h", SyncedSegments, 15, 21, allRun)
 	f("no limit, and no whole copy", "k", UnsyncedTail, 15, 15, allRun, wait(-time.Millisecond))
 	f("waived segments", "h", WaivedSegments, 0, 6)
 	f("waived segments, and a leader", "k", WaivedSegments, 0, never, led)
 	f("both kinds of controller", "hk", UnsyncedTail, 15, 21)
 	f("Kafka's controllers", "kk", UnsyncedTail, 0, 0)
-	f("Kafka's controllers, and synced records", "k", SyncedRecords, never, never)
+	f("Kafka's controllers, and synced records", "k", SyncedEnd, never, never)
 	f("ready for Kafka's unclean election", "k", UnsyncedTail, 0, 0, elr(4))
 	f("eligible beside a whole replica", "k", UnsyncedTail, never, never, elr(1, 4))
 }
@@ -95,11 +97,11 @@ func TestWaitBeginsAgain(t *testing.T) {
 		}
 	}
 	f("another epoch", func(f *Facts) { f.Partition.LeaderEpoch += 2 })
-	f("a worse loss", func(f *Facts) { f.Loss = SyncedRecords })
+	f("a worse loss", func(f *Facts) { f.Loss = SyncedEnd })
 }
 
 func TestOperatorEndsWait(t *testing.T) {
-	w, facts := new(Wait), lastLeader(t, "k", SyncedRecords)
+	w, facts := new(Wait), lastLeader(t, "k", SyncedEnd)
 	w.Step(t0, facts)
 	if w.End(); run(w, facts) != [2]int{0, 0} {
 		t.Errorf("stage %d", w.Stage())

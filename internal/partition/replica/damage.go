@@ -233,6 +233,8 @@ type Membership struct {
 	ISR        []kafka.BrokerID
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Alone      bool              // it leads, and no other replica is in sync
+	// Whole has the other replicas that are online, and not known to lack records.
+	Whole []kafka.BrokerID
 	// LeaderIncomplete is set if the leader was elected although it lacks records.
 	LeaderIncomplete bool
 	// OthersMeetMinISR is set if another broker leads, and the others in the ISR meet
@@ -255,8 +257,12 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 	if p.InISR(id) {
 		others--
 	}
+	whole := slices.DeleteFunc(slices.Clone(p.Replicas), func(other kafka.BrokerID) bool {
+		b := image.Broker(other)
+		return other == id || b == nil || b.Fenced || !b.HasDirectory(p.Directory(other))
+	})
 	return Membership{
-		Leader: p.Leader, LeaderIncomplete: p.Incomplete(p.Leader), ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
+		Whole: whole, Leader: p.Leader, LeaderIncomplete: p.Incomplete(p.Leader), ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
 		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)) &&
 			(!p.InISR(id) || s.spans(&p, s.others(p.ISR))) && !slices.Contains(p.ELR, id),
 		OutOfSync: s.replaceable(&p) && !slices.Contains(p.ELR, id),

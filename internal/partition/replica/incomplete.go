@@ -137,13 +137,15 @@ func lossOf(log *storage.Log) candidacy.Loss {
 	h := log.Health()
 	segments := h.MissingSegments() // first, because a truncation can turn one into a missing end
 	switch {
-	case h.LacksSyncedEnd(), slices.ContainsFunc(segments, func(d segment.Damage) bool { return !h.Waived(d) }):
+	case h.LacksSyncedEnd():
+	case slices.ContainsFunc(segments, func(d segment.Damage) bool { return !h.Waived(d) }):
+		return candidacy.SyncedSegments
 	case h.MissingEnd() > 0:
 		return candidacy.UnsyncedTail
 	case len(segments) > 0:
 		return candidacy.WaivedSegments
 	}
-	return candidacy.SyncedRecords
+	return candidacy.SyncedEnd
 }
 
 // reportIncomplete reports a replica that lacks records. It returns false if the real directory may

@@ -94,14 +94,14 @@ func TestKindOfLostEnd(t *testing.T) {
 		}
 	}
 	f("no sync", candidacy.UnsyncedTail, func(*world, *storage.Log) error { return nil })
-	f("below the recovery point", candidacy.SyncedRecords, func(w *world, l *storage.Log) error {
+	f("below the recovery point", candidacy.SyncedEnd, func(w *world, l *storage.Log) error {
 		return errors.Join(l.Flush(3), w.dir.Checkpoints().WriteRecoveryPoints())
 	})
-	f("in a listed segment", candidacy.SyncedRecords, func(_ *world, l *storage.Log) error {
+	f("in a listed segment", candidacy.SyncedEnd, func(_ *world, l *storage.Log) error {
 		_, err := l.Seal(t0)
 		return errors.Join(err, l.Flush(3))
 	})
-	f("flush.messages=1", candidacy.SyncedRecords, func(w *world, _ *storage.Log) error {
+	f("flush.messages=1", candidacy.SyncedEnd, func(w *world, _ *storage.Log) error {
 		w.config.Log.FlushMessages = 1
 		return nil
 	})

@@ -321,15 +321,22 @@ func (a *attempt) stepDown(holders []kafka.BrokerID, stuck bool) {
 // readers must not wait for brokers that may never return. The repair goes on if they do.
 func (a *attempt) skipWhileStopped() bool {
 	missing := a.log.Health().MissingSegments()
-	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, func(id kafka.BrokerID) bool {
-		b := a.o.Replicas.Image().Broker(id)
-		return b == nil || b.Fenced
+	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, a.stopped)
+	// A failed attempt must not make readers skip what the next one will copy.
+	skip = skip && !slices.ContainsFunc(a.standing.Whole, func(id kafka.BrokerID) bool {
+		end := missing[len(missing)-1].End
+		return !a.others.LacksAll(id, repair.Span{First: end - 1, End: end})
 	})
 	if a.log.Health().SkipMissing(skip) && skip {
 		a.o.Log.Warn("consumers skip missing records until a broker with them returns; followers wait for them", "partition", a.log.Partition(),
 			"offsets", text(span(missing[0])), "fix", repair.ReturnOrRetire)
 	}
 	return skip
+}
+
+func (a *attempt) stopped(id kafka.BrokerID) bool {
+	b := a.o.Replicas.Image().Broker(id)
+	return b == nil || b.Fenced
 }
 
 // waiveWithLeader waives the missing segments of a follower that its leader lacks too. The

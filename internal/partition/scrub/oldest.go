@@ -32,7 +32,7 @@ func (a *attempt) postponeOldest(damage []segment.Damage) (count int, f repair.F
 		return 0, f
 	}
 	end := oldest[len(oldest)-1].End
-	why := fmt.Sprintf("%v: copying the oldest segments back needs %d free bytes in %s; if they were deleted on purpose, "+
+	why := fmt.Sprintf("%v: copying the oldest segments back needs %d free bytes in %s, and until then this replica can't take over as the leader; if they were deleted on purpose, "+
 		"kafka-delete-records.sh with offset %d deletes their records on all replicas", vfs.ErrNoSpace, needed, a.log.Dir().Path(), end)
 	f = findingOf(oldest[0], why)
 	f.Last = end - 1

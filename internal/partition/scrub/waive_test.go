@@ -2,12 +2,16 @@ package scrub
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 func (n *node) loseSegment(i int) {
@@ -51,6 +55,22 @@ func TestFollowerWaivesWhatItsLeaderLacks(t *testing.T) {
 		n.steps(40)
 		if n.loseSegment(1); n.hasWaivedAll() {
 			w.failf("the waiver has outlived the repair")
+		}
+	})
+}
+
+// This leader lacks a segment, and broker 3 is away. Broker 2 runs, but doesn't answer at first.
+func TestNoSkipWhileRunningReplicaMayHaveTheSegment(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | b | c", "", "", "")
+		w.setISR(1)
+		delta := metadata.NewDelta(w.image)
+		metadatatest.Replay(t, delta, &schema.FenceBrokerRecord{ID: 3, Epoch: 103})
+		w.image, _ = delta.Apply()
+		n.loseSegment(1)
+		w.asked = func(*node) error { return kerr.NetworkException }
+		if n.steps(2); strings.Contains(w.output.String(), "consumers skip") {
+			w.failf("consumers skip records that broker 2 has")
 		}
 	})
 }
