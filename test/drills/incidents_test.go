@@ -152,7 +152,7 @@ func formattedAgain(c *cluster) {
 	c.files(c.disk(1, 2), "?-0")
 	c.remove(c.disk(1, 2), "meta.properties")
 	c.format(1)
-	c.bringBack(1)
+	c.bringBackWith(remedy{kafkaMayStall: true}, 1)
 }
 
 // The volume of one node is deleted by mistake, and its pod returns with an empty one.

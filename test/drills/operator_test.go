@@ -22,6 +22,8 @@ type remedy struct {
 	guard string // why Highwater may wait where Kafka goes on; see docs/differences.md
 	kafka string // the command without which Kafka doesn't go on either
 	named string // the words with which doctor names that command, if it prints no complete one
+	// kafkaMayStall is set if Kafka recovers only in some runs. Highwater must in all.
+	kafkaMayStall bool
 }
 
 // operatorDelay is when the operator steps in, if a remedy allows it. Highwater's bounded waits
@@ -74,6 +76,9 @@ func (c *cluster) bringBackWith(r remedy, ids ...int) {
 	o.inSync = time.Since(begin)
 	c.readAll(&o, nodes)
 	c.t.Logf("%s: %v", strings.TrimPrefix(c.t.Name(), "TestDrills/"), o)
+	if o.failure != nil && r.kafkaMayStall && c.software == peer.Kafka {
+		c.t.Skipf("Kafka sets no floor in this run: %v", o.failure)
+	}
 	if o.failure != nil {
 		c.t.Fatalf("the cluster is not back: %v", o.failure)
 	}
