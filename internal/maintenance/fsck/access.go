@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // link checks a symbolic link in a log directory, and reports whether that is all there is to do.
@@ -26,7 +25,7 @@ func (d *logDir) link(e fs.DirEntry) (done bool) {
 		f.Highwater, f.WayOut = "ignores it.", "move the link elsewhere."
 	case ofPartition && p.Kind == logfile.Current:
 		f := d.findings.add(Error, name, "broken-link", "can't create the partition's log.", "a symbolic link to %s, which is no readable directory", d.fs.LinkTarget(name))
-		f.Highwater, f.WayOut = "takes this replica offline.", storage.BrokenLinkAdvice+"."
+		f.Highwater, f.WayOut = "takes this replica offline.", "mount its disk. If that disk is lost, remove the link while the broker is stopped."
 	default:
 		return false
 	}

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -72,4 +74,45 @@ func TestUnwritable(t *testing.T) {
 	f(true, "one/"+kafka.ClusterMetadataTopic+"-0")
 	f(false, "one/txn-0/partition.metadata") // it is only read
 	f(false, "one/txn-0", "one")             // somebody who may only read runs the check
+}
+
+// realRepairs are the repairs that need links or modes, as shell commands.
+var realRepairs = []struct{ damage, advice, repair string }{
+	{"mkdir large && ln -s ../large two/backups", "move the link elsewhere", "mv two/backups ."},
+	{"mv two/cut-0 unmounted && ln -s ../large two/cut-0", "mount its disk", "mv unmounted large"},
+	{"rm -r two/cut-0 && ln -s ../large two/cut-0", "remove the link", "rm two/cut-0"},
+	{"chmod a-w two/cut-0/*.index", "chmod -R u+rwX", "chmod -R u+rwX two/cut-0"},
+}
+
+// boundByModes obeys the modes of files, even if the test runs as root.
+type boundByModes struct{ vfs.FS }
+
+func (b boundByModes) CheckWritable(name string) error {
+	if info, err := b.Stat(name); err == nil && info.Mode()&0o200 == 0 {
+		return fs.ErrPermission
+	}
+	return nil
+}
+
+func TestAdviceOnRealFiles(t *testing.T) {
+	for _, c := range realRepairs {
+		t.Run(c.advice, func(t *testing.T) {
+			root := realDirs(t)
+			checkAfter := func(command string) *Report {
+				sh := exec.Command("sh", "-c", command)
+				sh.Dir = root
+				if out, err := sh.CombinedOutput(); err != nil {
+					t.Fatalf("%s: %v\n%s", command, err, out)
+				}
+				return checkRealDirs(t, boundByModes{osfs.New(root)})
+			}
+			advises := func(f *Finding) bool { return strings.Contains(f.WayOut, c.advice) }
+			if r := checkAfter(c.damage); !slices.ContainsFunc(r.Findings, advises) {
+				t.Fatalf("before the repair:\n%s", textOf(r, Warning))
+			}
+			if r := checkAfter(c.repair); slices.ContainsFunc(r.Findings, advises) || r.Highwater.logs()["two/cut-0"] == nil {
+				t.Errorf("after the repair:\n%s", textOf(r, Warning))
+			}
+		})
+	}
 }

@@ -256,6 +256,9 @@ func TestAllAdviceIsFollowed(t *testing.T) {
 	for _, m := range regexp.MustCompile(`advice\("(.*?)"`).FindAllSubmatch(tiered, -1) {
 		followed = append(followed, repair{advice: string(m[1])})
 	}
+	for _, r := range realRepairs {
+		followed = append(followed, repair{advice: r.advice})
+	}
 	gives := regexp.MustCompile(`WayOut = .*"`)
 	for _, name := range names {
 		source, err := os.ReadFile(name)

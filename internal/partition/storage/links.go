@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
-// BrokenLinkAdvice says what to do about a partition whose link leads to no directory.
-const BrokenLinkAdvice = "mount its disk and restart the node. If that disk is lost, remove the link instead"
+// brokenLinkAdvice says what to do about a partition whose link leads to no directory.
+const brokenLinkAdvice = "mount its disk and restart the node. If that disk is lost, remove the link instead"
 
 // checkLink returns an error if a partition's link leads to no directory. That is a fault of
 // another disk, so it takes only this partition offline.
@@ -32,7 +32,7 @@ func (d *Dir) checkLink(link string) error {
 		return nil
 	}
 	if _, err := d.o.FS.List(link); err != nil {
-		return &logfile.CorruptError{File: link, Position: -1, Reason: fmt.Sprintf("it is a symbolic link to %s, which can't be read (%v); %s", target, err, BrokenLinkAdvice)}
+		return &logfile.CorruptError{File: link, Position: -1, Reason: fmt.Sprintf("it is a symbolic link to %s, which can't be read (%v); %s", target, err, brokenLinkAdvice)}
 	}
 	return nil
 }
