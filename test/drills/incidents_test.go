@@ -111,7 +111,6 @@ func destroyedLeader(c *cluster) {
 	p.giveUp(10, 20)
 	c.bringBackWith(remedy{
 		kafka: "kafka-leader-election.sh --bootstrap-server … --election-type unclean --all-topic-partitions",
-		named: "kafka-leader-election.sh --election-type unclean",
 	}, 1)
 }
 

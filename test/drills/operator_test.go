@@ -21,7 +21,8 @@ import (
 type remedy struct {
 	guard string // why Highwater may wait where Kafka goes on; see docs/differences.md
 	kafka string // the command without which Kafka doesn't go on either
-	named string // the words with which doctor names that command, if it prints no complete one
+	// readersWait is set if the guard stops readers, while writes go on.
+	readersWait bool
 	// kafkaMayStall is set if Kafka recovers only in some runs. Highwater must in all.
 	kafkaMayStall bool
 }
@@ -52,6 +53,9 @@ func (c *cluster) bringBackWith(r remedy, ids ...int) {
 	c.launch(nodes)
 	o.failure = wait.Poll(func() error {
 		err := await(nodes, unaided, c.checkWritable)
+		if err == nil && r.readersWait {
+			err = await(nodes, unaided, func() error { _, err := c.partitions[0].read(); return err })
+		}
 		if err == nil {
 			return nil
 		}
@@ -169,9 +173,6 @@ func (c *cluster) advice(r remedy, nodes []peer.Node) (commands []string) {
 			commands = append(commands, command)
 		}
 	}
-	if onlyNamed := commands == nil && r.named != "" && strings.Contains(text, r.named); onlyNamed {
-		return onKafka
-	}
 	return commands
 }
 
@@ -185,6 +186,7 @@ func (c *cluster) shell(commands ...string) {
 	for _, command := range commands {
 		sh := exec.Command("sh", "-ec", strings.ReplaceAll(command, "--bootstrap-server …", "--bootstrap-server "+c.bootstrap()))
 		sh.Dir, sh.Env = c.home, append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
+		sh.Stdin = strings.NewReader("y\n") // some commands ask
 		c.run(sh)
 	}
 }

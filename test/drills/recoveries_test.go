@@ -28,6 +28,7 @@ var recoveries = []drill{
 	{name: "new-disk-under-kafka", setup: setup{brokers: 1, voters: dedicated, twoDisks: true, kafkaControllers: true}, run: newDisk},
 	{name: "synced-end-under-kafka", setup: setup{brokers: 2, voters: dedicated, kafkaControllers: true}, run: syncedEndLost},
 	{name: "gap-before-roll", setup: setup{brokers: 1, voters: firstNode}, run: gapBeforeRoll, quick: true},
+	{name: "gap-beside-dead-broker", setup: setup{brokers: 2, voters: firstNode}, run: gapBesideDeadBroker},
 	{name: "accepted-loss", setup: setup{brokers: 3, voters: firstNode}, run: acceptedLoss, quick: true},
 	{name: "linked-partition", setup: setup{brokers: 1, voters: firstNode}, run: linkedPartition, quick: true},
 	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser, quick: true},
@@ -164,6 +165,16 @@ func acceptedLoss(c *cluster) {
 	c.bringBack(leader)
 }
 
+// A segment is deleted by hand, and the only other replica is gone for good.
+func gapBesideDeadBroker(c *cluster) {
+	p := c.create("t", "1:2")
+	p.writeSegments(3)
+	c.stop(2, 1)
+	c.remove(p.dir(1), strings.TrimSuffix(filepath.Base(c.files(p.dir(1), "*.log")[1]), "log")+"*")
+	p.giveUp(10, 20)
+	c.bringBackWith(remedy{guard: "broker 2 may have the synced records", readersWait: true}, 1)
+}
+
 // A partition is moved to a larger disk, and a symbolic link takes its place.
 func linkedPartition(c *cluster) {
 	p := c.create("t", "1")
@@ -239,5 +250,28 @@ func TestLinkIntoOtherLogDir(t *testing.T) {
 	c.bringBack(1)
 	c.stop(1)
 	c.bringBack(1) // now the metadata has the real place
+	judge(t, c, nil)
+}
+
+// TestDamagedResultOfCompaction follows the advice for an only replica that can't be opened. It is
+// no drill, because Kafka serves the damaged bytes.
+func TestDamagedResultOfCompaction(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, peer.Highwater, setup{brokers: 1, voters: firstNode, properties: []string{"highwater.scrub.interval.ms=1000"}})
+	p := c.create("t", "1")
+	p.writeSegments(3)
+	c.stop(1)
+	segment := c.files(p.dir(1), "*.log")[1]
+	content, err := os.ReadFile(segment)
+	c.must(err)
+	c.remove(p.dir(1), strings.TrimSuffix(filepath.Base(segment), "log")+"*")
+	content[len(content)-2]++
+	c.must(os.WriteFile(segment+".swap", content, 0o644))
+	c.start(1)
+	wait.Until(t, "the advice", func() bool { return strings.Contains(c.nodes.Node(1).Output(), "remove the suffix .swap") })
+	c.stop(1)
+	c.must(os.Rename(segment+".swap", segment))
+	p.giveUp(19, 20)
+	c.bringBackWith(remedy{guard: "a backup may have the damaged record", readersWait: true}, 1)
 	judge(t, c, nil)
 }

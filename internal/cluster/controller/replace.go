@@ -206,7 +206,7 @@ func NoteUnclean(img *metadata.Image, res Result) Result {
 			if t := img.TopicByID(r.TopicID); t != nil && r.Leader >= 0 {
 				p, _ := t.Partition(r.PartitionID)
 				_, ours := safeguard.MoveOf(img, t.ID, r.PartitionID, &p)
-				if after, err := p.Changed(r); err == nil && after.CleanSince > p.CleanSince && len(p.Replicas) > 1 && (ours || on()) {
+				if after, err := p.Changed(r); err == nil && r.Leader >= 0 && after.CleanSince > p.LeaderEpoch && len(p.Replicas) > 1 && (ours || on()) {
 					add(t, r.PartitionID)
 				}
 			}

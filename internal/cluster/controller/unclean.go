@@ -193,7 +193,8 @@ func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Re
 
 // UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
 // It must be called before Apply. The return of the last known leader doesn't count, because that
-// follows every crash of a partition's only replica.
+// follows every crash of a partition's only replica. It does count if that is known to lack records,
+// because it may have lost the markers of transactions.
 func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
 	for _, r := range records {
 		x, ok := r.Message.(*schema.PartitionChangeRecord)
@@ -202,7 +203,9 @@ func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPa
 		}
 		if t := c.Image().TopicByID(x.TopicID); t != nil {
 			p, _ := t.Partition(x.PartitionID)
-			if after, err := p.Changed(x); err == nil && after.CleanSince > p.CleanSince && !slices.Contains(p.LastKnownELR, after.Leader) {
+			after, err := p.Changed(x)
+			returns := slices.Contains(p.LastKnownELR, after.Leader) && !p.Incomplete(after.Leader)
+			if err == nil && after.CleanSince > p.LeaderEpoch && !returns {
 				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
 			}
 		}

@@ -63,7 +63,8 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 		case d.Why == "":
 			lines = append(lines, subject+" are damaged here, and are being repaired.")
 		default:
-			lines = append(lines, fmt.Sprintf("%s are damaged here, and not repaired yet: %s.", subject, d.Why))
+			p, _ := x.Partition(d.Partition)
+			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s are damaged here, and not repaired yet: %s. %s", subject, d.Why, x.retireAdvice(d, p))))
 		}
 	}
 	return lines
@@ -71,17 +72,29 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 
 // repairAdvice says what lets a repair go on. Brokers report the reason only as text.
 func (x *Diagnosis) repairAdvice(d Damage, p safety.Partition) string {
-	stopped := func(id kafka.BrokerID) bool {
-		b, _ := x.Cluster.Broker(id)
-		return !b.Live
-	}
+	retire := x.retireAdvice(d, p)
 	switch {
 	case strings.Contains(d.Why, "no space left"), strings.Contains(d.Why, "quota exceeded"):
 		return "To copy them: enlarge the disk, or move replicas away from it."
-	case slices.ContainsFunc(p.Replicas, stopped):
-		return "To go on: " + repair.ReturnOrRetire + "."
+	case retire != "":
+		return retire
 	}
 	return "The broker keeps trying."
+}
+
+// retireAdvice says how to end a repair's wait for stopped brokers. It returns "" for other waits.
+func (x *Diagnosis) retireAdvice(d Damage, p safety.Partition) string {
+	var commands []string
+	for _, id := range p.Replicas {
+		if b, _ := x.Cluster.Broker(id); !b.Live {
+			commands = append(commands, fmt.Sprintf("`kafka-cluster.sh unregister --bootstrap-server … --id %d`", id))
+		}
+	}
+	if commands == nil || !strings.Contains(d.Why, repair.ErrNotRunning.Error()) {
+		return ""
+	}
+	return "To go on: start all brokers of the partition. If one is lost for good, give up the records that only it has, in all partitions, with " +
+		strings.Join(commands, " or ") + ". Then reassign its replicas."
 }
 
 // wayOut says how a replica that lacks records gets them back, or its partition a leader.

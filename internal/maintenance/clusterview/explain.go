@@ -115,7 +115,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", Many(leaderless, "partition")))
 	}
 	if len(missing) > 0 {
-		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", list(missing)))
+		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more, and names the step. After a lack of space, restart the broker.", list(missing)))
 		lines = append(lines, x.awaitsOldDisk(id, list)...)
 	}
 	if moving > 0 {

@@ -18,6 +18,15 @@ func electionCommand(p kafka.TopicPartition) string {
 	return fmt.Sprintf("%s --topic %s --partition %d", uncleanElection, p.Topic, p.Partition)
 }
 
+// ElectionCommand returns the one command that elects leaders for all offline partitions.
+func (v *View) ElectionCommand() string {
+	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.State(p) != Offline })
+	if len(offline) == 1 {
+		return electionCommand(KeyOf(offline[0].ID))
+	}
+	return uncleanElection + " --all-topic-partitions"
+}
+
 // awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.
 func awaitsBetterCopy(d Damage) string {
 	why := "So this replica isn't elected while another one may have them."

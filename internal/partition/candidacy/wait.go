@@ -123,17 +123,23 @@ func (f Facts) rankedLimit() (limit time.Duration, limited bool) {
 	case NoControllerCompares(f.Image):
 		return 0, true
 	}
-	return electionTime, f.runs(f.ID) && (f.trusted() || !AllControllersCompare(f.Image))
+	return electionTime, f.runs(f.ID) && (f.trusted() || f.mayHinder())
 }
 
 func (f Facts) trusted() bool { return slices.Contains(f.Partition.Trusted(), f.ID) }
 
 // mayBeElected reports whether the bar may be in the way of an election. A member of the ISR or the
-// ELR stays barred beside a whole one. Any other replica needs an unclean election, in which only
-// Kafka's controllers mind the bar.
+// ELR stays barred beside a whole one.
 func (f Facts) mayBeElected() bool {
 	eligible := f.Partition.InISR(f.ID) || slices.Contains(f.Partition.ELR, f.ID)
-	return f.trusted() || !eligible && f.Loss == UnsyncedTail && !AllControllersCompare(f.Image)
+	return f.trusted() || !eligible && f.Loss == UnsyncedTail && f.mayHinder()
+}
+
+// mayHinder reports whether a controller may mind the bar of a replica that is not trusted. Kafka's
+// leave it out of an unclean election. That of Highwater 0.4.0 elects nobody if it has a better
+// copy than the trusted one.
+func (f Facts) mayHinder() bool {
+	return !AllControllersCompare(f.Image) || slices.ContainsFunc(f.Partition.Trusted(), f.runs)
 }
 
 // noCopyIsWhole reports whether all replicas run, and each lacks records.

@@ -72,6 +72,7 @@ func TestStages(t *testing.T) {
 	f("no limit", "h", UnsyncedTail, never, never, wait(-time.Millisecond))
 	f("a leader", "h", UnsyncedTail, never, never, led)
 	f("a member of the ELR is away", "h", UnsyncedTail, never, never, elr(4))
+	f("beside the last leader", "h", UnsyncedTail, 15, 21, func(f *Facts) { f.Partition.LastKnownELR[0] = 2 })
 	f("synced records", "h", SyncedEnd, never, never)
 	f("a synced end, and no whole copy", "k", SyncedEnd, never, never, allRun)
 	f("segments", "h", SyncedSegments, never, never)

@@ -97,6 +97,9 @@ type Fill func(add func(batch []byte) error) error
 // ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
 
+// ErrNotRunning stands for the answer of a stopped broker. highwater doctor looks for its text.
+var ErrNotRunning = errors.New("it is not running")
+
 // ErrLagging says that the leader's log, the only one that a lagging replica can take, won't do.
 var ErrLagging = errors.New("the replica must catch up with a leader first")
 
@@ -104,7 +107,7 @@ var ErrLagging = errors.New("the replica must catch up with a leader first")
 const CopyAgain = "the node copies the partition again once a whole replica leads, and the others meet min.insync.replicas and highwater.min.insync.racks"
 
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
-const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
+const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and then reassign its replicas"
 
 const moveReplica = "back up this replica's directory, and reassign the replica to another broker; records that no other replica has are then only in the backup"
 

@@ -227,6 +227,18 @@ func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config
 	return s.opts.Config(image, p.Topic).Log, state.HasReplica(s.opts.ID) && !elsewhere
 }
 
+// Retired reports whether an operator has given up another broker's replica, by unregistering that
+// broker. In a migration or a recovered quorum it may never have registered, so a reassignment
+// must be removing it too.
+func (s *Set) Retired(image *metadata.Image, id kafka.BrokerID, p *metadata.Partition) bool {
+	if image.Broker(id) != nil {
+		return false
+	}
+	recovered := s.awaitsReports(p) || s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
+	mayBeUnknown := recovered || image.ZkMigration().Running()
+	return !mayBeUnknown || slices.Contains(p.Removing, id)
+}
+
 // Membership says how much a partition needs this broker's replica.
 type Membership struct {
 	Leader     kafka.BrokerID

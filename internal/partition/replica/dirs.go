@@ -280,6 +280,9 @@ func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
 	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return
 	}
+	if p.Leader == kafka.NoBroker && s.lacks(p.Directory(s.opts.ID)) && !p.Incomplete(s.opts.ID) {
+		s.returning[r.key()] = reported // so withholds sends the second report that an election needs
+	}
 	if r.resigned.Load() && s.opts.AssignedSameLog != nil {
 		s.opts.AssignedSameLog(r.key(), d.ID)
 		return

@@ -106,3 +106,14 @@ func TestKindOfLostEnd(t *testing.T) {
 		return nil
 	})
 }
+
+// The log is in another directory than the metadata says, and the broker is unfenced before the
+// controller knows. The election then needs a second report.
+func TestOtherDirectoryWithoutLeader(t *testing.T) {
+	w := newWorld(t)
+	w.led(2)
+	w.place(-1, kafka.DirectoryID{1})
+	if w.place(-1, w.dir.ID); len(w.assigned) != 1 {
+		t.Errorf("reported %v after the metadata had the directory", w.assigned)
+	}
+}

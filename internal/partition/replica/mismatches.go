@@ -185,9 +185,7 @@ func (s *Set) noteMissing() {
 
 // noteRenamed reports partitions without a leader because the metadata places them in a directory
 // that this node doesn't have, while their logs are here. Either their log directory got a new id,
-// or the logs were moved to another one manually. Only in the first case can the old id be
-// restored: if other partitions are assigned to a directory's current id, the directory must keep
-// it.
+// or the logs were moved to another one manually.
 func (s *Set) noteRenamed(image *metadata.Image) {
 	if len(s.offlineDirs()) > 0 {
 		return // the metadata may refer to one of the offline directories
@@ -197,7 +195,6 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		was kafka.DirectoryID
 	}
 	changed := map[change][]kafka.TopicPartition{}
-	former := map[*Dir]int{} // number of ids by which the metadata refers to a directory
 	for _, r := range s.All() {
 		t := image.Topic(r.partition.Topic)
 		if t == nil {
@@ -207,13 +204,8 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		d, was := s.dirOf(r.Log()), p.Directory(s.opts.ID)
 		switch {
 		case !ok, was == kafka.DirLost, p.Incomplete(s.opts.ID): // the replica had failed, and is being reported again
-		case was == d.ID:
-			former[d]++
 		case s.lacks(was) && p.Leader == kafka.NoBroker:
 			c := change{d, was}
-			if changed[c] == nil {
-				former[d]++
-			}
 			changed[c] = append(changed[c], r.partition)
 		}
 	}
@@ -222,12 +214,8 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 	}) {
 		partitions := changed[c]
 		slices.SortFunc(partitions, comparePartitions)
-		advice := "Restart the node once the controller knows where they are"
-		if former[c.in] == 1 {
-			advice = fmt.Sprintf("Stop the node and restore directory.id=%v there, or restart it once the controller knows the new id", c.was)
-		}
-		s.opts.Note("partitions have no leader: their log directory has another id", partitions[0], fmt.Errorf("the metadata places %s in directory %v, but the id in %s/meta.properties is %v. %s",
-			list(partitions), c.was, c.in.Path(), c.in.ID, advice))
+		s.opts.Note("partitions have no leader: their log directory has another id", partitions[0], fmt.Errorf("the metadata places %s in directory %v, but the id in %s/meta.properties is %v. The broker reports the new id, and the partitions can then be elected",
+			list(partitions), c.was, c.in.Path(), c.in.ID))
 	}
 }
 

@@ -99,11 +99,10 @@ func TestRepairedReplicaNeedsNoAdvice(t *testing.T) {
 }
 
 // TestDirectoryWithAnotherID starts with logs that the metadata places in a directory that this
-// node doesn't have. The message should suggest restoring the old id only if no other partition is
-// assigned to the directory's current id.
+// node doesn't have.
 func TestDirectoryWithAnotherID(t *testing.T) {
 	const was, is = 78, 77
-	f := func(want string, never string, ids ...byte) {
+	f := func(want string, ids ...byte) {
 		t.Helper()
 		w := newWorld(t)
 		w.replay(topicRecord(1, "a"))
@@ -122,11 +121,11 @@ func TestDirectoryWithAnotherID(t *testing.T) {
 		}
 		image, _ = w.delta.Apply()
 		w.set.Start(t0, image)
-		if len(w.notes) != 1 || !w.noted(want) || w.noted(never) {
+		if len(w.notes) != 1 || !w.noted(want) {
 			t.Errorf("%v: notes %q", ids, w.notes)
 		}
 	}
 	old := kafka.DirectoryID{7: was}.String()
-	f("the metadata places a-0 and a-1 in directory "+old+", but the id in /d/meta.properties is "+kafka.DirectoryID{7: is}.String()+". Stop the node and restore directory.id="+old+" there", "none", was, was)
-	f("the metadata places a-1 in directory "+old, "restore directory.id", is, was)
+	f("the metadata places a-0 and a-1 in directory "+old+", but the id in /d/meta.properties is "+kafka.DirectoryID{7: is}.String(), was, was)
+	f("the metadata places a-1 in directory "+old, is, was)
 }

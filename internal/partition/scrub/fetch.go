@@ -27,15 +27,14 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 	p, _ := t.Partition(tp.Partition)
 	r := &repair.Replicas{Leader: p.Leader, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
 	for _, id := range slices.Concat([]kafka.BrokerID{p.Leader}, p.ISR, p.Replicas) {
-		retired := image.Broker(id) == nil && slices.Contains(p.Removing, id) // by two commands
-		if id != o.ID && id != kafka.NoBroker && !retired && !slices.Contains(r.Others, id) {
+		if id != o.ID && id != kafka.NoBroker && !o.Replicas.Retired(image, id, &p) && !slices.Contains(r.Others, id) {
 			r.Others = append(r.Others, id)
 		}
 	}
 	silent := map[kafka.BrokerID]error{} // one timeout is enough for an attempt
 	ask := func(to kafka.BrokerID, req kmsg.Request) (resp kmsg.Response, _ error) {
 		if b := image.Broker(to); b == nil || b.Fenced {
-			return nil, errors.New("it is not running")
+			return nil, repair.ErrNotRunning
 		}
 		if silent[to] == nil {
 			resp, silent[to] = o.Ask(to, req)

@@ -78,7 +78,9 @@ func (l *opening) cleanUp() ([]string, error) {
 	if bad, ok := errors.AsType[*logfile.CorruptError](err); ok {
 		if !originalsRemain(low, names, useless) {
 			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
-				"Restore the file. Or move %s elsewhere, so that the replica is copied from its leader", bad, logfile.DeletedSuffix, l.path)
+				"Restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied from its leader. "+
+				"Otherwise back that directory up, and remove the suffix %s from the damaged file; highwater doctor then names the lost offsets",
+				bad, logfile.DeletedSuffix, l.path, logfile.SwapSuffix)
 		}
 		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
 		// With this name, the file marks the others as incomplete, also after another crash.
