@@ -103,6 +103,10 @@ func (l *logDirs) open(spaceFreed func()) error {
 func (l *logDirs) listPartitions(d *storage.Dir) error {
 	aliases, err := d.IgnoreAliases(l.static.LogDirs)
 	for _, a := range aliases {
+		if d.RemoveAlias(a) {
+			l.log.Warn("removed a symbolic link to a log that is in log.dirs already", "link", a.Link, "log", a.Of)
+			continue
+		}
 		l.log.Warn("ignoring a symbolic link to a log that is in log.dirs already", "link", a.Link, "log", a.Of, "fix", "remove the link")
 	}
 	return err

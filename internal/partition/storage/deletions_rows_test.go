@@ -544,6 +544,17 @@ func startRows() map[string]deletion {
 					first := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
 					return fsys.Rename(first, first+logfile.DeletedSuffix)
 				}, true)
+				advised := both(flipped, func(t *testing.T, fsys *vfs.Mem) {
+					first := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
+					must(t, fsys.Rename(first, first+logfile.DeletedSuffix))
+					d := newDir(t, fsys)
+					if _, _, err := d.Open(faultDir, compacted, time.UnixMilli(0)); err == nil || !strings.Contains(err.Error(), "remove the suffix .deleted from") {
+						t.Errorf("the advice: %v", err)
+					}
+					must(t, d.Abandon())
+					must(t, fsys.Rename(first+logfile.DeletedSuffix, first))
+				})
+				deletion{prepare: advised, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 			},
 		},
 		"Indexes are rebuilt or removed.": {

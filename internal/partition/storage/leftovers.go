@@ -79,8 +79,8 @@ func (l *opening) cleanUp() ([]string, error) {
 		if !originalsRemain(low, names, useless) {
 			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
 				"Restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied from its leader. "+
-				"Otherwise back that directory up, and remove the suffix %s from the damaged file; highwater doctor then names the lost offsets",
-				bad, logfile.DeletedSuffix, l.path, logfile.SwapSuffix)
+				"Otherwise back that directory up, and %s",
+				bad, logfile.DeletedSuffix, l.path, damagedSwapAdvice(low, useless))
 		}
 		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
 		// With this name, the file marks the others as incomplete, also after another crash.
@@ -212,6 +212,15 @@ func originalsRemain(base kafka.Offset, names, deleted []string) bool {
 		o, suffix, ok := logfile.ParseSegmentName(name)
 		return ok && o > base && suffix == logfile.LogSuffix+logfile.DeletedSuffix
 	})
+}
+
+// damagedSwapAdvice says which files an only replica should go on with. The originals are intact,
+// so they are better than the result of their compaction.
+func damagedSwapAdvice(base kafka.Offset, deleted []string) string {
+	if first := logfile.SegmentName(base, logfile.LogSuffix) + logfile.DeletedSuffix; slices.Contains(deleted, first) {
+		return fmt.Sprintf("remove the suffix %s from %s, the later segments and their indexes", logfile.DeletedSuffix, first)
+	}
+	return "remove the suffix " + logfile.SwapSuffix + " from the damaged file; highwater doctor then names the lost offsets"
 }
 
 // finishSwaps replaces the segments with base offsets in [low, high) with the cleaned ones.

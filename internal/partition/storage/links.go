@@ -74,6 +74,12 @@ func (d *Dir) IgnoreAliases(logDirs []string) (aliases []Alias, err error) {
 	return aliases, nil
 }
 
+// RemoveAlias removes the link, whose name the next log of that partition may need. It reports
+// whether it did. If the other path is a link too, it may lead through this one, so both stay.
+func (d *Dir) RemoveAlias(a Alias) bool {
+	return d.o.FS.LinkTarget(a.Of) == "" && d.o.FS.Remove(a.Link) == nil
+}
+
 func isOpened(p logfile.PartitionDir) bool {
 	return p.Kind == logfile.Current || p.Kind == logfile.Future
 }

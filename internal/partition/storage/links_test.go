@@ -126,3 +126,19 @@ func TestLinkedLogIsKept(t *testing.T) {
 	k.must(kept.Restore(kept.Of(kafka.TopicID{1}), faultPartition.Topic, DefaultConfig(), time.UnixMilli(0))[faultPartition.Partition])
 	k.openWhole()
 }
+
+func TestAliasFreesItsName(t *testing.T) {
+	k := newLinkedLog(t)
+	moved := k.root + "/e/" + faultPartition.String()
+	k.must(os.Mkdir(k.root+"/e", 0o755), os.Rename(k.target, moved), os.Remove(k.link), os.Symlink(moved, k.link))
+	k.restart()
+	aliases, err := k.dir.IgnoreAliases([]string{"d", "e"})
+	if err != nil || len(aliases) != 1 || !k.dir.RemoveAlias(aliases[0]) {
+		t.Fatalf("got %v, %v", aliases, err)
+	}
+	_, err = k.dir.Create(faultPartition, kafka.TopicID{2}, DefaultConfig(), time.UnixMilli(0))
+	k.must(err)
+	if info, err := os.Stat(moved + "/" + logfile.SegmentName(0, logfile.LogSuffix)); err != nil || info.Size() == 0 {
+		t.Errorf("the other log: %v, %v", info, err)
+	}
+}
