@@ -73,7 +73,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 	}
 	if len(states[clusterview.Offline]) > 0 && !m.recovering {
 		m.Env.Println(clusterview.OfflineAdvice)
-		m.Env.Printf("For all that are offline, that is `%s`.\n", x.ElectionCommand())
+		m.Env.Println(x.ElectionAdvice())
 	}
 	if lines := x.TierLines(); len(lines) > 0 {
 		m.Env.Println("In tiered storage:")

@@ -198,7 +198,7 @@ func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Re
 func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
 	for _, r := range records {
 		x, ok := r.Message.(*schema.PartitionChangeRecord)
-		if !ok || x.Leader < 0 || len(x.ISR) != 1 {
+		if !ok || x.Leader < 0 {
 			continue
 		}
 		if t := c.Image().TopicByID(x.TopicID); t != nil {

@@ -18,13 +18,14 @@ func electionCommand(p kafka.TopicPartition) string {
 	return fmt.Sprintf("%s --topic %s --partition %d", uncleanElection, p.Topic, p.Partition)
 }
 
-// ElectionCommand returns the one command that elects leaders for all offline partitions.
-func (v *View) ElectionCommand() string {
+// ElectionAdvice names the one command that elects leaders for all offline partitions.
+func (v *View) ElectionAdvice() string {
 	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.State(p) != Offline })
 	if len(offline) == 1 {
-		return electionCommand(KeyOf(offline[0].ID))
+		return fmt.Sprintf("That is `%s`.", electionCommand(KeyOf(offline[0].ID)))
 	}
-	return uncleanElection + " --all-topic-partitions"
+	return "Only if that holds for each of them, run `" + uncleanElection + " --all-topic-partitions`. " +
+		"A partition without a running copy may then start empty. Otherwise choose with --topic and --partition."
 }
 
 // awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.

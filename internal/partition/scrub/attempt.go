@@ -324,8 +324,9 @@ func (a *attempt) skipWhileStopped() bool {
 	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, a.stopped)
 	// A failed attempt must not make readers skip what the next one will copy.
 	skip = skip && !slices.ContainsFunc(a.standing.Whole, func(id kafka.BrokerID) bool {
-		end := missing[len(missing)-1].End
-		return !a.others.LacksAll(id, repair.Span{First: end - 1, End: end})
+		return slices.ContainsFunc(missing, func(d segment.Damage) bool {
+			return !a.others.LacksAll(id, repair.Span{First: d.End - 1, End: d.End})
+		})
 	})
 	if a.log.Health().SkipMissing(skip) && skip {
 		a.o.Log.Warn("consumers skip missing records until a broker with them returns; followers wait for them", "partition", a.log.Partition(),
