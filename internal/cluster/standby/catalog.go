@@ -5,9 +5,9 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -35,6 +35,7 @@ type Catalog struct {
 	NextProducer    kafka.ProducerID
 	Features        map[string]int16
 	Defaults        map[string]string // of ComparedKeys
+	Settings        Settings          `json:",omitempty"` // empty from release 0.4.0
 	Former          map[string]Former `json:",omitempty"` // by topic; "" is the default
 	Listeners       []string
 	Problems, Notes []string // as in Status
@@ -66,7 +67,7 @@ var clientFeatures = []string{"group.version", "share.version", "streams.version
 // refuse records after a promotion, or expose them.
 var ComparedKeys = []string{
 	"authorizer.class.name", defaultTombstones, "log.cleanup.policy", "log.message.timestamp.type", "log.retention.bytes", "log.retention.hours",
-	"log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offsets.retention.minutes",
+	"log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offsets.retention.minutes", everyoneKey,
 }
 
 // ClusterDefaults is the resource of the cluster-wide configs.
@@ -105,6 +106,7 @@ func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(valu
 func CatalogOf(img *metadata.Image, static map[string]string) *Catalog {
 	c := &Catalog{NextProducer: img.NextProducerID(), Features: maps.Collect(img.Features()), Defaults: defaultsOf(img, static), Listeners: listeners(img)}
 	c.Recovered, c.Former = hasFlag(img, ClusterDefaults, holdKey), formerOf(img)
+	c.Settings = settingsOf(img, static)
 	for t := range img.Topics() {
 		topic := Topic{ID: t.ID, Name: t.Name, Tiered: IsTiered(img.Config(topicResource(t.Name)))}
 		for _, p := range t.Partitions() {
@@ -161,8 +163,9 @@ func defaultsOf(img *metadata.Image, static map[string]string) map[string]string
 	values := map[string]string{}
 	for _, key := range ComparedKeys {
 		dynamic, _ := img.ConfigValue(ClusterDefaults, key)
-		values[key] = strings.TrimSpace(cmp.Or(dynamic, static[key], config.BrokerTable.Lookup(key).Default))
+		values[key] = strings.TrimSpace(cmp.Or(dynamic, static[key], builtInDefault(key)))
 	}
+	values[everyoneKey] = strconv.FormatBool(isTrue(static[everyoneKey])) // the authorizer only reads the file
 	return values
 }
 

@@ -90,8 +90,5 @@ func harms(v *View, c *Catalog) (out []string) {
 	if policy || own.retention() < source.retention() || own.limit(bytes) < source.limit(bytes) {
 		add(&out, "This cluster's defaults keep fewer records than the source's. As the primary it would delete the others, and so would its standby. Give its brokers the source's log.retention and log.cleanup.policy.")
 	}
-	if own[authorizerKey] == "" && source[authorizerKey] != "" {
-		add(&out, "This cluster has no %s, so it would ignore the ACLs.", authorizerKey)
-	}
-	return out
+	return append(out, ignoredACLs(v, c)...)
 }

@@ -183,6 +183,8 @@ func (p *planner) checkFollow(s pair.State) {
 	if own, source := compared(p.View, p.Peer.Catalog); own.compacts() && source[policyKey] != "" && !source.compacts() {
 		p.refuse("%s is %q here, so this cluster would compact topics that the source doesn't.", policyKey, own[policyKey])
 	}
+	// A standby serves reads to its local clients, so this can't wait for a switch.
+	p.Risks = slices.Concat(p.Risks, ignoredACLs(p.View, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog))
 	if len(s.OwnACLs)+len(s.OwnUsers) > maxOwn {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
 	}
@@ -242,6 +244,9 @@ func (p *planner) switchOver() *Command {
 	}
 	status := Describe(p.View)
 	p.Obstacles, p.Notes = status.Problems, status.Notes
+	if Feeds(p.Peer, s) {
+		p.Risks = openResources(p.View, p.Peer.Catalog)
+	}
 	if names := p.partitions(func(r Report) bool { return r.StartsLater }); names != nil {
 		add(&p.Risks, "This cluster has deleted old records that the primary still has, and a switch would delete them there too: %s. Wait until they expire.", few(names))
 	}
@@ -307,7 +312,8 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		} else if p.Last != nil {
 			p.Notes = append(p.Notes, mismatches(p.Image, p.Last)...)
 		}
-		p.Risks = append(p.Risks, harms(p.View, &Catalog{Defaults: s.Defaults})...)
+		stored := &Catalog{Defaults: s.Defaults}
+		p.Risks = slices.Concat(p.Risks, harms(p.View, stored), openResources(p.View, stored))
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
 		}

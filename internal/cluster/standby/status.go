@@ -149,6 +149,7 @@ func (s *Status) describeCopy(v *View) {
 	}
 	c := v.Peer.Catalog
 	s.Problems, s.Notes = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c)), notes(v, v.State, c)
+	s.Warnings = append(s.Warnings, openResources(v, c)...)
 	var missing, offline []string
 	for _, t := range c.Topics {
 		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
@@ -290,6 +291,7 @@ func notes(v *View, s pair.State, c *Catalog) (out []string) {
 			add(&out, "%s is %q on the source, but %q here.", key, value, own[key])
 		}
 	}
+	out = append(out, differentSettings(v, c)...)
 	for _, name := range c.Listeners {
 		if !slices.Contains(listeners(v.Image), name) {
 			add(&out, "This cluster has no listener %s, so its clients can't follow.", name)

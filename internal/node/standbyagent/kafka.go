@@ -170,11 +170,20 @@ func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
 	same := func(b kmsg.MetadataResponseBroker) bool { return address(b.Host, b.Port) == r.address }
 	b := m.Brokers[max(0, slices.IndexFunc(m.Brokers, same))]
 	req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID), ConfigNames: standby.ComparedKeys,
+		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID),
 	}}}
+	c.Settings = standby.Settings{}
 	for _, x := range call[*kmsg.DescribeConfigsResponse](&kafkaReader{r.net, address(b.Host, b.Port), quick, r.err}, req).Resources {
 		for _, e := range x.Configs {
-			c.Defaults[e.Name] = text(e.Value)
+			if e.IsSensitive { // hidden, which is not the same as empty
+				continue
+			}
+			if slices.Contains(standby.ComparedKeys, e.Name) {
+				c.Defaults[e.Name] = text(e.Value)
+			}
+			if e.Value != nil && e.Source != kmsg.ConfigSourceDefaultConfig {
+				c.Settings.Add(e.Name, *e.Value)
+			}
 		}
 	}
 	if len(c.Defaults) == 0 {
