@@ -90,7 +90,7 @@ func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Varia
 			switch read := slices.Contains(readProperties, property) || b.Migrates() && strings.HasPrefix(property, "zookeeper."); {
 			case read && slices.Contains(readVariables, name), l.lost == "", l == noStrimzi && b.usesStrimziOAuth():
 				continue
-			case ofAgent(name, word, getenv):
+			case ofAgent(name, word, getenv), option == preferIPv4:
 				continue
 			case read:
 				l = loss{"it is not read from this variable", "Move it to KAFKA_OPTS."}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -91,7 +92,7 @@ func Listen(o Options) (*Server, error) {
 			stores.writeExpiry(w, time.Now())
 		}
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
+	l, err := net.Listen(config.ListenNetwork(o.Host, os.Getenv), net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
 	if err != nil {
 		return nil, fmt.Errorf("%w; choose a free port and an address of this machine", err)
 	}

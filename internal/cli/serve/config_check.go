@@ -164,7 +164,7 @@ func checkHosts(c *config.Broker) (errs []error) {
 		all = append(all, config.Endpoint{Listener: "HTTP", Host: h.Host})
 	}
 	for _, e := range all {
-		l, err := net.Listen("tcp", net.JoinHostPort(e.Host, "0"))
+		l, err := net.Listen(config.ListenNetwork(e.Host, os.Getenv), net.JoinHostPort(e.Host, "0"))
 		if err == nil {
 			err = l.Close()
 		}

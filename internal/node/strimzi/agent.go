@@ -7,11 +7,13 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/observe/monitor"
 )
 
@@ -42,7 +44,8 @@ func (a *Agent) Following(progress func() monitor.Progress) { a.progress.Store(&
 
 // Listen serves an address, and returns it with its port. secure may be nil.
 func (a *Agent) Listen(address string, secure *tls.Config) (string, error) {
-	l, err := net.Listen("tcp", address)
+	host, _, _ := net.SplitHostPort(address) // net.Listen reports a bad address
+	l, err := net.Listen(config.ListenNetwork(host, os.Getenv), address)
 	if err != nil {
 		return "", err
 	}

@@ -7,10 +7,13 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"strconv"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // InUseError indicates that another process is already using a listener's address.
@@ -39,7 +42,7 @@ func (l *listener) bind(ctx context.Context) error {
 		}
 		return err
 	}}
-	socket, err := lc.Listen(ctx, "tcp", address)
+	socket, err := lc.Listen(ctx, config.ListenNetwork(l.Host, os.Getenv), address)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &InUseError{Listener: l.Name, Address: address, Err: err}
