@@ -142,7 +142,7 @@ const (
 	oneBuffer        = "a coordinator keeps one buffer per partition"
 	goTLS            = "TLS comes from Go's standard library, and ssl.enabled.protocols selects its versions"
 	noKinit          = "Kerberos tickets are renewed without kinit, shortly before they expire"
-	tokenRenewal     = "a token is renewed by the first login after 80% of its lifetime"
+	tokenRenewal     = "a token is renewed in the background, after at most 80% of its lifetime"
 	providerTimeouts = "a request to the identity provider may take 10 seconds, and one for a token or for the first keys is repeated for that long"
 	noAssertions     = "tokens come from a file or from the client credentials grant with a secret, not from assertions"
 	builtInStores    = "share groups always use the built-in state store and dead letter queues"

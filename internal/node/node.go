@@ -115,7 +115,7 @@ func (n *Node) steps() []step {
 	var s []step
 	add := func(name string, start, stop func(context.Context) error) { s = append(s, step{name, start, stop}) }
 	add("lock log directories", n.openDirs, n.dirs.close)
-	add("load credentials", n.security.start, nil)
+	add("load credentials", n.security.start, n.security.stop)
 	if n.static.IsBroker && n.static.HighwaterTelemetryOtlpEndpoint() != "" {
 		add("export client metrics", n.telemetry.start, n.telemetry.stop)
 	}

@@ -66,7 +66,21 @@ func (s *security) start(context.Context) (err error) {
 		s.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
 		s.noBrokers, err = true, nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	saslconf.Prepare(s.toControllers.SASL)
+	if needsBrokers(c) {
+		saslconf.Prepare(s.toBrokers.SASL)
+	}
+	return nil
+}
+
+// stop ends the renewal of this node's tokens.
+func (s *security) stop(context.Context) error {
+	saslconf.Close(s.toControllers.SASL)
+	saslconf.Close(s.toBrokers.SASL)
+	return nil
 }
 
 // needsBrokers reports whether a node can't start without its settings for connections to brokers.
@@ -91,7 +105,9 @@ func (s *security) outgoing(listener, mechanismKey, mechanism string) (peer.Secu
 	}
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
-		out.SASL, err = loginSettings(c, listener, mechanism).Client()
+		settings := loginSettings(c, listener, mechanism)
+		settings.Log = logging.Named(s.log, logging.SASL).With("listener", listener)
+		out.SASL, err = settings.Client()
 		if mayLackLogin(c, listener, err) {
 			s.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
 			out.SASL, err = saslconf.Failing(mechanism, err), nil

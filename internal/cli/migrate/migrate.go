@@ -11,6 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 const about = `Leads a running cluster from ZooKeeper to KRaft, and back. FILE is a controller's properties file.
@@ -37,6 +39,7 @@ type command struct {
 	// Each is nil until it is opened.
 	zk                   zooKeeper
 	controllers, brokers nodes
+	secured              []peer.Security // of controllers and brokers
 }
 
 // Run implements highwater migrate. It returns 0 for success, 1 for a no or a refusal, and 2 for an
@@ -73,6 +76,9 @@ func (c *command) close() {
 		if client != nil {
 			client.Close()
 		}
+	}
+	for _, s := range c.secured {
+		saslconf.Close(s.SASL)
 	}
 }
 

@@ -157,6 +157,7 @@ func (c *command) open(n *nodes, protocol string, settings saslconf.Properties) 
 			return err
 		}
 	}
+	c.secured = append(c.secured, s)
 	*n = c.world.nodes(s)
 	return nil
 }

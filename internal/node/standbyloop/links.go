@@ -47,10 +47,11 @@ type links struct {
 	ctx context.Context
 	tls atomic.Pointer[tlsconf.Settings]
 
-	mu      sync.Mutex
-	loaded  time.Time
-	file    []byte // that clients were made from
-	clients []*peer.Client
+	mu       sync.Mutex
+	loaded   time.Time
+	file     []byte // that clients were made from
+	clients  []*peer.Client
+	security peer.Security // of clients
 }
 
 func (l *links) client(purpose int) (*peer.Client, error) {
@@ -93,12 +94,12 @@ func (l *links) loadLocked() (err error) {
 		return nil
 	}
 	if config.UsesSASL(protocol) {
-		if security.SASL, err = (saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get}).Client(); err != nil {
+		if security.SASL, err = (saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get, Log: l.o.Log}).Client(); err != nil {
 			return err
 		}
 	}
 	l.close()
-	l.file, l.clients = file, nil
+	l.file, l.clients, l.security = file, nil, security
 	for range purposes {
 		l.clients = append(l.clients, peer.New(peer.Config{
 			ClientID: cmp.Or(c.Get("client.id"), "highwater-standby"), Security: security, Dial: l.o.Dial,
@@ -112,6 +113,7 @@ func (l *links) close() {
 	for _, c := range l.clients {
 		c.Close()
 	}
+	saslconf.Close(l.security.SASL)
 }
 
 func (l *links) to(purpose int, address string) (*peer.Client, peer.Endpoint, error) {

@@ -17,7 +17,8 @@ import (
 // ErrNoLogin indicates that a JAAS entry is valid for a listener, but not for logging in.
 var ErrNoLogin = errors.New("no credentials")
 
-// Client returns the mechanism with which a tool or a node logs in.
+// Client returns the mechanism with which a tool or a node logs in. After its first login or
+// Prepare, it may renew tokens in the background until Close.
 func (p Properties) Client() (franz.Mechanism, error) {
 	options, err := p.options()
 	if err := cmp.Or(p.checkClasses("sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class"), err); err != nil {
@@ -41,6 +42,21 @@ func (p Properties) Client() (franz.Mechanism, error) {
 		return auth.AsSha512Mechanism(), nil
 	}
 	return franzplain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
+}
+
+// Prepare lets a mechanism get its token before the first login needs it. It doesn't wait. m may be
+// nil.
+func Prepare(m franz.Mechanism) {
+	if b, ok := m.(bearer); ok {
+		b.source.start(context.Background())
+	}
+}
+
+// Close ends a mechanism's work in the background, and waits for that. m may be nil.
+func Close(m franz.Mechanism) {
+	if c, ok := m.(franz.ClosingMechanism); ok {
+		c.Close()
+	}
 }
 
 // Failing returns a mechanism whose logins fail with err.

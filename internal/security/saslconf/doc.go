@@ -5,8 +5,10 @@
 // select built-in behavior, and any other class is refused. As with Kafka's scripts, Java's system
 // properties come from the environment variable KAFKA_OPTS.
 //
-// Keys and tokens of an identity provider are refreshed when a login finds them outdated. A request
-// for keys has its own goroutine, which ends with the listener's context or after 10 seconds.
+// Keys and tokens of an identity provider are renewed in the background, so a login with a known
+// key or a valid token never waits for them. A listener runs sasl.Mechanism.Maintain for its keys.
+// A client's mechanism has one goroutine for its tokens, from Prepare or the first login to Close.
+//
 // Errors never contain a secret. Of a provider's response, they only quote why it has refused a
 // token.
 //

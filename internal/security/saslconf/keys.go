@@ -15,19 +15,14 @@ import (
 
 const keysKey = "sasl.oauthbearer.jwks.endpoint.url"
 
-const (
-	// keysPause is the minimum time from the end of a request for the keys to the next one. Without
-	// it, anyone could flood the provider by sending tokens with unknown key IDs.
-	keysPause = 10 * time.Second
-	// keysPatience is how long a login with a known key waits for the refresh that it has started.
-	// After a quiet time, that key may have been withdrawn long ago. The value is a guess.
-	keysPatience = 500 * time.Millisecond
-)
+// keysPause is the minimum time between two requests for the keys that logins cause. Without it,
+// anyone could flood the provider by sending tokens with unknown key IDs.
+const keysPause = 10 * time.Second
 
 // keySet caches the public keys of an identity provider (RFC 7517).
 type keySet struct {
 	from   *endpoint
-	login  func() (string, error) // returns the header Authorization; may be nil
+	read   func(context.Context) ([]byte, error) // returns the document at from
 	maxAge time.Duration
 	expiry time.Duration // the age at which the keys are no longer used; 0 means never
 	pause  time.Duration // see keysPause
@@ -36,10 +31,10 @@ type keySet struct {
 	mu       sync.Mutex // guards the fields below
 	document []byte     // what keys came from
 	keys     []jsonKey
-	// fetched is when keys were last confirmed. tried is when the last request ended, or for a file
-	// when its last error was logged.
-	fetched, tried time.Time
-	running        chan struct{} // closed when the request in progress ends; nil without one
+	fetched  time.Time     // when keys were last confirmed
+	tried    time.Time     // when the last request for a login ended
+	warned   time.Time     // when a failure was last logged
+	running  chan struct{} // closed when the request in progress ends; nil without one
 }
 
 func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, error) {
@@ -51,6 +46,7 @@ func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, erro
 	if k.from, err = p.endpoint(keysKey); err != nil {
 		return nil, err
 	}
+	k.read = func(ctx context.Context) ([]byte, error) { return k.from.ask(ctx, question{}) }
 	if p.offline && !k.from.isFile() {
 		return k, nil
 	}
@@ -58,25 +54,44 @@ func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, erro
 	return k, retry(ctx, func() error { return k.fetch(ctx, time.Now()) }, func(error) bool { return !k.from.isFile() })
 }
 
+// maintain is sasl.Mechanism.Maintain. k may be nil.
+func (k *keySet) maintain() (stop func()) {
+	if k == nil || k.from.isFile() {
+		return func() {}
+	}
+	return inBackground(k.run)
+}
+
+// run fetches a provider's keys whenever they reach maxAge, until ctx ends. So a withdrawn key
+// stops working on a quiet listener too, and an outage begins with fresh keys.
+func (k *keySet) run(ctx context.Context) {
+	var pause time.Duration
+	for sleep(ctx, max(time.Until(k.due()), pause)) {
+		if !time.Now().Before(k.due()) { // a login may have fetched them meanwhile
+			k.refresh(ctx, time.Now(), onSchedule)
+		}
+		if time.Now().Before(k.due()) {
+			pause = 0
+		} else {
+			pause = nextPause(pause)
+		}
+	}
+}
+
+// due returns the time of the next regular request.
+func (k *keySet) due() time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.fetched.Add(max(k.maxAge, k.pause))
+}
+
 // find returns the keys with an ID, or all keys if it is empty. It reads a file each time, so that
-// a removed key stops working at once. It asks a provider if the keys are old or the ID is unknown.
+// a removed key stops working at once. It only waits for a provider if it has no such key.
 func (k *keySet) find(ctx context.Context, now time.Time, id string) []jsonKey {
 	if k.from.isFile() {
-		if err := k.fetch(ctx, now); err != nil && k.endPause(now) {
-			k.warn(err)
-		}
-		return k.cached(now, id)
-	}
-	known := len(k.cached(now, id)) > 0
-	done, started := k.refresh(ctx, now, known)
-	switch {
-	case !known && done != nil:
-		<-done // at most providerTimeout
-	case started:
-		select {
-		case <-done:
-		case <-time.After(keysPatience):
-		}
+		k.fetchOrWarn(ctx, now)
+	} else if len(k.cached(now, id)) == 0 {
+		k.refresh(ctx, now, forLogin)
 	}
 	return k.cached(now, id)
 }
@@ -90,50 +105,77 @@ func (k *keySet) cached(now time.Time, id string) []jsonKey {
 	return slices.DeleteFunc(slices.Clone(k.keys), func(key jsonKey) bool { return id != "" && key.KeyID != id })
 }
 
-// endPause reports whether the pause is over, and then begins the next one.
-func (k *keySet) endPause(now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if now.Sub(k.tried) < k.pause {
-		return false
+// occasion is the reason for a request. Only those for logins observe the pause, and begin one.
+type occasion int
+
+const (
+	onSchedule occasion = iota
+	forLogin
+)
+
+// refresh requests the keys, or waits for the request in progress. That takes at most
+// providerTimeout.
+func (k *keySet) refresh(ctx context.Context, now time.Time, why occasion) {
+	done, ours := k.beginRequest(now, why)
+	if ours {
+		began := time.Now()
+		k.fetchOrWarn(ctx, now)
+		k.endRequest(now.Add(time.Since(began)), why)
+	} else if done != nil {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
 	}
-	k.tried = now
-	return true
 }
 
-// refresh starts a request for the keys if one is due. It returns the request in progress, or nil.
-func (k *keySet) refresh(ctx context.Context, now time.Time, known bool) (done chan struct{}, started bool) {
+// beginRequest returns the request in progress or nil, and whether the caller has to make it.
+func (k *keySet) beginRequest(now time.Time, why occasion) (done chan struct{}, ours bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.running != nil || known && now.Sub(k.fetched) < k.maxAge || now.Sub(k.tried) < k.pause {
+	paused := why == forLogin && now.Sub(k.tried) < k.pause
+	if k.running != nil || paused {
 		return k.running, false
 	}
 	k.running = make(chan struct{})
-	go func() {
-		began := time.Now()
-		if err := k.fetch(ctx, now); err != nil && ctx.Err() == nil {
-			k.warn(err)
-		}
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		close(k.running)
-		k.running, k.tried = nil, now.Add(time.Since(began))
-	}()
 	return k.running, true
 }
 
-func (k *keySet) warn(err error) {
-	k.log.Warn("could not refresh the keys for OAUTHBEARER; using the previous ones", "error", err)
+func (k *keySet) endRequest(now time.Time, why occasion) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	close(k.running)
+	k.running = nil
+	if why == forLogin {
+		k.tried = now
+	}
 }
 
-func (k *keySet) fetch(ctx context.Context, now time.Time) (err error) {
-	var q question
-	if k.login != nil {
-		if q.login, err = k.login(); err != nil {
-			return err
-		}
+func (k *keySet) fetchOrWarn(ctx context.Context, now time.Time) {
+	err := k.fetch(ctx, now)
+	if err == nil || ctx.Err() != nil || !k.takeWarning(now) {
+		return
 	}
-	data, err := k.from.ask(ctx, q)
+	if len(k.cached(now, "")) > 0 {
+		k.log.Warn("could not refresh the keys for OAUTHBEARER; using the previous ones", "error", err)
+	} else {
+		k.log.Error("could not get the keys for OAUTHBEARER; tokens are refused until the provider answers", "error", err)
+	}
+}
+
+// takeWarning reports whether a failure may be logged, and then begins the next warnInterval.
+func (k *keySet) takeWarning(now time.Time) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now.Sub(k.warned) < warnInterval {
+		return false
+	}
+	k.warned = now
+	return true
+}
+
+func (k *keySet) fetch(ctx context.Context, now time.Time) error {
+	data, err := k.read(ctx)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package saslconf
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strconv"
@@ -24,6 +25,8 @@ type Properties struct {
 	// Trusted reports whether a URL may be read although it isn't in Kafka's list of allowed URLs.
 	// It is also asked about a JAAS entry that contains URLs. nil trusts all of them.
 	Trusted func(url string) bool
+	// Log gets the failures of a client's work in the background. It may be nil.
+	Log *slog.Logger
 
 	offline bool // don't ask the identity provider for its keys
 }

@@ -1,7 +1,6 @@
 package saslconf
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/tls"
 	"encoding/base64"
@@ -84,26 +83,6 @@ func TestChangedKeyFile(t *testing.T) {
 	f(`{"keys":[]}`, 0)
 }
 
-// A login with a known key must end while the request for the keys is still open.
-func TestProviderHangs(t *testing.T) {
-	var requests atomic.Int32
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if requests.Add(1) > 1 {
-			<-r.Context().Done()
-		}
-		fmt.Fprint(w, oneKey)
-	})
-	keys := keySetAt(t, url, discard)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	for hours := range time.Duration(3) {
-		contains(t, "1", len(keys.find(ctx, time.Now().Add((2+hours)*time.Hour), "1")))
-	}
-	if requests.Load() > 2 {
-		t.Errorf("%d requests, want one at the start and one that hangs", requests.Load())
-	}
-}
-
 func TestRedirects(t *testing.T) {
 	other := serve(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, oneKey) })
 	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -140,7 +119,8 @@ func TestTokenEndpointFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		token, err := source(t.Context(), time.Now())
+		defer source.stop()
+		token, err := source.token(t.Context())
 		contains(t, want, token, err)
 	}
 	f(503, "", "second")

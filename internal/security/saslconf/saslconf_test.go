@@ -1,8 +1,6 @@
 package saslconf
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -133,36 +131,10 @@ func TestKeyRotation(t *testing.T) {
 	f(0, "1", "1 after 1")
 	f(0, "2", "1 after 2")
 	f(time.Second, "3", "0 after 2")
-	f(time.Hour, "2", "0 after 3")
-	f(time.Hour, "3", "1 after 4")
-}
-
-func TestCachedTokens(t *testing.T) {
-	issue, err := unsignedTokens(map[string]string{"unsecuredLoginStringClaim_sub": "a", "unsecuredLoginLifetimeSeconds": "100"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	requests := 0
-	tokens := cachedTokens(func(ctx context.Context, now time.Time) (string, error) {
-		if requests++; requests > 2 {
-			if _, limited := ctx.Deadline(); limited != (requests == 3) {
-				t.Errorf("request %d has a deadline: %v", requests, limited)
-			}
-			return "", errors.New("down")
-		}
-		return issue(ctx, now)
-	})
-	f := func(second int64, want string) {
-		t.Helper()
-		_, err := tokens(t.Context(), time.Unix(second, 0))
-		contains(t, want, requests, err)
-	}
-	f(0, "1 <nil>")
-	f(79, "1 <nil>")
-	f(80, "2 <nil>")
-	f(175, "3 <nil>")
-	f(179, "3 <nil>")
-	f(180, "4 down")
+	f(time.Minute, "3", "1 after 3")
+	f(0, "2", "0 after 3")
+	f(time.Minute, "4", "0 after 4")
+	f(time.Minute, "3", "1 after 4")
 }
 
 // TestProviderStartsLate checks that the first request for the keys is repeated.

@@ -14,7 +14,7 @@ import (
 )
 
 // Server returns the mechanism for a listener. Requests to an identity provider end with ctx, also
-// those of later logins.
+// those of later logins. Server starts no goroutine: the listener runs the mechanism's Maintain.
 func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, log *slog.Logger) (sasl.Mechanism, error) {
 	options, err := p.options()
 	session, sessionErr := p.duration("connections.max.reauth.ms", time.Millisecond)
@@ -26,8 +26,15 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 		log.Warn("OAUTHBEARER ignores some settings", "listener", p.Listener, "reason", text, "fix", fix)
 	}
 	if p.namesStrimzi(serverHandlerKey) {
-		m.Begin, err = p.strimziServer(ctx, options, log)
-		return m, err
+		v, err := p.strimziServer(ctx, options, log)
+		if err != nil {
+			return m, err
+		}
+		m.Begin, m.Maintain = func() sasl.Exchange { return sasl.OAuth(v) }, v.keys.maintain
+		if p.Mechanism == plain {
+			m.Begin = func() sasl.Exchange { return sasl.PlainFunc(v.checkPassword) }
+		}
+		return m, nil
 	}
 	switch p.Mechanism {
 	case plain:
@@ -37,6 +44,9 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 		var v sasl.Validator
 		v, err = p.validator(ctx, options, log)
 		m.Begin = func() sasl.Exchange { return sasl.OAuth(v) }
+		if signed, ok := v.(keyedValidator); ok {
+			m.Maintain = signed.keys.maintain
+		}
 	case gssapi:
 		var s *kerberos.Service
 		s, err = kerberos.NewService(kerberosLogin(options), p.list("sasl.kerberos.principal.to.local.rules"))
@@ -97,5 +107,11 @@ func (p Properties) signedTokens(ctx context.Context, log *slog.Logger) (sasl.Va
 		return nil, err
 	}
 	v.Keys = func(id string) []jsonKey { return keys.find(ctx, time.Now(), id) }
-	return v, nil
+	return keyedValidator{v, keys}, nil
+}
+
+// keyedValidator is a validator with the keys that it uses.
+type keyedValidator struct {
+	sasl.Validator
+	keys *keySet
 }

@@ -50,9 +50,9 @@ type strimziValidator struct {
 	tokenNames bool
 }
 
-// strimziServer returns the exchanges of a listener with one of Strimzi's handlers.
-func (p Properties) strimziServer(ctx context.Context, entry map[string]string, log *slog.Logger) (begin func() sasl.Exchange, err error) {
-	v := &strimziValidator{ctx: ctx, tokenNames: p.hasStrimziBuilder()}
+// strimziServer returns the check of tokens for a listener with one of Strimzi's handlers.
+func (p Properties) strimziServer(ctx context.Context, entry map[string]string, log *slog.Logger) (v *strimziValidator, err error) {
+	v = &strimziValidator{ctx: ctx, tokenNames: p.hasStrimziBuilder()}
 	if v.provider, err = p.strimziProvider(entry); err != nil {
 		return nil, err
 	}
@@ -66,15 +66,12 @@ func (p Properties) strimziServer(ctx context.Context, entry map[string]string, 
 	if _, err = v.provider.ownLogin(); err == nil && v.rules.Signed && !p.offline {
 		err = v.fetchKeys(log.With("listener", p.Listener))
 	}
-	if p.Mechanism == plain {
-		return func() sasl.Exchange { return sasl.PlainFunc(v.checkPassword) }, err
-	}
-	return func() sasl.Exchange { return sasl.OAuth(v) }, err
+	return v, err
 }
 
 func (v *strimziValidator) fetchKeys(log *slog.Logger) error {
 	o := v.provider.o
-	v.keys = &keySet{from: v.provider.keys, login: v.provider.ownLogin, log: log, maxAge: v.rules.Refresh, expiry: v.rules.Expiry,
+	v.keys = &keySet{from: v.provider.keys, read: v.provider.readKeys, log: log, maxAge: v.rules.Refresh, expiry: v.rules.Expiry,
 		pause: min(time.Duration(max(o.Number("jwks.refresh.min.pause.seconds", 1), 1))*time.Second, v.rules.Refresh)}
 	needed := o.Flag("fail.fast", true)
 	err := retry(v.ctx, func() error { return v.keys.fetch(v.ctx, time.Now()) }, func(error) bool { return needed })
@@ -107,9 +104,11 @@ func (v *strimziValidator) checkPassword(now time.Time, user, password string) (
 	token, marked := strings.CutPrefix(password, "$accessToken:")
 	isSecret := !marked && v.provider.token != nil
 	if isSecret {
-		if token, err = v.provider.grant(v.ctx, user, password); err != nil {
+		g, err := v.provider.grant(v.ctx, user, password)
+		if err != nil {
 			return "", fmt.Errorf("get a token for %.100q: %w", user, err)
 		}
+		token = g.token
 	}
 	switch id, err := v.Validate(now, token); {
 	case err != nil:
@@ -133,13 +132,13 @@ func (p Properties) strimziTokens(entry map[string]string) (tokenSource, error) 
 	case o.Has("access.token.location"):
 		return fileTokens(&endpoint{key: "oauth.access.token.location", url: &url.URL{Scheme: "file", Path: o["access.token.location"]}}), nil
 	case o.Has("access.token"):
-		return func(context.Context, time.Time) (string, error) { return o["access.token"], nil }, nil
+		return localTokens(func(context.Context) (string, error) { return o["access.token"], nil }), nil
 	case other >= 0:
 		return nil, fmt.Errorf("oauth.%s is not supported; log in as the same user with oauth.client.secret or oauth.access.token.location", strimzi.OtherGrants[other])
 	case s.token == nil || !o.Has("client.id") || !o.Has("client.secret"):
 		return nil, errors.New("set oauth.token.endpoint.uri, oauth.client.id and oauth.client.secret, or oauth.access.token.location")
 	}
-	return cachedTokens(func(ctx context.Context, _ time.Time) (string, error) {
+	return p.newRenewer(func(ctx context.Context) (grant, error) {
 		return s.grant(ctx, o["client.id"], o["client.secret"])
 	}), nil
 }

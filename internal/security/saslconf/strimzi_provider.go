@@ -96,6 +96,15 @@ func (s *strimziProvider) ownLogin() (string, error) {
 	return "", nil
 }
 
+// readKeys returns the document with the provider's keys.
+func (s *strimziProvider) readKeys(ctx context.Context) ([]byte, error) {
+	login, err := s.ownLogin()
+	if err != nil {
+		return nil, err
+	}
+	return s.keys.ask(ctx, question{login: login})
+}
+
 // introspect returns what the provider says about a token (RFC 7662).
 func (s *strimziProvider) introspect(ctx context.Context, token string) (strimzi.Claims, error) {
 	login, err := s.ownLogin()
@@ -110,7 +119,7 @@ func (s *strimziProvider) introspect(ctx context.Context, token string) (strimzi
 }
 
 // grant returns a token for a client's ID and secret.
-func (s *strimziProvider) grant(ctx context.Context, id, secret string) (string, error) {
+func (s *strimziProvider) grant(ctx context.Context, id, secret string) (grant, error) {
 	form := url.Values{"grant_type": {cmp.Or(s.o["client.credentials.grant.type"], "client_credentials")}}
 	for _, name := range []string{"scope", "audience"} {
 		if s.o.Has(name) {
@@ -118,11 +127,10 @@ func (s *strimziProvider) grant(ctx context.Context, id, secret string) (string,
 		}
 	}
 	answer, err := s.ask(ctx, s.token, question{form: form, login: basicLogin(url.QueryEscape(id), url.QueryEscape(secret))})
-	token, _ := answer["access_token"].(string)
-	if token == "" {
-		return "", cmp.Or(err, errors.New(s.token.key+": the response has no access_token"))
+	if err != nil {
+		return grant{}, err
 	}
-	return token, nil
+	return grantOf(s.token, answer)
 }
 
 // ask returns an endpoint's answer. All attempts together end after providerTimeout.

@@ -41,7 +41,7 @@ func TestStrimziRefusals(t *testing.T) {
 	f(valid+"oauth.ssl.truststore.location="+file(t, "x"), "oauth.ssl.truststore.location")
 	f(valid+`oauth.ssl.truststore.location=""`, "is empty")
 	for _, check := range []string{"", "@.a &&", "@.a&&@.b", "(@.a", "@.a)", "@.a = 1", "@.a == @.b", "@.a[*] == 1", "@..a", "@.a.length() > 1",
-		"@.a anyof ['b']", "!@.a == 1", "@.a =~ /(?!b)/", "@.a =~ /[a-z&&[^b]]/", "@.a =~ /a)|(b/", "@.a =~ /a/x", "@.a == 1 and @.b", "'a'"} {
+		"@.a subsetof ['b']", "!@.a == 1", "@.a =~ /(?!b)/", "@.a =~ /[a-z&&[^b]]/", "@.a =~ /a)|(b/", "@.a =~ /a/x", "@.a == 1 and @.b", "'a'"} {
 		f(valid+`oauth.custom.claim.check="`+check+`"`, "oauth.custom.claim.check: ")
 	}
 	contains(t, "[]", withStrimzi(valid).CheckServer())
@@ -135,6 +135,7 @@ func TestStrimziLogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, message, err := m.Authenticate(t.Context(), "")
+		Close(m)
 		contains(t, want, string(message), err)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	franz "github.com/twmb/franz-go/pkg/sasl"
@@ -19,12 +18,29 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/sasl"
+	"github.com/highwater/highwater/internal/security/strimzi"
 )
 
 const tokenKey = "sasl.oauthbearer.token.endpoint.url"
 
-// tokenSource returns a bearer token that is valid now.
-type tokenSource func(ctx context.Context, now time.Time) (string, error)
+// tokenSource provides the bearer tokens of a node or a tool.
+type tokenSource interface {
+	// token returns a token that is valid now.
+	token(context.Context) (string, error)
+	// refused reports that a listener has not accepted a token.
+	refused(token string)
+	// start and stop begin and end the work in the background. token implies start.
+	start(context.Context)
+	stop()
+}
+
+// localTokens is a tokenSource that needs no provider.
+type localTokens func(context.Context) (string, error)
+
+func (f localTokens) token(ctx context.Context) (string, error) { return f(ctx) }
+func (localTokens) refused(string)                              {}
+func (localTokens) start(context.Context)                       {}
+func (localTokens) stop()                                       {}
 
 func (p Properties) oauthClient(options map[string]string) (franz.Mechanism, error) {
 	newSource, prefix := unsignedTokens, "unsecuredLoginExtension_"
@@ -37,11 +53,40 @@ func (p Properties) oauthClient(options map[string]string) (franz.Mechanism, err
 	if err != nil {
 		return nil, err
 	}
-	extensions := withPrefix(options, prefix)
-	return franzoauth.Oauth(func(ctx context.Context) (franzoauth.Auth, error) {
-		token, err := source(ctx, time.Now())
-		return franzoauth.Auth{Token: token, Extensions: extensions}, err
-	}), nil
+	return bearer{source, withPrefix(options, prefix)}, nil
+}
+
+// bearer is the client's side of OAUTHBEARER.
+type bearer struct {
+	source     tokenSource
+	extensions map[string]string
+}
+
+func (bearer) Name() string { return oauth }
+
+func (b bearer) Authenticate(ctx context.Context, host string) (franz.Session, []byte, error) {
+	token, err := b.source.token(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	session, message, err := franzoauth.Auth{Token: token, Extensions: b.extensions}.AsMechanism().Authenticate(ctx, host)
+	return bearerSession{session, b.source, token}, message, err
+}
+
+// Close implements franz.ClosingMechanism.
+func (b bearer) Close() { b.source.stop() }
+
+type bearerSession struct {
+	franz.Session
+	source tokenSource
+	token  string
+}
+
+func (s bearerSession) Challenge(answer []byte) (bool, []byte, error) {
+	if len(answer) > 0 { // only a refusal has a text (RFC 7628)
+		s.source.refused(s.token)
+	}
+	return s.Session.Challenge(answer)
 }
 
 // withPrefix returns the options whose names have a prefix, without the prefix.
@@ -77,13 +122,13 @@ func unsignedTokens(options map[string]string) (tokenSource, error) {
 	}
 	const lifetimeOption = "unsecuredLoginLifetimeSeconds"
 	lifetime, err := parseDuration(lifetimeOption, cmp.Or(options[lifetimeOption], "3600"), time.Second)
-	return func(_ context.Context, now time.Time) (string, error) {
-		claims := maps.Clone(claims)
+	return localTokens(func(context.Context) (string, error) {
+		claims, now := maps.Clone(claims), time.Now()
 		claims["iat"], claims["exp"] = now.Unix(), now.Add(lifetime).Unix()
 		payload, err := json.Marshal(claims)
 		encode := base64.RawURLEncoding.EncodeToString
 		return encode([]byte(`{"alg":"none"}`)) + "." + encode(payload) + ".", err
-	}, err
+	}), err
 }
 
 // providerTokens reads tokens from a file, or gets them with the client credentials grant.
@@ -107,25 +152,20 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 	if scope := cmp.Or(p.Get("sasl.oauthbearer.scope"), options["scope"]); scope != "" {
 		form.Set("scope", scope)
 	}
-	return cachedTokens(func(ctx context.Context, _ time.Time) (string, error) {
+	return p.newRenewer(func(ctx context.Context) (grant, error) {
 		var data []byte
 		err := retry(ctx, func() (err error) { data, err = from.read(ctx, form, id, secret); return err }, temporary)
 		if err != nil {
-			return "", err
+			return grant{}, err
 		}
-		var resp struct {
-			Token string `json:"access_token"`
-		}
-		if json.Unmarshal(data, &resp) != nil || resp.Token == "" {
-			return "", errors.New(tokenKey + ": the response has no access_token")
-		}
-		return resp.Token, nil
+		answer, _ := strimzi.ParseClaims(data) // grantOf reports that the token is missing
+		return grantOf(from, answer)
 	}), nil
 }
 
 // fileTokens reads a JWT from a file for each login.
-func fileTokens(from *endpoint) tokenSource {
-	return func(ctx context.Context, _ time.Time) (string, error) {
+func fileTokens(from *endpoint) localTokens {
+	return func(ctx context.Context) (string, error) {
 		data, err := from.read(ctx, nil, "", "")
 		if err != nil {
 			return "", err
@@ -135,39 +175,5 @@ func fileTokens(from *endpoint) tokenSource {
 			return "", fmt.Errorf("%s: %w", from.key, err)
 		}
 		return token, nil
-	}
-}
-
-// cachedTokens reuses a token for 80% of its lifetime, which is Kafka's default. While the provider
-// is down, it reuses the token until it expires.
-func cachedTokens(fetch tokenSource) tokenSource {
-	type entry struct {
-		token          string
-		renew, expires time.Time
-	}
-	var cache atomic.Pointer[entry]
-	cache.Store(&entry{})
-	return func(ctx context.Context, now time.Time) (string, error) {
-		last := cache.Load()
-		if now.Before(last.renew) {
-			return last.token, nil
-		}
-		if now.Before(last.expires) {
-			// A provider that hangs must not use up the time for connecting.
-			const patience, pause = time.Second, 10 * time.Second
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, patience)
-			defer cancel()
-			cache.CompareAndSwap(last, &entry{last.token, now.Add(min(pause, last.expires.Sub(now))), last.expires})
-		}
-		token, err := fetch(ctx, now)
-		if err != nil && now.Before(last.expires) {
-			return last.token, nil
-		}
-		if claims, err := sasl.ParseClaims(token); err == nil {
-			expires, _ := claims.Time("exp")
-			cache.Store(&entry{token, now.Add(expires.Sub(now) / 5 * 4), expires})
-		}
-		return token, err
 	}
 }

@@ -128,6 +128,8 @@ type Server struct {
 	conns     map[*conn]struct{}
 	state     state
 	drained   chan struct{} // closed when the server is stopping and has no connections left
+
+	maintaining sync.WaitGroup // see endMaintenanceLocked
 }
 
 type state int
@@ -157,6 +159,8 @@ type listener struct {
 	lingering atomic.Int32 // connections that pace has refused but not closed yet
 
 	failureLogged time.Time // belongs to the goroutine of accept
+
+	maintenance []func() // stops the background work of each mechanism; guarded by s.mu
 }
 
 const (
@@ -244,6 +248,9 @@ func (s *Server) Listen(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, l := range s.listeners {
+		l.maintainLoginsLocked()
+	}
 	s.state = listening
 	return nil
 }
@@ -286,6 +293,7 @@ func (s *Server) Add(ctx context.Context, o Listener) error {
 		return err
 	}
 	s.setListenersLocked(append(s.listeners, l))
+	l.maintainLoginsLocked()
 	s.serveLocked(l)
 	return nil
 }
@@ -301,6 +309,7 @@ func (s *Server) Remove(name string) error {
 	}
 	s.setListenersLocked(slices.DeleteFunc(slices.Clone(s.listeners), func(o *listener) bool { return o == l }))
 	l.removed = true
+	l.endMaintenanceLocked()
 	close(l.stop)
 	err := l.socket.Close()
 	left := slices.Collect(maps.Keys(l.conns))
@@ -349,7 +358,29 @@ func (s *Server) SetSASL(name string, mechanisms []sasl.Mechanism) error {
 		return fmt.Errorf("listener %s is unknown or already serving", name)
 	}
 	l.SASL = mechanisms
+	if s.state == listening {
+		l.maintainLoginsLocked()
+	}
 	return nil
+}
+
+// maintainLoginsLocked starts the background work of the listener's mechanisms, and ends that of
+// its previous ones. It doesn't wait for Serve, because loading the logs can outlast a key.
+func (l *listener) maintainLoginsLocked() {
+	l.endMaintenanceLocked()
+	for _, m := range l.SASL {
+		if m.Maintain != nil {
+			l.maintenance = append(l.maintenance, m.Maintain())
+		}
+	}
+}
+
+// endMaintenanceLocked leaves the waiting to Stop.
+func (l *listener) endMaintenanceLocked() {
+	for _, stop := range l.maintenance {
+		l.s.maintaining.Go(stop)
+	}
+	l.maintenance = nil
 }
 
 // SetLimits changes the connection limits. Existing connections remain open.
@@ -368,6 +399,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	if first {
 		s.state = draining
 		for _, l := range s.listeners {
+			l.endMaintenanceLocked()
 			close(l.stop)
 			if l.socket != nil {
 				if err := l.socket.Close(); err != nil {
@@ -406,6 +438,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		<-s.drained
 	}
 	s.accepting.Wait()
+	s.maintaining.Wait()
 	s.serving.Wait()
 	s.wheel.stop()
 	s.mu.Lock()
