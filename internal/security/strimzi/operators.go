@@ -15,7 +15,7 @@ var operators = map[string]func(left, right any) verdict{
 	"!=": func(left, right any) verdict { return verdictOf(!equal(left, right)) },
 	"<":  ordered(-1), "<=": ordered(-1, 0), ">": ordered(1), ">=": ordered(0, 1),
 	"in": in, "nin": func(left, right any) verdict { return in(left, right).not() },
-	"contains": contains,
+	"contains": contains, "anyof": anyOf,
 }
 
 // equal converts between strings and numbers. The left side decides which way.
@@ -54,9 +54,37 @@ func ordered(signs ...int) func(left, right any) verdict {
 	}
 }
 
+// readable reports whether the library can search a list. It fails if any element is a list or an
+// object, even after a match. That must not become "no", which a negation would turn into "yes".
+func readable(list []any) bool {
+	for _, element := range list {
+		switch element.(type) {
+		case []any, map[string]any:
+			return false
+		}
+	}
+	return true
+}
+
+// anyOf tests whether two lists share an element. As in the library, a string is no list.
+func anyOf(left, right any) verdict {
+	for _, side := range []any{right, left} {
+		if _, isObject := side.(map[string]any); isObject {
+			return no
+		}
+		if list, isList := side.([]any); !isList || !readable(list) {
+			return abort
+		}
+	}
+	return verdictOf(slices.ContainsFunc(left.([]any), func(element any) bool { return in(element, right) == yes }))
+}
+
 func in(left, right any) verdict {
 	switch right := right.(type) {
 	case []any:
+		if !readable(right) {
+			return abort
+		}
 		return verdictOf(slices.ContainsFunc(right, func(element any) bool { return equal(left, element) }))
 	case map[string]any:
 		return no
@@ -84,6 +112,8 @@ func matches(re *regexp.Regexp, claim any) verdict {
 	list, ok := claim.([]any)
 	if !ok {
 		list = []any{claim}
+	} else if !readable(list) {
+		return abort
 	}
 	for _, value := range list {
 		text := ""
