@@ -64,9 +64,11 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 			p.to = max(p.to, earlier.to)
 		}
 	}
-	l.warnOfOlder(p, target.End)                // a text that changed with each commit would fill the log
-	moved := p.passed > max(p.to, target.Start) // it reads the copy by now
-	if !moved && max(p.read, l.logs[Upstream].Start) < l.complete(Upstream) {
+	l.warnOfOlder(p, target.End) // a text that changed with each commit would fill the log
+	// Before the start of the log, consumers would reset their offset, by default to the end.
+	p.to = max(p.to, target.Start)
+	moved := p.passed > p.to // it reads the copy by now
+	if !moved && l.mayLackUnread(p) {
 		p.warn("has not read records of %s that %s may lack.", l.name(Upstream), l.flow.Target)
 	}
 	if moved && p.to < last.Downstream && l.flow.SyncGroupOffsets > 0 {
@@ -81,13 +83,33 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, CopyLog: CopyLog{true, target.ID, target.Epoch}}
 	}
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
-	// notice a later loss by themselves. Before the start of the log they would reset their offset,
-	// by default to the end.
+	// notice a later loss by themselves.
 	p.to = max(p.to, p.passed)
 	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed && l.mayHaveLost(*g.There, last) {
 		out.Commit = &Commit{p.to, target.Epoch, out.Checkpoint.Metadata}
 	}
 	return out, err
+}
+
+// startBudget is how many bytes of unread records mayLackUnread compares. It is a guess.
+const startBudget = 256 << 10
+
+// mayLackUnread reports whether the copy may lack records of the source that a group has not read.
+// If the syncs can't tell, it looks for the first of them in the copy.
+func (l *Link) mayLackUnread(p *placement) bool {
+	unread := max(p.read, l.logs[Upstream].Start)
+	if unread < l.complete(Upstream) {
+		return true
+	}
+	end := l.doubtedEnd(Upstream, p)
+	if unread >= end {
+		return false
+	}
+	if _, known := l.lacksFrom[unread]; !known { // abandoned groups all stand at the source's start
+		n, unsure, err := l.lacking(Upstream, p, end, startBudget)
+		l.lacksFrom[unread] = n+unsure > 0 || err != nil
+	}
+	return l.lacksFrom[unread]
 }
 
 // mayHaveLost reports whether a commit on the target that lies beyond its leader epoch can mean a

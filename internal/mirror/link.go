@@ -29,13 +29,15 @@ type Link struct {
 	setBack bool
 	// diverges means that the records don't confirm the position or the syncs.
 	diverges bool
+	// lacksFrom has the answers of mayLackUnread, by the first unread offset.
+	lacksFrom map[kafka.Offset]bool
 }
 
 // Link compares what is saved about a source partition with the logs. It reads no records, and
 // doesn't change syncs. source is nil if the cluster is lost.
 func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
 	c := f.cursor(p)
-	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}}
+	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}, lacksFrom: map[kafka.Offset]bool{}}
 	var err error
 	if !p.Copy.Valid {
 		c.Copy = Ledger{Epoch: -1, End: target.End, Adopted: target.End, Complete: p.Copy.Complete}
@@ -306,4 +308,16 @@ func (l *Link) complete(from Side) kafka.Offset {
 		return max(deleted, l.position.Copy.Complete)
 	}
 	return max(deleted, l.position.Copy.Since)
+}
+
+// doubtedEnd returns the offset on one side before which the other side may have deleted records
+// that a group needs, or 0. If that side starts between two syncs, complete knows only the earlier
+// one.
+func (l *Link) doubtedEnd(from Side, p *placement) kafka.Offset {
+	start := l.logs[1-from].Start
+	if _, known, _ := l.syncs.translate(1-from, start); known == start || p.to > start {
+		return 0
+	}
+	firstKept, _ := l.syncs.next(1-from, start)
+	return firstKept
 }

@@ -51,3 +51,35 @@ func TestCommitWithOldEpoch(t *testing.T) {
 	target.truncate(8)
 	equal(t, synced(), &Commit{Offset: 8, Epoch: 2}) // where the logs diverge, not the checkpoint
 }
+
+// TestCopyStartsBetweenSyncs has syncs for the records 0 and 19, and a copy that starts at 12. A
+// consumer that seeks to an earlier checkpoint would jump to the end.
+func TestCopyStartsBetweenSyncs(t *testing.T) {
+	flow := flowOf(t)
+	source, target, c := copiedLogs(t, flow, 20)
+	early, _ := c.SavedSync()
+	early.Upstream, early.Downstream, early.Run, c.Run, target.start = 0, 0, 1, 1, 12
+	f := func(offset, want int64, warning, warningWithoutSource string) {
+		t.Helper()
+		published := Checkpoints{}
+		for range 2 { // the first checkpoint must not pass for proof
+			l, err := flow.Link(partition, c.Position, syncsOf(early), source.look(), target.look())
+			equal(t, err, nil)
+			p, err := l.Checkpoint(published, Group{Name: "g", Here: Commit{Offset: offset}})
+			equal(t, err, nil)
+			equal(t, p.Checkpoint.Downstream, want)
+			says(t, p.Warnings, warning)
+			published[groupKey] = *p.Checkpoint
+		}
+		l, err := flow.Link(partition, c.Position, syncsOf(), nil, target.look())
+		equal(t, err, nil)
+		s, err := l.SwitchWithoutSource(published, Group{Name: "g"})
+		equal(t, err, nil)
+		says(t, s.Notes, warningWithoutSource)
+	}
+	f(10, 12, "g has not read records of t-0 on A that B may lack", "g may miss records")
+	f(15, 12, "", "g may miss records") // only the records show that it has passed the start
+	f(19, 19, "", "")
+	target.start = 20
+	f(20, 20, "", "")
+}

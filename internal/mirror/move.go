@@ -176,15 +176,23 @@ func (l *Link) warnOfTrimmed(p *placement) error {
 		return nil
 	}
 	end := p.to // or the first record that the copy is known to have
-	for _, r := range l.syncs.runs {
-		if kept := r.last[Downstream] - target.Start; kept >= 0 {
-			end = min(end, max(r.first(Upstream), r.last[Upstream]-kept))
-			break
-		}
+	if firstKept, ok := l.syncs.next(Downstream, target.Start); ok {
+		end = min(end, firstKept)
 	}
-	deleted := l.syncs.past(Downstream, target.Start) - 1 // the newest that is known
-	s := l.logs[Upstream].scan(deleted, deleted+1)
-	if p.passed < end && s.next() && s.Timestamp >= target.Retained {
+	if p.passed >= end {
+		return nil
+	}
+	// The copy has deleted a known record, and at most one more for each offset up to its start.
+	deleted := l.syncs.past(Downstream, target.Start) - 1
+	copied, _, ok := l.syncs.translate(Upstream, deleted)
+	if !ok {
+		return nil
+	}
+	early, s := false, l.logs[Upstream].scan(deleted, max(end, deleted+1))
+	for left := min(target.Start-copied, window); left > 0 && !early && s.next(); left-- {
+		early = s.Timestamp >= target.Retained
+	}
+	if early {
 		p.warn("skips offsets %d to %d of %s, unless it has read them before %s deleted their copies. If it needs them, reset its offset.", p.passed, end-1, l.name(Upstream), l.flow.Target)
 	}
 	return unlessUnreadable(s.err)
@@ -241,6 +249,9 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 			n++
 		}
 	}
+	if foundNone := searched == 0 && len(unread) > 0; foundNone {
+		unsure = max(unsure, min(l.doubtedEnd(from, p), end)-unread[0].Offset-n)
+	}
 	return n, unsure, cmp.Or(here.err, there.err)
 }
 
@@ -283,7 +294,9 @@ func (l *Link) SwitchWithoutSource(published Checkpoints, g Group) (Step, error)
 	if p.to < c.Downstream {
 		p.warn("starts before its checkpoint in %s, because that log may have changed.", l.name(Downstream))
 	}
-	if max(c.Upstream, 0) < ledger.Complete || l.accounted < ledger.End || p.to < target.Start {
+	// A checkpoint at the start of the copy may have been raised to it.
+	raised := p.to == target.Start && target.Start > 0 && c.Upstream <= l.position.Last
+	if max(c.Upstream, 0) < ledger.Complete || l.accounted < ledger.End || p.to < target.Start || raised {
 		p.warn("may miss records that %s has lost, deleted or never got.", l.name(Downstream))
 	}
 	if !ledger.Valid || found && !c.HasEpoch {

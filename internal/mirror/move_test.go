@@ -83,6 +83,21 @@ func TestWayBackFromTrimmedCopy(t *testing.T) {
 	}
 }
 
+// Retention explains why the copy has deleted the last synced record before its start, but not the
+// later ones.
+func TestWayBackFromCopyTrimmedBetweenSyncs(t *testing.T) {
+	for retained, want := range map[int64]string{50: "g skips offsets 30 to 98 of t-0 on A", 70: ""} {
+		source, target := new(longLog).between(0, 100), new(longLog).between(70, 100)
+		target.Retained = retained
+		p := Position{Last: 99, Next: 100, Downstream: 99, Run: 1, Copy: Ledger{Valid: true, End: 100, Adopted: 100}}
+		l, err := flowOf(t).Link(partition, p, syncsOf(pairAt(10, 10, 1)), source, target)
+		equal(t, err, nil)
+		s, err := l.Switch(Downstream, Group{"g", Commit{Offset: 100}, &Commit{Offset: 30}}, 100, 100)
+		equal(t, err, nil)
+		says(t, s.Notes, want)
+	}
+}
+
 // TestFiguresOfPlan checks that a plan doesn't give a bound as a fact.
 func TestFiguresOfPlan(t *testing.T) {
 	f, p := flowOf(t), Position{Last: 4, Next: 5, Downstream: 5, Run: 2}

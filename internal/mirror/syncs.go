@@ -174,3 +174,14 @@ func (h *history) past(from Side, offset kafka.Offset) kafka.Offset {
 	result, _, _ := (&history{runs: h.runs[:n]}).translate(from, offset)
 	return result
 }
+
+// next returns the offset on the other side of the first known record at or after an offset. ok is
+// false if there is none.
+func (h *history) next(from Side, offset kafka.Offset) (result kafka.Offset, ok bool) {
+	n := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].last[from] >= offset })
+	if n == len(h.runs) {
+		return 0, false
+	}
+	r := h.runs[n]
+	return max(r.first(1-from), r.last[1-from]-(r.last[from]-offset)), true
+}

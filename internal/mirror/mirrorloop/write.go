@@ -162,7 +162,7 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 			continue
 		}
 		if mirror.TooLarge(ownError(err)) {
-			err = fmt.Errorf("%w; raise max.message.bytes of the copy, or set %s.producer.compression.type", err, s.Target)
+			err = fmt.Errorf("%w; set %s.producer.compression.type, or raise max.message.bytes of both the source topic and its copy, because the copy follows the source's configs", err, s.Target)
 		}
 		err = fmt.Errorf("write to %s on %s: %w", c.remote, s.Target, err)
 		offset := c.origins[c.noted].offset
