@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cluster/standby"
@@ -66,8 +65,7 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 		return
 	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
-	t.Env.Printf("To process that time again, stop a group and run kafka-consumer-groups.sh --reset-offsets --all-topics --to-datetime %s.\n",
-		time.UnixMilli(oldest).UTC().Format("2006-01-02T15:04:05.000Z"))
+	t.Env.Println("Don't reset groups to that time. A group that was behind would move forward, and skip records.")
 }
 
 // printTails lists the shortest file for each end, because several replicas may have saved it.
