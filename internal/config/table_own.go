@@ -65,6 +65,9 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "The brokers for which a recovered quorum doesn't wait. Only the cluster's dynamic default counts, and it is removed when the recovery ends."},
 	{Name: "highwater.recovery.waiting.for", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Set by the controller, and not by hand: the brokers for which a recovered quorum still waits."},
+	{Name: "highwater.remote.deletions.enable", Type: Boolean, Default: "true", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "Whether this broker deletes expired and deleted segments from tiered storage. " +
+			"Set it to false on all brokers of a cluster that was started from a copy of another one's disks, because both use the same objects."},
 	{Name: "highwater.replace.lost.brokers.after.ms", Type: Long, Default: "-1", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "When a broker has been away for so long, its replicas are rebuilt on others. With -1 or 0 they are not. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.replace.lost.brokers.bytes.per.second", Type: Long, Default: "20971520", Check: atLeast(1024), Importance: Low, Update: ClusterWide, Ours: true,

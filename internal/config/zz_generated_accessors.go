@@ -596,6 +596,11 @@ func (b *Broker) HighwaterRecoveryWaitingFor() []string {
 	return b.value("highwater.recovery.waiting.for").List
 }
 
+// HighwaterRemoteDeletionsEnable returns highwater.remote.deletions.enable.
+func (b *Broker) HighwaterRemoteDeletionsEnable() bool {
+	return b.value("highwater.remote.deletions.enable").Bool
+}
+
 // HighwaterReplaceLostBrokersAfter returns highwater.replace.lost.brokers.after.ms.
 func (b *Broker) HighwaterReplaceLostBrokersAfter() time.Duration {
 	return millis(b.value("highwater.replace.lost.brokers.after.ms").Int)

@@ -57,7 +57,12 @@ func (t *tiers) create(n *Node) error {
 	if err != nil || o.Store == nil {
 		return err
 	}
-	o.ID, o.Config, o.Replicas, o.HoldsDeletions = n.id, n.Config, func() *replica.Set { return n.broker.replicas }, controller.HoldsDeletions
+	o.ID, o.Config, o.Replicas = n.id, n.Config, func() *replica.Set { return n.broker.replicas }
+	deletes := n.static.HighwaterRemoteDeletionsEnable()
+	if !deletes {
+		t.log.Warn("this broker deletes no remote segments, because highwater.remote.deletions.enable is false")
+	}
+	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
 	o.RecoveryEpochStep = raft.RecoveryEpochStep
 	t.loop = tieredloop.New(o)

@@ -145,6 +145,20 @@ func TestTieringOffAndOn(t *testing.T) {
 	w.awaitObjects(0)
 }
 
+func TestRemoteDeletionsOff(t *testing.T) {
+	w := startTiered(t, "highwater.remote.deletions.enable=false")
+	w.set("retention.ms=-1")
+	w.write(3, time.Now())
+	w.awaitOffset(replica.LatestTieredTimestamp, 1)
+	w.set("retention.bytes=1500000")
+	for end := int64(4); end < 8; end++ { // these rounds would have deleted the first objects
+		w.write(1, time.Now())
+		w.awaitOffset(replica.LatestTieredTimestamp, end-2)
+		w.awaitOffset(replica.EarliestTimestamp, end-3)
+	}
+	w.awaitObjects(6)
+}
+
 func TestSlowStoreAndQuotas(t *testing.T) {
 	w := startTiered(t, "remote.log.manager.fetch.max.bytes.per.second=1", "remote.log.manager.fetch.quota.window.size.seconds=1000")
 	w.set("local.retention.bytes=1")

@@ -94,6 +94,9 @@ func (s *Store) Keys(seg *tiered.Segment) ([]string, error) {
 // Delete implements tiered.Store.
 func (s *Store) Delete(ctx context.Context, seg *tiered.Segment) error {
 	keys, err := s.Keys(seg)
+	if c := (custom{prefix: s.opt.Prefix}); err == nil && c.decode(seg.Custom) && c.prefix != s.opt.Prefix {
+		return tiered.ErrOtherPrefix
+	}
 	for _, key := range keys {
 		if err := s.bucket.Delete(ctx, key); err != nil {
 			return s.failed("delete", key, err)

@@ -118,7 +118,12 @@ func TestCustomMetadataFindsTheOldPrefix(t *testing.T) {
 		t.Error("one segment deleted the objects of another")
 	}
 	must(0, s.Read(t.Context(), seg, 0, log))
-	must(0, s.Delete(t.Context(), seg))
+	if err := s.Delete(t.Context(), seg); !errors.Is(err, tiered.ErrOtherPrefix) {
+		t.Errorf("the deletion below another prefix gave %v", err)
+	}
+	original := New(&bucket, Options{Prefix: "old/"})
+	must(0, original.Read(t.Context(), seg, 0, log))
+	must(0, original.Delete(t.Context(), seg))
 	must(0, bucket.List(t.Context(), "", func(o objstore.Object) { t.Errorf("%s is left", o.Key) }))
 }
 

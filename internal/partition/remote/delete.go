@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -56,13 +57,18 @@ func (m *Manager) deleteAll(ctx context.Context, segments []*tiered.Segment, wan
 func (m *Manager) delete(ctx context.Context, s *shard, seg *tiered.Segment) error {
 	m.meters.count(seg.Partition, DeleteRequests, 1)
 	err := m.o.Store.Delete(ctx, seg)
-	if err == nil {
+	left := errors.Is(err, tiered.ErrOtherPrefix)
+	if err == nil || left {
 		_, err = s.write(ctx, *seg, tiered.DeleteFinished)
 	}
 	if err != nil {
 		m.meters.count(seg.Partition, DeleteErrors, 1)
 		m.warn("could not delete remote segment; retrying", seg.Partition, err)
 		return err
+	}
+	if left {
+		m.warn("removed remote segments from the catalogue, but left their objects", seg.Partition, tiered.ErrOtherPrefix)
+		return nil
 	}
 	m.o.Info("deleted remote segment", "partition", seg.Partition.String(), "baseOffset", seg.Start, "lastOffset", seg.Last, "id", seg.ID.String())
 	return nil

@@ -27,7 +27,7 @@ type Options struct {
 	Partitions int32 // of Topic
 	// AwaitMetadata waits until Replicas has all metadata that was committed before the call.
 	AwaitMetadata func(context.Context) error
-	// HoldsDeletions reports whether the metadata may be too old to delete anything.
+	// HoldsDeletions reports whether nothing may be deleted, as when the metadata may be too old.
 	HoldsDeletions func(*metadata.Image) bool
 	// RecoveryEpochStep is by how much a recovery raises the epoch of the quorum.
 	RecoveryEpochStep kafka.LeaderEpoch

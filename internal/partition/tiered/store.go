@@ -24,6 +24,10 @@ type Store interface {
 // ErrMissing means that the store has answered, and an object doesn't exist.
 var ErrMissing = errors.New("the object does not exist")
 
+// ErrOtherPrefix means that a deletion has left a segment's objects, because they may belong to the
+// cluster from which this one's disks were copied.
+var ErrOtherPrefix = errors.New("the objects were uploaded with another rsm.config.key.prefix; delete them yourself if no other cluster uses them")
+
 // Upload is the content of a segment.
 type Upload struct {
 	Log   io.ReaderAt   // the segment file
