@@ -144,6 +144,9 @@ func find(argv []string) (*Tool, []string) {
 		if t.Own && slices.Equal(argv[2:], []string{"--version"}) {
 			t = lookup("version")
 		}
+		if t.Own && asksForHelp(argv[2:]) {
+			return lookup("help"), t.helpTopic(argv[2:])
+		}
 		return t, argv[2:]
 	}
 	fmt.Fprintf(os.Stderr, "highwater: %s\n", unknownTool(argv[1]))
@@ -192,6 +195,10 @@ func lookup(name string) *Tool {
 
 // runVersion implements highwater version.
 func runVersion(e *tool.Env) int {
+	if asksForHelp(e.Args) {
+		e.Println("Prints Highwater's release, its commit, and the release of Kafka that it is compatible with.\n\n  highwater version")
+		return 0
+	}
 	e.Println(tool.VersionLine())
 	return 0
 }
@@ -201,7 +208,7 @@ func runVersion(e *tool.Env) int {
 // place.
 func runLinks(e *tool.Env) int {
 	if len(e.Args) != 1 || strings.HasPrefix(e.Args[0], "-") {
-		e.Errorf("usage: highwater links DIR\nCreates links to this binary in DIR: highwater, and kafka-NAME and kafka-NAME.sh for every tool.")
+		e.Errorf("usage: highwater links DIR\nCreates links to this binary in DIR: highwater, and kafka-NAME and kafka-NAME.sh for every tool.\n\n  highwater links /usr/local/bin")
 		return 1
 	}
 	self, err := os.Executable()

@@ -43,6 +43,23 @@ func runHelp(e *tool.Env) int {
 	return 0
 }
 
+func asksForHelp(args []string) bool {
+	if end := slices.Index(args, "--"); end >= 0 {
+		args = args[:end]
+	}
+	return slices.Contains(args, "--help") || slices.Contains(args, "-h")
+}
+
+// helpTopic returns the arguments of highwater help for a command line of this tool.
+func (t *Tool) helpTopic(args []string) []string {
+	for _, word := range args {
+		if slices.ContainsFunc(t.Commands, func(c Command) bool { return c.Name == word }) {
+			return []string{t.Name, word}
+		}
+	}
+	return []string{t.Name}
+}
+
 func listTools(e *tool.Env) {
 	const row = "  %-30s %s\n"
 	e.Println("highwater TOOL [ARGUMENT…]: Apache Kafka's broker, controller and tools in one binary.")
@@ -56,7 +73,7 @@ func listTools(e *tool.Env) {
 		}
 	}
 	e.Println("\n* Only in Highwater. `highwater links DIR` gives the others Kafka's names, such as kafka-topics.sh.")
-	e.Println("`highwater help TOOL [COMMAND]` shows the options.")
+	e.Println("`highwater help TOOL [COMMAND]` shows the options:\n\n  highwater help standby promote")
 }
 
 // helpArgs returns the arguments with which a tool prints its help.
@@ -80,7 +97,7 @@ func (r *helpRecorder) WriteUsage(u tool.Usage) { r.table = &u }
 // the manual page have no lists of their own that could get out of date.
 func (t *Tool) usage() tool.Usage {
 	if t.Name == "help" || t.Name == "version" {
-		return tool.Usage{Name: t.Name} // they have no --help
+		return tool.Usage{Name: t.Name} // they have no options
 	}
 	u := t.askHelp(t.helpArgs())
 	u.Name = t.Name

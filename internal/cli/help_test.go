@@ -45,6 +45,32 @@ func TestHelp(t *testing.T) {
 	}
 }
 
+// TestOwnHelp tests that each of our own commands has its own help, with an example.
+func TestOwnHelp(t *testing.T) {
+	f := func(command string) string {
+		t.Helper()
+		out := highwater(t, command+" --help")
+		if !regexp.MustCompile(`(?m)^  .*highwater ` + command + `\b`).MatchString(out) {
+			t.Errorf("the help of %s has no example:\n%s", command, out)
+		}
+		if out != highwater(t, "help "+command) || out != highwater(t, command+" -h") {
+			t.Errorf("%s has different helps", command)
+		}
+		return out
+	}
+	for _, tl := range slices.DeleteFunc(tools(), func(tl Tool) bool { return !tl.Own }) {
+		parent := f(tl.Name)
+		for _, c := range tl.Commands {
+			if f(tl.Name+" "+c.Name) == parent && len(tl.Commands) > 1 {
+				t.Errorf("%s %s has only its parent's help", tl.Name, c.Name)
+			}
+		}
+	}
+	if out := highwater(t, "standby --bootstrap-server west:9092 promote --help"); strings.Contains(out, "--poll-offsets") || !strings.Contains(out, "Promote although") {
+		t.Errorf("the help of standby promote:\n%s", out)
+	}
+}
+
 // TestCommands compares the table's sub-commands with the examples in each tool's help.
 func TestCommands(t *testing.T) {
 	for _, tl := range tools() {

@@ -60,7 +60,11 @@ echo Hello | kafka\-console\-producer.sh \e
 
 // runManual implements highwater manual.
 func runManual(e *tool.Env) int {
-	p := &tool.ArgParser{Prog: "highwater manual", Description: "Prints the manual page for all tools. To read it: highwater manual | man -l -"}
+	if asksForHelp(e.Args) {
+		e.Println("Prints the manual page for all tools.\n\n  highwater manual | man -l -")
+		return 0
+	}
+	p := &tool.ArgParser{Prog: "highwater manual"}
 	if _, err := p.Parse(e.Args, e.Stdout); err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}

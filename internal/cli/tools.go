@@ -75,7 +75,7 @@ func tasks() []task {
 			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true, Commands: []Command{
 				{"follow", "make an empty cluster the standby"},
 				{"status", "show the role and the lag"},
-				{"switch", "swap the roles without loss"},
+				{"switch", "swap the roles of two running clusters"},
 				{"promote", "go on without a lost primary"},
 				{"rejoin", "make the old primary the standby"},
 				{"detach", "make two ordinary clusters again"},

@@ -34,6 +34,8 @@ Then it freezes a leader with kill -STOP, which makes it as silent as a host wit
 It measures both failovers, and checks that every acknowledged record exists exactly once. It uses free ports and a
 temporary directory, and cleans up at the end. The exit status is 1 if a check failed.
 
+  highwater lab
+
 To do the same by hand: highwater dev --nodes 3
 `
 

@@ -26,7 +26,10 @@ import (
 const fsckAbout = `usage: highwater fsck [OPTION…] DIR…
 Checks log directories of Kafka or Highwater, or directories of single partitions: every file, checksum and cross-reference.
 For each finding, it reports how Kafka would handle it at the next start, and where Highwater differs. It changes nothing.
-Exit status: 0 if no finding would lose data or prevent Kafka from starting, 1 if there is one, 2 if the check could not run.`
+Exit status: 0 if no finding would lose data or prevent Kafka from starting, 1 if there is one, 2 if the check could not run.
+
+  highwater fsck --config /etc/highwater/server.properties
+`
 
 // RunFsck checks directories without changing them. It returns 0 if everything is in order, 1 if
 // there are errors or a directory is missing, and 2 if the check couldn't run.

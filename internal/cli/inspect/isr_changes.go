@@ -17,6 +17,8 @@ import (
 
 const aboutISRChanges = `Prints every committed change of a partition's leader or ISR until it is interrupted.
 It reads the metadata log from the controllers, so it must be able to connect to their listener.
+
+  highwater isr-changes --bootstrap-controller HOST:PORT
 `
 
 // isrWatcher implements `isr-changes`, which is also kafka.tools.IsrChangeDetector.

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -23,6 +24,21 @@ const about = `Does the work of the Helm chart inside its pods. It is not meant 
   highwater kubernetes check      refuses an upgrade that would lose data
   highwater kubernetes finish     completes growth, and restarts outdated pods when that is safe
 `
+
+var aboutCommands = map[string]string{
+	"prepare": `Configures a pod's node, and formats its volume if that is empty. The Helm chart runs it before each start of a node.
+
+  highwater kubernetes prepare
+`,
+	"check": `Refuses an upgrade of the Helm release that would lose data. The chart runs it in a job, before it changes anything.
+
+  highwater kubernetes check
+`,
+	"finish": `Completes the growth of a cluster, and restarts outdated pods when that is safe. The Helm chart runs it in a job.
+
+  highwater kubernetes finish
+`,
+}
 
 // Cluster is a connection to the running nodes.
 type Cluster interface {
@@ -76,7 +92,7 @@ func (t Tool) Run(e *tool.Env) int {
 	line := tool.NewCommandLine(e)
 	err := line.Parse()
 	if err == nil {
-		err = line.HelpOrVersion(about)
+		err = line.HelpOrVersion(cmp.Or(aboutCommands[line.Command()], about))
 	}
 	if err == nil {
 		e.Stoppable()

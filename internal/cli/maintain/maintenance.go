@@ -66,10 +66,11 @@ func runMaintenance(e *tool.Env, run func(*maintenance) error) int {
 	return int(s)
 }
 
-// addChangeOptions adds the options of commands that change the cluster.
-func (m *maintenance) addChangeOptions() {
+// addChangeOptions adds the options of commands that change the cluster. force says which refusals
+// --force overrides, and what can then be lost.
+func (m *maintenance) addChangeOptions(force string) {
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
-	m.force = m.Flag("force", "Continue even if it is not safe.")
+	m.force = m.Flag("force", force)
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
 }
 

@@ -39,7 +39,8 @@ const resumeMoves = "Moves that have begun continue, with their throttle. Repeat
 
 // newMover adds its options to those of the command, and parses the command line.
 func newMover(m *maintenance, about string) (*mover, error) {
-	m.addChangeOptions()
+	m.addChangeOptions("Move although a partition would go offline or refuse writes with acks=all, a move would not end, or a disk is too small. " +
+		"Those partitions can then be unavailable, and with fewer replicas in sync, one more failure can lose records.")
 	throttle := m.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives moving replicas.")
 	parallel := m.Value("parallel", "partitions", "How many partitions are copied at the same time.").Default("20")
 	if err := m.parseArgs(about); err != nil {

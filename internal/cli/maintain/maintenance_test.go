@@ -65,7 +65,7 @@ func TestRollNeedsToSeeTheStop(t *testing.T) {
 	}
 	l.Close()
 	m := newMaintenance(&tool.Env{Context: t.Context(), Stdout: io.Discard, Stderr: io.Discard})
-	m.addChangeOptions()
+	m.addChangeOptions("")
 	if err := m.Parse(); err != nil {
 		t.Fatal(err)
 	}

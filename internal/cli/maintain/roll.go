@@ -50,7 +50,8 @@ type roller struct {
 func RunRoll(e *tool.Env) int { return runMaintenance(e, rollCommand) }
 
 func rollCommand(m *maintenance) (err error) {
-	m.addChangeOptions()
+	m.addChangeOptions("Restart a node although partitions then go offline or refuse writes with acks=all, the controllers lose their majority, or its end can't be watched. " +
+		"Don't wait for replicas that were behind from the start. If a node doesn't return, the records that only it has are lost.")
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
 	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default(safety.RestartPause.String())

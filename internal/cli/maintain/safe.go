@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,15 +21,35 @@ const safeSteps = `  highwater safe stop NODE…
   highwater safe remove-controller NODE
   highwater safe min-isr N [TOPIC…]      (min.insync.replicas; all topics if none is named)`
 
-const aboutSafe = "Says whether a step is safe now, and whether one more failure after it would hurt. Changes nothing.\n\n" + safeSteps +
-	"\n\nThe exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n"
+const aboutSafe = "Says whether a step is safe now, and whether one more failure after it would hurt. Changes nothing.\n\n" + safeSteps
+
+const safeStatus = "\n\nThe exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n"
+
+var aboutSafeSteps = map[string]string{
+	"stop": `Says whether all partitions stay writable, and the controllers keep their majority, if these nodes stop. Changes nothing.
+
+  highwater safe stop 3 --bootstrap-server HOST:PORT && sudo systemctl stop highwater`,
+	"drain": `Says whether the other brokers can take all replicas of these brokers. Changes nothing.
+
+  highwater safe drain 3 4 --bootstrap-server HOST:PORT`,
+	"reassign": `Says whether the moves in a JSON file of kafka-reassign-partitions can end, fit on the disks, and keep their partitions
+writable. Changes nothing.
+
+  highwater safe reassign plan.json --bootstrap-server HOST:PORT`,
+	"remove-controller": `Says whether the other voters have a majority without this one. Changes nothing.
+
+  highwater safe remove-controller 3 --bootstrap-server HOST:PORT`,
+	"min-isr": `Says whether the topics stay writable with this min.insync.replicas. Without names, it looks at all topics. Changes nothing.
+
+  highwater safe min-isr 2 orders --bootstrap-server HOST:PORT`,
+}
 
 // RunSafe implements highwater safe.
 func RunSafe(e *tool.Env) int { return runMaintenance(e, safeCommand) }
 
 func safeCommand(m *maintenance) error {
 	asJSON := m.Flag("json", "Print the answer as JSON.")
-	if err := m.parseArgs(aboutSafe); err != nil {
+	if err := m.parseArgs(cmp.Or(aboutSafeSteps[m.Command()], aboutSafe) + safeStatus); err != nil {
 		return err
 	}
 	step, err := parseSafeStep(m.Rest)

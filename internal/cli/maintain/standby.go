@@ -21,7 +21,7 @@ const aboutStandby = `Keeps a second cluster with the same topics, offsets, grou
 
   highwater standby follow  --bootstrap-server WEST --source EAST   an empty cluster becomes the standby
   highwater standby status  --bootstrap-server WEST                 role, lag, and what a promotion would lose
-  highwater standby switch  --bootstrap-server WEST                 planned: west leads, east follows, nothing is lost
+  highwater standby switch  --bootstrap-server WEST                 planned: west leads, and east follows
   highwater standby promote --bootstrap-server WEST                 east is gone: go on, with a receipt
   highwater standby rejoin  --bootstrap-server EAST                 east is back, and becomes the standby
   highwater standby detach  --bootstrap-server WEST                 two ordinary clusters again
@@ -49,8 +49,21 @@ func standbyCommand(m *maintenance) error {
 	source := m.Value("source", "host:port,…", "For follow and rejoin: brokers of the other cluster, as this one's brokers reach them.")
 	address := m.Value("address", "host:port,…", "For follow: this cluster's brokers, as the source reaches them. The default is the listener with the name of the source's.")
 	polls := m.Flag("poll-offsets", "For follow: copy only the groups' offsets, because Kafka hides its internal topics.")
-	m.addChangeOptions()
-	if err := m.parseArgs(aboutStandby); err != nil {
+	help, isCommand := standbyHelps[m.Command()]
+	m.addChangeOptions(cmp.Or(help.force, "Override some refusals, which can lose records. highwater help standby COMMAND names them."))
+	if isCommand && m.Command() != standby.Follow {
+		address.Hide()
+		polls.Hide()
+		if m.Command() != standby.Rejoin {
+			source.Hide()
+		}
+	}
+	if m.Command() == "status" {
+		m.yes.Hide()
+		m.force.Hide()
+		m.dryRun.Hide()
+	}
+	if err := m.parseArgs(cmp.Or(help.about, aboutStandby)); err != nil {
 		return err
 	}
 	verbs := []string{standby.Follow, "status", standby.Switch, standby.Promote, standby.Rejoin, standby.Detach}

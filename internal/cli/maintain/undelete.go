@@ -47,7 +47,7 @@ func undeleteCommand(m *maintenance) error {
 	idOption := m.Value("topic-id", "id", "Which one, if several topics of that name are kept.")
 	asOption := m.Value("as", "name", "Restore it under this name.")
 	purge := m.Flag("purge", "Erase it now.")
-	m.addChangeOptions()
+	m.addChangeOptions("Restore although a partition has no copy that is known to be complete. It then lacks the records that its copy lacks, or starts empty.")
 	if err := m.parseArgs(aboutUndelete); err != nil {
 		return err
 	}

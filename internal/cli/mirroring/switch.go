@@ -40,7 +40,8 @@ func switchGroups(base *command) error {
 	c.lost = c.Flag("source-lost", "The cluster that the groups leave is gone. Use their last checkpoints, and say what may be missing.")
 	c.timeout = c.Value("timeout", "duration", "How long to wait for consumers to stop and for the copy to catch up. (default: 2m)")
 	c.yes = c.Flag("yes", "Don't ask for confirmation.")
-	c.force = c.Flag("force", "Continue after --timeout even if it is not safe.")
+	c.force = c.Flag("force", "After --timeout, move the groups although the copy is behind, lacks records that they have not read, or can't be compared, or a lost source answers. "+
+		"They may then never read those records.")
 	c.dryRun = c.Flag("dry-run", "Show the plan as of now, and change nothing.")
 	order, err := c.parseOrder()
 	if err != nil {

@@ -31,7 +31,9 @@ contradictions between them. It validates as a start does, with the stores, the 
 variables, but starts and changes nothing. An error means that the node won't start.
 A FILE may also be MirrorMaker's mm2.properties.
 A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
-Exit status: 0 if there are no mistakes, 1 if there are any, 2 if a file cannot be read.`
+Exit status: 0 if there are no mistakes, 1 if there are any, 2 if a file cannot be read.
+
+  highwater config check /etc/highwater/server.properties`
 
 // checked is the result of `config check`, as --json prints it.
 type checked struct {

@@ -31,6 +31,9 @@ const containerConfig = "/opt/kafka/config/server.properties"
 
 const containerUsage = `usage: highwater container [NAME=VALUE…]
 Writes a node's configuration from the KAFKA_… variables, formats new directories, and runs the node.
+
+  highwater container KAFKA_NUM_PARTITIONS=3
+
 The start scripts of the full image take one step at a time:
   configure FILE   write the configuration
   format FILE      format new directories, and check the cluster id of the others

@@ -78,7 +78,8 @@ func (t *quorumRecover) run() error {
 	t.controllers = t.Value("controller", "file", "The server.properties of a new controller on this machine, which starts with the best copy. Can be repeated.")
 	t.lost = t.Value("lost", "id,…", "The brokers whose data is lost, or none. The new controllers, which must run Highwater, wait for all other brokers and then elect the best copies.")
 	t.yes = t.Flag("yes", "Don't ask for confirmation before writing.")
-	t.force = t.Flag("force", "Continue even if a directory can't be read, or if enough of the old controllers remain to elect a leader.")
+	t.force = t.Flag("force", "Continue even if a directory can't be read, or if enough of the old controllers remain to elect a leader. "+
+		"Newer metadata in that directory is then lost, and old controllers that start again can form a second quorum.")
 	if err := t.ParseOrHelp(aboutQuorumRecover); err != nil {
 		return err
 	}

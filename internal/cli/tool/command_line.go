@@ -170,3 +170,11 @@ func AdminOf(e *Env, config, servers, controllers string) (*client.Admin, error)
 	}
 	return e.NewAdmin(props)
 }
+
+// Command returns the first argument. For highwater help TOOL COMMAND, that is the command.
+func (a *CommandLine) Command() string {
+	if len(a.Env.Args) == 0 {
+		return ""
+	}
+	return a.Env.Args[0]
+}

@@ -2,6 +2,7 @@ package tool
 
 import (
 	"cmp"
+	"regexp"
 	"runtime/debug"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -13,7 +14,7 @@ const Version = "0.5.0-dev"
 
 // VersionLine returns the output of highwater version.
 func VersionLine() string {
-	return versionLine(buildSetting("vcs.revision"), buildSetting("vcs.modified") == "true")
+	return versionLine(revision(), buildSetting("vcs.modified") == "true")
 }
 
 func versionLine(commit string, modified bool) string {
@@ -28,7 +29,25 @@ func versionLine(commit string, modified bool) string {
 }
 
 // Commit returns the commit from which this binary was built, or "unknown".
-func Commit() string { return cmp.Or(buildSetting("vcs.revision"), "unknown") }
+func Commit() string { return cmp.Or(revision(), "unknown") }
+
+// revision returns the commit, or "". go install has no checkout, and records only the version of
+// the module.
+func revision() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+	return cmp.Or(buildSetting("vcs.revision"), commitOf(info.Main.Version))
+}
+
+// commitOf returns the commit in a pseudo-version of a module, or "" for any other version.
+func commitOf(version string) string {
+	if m := regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`).FindStringSubmatch(version); m != nil {
+		return m[1]
+	}
+	return ""
+}
 
 // buildSetting returns what the go command has recorded under a key, or "".
 func buildSetting(key string) string {

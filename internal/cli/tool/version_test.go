@@ -27,3 +27,13 @@ func TestChartVersion(t *testing.T) {
 		t.Errorf("Chart.yaml lacks %q (%v)", want, err)
 	}
 }
+
+func TestCommitOfModuleVersion(t *testing.T) {
+	for version, want := range map[string]string{
+		"v0.0.0-20261231120000-0123456789ab": "0123456789ab", "v0.4.1-0.20261231120000-0123456789ab": "0123456789ab", "v0.4.0": "", "(devel)": "",
+	} {
+		if got := commitOf(version); got != want {
+			t.Errorf("%s: got %q, want %q", version, got, want)
+		}
+	}
+}
