@@ -213,7 +213,7 @@ var packages = []row{
 	{"test/migration", tool, "test/peer"},
 	{"test/tiered", tool, "test/peer internal/partition/tiered internal/testkit/fixture"},
 	{"test/standby", tool, "test/peer internal/security/tlsconf/tlstest"},
-	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/transport/freeport"},
+	{"test/upgrade", tool, "internal/cluster/controller internal/mirror internal/partition/replica test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
 	{"test/containers", tool, "internal/testkit/tree internal/testkit/wait"},

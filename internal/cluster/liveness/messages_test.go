@@ -1,8 +1,12 @@
 package liveness
 
 import (
+	"encoding/hex"
+	"fmt"
 	"reflect"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,6 +25,23 @@ func TestReportInHeartbeat(t *testing.T) {
 		if r := decodeReport(ReportOf(got)); !reflect.DeepEqual(r, want) {
 			t.Errorf("version %d: %+v", version, r)
 		}
+	}
+}
+
+// Brokers of release 0.4.0 send these bytes.
+func TestReleasedBytes(t *testing.T) {
+	f := func(got []byte, want string) {
+		t.Helper()
+		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
+			t.Errorf("got %x, want %s", got, want)
+		}
+	}
+	f(report{7, []accusation{{1, 5, silent}, {2, 6, gone}, {3, 7, refuses}}}.encode(),
+		"00000007 00000001 0000000000000005 01 00000002 0000000000000006 02 00000003 0000000000000007 03")
+	for bit, d := range []Disk{{Logs: true}, {Metadata: true}, {Slow: true}, {Full: true}, {Impaired: true}, {Probed: true}, {HasBetterPeer: true}} {
+		d.ID[0], d.Lag = 9, time.Second
+		f((&description{Disks: Disks{1, 5, []Disk{d}}, number: 7}).appendTo(nil),
+			fmt.Sprintf("00000001 0000000000000005 00000007 0001 09000000000000000000000000000000 %02x 000003e8", 1<<bit))
 	}
 }
 

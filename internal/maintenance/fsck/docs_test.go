@@ -235,7 +235,8 @@ func TestFormatDocs(t *testing.T) {
 	}
 	for name := range pages {
 		// Kafka writes none of the last four files. Their packages test those.
-		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" && name != "kept.md" && name != "remote-objects.md" {
+		testedElsewhere := []string{"README.md", "names.md", "scrub-checkpoint.md", "segment-list.md", "kept.md", "remote-objects.md", "metadata-entries.md", "messages.md"}
+		if decoders[name] == nil && !slices.Contains(testedElsewhere, name) {
 			t.Errorf("nothing decodes the examples of %s", name)
 		}
 	}

@@ -24,11 +24,12 @@ type Copy struct {
 
 // Source is the copy from which a partition is restored.
 type Source struct {
-	Broker     kafka.BrokerID
-	Start, End kafka.Offset
-	LastEpoch  kafka.LeaderEpoch
-	Missing    bool `json:",omitempty"` // there is no copy, so the partition begins empty
-	Complete   bool // it provably has every committed record
+	Broker    kafka.BrokerID    `json:"Broker"`
+	Start     kafka.Offset      `json:"Start"`
+	End       kafka.Offset      `json:"End"`
+	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"`
+	Missing   bool              `json:"Missing,omitempty"` // there is no copy, so the partition begins empty
+	Complete  bool              `json:"Complete"`          // it provably has every committed record
 }
 
 // Plan chooses the source of each partition, among the copies of the brokers that have answered.

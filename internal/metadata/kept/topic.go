@@ -30,22 +30,22 @@ const pieceBytes = 30000
 
 // Topic is the entry of a deleted topic.
 type Topic struct {
-	ID      kafka.TopicID
-	Name    string
-	Deleted int64 // in milliseconds, by the controller's clock
+	ID      kafka.TopicID `json:"ID"`
+	Name    string        `json:"Name"`
+	Deleted int64         `json:"Deleted"` // in milliseconds, by the controller's clock
 	// Retention is the cluster's latest, in milliseconds. It applies once that config is removed.
-	Retention int64
+	Retention int64 `json:"Retention"`
 	// AtLeast is how long a standby keeps the topic whatever the retention, in milliseconds.
-	AtLeast int64 `json:",omitempty"`
+	AtLeast int64 `json:"AtLeast,omitempty"`
 	// Epoch is above all leader and partition epochs at the deletion. It also tells two deletions
 	// of one topic apart.
-	Epoch kafka.LeaderEpoch
+	Epoch kafka.LeaderEpoch `json:"Epoch"`
 	// BrokerEpoch is the highest at the deletion. A process with a higher one has started later.
-	BrokerEpoch kafka.BrokerEpoch
+	BrokerEpoch kafka.BrokerEpoch `json:"BrokerEpoch"`
 	// Untracked is set once a transaction may end without an Outcome, and without a marker.
-	Untracked bool `json:",omitempty"`
+	Untracked bool `json:"Untracked,omitempty"`
 	// Restoring is set from the restoration until every partition has had a leader.
-	Restoring bool `json:",omitempty"`
+	Restoring bool `json:"Restoring,omitempty"`
 }
 
 // ForGood, as AtLeast, marks the only copy of a topic. Not even a full disk gives it up.
@@ -53,9 +53,9 @@ const ForGood = 100 * 365 * 24 * 3600 * 1000
 
 // Layout is the large part of an entry.
 type Layout struct {
-	Configs    []metadata.ConfigEntry
-	Partitions []Partition
-	Sources    []Source `json:",omitempty"` // by partition, while the topic is Restoring
+	Configs    []metadata.ConfigEntry `json:"Configs"`
+	Partitions []Partition            `json:"Partitions"`
+	Sources    []Source               `json:"Sources,omitempty"` // by partition, while the topic is Restoring
 }
 
 // Tiered reports whether the topic may have records in remote storage.
@@ -67,9 +67,9 @@ func (l Layout) Tiered() bool {
 
 // Partition is the state of a partition at the deletion.
 type Partition struct {
-	Replicas []kafka.BrokerID
-	Adding   []kafka.BrokerID `json:",omitempty"`
-	InSync   []kafka.BrokerID // the ISR and the ELR: they had every committed record
+	Replicas []kafka.BrokerID `json:"Replicas"`
+	Adding   []kafka.BrokerID `json:"Adding,omitempty"`
+	InSync   []kafka.BrokerID `json:"InSync"` // the ISR and the ELR: they had every committed record
 }
 
 // Of returns the entry for a topic that is about to be deleted.

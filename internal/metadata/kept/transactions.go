@@ -17,10 +17,10 @@ import (
 
 // Outcome is how a transaction has ended.
 type Outcome struct {
-	Producer         kafka.ProducerID
-	Epoch            kafka.ProducerEpoch
-	CoordinatorEpoch int32
-	Committed        bool
+	Producer         kafka.ProducerID    `json:"Producer"`
+	Epoch            kafka.ProducerEpoch `json:"Epoch"`
+	CoordinatorEpoch int32               `json:"CoordinatorEpoch"`
+	Committed        bool                `json:"Committed"`
 }
 
 // Tracking returns the entry that takes the outcomes for a name that no topic has.

@@ -15,17 +15,17 @@ import (
 // Fork is where a standby's copy of a partition ended when it was promoted.
 type Fork struct {
 	kafka.TopicIDPartition
-	End       kafka.Offset      // UnknownEnd if the partition had no leader
-	LastEpoch kafka.LeaderEpoch // of the record before End, or -1
+	End       kafka.Offset      `json:"End"`       // UnknownEnd if the partition had no leader
+	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"` // of the record before End, or -1
 	// SourceEnd is the source's last known high watermark, or -1.
-	SourceEnd kafka.Offset
-	Complete  int64 `json:",omitempty"` // when the copy was last complete, in milliseconds
-	Aborted   int64 `json:",omitempty"` // open transactions
+	SourceEnd kafka.Offset `json:"SourceEnd"`
+	Complete  int64        `json:"Complete,omitempty"` // when the copy was last complete, in milliseconds
+	Aborted   int64        `json:"Aborted,omitempty"`  // open transactions
 	// Unsettled means that some replicas had less than End, so an election may have lowered it.
-	Unsettled bool `json:",omitempty"`
+	Unsettled bool `json:"Unsettled,omitempty"`
 	// Exceeded is set in a rewind if the old primary may have had records beyond End. A compacted
 	// log must then be emptied, even one that no longer has them.
-	Exceeded bool `json:",omitempty"`
+	Exceeded bool `json:"Exceeded,omitempty"`
 }
 
 // Certain reports whether the promoted cluster has had all records below End.
@@ -51,8 +51,8 @@ const piecePrefix = Prefix + "lists/"
 
 // Pieces names the configs that hold a list's JSON.
 type Pieces struct {
-	Generation int64 // counts the writes since the list was last empty
-	Count      int
+	Generation int64 `json:"Generation"` // counts the writes since the list was last empty
+	Count      int   `json:"Count"`
 }
 
 func (l List) key(generation int64, piece int) string {

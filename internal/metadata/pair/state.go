@@ -38,80 +38,80 @@ func (r Role) Serves() bool { return r == None || r == Primary }
 // State is a cluster's side of a pair. It outlasts a detach. Times are in milliseconds.
 type State struct {
 	// Version counts the changes. Each change names the version that it was decided on.
-	Version int64
-	Role    Role
+	Version int64 `json:"Version"`
+	Role    Role  `json:"Role"`
 	// Term belongs to the newest primary that this cluster knows. The two clusters own the terms in
 	// turn, so they never lead in the same one.
-	Term int64
+	Term int64 `json:"Term"`
 	Link
 
 	// Epoch is the lowest leader epoch of the term's own records.
-	Epoch kafka.LeaderEpoch
+	Epoch kafka.LeaderEpoch `json:"Epoch"`
 	// FirstProducer is the lowest producer ID that brokers may hand out.
-	FirstProducer kafka.ProducerID
-	Promotion     Promotion
+	FirstProducer kafka.ProducerID `json:"FirstProducer"`
+	Promotion     Promotion        `json:"Promotion"`
 	// Released is an offset of the metadata. A primary's broker that has registered before it
 	// doesn't wait for the peer.
-	Released kafka.Offset
+	Released kafka.Offset `json:"Released"`
 
 	// Switch numbers the attempts at a planned switch. On the standby it is the running one or 0,
 	// and on the primary the last one that it froze for.
-	Switch    int64
-	Ready     bool // the standby has everything that the frozen primary has
-	Detaching bool // the promotion ends in an ordinary cluster
+	Switch    int64 `json:"Switch"`
+	Ready     bool  `json:"Ready"`     // the standby has everything that the frozen primary has
+	Detaching bool  `json:"Detaching"` // the promotion ends in an ordinary cluster
 
 	// Synced is the source's metadata offset at the last change that was copied, or 0 before the
 	// first. Older metadata is ignored.
-	Synced kafka.Offset
+	Synced kafka.Offset `json:"Synced"`
 	// Source is a recent point of the source's metadata. Halted means that the source has left that
 	// history, so nothing is copied until a person decides.
-	Source Mark `json:",omitzero"`
-	Halted bool `json:",omitempty"`
+	Source Mark `json:"Source,omitzero"`
+	Halted bool `json:"Halted,omitempty"`
 	// Defaults has the source's values of standby.ComparedKeys, for the time when it is gone.
-	Defaults map[string]string `json:",omitempty"`
+	Defaults map[string]string `json:"Defaults,omitempty"`
 	// Complete is a time at which all copies were complete, or at which they began.
-	Complete int64
+	Complete int64 `json:"Complete"`
 	// Doubted is when the standby took a source from which its logs may have forked, without a
 	// receipt that says where. The doubt ends when Complete passes it.
-	Doubted int64 `json:",omitempty"`
+	Doubted int64 `json:"Doubted,omitempty"`
 	// Filling means that the copy has not been complete since it began, or since a part of it was
 	// truncated. It may then lack records of any age.
-	Filling bool `json:",omitempty"`
+	Filling bool `json:"Filling,omitempty"`
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
-	OwnACLs []kafka.UUID `json:",omitempty"`
+	OwnACLs []kafka.UUID `json:"OwnACLs,omitempty"`
 
 	// Lists locates the lists that are not empty. Only Write sets it.
-	Lists map[List]Pieces `json:",omitempty"`
+	Lists map[List]Pieces `json:"Lists,omitempty"`
 }
 
 // Mark is a point in the history of a cluster's metadata.
 type Mark struct {
-	Since     int64 // the state's Version when the standby began to follow this history
-	Offset    kafka.Offset
-	Processes []uint32 // of the brokers that were registered then
+	Since     int64        `json:"Since"` // the state's Version when the standby began to follow this history
+	Offset    kafka.Offset `json:"Offset"`
+	Processes []uint32     `json:"Processes"` // of the brokers that were registered then
 }
 
 // Link describes the other cluster.
 type Link struct {
-	Pair      kafka.UUID // tells two pairings of the same clusters apart
-	Peer      string     // its cluster ID
-	Addresses []string   // as the operator gave them
-	Brokers   []string   // the addresses that it has last reported
-	Kafka     bool       // it knows nothing of the pair
-	Polls     bool       // it hides its internal topics
+	Pair      kafka.UUID `json:"Pair"`      // tells two pairings of the same clusters apart
+	Peer      string     `json:"Peer"`      // its cluster ID
+	Addresses []string   `json:"Addresses"` // as the operator gave them
+	Brokers   []string   `json:"Brokers"`   // the addresses that it has last reported
+	Kafka     bool       `json:"Kafka"`     // it knows nothing of the pair
+	Polls     bool       `json:"Polls"`     // it hides its internal topics
 	// ProducerBase is above all producer IDs from before the pairing.
-	ProducerBase kafka.ProducerID
+	ProducerBase kafka.ProducerID `json:"ProducerBase"`
 	// OwnUsers had SCRAM credentials on the new standby. Each cluster keeps its own for them.
-	OwnUsers []string `json:",omitempty"`
+	OwnUsers []string `json:"OwnUsers,omitempty"`
 }
 
 // Promotion describes the last promotion that may have lost records. It is zero if there was none.
 type Promotion struct {
-	Term int64
-	Time int64
+	Term int64 `json:"Term"`
+	Time int64 `json:"Time"`
 	// Records with a lower leader epoch, and producers with a lower ID, are from before it.
-	Epoch    kafka.LeaderEpoch
-	Producer kafka.ProducerID
+	Epoch    kafka.LeaderEpoch `json:"Epoch"`
+	Producer kafka.ProducerID  `json:"Producer"`
 }
 
 // Text returns the encoded state, which is a cheap way to notice a change.

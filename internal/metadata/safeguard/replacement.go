@@ -43,8 +43,9 @@ func NoteKeys(image *metadata.Image, kind string) (keys []string) {
 
 // Move is a reassignment that the controller has started.
 type Move struct {
-	From, To kafka.BrokerID
-	Before   []kafka.BrokerID // the replicas, for a cancellation
+	From   kafka.BrokerID   `json:"From"`
+	To     kafka.BrokerID   `json:"To"`
+	Before []kafka.BrokerID `json:"Before"` // the replicas, for a cancellation
 }
 
 // MoveOf returns the controller's move of a partition, unless it has ended or somebody has replaced
