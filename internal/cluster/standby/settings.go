@@ -20,8 +20,8 @@ const (
 )
 
 var (
-	// localKey matches the configs that describe a cluster's machines, its files, or the connections
-	// between its nodes. All others are compared, so a new key can't be forgotten.
+	// localKey matches the configs that describe a cluster's machines, its files, or the
+	// connections between its nodes. All others are compared, so a new key can't be forgotten.
 	localKey = regexp.MustCompile(`^(node|broker|process|controller|metadata|internal|remote|replica|socket|queued|config|metric|metrics|kafka|zookeeper)\.` +
 		`|^sasl\.(mechanism|login|client|oauthbearer\.(client|assertion|token))\.|^ssl\.(keystore|truststore)\.|^log\.cleaner\.(io|dedupe)\.` +
 		`|listeners$|\.dirs?$|inter\.broker|threads|fetchers|throttled`)

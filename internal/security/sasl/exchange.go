@@ -8,8 +8,8 @@ type Mechanism struct {
 	Begin func() Exchange
 	// MaxSession is how long a login is valid (connections.max.reauth.ms). 0 means no limit.
 	MaxSession time.Duration
-	// Maintain begins to keep up to date what the logins need. stop ends that work, and waits for it.
-	// Maintain may be nil.
+	// Maintain begins to keep up to date what the logins need. stop ends that work, and waits for
+	// it. Maintain may be nil.
 	Maintain func() (stop func())
 }
 

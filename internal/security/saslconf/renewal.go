@@ -88,7 +88,7 @@ func (p Properties) newRenewer(fetch func(context.Context) (grant, error)) *rene
 	return r
 }
 
-// start does nothing after the end of ctx, so the late login of a closed client leaves no goroutine.
+// start does nothing after the end of ctx, so a closed client's late login leaves no goroutine.
 func (r *renewer) start(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
