@@ -23,7 +23,8 @@ var standbyHelps = map[string]standbyHelp{
   highwater standby follow --bootstrap-server west:9092 --source east:9092
 ` + standbyChange,
 		force: "Follow a source that has older metadata than this cluster, as after its restore. " +
-			"Records that it lacks are saved to files and truncated, and topics that it lacks are kept only for highwater undelete.",
+			"Records that it lacks are saved to files and truncated, and topics that it lacks are kept only for highwater undelete. " +
+			"Also follow although this cluster allows more access than the source. Its users can then read records that the source denies them.",
 	},
 	"status": {
 		about: `Shows a cluster's role in its pair, the lag of the copy, and what a promotion would lose. Changes nothing.
@@ -39,8 +40,8 @@ The user needs Describe on the cluster. The exit status is 1 for a problem, and 
   highwater standby switch --bootstrap-server west:9092
 
 It doesn't notice a gap inside a log of the standby, so run highwater doctor there first.` + standbyChange,
-		force: "Switch although the standby is far behind, or has deleted old records that the primary still has. " +
-			"Writes may then stop for ten seconds in vain, and those old records are deleted on both clusters.",
+		force: "Switch although the standby is far behind, has deleted old records that the primary still has, or allows more access. " +
+			"Writes may then stop for ten seconds in vain, those old records are deleted on both clusters, and users get in whom the primary denied.",
 	},
 	standby.Promote: {
 		about: `Makes the standby the primary when the primary is lost. Records that were not copied yet are missing afterwards, and open
