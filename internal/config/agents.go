@@ -16,9 +16,16 @@ const (
 	ReporterPrefix        = "prometheus.metrics.reporter."
 )
 
+// The names of these classes in Strimzi 0.49 to 0.51.
+const (
+	oldStrimziReporter       = "io.strimzi.kafka.metrics.KafkaPrometheusMetricsReporter"
+	oldStrimziYammerReporter = "io.strimzi.kafka.metrics.YammerPrometheusMetricsReporter"
+)
+
 // UsesStrimziReporter reports whether the file names Strimzi's metrics reporter.
 func (b *Broker) UsesStrimziReporter() bool {
-	return slices.Contains(splitList(trim(b.static["metric.reporters"])), strimziReporter)
+	classes := splitList(trim(b.static["metric.reporters"]))
+	return slices.Contains(classes, strimziReporter) || slices.Contains(classes, oldStrimziReporter)
 }
 
 // JavaAgent is an option -javaagent whose port the node serves itself.

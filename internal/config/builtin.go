@@ -21,8 +21,8 @@ var builtInPlugins = map[string][]string{
 	"sasl.server.callback.handler.class": {StrimziValidator, StrimziPlainValidator},
 	"sasl.login.callback.handler.class":  {StrimziLogin},
 	"principal.builder.class":            {StrimziPrincipalBuilder},
-	"metric.reporters":                   {cruiseControlReporter, strimziReporter},
-	"kafka.metrics.reporters":            {strimziYammerReporter},
+	"metric.reporters":                   {cruiseControlReporter, strimziReporter, oldStrimziReporter},
+	"kafka.metrics.reporters":            {strimziYammerReporter, oldStrimziYammerReporter},
 }
 
 // builtIn reports whether a class is a built-in plug-in for a key.

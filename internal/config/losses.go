@@ -53,8 +53,13 @@ var foreignKeys = []struct {
 // keys without effect only tune Kafka.
 func (b *Broker) lossOf(name string) loss {
 	text := trim(b.static[name])
-	if (strings.HasPrefix(name, ReporterPrefix) || strings.Contains(text, strimziYammerReporter)) && !b.UsesStrimziReporter() {
-		return loss{"the port of Strimzi's metrics reporter stays closed", "Add " + strimziReporter + " to metric.reporters."}
+	namesYammerReporter := strings.Contains(text, strimziYammerReporter) || strings.Contains(text, oldStrimziYammerReporter)
+	if (strings.HasPrefix(name, ReporterPrefix) || namesYammerReporter) && !b.UsesStrimziReporter() {
+		class := strimziReporter
+		if strings.Contains(b.static["kafka.metrics.reporters"], oldStrimziYammerReporter) {
+			class = oldStrimziReporter // Kafka wouldn't start with the newer one
+		}
+		return loss{"the port of Strimzi's metrics reporter stays closed", "Add " + class + " to metric.reporters."}
 	}
 	k := BrokerTable.Lookup(name)
 	if k == nil {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -72,5 +73,15 @@ func TestJavaOptions(t *testing.T) {
 	}
 	if want := "-javaagent:j=realm=a b,user=u|-Dc=d e|-a=it's|-b=it's|-last|"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestOldStrimziReporter(t *testing.T) {
+	const key = "kafka.metrics.reporters"
+	if b := base(t, "metric.reporters", oldStrimziReporter, key, oldStrimziYammerReporter); !b.UsesStrimziReporter() {
+		t.Error("the reporter is not used")
+	}
+	if advice := fmt.Sprint(base(t, key, oldStrimziYammerReporter).lossOf(key)); !strings.Contains(advice, oldStrimziReporter) {
+		t.Errorf("the advice names a class that the image lacks: %s", advice)
 	}
 }
