@@ -27,13 +27,11 @@ type Pattern struct {
 	groups       int // including the whole text
 }
 
-// intersection finds [a&&b], which both engines would take for a list of characters.
-var intersection = regexp.MustCompile(`\[[^]]*&&`)
-
 // Compile compiles a pattern that must match a whole text.
 func Compile(text string) (*Pattern, error) {
-	if intersection.MatchString(text) {
-		return nil, errors.New("&& in a character class is not supported; list the characters")
+	text, err := translate(text)
+	if err != nil {
+		return nil, err
 	}
 	text = `\A(?:` + text + `)\z`
 	if re, err := regexp.Compile(text); err == nil {
@@ -118,6 +116,10 @@ type outline struct {
 }
 
 func outlineOf(pattern string) (o outline) {
+	pattern, err := translate(pattern)
+	if err != nil {
+		return o
+	}
 	re, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {
 		return o
