@@ -224,10 +224,12 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		return p.unverified
 	}
 	if err := record.CheckProduce(r.Version, p.Records); err != nil {
+		countWrongMagic(rep, p.Records)
 		return err
 	}
 	rep.Count(replica.Produces, 1)
 	c.check = rep.Log().Config().Validation(rep.Partition(), record.Client, r.Received)
+	c.check.Faults = rep
 	v, err := record.Validate(p.Records, &c.check)
 	if err != nil {
 		return p.refused(err)

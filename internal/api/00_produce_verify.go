@@ -146,6 +146,7 @@ func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
 			},
 		}
 	}
+	c.countVerification(r, v, errs)
 	for i, part := range v.parts {
 		if c.parts[part.index].unverified = errs[i]; errs[i] == nil {
 			part.log.Verified(v.question.ProducerID, v.question.ProducerEpoch, part.guard)

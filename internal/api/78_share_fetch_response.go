@@ -16,6 +16,7 @@ func (c *shareFetch) respond(r *rpc.Request) *rpc.Pending {
 	var nodes []wire.NodeEndpoint
 	var sources []rpc.Source
 	size := 0
+	c.count(r)
 	for _, parts := range c.byTopic() {
 		t := kmsg.ShareFetchResponseTopic{TopicID: parts[0].TopicID}
 		for _, p := range parts {

@@ -40,6 +40,7 @@ func (c *shareCall) respondAcknowledged(r *rpc.Request) *rpc.Pending {
 	resp := kmsg.NewPtrShareAcknowledgeResponse()
 	resp.AcquisitionLockTimeoutMillis = int32(c.settings.LockDuration.Milliseconds())
 	var nodes []wire.NodeEndpoint
+	c.count(r)
 	for _, parts := range c.byTopic() {
 		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: parts[0].TopicID}
 		for _, p := range parts {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -53,6 +54,59 @@ func (c *fetchCall) count(r *rpc.Request) {
 		}
 	}
 	codes.Flush()
+}
+
+// countWrongMagic counts refused records if they have an old format.
+func countWrongMagic(rep *replica.Replica, records []byte) {
+	if b, _, err := record.Next(records); err == nil && b != nil && b.Magic() < 2 {
+		rep.Count(replica.WrongMagics, 1)
+	}
+}
+
+// countVerification counts a finished verification. errs has the result for each of its parts.
+func (c *produceCall) countVerification(r *rpc.Request, v *verification, errs []error) {
+	if r.Meter == nil {
+		return
+	}
+	r.Meter.Verification.Add(r.Now.Sub(v.began), 1)
+	for i, part := range v.parts {
+		if errs[i] != nil {
+			c.parts[part.index].replica.Count(replica.FailedVerifications, 1)
+		}
+	}
+}
+
+// count counts the partitions of a finished ShareFetch or ShareAcknowledge.
+func (c *shareCall) count(r *rpc.Request) {
+	if r.Meter == nil {
+		return
+	}
+	replicas := c.Broker.Replicas()
+	if replicas == nil {
+		return
+	}
+	for _, p := range c.parts {
+		t := c.Broker.Image().TopicByID(p.TopicID)
+		if t == nil {
+			continue
+		}
+		rep, err := replicas.Lookup(t.Name, p.Partition)
+		if err != nil {
+			continue
+		}
+		if p.from != nil || p.fetchErr.code != 0 {
+			rep.Count(replica.ShareFetches, 1)
+		}
+		if p.fetchErr.code != 0 {
+			rep.Count(replica.FailedShareFetches, 1)
+		}
+		if len(p.acks) > 0 {
+			rep.Count(replica.ShareAcknowledgements, 1)
+		}
+		if p.ackErr.code != 0 {
+			rep.Count(replica.FailedShareAcknowledgements, 1)
+		}
+	}
 }
 
 // countFailedRead counts a read that failed through the broker's fault.

@@ -38,7 +38,7 @@ type QuotaOptions struct {
 type quotaShard struct {
 	mu      sync.Mutex
 	rates   quota.Ledger[uint64, namedRate]
-	buckets quota.Ledger[uint64, quota.Bucket]
+	buckets quota.Ledger[uint64, namedBucket]
 }
 
 // groupsPerShard limits the rates of all shards to about 50 MB.
@@ -191,10 +191,12 @@ func (m *mutations) admit(partitions int) error {
 	m.shard.mu.Lock()
 	defer m.shard.mu.Unlock()
 	bucket := m.shard.buckets.Use(now, m.key, groupsPerShard)
+	bucket.rate.name(m.account)
 	if debt := bucket.Take(now, window, m.limit, 0); debt > 0 && m.strict {
 		m.until = now.Add(debt)
 		return kerr.ThrottlingQuotaExceeded
 	}
+	bucket.rate.Add(now, window, float64(partitions))
 	if debt := bucket.Take(now, window, m.limit, float64(partitions)); !m.strict {
 		m.until = now.Add(debt)
 	}

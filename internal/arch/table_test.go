@@ -133,7 +133,7 @@ var packages = []row{
 	{"internal/observe/otlp", live, ""},
 	{"internal/node/container", live, "internal/config"},
 	{"internal/observe/monitor", live, "internal/partition/remote internal/api internal/observe/cruisecontrol internal/observe/agents internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
-		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
+		"internal/partition/fetchloop internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
 	{"internal/node/standbyagent", deterministic, "internal/cluster/standby internal/partition/replica internal/partition/wire"},

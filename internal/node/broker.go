@@ -92,6 +92,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
 		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
 		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus,
+		Fetchers: b.fetchers.Stats, ShareStates: b.coordinators.shares, QueuedAssignments: b.uplink.QueuedAssignments,
 	})
 	b.reviews.start(time.Second, b.replicas.Review)
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/schema"
@@ -26,6 +27,7 @@ type loader struct {
 	// snapshots returns a writer for a new snapshot.
 	snapshots func(kafka.OffsetAndEpoch, time.Time) (*raftloop.SnapshotWriter, error)
 	elections elections
+	meters    monitor.Loader
 
 	snapshotMu sync.Mutex // held while a snapshot is written, because two may have the same id
 
@@ -83,7 +85,9 @@ func (l *loader) run() {
 		l.image = image
 		l.mu.Unlock()
 		if image != old {
+			start := time.Now()
 			l.apply(old, image, changes)
+			l.meters.Busy.Add(int64(time.Since(start)))
 		}
 	}
 }
@@ -149,6 +153,7 @@ func (l *loader) snapshot(r *raftloop.SnapshotReader) error {
 		}
 	}
 	d.Skip(at)
+	l.meters.SnapshotsLoaded.Add(1)
 	l.mu.Lock()
 	l.delta, l.replaced = d, true
 	l.mu.Unlock()
@@ -231,7 +236,12 @@ func (l *loader) writeSnapshot(id kafka.OffsetAndEpoch, last time.Time, image *m
 	if err != nil {
 		return errors.Join(err, w.Abort())
 	}
-	return w.Freeze()
+	if err := w.Freeze(); err != nil {
+		return err
+	}
+	l.meters.SnapshotBytes.Store(w.Size())
+	l.meters.SnapshotTime.Store(new(time.Now()))
+	return nil
 }
 
 // elections counts the elections since the node started. If it included the older ones in the

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -30,6 +31,7 @@ type logDirs struct {
 	files        *storage.Files
 	openFiles    int // the limit of files
 	spaceMonitor *storageloop.SpaceMonitor
+	flushes      meter.Histogram
 	// release unlocks the directories. It depends on how far the start has come: abandon, then
 	// leave, then closeLogs.
 	release func() error
@@ -120,6 +122,7 @@ func (l *logDirs) openDir(path string) (*storage.Dir, error) {
 	d, err := storage.OpenDir(path, storage.Options{
 		FS: l.fs, Files: l.files, Rand: newRand(), ProducerExpiration: c.ProducerIDExpiration(),
 		Verification: c.TransactionPartitionVerificationEnable(), Reserve: c.HighwaterLogDirReserveBytes(),
+		TimeFlush: l.timeFlush,
 	})
 	if err != nil {
 		return nil, err
@@ -459,4 +462,9 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 		},
 	}
 	return r.Run()
+}
+
+func (l *logDirs) timeFlush() (end func()) {
+	start := time.Now()
+	return func() { l.flushes.Add(time.Since(start), 1) }
 }

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -78,6 +80,9 @@ func reaches(t *testing.T, nodes []*node.Node, part, want string) {
 	wait.Equal(t, part+": "+want, func() string { return part + ": " + values(scrape(nodes...), part) })
 }
 
+// afterFailure lists meters that Kafka only registers for a topic after a failure.
+var afterFailure = []string{"FailedFetchRequestsPerSec", "BytesRejectedPerSec"}
+
 // checkNames compares the names, types and labels of a scrape with Kafka's MBeans.
 func checkNames(t *testing.T, scraped string) {
 	t.Helper()
@@ -86,13 +91,15 @@ func checkNames(t *testing.T, scraped string) {
 	labels := func(s string) (names string) {
 		for _, m := range keys.FindAllStringSubmatch(s, -1) {
 			if !slices.Contains([]string{"name", "networkProcessor", "quantile", "current_state", "client_id"}, m[1]) {
-				names += " " + m[1]
+				names += " " + strings.ReplaceAll(m[1], "-", "_")
 			}
 		}
 		return names
 	}
-	// Kafka only registers this one after a failure.
-	known := map[string]string{"kafka.server:type=BrokerTopicMetrics FailedFetchRequestsPerSec topic": "counter"}
+	known := map[string]string{}
+	for _, name := range afterFailure {
+		known["kafka.server:type=BrokerTopicMetrics "+name+" topic"] = "counter"
+	}
 	for _, line := range strings.Split(strings.TrimSpace(string(table)), "\n")[1:] {
 		columns := strings.Split(line, "\t")
 		pattern := strings.Split(columns[0], ",")
@@ -102,7 +109,7 @@ func checkNames(t *testing.T, scraped string) {
 		}
 		for _, name := range names {
 			name, _, _ = strings.Cut(name, ":")
-			kind := map[string]string{"Gauge": "gauge", "KafkaMbean": "gauge", "Meter": "counter", "Histogram": "summary"}[columns[1]]
+			kind := map[string]string{"Gauge": "gauge", "KafkaMbean": "gauge", "Meter": "counter", "Histogram": "summary", "Timer": "summary"}[columns[1]]
 			if strings.HasSuffix(name, "-total") {
 				kind = "counter"
 			}
@@ -267,6 +274,66 @@ func TestMetricsShowTransactions(t *testing.T) {
 	reaches(t, nodes, "highwater_transaction_max_age_seconds", "0")
 }
 
+func TestMetricsCountRefusalsAndWaits(t *testing.T) {
+	t.Parallel()
+	n := start(t, format(t, withHTTP, "message.max.bytes=1000", "log.cleanup.policy=compact"))
+	defer stop(t, n)
+	cl, nodes := client(t, n), []*node.Node{n}
+	defer cl.Close()
+	if _, err := kadm.NewClient(cl).CreateTopic(patient(t), 1, 1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	reaches(t, nodes, "_leadercount", "1")
+	f := func(batch []byte, part string, want int) {
+		t.Helper()
+		if before := largest(scrape(n), part); before != 0 {
+			t.Errorf("%s is already %v", part, before)
+		}
+		topic := kmsg.ProduceRequestTopic{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}
+		exchange(t, n, &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}, kmsg.NewPtrProduceResponse())
+		reaches(t, nodes, part, strconv.Itoa(want))
+	}
+	batch := func(values ...string) []byte {
+		return recordtest.Batch(t, recordtest.Plain(), time.Now().UnixMilli(), values...)
+	}
+	large, damaged, old, unsequenced := batch(strings.Repeat("x", 1000)), batch("a"), batch("a"), batch("a")
+	damaged[len(damaged)-1]++
+	old[16] = 1               // the magic
+	clear(unsequenced[43:53]) // a producer id and epoch, but still no sequence
+	binary.BigEndian.PutUint32(unsequenced[17:], record.Batch(unsequenced).ComputeCRC())
+	f(large, `_bytesrejected_total{topic="t"}`, len(large))
+	f(damaged, "_invalidmessagecrcrecords_total", 1)
+	f(old, "_invalidmagicnumberrecords_total", 1)
+	f(unsequenced, "_invalidoffsetorsequencerecords_total", 1)
+	f(batch("a", "b", "c"), "_nokeycompactedtopicrecords_total", 3)
+
+	const waiting = `_purgatorysize{delayedOperation="Fetch"}`
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.Version, fetch.MinBytes, fetch.MaxWaitMillis = 11, 1, 20
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	wait.Until(t, "an expired fetch", func() bool {
+		exchange(t, n, fetch, kmsg.NewPtrFetchResponse())
+		return largest(scrape(n), `_expires_total{fetcherType="consumer"}`) > 0
+	})
+	reaches(t, nodes, waiting, "0")
+	fetch.MaxWaitMillis = 600_000
+	c := frames(t, n.Addr("PLAINTEXT"), fetch)
+	reaches(t, nodes, waiting, "1")
+	c.Close()
+	reaches(t, nodes, waiting, "0")
+
+	reaches(t, nodes, "_newactivecontrollerscount", "1")
+	reaches(t, nodes, `_brokerregistrationstate{broker="1"}`, "30")
+	scraped := scrape(n)
+	checkNames(t, scraped)
+	if largest(scraped, "_logflushrateandtimems_count") == 0 {
+		t.Error("the syncs of the metadata log were not counted")
+	}
+	if size := largest(scraped, `_requestbytes{request="Produce"`); size > 1300 {
+		t.Errorf("the largest request has %v bytes", size)
+	}
+}
+
 // TestMetrics checks the mistakes that operators have found in Kafka's metrics and its exporters.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
@@ -428,6 +495,9 @@ func TestMetrics(t *testing.T) {
 		wait.Until(t, "commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
 		reaches(t, nodes, `kafka_consumergroup_lag{consumergroup="g",topic="read"`, "3 2 1 0")
 		reaches(t, nodes, `kafka_consumergroup_lag_sum{consumergroup="g",topic="read"}`, "6")
+		if got := largest(scrape(nodes...), "_offset_commit_count"); got < 5 {
+			t.Errorf("%v commits", got)
+		}
 		for _, n := range nodes {
 			checkNames(t, scrape(n))
 			checkBeans(t, n)

@@ -140,7 +140,7 @@ func (n *Node) startMetadata(context.Context) error {
 	n.monitor.SetQuorum(monitor.Quorum{
 		Directory: n.dirs.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
 		AskController: n.askController, Elections: n.loader.elections.total, Migration: migration,
-		Meters: &n.quorum.Meters, Traffic: &n.peers.clients[forQuorum].Traffic,
+		Meters: &n.quorum.Meters, Loader: &n.loader.meters, Traffic: &n.peers.clients[forQuorum].Traffic,
 		BrokerState: func() lifecycle.State {
 			state, _ := n.broker.uplink.State()
 			return state

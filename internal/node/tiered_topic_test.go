@@ -183,6 +183,7 @@ func TestCopyLag(t *testing.T) {
 	w.write(4, time.Now())
 	w.awaitOffset(replica.LatestTieredTimestamp, 0)
 	wait.Equal(t, "2", func() string { return values(scrape(w.node), `remotecopylagsegments{topic="t"}`) })
+	checkTieredMetrics(t, w.node)
 }
 
 // The only replica has two damaged segments. The uploaded one is repaired, and the other stays.
@@ -227,6 +228,9 @@ func TestShareGroupReadsRemoteRecords(t *testing.T) {
 	}
 	if !slices.Equal(got, []int64{1, 2}) {
 		t.Errorf("offsets %v", got)
+	}
+	for _, part := range []string{`_totalsharefetchrequests_total{topic="t"}`, "_share_group_rebalance_count", `share_coordinator_metrics_num_partitions{state="active"}`} {
+		wait.Until(t, part, func() bool { return largest(scrape(w.node), part) > 0 })
 	}
 }
 

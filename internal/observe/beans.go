@@ -60,7 +60,7 @@ type beanFamily struct {
 
 // Kafka has two libraries for metrics. One makes an MBean for each name, and the other an
 // attribute. The types of the second are in lower case, except for these.
-var quotaTypes = []string{"Produce", "Fetch", "Request"}
+var quotaTypes = []string{"Produce", "Fetch", "Request", "ControllerMutation", "LeaderReplication", "FollowerReplication"}
 
 func (b Beans) beanFamily(name string, k kind) *beanFamily {
 	f := &beanFamily{to: b.w.beans, prefix: b.domain + ":type=" + b.typ, attribute: name}
@@ -82,7 +82,7 @@ func (b Beans) beanFamily(name string, k kind) *beanFamily {
 func meterUnits(name string) (events string, unit time.Duration) {
 	for _, u := range [][2]string{
 		{"Bytes", "bytes"}, {"MessagesIn", "messages"}, {"Shrinks", "shrinks"}, {"Expands", "expands"}, {"Updates", "failedUpdates"},
-		{"Election", "elections"}, {"Evictions", "evictions"}, {"Acknowledgements", "records"},
+		{"Election", "elections"}, {"Evictions", "evictions"}, {"Acknowledgements", "records"}, {"Failure", "failures"}, {"cleaner-io", "bytes"},
 	} {
 		if strings.Contains(name, u[0]) {
 			return u[1], time.Second
@@ -132,7 +132,12 @@ func (f *beanFamily) addTimes(count int64, recent distribution, labels []Labels)
 	}
 	name := f.name(labels)
 	mean, deviation := recent.Moments()
-	f.to.Add(name, "Count", count)
+	if f.events == "" {
+		f.to.Add(name, "Count", count)
+	} else {
+		f.to.AddMeter(name, count, f.events, f.unit)
+		f.to.Add(name, "LatencyUnit", "MILLISECONDS")
+	}
 	f.to.Add(name, "Min", recent.Quantile(0))
 	f.to.Add(name, "Max", recent.Quantile(1))
 	f.to.Add(name, "Mean", mean)

@@ -26,11 +26,17 @@ func (w *Writer) Process(server Beans) {
 		w.Gauge("process_open_fds", "Open file descriptors.").Int(n)
 	}
 	fromProc(w.Gauge("process_resident_memory_bytes", "Resident memory."), "status", "VmRSS", 1024)
-	fromProc(server.Gauge("linux-disk-read-bytes"), "io", "read_bytes", 1)
-	fromProc(server.Gauge("linux-disk-write-bytes"), "io", "write_bytes", 1)
+	server.DiskTraffic()
 	fromRuntime(w.Gauge("go_goroutines", "Goroutines that exist."), "/sched/goroutines:goroutines")
 	fromRuntime(w.Gauge("go_memstats_heap_alloc_bytes", "Size of the objects on the heap."), "/memory/classes/heap/objects:bytes")
 	fromRuntime(w.Counter("go_gc_cycles_total_gc_cycles_total", "Completed garbage collections."), "/gc/cycles/total:gc-cycles")
+}
+
+// DiskTraffic writes the reads and writes of this process, if the system counts them.
+func (b Beans) DiskTraffic() {
+	for _, key := range []string{"read_bytes", "write_bytes", "cancelled_write_bytes", "rchar", "wchar", "syscr", "syscw"} {
+		fromProc(b.Gauge("linux-disk-"+strings.ReplaceAll(key, "_", "-")), "io", key, 1)
+	}
 }
 
 func openFiles() (int64, bool) {

@@ -3,6 +3,7 @@ package observe
 import (
 	"bufio"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -126,6 +127,29 @@ var quantiles = []struct {
 func (f *Family) Times(h *meter.Histogram, labels ...Labels) {
 	recent := h.Read(time.Now())
 	f.summary(recent.Count, recent, labels)
+}
+
+// Timer is like Times for one of Kafka's timers, whose MBean also has the attributes of a meter.
+func (f *Family) Timer(h *meter.Histogram) {
+	if f.beans != nil {
+		f.beans.events, f.beans.unit = "calls", time.Second
+	}
+	f.Times(h)
+}
+
+// Sizes writes the samples of a histogram of bytes.
+func (f *Family) Sizes(s *meter.Sizes, labels ...Labels) {
+	recent := s.Read(time.Now())
+	f.summary(recent.Count, inBytes{recent}, labels)
+}
+
+type inBytes struct{ thousands distribution }
+
+func (b inBytes) Quantile(q float64) float64 { return math.Round(1000 * b.thousands.Quantile(q)) }
+
+func (b inBytes) Moments() (mean, deviation float64) {
+	mean, deviation = b.thousands.Moments()
+	return 1000 * mean, 1000 * deviation
 }
 
 // Zeros writes a histogram that has as many times as h, all of them 0.

@@ -9,6 +9,9 @@ type Bucket struct {
 	filled time.Time
 }
 
+// Tokens returns what the last Take has left. A debt is negative.
+func (b *Bucket) Tokens() float64 { return b.tokens }
+
 // Take removes n tokens, and returns the time until the bucket is out of debt.
 func (b *Bucket) Take(now time.Time, w Window, limit, n float64) time.Duration {
 	if now.After(b.filled) {

@@ -47,6 +47,7 @@ func (v *Validated) rebuild(o *Options, target codec.Type) error {
 		return err
 	}
 	if o.MaxMessageBytes > 0 && len(out) > o.MaxMessageBytes {
+		o.count(TooLarge, v.InputBytes)
 		return kerr.MessageTooLarge.With("Message batch size is %d bytes in append to partition %s which exceeds the maximum configured size of %d.", len(out), o.Partition, o.MaxMessageBytes)
 	}
 	v.scratch, v.Bytes, v.Rebuilt = out, out, true

@@ -59,6 +59,8 @@ type Options struct {
 	// first batch with a higher epoch and everything after it. A raft leader rejects a batch with a
 	// different epoch.
 	LeaderEpoch kafka.LeaderEpoch
+	// Faults may be nil. Valid records cause no call.
+	Faults FaultCounter
 }
 
 // RecordError describes the error of a single record, for the field RecordErrors of a Produce
@@ -262,6 +264,7 @@ func (v *Validated) frame(records []byte, o *Options) error {
 			inOrder = false
 		}
 		if o.Origin != Replica && o.MaxMessageBytes > 0 && len(b) > o.MaxMessageBytes {
+			o.count(TooLarge, len(records))
 			return kerr.MessageTooLarge.With("The record batch size in the append to %s is %d bytes which exceeds the maximum configured value of %d).", o.Partition, len(b), o.MaxMessageBytes)
 		}
 		if b.ComputeCRC() != b.CRC() {
@@ -292,6 +295,7 @@ func (v *Validated) frame(records []byte, o *Options) error {
 }
 
 func wrongCRC(b Batch, o *Options) error {
+	o.count(WrongCRC, 1)
 	return kerr.CorruptMessage.With("Record is corrupt (stored crc = %d) in topic partition %s.", b.CRC(), o.Partition)
 }
 
@@ -377,6 +381,15 @@ func checkBatch(b, first Batch, o *Options) error {
 	if o.Origin != Client || b.Magic() < 2 {
 		return nil
 	}
+	err := checkClientBatch(b, o)
+	if err != nil {
+		o.count(WrongOffsetOrSequence, 1)
+	}
+	return err
+}
+
+// checkClientBatch checks the parts of a header that only a client can get wrong.
+func checkClientBatch(b Batch, o *Options) error {
 	base, last, count := b.BaseOffset(), b.LastOffset(), b.Count()
 	switch {
 	case last-base+1 <= 0:

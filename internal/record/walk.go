@@ -251,6 +251,7 @@ func (c *checker) look(raw *rawRecord) bool {
 		if c.inOrder && raw.offsetDelta != c.index {
 			// Kafka would have to rebuild the batch here, but has already skipped the keys, so it
 			// returns UNKNOWN_SERVER_ERROR.
+			c.o.count(WrongOffsetOrSequence, 1)
 			c.fault = kerr.InvalidRecord.With("Compressed record %d has offset delta %d in topic partition %s", c.index, raw.offsetDelta, c.o.Partition)
 			return false
 		}
@@ -266,6 +267,7 @@ func (c *checker) refuse(offset, timestamp int64, keySize, valueSize int) {
 	}
 	switch {
 	case c.needKey && keySize < 0:
+		c.o.count(MissingKey, 1)
 		c.errors.add(c.index, "Compacted topic cannot accept message without key in topic partition "+c.o.Partition.String())
 	case c.refuseTime:
 		c.errors.time = true

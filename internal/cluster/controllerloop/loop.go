@@ -1,6 +1,7 @@
 package controllerloop
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"runtime/debug"
@@ -96,6 +97,33 @@ type Meters struct {
 	// decision, without the wait for the commit.
 	Queued, Deciding meter.Histogram
 	Panics           atomic.Int64 // each made the controller resign
+	// TimedOut counts the requests that have missed their deadline, including heartbeats.
+	TimedOut, TimedOutHeartbeats atomic.Int64
+	Busy                         atomic.Int64 // nanoseconds for which the goroutine has worked
+
+	heartbeats sync.Map // a time.Time for each kafka.BrokerID
+}
+
+// LastHeartbeat returns when the last heartbeat of a broker arrived that this controller has
+// answered in its current epoch.
+func (m *Meters) LastHeartbeat(id kafka.BrokerID) (at time.Time, ok bool) {
+	value, _ := m.heartbeats.Load(id)
+	at, ok = value.(time.Time)
+	return at, ok
+}
+
+// count counts the result of a request.
+func (m *Meters) count(req kmsg.Request, arrived time.Time, err error) {
+	heartbeat, isHeartbeat := req.(*kmsg.BrokerHeartbeatRequest)
+	switch {
+	case errors.Is(err, kerr.RequestTimedOut):
+		m.TimedOut.Add(1)
+		if isHeartbeat {
+			m.TimedOutHeartbeats.Add(1)
+		}
+	case err == nil && isHeartbeat:
+		m.heartbeats.Store(kafka.BrokerID(heartbeat.BrokerID), arrived)
+	}
 }
 
 // request is a request for the Controller.
@@ -161,7 +189,12 @@ func (l *Loop) Close() {
 // x describes the sender, and the loop sets its field Now. req must not refer to memory that the
 // caller reuses.
 func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
-	r := request{req, x, deadline, done, time.Now()}
+	arrived := time.Now()
+	counted := func(resp kmsg.Response, err error) {
+		l.Meters.count(req, arrived, err)
+		done(resp, err)
+	}
+	r := request{req, x, deadline, counted, arrived}
 	select {
 	case <-l.done:
 		done(nil, kerr.NotController)
@@ -199,6 +232,7 @@ func (l *Loop) hear(id kafka.BrokerID, h arrival) {
 
 // Lead notifies the Loop of a change of the quorum's leader.
 func (l *Loop) Lead(to Leadership) {
+	l.Meters.heartbeats.Clear()
 	l.tell(news{work: func(now time.Time) error { return l.decider.Lead(now, &to) }})
 }
 
@@ -254,6 +288,8 @@ func (l *Loop) run() {
 // turn handles the news and the evidence, then the periodic work, and then at most one request. It
 // returns a broken invariant as an error.
 func (l *Loop) turn(r request, got bool) (err error) {
+	start := time.Now()
+	defer func() { l.Meters.Busy.Add(int64(time.Since(start))) }()
 	if got {
 		defer func() {
 			if err != nil {

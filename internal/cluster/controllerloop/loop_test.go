@@ -539,3 +539,13 @@ func TestPanic(t *testing.T) {
 		}
 	})
 }
+
+func TestTimeoutsAreCounted(t *testing.T) {
+	var m Meters
+	m.count(setConfig("a"), time.Now(), kerr.RequestTimedOut)
+	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, time.Now(), kerr.RequestTimedOut)
+	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, time.Now(), kerr.NotController)
+	if _, heard := m.LastHeartbeat(1); heard || m.TimedOut.Load() != 2 || m.TimedOutHeartbeats.Load() != 1 {
+		t.Error(heard, m.TimedOut.Load(), m.TimedOutHeartbeats.Load())
+	}
+}

@@ -27,10 +27,11 @@ const (
 type assignments struct {
 	uplink *Uplink
 
-	mu      sync.Mutex // guards the fields below
-	ready   map[kafka.TopicIDPartition]assignment
-	busy    bool          // a request is in flight, or the backoff after a failed one has not ended
-	backoff time.Duration // the backoff after the last failure; 0 after a success
+	mu       sync.Mutex // guards the fields below
+	ready    map[kafka.TopicIDPartition]assignment
+	busy     bool          // a request is in flight, or the backoff after a failed one has not ended
+	backoff  time.Duration // the backoff after the last failure; 0 after a success
+	inFlight int           // replicas in the request
 }
 
 type assignment struct {
@@ -52,6 +53,13 @@ func (u *Uplink) Assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepte
 // AssignSameLog is Assign for a replica that was reported as lost, but has kept its log.
 func (u *Uplink) AssignSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
 	u.assignments.add(p, assignment{dir: dir, sameLog: true})
+}
+
+// QueuedAssignments returns the number of assignments that the controller has yet to accept.
+func (u *Uplink) QueuedAssignments() int {
+	u.assignments.mu.Lock()
+	defer u.assignments.mu.Unlock()
+	return len(u.assignments.ready) + u.assignments.inFlight
 }
 
 func (a *assignments) add(p kafka.TopicIDPartition, as assignment) {
@@ -78,7 +86,7 @@ func (a *assignments) send() {
 		sent[p] = as
 		delete(a.ready, p)
 	}
-	a.busy = true
+	a.busy, a.inFlight = true, len(sent)
 	a.mu.Unlock()
 	a.uplink.assignDirectories(sent, func(resp *kmsg.AssignReplicasToDirsResponse, err error) { a.answered(sent, resp, err) })
 }
@@ -115,6 +123,7 @@ func (a *assignments) answered(sent map[kafka.TopicIDPartition]assignment, resp 
 		}
 	}
 	a.mu.Lock()
+	a.inFlight = 0
 	for p, as := range sent {
 		if _, newer := a.ready[p]; !newer {
 			a.ready[p] = as

@@ -22,6 +22,8 @@ import (
 type Loop[S coordinator.Shard] struct {
 	// LoadTimes has the milliseconds for loading each shard, including the wait for its turn.
 	LoadTimes meter.Window
+	// Queued is the time until a shard turns to a request. Processing is the time for its decision.
+	Queued, Processing meter.Histogram
 
 	opts Options[S]
 	// loading limits the number of shards that load their log concurrently because each needs a
@@ -87,6 +89,29 @@ func (l *Loop[S]) Led() []int32 {
 	return ids
 }
 
+// Stats has the number of shards in each state, and of the events that wait for them.
+type Stats struct{ Loading, Active, Failed, Queued int64 }
+
+// Stats returns the current numbers. It doesn't wait for the work of a shard.
+func (l *Loop[S]) Stats() (stats Stats) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.byID {
+		s.mu.Lock()
+		switch {
+		case s.unreadable.Load():
+			stats.Failed++
+		case s.loaded:
+			stats.Active++
+		default:
+			stats.Loading++
+		}
+		stats.Queued += int64(len(s.inbox))
+		s.mu.Unlock()
+	}
+	return stats
+}
+
 // Do runs op on a partition's shard. done is called exactly once, either when the shard's response
 // is committed or with an error. It must not block. It may be called before Do returns.
 func (l *Loop[S]) Do(partition int32, op Operation[S], done Done) {
@@ -97,7 +122,7 @@ func (l *Loop[S]) Do(partition int32, op Operation[S], done Done) {
 		done(nil, kerr.NotCoordinator)
 		return
 	}
-	if err := s.add(event[S]{op: op, done: done}); err != nil {
+	if err := s.add(event[S]{op: op, done: done, arrived: time.Now()}); err != nil {
 		done(nil, err)
 	}
 }
@@ -158,6 +183,7 @@ func (l *Loop[S]) Stop() {
 type event[S coordinator.Shard] struct {
 	op      Operation[S]
 	done    Done
+	arrived time.Time // of a request
 	image   *metadata.Image
 	changes *metadata.Changes
 }
@@ -298,6 +324,8 @@ func (s *shardLoop[S]) turn(events []event[S]) error {
 		var err error
 		if e.op != nil {
 			err = s.runner.Do(now, e.op, e.done)
+			s.loop.Queued.Add(now.Sub(e.arrived), 1)
+			s.loop.Processing.Add(time.Since(now), 1)
 		} else {
 			err = s.runner.MetadataChanged(now, e.image, e.changes)
 		}

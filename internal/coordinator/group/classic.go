@@ -401,6 +401,7 @@ func (s *Shard) assign(now time.Time, g *classicGroup, req *kmsg.SyncGroupReques
 		}
 		s.answerSyncs(now, g, nil, &out)
 		g.enter(classicStable, now.UnixMilli())
+		s.count(ClassicRebalance, 1)
 		s.opts.Note("group is stable", "group", g.id, "generation", g.generation, "members", len(g.members))
 		return out
 	}

@@ -38,6 +38,7 @@ func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 					left = true
 				} else if s.topicGone(topic, p) || !used && p.pending == nil && p.committed.expired(now.UnixMilli(), since.since, keep.Milliseconds()) {
 					out = append(out, offsetTombstone(name, topic, n))
+					s.count(OffsetExpired, 1)
 				} else {
 					left = true
 				}
@@ -101,6 +102,7 @@ func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Res
 			for n, p := range s.offsets.groups[name].topic(t.Name).all() {
 				if of(&p.committed) || slices.ContainsFunc(p.pending, func(x pendingOffset) bool { return of(&x.offset) }) {
 					out = append(out, offsetTombstone(name, t.Name, n))
+					s.count(OffsetDeleted, 1)
 				}
 			}
 		}

@@ -122,6 +122,7 @@ func (s *Shard) OffsetCommit(now time.Time, call coordinator.Call, req *kmsg.Off
 			rt.Partitions[j] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code}
 		}
 	}
+	s.count(OffsetCommitted, len(c.records))
 	return coordinator.Result{Records: c.records, Replies: []coordinator.Reply{{To: call, Response: resp}}}
 }
 
@@ -155,6 +156,7 @@ func (s *Shard) TxnOffsetCommit(now time.Time, call coordinator.Call, req *kmsg.
 			rt.Partitions[j] = kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code}
 		}
 	}
+	s.count(OffsetCommitted, len(c.records))
 	return coordinator.Result{
 		Records: c.records,
 		Write:   coordinator.Transaction{Producer: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch)},
@@ -278,6 +280,7 @@ func (s *Shard) OffsetDelete(call coordinator.Call, req *kmsg.OffsetDeleteReques
 				rp.ErrorCode = kerr.GroupSubscribedToTopic.Code
 			} else if s.offsets.get(req.Group, t.Topic, p.Partition) != nil {
 				records = append(records, offsetTombstone(req.Group, t.Topic, p.Partition))
+				s.count(OffsetDeleted, 1)
 			}
 			rt.Partitions = append(rt.Partitions, rp)
 		}

@@ -87,6 +87,7 @@ func (s *Shard) DeleteGroups(call coordinator.Call, groups []string, failed map[
 			for i := range topics {
 				for n := range topics[i].all() {
 					records = append(records, offsetTombstone(name, topics[i].name, n))
+					s.count(OffsetDeleted, 1)
 				}
 			}
 			g.cancelTimers(s)

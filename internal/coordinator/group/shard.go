@@ -22,6 +22,8 @@ type Options struct {
 	// Note logs an event that operators should know about, such as a rebalance. The arguments are
 	// key-value pairs, as in log/slog. It may be nil.
 	Note func(msg string, args ...any)
+	// Count counts n events for metrics. It may be nil.
+	Count func(e Event, n int)
 }
 
 // Shard coordinates the groups of one partition.
@@ -87,6 +89,7 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 		return
 	}
 	s.offsets.last.topics = nil // the record may delete the group
+	s.countRebalance(r)
 	switch k := r.Key.(type) {
 	case *schema.LegacyOffsetCommitKey:
 		s.replayLegacyOffset(k, r.Value, from)

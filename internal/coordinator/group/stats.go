@@ -4,7 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // Stats describes a group, for metrics.
@@ -49,4 +51,39 @@ func (s *Shard) Stats() (all []Stats) {
 		all = append(all, stats)
 	}
 	return all
+}
+
+// Event is something that Options.Count counts. As in Kafka, it counts before it is committed.
+type Event int
+
+const (
+	OffsetCommitted Event = iota
+	OffsetDeleted
+	OffsetExpired
+	ClassicRebalance
+	ConsumerRebalance
+	ShareRebalance
+	StreamsRebalance
+	NumEvents
+)
+
+func (s *Shard) count(e Event, n int) {
+	if s.opts.Count != nil {
+		s.opts.Count(e, n)
+	}
+}
+
+// countRebalance counts a record that sets the epoch of a group, unless the log is being loaded.
+func (s *Shard) countRebalance(r *coordinator.Record) {
+	if s.image == nil {
+		return
+	}
+	switch r.Value.(type) {
+	case *schema.ConsumerGroupMetadataValue:
+		s.count(ConsumerRebalance, 1)
+	case *schema.ShareGroupMetadataValue:
+		s.count(ShareRebalance, 1)
+	case *schema.StreamsGroupMetadataValue:
+		s.count(StreamsRebalance, 1)
+	}
 }

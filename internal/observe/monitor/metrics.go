@@ -20,26 +20,30 @@ import (
 func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 	m.writeProcess(w)
 	m.writeListeners(w)
+	m.writeSocketServer(w)
 	m.writeCertificates(w)
 	m.writeRequests(w)
 	m.writeQueues(w)
 	m.writeQuotas(w)
 	m.writeVerdicts(w)
-	writeTelemetry(w, m.node.Telemetry)
+	m.writeTelemetry(w, m.node.Telemetry)
 	m.writeSpace(w)
 	m.writeImpaired(w)
 	w.Idle(&m.idle)
+	w.Beans("kafka.log", "LogFlushStats").Histogram("LogFlushRateAndTimeMs").Timer(m.node.Flushes)
 	if q := m.quorum.Load(); q != nil {
 		image, status := m.node.Image(), q.Status()
 		m.writeQuorum(w, image, status, q.Directory)
-		writeQuorumMeters(w, q)
+		m.writeQuorumMeters(w, q)
+		m.writeLoader(w, q.Loader)
+		m.writeFeatures(w, image, status.KRaftVersion)
 		if m.static.IsController {
 			m.writeController(w, image, status, q.Elections())
 			writeMigration(w, image, q.Migration)
 		}
 	}
 	if c := m.controller.Load(); c != nil {
-		writeControllerMeters(w, c)
+		m.writeControllerMeters(w, c)
 	}
 	if b := m.broker.Load(); b != nil {
 		stats := m.replicaStats(b.Replicas)
@@ -58,7 +62,12 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		}
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
-		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)
+		writeFetchers(w, b)
+		m.writeMoves(w, b, stats.Partitions)
+		m.writeWaits(w)
+		m.writeGroupEvents(w)
+		writeCoordinator(w, "group-coordinator-metrics", b.Groups)
+		writeCoordinator(w, "share-coordinator-metrics", b.ShareStates)
 		writeWindow(w.Beans("kafka.server", "transaction-coordinator-metrics"), "partition-load-time", &b.Transactions.LoadTimes)
 		m.writeGroups(ctx, w, b)
 		if !w.OnlyBeans() {
@@ -78,6 +87,13 @@ func (m *Monitor) writeProcess(w *observe.Writer) {
 		w.Process(b)
 		w.Identity(b, m.id, m.node.ClusterID)
 		return
+	}
+	if m.static.IsController { // Kafka has these for each role
+		b := w.Beans("kafka.server", "ControllerServer")
+		b.DiskTraffic()
+		if w.OnlyBeans() {
+			b.Text("ClusterId", m.node.ClusterID)
+		}
 	}
 	state := lifecycle.NotRunning
 	if q := m.quorum.Load(); q != nil {
@@ -107,10 +123,19 @@ func (m *Monitor) writeListeners(w *observe.Writer) {
 	value(b.Gauge("connection-creation-rate"), func(l metrics) float64 { return l.Opened.Read(now).PerSecond })
 	value(b.Counter("connection-close-total"), func(l metrics) float64 { return float64(l.Ended.Load()) })
 	value(b.Gauge("connection-close-rate"), func(l metrics) float64 { return l.Closed.Read(now).PerSecond })
-	value(b.Gauge("expired-connections-killed-count"), func(l metrics) float64 { return float64(l.ExpiredIdle.Load()) })
-	value(b.Counter("failed-authentication-total"), func(l metrics) float64 { return float64(l.FailedHandshakes.Load()) })
-	value(b.Counter("incoming-byte-total"), func(l metrics) float64 { return float64(l.BytesIn.Load()) })
-	value(b.Counter("outgoing-byte-total"), func(l metrics) float64 { return float64(l.BytesOut.Load()) })
+	value(b.Gauge("expired-connections-killed-count"), func(l metrics) float64 { return float64(l.ExpiredSessions.Load()) })
+	totalAndRate := func(name string, of func(metrics) int64) {
+		value(b.Counter(name+"-total"), func(l metrics) float64 { return float64(of(l)) })
+		each(b.Gauge(name+"-rate"), func(f *observe.Family, l metrics, listener observe.Labels) {
+			f.Float(m.rates.perSecond(now, name+string(listener), of(l)), listener)
+		})
+	}
+	totalAndRate("successful-authentication", func(l metrics) int64 { return l.Logins.Load() })
+	totalAndRate("failed-authentication", func(l metrics) int64 { return l.FailedHandshakes.Load() })
+	totalAndRate("successful-reauthentication", func(l metrics) int64 { return l.Reauthentications.Load() })
+	totalAndRate("failed-reauthentication", func(l metrics) int64 { return l.FailedReauthentications.Load() })
+	totalAndRate("incoming-byte", func(l metrics) int64 { return l.BytesIn.Load() })
+	totalAndRate("outgoing-byte", func(l metrics) int64 { return l.BytesOut.Load() })
 	each(b.Gauge("connections"), func(f *observe.Family, l metrics, listener observe.Labels) {
 		for s, n := range l.Software() {
 			f.Int(n, w.Label("clientSoftwareName", s.Name), w.Label("clientSoftwareVersion", s.Version), listener)
@@ -120,6 +145,22 @@ func (m *Monitor) writeListeners(w *observe.Writer) {
 		f.Int(l.Blocked.Load(), listener)
 	})
 	w.Gauge("highwater_connection_descriptors_ratio", "The part of their file descriptors that connections use.").Float(m.node.Server.DescriptorsUsed())
+}
+
+// writeSocketServer writes the sums over the listeners.
+func (m *Monitor) writeSocketServer(w *observe.Writer) {
+	var expired int64
+	for _, e := range m.node.Config().Listeners {
+		if l := m.node.Server.Metrics(e.Listener); l != nil {
+			expired += l.ExpiredSessions.Load()
+		}
+	}
+	b := w.Beans("kafka.network", "SocketServer")
+	b.Gauge("ExpiredConnectionsKilledCount").Float(float64(expired))
+	if used, available, ok := m.node.Server.RequestMemory(!m.static.IsBroker); ok {
+		b.Gauge("MemoryPoolUsed").Int(used)
+		b.Gauge("MemoryPoolAvailable").Int(available)
+	}
 }
 
 // writeSpace writes the disks of the directories that work.
@@ -212,6 +253,10 @@ func (m *Monitor) writeRequests(w *observe.Writer) {
 	each(b.Histogram("RemoteTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Remote })
 	each(b.Histogram("ResponseSendTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Send })
 	each(b.Histogram("ThrottleTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Throttle })
+	f = b.Histogram("RequestBytes")
+	for _, a := range apis {
+		f.Sizes(&a.Sizes, w.Label("request", a.Name))
+	}
 }
 
 func errorName(code int16) string {
@@ -229,4 +274,10 @@ func writeWindow(b observe.Beans, name string, values *meter.Window) {
 	recent := values.Read(time.Now())
 	b.Gauge(name + "-avg").Float(recent.Mean)
 	b.Gauge(name + "-max").Float(recent.Max)
+}
+
+// writeCountAndRate writes the attributes name-count and name-rate.
+func (m *Monitor) writeCountAndRate(b observe.Beans, name string, count int64) {
+	b.Gauge(name + "-count").Float(float64(count))
+	b.Gauge(name + "-rate").Float(m.rates.perSecond(time.Now(), name, count))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
@@ -69,6 +70,46 @@ func writeReplicas(w *observe.Writer, s *replica.Stats, minFetchRate float64) {
 	}
 }
 
+func writeFetchers(w *observe.Writer, b *Broker) {
+	fetchers := b.Fetchers()
+	var failing int64
+	for _, s := range fetchers {
+		failing += s.Failing
+	}
+	w.Beans("kafka.server", "ReplicaFetcherManager").Gauge("FailedPartitionsCount").Int(failing, w.Label("clientId", "Replica"))
+	each := func(name string, value func(fetchloop.Stats) int64) {
+		f := w.Beans("kafka.server", "FetcherStats").Counter(name)
+		for _, s := range fetchers {
+			if leader, ok := b.Endpoint(s.Leader); ok {
+				f.Int(value(s), w.Label("clientId", s.Name), w.Label("brokerHost", leader.Host), w.Label("brokerPort", strconv.Itoa(int(leader.Port))))
+			}
+		}
+	}
+	each("RequestsPerSec", func(s fetchloop.Stats) int64 { return s.Fetches })
+	each("BytesPerSec", func(s fetchloop.Stats) int64 { return s.Bytes })
+}
+
+// writeMoves writes the moves between log directories, and the throttles of those between brokers.
+func (m *Monitor) writeMoves(w *observe.Writer, b *Broker, partitions []replica.PartitionStats) {
+	var lag, failed int64
+	for i := range partitions {
+		lag = max(lag, partitions[i].MoveLag)
+		failed += oneIf(partitions[i].MoveFailed)
+	}
+	moves, client := w.Beans("kafka.server", "ReplicaAlterLogDirsManager"), w.Label("clientId", "ReplicaAlterLogDirs")
+	moves.Gauge("MaxLag").Int(lag, client)
+	moves.Gauge("FailedPartitionsCount").Int(failed, client)
+	for _, domain := range []string{"kafka.server", "org.apache.kafka.server"} { // Kafka has both
+		w.Beans(domain, "AssignmentsManager").Gauge("QueuedReplicaToDirAssignments").Int(int64(b.QueuedAssignments()))
+	}
+	rate := func(typ string, t *replica.Throttle) {
+		w.Beans("kafka.server", typ).Gauge("byte-rate").Float(m.rates.perSecond(time.Now(), typ, t.Bytes()))
+	}
+	leader, follower := b.Replicas.Throttles()
+	rate("LeaderReplication", leader)
+	rate("FollowerReplication", follower)
+}
+
 // writeOutOfSync writes which followers are missing from the ISRs of this leader.
 func (m *Monitor) writeOutOfSync(w *observe.Writer, image *metadata.Image) {
 	missing := map[kafka.BrokerID]int64{}
@@ -116,6 +157,27 @@ func (m *Monitor) writeTopics(w *observe.Writer, s *replica.Stats) {
 	b.Counter("ReplicationBytesOutPerSec").Int(s.Total[replica.ReplicationBytesOut])
 	b.Counter("ReassignmentBytesInPerSec").Int(s.Total[replica.ReassignmentBytesIn])
 	b.Counter("ReassignmentBytesOutPerSec").Int(s.Total[replica.ReassignmentBytesOut])
+	b.Counter("InvalidMessageCrcRecordsPerSec").Int(s.Total[replica.WrongCRCs])
+	b.Counter("InvalidMagicNumberRecordsPerSec").Int(s.Total[replica.WrongMagics])
+	b.Counter("InvalidOffsetOrSequenceRecordsPerSec").Int(s.Total[replica.WrongOffsetsOrSequences])
+	b.Counter("NoKeyCompactedTopicRecordsPerSec").Int(s.Total[replica.MissingKeys])
+	w.Beans("kafka.server", "AddPartitionsToTxnManager").Counter("VerificationFailureRate").Int(s.Total[replica.FailedVerifications])
+
+	// As in Kafka, a topic has these series only after its first event.
+	onceUsed := func(name string, c replica.Counter) {
+		f := b.Counter(name)
+		f.Int(s.Total[c])
+		for i := range s.Topics {
+			if n := s.Topics[i].Counts[c]; n > 0 {
+				f.Int(n, labels[i])
+			}
+		}
+	}
+	onceUsed("BytesRejectedPerSec", replica.BytesRejected)
+	onceUsed("TotalShareFetchRequestsPerSec", replica.ShareFetches)
+	onceUsed("FailedShareFetchRequestsPerSec", replica.FailedShareFetches)
+	onceUsed("TotalShareAcknowledgementRequestsPerSec", replica.ShareAcknowledgements)
+	onceUsed("FailedShareAcknowledgementRequestsPerSec", replica.FailedShareAcknowledgements)
 }
 
 func writePartitions(w *observe.Writer, all []replica.PartitionStats) {
@@ -134,6 +196,12 @@ func writePartitions(w *observe.Writer, all []replica.PartitionStats) {
 	each(b.Gauge("LogEndOffset"), func(p stats) int64 { return p.LogEnd })
 	each(b.Gauge("Size"), func(p stats) int64 { return p.Size })
 	each(b.Gauge("NumLogSegments"), func(p stats) int64 { return p.Segments })
+	retained := b.Gauge("RetentionSizeInPercent")
+	for i := range all {
+		if limit := all[i].RetentionBytes; limit > 0 {
+			retained.Int(100*all[i].Size/limit, labels[i])
+		}
+	}
 	b = w.Beans("kafka.cluster", "Partition")
 	each(b.Gauge("ReplicasCount"), func(p stats) int64 { return p.Replicas })
 	each(b.Gauge("InSyncReplicasCount"), func(p stats) int64 { return p.InSync })
@@ -169,10 +237,17 @@ func (m *Monitor) writeDisks(w *observe.Writer, disks *storageloop.Loop) {
 	for _, name := range m.node.LostDirs() {
 		f.Int(1, w.Label("logDirectory", name))
 	}
+	b.Gauge("CordonedLogDirectoryCount").Int(int64(len(m.node.Config().CordonedLogDirs)))
+	f = b.Gauge("LogDirectoryCordoned")
+	for _, d := range dirs {
+		f.Int(oneIf(m.node.Cordoned(d.Name)), w.Label("logDirectory", d.Name))
+	}
 
 	s := disks.CleanerState(time.Now())
+	w.Beans("kafka.utils", "Throttler").Counter("cleaner-io").Int(s.Bytes)
 	b = w.Beans("kafka.log", "LogCleaner")
 	b.Gauge("DeadThreadCount").Int(int64(s.DeadThreads))
+	b.Gauge("cleaner-recopy-percent").Float(100 * s.Recopied)
 	b.Gauge("max-buffer-utilization-percent").Float(100 * s.MaxBufferUtilization)
 	b.Gauge("max-clean-time-secs").Float(s.MaxCleanTime.Seconds())
 	b.Gauge("max-compaction-delay-secs").Float(s.MaxCompactionDelay.Seconds())
@@ -188,6 +263,16 @@ func (m *Monitor) writeDisks(w *observe.Writer, disks *storageloop.Loop) {
 			n += oneIf(u.Dir == d.Dir)
 		}
 		f.Int(n, w.Label("logDirectory", d.Name))
+	}
+	f = b.Gauge("uncleanable-bytes")
+	for _, d := range dirs {
+		var bytes int64
+		for _, u := range s.Uncleanable {
+			if u.Dir == d.Dir {
+				bytes += u.Bytes
+			}
+		}
+		f.Int(bytes, w.Label("logDirectory", d.Name))
 	}
 }
 

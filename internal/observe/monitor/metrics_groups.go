@@ -86,6 +86,7 @@ func writeGroupCounts(w *observe.Writer, groups []group.Stats) {
 		b.Gauge("NumGroups" + state).Int(count("classic", state))
 	}
 	b = w.Beans("kafka.server", "group-coordinator-metrics")
+	b.Gauge("offset-count").Int(int64(offsets))
 	f := b.Gauge("group-count")
 	for _, kind := range []string{"classic", "consumer", "share", "streams"} {
 		f.Int(count(kind, ""), w.Label("protocol", kind))
@@ -98,6 +99,7 @@ func writeGroupCounts(w *observe.Writer, groups []group.Stats) {
 	}
 	byState("consumer", "Empty", "Assigning", "Reconciling", "Stable")
 	byState("share", "Empty", "Stable")
+	byState("classic", "Empty", "PreparingRebalance", "CompletingRebalance", "Stable")
 	byState("streams", "Empty", "NotReady", "Assigning", "Reconciling", "Stable")
 }
 

@@ -15,11 +15,14 @@ type Telemetry struct {
 	Exporter *otlp.Exporter
 }
 
-func writeTelemetry(w *observe.Writer, t Telemetry) {
+func (m *Monitor) writeTelemetry(w *observe.Writer, t Telemetry) {
 	if t.Handlers == nil {
 		return
 	}
 	instances, pushes := t.Handlers.Stats(time.Now())
+	b := w.Beans("kafka.server", "client-metrics")
+	b.Gauge("instance-count").Float(float64(instances))
+	m.writeCountAndRate(b, "unknown-subscription-request", pushes.UnknownSubscription)
 	w.Gauge("highwater_telemetry_instances", "Clients that have recently asked for a subscription or pushed metrics.").Int(int64(instances))
 	f := w.Counter("highwater_telemetry_pushes_total", "Pushes of client metrics, by the broker's answer.")
 	f.Int(pushes.Accepted, w.Label("result", "accepted"))

@@ -19,12 +19,14 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -44,8 +46,11 @@ type Monitor struct {
 	server   *observe.Server
 	requests *meter.Requests // nil unless Enabled
 	idle     observe.Idle
+	rates    rates
 	// counting has capacity 1. It is taken while a goroutine of replicaStats runs.
 	counting chan struct{}
+
+	groupEvents [group.NumEvents]atomic.Int64
 
 	agents        []*agents.Port
 	agentProblems []config.Finding
@@ -85,6 +90,8 @@ type Sources struct {
 	Dirs     func() []*replica.Dir // the open directories in log.dirs
 	LostDirs func() []string       // those that could not be opened
 	AllDirs  func() []*replica.Dir // Dirs, and the directory of the metadata log
+	Flushes  *meter.Histogram      // of the logs in AllDirs
+	Cordoned func(name string) bool
 }
 
 // Quorum holds the sources of a node that follows the metadata log.
@@ -92,6 +99,7 @@ type Quorum struct {
 	Directory kafka.DirectoryID // of the metadata log
 	Status    func() raft.Status
 	Meters    *raftloop.Meters
+	Loader    *Loader
 	Traffic   *peer.Traffic // of its requests to voters
 	// Leads reports whether the quorum has a leader that this node can reach.
 	Leads         func(raft.Status) bool
@@ -108,6 +116,8 @@ type Broker struct {
 	Disks        *storageloop.Loop
 	Groups       *coordloop.Loop[*group.Shard]
 	Transactions *coordloop.Loop[*txn.Shard]
+	ShareStates  *coordloop.Loop[*share.Shard]
+	Fetchers     func() []fetchloop.Stats
 	Shares       *sharing.Set
 	MinFetchRate func(now time.Time) float64
 	Standby      func() *standby.Status // may be nil
@@ -117,6 +127,8 @@ type Broker struct {
 	// Client and Endpoint reach the other brokers, whose high watermarks the consumer lag needs.
 	Client   *peer.Client
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
+
+	QueuedAssignments func() int // of replicas to log directories
 }
 
 // New checks the settings of the HTTP listener in a node's configuration file. getenv looks up the
@@ -127,6 +139,7 @@ func New(c *config.Broker, getenv func(string) string) (*Monitor, error) {
 		return nil, err
 	}
 	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings, counting: make(chan struct{}, 1)}
+	m.rates.started = time.Now()
 	m.agents, m.agentProblems = agents.Find(c, getenv)
 	if m.Enabled() {
 		m.requests = new(meter.Requests)

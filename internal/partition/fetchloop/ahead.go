@@ -65,7 +65,7 @@ func (c *Copier) fetchAhead(now time.Time, send bool) (err error) {
 		case p.replica.Log().EndOffset() != p.asked.Offset:
 			c.queue(p)
 		default:
-			p.failures = 0
+			c.clearFailures(p)
 		}
 	}
 	clear(c.unwritten)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,6 +42,9 @@ type Copier struct {
 	refused    bool         // the leader has no room for a session
 	draining   bool         // a repair waits until no request is in flight
 	lastStarts time.Time    // when lookAtStarts last ran
+
+	// failing counts the partitions with a lasting error. Any goroutine may read it.
+	failing atomic.Int64
 
 	// Reused memory.
 	req   wire.FetchRequest
@@ -98,8 +102,9 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 		p = &partition{id: id, replica: r}
 		c.partitions[id] = p
 	}
-	p.truncation = nil                   // its result belongs to the previous role
-	p.failures, p.retry = 0, time.Time{} // earlier errors belong to the previous role
+	p.truncation = nil // its result belongs to the previous role
+	c.clearFailures(p) // earlier errors belong to the previous role
+	p.retry = time.Time{}
 	p.lags = false
 	c.queue(p)
 	if at, ok := r.Position(); ok {
@@ -133,6 +138,7 @@ type partition struct {
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
 	delayed  bool             // counted in delays
+	failing  bool             // counted in Copier.failing
 	removed  bool
 	lags     bool // throttled, and below the leader's high watermark in this leader epoch
 	listed   bool // contained in lagging
@@ -176,6 +182,7 @@ func (c *Copier) queue(p *partition) {
 
 func (c *Copier) remove(p *partition) {
 	delete(c.partitions, p.id)
+	c.clearFailures(p)
 	p.removed, p.truncation = true, nil
 	c.endDelay(p)
 	if p.known {
@@ -250,7 +257,18 @@ func (c *Copier) failed(now time.Time, p *partition, err error) {
 	}
 	p.retry = now.Add(backoff(p.failures, c.opts.Backoff))
 	p.failures++
+	if p.failures > lastQuick && !p.failing && !p.removed {
+		p.failing = true
+		c.failing.Add(1)
+	}
 	c.delay(p)
+}
+
+func (c *Copier) clearFailures(p *partition) {
+	if p.failing {
+		c.failing.Add(-1)
+	}
+	p.failures, p.failing = 0, false
 }
 
 // lookAtStarts queues partitions if their log start offset has changed since it was last sent to
@@ -487,7 +505,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 func (c *Copier) settle(now time.Time, p *partition, err error) {
 	switch {
 	case err == nil:
-		p.failures = 0
+		c.clearFailures(p)
 	case errors.Is(err, replica.ErrSuperseded):
 		c.queue(p) // fetch again from the replica's current position
 	default:

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -165,4 +166,23 @@ func TestPausedAfterRemovals(t *testing.T) {
 	f(c.second, true, false)
 	f(c.first, false, false)
 	f(c.first, true, false)
+}
+
+func TestFailingPartitions(t *testing.T) {
+	c := newTruncating(t)
+	p := c.partitions[kafka.TopicIDPartition{TopicID: c.second.TopicID(), Partition: c.second.Partition().Partition}]
+	f := func(err error, want int64) {
+		t.Helper()
+		if c.settle(c.now, p, err); c.failing.Load() != want {
+			t.Errorf("after %v: %d failing, want %d", err, c.failing.Load(), want)
+		}
+	}
+	f(kerr.NotLeaderOrFollower, 0) // usual after an election
+	f(nil, 0)
+	f(kerr.CorruptMessage, 1)
+	f(kerr.CorruptMessage, 1)
+	f(nil, 0)
+	f(kerr.CorruptMessage, 1)
+	c.Update(c.now, c.second, false)
+	f(kerr.CorruptMessage, 0)
 }

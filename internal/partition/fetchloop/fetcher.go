@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,7 +27,8 @@ type fetcher struct {
 	ended   []func(time.Time)  // the callbacks of background work that has ended
 	conn    *peer.Conn
 
-	responses meter.Window // has its own lock
+	responses      meter.Window // has its own lock
+	fetches, bytes atomic.Int64 // of all responses
 
 	copier   *Copier
 	version  int16 // of Fetch, on this connection
@@ -155,6 +157,8 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 	f.failures = 0
 	now = time.Now()
 	f.responses.Add(now, 1)
+	f.fetches.Add(1)
+	f.bytes.Add(int64(len(body)))
 	return f.copier.Answered(now, &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
 		return f.conn.Request(req, f.l.opts.Timeout)
 	})

@@ -2,6 +2,7 @@ package fetchloop
 
 import (
 	"context"
+	"fmt"
 	"hash/maphash"
 	"log/slog"
 	"sync"
@@ -117,6 +118,31 @@ func (l *Loop) SetFetchers(n int) {
 	for r := range l.of {
 		l.updateLocked(r)
 	}
+}
+
+// Stats describes a fetcher, for metrics.
+type Stats struct {
+	Leader         kafka.BrokerID
+	Name           string // as Kafka calls the thread
+	Fetches, Bytes int64
+	Failing        int64 // partitions with a lasting error
+}
+
+// Stats describes the fetchers that have replicas, in no particular order.
+func (l *Loop) Stats() (all []Stats) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	seen := make(map[*fetcher]bool)
+	for _, f := range l.of {
+		if !seen[f] {
+			seen[f] = true
+			all = append(all, Stats{
+				Leader: f.id.leader, Name: fmt.Sprintf("ReplicaFetcherThread-%d-%d", f.id.dir, f.id.leader),
+				Fetches: f.fetches.Load(), Bytes: f.bytes.Load(), Failing: f.copier.failing.Load(),
+			})
+		}
+	}
+	return all
 }
 
 // MinRate returns the responses per second of the slowest fetcher that has replicas, or 0.

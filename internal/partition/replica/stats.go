@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // Counter identifies something that is counted for each topic.
@@ -30,6 +31,16 @@ const (
 	ISRShrinks
 	ISRExpands
 	FailedISRUpdates
+	BytesRejected
+	WrongCRCs
+	WrongMagics
+	WrongOffsetsOrSequences
+	MissingKeys
+	FailedVerifications // of a partition's place in a transaction
+	ShareFetches
+	FailedShareFetches
+	ShareAcknowledgements
+	FailedShareAcknowledgements
 	numCounters
 )
 
@@ -52,6 +63,14 @@ func (r *Replica) Count(c Counter, n int64) {
 		r.counters[c].Add(n)
 	}
 }
+
+var faultCounters = [...]Counter{
+	record.TooLarge: BytesRejected, record.WrongCRC: WrongCRCs,
+	record.WrongOffsetOrSequence: WrongOffsetsOrSequences, record.MissingKey: MissingKeys,
+}
+
+// CountFault implements record.FaultCounter.
+func (r *Replica) CountFault(f record.Fault, n int) { r.Count(faultCounters[f], int64(n)) }
 
 // CountReassigned is like Count, but only if a reassignment is adding the replica of a broker.
 func (r *Replica) CountReassigned(c Counter, to kafka.BrokerID, n int64) {
@@ -107,11 +126,15 @@ type PartitionStats struct {
 	HighWatermark       kafka.Offset
 	Size, Segments      int64
 	LastStableOffsetLag int64
+	RetentionBytes      int64 // -1 without a limit
 	// Producers and OldestTransaction are the results of storage.Log.CountProducers.
 	Producers, OldestTransaction int64
 	// Lag is how far a follower was behind the leader's high watermark after its last fetch. It is
 	// -1 if it hasn't fetched from the current leader.
 	Lag int64
+	// MoveLag is the number of offsets that a move to another log directory has yet to copy.
+	MoveLag    int64
+	MoveFailed bool
 
 	// As in Kafka, the other fields are zero on a follower.
 	Replicas, InSync                                           int64
@@ -176,6 +199,7 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 	p := PartitionStats{
 		TopicPartition: r.partition, LogStart: log.LogStartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
 		HighWatermark: committed, LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
+		RetentionBytes: log.Config().RetentionBytes,
 	}
 	p.Producers, p.OldestTransaction = log.CountProducers(wait)
 	if wait {
@@ -188,6 +212,9 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 		return p
 	}
 	defer r.mu.Unlock()
+	if r.move != nil {
+		p.MoveLag, p.MoveFailed = max(p.LogEnd-r.move.log.EndOffset(), 0), r.move.failed
+	}
 	if r.leader == nil {
 		if ro := r.role.Load(); r.fetchedIn != nil && r.fetchedIn.epoch == ro.epoch {
 			p.Lag = r.lag

@@ -16,6 +16,7 @@ import (
 type Throttle struct {
 	mu    sync.Mutex
 	pacer quota.Pacer // its Limit is 0 if no rate is set
+	bytes int64
 }
 
 // Throttles returns the broker's two throttles.
@@ -42,9 +43,17 @@ func (t *Throttle) SetRate(rate int64, w quota.Window) {
 func (t *Throttle) Add(now time.Time, lagging, inSync int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.bytes += int64(lagging + inSync)
 	if t.pacer.Limit > 0 && lagging+inSync > 0 {
 		t.pacer.Add(now, lagging, inSync)
 	}
+}
+
+// Bytes returns the sum of everything that was added.
+func (t *Throttle) Bytes() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.bytes
 }
 
 // Pause returns how long replicas that lag must wait. extra is the number of bytes that the caller

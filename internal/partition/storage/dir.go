@@ -34,6 +34,8 @@ type Options struct {
 	// Reserve is the free space below which the directory is full; see package disk. -1 derives it
 	// from the size of the disk.
 	Reserve int64
+	// TimeFlush is called before records are synced, and its result afterwards. It may be nil.
+	TimeFlush func() (end func())
 }
 
 // Dir is one log directory, locked by this process, with its open logs.

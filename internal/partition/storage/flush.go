@@ -44,7 +44,9 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 		log = nil
 	}
 	l.mu.Unlock()
+	flushed := l.dir.timeFlush()
 	err := l.syncSegments(path, segments, log, snapshots)
+	flushed()
 	if err == nil {
 		err = l.list.extend(active.Base)
 	}

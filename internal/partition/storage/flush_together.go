@@ -82,6 +82,7 @@ func (y *Syncer) syncShared(logs []*Log) bool {
 	this := y.begun.Add(1)
 	d.waits.Begin()
 	defer d.waits.End()
+	defer d.timeFlush()()
 	if err := y.fs.SyncAll(); err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) {
 			y.failed.Store(true)

@@ -40,3 +40,11 @@ func (l *Log) FlushAwaited(upTo kafka.Offset) error {
 	defer l.dir.waits.End()
 	return l.Flush(upTo)
 }
+
+// timeFlush calls Options.TimeFlush, if there is one.
+func (d *Dir) timeFlush() (end func()) {
+	if d.o.TimeFlush == nil {
+		return func() {}
+	}
+	return d.o.TimeFlush()
+}

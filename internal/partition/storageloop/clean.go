@@ -68,6 +68,7 @@ type CleanerState struct {
 	MaxCleanTime         time.Duration
 	Recopied             float64
 	Cleans               int64 // number of cleans since startup
+	Bytes                int64 // that those have read and written
 	DeadThreads          int
 	Uncleanable          []Uncleanable
 }
@@ -235,6 +236,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, backoff time.
 	if err == nil {
 		c.last[id] = lastClean{stats, took}
 		c.state.Cleans++
+		c.state.Bytes += stats.MapRead + stats.Read + stats.Written
 	}
 	c.mu.Unlock()
 	switch {

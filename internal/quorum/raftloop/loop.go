@@ -166,6 +166,7 @@ func (l *Loop) turn(timer *time.Timer) (err error) {
 	if err := l.replica.Deliver(now); err != nil {
 		return err
 	}
+	l.Meters.Busy.Add(int64(time.Since(now)))
 	timer.Reset(time.Until(l.replica.Deadline()))
 	return nil
 }

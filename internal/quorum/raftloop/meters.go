@@ -21,11 +21,16 @@ type Meters struct {
 	Elections meter.Window
 	// Damaged counts the damaged files that the scrubber has found.
 	Damaged atomic.Int64
+	// Leaders counts the epochs whose leader this node has known.
+	Leaders atomic.Int64
+	// Busy has the nanoseconds for which the goroutine has worked.
+	Busy atomic.Int64
 
 	mu        sync.Mutex
 	last      raft.Status
-	asked     time.Time  // zero unless an election is under way
-	proposals []proposal // not yet committed, oldest first
+	led       kafka.LeaderEpoch // the last epoch in Leaders
+	asked     time.Time         // zero unless an election is under way
+	proposals []proposal        // not yet committed, oldest first
 }
 
 type proposal struct {
@@ -48,6 +53,10 @@ func (m *Meters) observe(now time.Time, s raft.Status) {
 		m.Appended.Add(now, added)
 	} else if added > 0 {
 		m.Fetched.Add(now, added)
+	}
+	if s.Leader >= 0 && s.Epoch > m.led {
+		m.led = s.Epoch
+		m.Leaders.Add(1)
 	}
 	switch s.Role {
 	case raft.Prospective, raft.Candidate:

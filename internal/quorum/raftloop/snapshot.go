@@ -112,6 +112,9 @@ func CreateSnapshot(fsys vfs.FS, dir string, id kafka.OffsetAndEpoch, lastTimest
 // ID returns the end offset and the epoch of the state in the snapshot.
 func (w *SnapshotWriter) ID() kafka.OffsetAndEpoch { return w.id }
 
+// Size returns the bytes that have been written to the file.
+func (w *SnapshotWriter) Size() int64 { return w.pos }
+
 func (w *SnapshotWriter) begin(control bool) {
 	o := record.DefaultBatchOptions(w.offset)
 	o.LeaderEpoch, o.Control = w.id.Epoch, control

@@ -56,6 +56,9 @@ func NewSession(offered []Mechanism) *Session { return &Session{offered: offered
 // Identity returns the client's identity, or nil before its first login.
 func (s *Session) Identity() *Identity { return s.identity }
 
+// LoggedIn reports whether the last exchange has succeeded, even if that login has expired since.
+func (s *Session) LoggedIn() bool { return s.state == loggedIn }
+
 // Permanent reports whether the client has a login that never expires. From then on, the session
 // admits every request.
 func (s *Session) Permanent() bool { return s.state == loggedIn && s.ends.IsZero() }

@@ -88,3 +88,14 @@ func (s *Snapshot) Moments() (mean, deviation float64) {
 	mean = sum / float64(s.recent)
 	return mean, math.Sqrt(max(squares/float64(s.recent)-mean*mean, 0))
 }
+
+// Sizes counts sizes of up to 4 GB. The zero value is ready to use.
+type Sizes struct {
+	micros Histogram // a microsecond stands for a byte
+}
+
+// Add counts a size.
+func (s *Sizes) Add(bytes int) { s.micros.Add(time.Duration(bytes)*time.Microsecond, 1) }
+
+// Read is like Histogram.Read. The methods of the result return thousands of bytes.
+func (s *Sizes) Read(now time.Time) *Snapshot { return s.micros.Read(now) }

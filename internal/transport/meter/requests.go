@@ -35,6 +35,12 @@ type API struct {
 	Send Histogram
 	// Throttle is the pause that a quota demanded after the request. It is not part of Total.
 	Throttle Histogram
+	// Verification is the time for which a Produce waited for its transaction's coordinator.
+	Verification Histogram
+	Sizes        Sizes
+	// Waiting is the number of requests that wait now, and Expired the number of those that have
+	// waited until their deadline. Both leave out the controller's listeners.
+	Waiting, Expired atomic.Int64
 
 	errors [codes]atomic.Int64 // by code + 1, because the lowest code is -1
 }

@@ -120,6 +120,8 @@ type slot struct {
 	trace   *trace // reused; only valid if req.Trace is set
 	// queuedAfter is the time from the request's arrival until it was queued, or 0.
 	queuedAfter time.Duration
+	waiting     bool // counted in req.Meter.Waiting
+	expired     bool // its last wait ended at the deadline
 }
 
 func (s *slot) due(time.Time) time.Time {
@@ -300,6 +302,7 @@ func (c *conn) end(err error) {
 	for s := c.head; s != nil; {
 		next := s.next
 		c.traceAbandoned(s)
+		c.setWaiting(s, false)
 		if s.pending != nil {
 			c.s.wheel.remove(&s.node)
 			if s.pending.Abandon != nil {
@@ -599,6 +602,7 @@ func (c *conn) handle(frame []byte) error {
 		Response: rpc.Response{Parts: s.req.Response.Parts[:0]},
 	}
 	s.req.Meter, s.queuedAfter = c.s.cfg.Requests.API(h.key, api.Name), 0
+	s.expired = false
 	direct := c.head == nil
 	if direct {
 		if err := c.makeRoom(s); err != nil {
@@ -662,6 +666,7 @@ func (c *conn) enqueue(s *slot) error {
 // await prepares a queued request for its response or for the end of its Pending.
 func (c *conn) await(s *slot) {
 	c.traceWait(s)
+	c.setWaiting(s, s.pending != nil)
 	if s.pending == nil {
 		resp := &s.req.Response
 		if resp.Fail != nil {
@@ -698,6 +703,7 @@ func (c *conn) resume() {
 		c.enter(s, local)
 		s.req.Continue()
 		s.pending = s.pending.Resume(&s.req, expired)
+		s.expired = expired && s.req.Key != produceKey // there, it only ends a backoff
 		c.throttle(s)
 		if s.pending != nil {
 			s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}
@@ -719,7 +725,8 @@ func (c *conn) respondReady() error {
 			if err := c.makeRoom(s); err != nil {
 				return err
 			}
-			s.pending = nil
+			s.pending, s.expired = nil, expired
+			c.setWaiting(s, false)
 			s.req.Now = c.now
 			c.enter(s, local)
 			s.req.Continue()

@@ -51,6 +51,7 @@ func (c *conn) handshake() error {
 	if c.l.SASL == nil {
 		c.s.wheel.remove(&c.loginEnd)
 		c.info.Principal = cmp.Or(principal, rpc.Anonymous)
+		c.l.metrics.Logins.Add(1)
 	}
 	return nil
 }
@@ -181,6 +182,9 @@ func (c *conn) adoptLogin() {
 		c.budget.forget(c)
 		c.releaseShare()
 		c.budget, c.maxFrame = c.l.budget, c.s.cfg.MaxRequestBytes
+		c.l.metrics.Logins.Add(1)
+	} else if c.login.LoggedIn() {
+		c.l.metrics.Reauthentications.Add(1)
 	}
 	c.info.Token = id.Token
 	if c.login.Permanent() {
@@ -197,6 +201,7 @@ func (c *conn) guard(api *rpc.API, r *rpc.Request) *rpc.Pending {
 		}
 		return p
 	}
+	wasLoggedIn := c.login.LoggedIn()
 	reply := c.login.Handle(c.now, r.Key, r.Version, r.Body)
 	switch {
 	case reply.Err == nil:
@@ -206,6 +211,9 @@ func (c *conn) guard(api *rpc.API, r *rpc.Request) *rpc.Pending {
 		r.Response.None, r.Response.Close = reply.Response == nil, true
 	default:
 		r.Response.Fail = reply.Err
+		if wasLoggedIn {
+			c.l.metrics.ExpiredSessions.Add(1)
+		}
 	}
 	if reply.Response != nil {
 		r.Response.Buf = schema.AppendMessage(r.Response.Buf, reply.Response)
@@ -231,7 +239,11 @@ func (c *conn) bareToken(frame []byte) error {
 
 // reject logs a failed authentication, waits for FailedLoginDelay, and returns err.
 func (c *conn) reject(err error) error {
-	c.l.metrics.FailedHandshakes.Add(1)
+	if c.login != nil && !c.stranger() {
+		c.l.metrics.FailedReauthentications.Add(1)
+	} else {
+		c.l.metrics.FailedHandshakes.Add(1)
+	}
 	c.s.loud.say(slog.LevelWarn, "Failed authentication", "listener", c.l.Name, "address", c.info.Remote.String(), "client", c.clientID, "reason", err)
 	c.mutedUntil = time.Now().Add(c.s.cfg.FailedLoginDelay)
 	for !c.mutedUntil.IsZero() && c.dead.Load() == nil && !c.draining.Load() {

@@ -190,3 +190,25 @@ func TestEndlessHandshake(t *testing.T) {
 	}
 	wait.Until(t, "the budget is free", func() bool { return w.loginBudget.available.Load() == loginBytes })
 }
+
+func TestLoginsAreCounted(t *testing.T) {
+	plain := sasl.Mechanism{Name: "PLAIN", MaxSession: time.Nanosecond, Begin: func() sasl.Exchange { return sasl.Plain{"alice": "right"} }}
+	w := start(t, Config{Listeners: []Listener{{Name: "SASL", Host: "127.0.0.1", MaxLoginBytes: 512 << 10, SASL: []sasl.Mechanism{plain},
+		Table: table(map[int16]rpc.Handler{int16(kmsg.SASLHandshake): echo})}}}, nil)
+	loggedIn := func() *client {
+		c := w.dial()
+		c.sendPassword("right")
+		if n, err := c.Read(make([]byte, 4)); n != 4 {
+			t.Fatalf("no reply to the token: %v", err)
+		}
+		return c
+	}
+	w.dial().sendPassword("wrong")
+	loggedIn().sendPassword("right")
+	loggedIn().sendPassword("wrong")
+	loggedIn().send(frame(echoKey, 0, 2, false, nil))
+	m := w.Metrics("SASL")
+	wait.Equal(t, [5]int64{3, 1, 1, 1, 1}, func() [5]int64 {
+		return [5]int64{m.Logins.Load(), m.FailedHandshakes.Load(), m.Reauthentications.Load(), m.FailedReauthentications.Load(), m.ExpiredSessions.Load()}
+	})
+}

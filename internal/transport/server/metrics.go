@@ -24,6 +24,11 @@ type Metrics struct {
 	FileBytesOut     atomic.Int64
 	FailedHandshakes atomic.Int64 // rejected by Wrap or by the gate
 
+	// Logins counts first SASL logins, and the TLS handshakes of a listener without SASL.
+	Logins                                     atomic.Int64
+	Reauthentications, FailedReauthentications atomic.Int64
+	ExpiredSessions                            atomic.Int64 // closed because the client didn't reauthenticate
+
 	Opened, Closed meter.Window // connections
 	// Blocked is the time in nanoseconds for which limits on connections have delayed accepting.
 	Blocked atomic.Int64
@@ -78,4 +83,15 @@ func (m *Metrics) moveSoftware(from, to Software) Software {
 	}
 	m.software[to]++
 	return to
+}
+
+// RequestMemory returns how many bytes of Config.QueuedBytes the listeners of the broker or of the
+// controller use, and how many are left. ok is false without a limit.
+func (s *Server) RequestMemory(controller bool) (used, available int64, ok bool) {
+	b := s.budget
+	if controller {
+		b = s.controllerBudget
+	}
+	available = b.available.Load()
+	return s.cfg.QueuedBytes - available, available, b.limited
 }

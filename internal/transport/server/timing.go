@@ -26,6 +26,21 @@ func (s *slot) beginWait() {
 	}
 }
 
+const produceKey = 0
+
+// setWaiting notes whether a request has a Pending.
+func (c *conn) setWaiting(s *slot, waiting bool) {
+	if s.req.Meter == nil || c.l.Controller || s.waiting == waiting {
+		return
+	}
+	s.waiting = waiting
+	if waiting {
+		s.req.Meter.Waiting.Add(1)
+	} else {
+		s.req.Meter.Waiting.Add(-1)
+	}
+}
+
 // answered notes a request whose response is about to be written.
 func (c *conn) answered(s *slot) {
 	r := &s.req
@@ -42,6 +57,15 @@ func (c *conn) answered(s *slot) {
 		t.fetcher = c.s.cfg.Requests.API(meter.FetchFollower, "FetchFollower")
 	default:
 		t.fetcher = c.s.cfg.Requests.API(meter.FetchConsumer, "FetchConsumer")
+	}
+	for _, api := range [...]*meter.API{t.api, t.fetcher} {
+		if api == nil {
+			continue
+		}
+		api.Sizes.Add(r.Size)
+		if s.expired && !c.l.Controller {
+			api.Expired.Add(1)
+		}
 	}
 	if t != c.timing {
 		c.countTimes()
