@@ -200,7 +200,7 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-slow.md
 
       - alert: HighwaterLoginsFailing
-        expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0
+        expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0 or rate(kafka_server_socket_server_metrics_failed_reauthentication_total[5m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

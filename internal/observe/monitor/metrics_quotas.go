@@ -12,6 +12,10 @@ import (
 
 func (m *Monitor) writeQuotas(w *observe.Writer) {
 	usage := m.node.Quotas.Usage()
+	label := func(user string) string { return user } // queries of our own /metrics rely on that
+	if w.OnlyBeans() {
+		label = sanitize
+	}
 	for kind, names := range [...][2]string{
 		quota.Produce: {"Produce", "byte-rate"}, quota.Fetch: {"Fetch", "byte-rate"},
 		quota.Request: {"Request", "request-time"}, quota.Mutation: {"ControllerMutation", "mutation-rate"},
@@ -21,7 +25,7 @@ func (m *Monitor) writeQuotas(w *observe.Writer) {
 			for _, u := range usage {
 				// Different invalid names could get the same label.
 				if u.Kind == quota.Kind(kind) && utf8.ValidString(u.User) && utf8.ValidString(u.ClientID) {
-					f.Float(value(u), w.Label("user", sanitize(u.User)), w.Label("client_id", u.ClientID))
+					f.Float(value(u), w.Label("user", label(u.User)), w.Label("client_id", u.ClientID))
 				}
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/maphash"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -128,21 +130,26 @@ type Stats struct {
 	Failing        int64 // partitions with a lasting error
 }
 
-// Stats describes the fetchers that have replicas, in no particular order.
-func (l *Loop) Stats() (all []Stats) {
+// Stats describes the fetchers that have replicas, in no particular order. Kafka's names have no
+// place for the log directory, so fetchers that differ only in that are added up.
+func (l *Loop) Stats() []Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	seen := make(map[*fetcher]bool)
+	seen, byName := make(map[*fetcher]bool), make(map[string]Stats)
 	for _, f := range l.of {
-		if !seen[f] {
-			seen[f] = true
-			all = append(all, Stats{
-				Leader: f.id.leader, Name: fmt.Sprintf("ReplicaFetcherThread-%d-%d", f.id.dir, f.id.leader),
-				Fetches: f.fetches.Load(), Bytes: f.bytes.Load(), Failing: f.copier.failing.Load(),
-			})
+		if seen[f] {
+			continue
 		}
+		seen[f] = true
+		name := fmt.Sprintf("ReplicaFetcherThread-%d-%d", f.id.index, f.id.leader)
+		s := byName[name]
+		s.Leader, s.Name = f.id.leader, name
+		s.Fetches += f.fetches.Load()
+		s.Bytes += f.bytes.Load()
+		s.Failing += f.copier.failing.Load()
+		byName[name] = s
 	}
-	return all
+	return slices.Collect(maps.Values(byName))
 }
 
 // MinRate returns the responses per second of the slowest fetcher that has replicas, or 0.
