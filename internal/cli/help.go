@@ -43,11 +43,13 @@ func runHelp(e *tool.Env) int {
 	return 0
 }
 
+// asksForHelp takes -h only right after the tool or its command, and as the last word. In other
+// programs it names a host, and that slip must not let a check such as safe end with status 0.
 func asksForHelp(args []string) bool {
 	if end := slices.Index(args, "--"); end >= 0 {
 		args = args[:end]
 	}
-	return slices.Contains(args, "--help") || slices.Contains(args, "-h")
+	return slices.Contains(args, "--help") || len(args) > 0 && len(args) <= 2 && args[len(args)-1] == "-h"
 }
 
 // helpTopic returns the arguments of highwater help for a command line of this tool.
