@@ -105,11 +105,31 @@ func (l *Link) mayLackUnread(p *placement) bool {
 	if unread >= end {
 		return false
 	}
-	if _, known := l.lacksFrom[unread]; !known { // abandoned groups all stand at the source's start
-		n, unsure, err := l.lacking(Upstream, p, end, startBudget)
-		l.lacksFrom[unread] = n+unsure > 0 || err != nil
+	source, target := l.logs[Upstream], l.logs[Downstream]
+	key := comparison{source.ID, target.ID, unread, end, target.Start}
+	lacks, known := l.Compared[key]
+	if !known {
+		lacks, known = l.Earlier[key]
 	}
-	return l.lacksFrom[unread]
+	if !known {
+		n, unsure, err := l.lacking(Upstream, p, end, startBudget)
+		if err != nil {
+			p.warn("has unread records in %s that can't be compared with the copy: %v.", l.name(Upstream), err)
+			return true
+		}
+		lacks = n+unsure > 0
+	}
+	l.Compared[key] = lacks
+	return lacks
+}
+
+// Comparisons says whether a copy lacks the first unread records of groups. An abandoned group
+// asks the same in each round, and the oldest records are the dearest to read.
+type Comparisons map[comparison]bool
+
+type comparison struct {
+	source, target         kafka.TopicID
+	unread, end, copyStart kafka.Offset
 }
 
 // mayHaveLost reports whether a commit on the target that lies beyond its leader epoch can mean a

@@ -29,15 +29,15 @@ type Link struct {
 	setBack bool
 	// diverges means that the records don't confirm the position or the syncs.
 	diverges bool
-	// lacksFrom has the answers of mayLackUnread, by the first unread offset.
-	lacksFrom map[kafka.Offset]bool
+	// Compared has the answers that Checkpoint has used. The next round may pass them in as Earlier.
+	Compared, Earlier Comparisons
 }
 
 // Link compares what is saved about a source partition with the logs. It reads no records, and
 // doesn't change syncs. source is nil if the cluster is lost.
 func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
 	c := f.cursor(p)
-	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}, lacksFrom: map[kafka.Offset]bool{}}
+	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}, Compared: Comparisons{}}
 	var err error
 	if !p.Copy.Valid {
 		c.Copy = Ledger{Epoch: -1, End: target.End, Adopted: target.End, Complete: p.Copy.Complete}

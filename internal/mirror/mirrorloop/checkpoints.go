@@ -31,6 +31,7 @@ type checkpointer struct {
 	// connections and of losses in the positions topic differs from interruptions.
 	verified      map[kafka.TopicPartition]bool
 	interruptions int64
+	compared      map[kafka.TopicPartition]mirror.Comparisons // is dropped with verified
 
 	groups []string
 	// When the groups were listed, checkpoints written, and offsets committed.
@@ -126,14 +127,20 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 	both := c.lookAtBoth(ctx, partitions)
 	if n := c.source.disconnects.Load() + c.target.disconnects.Load() + c.saved.resets; n != c.interruptions {
 		c.interruptions, c.verified = n, make(map[kafka.TopicPartition]bool)
+		c.compared = make(map[kafka.TopicPartition]mirror.Comparisons)
 	}
-	if slices.ContainsFunc(partitions, func(tp kafka.TopicPartition) bool { return !c.verified[tp] }) {
+	mayCompare := func(tp kafka.TopicPartition) bool {
+		_, target, err := both.of(tp)
+		return !c.verified[tp] || err == nil && target.Start > 0
+	}
+	if slices.ContainsFunc(partitions, mayCompare) {
 		c.markCompacted(ctx, both)
 	}
 	c.prefetchBoth(ctx, both, c.saved, c.verified)
 	type result struct {
 		progress []mirror.Progress
 		verified bool
+		compared mirror.Comparisons
 	}
 	results, errs := inParallel(partitions, func(tp kafka.TopicPartition) (out result, err error) {
 		join := c.VerifiedLink
@@ -145,6 +152,9 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 			return out, nil
 		}
 		out.verified = err == nil && !link.Diverges()
+		if out.verified {
+			link.Earlier, out.compared = c.compared[tp], link.Compared
+		}
 		for i := 0; err == nil && i < len(readers[tp]); i++ {
 			var p mirror.Progress
 			if p, err = link.Checkpoint(c.published, readers[tp][i]); err == nil {
@@ -156,6 +166,7 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 	var progress []mirror.Progress
 	for i, r := range results {
 		progress, c.verified[partitions[i]] = append(progress, r.progress...), r.verified
+		c.compared[partitions[i]] = r.compared
 	}
 	return progress, cmp.Or(errs...)
 }
