@@ -150,7 +150,7 @@ func (p *planner) followAgain() *Command {
 			add(&p.Risks, "These topics would be deleted, and kept for highwater undelete: %s.", few(names))
 		}
 	}
-	s.Addresses, p.Notes = p.order.Source, notes(p.View, s, p.Peer.Catalog)
+	s.Addresses, p.Notes = p.order.Source, append(notes(p.View, s, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog)...)
 	add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
 	return &Command{State: &s}
 }
@@ -184,7 +184,7 @@ func (p *planner) checkFollow(s pair.State) {
 		p.refuse("%s is %q here, so this cluster would compact topics that the source doesn't.", policyKey, own[policyKey])
 	}
 	// A standby serves reads to its local clients, so this can't wait for a switch.
-	p.Risks = slices.Concat(p.Risks, ignoredACLs(p.View, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog))
+	p.Risks = append(p.Risks, p.widerAccess()...)
 	if len(s.OwnACLs)+len(s.OwnUsers) > maxOwn {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
 	}
@@ -198,6 +198,11 @@ func (p *planner) checkFollow(s pair.State) {
 		p.refuse("In this cluster, %v.", err)
 	}
 	p.Obstacles = append(p.Obstacles, mismatches(p.Image, p.Peer.Catalog)...)
+}
+
+// widerAccess names the ways in which this cluster allows more than its peer.
+func (p *planner) widerAccess() []string {
+	return slices.Concat(ignoredACLs(p.View, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog))
 }
 
 // CheckNodes returns an error if a node would ignore its cluster's role.
@@ -373,6 +378,7 @@ func (p *planner) rejoin() *Command {
 		add(&p.Steps, "Keep the topics that only this cluster has for highwater undelete: %s.", few(own))
 	}
 	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.Peer)
+	p.Notes = append(p.Notes, p.widerAccess()...)
 	return c
 }
 
