@@ -94,6 +94,13 @@ func TestRefusedTokenIsReplaced(t *testing.T) {
 		}
 		f(`{"status":"invalid_token"}`, "t2 <nil>")
 		f("", "t2 <nil>")
+
+		// After a refusal with an error code, the client drops the session.
+		if _, _, err := m.Authenticate(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		wantToken(t, r, "t3 <nil>")
 	})
 }
 

@@ -70,21 +70,27 @@ func (b bearer) Authenticate(ctx context.Context, host string) (franz.Session, [
 		return nil, nil, err
 	}
 	session, message, err := franzoauth.Auth{Token: token, Extensions: b.extensions}.AsMechanism().Authenticate(ctx, host)
-	return bearerSession{session, b.source, token}, message, err
+	refused := func() { b.source.refused(token) }
+	return bearerSession{session, refused, time.AfterFunc(answerPatience, refused)}, message, err
 }
 
 // Close implements franz.ClosingMechanism.
 func (b bearer) Close() { b.source.stop() }
 
+// answerPatience is when a login without an answer counts as refused. Strimzi's library refuses
+// with an error code, which a session never sees. A wrong guess only renews the token early.
+const answerPatience = 5 * time.Second
+
 type bearerSession struct {
 	franz.Session
-	source tokenSource
-	token  string
+	refused    func()
+	unanswered *time.Timer
 }
 
 func (s bearerSession) Challenge(answer []byte) (bool, []byte, error) {
+	s.unanswered.Stop()
 	if len(answer) > 0 { // only a refusal has a text (RFC 7628)
-		s.source.refused(s.token)
+		s.refused()
 	}
 	return s.Session.Challenge(answer)
 }
