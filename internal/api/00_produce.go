@@ -312,6 +312,10 @@ func (c *produceCall) respond(r *rpc.Request, expired bool) {
 // 10 and later, the broker to use instead.
 func (c *produceCall) addError(r *rpc.Request, p *producePart) {
 	b, t, err := c.broker, p.topic, p.err
+	if p.replica != nil {
+		tp := p.replica.Partition()
+		causesOf(r).logPartition(tp.Topic, tp.Partition, err)
+	}
 	p.ErrorCode = kerr.Code(err)
 	var records *record.RecordErrors
 	var withText explained

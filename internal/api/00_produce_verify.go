@@ -130,6 +130,7 @@ func (c *produceCall) ask(v *verification) *rpc.Pending {
 // completing the producer's previous transaction, verified retries a few times because resending
 // all records would cost the producer more.
 func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
+	causesOf(r).log(v.err)
 	errs := v.results(r.Version)
 	conf := c.broker.Config()
 	if r.Version >= addingProduce && slices.Contains(errs, error(kerr.ConcurrentTransactions)) &&
@@ -244,9 +245,11 @@ func (b *Broker) verifyOffsets(r *rpc.Request, req *kmsg.TxnOffsetCommitRequest,
 		}
 		return next(failed)
 	}}
+	causes := causesOf(r)
 	b.AskTransaction(q, func(answer kmsg.AddPartitionsToTxnResponseTransaction, err error) {
 		failed = answered(codesOf(&answer), err, rep.Partition(), req.Version < abortableOffsets)
 		if errors.Is(failed, kerr.NetworkException) {
+			causes.log(failed)
 			failed = kerr.CoordinatorLoadInProgress // old clients don't retry after the other error
 		}
 		p.Complete()

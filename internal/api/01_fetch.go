@@ -52,6 +52,7 @@ type fetchCall struct {
 	resp    *wire.FetchResponse
 	session *FetchContext
 	reader  replica.Reader
+	causes  causes
 	version int16
 	maxSize int // maximum size of the response in bytes
 	minSize int
@@ -109,6 +110,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	}
 	follower := req.ReplicaID >= 0
 	c := fetchCalls.Get().(*fetchCall)
+	c.causes = causesOf(r)
 	c.broker, c.req, c.version, c.resp = b, req, r.Version, wire.GetFetchResponse()
 	c.reader = replica.Reader{Follower: -1, FollowerEpoch: -1, Committed: req.Isolation == 1, AnyReplica: r.Version >= 11}
 	c.reader.Repairing = req.ReplicaID == extension.RepairReplicaID
@@ -297,7 +299,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 			if q.AbortedTransactions, err = out.Log.AbortedTxns(nil, &s.Slice); err != nil {
 				q.Source.Release()
 				q.Source = nil
-				c.fail(p, q, kerr.KafkaStorageError)
+				c.fail(p, q, kerr.KafkaStorageError.With("read aborted transactions: %v", err))
 				return 0, false
 			}
 			if q.AbortedTransactions == nil {
@@ -369,6 +371,7 @@ func (c *fetchCall) authorize(r *rpc.Request, p *SessionPartition) error {
 
 func (c *fetchCall) fail(p *SessionPartition, q *wire.FetchPartitionResponse, err error) {
 	c.urgent = true
+	c.causes.logPartition(p.Topic, p.Partition, err)
 	q.ErrorCode = kerr.Code(err)
 	if c.version <= 5 && q.ErrorCode == kerr.KafkaStorageError.Code {
 		q.ErrorCode = kerr.NotLeaderOrFollower.Code // old clients treat the other error as fatal

@@ -101,6 +101,7 @@ func (b *Broker) listOffsets(r *rpc.Request, req *kmsg.ListOffsetsRequest, reade
 		} else if err == kerr.OffsetNotAvailable && r.Version < 5 {
 			err = kerr.LeaderNotAvailable
 		}
+		causesOf(r).logPartition(t.Topic, q.Partition, err)
 		t.Partitions[q.index].ErrorCode = kerr.Code(err)
 	}
 	if expired {

@@ -66,6 +66,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			// The fields have existed since version 10, but are only used since version 12.
 			return refuseMetadata(r, &req, kerr.InvalidRequest)
 		case q.Topic == nil && id.IsZero():
+			causesOf(r).log(kerr.UnknownServerError.With("a topic has neither a name nor an id"))
 			return refuseMetadata(r, &req, kerr.UnknownServerError) // Kafka fails with an exception
 		}
 	}

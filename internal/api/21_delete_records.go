@@ -104,6 +104,7 @@ func respondDeletions(r *rpc.Request, order []deletion) {
 			resp.Topics = append(resp.Topics, rt)
 		}
 		rp := kmsg.NewDeleteRecordsResponseTopicPartition()
+		causesOf(r).logPartition(d.topic, d.partition, d.err)
 		rp.Partition, rp.LowWatermark, rp.ErrorCode = d.partition, d.low, kerr.Code(d.err)
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, rp)
 	}

@@ -46,7 +46,7 @@ func (t *Transactions) InitProducerID(r *rpc.Request) *rpc.Pending {
 			return s.InitProducerID(now, call, req, fresh)
 		})
 	}
-	return b.newProducer(req)
+	return b.newProducer(req, causesOf(r))
 }
 
 // mayProduce reports whether the client may be an idempotent producer. The permission to write to
@@ -58,10 +58,11 @@ func (b *Broker) mayProduce(r *rpc.Request) bool {
 
 // newProducer handles a producer without a transactional ID. It has no state to resume from, so it
 // always gets a new ID (KIP-360).
-func (b *Broker) newProducer(req *schema.InitProducerIDRequest) *rpc.Pending {
+func (b *Broker) newProducer(req *schema.InitProducerIDRequest, causes causes) *rpc.Pending {
 	resp := schema.ErrorResponse(req, nil).(*schema.InitProducerIDResponse)
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	b.ProducerID(func(id kafka.ProducerID, err error) {
+		causes.log(err)
 		if resp.ErrorCode = kerr.Code(err); err == nil {
 			resp.ProducerID, resp.ProducerEpoch = id, 0
 		}

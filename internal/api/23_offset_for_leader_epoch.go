@@ -35,6 +35,7 @@ func (b *Broker) OffsetForLeaderEpoch(r *rpc.Request) *rpc.Pending {
 					rp.LeaderEpoch = int32(epoch)
 				}
 			}
+			causesOf(r).logPartition(t.Topic, p.Partition, err)
 			rp.ErrorCode = kerr.Code(err)
 			rt.Partitions = append(rt.Partitions, rp)
 		}

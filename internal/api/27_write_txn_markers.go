@@ -65,6 +65,7 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 		w.ack = acks.Add()
 		w.ack.FailFast = true // the markers of other transactions wait for this response
 		if err := b.endTransaction(r.Received, w); err != nil {
+			causesOf(r).logPartition(w.partition.Topic, w.partition.Partition, err)
 			acks.Drop(w.ack)
 			w.ack = nil
 			w.code.Store(int32(kerr.Code(err)))

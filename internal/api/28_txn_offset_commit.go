@@ -56,6 +56,7 @@ func (g *Groups) TxnOffsetCommit(r *rpc.Request) *rpc.Pending {
 	}
 	return g.Broker.verifyOffsets(r, req, g.Shards.Partition(req.Group), func(err error) *rpc.Pending {
 		if err != nil {
+			causesOf(r).log(err)
 			respond(r, answer(nil, g.Broker.abortableOffsets(req.ProducerID, err)))
 			return nil
 		}

@@ -78,6 +78,7 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		if err == nil {
 			err = b.Replicas().AlterDir(r.Received, tp, to[tp])
 		}
+		causesOf(r).logPartition(tp.Topic, tp.Partition, err)
 		rp.Partition, rp.ErrorCode = tp.Partition, kerr.Code(err)
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, rp)
 	}

@@ -46,6 +46,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 		case d.Offline:
 			rd.ErrorCode = kerr.KafkaStorageError.Code
 		case d.Err != nil:
+			causesOf(r).log(kerr.UnknownServerError.With("log directory %s: %v", d.Name, d.Err))
 			rd.ErrorCode = kerr.UnknownServerError.Code
 		default:
 			rd.TotalBytes, rd.UsableBytes, rd.IsCordoned = d.Total, d.Usable, d.Cordoned && cordons

@@ -127,11 +127,12 @@ func (b *Broker) alterRest(r *rpc.Request, onward kmsg.Request, n int, join func
 	var resp kmsg.Response
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	version, key, corr := r.Version, r.Key, r.CorrelationID
+	causes := causesOf(r)
 	b.Ask(env, r.Received.Add(b.Limits.RequestTimeout), func(m kmsg.Response, err error) {
 		envelope, ok := m.(*kmsg.EnvelopeResponse)
 		var inside kmsg.Response
 		if err == nil && !ok {
-			err = kerr.UnknownServerError
+			err = errNoEnvelope
 		}
 		if err == nil {
 			err = kerr.ForCode(envelope.ErrorCode)
@@ -144,6 +145,7 @@ func (b *Broker) alterRest(r *rpc.Request, onward kmsg.Request, n int, join func
 				err = schema.ReadResponse(inside, data)
 			}
 		}
+		causes.log(err)
 		resp = join(inside, err)
 		p.Complete()
 	})

@@ -53,13 +53,15 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 		ask(env, r.Received.Add(timeout), func(m kmsg.Response, e error) {
 			envelope, _ = m.(*kmsg.EnvelopeResponse)
 			if err = e; err == nil && envelope == nil {
-				err = kerr.UnknownServerError
+				err = errNoEnvelope
 			}
 			p.Complete()
 		})
 		return p
 	}
 }
+
+var errNoEnvelope = kerr.UnknownServerError.With("the controller's response is not an envelope")
 
 func wrap(r *rpc.Request) *kmsg.EnvelopeRequest {
 	env := kmsg.NewPtrEnvelopeRequest()
@@ -142,6 +144,7 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 	}
 	fail := func(err error) *rpc.Pending {
 		resp := kmsg.NewPtrEnvelopeResponse()
+		causesOf(r).log(err)
 		resp.ErrorCode = kerr.Code(err)
 		respond(r, resp)
 		return nil
@@ -155,7 +158,8 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 		return fail(kerr.InvalidRequest)
 	}
 	inner := &rpc.Request{Received: r.Received, Forwarded: true, Conn: &rpc.Conn{
-		ID: r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
+		LogCause: r.Conn.LogCause,
+		ID:       r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
 		Principal: principal.Type + ":" + principal.Name, Token: principal.TokenAuthenticated, Protocol: r.Conn.Protocol,
 	}}
 	if !readRequest(inner, slices.Clone(req.RequestData)) {

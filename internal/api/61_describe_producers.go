@@ -36,7 +36,7 @@ func (t *Transactions) DescribeProducers(r *rpc.Request) *rpc.Pending {
 			if refused != nil {
 				p.ErrorCode, p.ErrorMessage = refused.Code, kerr.Message(refused)
 			} else {
-				p.ActiveProducers, p.ErrorCode = b.producers(in.Topic, id)
+				p.ActiveProducers, p.ErrorCode = b.producers(r, in.Topic, id)
 			}
 			out.Partitions = append(out.Partitions, p)
 		}
@@ -46,13 +46,14 @@ func (t *Transactions) DescribeProducers(r *rpc.Request) *rpc.Pending {
 	return nil
 }
 
-func (b *Broker) producers(topic string, partition int32) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, code int16) {
+func (b *Broker) producers(r *rpc.Request, topic string, partition int32) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, code int16) {
 	rep, err := b.Replicas().Lookup(topic, partition)
 	if err != nil {
 		return nil, kerr.Code(err)
 	}
 	producers, err := rep.Producers()
 	if err != nil {
+		causesOf(r).logPartition(topic, partition, err)
 		return nil, kerr.Code(err)
 	}
 	for _, p := range producers {

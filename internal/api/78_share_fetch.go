@@ -100,7 +100,8 @@ func (c *shareFetch) enterSession(r *rpc.Request, req *kmsg.ShareFetchRequest) (
 	c.entries, err = set.Continue(c.member, c.epoch, add, nil)
 	unknown := func(e sharing.Entry) bool { return c.Broker.Image().TopicByID(e.TopicID) == nil }
 	if c.Broker.Authorize != nil && slices.ContainsFunc(c.entries, unknown) {
-		return kerr.UnknownServerError // as in Kafka, which can't authorize a topic without its name
+		// As in Kafka, which can't authorize a topic without its name.
+		return kerr.UnknownServerError.With("the share session has a topic id that doesn't exist")
 	}
 	return err
 }
@@ -121,7 +122,7 @@ func (c *shareFetch) fetch(r *rpc.Request) *rpc.Pending {
 			if p.from, err = c.Set.Load(c.member.Group, p.TopicIDPartition); err == nil {
 				c.open = append(c.open, p)
 			}
-			p.fetchErr = withText(err)
+			p.fetchErr = c.withText(p, err)
 		}
 		p.listed = p.listed || e.New || p.fetchErr.code != 0
 	}
@@ -193,7 +194,7 @@ func (c *shareFetch) acquire() (found bool) {
 		if err == nil && len(acquired) == 0 {
 			continue
 		}
-		found, p.listed, p.acquired, p.fetchErr = true, true, acquired, withText(err)
+		found, p.listed, p.acquired, p.fetchErr = true, true, acquired, c.withText(p, err)
 		if err != nil {
 			continue
 		}

@@ -151,7 +151,10 @@ func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 }
 
 // onlyOnBrokers handles the APIs that Kafka's controllers advertise but don't implement.
-func onlyOnBrokers(r *rpc.Request) *rpc.Pending { return deny(r, kerr.UnknownServerError) }
+func onlyOnBrokers(r *rpc.Request) *rpc.Pending {
+	causesOf(r).log(kerr.UnknownServerError.With("only brokers serve this request"))
+	return deny(r, kerr.UnknownServerError)
+}
 
 // Routes returns the routes for controller listeners. versions is the ApiVersions handler.
 func (c *Controller) Routes(versions rpc.Handler) []Route {

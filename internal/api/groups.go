@@ -73,6 +73,7 @@ func (g *Groups) mayDescribeAll(r *rpc.Request, topics []string) bool {
 
 // refuse responds with an error for the whole request.
 func refuse(r *rpc.Request, req kmsg.Request, err error) *rpc.Pending {
+	causesOf(r).log(err)
 	respond(r, schema.ErrorResponse(req, err))
 	return nil
 }

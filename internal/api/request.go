@@ -42,6 +42,7 @@ var errTooLong = errors.New("a string or a list is too long for the response")
 
 // respondError responds to a request that failed as a whole. body is the request's body.
 func respondError(r *rpc.Request, body []byte, err error) {
+	causesOf(r).log(err)
 	req := kmsg.RequestForKey(r.Key)
 	if !decodeBody(r, req, body) {
 		return

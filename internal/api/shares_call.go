@@ -21,6 +21,7 @@ type shareCall struct {
 	settings sharing.Settings
 	parts    []*sharePart
 	byID     map[kafka.TopicIDPartition]*sharePart
+	causes   causes
 }
 
 // sharePart is one partition of such a request.
@@ -43,7 +44,13 @@ type shareError struct {
 	text *string
 }
 
-func withText(err error) shareError { return shareError{kerr.Code(err), kerr.Message(err)} }
+// withText converts the error of a share partition, and logs its cause.
+func (c *shareCall) withText(p *sharePart, err error) shareError {
+	if err != nil {
+		c.causes.logPartition(p.TopicID.String(), p.Partition, err)
+	}
+	return shareError{kerr.Code(err), kerr.Message(err)}
+}
 
 // maxShareMemberID is the length of a UUID with dashes.
 const maxShareMemberID = 36
@@ -60,7 +67,7 @@ func (s *Shares) begin(r *rpc.Request, name, member *string, epoch int32) (*shar
 	case member == nil || *member == "" || len(*member) > maxShareMemberID:
 		return nil, kerr.InvalidRequest
 	}
-	return &shareCall{
+	return &shareCall{causes: causesOf(r),
 		Shares: s, member: sharing.Member{Group: *name, ID: *member}, epoch: epoch,
 		settings: s.Set.Settings(*name), byID: map[kafka.TopicIDPartition]*sharePart{},
 	}, nil
@@ -68,6 +75,7 @@ func (s *Shares) begin(r *rpc.Request, name, member *string, epoch int32) (*shar
 
 // failShare responds with an error for the whole request.
 func failShare(r *rpc.Request, err error) *rpc.Pending {
+	causesOf(r).log(err)
 	respond(r, schema.WithErrorCode(kmsg.ResponseForKey(r.Key), kerr.Code(err)))
 	return nil
 }
@@ -126,7 +134,7 @@ func (c *shareCall) acknowledge(r *rpc.Request, renews bool, then rpc.Handler) *
 	done := completeAfter(pending, len(valid))
 	for _, p := range valid {
 		c.Set.Acknowledge(c.member, p.TopicIDPartition, c.settings.Rules, p.acks, func(err error) {
-			p.ackErr = withText(err)
+			p.ackErr = c.withText(p, err)
 			done()
 		})
 	}

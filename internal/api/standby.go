@@ -75,7 +75,8 @@ func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *stand
 		return refusal
 	}
 	inner := &rpc.Request{Key: c.Key, Version: c.Version, Body: c.Body, ClientID: c.ClientID, HasClientID: true, Received: r.Received, Now: r.Now, Conn: &rpc.Conn{
-		ID: r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.Token, Protocol: r.Conn.Protocol,
+		LogCause: r.Conn.LogCause,
+		ID:       r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.Token, Protocol: r.Conn.Protocol,
 	}}
 	if handle(inner); inner.Response.Fail != nil {
 		return refusal

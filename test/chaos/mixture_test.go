@@ -309,6 +309,7 @@ var ordinary = regexp.MustCompile(`NotController|NOT_CONTROLLER|NotLeaderOrFollo
 // what they notice while a killed controller has no successor.
 var ordinaryWarning = regexp.MustCompile(`Error in response for fetch request|marked as failed|Received UNKNOWN_TOPIC_ID|Non-monotonic update|marked stray|` +
 	`already been closed|Performing controller activation|resigned as leader|no active controller is known|` +
+	`could not serve a request.*NETWORK_EXCEPTION|could not write coordinator records.*NOT_ENOUGH_REPLICAS|` +
 	`verdict=(isolated|follower_lost|follower_silent) |` +
 	`saved records before truncating them.* lacks offsets \d+ to \d+: they are in`)
 

@@ -58,7 +58,7 @@ func asKerr(err error) *kerr.Error {
 	if e, ok := err.(*kerr.Error); ok {
 		return e
 	}
-	return kerr.UnknownServerError
+	return kerr.UnknownServerError.With("%v", err)
 }
 
 func (c *Controller) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]Record, error) {

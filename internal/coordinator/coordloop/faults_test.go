@@ -1,6 +1,7 @@
 package coordloop
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -167,5 +168,23 @@ func TestHugeOperation(t *testing.T) {
 	want(t, "the write", ask(t, r, set(records...)), "UNKNOWN_SERVER_ERROR")
 	if n := cap(r.encoded.buf); n > maxEncoded {
 		t.Errorf("%d MiB were encoded", n>>20)
+	}
+}
+
+func TestRefusedWriteLeavesItsCause(t *testing.T) {
+	w := newWorld(t)
+	w.config.Log.MaxMessageBytes = 1000
+	r := w.runner(w.create())
+	var out strings.Builder
+	r.log = slog.New(slog.NewTextHandler(&out, nil))
+	for _, after := range []time.Duration{0, time.Second, refusalPause} {
+		if err := r.Do(t0.Add(after), set(note("billing"+strings.Repeat("x", 2000), 1)), new(reply).done); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, fact := range []string{"billing", "value of 1000", "max.message.bytes"} {
+		if strings.Count(out.String(), fact) != 2 {
+			t.Errorf("want %s twice in:\n%s", fact, &out)
+		}
 	}
 }

@@ -2,9 +2,11 @@ package coordloop
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -104,6 +106,8 @@ type Runner[S coordinator.Shard] struct {
 	nextTurn time.Time
 	// held contains results waiting for the high watermark, in ascending order of end.
 	held []held
+	// quietUntil says, for each error code, when a refused write may be logged again.
+	quietUntil map[int16]time.Time
 }
 
 // held contains the effects of an operation that must wait until the high watermark reaches end.
@@ -117,7 +121,7 @@ type held struct {
 // NewRunner returns a Runner for a partition that this broker has led since the given epoch. Call
 // Load until it is done and then Start.
 func NewRunner[S coordinator.Shard](o *Options[S], at *replica.Replica, since kafka.LeaderEpoch) *Runner[S] {
-	r := &Runner[S]{opts: o, at: at, since: since, calls: map[coordinator.Call]Done{}}
+	r := &Runner[S]{opts: o, at: at, since: since, calls: map[coordinator.Call]Done{}, quietUntil: map[int16]time.Time{}}
 	r.log = o.Logger.With("partition", at.Partition().String())
 	r.Reset()
 	return r
@@ -229,6 +233,7 @@ func (r *Runner[S]) carryOut(now time.Time, res coordinator.Result) error {
 	if errors.Is(err, ErrEnded) || errors.Is(err, ErrReload) {
 		return err
 	}
+	r.logRefusal(now, res.Records, err)
 	next, reload := res.Reject(now, clientError(err), r.reply)
 	if reload {
 		return ErrReload
@@ -314,6 +319,28 @@ func (r *Runner[S]) reply(reply coordinator.Reply) {
 	}
 	delete(r.calls, reply.To)
 	done(reply.Response, reply.Err)
+}
+
+// refusalPause limits the log of a partition whose clients keep retrying. The value is a guess.
+const refusalPause = time.Minute
+
+// logRefusal logs why a write failed, unless the client's error says so.
+func (r *Runner[S]) logRefusal(now time.Time, records []coordinator.Record, err error) {
+	code := kerr.Code(err)
+	clientKnows := code == kerr.Code(clientError(err)) && code != kerr.UnknownServerError.Code
+	if clientKnows || now.Before(r.quietUntil[code]) {
+		return
+	}
+	r.quietUntil[code] = now.Add(refusalPause)
+	attrs := []any{"error", err}
+	if len(records) > 0 { // the key names the group or the transaction
+		key := strings.Trim(fmt.Sprintf("%+v", records[0].Key), "&{}")
+		attrs = append(attrs, "key", fmt.Sprintf("%.300s", key))
+	}
+	if code == kerr.MessageTooLarge.Code || code == kerr.RecordListTooLarge.Code {
+		attrs = append(attrs, "fix", "raise max.message.bytes of the topic "+r.opts.Topic+", and keep its segment.bytes above that")
+	}
+	r.log.Warn("could not write coordinator records", attrs...)
 }
 
 // clientError converts an append error to the one that a coordinator's clients expect.

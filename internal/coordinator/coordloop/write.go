@@ -223,7 +223,7 @@ func (r *Runner[S]) encode(records []coordinator.Record) (size int, err error) {
 			valueEnd = len(buf)
 		}
 		if len(buf) > maxEncoded && len(buf) > int(r.at.Log().Config().MaxMessageBytes) {
-			return 0, kerr.RecordListTooLarge
+			return 0, kerr.RecordListTooLarge.With("The records have at least %d bytes, and the limit is %d.", len(buf), r.at.Log().Config().MaxMessageBytes)
 		}
 		r.encoded.ends = append(r.encoded.ends, [2]int{keyEnd, valueEnd})
 	}

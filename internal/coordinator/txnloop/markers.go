@@ -157,7 +157,7 @@ func (m *Markers) send(to kafka.BrokerID, markers []marker) {
 		for _, t := range markers {
 			errs := make([]error, len(t.Partitions))
 			for i, p := range t.Partitions {
-				errs[i] = kerr.UnknownServerError // for partitions missing in the response
+				errs[i] = errUnanswered
 				if code, ok := codes[result{t.Producer, p}]; ok {
 					errs[i] = kerr.ForCode(code)
 				}

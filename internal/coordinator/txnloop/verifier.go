@@ -78,7 +78,7 @@ func (v *Verifier) send(to kafka.BrokerID, all []question) {
 		defer v.lanes.next(to)
 		if err != nil {
 			if !errors.Is(err, kerr.UnsupportedVersion) {
-				err = kerr.NetworkException
+				err = kerr.NetworkException.With("ask the transaction coordinator on broker %d: %v", to, err)
 			}
 			fail(err)
 			return
@@ -97,6 +97,8 @@ func (v *Verifier) send(to kafka.BrokerID, all []question) {
 				q.done(t, nil)
 			}
 		}
-		fail(kerr.UnknownServerError) // for transactions missing in the response
+		fail(errUnanswered)
 	})
 }
+
+var errUnanswered = kerr.UnknownServerError.With("the transaction is missing from the other broker's response")

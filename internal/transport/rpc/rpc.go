@@ -57,6 +57,9 @@ type Conn struct {
 	SoftwareVersion string
 	// OnClose, if a handler sets it, is called once after the connection has been closed.
 	OnClose func()
+	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It
+	// limits its own rate, and any goroutine may call it.
+	LogCause func(key int16, cause error)
 }
 
 // Anonymous is the principal of a client that has neither a certificate nor a login.

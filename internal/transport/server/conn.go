@@ -182,6 +182,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 		waking: make(chan struct{}, 1),
 	}
 	c.wakeFunc = c.wake
+	c.info.LogCause = func(key int16, cause error) { c.s.causes.say(c.s.log, remote, key, cause) }
 	c.active.Store(stamp(time.Now()))
 	return c
 }

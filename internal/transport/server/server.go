@@ -100,11 +100,12 @@ type ListenerLimits struct {
 
 // Server owns listeners and connections.
 type Server struct {
-	cfg   Config
-	log   *slog.Logger
-	loud  *limiter
-	slow  *limiter // for slow requests, which must not silence the other warnings
-	wheel *wheel
+	cfg    Config
+	log    *slog.Logger
+	causes causeLog
+	loud   *limiter
+	slow   *limiter // for slow requests, which must not silence the other warnings
+	wheel  *wheel
 	// loginBudget replaces the budget of a listener for connections that haven't logged in.
 	loginBudget *budget
 	// handshakeTurns limits how many TLS handshakes compute at once. Thousands of them would
