@@ -55,7 +55,7 @@ var packages = []row{
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
 	{"internal/client", live, "internal/client/clientconf internal/record"},
 	{"internal/partition/aiven", live, "internal/partition/tiered internal/vfs/objstore"},
-	{"internal/partition/storeconf", live, "internal/partition/aiven"},
+	{"internal/partition/storeconf", live, "internal/partition/aiven internal/security/tlsconf"},
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 

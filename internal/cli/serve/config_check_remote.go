@@ -3,6 +3,8 @@ package serve
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,7 +36,11 @@ func probeStore(ctx context.Context, r *config.Report) bool {
 	defer store.Close()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if err := store.Probe(ctx); err != nil {
+	err = store.Probe(ctx)
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		return fail("The remote store's certificate was refused: "+err.Error(), "Check its authority, names and dates. Run this with the node's variables.")
+	}
+	if err != nil {
 		return fail("The remote store does not work: "+err.Error(),
 			"Check that the bucket or directory exists and can be reached, and that the node's user may write, read and delete in it. Run this with that user and its variables.")
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
@@ -33,6 +34,8 @@ func (k *keys) s3() objstore.Bucket {
 		CallTimeout:    timeout("storage.s3.api.call.timeout"),
 		AttemptTimeout: timeout("storage.s3.api.call.attempt.timeout"),
 	}
+	// The system's authorities may be enough, so an unreadable trust store only causes a warning.
+	opt.Authorities, _ = tlsconf.JavaAuthorities()
 	opt.Credentials = k.credentials(opt.Region)
 	if k.text(styleKey) != "" {
 		opt.PathStyle = new(k.flag(styleKey, false))

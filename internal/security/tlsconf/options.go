@@ -1,7 +1,10 @@
 package tlsconf
 
 import (
+	"cmp"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 )
@@ -42,4 +45,21 @@ func LoadJava() (*Settings, error) {
 		s.trustStore = "a trust store (KAFKA_OPTS has no -D" + javaTrustStore + " that names a file)"
 	}
 	return s, nil
+}
+
+// JavaAuthorities returns the certificates in Java's trust store, or nil if no option names one.
+func JavaAuthorities() ([]*x509.Certificate, error) {
+	path := JavaOption(javaTrustStore)
+	if path == "" || path == "NONE" {
+		return nil, nil
+	}
+	var s Settings
+	err := s.loadTrusted(func(string) string { return "" })
+	if err == nil && s.trusted == nil {
+		err = os.ErrNotExist
+	}
+	if err = cmp.Or(err, s.unreadable); err != nil {
+		return nil, fmt.Errorf("-D%s=%s: %w", javaTrustStore, path, err)
+	}
+	return s.anchors, nil
 }

@@ -3,6 +3,8 @@ package objstore
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -23,7 +25,8 @@ type S3Options struct {
 	Endpoint       *url.URL // nil for AWS
 	PathStyle      *bool    // nil chooses by the endpoint
 	Credentials    Credentials
-	SkipVerify     bool // accept any certificate
+	SkipVerify     bool                // accept any certificate
+	Authorities    []*x509.Certificate // trusted besides the system's, also for STS
 	StorageClass   string
 	PartSize       int64
 
@@ -59,6 +62,13 @@ func NewS3(opt S3Options) (*S3, error) {
 		return nil, err
 	}
 	transport.TLSClientConfig.InsecureSkipVerify = opt.SkipVerify
+	if len(opt.Authorities) > 0 {
+		roots := withAuthorities(transport.TLSClientConfig.RootCAs, opt.Authorities)
+		transport.TLSClientConfig.RootCAs = roots
+		if c, ok := opt.Credentials.(*chain); ok {
+			c.transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+		}
+	}
 	lookup := minio.BucketLookupAuto
 	if opt.PathStyle != nil {
 		if lookup = minio.BucketLookupDNS; *opt.PathStyle || !fitsHostName(opt.Bucket, endpoint) {
@@ -76,6 +86,16 @@ func NewS3(opt S3Options) (*S3, error) {
 	// Firewalls and private endpoints that were set up for Kafka expect the plain host name.
 	client.SetS3EnableDualstack(strings.Contains(endpoint.Host, ".dualstack."))
 	return &S3{opt, client, transport, make(chan struct{}, max(1, uploadMemory/opt.PartSize))}, nil
+}
+
+// withAuthorities adds certificates to a pool. nil stands for the system's.
+func withAuthorities(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
+	system, _ := x509.SystemCertPool() // a container may have none
+	pool = cmp.Or(pool, system, x509.NewCertPool())
+	for _, c := range more {
+		pool.AddCert(c)
+	}
+	return pool
 }
 
 // fitsHostName reports whether a bucket's name can stand before the endpoint's. A certificate's
@@ -141,6 +161,8 @@ func refused(err error) bool {
 func explain(err error) error {
 	e := minio.ToErrorResponse(err)
 	switch {
+	case errors.As(err, &x509.UnknownAuthorityError{}):
+		return fmt.Errorf("%w; name a trust store with the server's authority in -Djavax.net.ssl.trustStore in KAFKA_OPTS", err)
 	case e.StatusCode == 0:
 		return err
 	case e.XMLName.Local == "": // the library has made up the code, for example for a proxy's page

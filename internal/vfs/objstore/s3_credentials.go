@@ -67,16 +67,17 @@ func Chain(region string, sources ...Source) Credentials {
 	if role() == WebIdentity { // the other services are on this machine
 		transport.Proxy = http.ProxyFromEnvironment
 	}
-	return &chain{region: region, sources: sources, client: &http.Client{Transport: transport, Timeout: 5 * time.Second}}
+	return &chain{region: region, sources: sources, transport: transport, client: &http.Client{Transport: transport, Timeout: 5 * time.Second}}
 }
 
 type chain struct {
-	region  string
-	sources []Source
-	client  *http.Client
-	current Credentials
-	key     credentials.Value // the last one from current
-	failed  time.Time         // when its renewal last failed
+	region    string
+	sources   []Source
+	client    *http.Client
+	transport *http.Transport // of client
+	current   Credentials
+	key       credentials.Value // the last one from current
+	failed    time.Time         // when its renewal last failed
 }
 
 // renewalPause is a guess. It keeps most requests from waiting for a service that is down.

@@ -1,0 +1,31 @@
+package storeconf
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"testing"
+)
+
+func TestJavaTrustStore(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	file := t.TempDir() + "/trust.pem"
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for path, wantRefused := range map[string]bool{file: false, file + "-missing": true} {
+		t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore="+path)
+		store, err := open(t, "", inS3+login+"*storage.s3.endpoint.url="+server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := store.Probe(t.Context()); errors.As(err, new(*tls.CertificateVerificationError)) != wantRefused {
+			t.Errorf("%s: %v", path, err)
+		}
+		store.Close()
+	}
+}
