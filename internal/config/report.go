@@ -132,6 +132,7 @@ func Explain(file string, p *Properties) *Report {
 	r.checkKeys()
 	r.checkEncoding()
 	r.checkValues()
+	r.checkSuspects()
 	r.checkSuperUsers()
 	r.checkLogDirs()
 	r.checkConflicts()
@@ -613,6 +614,9 @@ func CheckTogether(reports []*Report) []Finding {
 	}
 	if len(racks) > 0 && unracked > 0 {
 		say(LevelMistake, "broker.rack", fmt.Sprintf("%d of %d brokers have no broker.rack, so replicas are placed without regard to racks.", unracked, brokers), "Set broker.rack on all brokers.")
+	}
+	if similar := SimilarRacks(slices.Sorted(maps.Keys(racks))); len(similar) > 0 {
+		say(LevelMistake, "broker.rack", fmt.Sprintf("The racks %q differ only in their spelling.", similar), SimilarRacksAdvice)
 	}
 	if len(racks) == 1 && brokers > 1 && unracked == 0 {
 		say(LevelAdvice, "broker.rack", "All brokers are in one rack.", "Set broker.rack to the rack, zone or machine that can fail as a unit.")

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/netip"
 	"path"
 	"runtime"
@@ -16,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/observe/otlp"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -415,6 +417,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 		r.Add(f)
 	}
 	r.Add(k.run(r.RolesValid())...)
+	r.Add(checkLateFiles(c, disk, here, checkDirectory)...)
 	r.Add(monitor.CheckCruiseControl(c)...)
 	if c.Migrates() {
 		for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
@@ -422,6 +425,60 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 			r.Add(config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "If it is mistyped, the setting that it stands for is not in force. Compare it with the brokers' files."})
 		}
 	}
+}
+
+// checkLateFiles examines the files that a node needs only after its start, so none of them is a
+// reason to refuse it. here says whether this is the node's machine. checkMount examines the
+// directories that may be on other hosts.
+func checkLateFiles(c *config.Broker, disk vfs.FS, here bool, checkMount func(vfs.FS, string) error) (found []config.Finding) {
+	add := func(key, subject string, err error, fix string) {
+		if err == nil {
+			return
+		}
+		f := config.Finding{Level: config.LevelMistake, Key: key, Text: fmt.Sprintf("%s: %v", subject, err), Fix: fix}
+		local := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, saslconf.ErrNoEntry)
+		if local && !here {
+			f.Level, f.Fix = config.LevelUnknown, "Repeat this check on the node's machine, with its user and variables."
+		}
+		found = append(found, f)
+	}
+	const backupKey, standbyKey = "highwater.metadata.backup.dir", "highwater.standby.client.config"
+	add(backupKey, backupKey, checkMount(disk, c.HighwaterMetadataBackupDir()), "Mount or create the directory. Until then, the metadata has no backup.")
+	if !c.IsBroker {
+		return found
+	}
+	if path := c.HighwaterStandbyClientConfig(); path != "" {
+		for _, err := range standbyloop.CheckClientFile(disk, path) {
+			add(standbyKey, standbyKey+"="+path, err, "Correct that file. A restarted primary serves nobody until it has reached its peer.")
+		}
+	}
+	store, rootKey := c.RemoteStoreKeys(), c.RemoteLogStorageManagerImplPrefix()+"storage.root"
+	add(rootKey, rootKey, checkMount(disk, store["storage.root"]), "Mount the directory that all brokers share, or correct the path.")
+	if store["storage.s3.bucket.name"] != "" {
+		_, err := tlsconf.JavaAuthorities()
+		add("", "Tiered storage trusts only the system's authorities", err, "Correct the option in KAFKA_OPTS, or remove it.")
+	}
+	return found
+}
+
+// warnOfLateFiles is checkLateFiles for a start, which must not wait for a mount that hangs.
+func warnOfLateFiles(c *config.Broker, disk vfs.FS, log *slog.Logger) {
+	skip := func(vfs.FS, string) error { return nil }
+	for _, f := range checkLateFiles(c, disk, true, skip) {
+		log.Warn("a file that the configuration names has a problem", "problem", f.Text, "fix", f.Fix)
+	}
+}
+
+// checkDirectory returns an error unless a path is empty or names a directory.
+func checkDirectory(disk vfs.FS, path string) error {
+	if path == "" {
+		return nil
+	}
+	info, err := disk.Stat(path)
+	if err == nil && !info.IsDir() {
+		return fmt.Errorf("%s is not a directory", path)
+	}
+	return err
 }
 
 func formatted(disk vfs.FS, dir string) bool {

@@ -79,6 +79,9 @@ func (t *configsTool) alterConfig() error {
 	} else {
 		t.Env.Printf("Completed updating default config for %s in the cluster.\n", kind)
 	}
+	if kind == entityBrokers {
+		t.warnOfUnguarded(add)
+	}
 	return nil
 }
 

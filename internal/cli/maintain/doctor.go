@@ -52,7 +52,8 @@ func doctorCommand(m *maintenance) error {
 		m.recovering = true
 		m.Env.Println(line)
 	}
-	if m.printDiagnosis(x) || m.recovering || x.NoQuorum != nil {
+	unknown := clusterview.Reader{Links: m.Links}.UnknownDefaults()
+	if m.printDiagnosis(x, unknown...) || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}
 	m.Env.Println("All replicas and controllers are in sync.")
@@ -60,7 +61,7 @@ func doctorCommand(m *maintenance) error {
 }
 
 // printDiagnosis reports whether it has found anything.
-func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
+func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis, more ...clusterview.Notice) (found bool) {
 	states := map[clusterview.State][]string{}
 	for _, p := range x.Partitions {
 		if state := x.State(p); state != clusterview.Healthy {
@@ -75,6 +76,10 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 		m.Env.Println(clusterview.OfflineAdvice)
 		m.Env.Println(x.ElectionAdvice())
 	}
+	if lines := x.RackLines(); len(lines) > 0 {
+		m.Env.Println("Racks:")
+		m.printList(lines)
+	}
 	if lines := x.TierLines(); len(lines) > 0 {
 		m.Env.Println("In tiered storage:")
 		m.printList(lines)
@@ -84,7 +89,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 		m.printList(x.Pair.Findings())
 		found = len(x.Pair.Findings()) > 0
 	}
-	for _, n := range slices.Concat(x.QuorumNotices(), x.SafeguardNotices(), x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
+	for _, n := range slices.Concat(x.QuorumNotices(), x.SafeguardNotices(), more, x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
 		found = true
 		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}

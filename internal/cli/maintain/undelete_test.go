@@ -59,3 +59,16 @@ func TestUndeleteWithACLs(t *testing.T) {
 	v.Until("ops", RunUndelete, "--topic orders --as other --dry-run", "no ACL matches")
 	v.Until("ops", RunUndelete, "--topic orders --yes", "Restored orders.")
 }
+
+func TestSafeguardThatGuardsNothing(t *testing.T) {
+	t.Parallel()
+	v := clitest.StartSecured(t)
+	v.Until("admin", admin.RunTopics, "--create --topic orders-eu", "Created")
+	v.Until("admin", admin.RunConfigs, setDefault+"highwater.protected.topics=[orders-,orders-.*,Orders-eu]", "'orders-' matches no topic")
+	keys := []string{"min.insync.racks", "protected.topics"} // the controller refuses closer misses
+	for _, key := range keys {
+		v.Until("admin", admin.RunConfigs, setDefault+key+"=2", key+" is unknown")
+	}
+	v.Until("admin", RunDoctor, "", "match no topic: orders-, Orders-eu\n")
+	v.Until("admin", RunDoctor, "", "keys are unknown: "+strings.Join(keys, ", "))
+}

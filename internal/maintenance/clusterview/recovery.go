@@ -13,21 +13,26 @@ var HeldDeletionsAdvice = []string{
 	"  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions",
 }
 
-// Recovery says what a recovered quorum waits for, or returns nil. An error only means less
-// evidence.
-func (s Reader) Recovery() (lines []string) {
+// defaults returns the cluster's dynamic defaults. An error only means less evidence.
+func (s Reader) defaults() (configs []kmsg.DescribeConfigsResponseResourceConfig) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
 	resp, err := s.Admin.Any("describeConfigs", req)
 	if err != nil {
 		return nil
 	}
-	state := map[string]string{}
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		for _, c := range r.Configs {
-			if name, ok := strings.CutPrefix(c.Name, "highwater.recovery."); ok && c.Value != nil {
-				state[name] = *c.Value
-			}
+		configs = append(configs, r.Configs...)
+	}
+	return configs
+}
+
+// Recovery says what a recovered quorum waits for, or returns nil.
+func (s Reader) Recovery() (lines []string) {
+	state := map[string]string{}
+	for _, c := range s.defaults() {
+		if name, ok := strings.CutPrefix(c.Name, "highwater.recovery."); ok && c.Value != nil {
+			state[name] = *c.Value
 		}
 	}
 	switch waiting := state["waiting.for"]; {

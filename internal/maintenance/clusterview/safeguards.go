@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
@@ -48,9 +50,11 @@ func (v *View) SafeguardNotices() []Notice {
 	var all notices
 	var ignoring, away, empty []string
 	s := v.Safeguards
+	all.add(v.withBrokers(config.SimilarRacks(v.rackNames())), "Racks that differ only in their spelling", config.SimilarRacksAdvice)
 	if s.On == nil {
-		return nil
+		return all
 	}
+	v.noticePatterns(&all)
 	for _, id := range s.Ignoring {
 		ignoring = append(ignoring, fmt.Sprint(id))
 	}
@@ -109,4 +113,54 @@ func (v *View) noticeRacks(all *notices) {
 		"kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config %s=%d", safeguard.MinRacksKey, max(inSync, 1)))
 	all.add(narrow, "Replicas in fewer racks than "+rule, "They take writes with the racks that they have. Give them replicas in more racks with kafka-reassign-partitions.sh.")
 	all.add(rackless, "Brokers without broker.rack", "They don't count for "+rule+". Set it, and restart them.")
+}
+
+func (v *View) noticePatterns(all *notices) {
+	if v.Incomplete != nil { // the topics that match may be missing from the view
+		return
+	}
+	var topics []string
+	for _, p := range v.Partitions {
+		topics = append(topics, p.ID.Topic)
+	}
+	patterns := v.Safeguards.Value(safeguard.ProtectedTopicsKey).List
+	all.add(kept.Unmatched(patterns, slices.Compact(topics)), "Patterns of "+safeguard.ProtectedTopicsKey+" that match no topic", kept.UnmatchedAdvice)
+}
+
+// RackLines lists the racks with their brokers, if commits depend on them.
+func (v *View) RackLines() []string {
+	if v.Racks.Min <= 1 {
+		return nil
+	}
+	return v.withBrokers(v.rackNames())
+}
+
+func (v *View) rackNames() []string {
+	racks := slices.Compact(slices.Sorted(maps.Values(v.Racks.Racks)))
+	return slices.DeleteFunc(racks, func(rack string) bool { return rack == "" })
+}
+
+func (v *View) withBrokers(racks []string) (lines []string) {
+	all := slices.Sorted(maps.Keys(v.Racks.Racks))
+	for _, rack := range racks {
+		ids := slices.DeleteFunc(slices.Clone(all), func(id kafka.BrokerID) bool { return v.Racks.Racks[id] != rack })
+		lines = append(lines, fmt.Sprintf("%q on brokers %v", rack, ids))
+	}
+	return lines
+}
+
+// UnknownDefaults names the mistyped keys of our own among the cluster's dynamic defaults. As in
+// Kafka, those may have any name.
+func (s Reader) UnknownDefaults() []Notice {
+	var names []string
+	for _, c := range s.defaults() {
+		if config.UnknownOwnKey(c.Name) {
+			names = append(names, c.Name)
+		}
+	}
+	slices.Sort(names)
+	var all notices
+	all.add(names, "Configs that have no effect, because their keys are unknown", "Look up the keys in docs/config.md. "+
+		"Delete the wrong ones with kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config KEY.")
+	return all
 }

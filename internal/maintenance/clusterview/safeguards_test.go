@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -23,5 +24,14 @@ func TestInvalidSafeguardIsNamed(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: the notices name %q, want %q", text, got, want)
 		}
+	}
+}
+
+func TestSimilarRacksAreNamed(t *testing.T) {
+	var v View
+	v.Racks.Racks = map[kafka.BrokerID]string{1: "east", 2: "East", 3: "west", 4: "west", 5: "east", 6: ""}
+	want := []string{`"East" on brokers [2]`, `"east" on brokers [1 5]`}
+	if got := v.SafeguardNotices(); len(got) != 1 || !slices.Equal(got[0].Names, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

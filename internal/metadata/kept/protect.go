@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -58,4 +59,18 @@ func (p Protection) Match(topic string) string {
 		}
 	}
 	return ""
+}
+
+// UnmatchedAdvice follows the result of Unmatched.
+const UnmatchedAdvice = "A pattern must match a whole name, in the same letter case. For a prefix, write PREFIX.* instead."
+
+// Unmatched returns the patterns that match none of the topics, including invalid ones.
+func Unmatched(patterns, topics []string) (unmatched []string) {
+	for _, pattern := range patterns {
+		p, _ := NewProtection([]string{pattern})
+		if !slices.ContainsFunc(topics, func(topic string) bool { return p.Match(topic) != "" }) {
+			unmatched = append(unmatched, pattern)
+		}
+	}
+	return unmatched
 }

@@ -55,7 +55,11 @@ func (a *Agent) logContact(s *pair.State, err error) {
 	case err == nil:
 		log.Info("reached the other cluster of the pair", "role", s.Role, "peer", s.Peer)
 	case a.Withheld(s):
-		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.Peer, "error", err, "fix", "start the peer; if it is gone, run highwater standby promote on this cluster")
+		fix := "start the peer; if it is gone, run highwater standby promote on this cluster"
+		if errors.Is(err, standby.ErrDenied) { // the peer may well run
+			fix = "correct the file in highwater.standby.client.config, or its user's login and ACLs on the peer"
+		}
+		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.Peer, "error", err, "fix", fix)
 	default:
 		log.Warn("could not reach the other cluster of the pair; retrying", "role", s.Role, "peer", s.Peer, "error", err)
 	}

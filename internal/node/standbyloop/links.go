@@ -14,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -66,40 +65,26 @@ func (l *links) client(purpose int) (*peer.Client, error) {
 	return l.clients[purpose], nil
 }
 
-func (l *links) loadLocked() (err error) {
-	var file []byte
-	if l.o.ClientConfig != "" {
-		if file, err = l.o.FS.ReadFile(l.o.ClientConfig, 1<<20); err != nil {
-			return err
-		}
-	}
-	p, err := config.ParseProperties(file)
+func (l *links) loadLocked() error {
+	c, err := readClientFile(l.o.FS, l.o.ClientConfig)
 	if err != nil {
 		return err
 	}
-	c, err := clientconf.New(clientconf.Admin, p.Map())
-	if err != nil {
-		return err
-	}
-	protocol, security := strings.ToUpper(c.Get("security.protocol")), peer.Security{Listener: l.o.ClientConfig}
-	if config.UsesTLS(protocol) {
-		settings, err := tlsconf.Load(c.Get)
-		if err != nil {
-			return err
-		}
-		l.tls.Store(settings)
+	security := peer.Security{Listener: l.o.ClientConfig}
+	if c.tls != nil {
+		l.tls.Store(c.tls)
 		security.TLS = l.tls.Load
 	}
-	if l.clients != nil && bytes.Equal(file, l.file) {
+	if l.clients != nil && bytes.Equal(c.text, l.file) {
 		return nil
 	}
-	if config.UsesSASL(protocol) {
-		if security.SASL, err = (saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get, Log: l.o.Log}).Client(); err != nil {
+	if config.UsesSASL(c.protocol) {
+		if security.SASL, err = c.login(l.o.Log).Client(); err != nil {
 			return err
 		}
 	}
 	l.close()
-	l.file, l.clients, l.security = file, nil, security
+	l.file, l.clients, l.security = c.text, nil, security
 	for range purposes {
 		l.clients = append(l.clients, peer.New(peer.Config{
 			ClientID: cmp.Or(c.Get("client.id"), "highwater-standby"), Security: security, Dial: l.o.Dial,

@@ -1,0 +1,89 @@
+package standbyloop
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// clientFile is the file that highwater.standby.client.config names.
+type clientFile struct {
+	*clientconf.Config
+	text     []byte
+	lines    *config.Properties
+	protocol string
+	tls      *tlsconf.Settings // nil without TLS
+}
+
+// readClientFile also reads the stores. An empty path gives the defaults.
+func readClientFile(disk vfs.FS, path string) (c clientFile, err error) {
+	if path != "" {
+		if c.text, err = disk.ReadFile(path, 1<<20); err != nil {
+			return c, err
+		}
+	}
+	if c.lines, err = config.ParseProperties(c.text); err != nil {
+		return c, err
+	}
+	if c.Config, err = clientconf.New(clientconf.Admin, c.lines.Map()); err != nil {
+		return c, err
+	}
+	c.protocol = strings.ToUpper(c.Get("security.protocol"))
+	if config.UsesTLS(c.protocol) {
+		c.tls, err = tlsconf.Load(c.Get)
+	}
+	return c, err
+}
+
+func (c clientFile) login(log *slog.Logger) saslconf.Properties {
+	return saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get, Log: log}
+}
+
+// CheckClientFile reads a file as a connection would, and returns its errors and likely mistakes.
+// It contacts nobody.
+func CheckClientFile(disk vfs.FS, path string) (problems []error) {
+	c, err := readClientFile(disk, path)
+	if err != nil {
+		return []error{err}
+	}
+	if config.UsesSASL(c.protocol) {
+		problems = c.login(slog.New(slog.DiscardHandler)).CheckClient()
+	}
+	known := slices.Concat(clientconf.Admin.Names(), clientconf.Producer.Names(), clientconf.Consumer.Names())
+	for _, key := range c.lines.Keys() {
+		if why := c.suspect(key, known); why != "" {
+			problems = append(problems, fmt.Errorf("line %d: %s", c.lines.Line(key), why))
+		}
+	}
+	if len(c.lines.Keys()) == 0 {
+		problems = append(problems, errors.New("the file sets nothing, so security.protocol is PLAINTEXT"))
+	}
+	return problems
+}
+
+// suspect returns why a line probably doesn't do what was meant, or "".
+func (c clientFile) suspect(key string, known []string) string {
+	if !slices.Contains(known, key) {
+		if meant := config.Nearest(strings.ToLower(key), known); meant != "" {
+			return key + " is unknown; did you mean " + meant + "?"
+		}
+		return "the key is unknown" // it may be the rest of a password
+	}
+	lacksTLS := strings.HasPrefix(key, "ssl.") && !config.UsesTLS(c.protocol)
+	lacksSASL := strings.HasPrefix(key, "sasl.") && !config.UsesSASL(c.protocol)
+	switch {
+	case lacksTLS, lacksSASL:
+		return key + " has no effect, because security.protocol is " + c.protocol
+	case strings.Contains(c.Get(key), "${"):
+		return key + " has a variable, but config providers don't apply to this file"
+	}
+	return ""
+}
