@@ -419,6 +419,8 @@ func (r *Report) checkUnknown(name string) {
 	case InZooKeeperMode(l.p) && (ofMigration(name) || strings.HasPrefix(what, "removed in Kafka 4")):
 	case strayOption(name, l.static[name]):
 		r.mistake(name, unknown, missingBackslash)
+	case BrokerTable.Lookup("highwater."+name) != nil:
+		r.mistake(name, unknown, "Did you mean highwater."+name+"?")
 	case mistyped:
 		r.mistake(name, unknown, "Did you mean "+meant+deletes(meant))
 	case (name == migrationKey || name == "zookeeper.connect") && l.role("controller") && !l.role("broker"):

@@ -6,6 +6,7 @@ package config
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -14,7 +15,12 @@ import (
 const (
 	tiersKey = "remote.log.storage.system.enable"
 	quotes   = "\"'`“”„‘’"
+	// misreadQuote begins a typographic quote in UTF-8, in a file that is read as Latin-1.
+	misreadQuote = "\u00e2\u0080"
 )
+
+// variable matches a shell's variable, but no config provider's, which has a colon.
+var variable = regexp.MustCompile(`\$\{\w+\}|^\$[A-Z_]+/`)
 
 // checkSuspects examines our own keys, those of tiered storage, and the rack.
 func (r *Report) checkSuspects() {
@@ -52,12 +58,15 @@ func (r *Report) checkPunctuation(name string) {
 // It returns "" if there is none.
 func strayPunctuation(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
-	if strings.Contains(text, " #") || strings.Contains(text, " //") {
+	if withoutComment(text) != text || strings.Contains(text, " //") {
 		return "the comment after it"
+	}
+	if variable.MatchString(text) {
+		return "a variable that nothing has expanded"
 	}
 	for item := range strings.SplitSeq(text, ",") {
 		item = strings.TrimSpace(item)
-		if strings.TrimLeft(item, quotes) != item {
+		if strings.TrimLeft(item, quotes) != item || strings.HasPrefix(item, misreadQuote) {
 			return "its quotes"
 		}
 	}
@@ -147,12 +156,17 @@ func SimilarRacks(racks []string) []string {
 	return slices.DeleteFunc(racks, func(rack string) bool { return spellings[plainRack(rack)] == 1 })
 }
 
-func plainRack(rack string) string {
-	rack = strings.Join(strings.Fields(rack), " ")
-	name, comment, _ := strings.Cut(rack, " #")
-	if numbered := strings.IndexFunc(comment, unicode.IsDigit) == 0; numbered { // as in "row #2"
-		name = rack
+// withoutComment cuts off what looks like a comment. A number, as in "row #2", is none.
+func withoutComment(text string) string {
+	value, comment, _ := strings.Cut(text, " #")
+	if strings.IndexFunc(comment, unicode.IsDigit) == 0 {
+		return text
 	}
+	return value
+}
+
+func plainRack(rack string) string {
+	name := withoutComment(strings.Join(strings.Fields(rack), " "))
 	return strings.Map(func(c rune) rune {
 		switch {
 		case strings.ContainsRune(quotes+" []<>{};", c), !unicode.IsPrint(c):

@@ -29,7 +29,7 @@ type Link struct {
 	setBack bool
 	// diverges means that the records don't confirm the position or the syncs.
 	diverges bool
-	// Compared has the answers that Checkpoint has used. The next round may pass them in as Earlier.
+	// Compared has the answers that Checkpoint has used. The next round passes them as Earlier.
 	Compared, Earlier Comparisons
 }
 

@@ -90,7 +90,7 @@ func names() map[string]string {
 	}
 }
 
-func words(all ...any) string { return fmt.Sprint(all) }
+func words(all ...any) string { return fmt.Sprint(any(all)) }
 
 func keysOf(records []*schema.ConfigRecord) string {
 	var keys []any

@@ -90,7 +90,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis, more ...clustervi
 		found = len(x.Pair.Findings()) > 0
 	}
 	for _, n := range slices.Concat(x.QuorumNotices(), x.SafeguardNotices(), more, x.TierNotices(), clusterview.Reader{Links: m.Links}.TryTiers(x.View)) {
-		found = true
+		found = found || !n.Suspicion
 		m.Env.Printf("%s: %s\n%s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}
 	for _, v := range x.Voters {

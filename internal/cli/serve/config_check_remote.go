@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/storeconf"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
 const probeTimeout = 20 * time.Second
@@ -39,6 +40,11 @@ func probeStore(ctx context.Context, r *config.Report) bool {
 	err = store.Probe(ctx)
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		return fail("The remote store's certificate was refused: "+err.Error(), "Check its authority, names and dates. Run this with the node's variables.")
+	}
+	if errors.Is(err, objstore.ErrProbeStays) && !c.HighwaterRemoteDeletionsEnable() {
+		r.Add(config.Finding{Level: config.LevelAdvice, Text: "The test's object stays in the remote store: " + err.Error(),
+			Fix: "This node deletes nothing, so it needs no right to. Remove the object with other credentials."})
+		return true
 	}
 	if err != nil {
 		return fail("The remote store does not work: "+err.Error(),

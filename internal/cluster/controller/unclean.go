@@ -193,8 +193,8 @@ func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Re
 
 // UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
 // It must be called before Apply. The return of the last known leader doesn't count, because that
-// follows every crash of a partition's only replica. It does count if that is known to lack records,
-// because it may have lost the markers of transactions.
+// follows every crash of a partition's only replica. It does count if that is known to lack
+// records, because it may have lost the markers of transactions.
 func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
 	for _, r := range records {
 		x, ok := r.Message.(*schema.PartitionChangeRecord)

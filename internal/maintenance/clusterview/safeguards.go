@@ -35,13 +35,21 @@ type Notice struct {
 	Title  string   // without a full stop
 	Names  []string // of the partitions or nodes concerned
 	Advice string
+	// Suspicion means that the setting may be meant as it is. It fails no health check.
+	Suspicion bool
 }
 
 type notices []Notice
 
 func (all *notices) add(names []string, title, advice string) {
 	if len(names) > 0 {
-		*all = append(*all, Notice{title, names, advice})
+		*all = append(*all, Notice{Title: title, Names: names, Advice: advice})
+	}
+}
+
+func (all *notices) suspect(names []string, title, advice string) {
+	if len(names) > 0 {
+		*all = append(*all, Notice{Title: title, Names: names, Advice: advice, Suspicion: true})
 	}
 }
 
@@ -50,7 +58,11 @@ func (v *View) SafeguardNotices() []Notice {
 	var all notices
 	var ignoring, away, empty []string
 	s := v.Safeguards
-	all.add(v.withBrokers(config.SimilarRacks(v.rackNames())), "Racks that differ only in their spelling", config.SimilarRacksAdvice)
+	addRacks := all.suspect
+	if v.Racks.Min > 1 { // acknowledged records may then be in one site only
+		addRacks = all.add
+	}
+	addRacks(v.withBrokers(config.SimilarRacks(v.rackNames())), "Racks that differ only in their spelling", config.SimilarRacksAdvice)
 	if s.On == nil {
 		return all
 	}
@@ -124,7 +136,7 @@ func (v *View) noticePatterns(all *notices) {
 		topics = append(topics, p.ID.Topic)
 	}
 	patterns := v.Safeguards.Value(safeguard.ProtectedTopicsKey).List
-	all.add(kept.Unmatched(patterns, slices.Compact(topics)), "Patterns of "+safeguard.ProtectedTopicsKey+" that match no topic", kept.UnmatchedAdvice)
+	all.suspect(kept.Unmatched(patterns, slices.Compact(topics)), "Patterns of "+safeguard.ProtectedTopicsKey+" that match no topic", kept.UnmatchedAdvice)
 }
 
 // RackLines lists the racks with their brokers, if commits depend on them.
@@ -160,7 +172,7 @@ func (s Reader) UnknownDefaults() []Notice {
 	}
 	slices.Sort(names)
 	var all notices
-	all.add(names, "Configs that have no effect, because their keys are unknown", "Look up the keys in docs/config.md. "+
+	all.suspect(names, "Configs that have no effect, because their keys are unknown", "Look up the keys in docs/config.md. "+
 		"Delete the wrong ones with kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config KEY.")
 	return all
 }

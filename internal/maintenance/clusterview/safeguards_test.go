@@ -31,7 +31,11 @@ func TestSimilarRacksAreNamed(t *testing.T) {
 	var v View
 	v.Racks.Racks = map[kafka.BrokerID]string{1: "east", 2: "East", 3: "west", 4: "west", 5: "east", 6: ""}
 	want := []string{`"East" on brokers [2]`, `"east" on brokers [1 5]`}
-	if got := v.SafeguardNotices(); len(got) != 1 || !slices.Equal(got[0].Names, want) {
+	if got := v.SafeguardNotices(); len(got) != 1 || !slices.Equal(got[0].Names, want) || !got[0].Suspicion {
 		t.Errorf("got %v, want %v", got, want)
+	}
+	v.Racks.Min = 2
+	if got := v.SafeguardNotices(); len(got) != 1 || got[0].Suspicion {
+		t.Errorf("with the rule for racks: got %v", got)
 	}
 }

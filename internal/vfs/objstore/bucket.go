@@ -47,6 +47,9 @@ func readAtMost(r io.Reader, limit int64) ([]byte, error) {
 	return b, err
 }
 
+// ErrProbeStays means that only the last step of Probe has failed. Its text names that step.
+var ErrProbeStays = errors.New("delete")
+
 // Probe writes an object with an unused key, reads a range of it, and deletes it. The error names
 // the first step that failed.
 func Probe(ctx context.Context, b Bucket, key string) error {
@@ -62,7 +65,7 @@ func Probe(ctx context.Context, b Bucket, key string) error {
 	case !bytes.HasPrefix(content[5:], got):
 		return fmt.Errorf("read %s: the store returned other bytes", key)
 	case deleteErr != nil:
-		return fmt.Errorf("delete %s: %w", key, deleteErr)
+		return fmt.Errorf("%w %s: %w", ErrProbeStays, key, deleteErr)
 	}
 	return nil
 }
