@@ -22,6 +22,6 @@ func TestVagueCodeLeavesItsCause(t *testing.T) {
 	}
 	f(io.EOF, io.EOF)
 	f(kerr.KafkaStorageError.With("why"), kerr.KafkaStorageError)
-	f(kerr.UnknownServerError, nil) // whoever made it has the cause
+	f(kerr.UnknownServerError, nil) // its source has logged the cause
 	f(kerr.NotCoordinator.With("why"), nil)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
@@ -76,7 +77,7 @@ func (c *produceCall) countVerification(r *rpc.Request, v *verification, errs []
 	}
 }
 
-// count counts the partitions of a finished ShareFetch or ShareAcknowledge.
+// count counts a finished ShareFetch or ShareAcknowledge once for each topic, as Kafka does.
 func (c *shareCall) count(r *rpc.Request) {
 	if r.Meter == nil {
 		return
@@ -85,6 +86,7 @@ func (c *shareCall) count(r *rpc.Request) {
 	if replicas == nil {
 		return
 	}
+	counted := map[topicCounter]bool{}
 	for _, p := range c.parts {
 		t := c.Broker.Image().TopicByID(p.TopicID)
 		if t == nil {
@@ -94,19 +96,22 @@ func (c *shareCall) count(r *rpc.Request) {
 		if err != nil {
 			continue
 		}
-		if p.from != nil || p.fetchErr.code != 0 {
-			rep.Count(replica.ShareFetches, 1)
+		once := func(counter replica.Counter, happened bool) {
+			if key := (topicCounter{p.TopicID, counter}); happened && !counted[key] {
+				counted[key] = true
+				rep.Count(counter, 1)
+			}
 		}
-		if p.fetchErr.code != 0 {
-			rep.Count(replica.FailedShareFetches, 1)
-		}
-		if len(p.acks) > 0 {
-			rep.Count(replica.ShareAcknowledgements, 1)
-		}
-		if p.ackErr.code != 0 {
-			rep.Count(replica.FailedShareAcknowledgements, 1)
-		}
+		once(replica.ShareFetches, p.from != nil || p.fetchErr.code != 0)
+		once(replica.FailedShareFetches, p.fetchErr.code != 0)
+		once(replica.ShareAcknowledgements, len(p.acks) > 0)
+		once(replica.FailedShareAcknowledgements, p.ackErr.code != 0)
 	}
+}
+
+type topicCounter struct {
+	topic   kafka.TopicID
+	counter replica.Counter
 }
 
 // countFailedRead counts a read that failed through the broker's fault.

@@ -156,13 +156,20 @@ func SimilarRacks(racks []string) []string {
 	return slices.DeleteFunc(racks, func(rack string) bool { return spellings[plainRack(rack)] == 1 })
 }
 
-// withoutComment cuts off what looks like a comment. A number, as in "row #2", is none.
+// numberedName matches the start of a value such as "row #2", whose number is no comment.
+var numberedName = regexp.MustCompile(`^([\w -]+ #\d+)($|,| #)`)
+
+// withoutComment cuts off what looks like a comment.
 func withoutComment(text string) string {
-	value, comment, _ := strings.Cut(text, " #")
-	if strings.IndexFunc(comment, unicode.IsDigit) == 0 {
-		return text
+	m := numberedName.FindStringSubmatch(text)
+	switch {
+	case m == nil:
+		value, _, _ := strings.Cut(text, " #")
+		return value
+	case m[2] == ",":
+		return m[0] + withoutComment(text[len(m[0]):])
 	}
-	return value
+	return m[1]
 }
 
 func plainRack(rack string) string {

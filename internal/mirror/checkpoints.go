@@ -106,14 +106,18 @@ func (l *Link) mayLackUnread(p *placement) bool {
 		return false
 	}
 	source, target := l.logs[Upstream], l.logs[Downstream]
-	key := comparison{source.ID, target.ID, unread, end, target.Start}
+	key := comparison{source.ID, target.ID, unread, end, target.Start, target.Compacted}
 	lacks, known := l.Compared[key]
 	if !known {
 		lacks, known = l.Earlier[key]
 	}
+	if !known && l.incomparable {
+		return true
+	}
 	if !known {
 		n, unsure, err := l.lacking(Upstream, p, end, startBudget)
 		if err != nil {
+			l.incomparable = true
 			p.warn("has unread records in %s that can't be compared with the copy: %v.", l.name(Upstream), err)
 			return true
 		}
@@ -130,6 +134,7 @@ type Comparisons map[comparison]bool
 type comparison struct {
 	source, target         kafka.TopicID
 	unread, end, copyStart kafka.Offset
+	compacted              bool
 }
 
 // mayHaveLost reports whether a commit on the target that lies beyond its leader epoch can mean a

@@ -31,6 +31,8 @@ type Link struct {
 	diverges bool
 	// Compared has the answers that Checkpoint has used. The next round passes them as Earlier.
 	Compared, Earlier Comparisons
+	// incomparable means that a comparison has failed. The other groups then don't wait for one.
+	incomparable bool
 }
 
 // Link compares what is saved about a source partition with the logs. It reads no records, and

@@ -76,7 +76,7 @@ type ports struct{ client, internal, controller int }
 // newCluster formats and starts a cluster.
 func newCluster(t *testing.T, software peer.Software, s setup) *cluster {
 	if needsRoot := s.smallDisk != 0 || s.unprivileged; needsRoot && os.Geteuid() != 0 {
-		t.Skip("this drill needs root")
+		t.Fatal("this drill needs root")
 	}
 	c := &cluster{setup: s, t: t, software: software, home: t.TempDir(), ports: map[int]ports{}}
 	jvms := 0

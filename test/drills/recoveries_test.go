@@ -31,7 +31,7 @@ var recoveries = []drill{
 	{name: "gap-beside-dead-broker", setup: setup{brokers: 2, voters: firstNode}, run: gapBesideDeadBroker},
 	{name: "accepted-loss", setup: setup{brokers: 3, voters: firstNode}, run: acceptedLoss, quick: true},
 	{name: "linked-partition", setup: setup{brokers: 1, voters: firstNode}, run: linkedPartition, quick: true},
-	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser, quick: true},
+	{name: "files-of-another-user", setup: setup{brokers: 1, voters: firstNode, unprivileged: true}, run: filesOfAnotherUser},
 	{name: "copied-address", setup: setup{brokers: 2, voters: firstNode}, run: copiedAddress, quick: true},
 	{name: "freed-space", setup: setup{brokers: 2, voters: firstNode, smallDisk: 2}, run: freedSpace},
 }

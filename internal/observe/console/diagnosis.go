@@ -151,6 +151,9 @@ func (d *diagnosis) problems() []problem {
 		}
 	}
 	for _, n := range slices.Concat(d.QuorumNotices(), d.SafeguardNotices(), d.TierNotices()) {
+		if n.Suspicion { // a sound cluster must be able to show no problem
+			continue
+		}
 		all = append(all, problem{Title: n.Title, Causes: []string{clusterview.FirstFew(n.Names)}, Advice: n.Advice})
 	}
 	for _, v := range d.Voters {

@@ -80,7 +80,7 @@ func (l *opening) cleanUp() ([]string, error) {
 			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
 				"Restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied from its leader. "+
 				"Otherwise back that directory up, and %s",
-				bad, logfile.DeletedSuffix, l.path, damagedSwapAdvice(low, useless))
+				bad, logfile.DeletedSuffix, l.path, damagedSwapAdvice(low, names, useless))
 		}
 		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
 		// With this name, the file marks the others as incomplete, also after another crash.
@@ -216,7 +216,10 @@ func originalsRemain(base kafka.Offset, names, deleted []string) bool {
 
 // damagedSwapAdvice says which files an only replica should go on with. The originals are intact,
 // so they are better than the result of their compaction.
-func damagedSwapAdvice(base kafka.Offset, deleted []string) string {
+func damagedSwapAdvice(base kafka.Offset, names, deleted []string) string {
+	if slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix)) {
+		return "move the files with the suffix " + logfile.SwapSuffix + " elsewhere"
+	}
 	if first := logfile.SegmentName(base, logfile.LogSuffix) + logfile.DeletedSuffix; slices.Contains(deleted, first) {
 		return fmt.Sprintf("remove the suffix %s from %s, the later segments and their indexes", logfile.DeletedSuffix, first)
 	}
