@@ -398,7 +398,7 @@ func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 				}
 				newest[key] = version
 			} else {
-				if want, ok := next[name]; ok && r.Offset != want {
+				if want, ok := next[name]; ok && r.Offset != want && !isNamedGap(node, r, want) {
 					fail("%s: offset %d after %d", name, r.Offset, want-1)
 				}
 				if string(r.Value) != record(r.Topic, r.Partition, r.Offset) {
@@ -425,4 +425,11 @@ func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 		}
 	}
 	return lost
+}
+
+// isNamedGap reports whether the records from an offset up to r needed no sync, and the node has
+// reported their loss. Like Kafka, an only replica keeps the segments after such a gap.
+func isNamedGap(node peer.Node, r *kgo.Record, from int64) bool {
+	line := fmt.Sprintf("found damaged records partition=%s-%d offsets=%d", r.Topic, r.Partition, from)
+	return r.Topic != "synced" && r.Offset > from && strings.Contains(node.Output(), line)
 }

@@ -196,6 +196,27 @@ func TestGapInOnlyReplica(t *testing.T) {
 	}
 }
 
+func TestOnlyReplicaDoesNotEndWithGap(t *testing.T) {
+	for name, rest := range map[string]func([]byte) []byte{
+		"empty":        func([]byte) []byte { return nil },
+		"preallocated": func([]byte) []byte { return make([]byte, 4096) },
+		"torn":         func(b []byte) []byte { return b[:len(b)-1] },
+	} {
+		fsys, c := vfs.NewMem(), DefaultConfig()
+		c.OnlyReplica, c.SegmentBytes = true, 100
+		d, l := faultLog(t, fsys, c)
+		for sequence := range int32(3) {
+			appendBatch(t, l, recordtest.Batch(t, recordtest.Sequenced(8, sequence), 1000, "v"), record.Client, 1000)
+		}
+		must(t, d.Abandon())
+		removeSegment(t, fsys, 1)
+		edit(t, fsys, "d/f-0/"+logfile.SegmentName(2, logfile.LogSuffix), rest)
+		if _, l, r := reopen(t, fsys, c); l.EndOffset() != 1 {
+			t.Errorf("%s: the log ends at %d: %v", name, l.EndOffset(), r.Notes)
+		}
+	}
+}
+
 // logFiles returns the names of all .log files, including those that were set aside or deleted.
 func logFiles(t *testing.T, fsys *vfs.Mem) []string {
 	t.Helper()

@@ -390,7 +390,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		early := i+1 < len(segments) && tailBytes == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
 		own := early && l.hasList && segments[i+1].Base > l.list.synced // see list.go
 		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && (own || s.Contiguous())
-		hole := lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap()
+		hole := lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(segments[i+1:])
 		if !hole && l.isReplica() && (lost || own) {
 			s.Expect(logfile.ListedSegment{Size: -1})
 			if err := l.scanAtStart(s); err != nil {
@@ -456,9 +456,23 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 // goesOnAfterGap reports whether the log keeps the segments after a gap in its unsynced records, as
 // in Kafka. With other replicas it ends at the gap, so that it doesn't look longer than a whole
 // copy. It also does if a transaction is open there, because the gap may have had its abort marker.
-func (l *opening) goesOnAfterGap() bool {
+// A log must not end with the gap either, or consumers could never reach its end.
+func (l *opening) goesOnAfterGap(later []*segment.Segment) bool {
 	inTransaction := func(p *producer.Producer) bool { return p.TxnFirstOffset >= 0 }
-	return l.isReplica() && l.config.Load().OnlyReplica && !slices.ContainsFunc(l.producers.Sorted(), inTransaction)
+	return l.isReplica() && l.config.Load().OnlyReplica && !slices.ContainsFunc(l.producers.Sorted(), inTransaction) && beginIntact(later)
+}
+
+// beginIntact reports whether the first bytes in some segments are an intact batch.
+func beginIntact(segments []*segment.Segment) (intact bool) {
+	i := slices.IndexFunc(segments, func(s *segment.Segment) bool { return s.Size() > 0 })
+	if i < 0 {
+		return false
+	}
+	err := segments[i].EachBatch(0, func(b record.Batch) (bool, error) {
+		intact = b.Check() == nil
+		return false, nil
+	})
+	return intact || logfile.UnlessCorrupt(err) != nil // recovery will report an I/O error
 }
 
 // neverCleaned reports whether the segment s, which ends before next, was never changed by a
