@@ -145,7 +145,7 @@ func newDisk(c *cluster) {
 	c.files(c.disk(1, 2), "?-0")
 	c.files(c.disk(1, 2), "__consumer_offsets-*")
 	c.replaceDisk(1, 2)
-	c.bringBackWith(remedy{guard: "the old disk may still have the synced records"}, 1)
+	c.bringBackWith(remedy{guard: "the old disk may still have the synced records", kafkaMayStall: true}, 1)
 }
 
 // While one broker is down, the oldest segments are deleted on the others. Once the operator has
