@@ -22,7 +22,7 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs"
+const ground = "internal/invariant internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/quota/admission"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
@@ -35,6 +35,8 @@ var packages = []row{
 	{"internal/codec", deterministic, "internal/invariant"},
 	{"internal/config", pure, "internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},
+	{"internal/quota/admission", deterministic, "internal/vfs"},
+	{"internal/quota/admission/admissionloop", live, ""},
 	{"internal/vfs/osfs", live, ""},
 	{"internal/vfs/objstore", live, ""},
 	{"internal/transport/freeport", live, ""},

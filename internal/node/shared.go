@@ -3,13 +3,16 @@ package node
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/quota/admission"
 )
 
 // shared is the state that all parts of a node may read. They hold it instead of the Node, and only
@@ -20,6 +23,7 @@ type shared struct {
 	hostName string          // name of this machine, if a listener advertises it; set by bind
 	life     context.Context // canceled when the node can't continue
 	phase    phaseValue
+	gates    *admission.Gates
 
 	static *config.Broker                // from the configuration file
 	config atomic.Pointer[config.Broker] // static plus the newest image's dynamic configs
@@ -28,6 +32,7 @@ type shared struct {
 
 func newShared(c *config.Broker, log *slog.Logger) *shared {
 	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c}
+	s.gates = admission.NewGates(allDirs(c), runtime.GOMAXPROCS(0), time.Now)
 	s.config.Store(c)
 	s.image.Store(metadata.Empty())
 	return s

@@ -1,0 +1,231 @@
+package admission
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Gate limits the work that uses a resource at the same time. A nil Gate admits everything.
+type Gate struct {
+	now   func() time.Time
+	limit atomic.Int64
+	// turns has the number of turns under way in its lower half. The upper half counts the calls of
+	// Forget.
+	turns  atomic.Uint64
+	queued atomic.Int64 // the sum of stats.Waiting
+
+	mu      sync.Mutex
+	lines   [Classes]line
+	round   round
+	stats   Stats
+	counted time.Time // the times in stats are summed up to here
+	since   time.Time // since then, something has always been waiting
+	moved   time.Time // when the last waiter got its turn, or since, whichever is later
+}
+
+// Stats describes a gate at one moment.
+type Stats struct {
+	Limit, Running int
+	Waiting        [Classes]int
+	// Waits counts the work that had to wait. Waited sums up its time, with the waits that go on.
+	Waits  [Classes]int64
+	Waited [Classes]time.Duration
+	// Oldest is the time for which the first of a class has been waiting.
+	Oldest [Classes]time.Duration
+	// Saturated sums up the times in which something was waiting.
+	Saturated time.Duration
+	// SaturatedFor is the time since nothing was waiting. StalledFor is the part of it since a
+	// waiter last got its turn.
+	SaturatedFor, StalledFor time.Duration
+}
+
+// Turn is the permission to use a resource. The zero Turn holds nothing.
+type Turn struct {
+	gate       *Gate
+	generation uint32
+}
+
+// NewGate returns a gate for limit turns at a time.
+func NewGate(limit int, now func() time.Time) *Gate {
+	g := &Gate{now: now}
+	g.limit.Store(int64(limit))
+	return g
+}
+
+// Enter waits for a turn. Its holder must not enter the same gate again before it leaves.
+func (g *Gate) Enter(c Class) Turn {
+	if turn, ok := g.TryEnter(c); ok {
+		return turn
+	}
+	w := waiters.Get().(*waiter)
+	defer waiters.Put(w)
+	w.admitted.Add(1)
+	g.enqueue(c, w)
+	w.admitted.Wait()
+	return w.turn
+}
+
+// TryEnter returns a turn if that needs no wait.
+func (g *Gate) TryEnter(c Class) (Turn, bool) {
+	if g == nil || c == Control {
+		return Turn{}, true
+	}
+	if g.queued.Load() > 0 {
+		return Turn{}, false
+	}
+	return g.take()
+}
+
+// take begins a turn, unless the gate is at its limit.
+func (g *Gate) take() (Turn, bool) {
+	for {
+		turns := g.turns.Load()
+		if int64(uint32(turns)) >= g.limit.Load() {
+			return Turn{}, false
+		}
+		if g.turns.CompareAndSwap(turns, turns+1) {
+			return Turn{g, uint32(turns >> 32)}, true
+		}
+	}
+}
+
+// Leave ends a turn. Call it once.
+func (t Turn) Leave() {
+	for g := t.gate; g != nil; {
+		turns := g.turns.Load()
+		if uint32(turns>>32) != t.generation {
+			return
+		}
+		if g.turns.CompareAndSwap(turns, turns-1) {
+			g.admit()
+			return
+		}
+	}
+}
+
+// SetLimit changes the number of turns at a time. Turns under way go on.
+func (g *Gate) SetLimit(limit int) {
+	g.limit.Store(int64(limit))
+	g.admit()
+}
+
+// Forget stops counting the turns under way, because their holders don't use the resource.
+func (g *Gate) Forget() {
+	for {
+		turns := g.turns.Load()
+		if g.turns.CompareAndSwap(turns, (turns>>32+1)<<32) {
+			g.admit()
+			return
+		}
+	}
+}
+
+// Waiting returns the number of waiters. It takes no lock.
+func (g *Gate) Waiting() int {
+	if g == nil {
+		return 0
+	}
+	return int(g.queued.Load())
+}
+
+// Stats returns the gate's state and counters.
+func (g *Gate) Stats() Stats {
+	if g == nil {
+		return Stats{}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.countTimeLocked()
+	s := g.stats
+	s.Limit, s.Running = int(g.limit.Load()), int(uint32(g.turns.Load()))
+	for c, l := range g.lines {
+		if l.head != nil {
+			s.Oldest[c] = now.Sub(l.head.arrived)
+			s.SaturatedFor, s.StalledFor = now.Sub(g.since), now.Sub(g.moved)
+		}
+	}
+	return s
+}
+
+func (g *Gate) enqueue(c Class, w *waiter) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	w.arrived = g.countTimeLocked()
+	g.lines[c].push(w)
+	g.stats.Waiting[c]++
+	g.stats.Waits[c]++
+	if g.queued.Add(1) == 1 {
+		g.since, g.moved = w.arrived, w.arrived
+	}
+	g.admitLocked() // a turn may have ended before its holder could see this waiter
+}
+
+// admit gives the free turns to waiters.
+func (g *Gate) admit() {
+	if g.queued.Load() == 0 {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.admitLocked()
+}
+
+func (g *Gate) admitLocked() {
+	for g.queued.Load() > 0 {
+		turn, ok := g.take()
+		if !ok {
+			return
+		}
+		g.moved = g.countTimeLocked()
+		c := g.round.next(&g.stats.Waiting)
+		g.stats.Waiting[c]--
+		g.queued.Add(-1)
+		w := g.lines[c].pop()
+		w.turn = turn
+		w.admitted.Done()
+	}
+}
+
+// countTimeLocked brings the sums of time up to date, and returns the time. It must precede each
+// change of the waiters.
+func (g *Gate) countTimeLocked() time.Time {
+	now := g.now()
+	if g.queued.Load() > 0 {
+		passed := now.Sub(g.counted)
+		g.stats.Saturated += passed
+		for c, n := range g.stats.Waiting {
+			g.stats.Waited[c] += passed * time.Duration(n)
+		}
+	}
+	g.counted = now
+	return now
+}
+
+// waiter is a goroutine in Enter.
+type waiter struct {
+	arrived  time.Time
+	admitted sync.WaitGroup
+	turn     Turn
+	next     *waiter
+}
+
+var waiters = sync.Pool{New: func() any { return new(waiter) }}
+
+// line has the waiters of one class, oldest first.
+type line struct{ head, tail *waiter }
+
+func (l *line) push(w *waiter) {
+	if l.head == nil {
+		l.head = w
+	} else {
+		l.tail.next = w
+	}
+	l.tail = w
+}
+
+func (l *line) pop() *waiter {
+	w := l.head
+	l.head, w.next = w.next, nil
+	return w
+}

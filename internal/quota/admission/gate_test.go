@@ -1,0 +1,118 @@
+package admission
+
+import (
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// queueUp starts f with a turn of class c, and returns when it waits in the gate.
+func queueUp(g *Gate, all *sync.WaitGroup, c Class, f func()) {
+	before := g.Waiting()
+	all.Go(func() {
+		defer g.Enter(c).Leave()
+		f()
+	})
+	for g.Waiting() == before {
+		runtime.Gosched()
+	}
+}
+
+func TestUrgentWorkComesFirstAndNothingStarves(t *testing.T) {
+	g := NewGate(0, time.Now)
+	var all sync.WaitGroup
+	var order string
+	for _, name := range "12" {
+		queueUp(g, &all, Background, func() { order += string(name) })
+	}
+	for _, name := range "abcdef" {
+		queueUp(g, &all, Client, func() { order += string(name) })
+	}
+	for range 18 {
+		queueUp(g, &all, Replication, func() { order += "R" })
+	}
+	g.Enter(Control).Leave()
+	g.SetLimit(1)
+	all.Wait()
+	if want := strings.Repeat("R", 16) + "abcd1RRef2"; order != want {
+		t.Errorf("order %s, want %s", order, want)
+	}
+}
+
+func TestLimitHoldsAndNoWaiterIsLost(t *testing.T) {
+	g := NewGate(3, time.Now)
+	var all sync.WaitGroup
+	var inside atomic.Int32
+	for i := range 20 {
+		all.Go(func() {
+			for range 500 {
+				turn := g.Enter(Replication + Class(i%3))
+				if n := inside.Add(1); n > 3 {
+					t.Errorf("%d turns at a time", n)
+				}
+				runtime.Gosched()
+				inside.Add(-1)
+				turn.Leave()
+			}
+		})
+	}
+	all.Wait()
+	if s := g.Stats(); s.Running != 0 || g.Waiting() != 0 {
+		t.Errorf("left over: %+v", s)
+	}
+}
+
+func TestForgottenTurnFreesNothingTwice(t *testing.T) {
+	g := NewGate(1, time.Now)
+	old := g.Enter(Client)
+	g.Forget()
+	defer g.Enter(Client).Leave()
+	old.Leave()
+	if _, ok := g.TryEnter(Client); ok {
+		t.Error("a second turn began")
+	}
+}
+
+func TestStatsIncludeWaitsThatGoOn(t *testing.T) {
+	var seconds atomic.Int64
+	g := NewGate(0, func() time.Time { return time.Unix(seconds.Load(), 0) })
+	var all sync.WaitGroup
+	done := make(chan struct{})
+	for _, at := range []int64{10, 12} {
+		seconds.Store(at)
+		queueUp(g, &all, Client, func() { <-done })
+	}
+	seconds.Store(15)
+	g.SetLimit(1)
+	seconds.Store(16)
+	want := Stats{Limit: 1, Running: 1, Saturated: 6 * time.Second, SaturatedFor: 6 * time.Second, StalledFor: time.Second}
+	want.Waiting[Client], want.Waits[Client] = 1, 2
+	want.Waited[Client], want.Oldest[Client] = 9*time.Second, 4*time.Second
+	if got := g.Stats(); got != want {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+	close(done)
+	all.Wait()
+}
+
+func TestDirOfAPath(t *testing.T) {
+	g := NewGates([]string{"/data/inner", "/data/", "/data2"}, 2, time.Now)
+	for path, want := range map[string]string{
+		"/data": "/data", "/data/t-0/x": "/data", "/data2/x": "/data2", "/data/inner/x": "/data/inner", "/data3": "",
+	} {
+		if got := g.Dir(path).Path; got != want {
+			t.Errorf("Dir(%s) is %q, want %q", path, got, want)
+		}
+	}
+}
+
+func BenchmarkFreeTurn(b *testing.B) {
+	g := NewGate(1, time.Now)
+	b.ReportAllocs()
+	for b.Loop() {
+		g.Enter(Client).Leave()
+	}
+}
