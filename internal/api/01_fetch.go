@@ -422,12 +422,11 @@ func (c *fetchCall) respond(r *rpc.Request) {
 // fetchWaiter watches partitions on behalf of a waiting fetch. It is not pooled because a watch may
 // still call check after the fetch has ended.
 type fetchWaiter struct {
-	pending *rpc.Pending
+	pending atomic.Pointer[rpc.Pending] // nil before and after the wait
 	reader  replica.Reader
 	minSize int
 	open    []fetchWait
 	watches []replica.Watch
-	done    atomic.Bool
 }
 
 // wait delays the response until there may be enough data or the deadline expires.
@@ -435,23 +434,45 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 	if quiet && c.session.InSession() {
 		return c.waitInSession(deadline)
 	}
-	p := &rpc.Pending{Deadline: deadline}
-	w := &fetchWaiter{pending: p, reader: c.reader, minSize: c.minSize}
-	p.Finish = func(r *rpc.Request, expired bool) {
+	w := &fetchWaiter{reader: c.reader, minSize: c.minSize}
+	finish := func(r *rpc.Request, _ bool) {
 		w.end()
 		c.reader.ProgressRecorded = true
 		c.look(r, r.Now, quiet)
 		c.respond(r)
 	}
-	p.Abandon = w.end
 	w.open = slices.Clone(c.open)
 	w.watches = make([]replica.Watch, len(w.open))
 	for i := range w.watches {
 		w.watches[i] = replica.Watch{Notify: w.check, Log: c.reader.Follower >= 0}
 		w.open[i].replica.Watch(&w.watches[i])
 	}
-	w.check() // something may have changed between the read and the watch
+	p, ready := w.await(deadline, finish)
+	if ready { // something has changed between the read and the watch
+		p.Complete()
+	}
 	return p
+}
+
+// await returns a Pending that the next records complete, and whether there is enough data already.
+// Counting bytes may need the disk, so the fetch's own goroutine does that.
+func (w *fetchWaiter) await(deadline time.Time, finish func(*rpc.Request, bool)) (_ *rpc.Pending, ready bool) {
+	p := &rpc.Pending{Deadline: deadline, Abandon: w.end}
+	if w.minSize <= 1 {
+		p.Finish = finish
+	} else {
+		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
+			if !expired && r.Now.Before(deadline) { // constant changes can forestall the timer
+				if next, ready := w.await(deadline, finish); !ready {
+					return next
+				}
+			}
+			finish(r, expired)
+			return nil
+		}
+	}
+	w.pending.Store(p)
+	return p, enough(w.reader, w.open, w.minSize)
 }
 
 // waitInSession is wait for a session, which already watches its partitions.
@@ -486,16 +507,18 @@ func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
 }
 
 func (w *fetchWaiter) end() {
-	w.done.Store(true)
+	w.pending.Store(nil)
 	for i := range w.watches {
 		w.watches[i].Unwatch()
 	}
 }
 
-// check ends the wait if there is enough data. It runs on the goroutine that changed the partition.
+// check wakes the fetch if a partition has something for it. It runs on the goroutine that changed
+// the partition, so it must not read the log.
 func (w *fetchWaiter) check() {
-	if !w.done.Load() && enough(w.reader, w.open, w.minSize) {
-		w.pending.Complete()
+	hasNews := func(o fetchWait) bool { return o.replica.HasNews(w.reader, o.offset, o.epoch) }
+	if p := w.pending.Load(); p != nil && slices.ContainsFunc(w.open, hasNews) {
+		p.Complete()
 	}
 }
 

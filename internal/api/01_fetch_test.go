@@ -202,6 +202,9 @@ func TestFetchWaits(t *testing.T) {
 
 	r, p = wait(3*size, both...) // two more batches are needed
 	w.fill(to{1, "a", 1, nil}, "y")
+	if p = p.Resume(r, false); p == nil { // the fetch counts the bytes, and not the writer
+		t.Fatal("answered with two of three batches")
+	}
 	if done, _ := p.Done(); done {
 		t.Error("done with two of three batches")
 	}

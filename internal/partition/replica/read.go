@@ -89,8 +89,8 @@ func (out *Read) describe(log *storage.Log, hw kafka.Offset) {
 	out.LastStableOffset = log.LastStableOffset(hw)
 }
 
-// Read reads a partition for a fetch and stores the result in out. It acquires the partition's lock
-// only for readers of uncommitted records.
+// Read reads a partition for a fetch and stores the result in out. It holds no lock while it reads
+// the log.
 func (r *Replica) Read(now time.Time, reader Reader, q ReadRequest, out *Read) error {
 	for {
 		log := r.Log()
@@ -164,11 +164,8 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case skipped:
 		out.Records = storage.Slice{FirstEntryIncomplete: true}
 	case reader.Uncommitted:
-		r.mu.Lock() // a truncation meanwhile would look like damage, or like a trailing gap
-		end = log.EndOffset()
+		out.Records, end, err = readUncommitted(log, q)
 		limit = end
-		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
-		r.mu.Unlock()
 	case follower || reader.Repairing:
 		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	default:
@@ -203,6 +200,19 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		}
 	}
 	return nil
+}
+
+// readUncommitted reads up to the log end offset, which it also returns. It reads again after a
+// truncation, because that would look like damage, or like a trailing gap.
+func readUncommitted(log *storage.Log, q ReadRequest) (storage.Slice, kafka.Offset, error) {
+	for {
+		revision, end := log.StableRevision(), log.EndOffset()
+		records, err := log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, end)
+		if log.StableRevision() == revision {
+			return records, end, err
+		}
+		records.Release()
+	}
 }
 
 // hasFollower reports whether a broker is one of the partition's replicas. It returns false for
@@ -243,7 +253,7 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 }
 
 // Available returns the number of bytes that a reader at offset could get at the moment, up to
-// limit. Long polls use it to wait for their minimum.
+// limit. Long polls use it to wait for their minimum. It may read from the disk.
 //
 // enough is set if the poll must end even if the minimum hasn't been reached, either because there
 // is an error to report or because offset is in an older segment than the latest record. A fetch
@@ -253,13 +263,7 @@ func (r *Replica) Available(reader Reader, offset kafka.Offset, epoch kafka.Lead
 		return 0, true
 	}
 	log := r.Log()
-	end := log.EndOffset()
-	if reader.Follower < 0 {
-		end = r.highWatermark.Load()
-		if reader.Committed {
-			end = log.LastStableOffset(end)
-		}
-	}
+	end := r.visibleEnd(log, reader)
 	if offset >= end {
 		return 0, false
 	}
@@ -272,6 +276,24 @@ func (r *Replica) Available(reader Reader, offset kafka.Offset, epoch kafka.Lead
 	}
 	defer s.Release()
 	return min(s.Len(), limit), false
+}
+
+// HasNews reports whether a reader at offset would get records or an error. Unlike Available, it
+// never reads the log, so a writer's goroutine may call it.
+func (r *Replica) HasNews(reader Reader, offset kafka.Offset, epoch kafka.LeaderEpoch) bool {
+	_, err := r.serving(epoch, reader.Follower >= 0 || !reader.AnyReplica)
+	return err != nil || offset < r.visibleEnd(r.Log(), reader)
+}
+
+// visibleEnd returns the offset up to which a long poll may read.
+func (r *Replica) visibleEnd(log *storage.Log, reader Reader) kafka.Offset {
+	switch {
+	case reader.Follower >= 0:
+		return log.EndOffset()
+	case reader.Committed:
+		return log.LastStableOffset(r.highWatermark.Load())
+	}
+	return r.highWatermark.Load()
 }
 
 // Special timestamps of ListOffsets.

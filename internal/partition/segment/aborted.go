@@ -21,14 +21,14 @@ func (s *Segment) HasTxnIndex() bool {
 // AbortedFrom returns the entries of a segment's transaction index with markers at or above offset.
 // The caller needs no lock to read them, because an entry never changes.
 func (s *Segment) AbortedFrom(offset kafka.Offset) ([]logfile.AbortedEntry, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.hasTxnIndex {
+	if !s.HasTxnIndex() {
 		return nil, nil
 	}
-	if err := s.openIndexesLocked(); err != nil {
+	if err := s.openIndexes(); err != nil {
 		return nil, err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e logfile.AbortedEntry, o kafka.Offset) int { return cmp.Compare(e.LastOffset, o) })
 	return s.idx.aborted[i:], nil
 }
@@ -68,6 +68,10 @@ func (s *Segment) loadTxnIndexLocked(idx *indexes) error {
 	if !s.hasTxnIndex {
 		return nil
 	}
+	return s.loadTxnIndex(idx)
+}
+
+func (s *Segment) loadTxnIndex(idx *indexes) error {
 	name := s.Path(logfile.TxnIndexSuffix)
 	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil {
@@ -116,6 +120,7 @@ func (s *Segment) ReplaceAborted(aborted []logfile.AbortedEntry) (differs bool, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changes++
 	s.hasTxnIndex = len(content) > 0
 	if x := s.idx; x != nil {
 		if x.txns != nil {

@@ -231,6 +231,7 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changes++
 	x := s.idx
 	if err := x.truncate(s.Base, next, pos); err != nil {
 		return err

@@ -189,6 +189,22 @@ func (e *entryFile) at(i int) (found entry, err error) {
 	return found, err
 }
 
+// all returns the bytes of all entries.
+func (e *entryFile) all() ([]byte, error) {
+	b := make([]byte, e.count*e.width)
+	inFile := len(b) - len(e.tail)
+	copy(b[inFile:], e.tail)
+	if inFile == 0 {
+		return b, nil
+	}
+	f, err := e.file.Use()
+	if err != nil {
+		return nil, err
+	}
+	defer e.file.Release()
+	return b, ReadFull(f, b[:inFile], 0)
+}
+
 // truncate keeps the first n entries.
 func (e *entryFile) truncate(n int) error {
 	if n >= e.count {

@@ -18,6 +18,7 @@ var Suffixes = [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeI
 func (s *Segment) Files() []*disk.File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changes++ // the caller may rename them, and would miss indexes that are being loaded
 	all := []*disk.File{s.File}
 	if x := s.idx; x != nil {
 		if all = append(all, x.offsets.file, x.times.file); x.txns != nil {
@@ -209,6 +210,7 @@ func (s *Segment) Close(reason error) error {
 	err := s.File.Forget(reason)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changes++
 	if s.idx != nil {
 		err = errors.Join(err, s.idx.close(reason))
 	}

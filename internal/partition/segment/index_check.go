@@ -38,12 +38,7 @@ func (s *Segment) PositionOf(offset kafka.Offset) (int64, error) {
 	defer s.File.Release()
 	// An append adds its entry before its batch is visible.
 	for offset = min(offset, s.Next()-1); ; {
-		var e logfile.OffsetEntry
-		s.mu.Lock()
-		if err = s.openIndexesLocked(); err == nil {
-			e, err = s.idx.offsetFloor(s.Base, offset)
-		}
-		s.mu.Unlock()
+		e, err := s.offsetFloor(offset)
 		if err != nil || e.Position == 0 {
 			return 0, err
 		}
@@ -61,12 +56,10 @@ func (s *Segment) PositionOf(offset kafka.Offset) (int64, error) {
 func (s *Segment) seekTime(timestamp int64) (kafka.Offset, error) {
 	var e logfile.TimeEntry
 	var found bool
-	s.mu.Lock()
-	err := s.openIndexesLocked()
-	if err == nil {
-		e, found, err = s.idx.timeFloor(timestamp)
-	}
-	s.mu.Unlock()
+	err := s.lookUp(timeIndex, func(index entryFile) (err error) {
+		e, found, err = index.timeFloor(timestamp)
+		return err
+	})
 	if err != nil || !found {
 		return s.Base, err
 	}

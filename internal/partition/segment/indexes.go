@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // indexes contains everything belonging to a segment except its .log.
@@ -43,7 +44,7 @@ type indexes struct {
 	timesUnchecked int64
 }
 
-// openIndexesLocked loads idx if necessary. The caller must hold s.mu.
+// openIndexesLocked is openIndexes for work that appends have to wait for anyway.
 func (s *Segment) openIndexesLocked() error {
 	if s.idx != nil {
 		return nil
@@ -51,18 +52,7 @@ func (s *Segment) openIndexesLocked() error {
 	if s.gone {
 		return fs.ErrNotExist
 	}
-	idx := s.newIndexes()
-	err := s.loadIndexesLocked(idx)
-	var c *logfile.CorruptError
-	if errors.As(err, &c) || logfile.IsNotExist(err) {
-		// Both indexes can be rebuilt from the log.
-		idx = s.newIndexes()
-		err = s.rebuildIndexesLocked(idx)
-	}
-	if err == nil {
-		s.idx = idx
-	}
-	return err
+	return s.installIndexesLocked(s.readIndexes(s.hasTxnIndex))
 }
 
 func (s *Segment) newIndexes() *indexes {
@@ -82,9 +72,9 @@ func (x *indexes) close(err error) error {
 	return errors.Join(errs...)
 }
 
-// loadIndexesLocked finds the end of each index, and the first and the largest timestamp of the
+// loadIndexes finds the end of each index, and the first and the largest timestamp of the
 // segment.
-func (s *Segment) loadIndexesLocked(idx *indexes) error {
+func (s *Segment) loadIndexes(idx *indexes) error {
 	size := s.Size()
 	err := idx.offsets.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	if err != nil {
@@ -117,14 +107,12 @@ func (s *Segment) loadIndexesLocked(idx *indexes) error {
 		idx.maxTimestamp, idx.maxTimestampOffset = e.Timestamp, s.Base+int64(e.Relative)
 	}
 	if size > 0 {
-		if err := s.checkIndexEndsLocked(idx); err != nil {
+		if err := s.checkIndexEnds(idx); err != nil {
 			return err
 		}
-		if err := s.firstTimestampLocked(idx); err != nil {
-			return err
-		}
+		return s.loadFirstTimestamp(idx)
 	}
-	return s.loadTxnIndexLocked(idx)
+	return nil
 }
 
 const (
@@ -136,11 +124,11 @@ const (
 	timesWindow = 64 << 10
 )
 
-// checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. It reads the
+// checkIndexEnds returns a *CorruptError if an index has lost its last entries. It reads the
 // batch headers from the last entry of the time index on, which is usually near the end. If it
 // isn't, the rest is left to checkTimes, because fetches and appends are waiting.
-func (s *Segment) checkIndexEndsLocked(idx *indexes) error {
-	from, err := idx.offsetFloor(s.Base, idx.maxTimestampOffset)
+func (s *Segment) checkIndexEnds(idx *indexes) error {
+	from, err := idx.offsets.offsetFloor(s.Base, idx.maxTimestampOffset)
 	if err != nil {
 		return err
 	}
@@ -157,7 +145,7 @@ func (s *Segment) checkIndexEndsLocked(idx *indexes) error {
 	return cmp.Or(err, short)
 }
 
-func (s *Segment) firstTimestampLocked(idx *indexes) error {
+func (s *Segment) loadFirstTimestamp(idx *indexes) error {
 	f, err := s.File.Use()
 	if err != nil {
 		return err
@@ -180,6 +168,14 @@ func (s *Segment) rebuildIndexesLocked(idx *indexes) error {
 	if err := s.loadTxnIndexLocked(idx); err != nil {
 		return err
 	}
+	if err := s.buildIndexes(idx); err != nil {
+		return err
+	}
+	return idx.replaceFiles(s.owner.FS())
+}
+
+// buildIndexes makes the entries of both indexes from the log, and keeps them in memory.
+func (s *Segment) buildIndexes(idx *indexes) error {
 	idx.offsets.hold, idx.times.hold = true, true
 	f, err := s.File.Use()
 	if err != nil {
@@ -203,13 +199,15 @@ func (s *Segment) rebuildIndexesLocked(idx *indexes) error {
 			return err
 		}
 	}
-	if err := idx.endTimes(s.Base); err != nil {
+	return idx.endTimes(s.Base)
+}
+
+// replaceFiles writes the result of buildIndexes.
+func (x *indexes) replaceFiles(fsys vfs.FS) error {
+	if err := x.offsets.replace(fsys); err != nil {
 		return err
 	}
-	if err := idx.offsets.replace(s.owner.FS()); err != nil {
-		return err
-	}
-	return idx.times.replace(s.owner.FS())
+	return x.times.replace(fsys)
 }
 
 // resetIndexFiles empties both indexes, creating their files if necessary. Old content is
@@ -280,9 +278,9 @@ func (x *indexes) full(maxBytes int32) bool {
 
 // offsetFloor returns the last entry of the offset index at or below offset. A search for offset
 // can start at its position.
-func (x *indexes) offsetFloor(base, offset kafka.Offset) (logfile.OffsetEntry, error) {
+func (e *entryFile) offsetFloor(base, offset kafka.Offset) (logfile.OffsetEntry, error) {
 	want := offset - base
-	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Relative) <= want })
+	buf, i, err := e.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Relative) <= want })
 	if i < 0 || err != nil {
 		return logfile.OffsetEntry{}, err
 	}
@@ -291,8 +289,8 @@ func (x *indexes) offsetFloor(base, offset kafka.Offset) (logfile.OffsetEntry, e
 
 // positionFloor returns the position of the last indexed batch that starts at or below position, or
 // 0 if there is none.
-func (x *indexes) positionFloor(position int64) (int64, error) {
-	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) <= position })
+func (e *entryFile) positionFloor(position int64) (int64, error) {
+	buf, i, err := e.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) <= position })
 	if i < 0 || err != nil {
 		return 0, err
 	}
@@ -301,8 +299,8 @@ func (x *indexes) positionFloor(position int64) (int64, error) {
 
 // timeFloor returns the last entry of the time index at or below timestamp. ok is false if there is
 // none.
-func (x *indexes) timeFloor(timestamp int64) (e logfile.TimeEntry, ok bool, err error) {
-	buf, i, err := x.times.find(func(e []byte) bool { return logfile.DecodeTimeEntry(e).Timestamp <= timestamp })
+func (e *entryFile) timeFloor(timestamp int64) (_ logfile.TimeEntry, ok bool, err error) {
+	buf, i, err := e.find(func(e []byte) bool { return logfile.DecodeTimeEntry(e).Timestamp <= timestamp })
 	if i < 0 || err != nil {
 		return logfile.TimeEntry{}, false, err
 	}

@@ -41,13 +41,7 @@ func (s *Segment) locateInFile(f vfs.File, offset kafka.Offset, limit int64) (he
 			return BatchPlace{}, false, err
 		}
 	}
-	s.mu.Lock()
-	err = s.openIndexesLocked()
-	var floor logfile.OffsetEntry
-	if err == nil {
-		floor, err = s.idx.offsetFloor(s.Base, offset)
-	}
-	s.mu.Unlock()
+	floor, err := s.offsetFloor(offset)
 	if err != nil {
 		return BatchPlace{}, false, err
 	}
@@ -247,53 +241,53 @@ func (s *Segment) VerifyBelow(pos int64) {
 // OffsetAfter returns an offset above all records before the position end, or bound if the index
 // has none.
 func (s *Segment) OffsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.Offset, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.openIndexesLocked(); err != nil {
+	if err := s.openIndexes(); err != nil {
 		return 0, err
 	}
-	x := &s.idx.offsets
-	_, n, err := x.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) < end })
-	var buf entry
-	if err == nil && n+1 < x.count {
-		buf, err = x.at(n + 1)
-	}
-	switch {
-	case err == nil && n+1 < x.count:
-		e := logfile.DecodeOffsetEntry(buf[:])
-		if right, err := s.confirms(f, e); err != nil || !right || int64(e.Position) < end {
-			return bound, err
+	var raw entry
+	var found bool
+	err := s.lookUp(offsetIndex, func(index entryFile) error {
+		_, n, err := index.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) < end })
+		if found = err == nil && n+1 < index.count; found {
+			raw, err = index.at(n + 1)
 		}
-		return s.Base + int64(e.Relative), nil
-	case s.gone:
+		return err
+	})
+	if err != nil && s.IsGone() {
 		return bound, nil // the index was removed in the meantime
 	}
-	return bound, err
+	if err != nil || !found {
+		return bound, err
+	}
+	e := logfile.DecodeOffsetEntry(raw[:])
+	if right, err := s.confirms(f, e); err != nil || !right || int64(e.Position) < end {
+		return bound, err
+	}
+	return s.Base + int64(e.Relative), nil
 }
 
 // RangeBefore returns the positions of about n bytes of batches before offset.
 func (s *Segment) RangeBefore(offset kafka.Offset, n int64) (pos, end int64, err error) {
 	end = s.Size()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	err = s.openIndexesLocked()
+	err = s.openIndexes()
 	if err == nil && s.Next() > offset {
 		var e logfile.OffsetEntry
-		e, err = s.idx.offsetFloor(s.Base, offset)
+		e, err = s.offsetFloor(offset)
 		end = int64(e.Position)
 	}
 	if err == nil && end > n {
-		pos, err = s.idx.positionFloor(end - n)
+		pos, err = s.PositionFloor(end - n)
 	}
 	return pos, end, err
 }
 
-// PositionFloor returns the position of an indexed batch at or below position, or 0. The indexes
-// must be loaded.
-func (s *Segment) PositionFloor(position int64) (int64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.idx.positionFloor(position)
+// PositionFloor returns the position of an indexed batch at or below position, or 0.
+func (s *Segment) PositionFloor(position int64) (floor int64, err error) {
+	err = s.lookUp(offsetIndex, func(index entryFile) (err error) {
+		floor, err = index.positionFloor(position)
+		return err
+	})
+	return floor, err
 }
 
 // Replayed is what replay has seen.

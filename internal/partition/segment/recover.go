@@ -205,7 +205,7 @@ func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at Batc
 		return at, false, err
 	}
 	idx.bytesSinceEntry = s.owner.IndexInterval() + 1
-	if err := s.firstTimestampLocked(idx); err != nil {
+	if err := s.loadFirstTimestamp(idx); err != nil {
 		return at, false, err
 	}
 	return at, true, s.loadTxnIndexLocked(idx)
@@ -260,7 +260,7 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File) (behind in
 	var pos int64
 	if n > 0 {
 		idx.maxTimestampOffset = s.Base + int64(last.Relative)
-		floor, err := idx.offsetFloor(s.Base, idx.maxTimestampOffset)
+		floor, err := idx.offsets.offsetFloor(s.Base, idx.maxTimestampOffset)
 		if err != nil {
 			return 0, err
 		}

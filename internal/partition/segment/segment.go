@@ -55,11 +55,17 @@ type Segment struct {
 	// segment is ready for appends.
 	checked atomic.Bool
 
-	mu sync.Mutex // guards idx and its content; only the lock of the cache may be taken after it
+	loading sync.Mutex // lets one reader at a time load idx; taken before mu
+
+	// mu guards idx and its content. Only the locks of the cache may be taken after it. Readers
+	// don't call the disk while they hold it; see lookup.go.
+	mu sync.Mutex
 	// idx is loaded on first use and nil until then.
 	idx *indexes
 	// gone is set if the files have the suffix .deleted, so idx can no longer be loaded.
 	gone bool
+	// changes counts the events after which a read of the index files may be outdated.
+	changes uint32
 }
 
 // Owner is what a segment needs from its log. Only Suspect and ReportCorruption may take a lock.

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -17,11 +18,11 @@ type Summary struct {
 
 // Summary loads the indexes, or rebuilds them, and returns their summary.
 func (s *Segment) Summary() (Summary, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.openIndexesLocked(); err != nil {
+	if err := s.openIndexes(); err != nil {
 		return Summary{}, err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	x := s.idx
 	return Summary{x.firstTimestamp, x.maxTimestamp, x.maxTimestampOffset, int64(x.offsets.count) * logfile.OffsetEntrySize, int64(x.times.count) * logfile.TimeEntrySize}, nil
 }
@@ -43,19 +44,24 @@ func (s *Segment) Describe() string {
 		s.Size(), s.Next(), x.maxTimestamp, x.maxTimestampOffset, x.firstTimestamp, x.hasFirst, x.lastOffsetEntry, x.lastTimeEntry, x.bytesSinceEntry, x.aborted)
 }
 
-// IndexEntries returns copies of all entries of both indexes. It reads them one by one.
+// IndexEntries returns copies of all entries of both indexes.
 func (s *Segment) IndexEntries() (offsets []logfile.OffsetEntry, times []logfile.TimeEntry, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var raw entry
-	err = s.openIndexesLocked()
-	for i := 0; err == nil && i < s.idx.offsets.count; i++ {
-		raw, err = s.idx.offsets.at(i)
-		offsets = append(offsets, logfile.DecodeOffsetEntry(raw[:]))
+	var all []byte
+	readAll := func(index entryFile) (err error) {
+		all, err = index.all()
+		return err
 	}
-	for i := 0; err == nil && i < s.idx.times.count; i++ {
-		raw, err = s.idx.times.at(i)
-		times = append(times, logfile.DecodeTimeEntry(raw[:]))
+	if err := s.lookUp(offsetIndex, readAll); err != nil {
+		return nil, nil, err
 	}
-	return offsets, times, err
+	for raw := range slices.Chunk(all, logfile.OffsetEntrySize) {
+		offsets = append(offsets, logfile.DecodeOffsetEntry(raw))
+	}
+	if err := s.lookUp(timeIndex, readAll); err != nil {
+		return nil, nil, err
+	}
+	for raw := range slices.Chunk(all, logfile.TimeEntrySize) {
+		times = append(times, logfile.DecodeTimeEntry(raw))
+	}
+	return offsets, times, nil
 }

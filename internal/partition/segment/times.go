@@ -85,19 +85,21 @@ func (s *Segment) LastWritten() (int64, error) {
 	return st.ModTime().UnixMilli(), nil
 }
 
-// checkTimes reads the batch headers that checkIndexEndsLocked has left, and corrects the segment's
+// checkTimes reads the batch headers that checkIndexEnds has left, and corrects the segment's
 // largest timestamp. Retention could otherwise take the segment for older than it is.
 func (s *Segment) checkTimes() error {
-	s.mu.Lock()
-	err := s.openIndexesLocked()
-	x, generation := s.idx, s.owner.Truncations()
-	if err != nil || x.timesUnchecked == 0 {
-		s.mu.Unlock()
+	if err := s.openIndexes(); err != nil {
 		return err
+	}
+	s.mu.Lock()
+	x, generation := s.idx, s.owner.Truncations()
+	if x.timesUnchecked == 0 {
+		s.mu.Unlock()
+		return nil
 	}
 	from, largest, at := x.timesUnchecked, x.maxTimestamp, x.maxTimestampOffset
 	s.mu.Unlock()
-	err = eachHeader(s, from, func(h record.Batch, _ int64, intact func() bool) bool {
+	err := eachHeader(s, from, func(h record.Batch, _ int64, intact func() bool) bool {
 		if h.MaxTimestamp() > largest && intact() {
 			largest, at = h.MaxTimestamp(), h.LastOffset()
 		}

@@ -234,8 +234,11 @@ func (c *txnIndexCheck) repairAborted(wrong map[*segment.Segment]bool) error {
 	v := l.view.Load()
 	changed, err := c.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] })
 	if err == nil && wrong[v.active()] {
-		_, err = c.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
+		var ps *producer.State
+		ps, err = c.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
 		if err == nil {
+			// This brings the headers into the page cache. The rebuild meets the same errors.
+			_, _ = v.active().Replay(ps, 0, math.MaxInt64)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			var more []string

@@ -124,7 +124,7 @@ func killedLog(c Config, then ...func(d *Dir, l *Log) error) func(t *testing.T, 
 }
 
 // startLogs opens the log directory d like a node at startup.
-func startLogs(fsys *vfs.Mem, c Config) (*Dir, *Log, error) {
+func startLogs(fsys vfs.FS, c Config) (*Dir, *Log, error) {
 	d, err := OpenDir("d", Options{FS: fsys, Files: NewFiles(fsys, 64), ProducerExpiration: 24 * time.Hour})
 	if err != nil {
 		return nil, nil, err

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -114,10 +115,13 @@ func (l *Log) ReadToCopy(offset kafka.Offset, maxBytes int, minOneBatch bool, en
 
 func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
 	for {
-		v := l.view.Load()
+		revision, v := l.generation.Load(), l.view.Load()
 		s, err := l.read(v, offset, maxBytes, minOneBatch, end, skipMissing)
 		if err != nil && logfile.IsNotExist(err) && l.view.Load() != v {
 			continue // retention removed the segment in the meantime
+		}
+		if _, corrupt := errors.AsType[*logfile.CorruptError](err); corrupt && l.StableRevision() != revision {
+			continue // a truncation can look like damage
 		}
 		if err != nil && err != ErrRemote {
 			err = l.health.noteRemoved(err)
@@ -126,6 +130,14 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 		}
 		return s, err
 	}
+}
+
+// StableRevision waits for a running truncation, and returns the log's revision. If two calls
+// return the same, nothing was truncated between them.
+func (l *Log) StableRevision() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.generation.Load()
 }
 
 func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {

@@ -28,10 +28,11 @@ type DeletedSegment struct {
 // oldest segment first. Each rename is made durable before the next one; otherwise a power failure
 // could leave a gap in the log.
 func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
-	l.learnAges(now)
+	expired, ageErr := l.expiredSegments(now)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	old, deleted, err := l.detachOldSegments(now)
+	old, deleted, err := l.detachOldSegments(now, expired)
+	err = cmp.Or(err, l.readFailed(ageErr))
 	if len(old) == 0 {
 		return nil, err
 	}
@@ -59,25 +60,72 @@ func (t *segmentList) deleteFiles(old []*segment.Segment, now time.Time) error {
 	return nil
 }
 
-// learnAges reads the timestamps that retention.ms needs, before appends are blocked. After a start
-// that can take long. detachOldSegments meets the same errors, and handles them.
-func (l *Log) learnAges(now time.Time) {
+// expiredSegments has the segments that are older than retention.ms.
+type expiredSegments struct {
+	sizes      map[*segment.Segment]int64 // at that time
+	generation uint64                     // of the log
+	retention  time.Duration
+}
+
+// has reports whether s had expired, and nothing has changed that since.
+func (e expiredSegments) has(l *Log, s *segment.Segment) bool {
+	size, found := e.sizes[s]
+	sameRecords := size == s.Size() && e.generation == l.generation.Load()
+	return found && sameRecords && e.retention == l.config.Load().RetentionTime
+}
+
+// expiredSegments applies retention.ms to the segments that the other rules leave. It takes no
+// lock, because it may have to read timestamps from the disk.
+func (l *Log) expiredSegments(now time.Time) (expiredSegments, error) {
 	c := l.config.Load()
+	e := expiredSegments{generation: l.generation.Load(), retention: c.RetentionTime}
 	if !c.Delete || c.RetentionTime < 0 || l.Err() != nil || l.isClosed() {
-		return
+		return e, nil
 	}
-	for _, s := range l.view.Load().segments {
-		if s.Size() == 0 || s.Next() > l.hw.Load() {
-			return
+	v, left := l.view.Load(), l.Size()
+	for _, s := range v.segments {
+		size := s.Size()
+		left -= size
+		belowStart := v.baseAfter(s) <= l.start.Load()
+		tooLarge := c.RetentionBytes >= 0 && left >= c.RetentionBytes
+		if belowStart || tooLarge {
+			continue
 		}
-		if t, err := s.LargestTimestamp(); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
-			return
+		if s == v.active() && size == 0 {
+			break
 		}
+		newest, err := l.newestTimestamp(s)
+		if err != nil && (s.IsGone() || l.StableRevision() != e.generation) {
+			break // the next check sees the new segments
+		}
+		if err != nil || Millis(now.UnixMilli()-newest) <= c.RetentionTime {
+			return e, err
+		}
+		if e.sizes == nil {
+			e.sizes = map[*segment.Segment]int64{}
+		}
+		e.sizes[s] = size
 	}
+	return e, nil
+}
+
+// newestTimestamp returns the time from which retention.ms counts for a segment.
+func (l *Log) newestTimestamp(s *segment.Segment) (int64, error) {
+	t, err := s.LargestTimestamp()
+	var damaged *logfile.CorruptError
+	if l.health.suspectFile(err); errors.As(err, &damaged) {
+		// An unreadable segment must not keep all later ones on disk forever.
+		t, err = s.LastWritten()
+	}
+	if s.Damages().Last(s.Size()) != nil {
+		written, _ := s.LastWritten() // 0 if the file is gone
+		t = max(t, written)           // the newest records may be the damaged ones
+	}
+	return t, err
 }
 
 // detachOldSegments removes the segments to be deleted from the list.
-func (l *Log) detachOldSegments(now time.Time) (old []*segment.Segment, deleted []DeletedSegment, err error) {
+func (l *Log) detachOldSegments(now time.Time, expired expiredSegments) (old []*segment.Segment, deleted []DeletedSegment, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
@@ -100,17 +148,7 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment.Segment, deleted 
 			return over >= 0, nil
 		}},
 		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
-			t, err := s.LargestTimestamp()
-			var damaged *logfile.CorruptError
-			if l.health.suspectFile(err); errors.As(err, &damaged) {
-				// An unreadable segment must not keep all later ones on disk forever.
-				t, err = s.LastWritten()
-			}
-			if s.Damages().Last(s.Size()) != nil {
-				written, _ := s.LastWritten() // 0 if the file is gone
-				t = max(t, written)           // the newest records may be the damaged ones
-			}
-			return err == nil && Millis(now.UnixMilli()-t) > c.RetentionTime, err
+			return expired.has(l, s), nil
 		}},
 	}
 	for _, r := range rules {
