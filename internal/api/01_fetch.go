@@ -127,6 +127,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	// A follower's session may evict those of consumers, so claiming a replica ID is not enough.
 	broker := follower && b.Authorize.isBroker(r)
 	if broker {
+		r.Conn.Node = true
 		b.Observe.sign(r, liveness.Event{Kind: liveness.ReplicaFetch, Node: req.ReplicaID, Epoch: req.ReplicaEpoch, Disks: liveness.DisksInPing(req.RackID)})
 	}
 	c.session = b.Sessions.Begin(r.Received, r.Version, req, broker)

@@ -2,6 +2,9 @@ package api
 
 import (
 	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -59,7 +62,7 @@ func NewTable(kind Listener, unstable bool, routes ...Route) *rpc.Table {
 		}
 		t.APIs[r.Key] = &rpc.API{
 			Key: a.Key, Name: a.Name, Min: a.Min, Max: highest, Advertised: a.Advertised, Flexible: a.Flexible,
-			Handle: r.Handle,
+			Urgent: slices.Contains(urgent, kmsg.Key(r.Key)), Handle: r.Handle,
 		}
 	}
 	return t

@@ -122,7 +122,7 @@ var packages = []row{
 	{"internal/coordinator/txnloop", live, "internal/coordinator/txn internal/transport/peer internal/metadata"},
 	{"internal/share/shareloop", live, "internal/share/sharing"},
 	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client"},
-	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
+	{"internal/transport/server", live, "internal/quota internal/quota/admission/admissionloop internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/observe/jolokia", live, ""},
 	{"internal/observe", live, "internal/observe/jolokia internal/transport/meter internal/security/tlsconf"},

@@ -33,6 +33,7 @@ func (n *Node) bind(ctx context.Context) error {
 		Limits:          connectionLimits(c),
 		Requests:        n.monitor.Requests(),
 		SlowRequest:     c.HighwaterSlowRequest(),
+		Processors:      n.gates.Processors,
 		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.ConnectionFailedAuthenticationDelay(),

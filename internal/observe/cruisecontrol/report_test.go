@@ -21,8 +21,8 @@ func TestReport(t *testing.T) {
 	last := &sample{at: time.Unix(10, 0), cpuTime: time.Second, replicas: stats(replica.Counts{replica.BytesIn: 100, replica.BytesOut: 900, replica.Fetches: 5})}
 	now := &sample{at: time.Unix(20, 0), cpuTime: 6 * time.Second, cpus: 2, replicas: stats(replica.Counts{replica.BytesIn: 300, replica.BytesOut: 50, replica.ReplicationBytesOut: 70, replica.Fetches: 5})}
 	var requests meter.Requests
-	requests.API(meter.FetchFollower, "FetchFollower").Answered(1, 30, 4*time.Microsecond, 3*time.Microsecond, 0, 0)
-	requests.API(meter.FetchFollower, "FetchFollower").Answered(1, 10, 8*time.Microsecond, 7*time.Microsecond, 0, 0)
+	requests.API(meter.FetchFollower, "FetchFollower").Answered(1, 30, 0, 4*time.Microsecond, 3*time.Microsecond, 0, 0)
+	requests.API(meter.FetchFollower, "FetchFollower").Answered(1, 10, 0, 8*time.Microsecond, 7*time.Microsecond, 0, 0)
 	now.addRequests(&requests)
 
 	values := map[byte]float64{0: 20, 1: 5, 2: 20, 3: 5, 4: 1024, 5: 0.25, 7: 7, 18: 4, 19: 0.75,

@@ -8,12 +8,10 @@ import (
 
 // Gate limits the work that uses a resource at the same time. A nil Gate admits everything.
 type Gate struct {
-	now   func() time.Time
-	limit atomic.Int64
-	// turns has the number of turns under way in its lower half. The upper half counts the calls of
-	// Forget.
-	turns  atomic.Uint64
-	queued atomic.Int64 // the sum of stats.Waiting
+	now     func() time.Time
+	limit   atomic.Int64
+	running atomic.Int64
+	queued  atomic.Int64 // the sum of stats.Waiting
 
 	mu      sync.Mutex
 	lines   [Classes]line
@@ -42,8 +40,8 @@ type Stats struct {
 
 // Turn is the permission to use a resource. The zero Turn holds nothing.
 type Turn struct {
-	gate       *Gate
-	generation uint32
+	gate  *Gate
+	until time.Time // the end of its time slice, if it comes from Grant
 }
 
 // NewGate returns a gate for limit turns at a time.
@@ -63,7 +61,10 @@ func (g *Gate) Enter(c Class) Turn {
 	w.admitted.Add(1)
 	g.enqueue(c, w)
 	w.admitted.Wait()
-	return w.turn
+	if w.slice > 0 {
+		return Turn{g, g.now().Add(w.slice)}
+	}
+	return Turn{gate: g}
 }
 
 // TryEnter returns a turn if that needs no wait.
@@ -71,37 +72,36 @@ func (g *Gate) TryEnter(c Class) (Turn, bool) {
 	if g == nil || c == Control {
 		return Turn{}, true
 	}
-	if g.queued.Load() > 0 {
+	if g.queued.Load() > 0 || !g.take() {
 		return Turn{}, false
 	}
-	return g.take()
+	return Turn{gate: g}, true
 }
 
 // take begins a turn, unless the gate is at its limit.
-func (g *Gate) take() (Turn, bool) {
+func (g *Gate) take() bool {
 	for {
-		turns := g.turns.Load()
-		if int64(uint32(turns)) >= g.limit.Load() {
-			return Turn{}, false
+		n := g.running.Load()
+		if n >= g.limit.Load() {
+			return false
 		}
-		if g.turns.CompareAndSwap(turns, turns+1) {
-			return Turn{g, uint32(turns >> 32)}, true
+		if g.running.CompareAndSwap(n, n+1) {
+			return true
 		}
 	}
 }
 
 // Leave ends a turn. Call it once.
 func (t Turn) Leave() {
-	for g := t.gate; g != nil; {
-		turns := g.turns.Load()
-		if uint32(turns>>32) != t.generation {
-			return
-		}
-		if g.turns.CompareAndSwap(turns, turns-1) {
-			g.admit()
-			return
-		}
+	g := t.gate
+	if g == nil {
+		return
 	}
+	g.running.Add(-1)
+	if !t.until.IsZero() {
+		g.Grant(t.until.Sub(g.now()))
+	}
+	g.admit()
 }
 
 // SetLimit changes the number of turns at a time. Turns under way go on.
@@ -110,14 +110,17 @@ func (g *Gate) SetLimit(limit int) {
 	g.admit()
 }
 
-// Forget stops counting the turns under way, because their holders don't use the resource.
-func (g *Gate) Forget() {
-	for {
-		turns := g.turns.Load()
-		if g.turns.CompareAndSwap(turns, (turns>>32+1)<<32) {
-			g.admit()
-			return
-		}
+// Grant lets waiters in whatever the limit, one after the other, until their turns have taken the
+// given time. A turn that takes longer goes on, but is the last one.
+func (g *Gate) Grant(slice time.Duration) {
+	if slice <= 0 {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.queued.Load() > 0 {
+		g.running.Add(1)
+		g.wakeNextLocked(slice)
 	}
 }
 
@@ -138,7 +141,7 @@ func (g *Gate) Stats() Stats {
 	defer g.mu.Unlock()
 	now := g.countTimeLocked()
 	s := g.stats
-	s.Limit, s.Running = int(g.limit.Load()), int(uint32(g.turns.Load()))
+	s.Limit, s.Running = int(g.limit.Load()), int(g.running.Load())
 	for c, l := range g.lines {
 		if l.head != nil {
 			s.Oldest[c] = now.Sub(l.head.arrived)
@@ -172,19 +175,19 @@ func (g *Gate) admit() {
 }
 
 func (g *Gate) admitLocked() {
-	for g.queued.Load() > 0 {
-		turn, ok := g.take()
-		if !ok {
-			return
-		}
-		g.moved = g.countTimeLocked()
-		c := g.round.next(&g.stats.Waiting)
-		g.stats.Waiting[c]--
-		g.queued.Add(-1)
-		w := g.lines[c].pop()
-		w.turn = turn
-		w.admitted.Done()
+	for g.queued.Load() > 0 && g.take() {
+		g.wakeNextLocked(0)
 	}
+}
+
+func (g *Gate) wakeNextLocked(slice time.Duration) {
+	g.moved = g.countTimeLocked()
+	c := g.round.next(&g.stats.Waiting)
+	g.stats.Waiting[c]--
+	g.queued.Add(-1)
+	w := g.lines[c].pop()
+	w.slice = slice
+	w.admitted.Done()
 }
 
 // countTimeLocked brings the sums of time up to date, and returns the time. It must precede each
@@ -206,7 +209,7 @@ func (g *Gate) countTimeLocked() time.Time {
 type waiter struct {
 	arrived  time.Time
 	admitted sync.WaitGroup
-	turn     Turn
+	slice    time.Duration // 0 unless Grant has admitted it
 	next     *waiter
 }
 

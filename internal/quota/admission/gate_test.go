@@ -65,15 +65,19 @@ func TestLimitHoldsAndNoWaiterIsLost(t *testing.T) {
 	}
 }
 
-func TestForgottenTurnFreesNothingTwice(t *testing.T) {
-	g := NewGate(1, time.Now)
-	old := g.Enter(Client)
-	g.Forget()
-	defer g.Enter(Client).Leave()
-	old.Leave()
-	if _, ok := g.TryEnter(Client); ok {
-		t.Error("a second turn began")
+func TestGrantEndsWithItsSlice(t *testing.T) {
+	var seconds atomic.Int64
+	g := NewGate(0, func() time.Time { return time.Unix(seconds.Load(), 0) })
+	var first, rest sync.WaitGroup
+	for _, group := range []*sync.WaitGroup{&first, &first, &first, &rest, &rest} {
+		queueUp(g, group, Client, func() { seconds.Add(2) })
 	}
+	g.Grant(5 * time.Second)
+	if first.Wait(); g.Waiting() != 2 {
+		t.Errorf("%d are waiting, want 2", g.Waiting())
+	}
+	g.SetLimit(1)
+	rest.Wait()
 }
 
 func TestStatsIncludeWaitsThatGoOn(t *testing.T) {

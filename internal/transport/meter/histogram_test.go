@@ -52,7 +52,7 @@ func TestUpdates(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() {
 		codes := Codes{API: r.API(0, "Produce")}
 		for _, x := range []int16{math.MinInt16, -1, 0, math.MaxInt16} {
-			codes.API.Answered(x, 1, time.Duration(x)*time.Hour, 0, 0, 0)
+			codes.API.Answered(x, 1, 0, time.Duration(x)*time.Hour, 0, 0, 0)
 			codes.Add(x)
 		}
 		codes.Flush()
@@ -65,6 +65,6 @@ func BenchmarkAnswered(b *testing.B) {
 	var r Requests
 	b.ReportAllocs()
 	for begin := time.Now(); b.Loop(); {
-		r.API(0, "Produce").Answered(9, 1, time.Since(begin), 0, 0, 0)
+		r.API(0, "Produce").Answered(9, 1, 0, time.Since(begin), 0, 0, 0)
 	}
 }

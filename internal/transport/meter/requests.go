@@ -28,9 +28,9 @@ type Requests struct {
 type API struct {
 	Name     string
 	Versions [versions]atomic.Int64 // answered requests
-	// Remote is the time for which a request waited after its handler had returned. Local is the
-	// rest of Total.
-	Total, Local, Remote Histogram
+	// Queue is the time for which a request waited for its turn, and Remote that for which it
+	// waited after its handler had returned. Local is the rest of Total.
+	Total, Queue, Local, Remote Histogram
 	// Send is the part of Local that was spent writing to the socket.
 	Send Histogram
 	// Throttle is the pause that a quota demanded after the request. It is not part of Total.
@@ -67,12 +67,13 @@ func (r *Requests) Used() (used []*API) {
 }
 
 // Answered counts n requests that took the same time.
-func (a *API) Answered(version int16, n int64, total, remote, send, throttle time.Duration) {
+func (a *API) Answered(version int16, n int64, queue, handled, remote, send, throttle time.Duration) {
 	if version >= 0 && version < versions { // ApiVersions answers any version
 		a.Versions[version].Add(n)
 	}
-	a.Total.Add(total, n)
-	a.Local.Add(total-remote, n)
+	a.Total.Add(queue+handled, n)
+	a.Queue.Add(queue, n)
+	a.Local.Add(handled-remote, n)
 	a.Remote.Add(remote, n)
 	a.Send.Add(send, n)
 	a.Throttle.Add(throttle, n)

@@ -25,9 +25,10 @@ type Request struct {
 	CorrelationID int32
 	ClientID      string // memory is reused between requests; "" for null
 	HasClientID   bool
-	Body          []byte // everything after the header
-	Size          int    // size of the whole frame in bytes, excluding its length field
-	Received      time.Time
+	Body          []byte    // everything after the header
+	Size          int       // size of the whole frame in bytes, excluding its length field
+	Held          int       // bytes of queued.max.request.bytes that are taken until the handler returns
+	Received      time.Time // after the wait for a turn, if there was one
 	Now           time.Time // time of the wake-up in which the handler or Finish is called
 	Forwarded     bool      // received in an Envelope from a broker
 	Conn          *Conn
@@ -42,8 +43,8 @@ type Request struct {
 	Uncharged time.Time // start of the work that TimeQuota hasn't charged yet
 }
 
-// Conn describes a connection and its client. Only Principal, Token, Software, SoftwareVersion and
-// OnClose can change, and only between requests.
+// Conn describes a connection and its client. Only Principal, Token, Node, Software,
+// SoftwareVersion and OnClose can change, and only between requests.
 type Conn struct {
 	ID              string // Kafka's connection id, "127.0.0.1:9092-127.0.0.1:50000-0-1"
 	Listener        string // listener name
@@ -53,6 +54,7 @@ type Conn struct {
 	Protocol        string // the listener's security protocol, such as "SASL_SSL"
 	Principal       string // "User:alice", or Anonymous
 	Token           bool   // the client has logged in with a delegation token
+	Node            bool   // a handler has found that the client is another broker
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
 	// OnClose, if a handler sets it, is called once after the connection has been closed.
@@ -195,6 +197,7 @@ type API struct {
 	// Produce, where it is 0.
 	Advertised int16
 	Flexible   int16 // first flexible version, or -1 if there is none
+	Urgent     bool  // under overload, it comes before the reads and writes of clients
 	Handle     Handler
 }
 

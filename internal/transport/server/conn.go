@@ -92,6 +92,7 @@ type conn struct {
 	software Software      // under which the listener counts this connection
 
 	traces traces
+	turns  turns
 
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
@@ -120,8 +121,9 @@ type slot struct {
 	trace   *trace // reused; only valid if req.Trace is set
 	// queuedAfter is the time from the request's arrival until it was queued, or 0.
 	queuedAfter time.Duration
-	waiting     bool // counted in req.Meter.Waiting
-	expired     bool // its last wait ended at the deadline
+	awaitedTurn time.Duration // before req.Received
+	waiting     bool          // counted in req.Meter.Waiting
+	expired     bool          // its last wait ended at the deadline
 }
 
 func (s *slot) due(time.Time) time.Time {
@@ -216,6 +218,7 @@ func (c *conn) run() (err error) {
 		return err
 	}
 	c.opened.Store(true)
+	defer c.endTurn()
 	for {
 		c.resume()
 		err := c.handleFrames()
@@ -226,6 +229,7 @@ func (c *conn) run() (err error) {
 			err = ferr
 		}
 		c.count()
+		c.endTurn()
 		if err != nil {
 			return err
 		}
@@ -495,7 +499,7 @@ func (c *conn) fill() error {
 // KB have arrived, to prevent a peer from keeping a connection open by sending single bytes.
 func (c *conn) received(n int, now time.Time) {
 	c.heard()
-	c.traces.readAt = now
+	c.traces.readAt, c.turns.waited = now, 0
 	before := c.w - c.r
 	c.w += n
 	c.bytesIn += int64(n)
@@ -590,6 +594,7 @@ func (c *conn) handle(frame []byte) error {
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
 		c.clientID, c.hasClientID = string(h.clientID), h.clientID != nil
 	}
+	c.takeTurn(c.turns.classOfRequest(api))
 
 	s := c.spare
 	if s == nil {
@@ -599,11 +604,11 @@ func (c *conn) handle(frame []byte) error {
 	s.api, s.pending, s.last, s.next = api, nil, nil, nil
 	s.req = rpc.Request{
 		Key: h.key, Version: h.version, CorrelationID: h.correlationID, ClientID: c.clientID, HasClientID: c.hasClientID,
-		Body: h.body, Size: len(frame), Received: c.now, Now: c.now, Conn: &c.info,
+		Body: h.body, Size: len(frame), Held: c.budgeted, Received: c.now, Now: c.now, Conn: &c.info,
 		Response: rpc.Response{Parts: s.req.Response.Parts[:0]},
 	}
 	s.req.Meter, s.queuedAfter = c.s.cfg.Requests.API(h.key, api.Name), 0
-	s.expired = false
+	s.expired, s.awaitedTurn = false, c.turns.waited
 	direct := c.head == nil
 	if direct {
 		if err := c.makeRoom(s); err != nil {
@@ -698,6 +703,7 @@ func (c *conn) resume() {
 		}
 		c.s.wheel.remove(&s.node)
 		c.holding = nil
+		c.takeTurn(classOfRest(s.api))
 		c.tick(time.Now()) // this loop can go on for long
 		s.req.Now = c.now
 		s.req.Response = rpc.Response{Buf: s.buf[:0], Parts: s.req.Response.Parts[:0]}
@@ -722,6 +728,7 @@ func (c *conn) respondReady() error {
 				return nil
 			}
 			c.s.wheel.remove(&s.node)
+			c.takeTurn(classOfRest(s.api))
 			p := s.pending
 			if err := c.makeRoom(s); err != nil {
 				return err

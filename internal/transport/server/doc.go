@@ -12,6 +12,7 @@
 //   - The handlers of a connection run one after the other, in the order of the requests, and the
 //     responses are sent in the same order. Waits overlap, however: after a handler returns a
 //     Pending, the next requests can be handled, up to MaxInFlight.
+//   - While the processors are scarce, clients take turns, and other nodes don't (turns.go).
 //   - When no complete request is left, all responses that are ready are sent in a single write. If
 //     the platform and the connection support it, a range of a file goes directly from the page
 //     cache to the socket. The server never sends more bytes than it announced. If a file is

@@ -139,6 +139,9 @@ func (c *conn) writeWrapped(b []byte) error {
 		buf.put()
 	}()
 	for len(b) > 0 {
+		if len(b) >= piece {
+			c.renewTurn()
+		}
 		c.cork.held = buf.b[:0]
 		n, err := c.nc.Write(b[:min(len(b), piece)])
 		if err == nil {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/quota"
+	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -50,6 +52,8 @@ type Config struct {
 	Requests *meter.Requests
 	// SlowRequest is the time from which a request is logged. 0 means never. See slow.go.
 	SlowRequest time.Duration
+	// Processors is the gate at which clients take turns under overload. It may be nil.
+	Processors *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
 	Closed func(*rpc.Conn)
 }
@@ -108,6 +112,9 @@ type Server struct {
 	wheel  *wheel
 	// loginBudget replaces the budget of a listener for connections that haven't logged in.
 	loginBudget *budget
+	// nodeBudget replaces it for the connections of other brokers.
+	nodeBudget *budget
+	processors *admissionloop.Processors // may be nil
 	// handshakeTurns limits how many TLS handshakes compute at once. Thousands of them would
 	// otherwise queue for the CPU ahead of requests and heartbeats.
 	handshakeTurns chan struct{}
@@ -184,7 +191,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		handshakeTurns: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)),
 		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
-	s.controllerBudget = newBudget(cfg.QueuedBytes)
+	s.controllerBudget, s.nodeBudget = newBudget(cfg.QueuedBytes), newBudget(cfg.QueuedBytes/4)
 	s.quota, s.controllerQuota = newConnectionQuota(s, cfg.BrokerDescriptors), newConnectionQuota(s, cfg.ControllerDescriptors)
 	for i := range cfg.Listeners {
 		l, err := s.newListenerLocked(cfg.Listeners[i])
@@ -238,8 +245,15 @@ func (s *Server) Listen(ctx context.Context) error {
 	if s.state != fresh {
 		return errors.New("the server was already started")
 	}
+	if s.cfg.Processors != nil {
+		var err error
+		if s.processors, err = admissionloop.NewProcessors(s.cfg.Processors); err != nil {
+			return err
+		}
+	}
 	for _, l := range s.listeners {
 		if err := l.bind(ctx); err != nil {
+			s.processors.Close()
 			for _, o := range s.listeners {
 				if o.socket != nil {
 					err = errors.Join(err, o.socket.Close())
@@ -441,6 +455,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	s.accepting.Wait()
 	s.maintaining.Wait()
 	s.serving.Wait()
+	s.processors.Close()
 	s.wheel.stop()
 	s.mu.Lock()
 	s.state = stopped

@@ -17,7 +17,7 @@ import (
 type phase int
 
 const (
-	queued  phase = iota // behind earlier requests of its connection, or until that is unmuted
+	queued  phase = iota // for a turn, behind earlier requests, or while its connection is muted
 	local                // in its handler, in Resume or in Finish
 	waiting              // for its Pending
 	sending              // until the kernel has taken the whole response

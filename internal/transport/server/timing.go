@@ -15,6 +15,7 @@ type timing struct {
 	fetcher  *meter.API // FetchConsumer or FetchFollower for a Fetch
 	version  int16
 	received time.Time
+	queue    time.Duration
 	remote   time.Duration
 	throttle time.Duration
 }
@@ -47,7 +48,7 @@ func (c *conn) answered(s *slot) {
 	if r.Meter == nil {
 		return
 	}
-	t := timing{api: r.Meter, version: r.Version, received: r.Received, throttle: r.Response.Throttle}
+	t := timing{api: r.Meter, version: r.Version, received: r.Received, queue: s.awaitedTurn, throttle: r.Response.Throttle}
 	if s.queuedAfter > 0 {
 		t.remote = max(c.now.Sub(r.Received)-s.queuedAfter, 0)
 	}
@@ -81,9 +82,9 @@ func (c *conn) countTimes() {
 	}
 	t := &c.timing
 	total := time.Since(t.received)
-	t.api.Answered(t.version, c.timed, total, t.remote, c.sending, t.throttle)
+	t.api.Answered(t.version, c.timed, t.queue, total, t.remote, c.sending, t.throttle)
 	if t.fetcher != nil {
-		t.fetcher.Answered(t.version, c.timed, total, t.remote, c.sending, t.throttle)
+		t.fetcher.Answered(t.version, c.timed, t.queue, total, t.remote, c.sending, t.throttle)
 	}
 	c.timed, c.sending = 0, 0
 }

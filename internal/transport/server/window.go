@@ -14,6 +14,7 @@ const growth = 4
 // reserve makes room in the window for more of its first frame. It returns false if the budget is
 // exhausted, in which case the connection has to wait.
 func (c *conn) reserve() bool {
+	c.useNodeBudget()
 	if c.win == nil {
 		return true // readInto allocates a window
 	}
@@ -144,4 +145,5 @@ func (c *conn) dropWindow() {
 	c.win.put()
 	c.win, c.r, c.w = nil, 0, 0
 	c.releaseShare()
+	c.useNodeBudget()
 }

@@ -1,0 +1,118 @@
+package admissionloop
+
+// Go runs its goroutines in the order in which they became ready. With thousands of busy
+// connections, a heartbeat therefore waits behind all of them, and the node looks silent.
+//
+// The obvious remedy is a semaphore around the handlers. It fails in three ways. Short handlers
+// never find it taken, because they wait in Go's run queue before they get to it. Handlers that
+// block on one stalled disk keep all others out. And Go reads the network only every 10 ms while
+// its processors have work, which under a CPU quota adds up to seconds.
+//
+// So Processors watches the run queue. While that is short, nobody needs a turn. When it is long,
+// the gate closes, and the clients move from the run queue into the gate. Whenever a processor has
+// run out of other work and has read the network, the clients get it for a short time slice. A
+// handler that blocks leaves its processor idle, which begins the next slice.
+
+import (
+	"math"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/quota/admission"
+)
+
+// These values are guesses that the tests of overload have confirmed.
+const (
+	// longQueue is the number of ready goroutines for each processor above which turns begin.
+	longQueue = 8
+	// lookEvery is the least time between two looks at the run queue while nobody needs a turn.
+	lookEvery = 4 * time.Millisecond
+	// idleSlice is the clients' time on an idle processor. busySlice is their time if none is idle.
+	// That chance comes only about every 10 ms.
+	idleSlice, busySlice = time.Millisecond, 5 * time.Millisecond
+	// patience is how long each ready goroutine may delay the next turn. Without this end, other
+	// busy goroutines could be taken for the holders of turns for ever.
+	patience = 50 * time.Millisecond
+)
+
+// Processors decides when work needs a turn for the CPU. With a nil *Processors, it never does.
+type Processors struct {
+	gate      *admission.Gate
+	began     time.Time
+	scheduler *scheduler
+
+	nextLook atomic.Int64 // as the time since began
+	wasLong  atomic.Bool  // the run queue at the last look
+	scarce   atomic.Bool  // ration is running
+	running  sync.WaitGroup
+}
+
+// NewProcessors takes control of a gate's limit. The gate admits everything until the processors
+// are scarce.
+func NewProcessors(gate *admission.Gate) (*Processors, error) {
+	s, err := newScheduler()
+	if err != nil {
+		return nil, err
+	}
+	gate.SetLimit(math.MaxInt32)
+	return &Processors{gate: gate, began: time.Now(), scheduler: s}, nil
+}
+
+// Gate returns the gate to enter before some work, or nil if the work needs no turn.
+func (p *Processors) Gate(now time.Time) *admission.Gate {
+	if p == nil {
+		return nil
+	}
+	if p.scarce.Load() {
+		return p.gate
+	}
+	at, due := now.Sub(p.began), p.nextLook.Load()
+	if int64(at) >= due && p.nextLook.CompareAndSwap(due, int64(at+lookEvery)) {
+		p.look()
+	}
+	return nil
+}
+
+// look begins the turns if the run queue is long twice in a row. A short burst needs none.
+func (p *Processors) look() {
+	long := p.scheduler.ready() > longQueue*runtime.GOMAXPROCS(0)
+	if p.wasLong.Swap(long) && long && p.scarce.CompareAndSwap(false, true) {
+		p.gate.SetLimit(0)
+		p.running.Go(p.ration)
+	}
+}
+
+// ration lets the waiters in, and returns when a processor finds none.
+func (p *Processors) ration() {
+	processors := runtime.GOMAXPROCS(0)
+	for p.scheduler.awaitIdle() && p.gate.Waiting() > 0 {
+		n, slice := slicesFor(processors, p.scheduler.ready(), p.gate.Stats())
+		for range n {
+			p.gate.Grant(slice)
+		}
+	}
+	p.gate.SetLimit(math.MaxInt32)
+	p.scarce.Store(false)
+}
+
+// slicesFor returns how many time slices to grant now, and their length.
+func slicesFor(processors, ready int, gate admission.Stats) (int, time.Duration) {
+	if idle := processors - ready; idle > 0 {
+		return idle, idleSlice
+	}
+	mayBeBusyWithClients := gate.Running >= processors
+	if mayBeBusyWithClients && gate.StalledFor < time.Duration(ready)*patience {
+		return 0, 0
+	}
+	return 1, busySlice
+}
+
+// Close waits for the goroutine. Nobody may call Gate any more.
+func (p *Processors) Close() {
+	if p != nil {
+		p.running.Wait()
+		p.scheduler.close()
+	}
+}
