@@ -117,8 +117,8 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		out = slices.DeleteFunc(out, s.cordoned)
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
-			if count[d] = d.Count(); d.Space().Full() {
-				count[d] += math.MaxInt32 // after all that have free space
+			if count[d] = d.Count(); d.Space().Full() || d.Waits().Troubled() {
+				count[d] += math.MaxInt32 // after all that are well
 			}
 		}
 		slices.SortStableFunc(out, func(a, b *Dir) int { return count[a] - count[b] })

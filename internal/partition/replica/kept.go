@@ -250,10 +250,10 @@ func (r *Replica) retryMissed(now time.Time) {
 	if ro.mode != copying && r.writeMissed(now, m, ro.epoch) != nil {
 		return
 	}
-	_ = r.step(func(*after) error {
+	_ = r.step(func(a *after) error {
 		if r.missed.Store(nil); r.leader != nil {
 			r.leader.FinishRecovery()
-			r.followers.moved()
+			a.markFollowers = true
 		}
 		return nil
 	})

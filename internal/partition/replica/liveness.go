@@ -23,7 +23,7 @@ func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 		if !r.role.Load().leads {
 			continue
 		}
-		_ = r.step(func(a *after) error {
+		_ = r.stepUnlessStalled(nil, func(a *after) error {
 			if r.leader == nil {
 				return nil
 			}
@@ -99,5 +99,8 @@ func (s *Set) checkLost(l *replication.Leader) error {
 // replaceableLocked reports whether another broker may lead the partition by now, because this one
 // was cut off or paused, or has reported its directory as impaired.
 func (r *Replica) replaceableLocked() bool {
+	if r.stall.deposed.Load() {
+		return true
+	}
 	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))
 }

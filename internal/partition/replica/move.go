@@ -49,20 +49,14 @@ const (
 const finishBytes = 1 << 20
 
 // movesTo returns the target directory of the replica's move or nil.
-func (r *Replica) movesTo() *Dir {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.move == nil {
-		return nil
-	}
-	return r.move.dir
-}
+func (r *Replica) movesTo() *Dir { return r.moveTarget.Load() }
 
 // beginMove starts or resumes a move with an existing future log. The caller must hold
 // Set.changing.
 func (r *Replica) beginMove(future *storage.Log, to *Dir) {
 	r.mu.Lock()
 	r.move = &move{log: future, copy: logmove.NewCopy(future), dir: to}
+	r.moveTarget.Store(to)
 	r.Log().SetMoving(true)
 	r.mu.Unlock()
 	r.set.opts.Moving(r)
@@ -74,6 +68,7 @@ func (s *Set) forgetMove(r *Replica) *move {
 	r.mu.Lock()
 	m := r.move
 	r.move = nil
+	r.moveTarget.Store(nil)
 	r.Log().SetMoving(len(r.cancelled) > 0)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()
@@ -202,6 +197,7 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 	}
 	r.log.Store(m.log)
 	r.move = nil
+	r.moveTarget.Store(nil)
 	old.SetMoving(false)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()

@@ -17,7 +17,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -118,7 +117,7 @@ func (r *Replica) raiseAnswered(now time.Time, c *replication.ISRChange, err err
 
 // expireRaise ends a wait that has lasted for raiseTimeout.
 func (r *Replica) expireRaise(now time.Time) {
-	if r.role.Load().leader != kafka.NoBroker {
+	if r.role.Load().leader != kafka.NoBroker || r.stalled() {
 		return // a follower may hold its lock for a long truncation
 	}
 	if raise := r.pendingRaise(); raise != nil && now.Sub(raise.since).Abs() >= raiseTimeout {
@@ -131,14 +130,12 @@ func (r *Replica) leadWithoutRaise(now time.Time, raise *epochRaise) {
 	s := r.set
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	p, exists := r.state()
-	if !exists || r.pendingRaise() != raise {
+	if _, exists := r.state(); !exists || r.pendingRaise() != raise {
 		return
 	}
 	_ = r.step(func(*after) error { raise.givenUp = true; return nil })
 	r.noteNewerLog("leading in a lower leader epoch than the log has, because the controller hasn't raised it", raise.change)
-	image := s.Image()
-	s.applyTopic(now, image, image.TopicByID(r.topicID), func(yield func(int32, metadata.Partition) bool) { yield(r.partition.Partition, p) })
+	r.applyAgain(now)
 }
 
 // endOfUnlistedEpoch is endOfEpoch for a follower whose last epoch the leader's history lacks. ok

@@ -68,7 +68,9 @@ type Read struct {
 // returns -1 if the consumer should read here.
 func (r *Replica) ReadReplica(offset kafka.Offset, epoch kafka.LeaderEpoch, near func(kafka.BrokerID) bool, out *Read) (kafka.BrokerID, error) {
 	id := kafka.NoBroker
-	r.mu.Lock()
+	if !r.lockUnlessStalled() {
+		return id, nil
+	}
 	if r.leader != nil {
 		id = r.leader.ReadReplica(offset, near)
 	}
@@ -218,7 +220,11 @@ func readUncommitted(log *storage.Log, q ReadRequest) (storage.Slice, kafka.Offs
 // hasFollower reports whether a broker is one of the partition's replicas. It returns false for
 // every broker if this one has just lost the leadership. It also sets out.NeedsFetch.
 func (r *Replica) hasFollower(id kafka.BrokerID, out *Read) bool {
-	r.mu.Lock()
+	if !r.lockUnlessStalled() {
+		p, exists := r.state()
+		out.NeedsFetch = true
+		return exists && p.HasReplica(id)
+	}
 	defer r.mu.Unlock()
 	if r.leader == nil {
 		return false
@@ -236,7 +242,7 @@ func (r *Replica) readFailed(err error) error {
 // followerFetched records a follower's progress, ignoring a fetch from an earlier leader epoch
 // because in the new epoch the follower may have to truncate its log first.
 func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) error {
-	return r.stepLater(reader.Wakeups, func(a *after) error {
+	return r.stepUnlessStalled(reader.Wakeups, func(a *after) error {
 		if r.leader == nil || r.leader.Epoch() != epoch {
 			return nil
 		}

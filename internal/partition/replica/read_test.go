@@ -313,7 +313,7 @@ func TestWatchLosesNothing(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := len(r.consumers) + len(r.followers); n != 0 {
+	if n := len(r.watches.consumers) + len(r.watches.followers); n != 0 {
 		t.Errorf("%d watches are left", n)
 	}
 }

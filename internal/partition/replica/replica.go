@@ -28,6 +28,9 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damage        damage
 	pause         pause
+	stall         stall
+	watches       watches
+	moveTarget    atomic.Pointer[Dir]          // move.dir, or nil
 	fetchesFenced atomic.Bool                  // see fenceFetches
 	resigned      atomic.Bool                  // see resign
 	starved       atomic.Bool                  // a broker below the log end got no records; see trailing_gap.go
@@ -51,9 +54,6 @@ type Replica struct {
 	move *move
 	// cancelled are earlier moves whose copies still exist. Changing it also needs Set.changing.
 	cancelled []*cancelledMove
-	// consumers watch the high watermark, followers the log end offset.
-	consumers watchList
-	followers watchList
 	minISR    int
 	abortsDue bool  // damage has hidden the transactions of a promotion; see resumeAbortsLocked
 	after     after // state of the step that holds the lock; a field to avoid an allocation
@@ -118,7 +118,7 @@ func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
 // epoch.
 func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
 	ro := r.role.Load()
-	return ro.leads && ro.mode == open, ro.since
+	return ro.leads && ro.mode == open && !r.stall.deposed.Load(), ro.since
 }
 
 // LeaderAndEpoch returns the partition's leader, as known to this broker. Clients that sent a
@@ -147,6 +147,9 @@ func (r *Replica) serving(asked kafka.LeaderEpoch, leaderOnly bool) (*role, erro
 	if ro.offline != nil {
 		return ro, r.offlineErr(ro.offline)
 	}
+	if r.stall.deposed.Load() {
+		return ro, kerr.NotLeaderOrFollower
+	}
 	if err := ro.checkEpoch(asked); err != nil {
 		return ro, err
 	}
@@ -169,7 +172,7 @@ func (r *Replica) offlineErr(why error) error {
 // Lead makes this broker the leader in epoch p.LeaderEpoch. If it is already the leader in that
 // epoch, Lead applies the new state.
 func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
-	if leads, epoch := r.Leads(); leads && p.LeaderEpoch > epoch+1 {
+	if leads, epoch := r.Leads(); leads && (p.LeaderEpoch > epoch+1 || r.stall.deposed.Load()) {
 		// Another broker may have been the leader in an epoch that this one hasn't seen, because an
 		// image can contain multiple changes. In that case the followers may have truncated records
 		// copied from this broker, and another coordinator may have written transaction markers.
@@ -184,7 +187,7 @@ func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
 		case ro.offline != nil:
 		case r.leader != nil && r.leader.Epoch() == p.LeaderEpoch:
 			r.applyLocked(a, r.leader.Update(p, now))
-			r.followers.moved() // one that has left the ISR must be able to join again
+			a.markFollowers = true // one that has left the ISR must be able to join again
 		case ro.epoch > p.LeaderEpoch: // this image is older than the replica's state
 		case r.askForEpochLocked(a, now, p):
 			raise = a.alter
@@ -239,6 +242,7 @@ func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
 		if ro := r.role.Load(); ro.offline == nil {
 			r.role.Store(&role{leader: p.Leader, epoch: p.LeaderEpoch})
+			r.stall.deposed.Store(false)
 			r.raise = nil
 			r.resignLocked(kerr.NotLeaderOrFollower)
 			r.deletions.fail(kerr.NotLeaderOrFollower)
@@ -253,6 +257,14 @@ func (r *Replica) Follow(p replication.Partition) {
 func (r *Replica) following() {
 	if f := r.set.opts.Following; f != nil {
 		f(r)
+	}
+}
+
+// applyConfig applies the topic's configuration.
+func (r *Replica) applyConfig(now time.Time, c *TopicConfig) {
+	if r.setThrottled(c); !r.stalled() {
+		r.configure(c.Log)
+		r.SetMinISR(now, c.MinISR)
 	}
 }
 
@@ -284,6 +296,9 @@ func (r *Replica) SetMinISR(now time.Time, n int) {
 func (r *Replica) Tick(now time.Time) {
 	if !r.role.Load().leads {
 		r.expireRaise(now)
+		return
+	}
+	if r.stalled() {
 		return
 	}
 	r.retryMissed(now)
@@ -318,7 +333,7 @@ func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRR
 			again = r.leader.AlterFailed(c, response.Err)
 		default:
 			r.applyLocked(a, r.leader.Altered(c, response.ISR, response.PartitionEpoch, response.Recovering, now))
-			r.followers.moved()
+			a.markFollowers = true
 		}
 		return nil
 	})
@@ -369,32 +384,3 @@ func (r *Replica) stop(why error) {
 func (r *Replica) Stopped() bool { return r.role.Load().offline == errStopped }
 
 var errStopped = errors.New("the partition was removed from this broker")
-
-// Watch registers w for changes. The caller must check the partition again afterwards because w
-// isn't notified of a change between the caller's last check and this call.
-func (r *Replica) Watch(w *Watch) {
-	r.mu.Lock()
-	w.replica = r
-	if w.Log {
-		r.followers.add(w)
-	} else {
-		r.consumers.add(w)
-	}
-	r.mu.Unlock()
-}
-
-// Unwatch ends the watch. Notify may still be running when it returns.
-func (w *Watch) Unwatch() {
-	r := w.replica
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	w.countLocked()
-	if w.Log {
-		r.followers.remove(w)
-	} else {
-		r.consumers.remove(w)
-	}
-	r.mu.Unlock()
-}

@@ -82,6 +82,10 @@ type Options struct {
 	Sync func(leaders []*Replica)
 	// Parallel calls f with 0 to n-1, possibly at the same time, and waits. Nil means in turn.
 	Parallel func(n int, f func(int))
+	// Detach calls f on another goroutine, and waits for it for at most the given time. If it is
+	// nil, no replica counts as stalled; see stall.go. Otherwise Now must be set too.
+	Detach func(patience time.Duration, f func())
+	Now    func() time.Time
 	// Removed is called after a partition directory was renamed to …-delete. The directory must be
 	// removed after delay.
 	Removed func(d *storage.Dir, name string, delay time.Duration)
@@ -379,6 +383,10 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		if p.Leader == kafka.NoBroker {
 			s.leaderless.partitions[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
 		}
+		if r != nil && r.stalled() {
+			r.skipMetadata(&p)
+			continue
+		}
 		source, isSource := restoration.Awaits(s.opts.ID, id, &p)
 		if r == nil {
 			if isSource && !source.Missing && s.lacksKept(kafka.TopicPartition{Topic: t.Name, Partition: id}) {
@@ -635,9 +643,7 @@ func (s *Set) Configure(now time.Time, image *metadata.Image, name string) {
 	c := s.opts.Config(image, name)
 	for _, r := range replicas {
 		if r != nil {
-			r.configure(c.Log)
-			r.setThrottled(&c)
-			r.SetMinISR(now, c.MinISR)
+			r.applyConfig(now, &c)
 		}
 	}
 }

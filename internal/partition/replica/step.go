@@ -10,6 +10,7 @@ import (
 // after collects what a step leaves to be done after the lock has been released.
 type after struct {
 	consumers, followers bool // which long polls to wake
+	markFollowers        bool // their next fetches must visit the partition
 	sync                 bool // the replica must be passed to Options.Sync
 	alter                *replication.ISRChange
 }
@@ -23,11 +24,24 @@ func (r *Replica) step(f func(*after) error) error {
 
 // stepLater is like step, but leaves the wake-ups in w, unless that is nil.
 func (r *Replica) stepLater(w *Wakeups, f func(*after) error) error {
+	r.mu.Lock()
+	return r.stepAndUnlock(w, f)
+}
+
+// stepUnlessStalled is like stepLater, but does nothing if the replica is stalled.
+func (r *Replica) stepUnlessStalled(w *Wakeups, f func(*after) error) error {
+	if !r.lockUnlessStalled() {
+		return nil
+	}
+	return r.stepAndUnlock(w, f)
+}
+
+func (r *Replica) stepAndUnlock(w *Wakeups, f func(*after) error) error {
 	var own Wakeups
 	if w == nil {
 		w = &own
 	}
-	alter, err := r.locked(w, f)
+	alter, err := r.callAndUnlock(w, f)
 	own.Deliver()
 	if alter != nil {
 		r.set.opts.Alter(r, alter)
@@ -45,28 +59,17 @@ func (r *Replica) outline() outline {
 	return outline{r.role.Load(), r.Log().LogStartOffset(), r.highWatermark.Load()}
 }
 
-func (r *Replica) locked(w *Wakeups, f func(*after) error) (*replication.ISRChange, error) {
-	r.mu.Lock()
+func (r *Replica) callAndUnlock(w *Wakeups, f func(*after) error) (*replication.ISRChange, error) {
 	defer r.mu.Unlock()
 	before := r.outline()
 	a := &r.after
 	*a = after{}
 	err := r.guarded(a, f)
 	now := r.outline()
-	// The caller may hang at its next partition, so fetch sessions must not depend on w.
-	if a.followers || now != before {
-		r.followers.moved()
+	if failed := now.role.offline != before.role.offline; failed {
+		a.consumers, a.followers = true, true
 	}
-	if a.consumers || now != before {
-		r.consumers.moved()
-	}
-	failed := now.role.offline != before.role.offline
-	if a.followers || failed {
-		w.watches = append(w.watches, r.followers...)
-	}
-	if a.consumers || failed {
-		w.watches = append(w.watches, r.consumers...)
-	}
+	r.watches.changed(a, now != before, w)
 	if a.sync {
 		w.syncs = append(w.syncs, r)
 	}

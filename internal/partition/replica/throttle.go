@@ -105,7 +105,9 @@ func (r *Replica) FollowerLags(id kafka.BrokerID, offset kafka.Offset) bool {
 	if offset >= r.HighWatermark() {
 		return false
 	}
-	r.mu.Lock()
+	if !r.lockUnlessStalled() {
+		return true
+	}
 	defer r.mu.Unlock()
 	return r.leader != nil && !slices.Contains(r.leader.ISR(), id)
 }

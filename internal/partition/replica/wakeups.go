@@ -54,7 +54,17 @@ func (f *Session) last() (kafka.BrokerID, time.Time) {
 // countSessionsLocked tells the leader of the requests that have left this partition out. Only an
 // append can make them matter.
 func (r *Replica) countSessionsLocked() {
-	for _, w := range r.followers {
+	r.watches.mu.Lock()
+	defer r.watches.mu.Unlock()
+	for _, w := range r.watches.followers {
+		w.countLocked()
+	}
+}
+
+// count is countSessionsLocked for one watch. A stalled append has done that before it began.
+func (w *Watch) count() {
+	if r := w.replica; w.Session != nil && r.lockUnlessStalled() {
+		defer r.mu.Unlock()
 		w.countLocked()
 	}
 }
@@ -71,8 +81,8 @@ func (w *Watch) SetRefused(refused bool) {
 	if w.Session == nil || w.refused == refused {
 		return
 	}
-	w.replica.mu.Lock()
-	defer w.replica.mu.Unlock()
-	w.countLocked()
+	w.count()
+	w.replica.watches.mu.Lock()
+	defer w.replica.watches.mu.Unlock()
 	w.refused = refused
 }

@@ -16,7 +16,12 @@ type Waits struct {
 	Impaired atomic.Bool
 	// HasBetterPeer is set if, in addition, it is full or another broker has a far better disk.
 	HasBetterPeer atomic.Bool
+	// Abandoned counts the waits for its replicas that were given up, and haven't ended yet.
+	Abandoned atomic.Int32
 }
+
+// Troubled reports whether a call to the directory may take long.
+func (w *Waits) Troubled() bool { return w.Impaired.Load() || w.Abandoned.Load() > 0 }
 
 // Begin counts the start of a call.
 func (w *Waits) Begin() { w.begun.Add(1) }
