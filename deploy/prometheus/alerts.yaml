@@ -199,6 +199,15 @@ groups:
           action: "Check the disk and its load. The replicas return by themselves once it is fast again."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-slow.md
 
+      - alert: HighwaterOverloaded
+        expr: rate(highwater_admission_saturated_seconds_total[5m]) > 0.6
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded. Work waits for {{ $labels.resource }} {{ $labels.directory }}"
+          action: "Run highwater doctor. Add to that resource, or set quotas for the busiest clients. Don't restart the broker."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/overloaded.md
+
       - alert: HighwaterLoginsFailing
         expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0 or rate(kafka_server_socket_server_metrics_failed_reauthentication_total[5m]) > 0
         for: 15m

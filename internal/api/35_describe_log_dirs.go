@@ -39,6 +39,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 		s.Rolling = b.Rolling != nil && b.Rolling()
 		extension.Safeguards.SetJSON(&resp.UnknownTags, s)
 	}
+	if overloads := b.Gates.Overloads(); len(overloads) > 0 {
+		extension.Overloads.SetJSON(&resp.UnknownTags, overloads)
+	}
 	for _, d := range b.Replicas().LogDirs(want) {
 		rd := kmsg.NewDescribeLogDirsResponseDir()
 		rd.Dir = d.Name

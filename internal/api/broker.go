@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -56,6 +57,10 @@ type Broker struct {
 	// OutOfFiles reports whether more log files are in use than the logs may keep open. It may be
 	// nil.
 	OutOfFiles func() bool
+	// Memory is nil if there is only one log directory.
+	Memory MemoryShares
+	// Gates may be nil.
+	Gates *admission.Gates
 	// RemoteTimeouts may be nil without tiered storage.
 	RemoteTimeouts *RemoteTimeouts
 
@@ -69,6 +74,13 @@ type Broker struct {
 	Rolling func() bool
 	// Pair may be nil, unless the routes are Signposted.
 	Pair Pair
+}
+
+// MemoryShares limits the memory of the requests that wait for each log directory. Take returns
+// false if the directory has used up its share and has stalled.
+type MemoryShares interface {
+	Take(dir string, bytes int) bool
+	Free(dir string, bytes int)
 }
 
 // Limits contains limits on requests, named as in server.properties.

@@ -27,6 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -39,6 +40,10 @@ type brokerSide struct {
 	redirect     redirect
 	tiers        tiers
 	standby      *standbyloop.Loop
+
+	// These keep a stalled log directory from stopping the others.
+	detacher admissionloop.Detacher
+	memory   api.MemoryShares // may be nil
 
 	found logdirs.Start // until the logs are recovered
 
@@ -110,6 +115,10 @@ func (n *Node) createWorkers() {
 	b.alters = newAlters(b.uplink)
 	b.fetchers = n.newFetchers()
 	b.syncer = storageloop.NewSyncer()
+	var detach func(time.Duration, func())
+	if len(c.LogDirs) > 1 {
+		detach = b.detacher.Run
+	}
 	b.replicas = replica.NewSet(replica.Options{
 		ID: n.id, Dirs: n.dirs.forPartitions(), LostDirs: n.dirs.lost(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
@@ -128,8 +137,9 @@ func (n *Node) createWorkers() {
 		Cordoned: n.dirs.isCordoned,
 		Sync:     b.syncer.Add,
 		Parallel: storageloop.Parallel,
-		Rolled:   func(l *storage.Log) { b.disks.Rolled(l) },
-		Removed:  func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
+		Detach:   detach, Now: time.Now,
+		Rolled:  func(l *storage.Log) { b.disks.Rolled(l) },
+		Removed: func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
 		Moved: func(tp kafka.TopicPartition, from, to string) {
 			n.log.Info("replica moved to another log directory", "partition", tp.String(), "from", from, "to", to)
 		},
@@ -208,6 +218,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 func (n *Node) stopLogs(context.Context) error {
 	b := n.broker
 	n.offline.revivals.stop()
+	b.detacher.Close()
 	b.tiers.stop()
 	b.standby.Stop()
 	b.coordinators.stop()
@@ -288,6 +299,8 @@ func (n *Node) brokerAPI() *api.Broker {
 		BackUp:               n.backup.now,
 		Revive:               n.offline.revive,
 		Quotas:               n.quotas,
+		Memory:               b.memory,
+		Gates:                n.gates,
 		OutOfFiles:           n.dirs.outOfFiles,
 		RemoteTimeouts:       &b.tiers.timeouts,
 		Random:               mathrand.IntN,

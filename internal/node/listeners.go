@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/transport/server"
 )
@@ -39,6 +40,9 @@ func (n *Node) bind(ctx context.Context) error {
 		FailedLoginDelay: c.ConnectionFailedAuthenticationDelay(),
 
 		BrokerDescriptors: shares.broker, ControllerDescriptors: shares.controller,
+	}
+	if n.broker != nil && len(c.LogDirs) > 1 && cfg.QueuedBytes > 0 {
+		n.broker.memory = admissionloop.NewMemoryShares(c.LogDirs, cfg.QueuedBytes)
 	}
 	if n.telemetry.Handlers != nil {
 		cfg.Closed = n.telemetry.Handlers.Disconnected

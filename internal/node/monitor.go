@@ -25,7 +25,7 @@ func (n *Node) startMonitor(context.Context) error {
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
 		Dirs: n.dirs.forPartitions, LostDirs: n.dirs.lost, AllDirs: n.dirs.all, Telemetry: n.telemetry.Telemetry, Console: n.console(),
-		Flushes: &n.dirs.flushes, Cordoned: n.dirs.isCordoned,
+		Flushes: &n.dirs.flushes, Cordoned: n.dirs.isCordoned, Gates: n.gates,
 	}, n.descriptors().http, n.log)
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}

@@ -27,6 +27,7 @@ var (
 	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	Safeguards      = field("DescribeLogDirs", 18600)
+	Overloads       = field("DescribeLogDirs", 18601)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/quota/admission"
 )
 
 // laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.
@@ -84,6 +85,9 @@ func TestDoctor(t *testing.T) {
 	f(func(x *Diagnosis) { x.Brokers[2].Live = false }, "network path to the active controller")
 	f(func(x *Diagnosis) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
 	f(func(x *Diagnosis) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
+	f(func(x *Diagnosis) {
+		x.Reports[1].overloads = []admission.Overload{{Resource: admission.DiskWrites, Dir: "/d", Waiting: 3, OldestMs: 2500}}
+	}, "Its leader, broker 1, is overloaded: writes wait for the disk of /d (3 now, the oldest for 2.5s)")
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
 	full := func(free int64) func(*Diagnosis) {

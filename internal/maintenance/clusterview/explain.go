@@ -171,7 +171,7 @@ func (x *Diagnosis) sharedAddress(id kafka.BrokerID) string {
 	return ""
 }
 
-// strain lists a broker's failed or full disks and its pauses. The limits are guesses.
+// strain lists a broker's failed or full disks, overloads and pauses. The limits are guesses.
 func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
@@ -186,6 +186,9 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence. "+
 				"If the disk doesn't answer at all, stop this broker, because it may serve old metadata.", subject, d.Dir))
 		}
+	}
+	for _, o := range x.Reports[id].overloads {
+		lines = append(lines, overloaded(subject, o))
 	}
 	if d := x.probes[id].slowest; d > time.Second {
 		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request: the process or the network pauses.", subject, d.Round(100*time.Millisecond)))

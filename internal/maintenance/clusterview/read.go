@@ -208,6 +208,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	}
 	r.Dirs, r.Sizes, r.backlogs = dirs.Dirs, map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]balance.Backlog{}
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
+	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)
 	var open, free int64
 	for _, d := range r.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {

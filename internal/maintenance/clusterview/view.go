@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/quota/admission"
 )
 
 // View is a cluster as its brokers and its active controller describe it.
@@ -51,6 +52,7 @@ type Report struct {
 	Sizes    map[kafka.TopicPartition]int64
 
 	safeguards safeguard.Status
+	overloads  []admission.Overload
 	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
 }
 

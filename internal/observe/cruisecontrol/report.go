@@ -55,13 +55,13 @@ type sample struct {
 	cpuTime  time.Duration
 	cpus     float64
 	// total and local are the times of requestNames.
-	total, local [len(requestNames)]meter.Snapshot
+	queue, total, local [len(requestNames)]meter.Snapshot
 }
 
 func (s *sample) addRequests(requests *meter.Requests) {
 	for _, a := range requests.Used() {
 		if i := slices.Index(requestNames[:], a.Name); i >= 0 {
-			s.total[i], s.local[i] = *a.Total.Read(s.at), *a.Local.Read(s.at)
+			s.queue[i], s.total[i], s.local[i] = *a.Queue.Read(s.at), *a.Total.Read(s.at), *a.Local.Read(s.at)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (r *report) addBroker() {
 	}
 	for i := range requestNames {
 		add(requestRates+i, r.rate(last.total[i].Count, now.total[i].Count))
-		for stage, times := range []*meter.Snapshot{{}, &now.total[i], &now.local[i]} { // no request waits in a queue
+		for stage, times := range []*meter.Snapshot{&now.queue[i], &now.total[i], &now.local[i]} {
 			pair := 2 * (stage*len(requestNames) + i)
 			mean, _ := times.Moments()
 			add(maxAndMean+pair, times.Quantile(1), mean)

@@ -24,6 +24,7 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 	m.writeCertificates(w)
 	m.writeRequests(w)
 	m.writeQueues(w)
+	m.writeGates(w)
 	m.writeQuotas(w)
 	m.writeVerdicts(w)
 	m.writeTelemetry(w, m.node.Telemetry)

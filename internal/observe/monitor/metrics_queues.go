@@ -2,21 +2,48 @@ package monitor
 
 import (
 	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
-// writeQueues writes zeros for Kafka's queues between its thread pools. Here, the goroutine that
-// reads a request also handles it. Cruise Control ignores a broker that lacks these values.
+// writeQueues writes Kafka's queues between its thread pools. Requests only queue under overload,
+// and responses never. Cruise Control ignores a broker that lacks these values.
 func (m *Monitor) writeQueues(w *observe.Writer) {
 	b := w.Beans("kafka.network", "RequestChannel")
-	b.Gauge("RequestQueueSize").Int(0)
+	b.Gauge("RequestQueueSize").Int(int64(m.node.Gates.Processors.Waiting()))
 	b.Gauge("ResponseQueueSize").Int(0)
-	for _, name := range []string{"RequestQueueTimeMs", "ResponseQueueTimeMs"} {
-		f := w.Beans("kafka.network", "RequestMetrics").Histogram(name)
-		for _, a := range m.requests.Used() {
-			f.Zeros(&a.Total, w.Label("request", a.Name))
+	f := w.Beans("kafka.network", "RequestMetrics").Histogram("RequestQueueTimeMs")
+	for _, a := range m.requests.Used() {
+		f.Times(&a.Queue, w.Label("request", a.Name))
+	}
+	f = w.Beans("kafka.network", "RequestMetrics").Histogram("ResponseQueueTimeMs")
+	for _, a := range m.requests.Used() {
+		f.Zeros(&a.Total, w.Label("request", a.Name))
+	}
+}
+
+// writeGates writes what waits under overload, and for what.
+func (m *Monitor) writeGates(w *observe.Writer) {
+	reports := m.node.Gates.Reports()
+	byClass := func(f *observe.Family, value func(admission.Report, admission.Class) float64) {
+		for _, r := range reports {
+			for c := admission.Replication; c < admission.Classes; c++ {
+				f.Float(value(r, c), w.Label("resource", string(r.Resource)), w.Label("directory", r.Dir), w.Label("class", c.String()))
+			}
 		}
 	}
+	byClass(w.Gauge("highwater_admission_waiting", "Work that waits for a resource now."),
+		func(r admission.Report, c admission.Class) float64 { return float64(r.Waiting[c]) })
+	byClass(w.Counter("highwater_admission_waits_total", "Work that had to wait for a resource."),
+		func(r admission.Report, c admission.Class) float64 { return float64(r.Waits[c]) })
+	byClass(w.Counter("highwater_admission_waited_seconds_total", "The sum of all waits for a resource."),
+		func(r admission.Report, c admission.Class) float64 { return r.Waited[c].Seconds() })
+	f := w.Counter("highwater_admission_saturated_seconds_total", "The time in which some work was waiting for a resource.")
+	for _, r := range reports {
+		f.Float(r.Saturated.Seconds(), w.Label("resource", string(r.Resource)), w.Label("directory", r.Dir))
+	}
+	w.Gauge("highwater_request_memory_waiting_connections", "Clients that wait for queued.max.request.bytes.").
+		Int(int64(m.node.Server.WaitingForMemory()))
 }
 
 // writeWaits writes the requests that would be in Kafka's purgatories.

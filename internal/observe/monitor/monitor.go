@@ -32,6 +32,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/share/sharing"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -81,6 +82,7 @@ type Sources struct {
 
 	Server *server.Server
 	Quotas *api.Quotas
+	Gates  *admission.Gates
 
 	Telemetry Telemetry
 

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,7 +37,11 @@ type Stats struct {
 	// SaturatedFor is the time since nothing was waiting. StalledFor is the part of it since a
 	// waiter last got its turn.
 	SaturatedFor, StalledFor time.Duration
+	// Pressure is the share of about the last pressureTime in which something was waiting.
+	Pressure float64
 }
+
+const pressureTime = 10 * time.Second
 
 // Turn is the permission to use a resource. The zero Turn holds nothing.
 type Turn struct {
@@ -194,8 +199,11 @@ func (g *Gate) wakeNextLocked(slice time.Duration) {
 // change of the waiters.
 func (g *Gate) countTimeLocked() time.Time {
 	now := g.now()
+	passed := now.Sub(g.counted)
+	kept := math.Exp(-passed.Seconds() / pressureTime.Seconds())
+	g.stats.Pressure *= kept
 	if g.queued.Load() > 0 {
-		passed := now.Sub(g.counted)
+		g.stats.Pressure += 1 - kept
 		g.stats.Saturated += passed
 		for c, n := range g.stats.Waiting {
 			g.stats.Waited[c] += passed * time.Duration(n)

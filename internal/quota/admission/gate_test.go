@@ -2,6 +2,7 @@ package admission
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -95,7 +96,8 @@ func TestStatsIncludeWaitsThatGoOn(t *testing.T) {
 	want := Stats{Limit: 1, Running: 1, Saturated: 6 * time.Second, SaturatedFor: 6 * time.Second, StalledFor: time.Second}
 	want.Waiting[Client], want.Waits[Client] = 1, 2
 	want.Waited[Client], want.Oldest[Client] = 9*time.Second, 4*time.Second
-	if got := g.Stats(); got != want {
+	got := g.Stats()
+	if want.Pressure = got.Pressure; got != want || int(got.Pressure*100) != 45 {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	close(done)
@@ -119,4 +121,25 @@ func BenchmarkFreeTurn(b *testing.B) {
 	for b.Loop() {
 		g.Enter(Client).Leave()
 	}
+}
+
+func TestOverloadBeginsAndEnds(t *testing.T) {
+	var seconds atomic.Int64
+	g := NewGates([]string{"/d"}, 2, func() time.Time { return time.Unix(seconds.Load(), 0) })
+	f := func(at int64, want ...Overload) {
+		t.Helper()
+		if seconds.Store(at); !slices.Equal(g.Overloads(), want) {
+			t.Errorf("got %v, want %v", g.Overloads(), want)
+		}
+	}
+	var all sync.WaitGroup
+	reads := g.Dir("/d").Reads
+	reads.SetLimit(0)
+	queueUp(reads, &all, Background, func() {})
+	f(1)
+	f(30, Overload{DiskReads, "/d", 1, 30_000})
+	reads.SetLimit(1)
+	all.Wait()
+	f(31, Overload{DiskReads, "/d", 0, 0})
+	f(40)
 }

@@ -214,3 +214,10 @@ func (b *budget) withdraw(w *claim) bool {
 	}
 	return w.place != nil
 }
+
+// WaitingForMemory returns the number of the broker's clients that wait for QueuedBytes.
+func (s *Server) WaitingForMemory() int {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	return s.budget.waiting.Len() + s.budget.waitingHuge.Len()
+}

@@ -1,0 +1,26 @@
+package clusterview
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/highwater/highwater/internal/quota/admission"
+)
+
+// overloaded names a resource that a broker lacks, and says what helps.
+func overloaded(subject string, o admission.Overload) string {
+	what, advice := "calls wait for the disk of "+o.Dir, "Check whether the disk has stalled, or raise the volume's limits."
+	switch o.Resource {
+	case admission.CPU:
+		what, advice = "requests wait for the CPU", "Give it more CPUs, add brokers, or set quotas for the busiest clients."
+	case admission.DiskWrites:
+		what = "writes wait for the disk of " + o.Dir
+	case admission.DiskReads:
+		what = "reads of old records wait for the disk of " + o.Dir
+		advice = "Writes come first. If the readers are too slow, raise the volume's limits."
+	}
+	if o.Waiting > 0 {
+		what += fmt.Sprintf(" (%d now, the oldest for %v)", o.Waiting, time.Duration(o.OldestMs)*time.Millisecond)
+	}
+	return fmt.Sprintf("%s is overloaded: %s. %s", subject, what, advice)
+}
