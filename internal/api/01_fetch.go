@@ -36,6 +36,8 @@ type records struct {
 	from *replica.Replica
 }
 
+var _ rpc.DiskSource = (*records)(nil)
+
 var recordsPool = sync.Pool{New: func() any { return new(records) }}
 
 // Release implements rpc.Source.

@@ -110,6 +110,7 @@ var packages = []row{
 	{"internal/share/sharing", deterministic, "internal/share/delivery internal/partition/replica"},
 	{"internal/api", deterministic, "internal/transport/telemetry internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
 
+	{"internal/partition/readloop", live, "internal/partition/disk"},
 	{"internal/partition/storageloop", live, "internal/partition/compaction internal/partition/scrub"},
 	{"internal/partition/tieredloop", live, "internal/partition/remote"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
@@ -142,7 +143,7 @@ var packages = []row{
 	{"internal/node/standbyloop", live, "internal/node/standbyagent internal/transport/peer internal/client/clientconf"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
-	{"internal/node", live, "internal/node/standbyloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},

@@ -16,12 +16,14 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/readloop"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // logDirs has the log directories of a node, including that of the metadata log.
@@ -123,6 +125,7 @@ func (l *logDirs) openDir(path string) (*storage.Dir, error) {
 		FS: l.fs, Files: l.files, Rand: newRand(), ProducerExpiration: c.ProducerIDExpiration(),
 		Verification: c.TransactionPartitionVerificationEnable(), Reserve: c.HighwaterLogDirReserveBytes(),
 		TimeFlush: l.timeFlush,
+		Reads:     readloop.New(l.gates.Dir(path), osfs.FindPageCache(l.fs, path+"/"+logfile.MetaFile)),
 	})
 	if err != nil {
 		return nil, err

@@ -96,6 +96,15 @@ type Syncer interface {
 	Close() error
 }
 
+// PageCache is the system's cache of file contents.
+type PageCache interface {
+	// Has reports whether a range of f is cached. Pages that are being read may count. If in doubt,
+	// it returns true.
+	Has(f File, from, to int64) bool
+	// Load reads a range into the cache, and no more than that.
+	Load(f File, from, to int64) error
+}
+
 // Unlocker releases a lock.
 type Unlocker interface{ Unlock() error }
 

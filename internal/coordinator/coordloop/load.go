@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -53,7 +54,7 @@ func (r *Runner[S]) load(now time.Time, log *storage.Log) (done bool, err error)
 		r.loader = loader{}
 		return true, nil
 	}
-	s, err := log.Read(r.next, r.opts.LoadBytes, true, end)
+	s, err := log.ReadFor(disk.Urgent, r.next, r.opts.LoadBytes, true, end)
 	if errors.Is(err, kerr.OffsetOutOfRange) && r.next < log.LogStartOffset() {
 		r.Reset() // retention has deleted the start of the log in the meantime
 		return false, nil

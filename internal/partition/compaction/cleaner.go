@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -239,10 +240,7 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 	if err != nil {
 		return err
 	}
-	records, err := c.countRecords(dirty, from)
-	if err != nil {
-		return err
-	}
+	records := to - from // at most
 	c.keys.reset(records, c.slots, int(float64(c.slots)*c.o.LoadFactor))
 	txns := producer.NewOutcomes(aborted)
 	for i, s := range dirty {
@@ -260,46 +258,6 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 		c.keys.latest = next - 1 // there may be a gap before next
 	}
 	return nil
-}
-
-// countRecords returns an upper bound for the number of records, based on the batch headers. It
-// keeps the map from using more memory than it needs.
-func (c *Cleaner) countRecords(dirty []*segment.Segment, from kafka.Offset) (int64, error) {
-	var n int64
-	for _, s := range dirty {
-		if n >= int64(c.slots) {
-			return n, nil
-		}
-		pos, err := c.positionOf(s, from)
-		if err != nil {
-			return 0, err
-		}
-		f, err := s.File.Use()
-		if err != nil {
-			return 0, c.rewrite.ReadFailed(err)
-		}
-		scan := segment.ScanHeaders(f, pos, s.Size())
-		for {
-			h, _, size, ok, serr := scan.Next()
-			if serr != nil || !ok {
-				err = serr
-				break
-			}
-			switch {
-			case h.Magic() < 2:
-				// A wrapper doesn't contain its record count, so overestimate it.
-				n += int64(size/record.PeekHeader) << 6
-			case !h.Control():
-				n += int64(max(h.Count(), 0))
-			}
-		}
-		scan.Close()
-		s.File.Release()
-		if err != nil {
-			return 0, c.rewrite.ReadFailed(err)
-		}
-	}
-	return n, nil
 }
 
 // positionOf returns the position of a batch in s that starts at or before offset.
@@ -359,7 +317,7 @@ func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Bat
 		return c.rewrite.ReadFailed(err)
 	}
 	defer s.File.Release()
-	scan := segment.ScanBatches(file, pos, s.Size())
+	scan := segment.ScanBatches(new(s.File.Stream(file, disk.Upkeep, s.Size())), pos, s.Size())
 	defer scan.Close()
 	for {
 		b, at, ok, err := scan.Next()

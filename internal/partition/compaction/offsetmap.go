@@ -49,7 +49,8 @@ func (m *offsetMap) reset(n int64, slots, limit int) {
 	m.entries, m.limit, m.latest = 0, min(limit, slots), -1
 	last := slots
 	if n < int64(slots)/2 {
-		last = int(2*n) + 1 // a half full table is fast
+		last = int(2*n) + 1            // a half full table is fast
+		m.limit = min(m.limit, last-1) // damaged offsets can make n too low
 	}
 	m.sizes = m.sizes[:0]
 	for size := smallMap; size < last; {

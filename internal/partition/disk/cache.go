@@ -34,6 +34,8 @@ type Cache struct {
 // File is a log file in the cache. Its owner keeps the struct for as long as it needs the file.
 type File struct {
 	files *Cache
+	reads Scheduler // may be nil
+	Loads LoadState
 
 	// opening is held while the file is opened. This prevents opening it twice, and users of other
 	// files don't wait for the disk.

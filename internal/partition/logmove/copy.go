@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -185,7 +186,7 @@ func commonEnd(a []logfile.EpochStart, aEnd kafka.Offset, b []logfile.EpochStart
 // readInto reads batches like Read, and copies them to buf or a larger buffer. The caller must
 // release the slice, also after an error.
 func readInto(l *storage.Log, buf []byte, offset kafka.Offset, limit int, end kafka.Offset) (storage.Slice, []byte, error) {
-	s, err := l.Read(offset, limit, true, end)
+	s, err := l.ReadFor(disk.Upkeep, offset, limit, true, end)
 	if err != nil || s.Len() == 0 {
 		return s, buf, err
 	}

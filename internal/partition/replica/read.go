@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -61,6 +62,8 @@ type Read struct {
 	DamageEnd kafka.Offset
 	// Log is the log from which Records were read.
 	Log *storage.Log
+
+	inISR bool // the reader is a follower in the ISR
 }
 
 // ReadReplica returns the follower that a consumer at offset should read from instead of this
@@ -182,6 +185,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 		}
 		return err
 	}
+	if out.inISR {
+		out.Records.SetReader(disk.Urgent)
+	}
 	if !reader.ProgressRecorded && out.Records.Len() > 0 && !out.Records.Remote() {
 		r.noteRead(log, reader, q.Offset)
 	}
@@ -218,7 +224,7 @@ func readUncommitted(log *storage.Log, q ReadRequest) (storage.Slice, kafka.Offs
 }
 
 // hasFollower reports whether a broker is one of the partition's replicas. It returns false for
-// every broker if this one has just lost the leadership. It also sets out.NeedsFetch.
+// every broker if this one has just lost the leadership. It also sets what out says about it.
 func (r *Replica) hasFollower(id kafka.BrokerID, out *Read) bool {
 	if !r.lockUnlessStalled() {
 		p, exists := r.state()
@@ -230,6 +236,7 @@ func (r *Replica) hasFollower(id kafka.BrokerID, out *Read) bool {
 		return false
 	}
 	out.NeedsFetch = !r.leader.Settled(id) || r.deletions.n > 0
+	out.inISR = slices.Contains(r.leader.ISR(), id)
 	return r.leader.HasFollower(id)
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -166,7 +167,7 @@ func (s *Segment) CopyBytes(out io.Writer, from, to int64) error {
 		return err
 	}
 	defer s.File.Release()
-	w := NewWindow(f, to, nil)
+	w := NewWindow(new(s.File.Stream(f, disk.Upkeep, to)), to, nil)
 	defer w.Close()
 	for ; from < to && w.Err == nil; from += ChunkSize {
 		if _, err := out.Write(w.Bytes(from, ChunkSize)); err != nil {

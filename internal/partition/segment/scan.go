@@ -183,6 +183,15 @@ func (s *BatchScan) Next() (b record.Batch, pos int64, ok bool, err error) {
 	return b, pos, true, nil
 }
 
+// hasNext reports whether the next batch is in memory as a whole.
+func (s *BatchScan) hasNext() bool {
+	if s.pos+record.HeaderSize > s.end {
+		return false
+	}
+	size, whole, err := record.PeekSize(s.buf[s.pos-s.from : s.end-s.from])
+	return err == nil && whole && s.pos+int64(size) <= s.end
+}
+
 // fill reads at least need bytes from s.pos on, unless the limit is closer. It never allocates more
 // than the file's size, because next has checked that the batch ends within the file.
 func (s *BatchScan) fill(need int) error {

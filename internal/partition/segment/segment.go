@@ -26,10 +26,10 @@ type Segment struct {
 
 	// unverified is set if some checksums of this segment haven't been verified since an unclean
 	// start, because it is at least partly below the recovery point. Readers then verify the
-	// batches they return. Everything below the position verified has been checked by readers, and
+	// batches they return. The spans in verified have been checked by readers, and
 	// everything starting at the position checkedFrom by recovery.
 	unverified  atomic.Bool
-	verified    atomic.Int64
+	verified    []span // guarded by mu
 	checkedFrom atomic.Int64
 	// IndexUnsynced is set if the segment is sealed and its index files aren't synced yet. The
 	// checkpointed recovery point never advances past the end of such a segment, ensuring that
@@ -71,7 +71,7 @@ type Segment struct {
 // Owner is what a segment needs from its log. Only Suspect and ReportCorruption may take a lock.
 type Owner interface {
 	FS() vfs.FS
-	Files() *disk.Cache
+	Files() disk.DirFiles
 	Recent() *Recent
 	Writeback() *disk.Writeback
 	IndexInterval() int  // index.interval.bytes

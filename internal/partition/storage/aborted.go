@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -76,7 +77,7 @@ func (c *txnIndexCheck) add(n offsetRange) {
 // checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
 // in [from, to), below the last stable offset. It reads the current segments. Those that compaction
 // has replaced were checked before that. The caller must not hold the log's locks.
-func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
+func (c *txnIndexCheck) checkAborted(by disk.Reader, from, to kafka.Offset) error {
 	l := c.log
 	stable := l.LastStableOffset(c.inherited)
 	if to = min(to, stable); from >= to {
@@ -86,9 +87,9 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 		return nil
 	}
 	generation, v := l.generation.Load(), l.view.Load()
-	end, wrong, err := c.compareMarkers(v, from, to, stable)
+	end, wrong, err := c.compareMarkers(by, v, from, to, stable)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
-		return c.checkAborted(from, to) // a segment was removed in the meantime
+		return c.checkAborted(by, from, to) // a segment was removed in the meantime
 	}
 	if err != nil {
 		if logfile.UnlessCorrupt(err) != nil {
@@ -110,8 +111,9 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
 // may differ. The transaction that begins at stable may have no marker.
-func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
+func (c *txnIndexCheck) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
 	r := c.log.batchesIn(v, from)
+	r.by = by
 	defer r.Close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []producer.Txn                    // in order; those that have ended leave from the front

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
@@ -16,6 +17,7 @@ type BatchReader struct {
 	log      *Log
 	segments []*segment.Segment
 	from     kafka.Offset
+	by       disk.Reader
 
 	seg  *segment.Segment // of the current batch; its file is in use by scan
 	scan segment.HeaderScan
@@ -31,7 +33,7 @@ func (l *Log) BatchesFrom(offset kafka.Offset) *BatchReader {
 }
 
 func (l *Log) batchesIn(v *view, offset kafka.Offset) *BatchReader {
-	return &BatchReader{log: l, segments: v.segments[v.floor(offset):], from: offset}
+	return &BatchReader{log: l, segments: v.segments[v.floor(offset):], from: offset, by: disk.Upkeep}
 }
 
 // Next returns at least the header of the next batch, or nil at the end. It is valid until the next
@@ -104,7 +106,7 @@ func (r *BatchReader) open(s *segment.Segment) error {
 			pos = first.Pos
 		}
 	}
-	r.seg, r.scan = s, segment.ScanHeaders(f, pos, size)
+	r.seg, r.scan = s, segment.ScanHeaders(new(s.File.Stream(f, r.by, size)), pos, size)
 	return nil
 }
 

@@ -280,7 +280,7 @@ func (h *Health) scanRemoved(v *scanner) error {
 		return err
 	}
 	defer v.s.File.Release()
-	if err = v.readFile(f, func(int) error { return nil }); v.found == nil {
+	if err = v.readFile(f, f, func(int) error { return nil }); v.found == nil {
 
 		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}

@@ -34,6 +34,8 @@ type Options struct {
 	// Reserve is the free space below which the directory is full; see package disk. -1 derives it
 	// from the size of the disk.
 	Reserve int64
+	// Reads schedules the reads that miss the page cache. It may be nil.
+	Reads disk.Scheduler
 	// TimeFlush is called before records are synced, and its result afterwards. It may be nil.
 	TimeFlush func() (end func())
 }
@@ -123,6 +125,9 @@ func OpenDir(path string, o Options) (*Dir, error) {
 
 // release unlocks the directory.
 func (d *Dir) release() error {
+	if d.o.Reads != nil {
+		d.o.Reads.Wait()
+	}
 	d.o.Files.remove(d)
 	d.space.Close()
 	if d.syncer.fs != nil {

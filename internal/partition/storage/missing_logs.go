@@ -21,6 +21,9 @@ type MissingLogs struct {
 // read at startup. It keeps the values of logs that couldn't be opened, so the next start treats
 // them the same way.
 func (d *Dir) Loaded() {
+	if d.o.Reads != nil {
+		d.o.Reads.Start()
+	}
 	missing := d.checkpoints.missing(func(p kafka.TopicPartition) bool {
 		open, refused := d.stateOf(p)
 		return open || refused

@@ -7,8 +7,10 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -19,6 +21,7 @@ type Slice struct {
 	// was false. In that case a fetch of version 3 or later returns no records.
 	FirstEntryIncomplete bool
 
+	by     disk.Reader
 	remote *Downloaded // if it is set, only pos and n are too
 	log    *Log
 	view   *view // list of segments in which seg was found
@@ -60,6 +63,21 @@ func (s *Slice) Fd() (fd uintptr, pos int64, ok bool) {
 	return fd, s.pos, ok
 }
 
+// Load brings n bytes of the slice into the page cache, so that sendfile needn't wait for the disk.
+// The slice must have a descriptor.
+func (s *Slice) Load(off int64, n int) {
+	stream := s.stream()
+	stream.Load(s.pos+off, s.pos+off+int64(n))
+}
+
+// EnterCall returns a turn for one system call with the descriptor.
+func (s *Slice) EnterCall() admission.Turn { return s.seg.File.EnterCall(s.by) }
+
+// SetReader changes for whom the slice's bytes are read.
+func (s *Slice) SetReader(by disk.Reader) { s.by = by }
+
+func (s *Slice) stream() disk.Stream { return s.seg.File.Stream(s.f, s.by, s.seg.Size()) }
+
 // ReadAt reads from the slice. off is relative to the start of the slice.
 func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 || off >= int64(s.n) {
@@ -73,7 +91,9 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 	if s.remote != nil {
 		copy(p, s.remote.Bytes[s.pos+off:])
 	} else if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
-		n, err = s.f.ReadAt(p, s.pos+off)
+		stream := s.stream()
+		stream.Load(s.pos+off, s.pos+off+int64(len(p)))
+		n, err = stream.ReadAt(p, s.pos+off)
 	}
 	switch {
 	case err != nil && err != io.EOF:
@@ -104,19 +124,24 @@ func (s *Slice) Release() {
 // Reads don't wait for appends. The data they return was complete before the call because bytes
 // below the high watermark never change.
 func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
-	return l.readCurrent(offset, maxBytes, minOneBatch, end, l.health.skipMissing.Load())
+	return l.ReadFor(disk.Consumer, offset, maxBytes, minOneBatch, end)
+}
+
+// ReadFor is Read for any reader.
+func (l *Log) ReadFor(by disk.Reader, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.readCurrent(by, offset, maxBytes, minOneBatch, end, l.health.skipMissing.Load())
 }
 
 // ReadToCopy is Read for another replica. It never skips missing segments, because that replica
 // would take the gap for one that belongs there.
 func (l *Log) ReadToCopy(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
-	return l.readCurrent(offset, maxBytes, minOneBatch, end, false)
+	return l.readCurrent(disk.Upkeep, offset, maxBytes, minOneBatch, end, false)
 }
 
-func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
+func (l *Log) readCurrent(by disk.Reader, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
 	for {
 		revision, v := l.generation.Load(), l.view.Load()
-		s, err := l.read(v, offset, maxBytes, minOneBatch, end, skipMissing)
+		s, err := l.read(by, v, offset, maxBytes, minOneBatch, end, skipMissing)
 		if err != nil && logfile.IsNotExist(err) && l.view.Load() != v {
 			continue // retention removed the segment in the meantime
 		}
@@ -140,7 +165,7 @@ func (l *Log) StableRevision() uint64 {
 	return l.generation.Load()
 }
 
-func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
+func (l *Log) read(by disk.Reader, v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
 	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.tier.On() {
 		return l.readBelowLocalStart(offset)
 	}
@@ -166,7 +191,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if err != nil {
 			return Slice{}, fmt.Errorf("read %v: %w", l.partition, err)
 		}
-		s, ok, err := l.readSegment(v, seg, f, offset, maxBytes, minOneBatch, end, next, size)
+		s, ok, err := l.readSegment(by, v, seg, f, offset, maxBytes, minOneBatch, end, next, size)
 		if ok && err == nil {
 			return s, nil
 		}
@@ -190,7 +215,7 @@ func (l *Log) readBelowLocalStart(offset kafka.Offset) (Slice, error) {
 
 // readSegment searches one segment for offset. The segment has size bytes and ends before next. ok
 // is false if it doesn't contain offset.
-func (l *Log) readSegment(v *view, seg *segment.Segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
+func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
 	first, ok, err := seg.Locate(f, offset, size)
 	// locate passes over damage. So look at that afterwards, in case it has only just been found.
 	limit, damaged := seg.Damages().Limit(max(offset, seg.Base), size)
@@ -220,9 +245,9 @@ func (l *Log) readSegment(v *view, seg *segment.Segment, f vfs.File, offset kafk
 	if minOneBatch {
 		maxBytes = max(maxBytes, first.Size)
 	}
-	s := Slice{log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first.Base, FirstEntryIncomplete: maxBytes < first.Size}
+	s := Slice{by: by, log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first.Base, FirstEntryIncomplete: maxBytes < first.Size}
 	s.n = int(min(limit-first.Pos, int64(max(maxBytes, 0))))
-	n, err := seg.Verify(f, s.pos, s.pos+int64(s.n), size)
+	n, err := seg.Verify(f, by, s.pos, s.pos+int64(s.n), size)
 	if err != nil {
 		return Slice{}, false, err
 	}
@@ -258,7 +283,7 @@ func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
 	if err != nil {
 		return dst, err
 	}
-	if err := s.log.checkedTxns.checkAborted(s.offset, upper); err != nil {
+	if err := s.log.checkedTxns.checkAborted(s.by, s.offset, upper); err != nil {
 		return dst, err
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.

@@ -20,7 +20,7 @@ func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
 			}
 		}
 	}
-	scan := segment.ScanHeaders(s.f, s.pos, s.seg.Size())
+	scan := segment.ScanHeaders(new(s.stream()), s.pos, s.seg.Size())
 	defer scan.Close()
 	for end := s.pos + int64(s.n); scan.Pos < end; {
 		header, _, size, ok, err := scan.Next()

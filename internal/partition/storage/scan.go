@@ -18,6 +18,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
@@ -96,16 +97,20 @@ func (v *scanner) read(uncached bool, pace func(int) error) error {
 		return err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	return v.readFile(f, pace)
+	if uncached {
+		return v.readFile(f, v.s.File.Uncached(f), pace)
+	}
+	return v.readFile(f, new(v.s.File.Stream(f, disk.Upkeep, v.size)), pace)
 }
 
-func (v *scanner) readFile(f vfs.File, pace func(int) error) error {
+// readFile scans f, whose bytes it takes from content.
+func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) error) error {
 	onDisk, err := f.Size()
 	if err != nil {
 		return err
 	}
 	v.entries = v.s.NewIndexCheck()
-	v.Window = segment.NewWindow(f, v.size, func(n int) error {
+	v.Window = segment.NewWindow(content, v.size, func(n int) error {
 		switch {
 		case v.s.IsGone():
 			return ErrChanged

@@ -4,6 +4,7 @@ import (
 	"weak"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
@@ -61,7 +62,7 @@ func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
 	if err := t.checkCarried(base); err != nil {
 		return err
 	}
-	return t.log.checkedTxns.checkAborted(base, end)
+	return t.log.checkedTxns.checkAborted(disk.Upkeep, base, end)
 }
 
 // carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows

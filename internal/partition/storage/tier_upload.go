@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
@@ -127,7 +128,8 @@ func (c *Closed) ReadAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	defer c.seg.File.Release()
-	return f.ReadAt(p, off)
+	stream := c.seg.File.Stream(f, disk.Upkeep, c.Size)
+	return stream.ReadAt(p, off)
 }
 
 // Check reads the first closed segment of a Backlog. Damage is left to a repair. The result is

@@ -62,7 +62,6 @@ type segmentOwner struct{ l *Log }
 func (l *Log) owner() segment.Owner { return segmentOwner{l} }
 
 func (o segmentOwner) FS() vfs.FS                 { return o.l.fs }
-func (o segmentOwner) Files() *disk.Cache         { return o.l.files.Cache }
 func (o segmentOwner) Recent() *segment.Recent    { return &o.l.files.recent }
 func (o segmentOwner) Writeback() *disk.Writeback { return &o.l.dir.pendingWork.Writeback }
 func (o segmentOwner) IndexInterval() int         { return int(o.l.config.Load().IndexIntervalBytes) }
@@ -71,3 +70,11 @@ func (o segmentOwner) Truncations() uint64        { return o.l.generation.Load()
 func (o segmentOwner) NamesChanged()              { o.l.namesDirty.Store(true) }
 func (o segmentOwner) Suspect(base kafka.Offset)  { o.l.dir.repairQueue.add(o.l, base) }
 func (o segmentOwner) ReportCorruption(err error) { o.l.reportCorruption(err) }
+
+func (o segmentOwner) Files() disk.DirFiles {
+	files := disk.DirFiles{Cache: o.l.files.Cache}
+	if o.l.partition.Topic != kafka.ClusterMetadataTopic { // Raft never waits for a turn
+		files.Reads = o.l.dir.o.Reads
+	}
+	return files
+}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -96,6 +97,15 @@ type Source interface {
 	// Release releases the file. The server calls it exactly once, after sending the range or after
 	// deciding not to send it.
 	Release()
+}
+
+// DiskSource is a Source whose disk limits the calls under way. Its ReadAt takes care of that. A
+// user of the descriptor needs these methods.
+type DiskSource interface {
+	// Load waits until n bytes from off on are in the page cache.
+	Load(off int64, n int)
+	// EnterCall returns a turn for one system call. It must not be held while a socket is full.
+	EnterCall() admission.Turn
 }
 
 // Part is a file range that precedes Buf[At] in the response.

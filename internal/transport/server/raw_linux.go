@@ -5,6 +5,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 func setBuffers(fd uintptr, send, receive int) error {
@@ -59,6 +61,7 @@ type rawSocket struct {
 	readN      int
 	out        []byte
 	more       bool
+	disk       rpc.DiskSource // of file; may be nil
 	file       int
 	off        int64
 	left, sent int64
@@ -114,7 +117,7 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 	}
 	s.send = func(fd uintptr) bool {
 		for s.left > 0 {
-			n, err := unix.Sendfile(int(fd), s.file, &s.off, int(min(s.left, maxSendfile)))
+			n, err := s.sendOnce(fd)
 			if n > 0 {
 				s.left -= int64(n)
 				s.sent += int64(n)
@@ -136,6 +139,15 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 		return true
 	}
 	return s
+}
+
+// sendOnce calls sendfile. That never waits for the socket, but it waits for the disk if pages have
+// left the cache since they were loaded.
+func (s *rawSocket) sendOnce(socket uintptr) (int, error) {
+	if s.disk != nil {
+		defer s.disk.EnterCall().Leave()
+	}
+	return unix.Sendfile(int(socket), s.file, &s.off, int(min(s.left, maxSendfile)))
 }
 
 // transfer reads or writes a socket that doesn't block. It keeps a small call secret from Go's
@@ -179,7 +191,8 @@ func (s *rawSocket) Write(b []byte, more bool) error {
 }
 
 // Sendfile sends exactly n bytes of a file.
-func (s *rawSocket) Sendfile(file uintptr, off int64, n int) (sent int64, err error) {
+func (s *rawSocket) Sendfile(disk rpc.DiskSource, file uintptr, off int64, n int) (sent int64, err error) {
+	s.disk = disk
 	s.file, s.off, s.left, s.sent, s.err = int(file), off, int64(n), 0, nil
 	if err = s.conn.Write(s.send); err == nil {
 		err = s.err

@@ -5,6 +5,8 @@ package server
 import (
 	"errors"
 	"syscall"
+
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 func setBuffers(fd uintptr, send, receive int) error { return nil }
@@ -24,4 +26,6 @@ func (*rawSocket) Read() (int, error) { return 0, errors.ErrUnsupported }
 
 func (*rawSocket) Write([]byte, bool) error { return errors.ErrUnsupported }
 
-func (*rawSocket) Sendfile(uintptr, int64, int) (int64, error) { return 0, errors.ErrUnsupported }
+func (*rawSocket) Sendfile(rpc.DiskSource, uintptr, int64, int) (int64, error) {
+	return 0, errors.ErrUnsupported
+}

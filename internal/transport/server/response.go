@@ -204,7 +204,7 @@ func (c *conn) putRange(p *rpc.Part) error {
 				return err
 			}
 			var err error
-			off, err = c.sendfile(fd, pos, size)
+			off, err = c.sendfile(p.Source, fd, pos)
 			c.l.metrics.FileBytesOut.Add(off)
 			// sendfile(2) advises copying after these errors. They may only concern this file
 			// system.
@@ -285,11 +285,25 @@ func (c *conn) write(b []byte, more bool) error {
 	return err
 }
 
-func (c *conn) sendfile(fd uintptr, pos int64, size int) (int64, error) {
+// loadStep is how much of a range is loaded at a time. More could leave the page cache again before
+// a slow client has taken it.
+const loadStep = 1 << 20
+
+// sendfile sends a source that begins at pos in the file fd.
+func (c *conn) sendfile(source rpc.Source, fd uintptr, pos int64) (sent int64, err error) {
 	if c.timed > 0 {
 		defer c.sentSince(time.Now())
 	}
-	return c.raw.Sendfile(fd, pos, size)
+	disk, _ := source.(rpc.DiskSource)
+	for size := int64(source.Len()); sent < size && err == nil; {
+		n := min(size-sent, loadStep)
+		if disk != nil {
+			disk.Load(sent, int(n))
+		}
+		n, err = c.raw.Sendfile(disk, fd, pos+sent, int(n))
+		sent += n
+	}
+	return sent, err
 }
 
 // sent counts bytes that were sent. While a peer is still receiving parts of a large response, its
