@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -26,6 +26,8 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -mirror
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -tiered
+	if [ "$$(id -u)" = 0 ]; then HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -modelled; \
+		else echo "the rows on modelled hardware are left out: they need root"; fi
 
 record: ## asks the real Kafka again for the answers that test/compat expects
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
@@ -137,6 +139,9 @@ together: ## all features at once: in the simulators, and in the history test wi
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
+
+overload: ## too little CPU, frozen and saturated volumes, and a full link; a quarter of an hour
+	$(long) ./test/scale $(ARGS)
 
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
 	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)

@@ -220,7 +220,9 @@ var packages = []row{
 	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
 	{"test/containers", tool, "internal/testkit/tree internal/testkit/wait"},
-	{"test/perf", tool, "test/peer"},
+	{"test/rig", tool, "internal/testkit/wait"},
+	{"test/scale", tool, "test/peer test/rig"},
+	{"test/perf", tool, "test/peer test/scale"},
 	{"test/perf/null", tool, ""},
 	{"test/peer/vectors/kmsgcheck", tool, ""},
 }

@@ -85,7 +85,10 @@ func (all appSamples) median() appSample {
 	}
 }
 
-// contender is a build that runs the applications' loads.
+// olderName is the column of the binary that -older names.
+const olderName = "older"
+
+// contender is a build that is measured.
 type contender struct {
 	name string
 	peer.Options
@@ -97,6 +100,9 @@ func (o *options) contenders(out io.Writer) (all []contender, _ error) {
 	}
 	if o.noOld {
 		return all, nil
+	}
+	if o.older != "" {
+		return slices.Insert(all, min(1, len(all)), contender{olderName, peer.Options{Software: peer.Highwater, Binary: o.older}}), nil
 	}
 	old, err := peer.Released(peer.LastRelease)
 	return slices.Insert(all, min(1, len(all)), contender{peer.LastRelease, peer.Options{Software: peer.Highwater, Binary: old}}), err

@@ -39,13 +39,13 @@ func (r *rival) acks() int {
 	return 1
 }
 
-func startCluster(s peer.Software, home string, properties ...string) (*rival, error) {
+func startCluster(c contender, home string, properties ...string) (*rival, error) {
 	usual := []string{"log.retention.ms=-1", "min.insync.replicas=2", "controller.quorum.append.linger.ms=0", "log.segment.delete.delay.ms=1000"}
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: s, Home: home, Properties: append(usual, properties...)})
+	nodes, err := peer.CreateCluster(3, peer.Options{Software: c.Software, Binary: c.Binary, Home: home, Properties: append(usual, properties...)})
 	if err != nil {
 		return nil, err
 	}
-	return startNodes(string(s), home, nodes)
+	return startNodes(c.name, home, nodes)
 }
 
 // startNodes starts the nodes of a cluster at the same time.

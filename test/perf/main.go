@@ -37,6 +37,11 @@ type options struct {
 	rates  string
 	chart  string
 	noOld  bool
+	older  string
+
+	modelled bool
+	load     time.Duration
+	giveUp   time.Duration
 }
 
 func main() {
@@ -59,7 +64,11 @@ func main() {
 	flag.IntVar(&o.rate, "rate", 15, "with -steady: the MB/s of the loads steady, wide and upkeep")
 	flag.StringVar(&o.rates, "rates", "2,5,10,15,20,30,45,60,80,110,150", "with -steady: the MB/s to search, ascending")
 	flag.StringVar(&o.chart, "chart", "", "with -apps: draw the results into this SVG file")
-	flag.BoolVar(&o.noOld, "no-release", false, "with -apps or -steady: leave out the last release")
+	flag.BoolVar(&o.noOld, "no-release", false, "with -apps, -steady or -modelled: leave out the last release")
+	flag.StringVar(&o.older, "older", "", "an older binary of Highwater; it takes the place of the last release, and also gets the plain loads")
+	flag.BoolVar(&o.modelled, "modelled", false, "measure on modelled volumes, links and CPU quotas instead; needs root")
+	flag.DurationVar(&o.load, "load", time.Minute, "with -modelled: the duration of overload and saturated")
+	flag.DurationVar(&o.giveUp, "give-up", 90*time.Second, "with -modelled: the limit for the start in terabyte")
 	flag.Parse()
 	if _, err := run(o, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "perf:", err)
@@ -115,6 +124,9 @@ func run(o options, out io.Writer) (*report, error) {
 			o.starts = "1000"
 		}
 	}
+	if o.modelled {
+		return modelled(&o, out)
+	}
 	if o.dir == "" {
 		d, err := os.MkdirTemp("", "highwater-perf-")
 		if err != nil {
@@ -141,7 +153,7 @@ func run(o options, out io.Writer) (*report, error) {
 			r.stop()
 		}
 	}()
-	start, startNull, loads, trials := startNode, startNull, loads, trials
+	start, startNull, loads, trials := startNodeOf, startNull, loads, trials
 	if o.nodes > 1 {
 		start, startNull, loads, trials = startCluster, startNullCluster, clusterLoads, clusterTrials
 	}
@@ -150,8 +162,13 @@ func run(o options, out io.Writer) (*report, error) {
 		return nil, err
 	}
 	rivals = append(rivals, null)
-	for _, s := range o.softwares(out) {
-		r, err := start(s, filepath.Join(o.dir, string(s)))
+	o.noOld = o.older == ""
+	contenders, err := o.contenders(out)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range contenders {
+		r, err := start(c, filepath.Join(o.dir, c.name))
 		if err != nil {
 			return nil, err
 		}
@@ -198,8 +215,9 @@ func run(o options, out io.Writer) (*report, error) {
 			continue
 		}
 		for _, r := range rivals {
-			// The null broker has no startup, partitions or background work to measure.
-			if r == null {
+			// The null broker has no startup, partitions or background work to measure. Trials
+			// start further nodes, which would not run the older binary.
+			if r == null || r.name == olderName {
 				continue
 			}
 			if err := t.run(r, &o, func(row string, value float64) { rep.put(r.name, row, value) }); err != nil {
@@ -284,8 +302,12 @@ func settled(r *rival) float64 {
 }
 
 func startNode(s peer.Software, home string, properties ...string) (*rival, error) {
+	return startNodeOf(contender{string(s), peer.Options{Software: s}}, home, properties...)
+}
+
+func startNodeOf(c contender, home string, properties ...string) (*rival, error) {
 	usual := []string{"num.network.threads=3", "num.io.threads=8", "log.retention.ms=-1", "log.retention.bytes=2000000000", "log.segment.bytes=536870912", "log.retention.check.interval.ms=5000"}
-	n, err := peer.Create(peer.Options{Software: s, Home: home, Properties: append(usual, properties...)})
+	n, err := peer.Create(peer.Options{Software: c.Software, Binary: c.Binary, Home: home, Properties: append(usual, properties...)})
 	if err != nil {
 		return nil, err
 	}
@@ -293,5 +315,5 @@ func startNode(s peer.Software, home string, properties ...string) (*rival, erro
 	if err != nil {
 		return nil, err
 	}
-	return &rival{name: string(s), addr: n.Addr(), pids: func() []int { return []int{n.PID()} }, stop: func() { n.Kill() }, node: n, startTime: d}, nil
+	return &rival{name: c.name, addr: n.Addr(), pids: func() []int { return []int{n.PID()} }, stop: func() { n.Kill() }, node: n, startTime: d}, nil
 }

@@ -19,6 +19,8 @@ type report struct {
 
 	Apps map[string]map[string]appSamples `json:",omitempty"` // by load, then by rival
 
+	Modelled map[string][][]reading `json:",omitempty"` // by scenario, then in the order of Rivals
+
 	Trials    map[string]map[string]float64 // by row, then by rival
 	TrialRows []string                      // in output order
 }
