@@ -403,7 +403,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 		c.respondThrottled(r)
 		return
 	}
-	c.session.Filter(c.seen, c.resp)
+	c.session.Filter(c.seen, c.resp, c.maxSize)
 	if c.version >= 16 && c.reader.Follower < 0 { // followers know the brokers' addresses
 		for i := range c.resp.Topics {
 			for j := range c.resp.Topics[i].Partitions {

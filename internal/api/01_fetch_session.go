@@ -6,7 +6,7 @@ package api
 //
 //	ctx := sessions.Begin(...)   process the request, and check that it is valid for the session
 //	ctx.Each(...)                read the partitions: once, or several times in a long poll
-//	ctx.Filter(seen, response)   remove what the client already knows
+//	ctx.Filter(...)              remove what the client already knows
 //	ctx.Finish(now, response)    set the session ID; as in Kafka, a full request opens its session here
 //	ctx.Put()
 //
@@ -16,7 +16,7 @@ package api
 // partition.
 //
 // Partitions are visited in order of when they last returned records, oldest first, to prevent a
-// busy partition from starving the others.
+// busy partition from starving the others. 01_fetch_order.go has an exception for followers.
 
 import (
 	"container/list"
@@ -109,7 +109,9 @@ type fetchSession struct {
 	// visited.
 	again        []*SessionPartition
 	retried      time.Time
-	replicaEpoch kafka.BrokerEpoch // of the follower, in its last request
+	replicaEpoch kafka.BrokerEpoch   // of the follower, in its last request
+	takeTurns    bool                // the next response doesn't prefer the partitions in sync
+	postponed    []*SessionPartition // only during visitLocked
 
 	fetches replica.Session // has its own lock
 
@@ -554,11 +556,7 @@ func (c *FetchContext) Each(visit func(*SessionPartition)) bool {
 	valid := s.epoch == c.epoch
 	if valid {
 		s.takeTouched()
-		for p, n := s.active.first, s.active.n; n > 0; n-- {
-			next := p.active.next // Keep may move p
-			visit(p)
-			p = next
-		}
+		s.visitLocked(visit)
 	}
 	left := s.leavingLocked() // visit may have set a Close although the session is closed
 	s.mu.Unlock()
@@ -768,8 +766,8 @@ func (s *Sessions) dropLocked(f *fetchSession) {
 func (c *FetchContext) InSession() bool { return c.session != nil }
 
 // Filter removes from the response what the client of a session already knows. seen contains the
-// response's partitions in the same order, as last visited by Each.
-func (c *FetchContext) Filter(seen []*SessionPartition, resp *wire.FetchResponse) {
+// response's partitions in the same order, as last visited by Each. maxBytes is its limit.
+func (c *FetchContext) Filter(seen []*SessionPartition, resp *wire.FetchResponse, maxBytes int) {
 	if c.session == nil {
 		n := 0
 		for i := range resp.Topics {
@@ -786,6 +784,7 @@ func (c *FetchContext) Filter(seen []*SessionPartition, resp *wire.FetchResponse
 	if s.epoch != c.epoch {
 		return // Finish empties the response
 	}
+	s.takeTurns = s.follower && !s.takeTurns && crowdedOut(seen, resp, maxBytes)
 	n := 0
 	topics := 0
 	for i := range resp.Topics {

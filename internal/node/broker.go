@@ -195,6 +195,7 @@ func (n *Node) startReplicas() {
 
 func (n *Node) newFetchers() *fetchloop.Loop {
 	c := n.Config()
+	_, fixedWindow := c.Static("replica.fetch.max.bytes")
 	return fetchloop.New(fetchloop.Options{
 		ID: n.id, Client: n.peers.clients[forData], Log: logging.Named(n.log, logging.Fetchers),
 		Endpoint: n.brokerEndpoint,
@@ -210,6 +211,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 		MinBytes:       int32(c.ReplicaFetchMinBytes()),
 		MaxBytes:       int32(c.ReplicaFetchResponseMaxBytes()),
 		PartitionBytes: int32(c.ReplicaFetchMaxBytes()),
+		GrowWindows:    !fixedWindow,
 		Backoff:        c.ReplicaFetchBackoff(),
 		Timeout:        c.ReplicaSocketTimeout(),
 	})

@@ -77,7 +77,7 @@ type broker struct {
 	table    *rpc.Table                        // the APIs of brokerListener; nil until the broker serves
 	syncing  map[*replica.Replica]kafka.Offset // the recovery points at which leaders asked for a sync
 	alters   replica.Alters
-	fetchers map[kafka.BrokerID]*fetcher
+	fetchers map[fetcherID]*fetcher
 	of       map[*replica.Replica]*fetcher
 	options  fetchloop.Options
 	groups   *shards[*group.Shard]
@@ -114,7 +114,7 @@ var properties = sync.OnceValue(func() *config.Broker {
 func newBroker(n *raftNode) (*broker, error) {
 	b := &broker{
 		n: n, life: n.life, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(),
-		fetchers: make(map[kafka.BrokerID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
+		fetchers: make(map[fetcherID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
 	}
 	b.contacts = make(map[kafka.BrokerID]*contact)
 	r := n.c.w.Rand("incarnations")
@@ -591,7 +591,7 @@ func (b *broker) recover() error {
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag
 	b.options = fetchloop.Options{
 		ID: b.n.id, BrokerEpoch: b.lifecycle.Epoch, Log: b.log(), MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20,
-		PartitionBytes: b.n.c.data.cfg.PartitionBytes, Backoff: time.Second, Timeout: 3 * time.Second,
+		PartitionBytes: b.n.c.data.cfg.PartitionBytes, GrowWindows: b.n.id%2 == 0, Backoff: time.Second, Timeout: 3 * time.Second,
 	}
 	b.groups = newGroups(b)
 	b.txns, b.verifier = newTxns(b)

@@ -42,16 +42,7 @@ func (b *broker) following(r *replica.Replica) {
 			}
 			return nil
 		}
-		f := b.fetchers[p.Leader]
-		if f == nil {
-			f = &fetcher{b: b, leader: p.Leader}
-			f.copier = fetchloop.NewCopier(&b.options, p.Leader, func(req *wire.FetchRequest) error {
-				b.n.c.Stats["fetches ahead of the log"]++
-				f.send(req)
-				return nil
-			}, f.background)
-			b.fetchers[p.Leader] = f
-		}
+		f := b.fetcher(fetcherID{p.Leader, fetchloop.LaneOf(r)})
 		if before != nil && before != f {
 			before.copier.Update(b.n.clock(), r, false)
 			before.step()
@@ -61,6 +52,34 @@ func (b *broker) following(r *replica.Replica) {
 		f.step()
 		return nil
 	})
+}
+
+type fetcherID struct {
+	leader kafka.BrokerID
+	lane   fetchloop.Lane
+}
+
+// fetcher returns a fetcher, which may be new.
+func (b *broker) fetcher(id fetcherID) *fetcher {
+	if f := b.fetchers[id]; f != nil {
+		return f
+	}
+	f := &fetcher{b: b, leader: id.leader}
+	f.copier = fetchloop.NewCopier(&b.options, id.leader, func(req *wire.FetchRequest) error {
+		b.n.c.Stats["fetches ahead of the log"]++
+		f.send(req)
+		return nil
+	}, f.background)
+	f.copier.SetLanes(fetchloop.Lanes{
+		Own: id.lane,
+		Changed: func(r *replica.Replica) {
+			b.n.c.Stats["changes of lane"]++
+			b.following(r)
+		},
+		CatchingUp: func() bool { return !b.fetcher(fetcherID{id.leader, fetchloop.CatchUp}).copier.Empty() },
+	})
+	b.fetchers[id] = f
+	return f
 }
 
 // background implements fetchloop.Background. Anything may happen before and after the work.

@@ -16,7 +16,7 @@ var slowed = operated(func(_ *RaftConfig, d *DataConfig) {
 
 // TestSlowDisks checks all invariants while replicas are bypassed and return.
 func TestSlowDisks(t *testing.T) {
-	sweep(t, 16, slowed, "disk_slow", "impaired replicas bypassed", "disk_recovered")
+	sweep(t, 16, slowed, "disk_slow", "impaired replicas bypassed", "disk_recovered", "changes of lane")
 }
 
 // bypassTime is how soon the leaders leave a slow disk.

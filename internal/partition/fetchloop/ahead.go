@@ -67,6 +67,9 @@ func (c *Copier) fetchAhead(now time.Time, send bool) (err error) {
 		default:
 			c.clearFailures(p)
 		}
+		if err == nil && !p.removed {
+			c.reviewLane(now, p, q.HighWatermark)
+		}
 	}
 	clear(c.unwritten)
 	c.unwritten = c.unwritten[:0]

@@ -28,6 +28,7 @@ type Copier struct {
 	leader     kafka.BrokerID
 	send       func(*wire.FetchRequest) error
 	background Background
+	lanes      Lanes
 	truncating int // number of truncations that have not ended
 	partitions map[kafka.TopicIDPartition]*partition
 	dirty      []*partition // to be added or forgotten by the next request
@@ -99,7 +100,7 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 		if p != nil {
 			c.remove(p)
 		}
-		p = &partition{id: id, replica: r}
+		p = &partition{id: id, replica: r, added: now}
 		c.partitions[id] = p
 	}
 	p.truncation = nil // its result belongs to the previous role
@@ -144,6 +145,8 @@ type partition struct {
 	listed   bool // contained in lagging
 	failures int  // consecutive failures
 	retry    time.Time
+	added    time.Time // to this Copier
+	window   window
 	// copiesAll is set once a new replica has found nothing to skip in remote storage.
 	copiesAll bool
 	// truncation identifies the truncation that the partition waits for, or is nil. Only the
@@ -304,6 +307,9 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	if c.truncating > 0 {
 		req.MaxWaitMs = min(req.MaxWaitMs, waitWhileTruncatingMs)
 	}
+	if c.lanes.expectsReplicas() {
+		req.MaxWaitMs = min(req.MaxWaitMs, waitBesideCatchUpMs)
+	}
 	c.requests++
 	if c.epoch == 0 || looked { // dirty was filled from a map, which has no order
 		slices.SortFunc(c.dirty, func(a, b *partition) int {
@@ -330,14 +336,14 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	for _, p := range c.dirty {
 		p.queued = false
 		at, ok := p.replica.SyncedPosition()
-		follows := ok && at.Leader == c.leader
+		follows := ok && at.Leader == c.leader && c.lanes.has(p.replica)
 		if p.removed || !p.retry.IsZero() || !follows {
 			if p.known {
 				p.known = false
 				req.Forgotten = append(req.Forgotten, wire.ForgottenTopic{ID: p.id.TopicID, Partitions: []int32{p.id.Partition}})
 			}
 			if !follows && !p.removed {
-				c.remove(p) // offline, or its role changed; Update adds it back
+				c.remove(p) // offline, or its role or lane changed; Update adds it back
 			}
 			continue
 		}
@@ -350,7 +356,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
-			LogStartOffset: p.readableStart(at), MaxBytes: o.PartitionBytes, HighWatermark: noHighWatermark,
+			LogStartOffset: p.readableStart(at), MaxBytes: p.window.size(o), HighWatermark: noHighWatermark,
 		})
 		c.ids = append(c.ids, p.id.TopicID)
 	}
@@ -370,6 +376,15 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	c.unanswered++
 	c.draining = false
 	return req
+}
+
+// LastRequest returns the request that frees the session's slot at the leader, or nil if there is
+// no session. The caller must close the connection after it.
+func (c *Copier) LastRequest() *wire.FetchRequest {
+	if c.session == 0 {
+		return nil
+	}
+	return &wire.FetchRequest{ReplicaID: c.opts.ID, ReplicaEpoch: c.opts.BrokerEpoch(), SessionID: c.session, SessionEpoch: -1}
 }
 
 // syncDirty syncs the partitions of the next request together, if flush.messages demands it.
@@ -435,6 +450,10 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			if p == nil || !p.known || p.truncation != nil || p.outdated(request, q) {
 				continue
 			}
+			if !c.lanes.has(p.replica) {
+				c.remove(p)
+				continue
+			}
 			if q.ErrorCode == kerr.OffsetOutOfRange.Code {
 				outOfRange = append(outOfRange, p)
 				continue
@@ -445,6 +464,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			}
 			if len(q.Records) > 0 {
 				p.served = request
+				p.window.received(now, len(q.Records))
 			}
 			if !c.postpone(p, q) {
 				c.take(now, p, q)
@@ -499,6 +519,9 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		}
 	}
 	c.settle(now, p, err)
+	if err == nil {
+		c.reviewLane(now, p, q.HighWatermark)
+	}
 }
 
 // settle handles the result of a change to a partition's log.

@@ -7,6 +7,9 @@
 // until there is new data, and passes the response to the replicas. Loop.Stop stops the fetchers
 // and waits for them.
 //
+// Replicas that catch up have as many fetchers again, which are connected only while they have work
+// (lanes.go). A partition that lags asks for more at a time (window.go).
+//
 // Role changes are never delayed by a pending fetch. If a fetcher is assigned a new partition while
 // the leader is holding its request, it sends another one without waiting. A Highwater leader then
 // responds to the first request immediately. A Kafka leader doesn't read the second request until

@@ -30,15 +30,24 @@ type fetcher struct {
 	responses      meter.Window // has its own lock
 	fetches, bytes atomic.Int64 // of all responses
 
+	// catchingUp counts the replicas in the lane CatchUp. The fetchers of both lanes share it.
+	catchingUp *atomic.Int64
+
 	copier   *Copier
-	version  int16 // of Fetch, on this connection
-	failures int   // consecutive failures to connect or to get a response
+	leaving  []*replica.Replica // have changed their lane during this response
+	version  int16              // of Fetch, on this connection
+	failures int                // consecutive failures to connect or to get a response
 	resp     wire.FetchResponse
 }
 
 func newFetcher(l *Loop, id fetcherID) *fetcher {
-	f := &fetcher{l: l, id: id, signal: make(chan struct{}, 1)}
+	f := &fetcher{l: l, id: id, signal: make(chan struct{}, 1), catchingUp: new(atomic.Int64)}
 	f.copier = NewCopier(&l.opts, id.leader, f.send, f.background)
+	f.copier.SetLanes(Lanes{
+		Own:        id.lane,
+		Changed:    func(r *replica.Replica) { f.leaving = append(f.leaving, r) },
+		CatchingUp: func() bool { return f.catchingUp.Load() > 0 },
+	})
 	return f
 }
 
@@ -82,14 +91,16 @@ func (f *fetcher) interrupt() {
 }
 
 // pause waits until something changes, but at most for d.
-func (f *fetcher) pause(d time.Duration) {
+func (f *fetcher) pause(d time.Duration) (expired bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+		return true
 	case <-f.signal:
 	case <-f.l.ctx.Done():
 	}
+	return false
 }
 
 func (f *fetcher) run() {
@@ -99,8 +110,7 @@ func (f *fetcher) run() {
 		f.takeChanges(now)
 		next := f.copier.RetryDelayed(now)
 		if f.copier.Empty() {
-			f.disconnect() // even if a request is in flight
-			f.pause(time.Hour)
+			f.rest()
 			continue
 		}
 		if f.copier.Paused() {
@@ -111,6 +121,24 @@ func (f *fetcher) run() {
 			f.lost(err)
 		}
 	}
+}
+
+// linger is how long a fetcher in the lane CatchUp keeps a connection that it doesn't need. The
+// other lane may still be connecting, and a leader suspects a follower without any connection.
+const linger = time.Second
+
+// rest closes the connection of a fetcher without replicas, and waits for a change.
+func (f *fetcher) rest() {
+	if f.id.lane == CatchUp && f.conn != nil {
+		if expired := f.pause(linger); !expired {
+			return
+		}
+		if req := f.copier.LastRequest(); req != nil {
+			_ = f.send(req) // otherwise the leader evicts the session when it needs the slot
+		}
+	}
+	f.disconnect() // even if a request is in flight
+	f.pause(time.Hour)
 }
 
 // lost closes the connection after an error and backs off before the next attempt.
@@ -159,9 +187,18 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 	f.responses.Add(now, 1)
 	f.fetches.Add(1)
 	f.bytes.Add(int64(len(body)))
+	defer f.handOver()
 	return f.copier.Answered(now, &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
 		return f.conn.Request(req, f.l.opts.Timeout)
 	})
+}
+
+// handOver passes replicas to the other lane. They go together, so that few requests add them all.
+func (f *fetcher) handOver() {
+	if len(f.leaving) > 0 {
+		f.l.updateAll(f.leaving)
+		f.leaving = nil
+	}
 }
 
 func (f *fetcher) answered(err error) {

@@ -39,6 +39,7 @@ type Options struct {
 	MinBytes       int32         // replica.fetch.min.bytes
 	MaxBytes       int32         // replica.fetch.response.max.bytes
 	PartitionBytes int32         // replica.fetch.max.bytes
+	GrowWindows    bool          // a partition that lags may ask for more than PartitionBytes
 	Backoff        time.Duration // replica.fetch.backoff.ms
 	Timeout        time.Duration // replica.socket.timeout.ms
 }
@@ -54,7 +55,7 @@ type Loop struct {
 	truncations chan struct{}
 
 	mu       sync.Mutex // guards the fields below
-	count    int        // fetchers per leader and log directory
+	count    int        // fetchers per leader, log directory and lane
 	fetchers map[fetcherID]*fetcher
 	of       map[*replica.Replica]*fetcher
 }
@@ -67,6 +68,7 @@ type fetcherID struct {
 	leader kafka.BrokerID
 	dir    *storage.Dir // a slow disk must not hold up the partitions on the others
 	index  int
+	lane   Lane
 }
 
 // New returns a Loop without any replicas.
@@ -85,8 +87,19 @@ func (l *Loop) Update(r *replica.Replica) {
 	l.updateLocked(r)
 }
 
+func (l *Loop) updateAll(replicas []*replica.Replica) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range replicas {
+		l.updateLocked(r)
+	}
+}
+
 func (l *Loop) updateLocked(r *replica.Replica) {
 	before := l.of[r]
+	if before != nil && before.id.lane == CatchUp {
+		before.catchingUp.Add(-1)
+	}
 	p, ok := r.Position()
 	if !ok || l.ctx.Err() != nil {
 		if before != nil {
@@ -95,18 +108,41 @@ func (l *Loop) updateLocked(r *replica.Replica) {
 		}
 		return
 	}
-	id := fetcherID{p.Leader, r.Log().Dir(), int(maphash.Comparable(l.seed, r.Partition()) % uint64(l.count))}
-	f := l.fetchers[id]
-	if f == nil {
-		f = newFetcher(l, id)
-		l.fetchers[id] = f
-		l.wait.Go(f.run)
+	index := int(maphash.Comparable(l.seed, r.Partition()) % uint64(l.count))
+	f := l.fetcherLocked(fetcherID{p.Leader, r.Log().Dir(), index, LaneOf(r)})
+	if f.id.lane == CatchUp {
+		f.catchingUp.Add(1)
 	}
 	if before != nil && before != f {
 		before.update(r)
 	}
 	l.of[r] = f
 	f.update(r)
+}
+
+// fetcherLocked returns a fetcher, and starts it if it is new.
+func (l *Loop) fetcherLocked(id fetcherID) *fetcher {
+	if f := l.fetchers[id]; f != nil {
+		return f
+	}
+	f := newFetcher(l, id)
+	if id.lane == CatchUp {
+		f.catchingUp = l.fetcherLocked(fetcherID{id.leader, id.dir, id.index, InSync}).catchingUp
+	}
+	l.fetchers[id] = f
+	l.wait.Go(f.run)
+	return f
+}
+
+// maxDefaultFetchers can copy about 2 GB/s from one leader.
+const maxDefaultFetchers = 4
+
+// DefaultFetchers returns the number to use if num.replica.fetchers is not set. It aims at one
+// fetcher for every two processors in total. A large cluster has those with one for each leader, so
+// it needs no more connections and fetch sessions than Kafka.
+func DefaultFetchers(processors, brokers, logDirs int) int {
+	sources := max(brokers-1, 1) * max(logDirs, 1)
+	return min(max(processors/2/sources, 1), maxDefaultFetchers)
 }
 
 // SetFetchers changes num.replica.fetchers.
@@ -131,7 +167,7 @@ type Stats struct {
 }
 
 // Stats describes the fetchers that have replicas, in no particular order. Kafka's names have no
-// place for the log directory, so fetchers that differ only in that are added up.
+// place for the log directory and the lane, so fetchers that differ only in those are added up.
 func (l *Loop) Stats() []Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,20 +188,24 @@ func (l *Loop) Stats() []Stats {
 	return slices.Collect(maps.Values(byName))
 }
 
-// MinRate returns the responses per second of the slowest fetcher that has replicas, or 0.
-func (l *Loop) MinRate(now time.Time) (least float64) {
+// MinRate returns the responses per second of the slowest fetcher that has replicas, or 0. It
+// leaves out the lane CatchUp, which a throttle may stop, unless there is no other.
+func (l *Loop) MinRate(now time.Time) float64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	seen := make(map[*fetcher]bool)
+	seen, rates := make(map[*fetcher]bool), make(map[Lane][]float64)
 	for _, f := range l.of {
 		if !seen[f] {
-			if rate := f.responses.Read(now).PerSecond; len(seen) == 0 || rate < least {
-				least = rate
-			}
 			seen[f] = true
+			rates[f.id.lane] = append(rates[f.id.lane], f.responses.Read(now).PerSecond)
 		}
 	}
-	return least
+	for _, lane := range []Lane{InSync, CatchUp} {
+		if len(rates[lane]) > 0 {
+			return slices.Min(rates[lane])
+		}
+	}
+	return 0
 }
 
 // fetches reports whether a replica is assigned to f.

@@ -65,6 +65,8 @@ type leader struct {
 	t    testing.TB
 	at   peer.Endpoint
 	wait sync.WaitGroup
+	// beforeResponse, if not nil, can hold up the response to a fetch.
+	beforeResponse func(session map[key]wire.FetchPartition)
 
 	mu       sync.Mutex
 	logs     map[key]*log
@@ -153,6 +155,8 @@ func (b *leader) serve(c net.Conn) {
 			case req.SessionEpoch == 0:
 				b.sessions++
 				session, id, epoch = map[key]wire.FetchPartition{}, b.sessions, 1
+			case req.SessionEpoch == -1 && req.SessionID == id:
+				clear(session)
 			case req.SessionID != id || req.SessionEpoch != epoch:
 				b.t.Errorf("session %d epoch %d, want %d and %d", req.SessionID, req.SessionEpoch, id, epoch)
 			default:
@@ -170,6 +174,9 @@ func (b *leader) serve(c net.Conn) {
 				}
 			}
 			out = b.fetch(out, version, req, id, session)
+			if b.beforeResponse != nil {
+				b.beforeResponse(session)
+			}
 		} else {
 			out = b.other(out, api, version, body)
 		}
@@ -430,4 +437,20 @@ func TestAnswers(t *testing.T) {
 	if r.Log().LogStartOffset() != 100 {
 		t.Errorf("the log starts at %d", r.Log().LogStartOffset())
 	}
+}
+
+func TestDefaultFetchers(t *testing.T) {
+	f := func(processors, brokers, logDirs, want int) {
+		t.Helper()
+		if got := DefaultFetchers(processors, brokers, logDirs); got != want {
+			t.Errorf("%d processors, %d brokers, %d directories: %d, want %d", processors, brokers, logDirs, got, want)
+		}
+	}
+	f(1, 0, 0, 1)
+	f(4, 3, 1, 1)
+	f(8, 3, 1, 2)
+	f(16, 3, 1, 4)
+	f(128, 3, 1, 4)
+	f(16, 3, 4, 1)
+	f(64, 100, 1, 1)
 }

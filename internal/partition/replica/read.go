@@ -259,6 +259,11 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 		if older && q.LogStart < q.Offset && q.Offset == r.Log().LogStartOffset() && !slices.Contains(r.leader.ISR(), reader.Follower) {
 			return r.leader.CheckProcess(reader.Follower, reader.FollowerEpoch)
 		}
+		if q.Offset < r.leader.FollowerEnd(reader.Follower) {
+			// This may be a late request of the follower's previous fetcher. The session of the
+			// current one must then record its position again, although that hasn't changed.
+			a.markFollowers = true
+		}
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)
 		r.applyLocked(a, e)
 		return err

@@ -28,6 +28,7 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damage        damage
 	pause         pause
+	syncState     SyncState
 	stall         stall
 	watches       watches
 	moveTarget    atomic.Pointer[Dir]          // move.dir, or nil

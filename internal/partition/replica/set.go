@@ -52,6 +52,7 @@ type Options struct {
 	// Following is called when a replica's leader or leader epoch has changed, or when it has
 	// stopped following. Replica.Position returns the new state. The replica's lock isn't held
 	// during the call. Nil means that nothing is fetched.
+	// It is also called when the metadata changes SyncState.CatchingUp.
 	Following func(*Replica)
 	// Failed is called when a replica goes offline because of its log. The replica's lock is held
 	// during the call.
@@ -416,6 +417,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		r.setAdding(p.Adding)
 		move, replacing := safeguard.MoveOf(image, t.ID, id, &p)
 		r.replacesLost.Store(replacing && move.To == s.opts.ID)
+		changesFetcher := r.updateSyncState(&p)
 		r.considerPause(&p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
@@ -431,6 +433,8 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
 			r.Follow(state)
+		} else if changesFetcher {
+			r.following()
 		}
 	}
 }

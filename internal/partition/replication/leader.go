@@ -454,6 +454,14 @@ func (l *Leader) FetchedAt(id kafka.BrokerID) time.Time {
 	return time.Time{}
 }
 
+// FollowerEnd returns the offset of a follower's last fetch, or -1.
+func (l *Leader) FollowerEnd(id kafka.BrokerID) kafka.Offset {
+	if f := l.follower(id); f != nil {
+		return f.EndOffset
+	}
+	return kafka.NoOffset
+}
+
 // DropSilent stops waiting for followers that have sent nothing for a while. It proposes to remove
 // them from the ISR, unless too few members would remain. If one fetches again, it joins as usual.
 func (l *Leader) DropSilent(now time.Time, silent []kafka.BrokerID) Effects {
