@@ -167,7 +167,7 @@ func TestQuietFollowerJoinsAgain(t *testing.T) {
 
 // A change between the look at the partitions and the wait ends that wait.
 func TestTouchBeforeWait(t *testing.T) {
-	s := newSession(1, false, true, time.Time{})
+	s := newSession(false, true)
 	(&SessionPartition{session: s}).Touch()
 	woken := false
 	if (&FetchContext{session: s}).Wake(func() { woken = true }); !woken {
@@ -178,7 +178,7 @@ func TestTouchBeforeWait(t *testing.T) {
 // Each leader must learn that the follower's broker has restarted.
 func TestNewBrokerEpochVisitsAll(t *testing.T) {
 	now := time.UnixMilli(1)
-	s := newSession(1, true, true, now)
+	s := newSession(true, true)
 	p := new(SessionPartition)
 	s.enter(p, 0)
 	s.refresh(now, 102)

@@ -19,10 +19,10 @@ package api
 // busy partition from starving the others. 01_fetch_order.go has an exception for followers.
 
 import (
-	"container/list"
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -37,12 +37,13 @@ import (
 type Sessions struct {
 	slots int
 
-	mu         sync.Mutex // guards the fields below, and the fields of fetchSession that say so
-	random     *rand.Rand
-	byID       map[int32]*fetchSession
-	lastUsed   *list.List // of *fetchSession, least recently used first
-	partitions int
-	evictions  int64
+	// mu guards the fields below. Only opening and closing a session hold it exclusively.
+	mu        sync.RWMutex
+	random    *rand.Rand
+	byID      map[int32]*fetchSession
+	all       []*fetchSession
+	origin    time.Time // of the sessions' times; constant once there is a session
+	evictions int64
 }
 
 // evictionTime is Kafka's INCREMENTAL_FETCH_SESSIONS_EVICTION_MS, which is not configurable. A
@@ -54,7 +55,7 @@ const evictionTime = 120 * time.Second
 // NewSessions returns an empty cache with the given number of slots
 // (max.incremental.fetch.session.cache.slots). random is used to generate session IDs.
 func NewSessions(slots int, random *rand.Rand) *Sessions {
-	return &Sessions{slots: slots, random: random, byID: map[int32]*fetchSession{}, lastUsed: list.New()}
+	return &Sessions{slots: slots, random: random, byID: map[int32]*fetchSession{}}
 }
 
 // SessionStats contains the values of Kafka's fetch session metrics.
@@ -65,9 +66,13 @@ type SessionStats struct {
 
 // Stats returns the cache's current size and the number of evictions.
 func (s *Sessions) Stats() SessionStats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return SessionStats{len(s.byID), s.partitions, s.evictions}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	stats := SessionStats{Sessions: len(s.all), Evictions: s.evictions}
+	for _, f := range s.all {
+		stats.Partitions += int(f.size.Load())
+	}
+	return stats
 }
 
 // Special session epochs in a request: 0 opens a session, and -1 closes one or fetches without one.
@@ -88,15 +93,13 @@ func nextEpoch(e int32) int32 {
 
 // fetchSession is the server's side of a session.
 type fetchSession struct {
-	id         int32
-	follower   bool
-	usesIDs    bool
-	created    time.Time
-	used       time.Time     // guarded by Sessions.mu, like the next four fields
-	place      *list.Element // in lastUsed
-	size       int           // number of partitions when it was last used; determines eviction
-	byFollower bool          // a follower's session may replace it
-	byAny      bool          // any session may replace it
+	id       int32
+	follower bool
+	usesIDs  bool
+	created  time.Duration // since Sessions.origin
+	used     atomic.Int64  // likewise
+	size     atomic.Int64  // number of partitions when it was last used; determines eviction
+	place    int           // in Sessions.all; guarded by Sessions.mu
 
 	mu     sync.Mutex // guards the fields below
 	epoch  int32      // the epoch expected in the next request
@@ -243,8 +246,8 @@ func (l *partitionList) remove(p *SessionPartition) {
 	l.n--
 }
 
-func newSession(id int32, follower, usesIDs bool, now time.Time) *fetchSession {
-	s := &fetchSession{id: id, follower: follower, usesIDs: usesIDs, created: now, size: -1, epoch: nextEpoch(initialEpoch), byKey: map[partitionKey]*SessionPartition{}}
+func newSession(follower, usesIDs bool) *fetchSession {
+	s := &fetchSession{follower: follower, usesIDs: usesIDs, epoch: nextEpoch(initialEpoch), byKey: map[partitionKey]*SessionPartition{}}
 	s.all.of = func(p *SessionPartition) *links { return &p.all }
 	s.active.of = func(p *SessionPartition) *links { return &p.active }
 	return s
@@ -425,16 +428,16 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 		c.takeAll(req)
 		return c
 	}
-	s.mu.Lock()
-	session := s.byID[req.SessionID]
+	session := s.find(req.SessionID)
 	if session == nil {
-		s.mu.Unlock()
 		return c.refuse(kerr.FetchSessionIDNotFound)
 	}
 	session.mu.Lock()
 	var left []func()
 	var overtaken func()
 	switch {
+	case session.closed: // since it was found
+		c.refuse(kerr.FetchSessionIDNotFound)
 	case session.epoch != req.SessionEpoch:
 		c.refuse(kerr.InvalidFetchSessionEpoch)
 	case session.usesIDs != c.usesIDs:
@@ -444,17 +447,18 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 		session.refresh(now, req.ReplicaEpoch)
 		left = session.update(req)
 		if session.all.n == 0 { // the session has no partitions left
-			s.dropLocked(session)
 			session.closed = true
 			c.takeAll(req)
 			break
 		}
 		session.epoch = nextEpoch(session.epoch)
 		c.kind, c.session, c.epoch = incremental, session, session.epoch
-		s.touchLocked(session, session.all.n, now)
+		s.touch(session, now)
 	}
 	session.mu.Unlock()
-	s.mu.Unlock()
+	if c.kind == sessionless {
+		s.remove(session.id)
+	}
 	if overtaken != nil {
 		c.replaces = true
 		overtaken()
@@ -661,34 +665,57 @@ func (c *FetchContext) Put() {
 
 // create opens a session and returns its ID, or 0 if there is no room.
 func (s *Sessions) create(now time.Time, c *FetchContext) int32 {
-	s.mu.Lock()
-	var evicted *fetchSession
-	if len(s.byID) >= s.slots {
-		if evicted = s.victimLocked(now, c.follower, len(c.flat)); evicted == nil {
-			s.mu.Unlock()
-			return 0
-		}
-		s.dropLocked(evicted)
-		s.evictions++
+	if !s.hasRoom(now, c.follower, len(c.flat)) {
+		return 0
 	}
-	id := s.random.Int32N(math.MaxInt32-1) + 1
-	for s.byID[id] != nil {
-		id = s.random.Int32N(math.MaxInt32-1) + 1
-	}
-	session := newSession(id, c.follower, c.usesIDs, now)
+	session := newSession(c.follower, c.usesIDs)
 	slab := make([]SessionPartition, len(c.flat))
 	for i := range slab {
 		slab[i] = c.flat[i]
 		slab[i].session, slab[i].Quiet, slab[i].Close = session, false, nil
 		session.enter(&slab[i], slab[i].Partition)
 	}
-	s.byID[id] = session
-	s.touchLocked(session, len(slab), now)
-	s.mu.Unlock()
-	if evicted != nil {
+	if evicted := s.add(now, session); evicted != nil {
 		evicted.close()
 	}
-	return id
+	return session.id
+}
+
+// hasRoom needs no exclusive lock, because a client that got no session asks in every fetch.
+func (s *Sessions) hasRoom(now time.Time, follower bool, size int) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.all) < s.slots || s.victimLocked(now, follower, size) != nil
+}
+
+// add gives a new session a slot and an ID, unless another one has taken the room meanwhile.
+func (s *Sessions) add(now time.Time, f *fetchSession) (evicted *fetchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.all) >= s.slots {
+		if evicted = s.victimLocked(now, f.follower, f.all.n); evicted == nil {
+			return nil
+		}
+		s.dropLocked(evicted)
+		s.evictions++
+	}
+	if s.origin.IsZero() {
+		s.origin = now
+	}
+	for f.id == 0 || s.byID[f.id] != nil {
+		f.id = s.random.Int32N(math.MaxInt32-1) + 1
+	}
+	f.created, f.place = now.Sub(s.origin), len(s.all)
+	s.touch(f, now)
+	s.byID[f.id], s.all = f, append(s.all, f)
+	return evicted
+}
+
+// find returns the session with this ID, or nil.
+func (s *Sessions) find(id int32) *fetchSession {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.byID[id]
 }
 
 // victimLocked returns the session that a new one of the given kind and size may replace, or nil.
@@ -697,19 +724,20 @@ func (s *Sessions) create(now time.Time, c *FetchContext) int32 {
 // than the new one. Consumers' sessions are worth less than followers', and small ones less than
 // large ones.
 func (s *Sessions) victimLocked(now time.Time, follower bool, size int) *fetchSession {
-	front := s.lastUsed.Front()
-	if front == nil {
-		return nil
-	}
-	if oldest := front.Value.(*fetchSession); now.Sub(oldest.used) > evictionTime {
-		return oldest
-	}
-	var least *fetchSession
-	for e := front; e != nil; e = e.Next() {
-		o := e.Value.(*fetchSession)
-		if (follower && o.byFollower || !follower && o.byAny) && (least == nil || o.less(least.follower, least.size, least.id)) {
+	var stalest, least *fetchSession
+	staleBefore := now.Sub(s.origin) - evictionTime
+	for _, o := range s.all {
+		used := time.Duration(o.used.Load())
+		if used < staleBefore {
+			stalest, staleBefore = o, used
+		}
+		replaceable := used-o.created > evictionTime || follower && !o.follower
+		if replaceable && (least == nil || o.less(least.follower, int(least.size.Load()), least.id)) {
 			least = o
 		}
+	}
+	if stalest != nil {
+		return stalest
 	}
 	if least == nil || !least.less(follower, size, 0) {
 		return nil
@@ -719,28 +747,19 @@ func (s *Sessions) victimLocked(now time.Time, follower bool, size int) *fetchSe
 
 // less reports whether s is worth less than a session with these properties.
 func (s *fetchSession) less(follower bool, size int, id int32) bool {
-	switch {
+	switch own := int(s.size.Load()); {
 	case s.follower != follower:
 		return !s.follower
-	case s.size != size:
-		return s.size < size
+	case own != size:
+		return own < size
 	}
 	return s.id < id
 }
 
-// touchLocked records that a session was used.
-func (s *Sessions) touchLocked(f *fetchSession, size int, now time.Time) {
-	f.used = now
-	if f.place == nil {
-		f.place = s.lastUsed.PushBack(f)
-	} else {
-		s.lastUsed.MoveToBack(f.place)
-	}
-	s.partitions += size - max(f.size, 0)
-	f.size = size
-	old := now.Sub(f.created) > evictionTime
-	f.byFollower = f.byFollower || !f.follower || old
-	f.byAny = f.byAny || old
+// touch records that a session was used. The caller holds the session's lock, unless it is new.
+func (s *Sessions) touch(f *fetchSession, now time.Time) {
+	f.used.Store(int64(now.Sub(s.origin)))
+	f.size.Store(int64(f.all.n))
 }
 
 // remove closes the session with this ID, if there is one.
@@ -758,8 +777,10 @@ func (s *Sessions) remove(id int32) {
 
 func (s *Sessions) dropLocked(f *fetchSession) {
 	delete(s.byID, f.id)
-	s.lastUsed.Remove(f.place)
-	s.partitions -= f.size
+	last := len(s.all) - 1
+	s.all[f.place] = s.all[last]
+	s.all[f.place].place = f.place
+	s.all[last], s.all = nil, s.all[:last]
 }
 
 // InSession reports whether the fetch continues a session, as opposed to opening one.
