@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 const preferIPv4 = "-Djava.net.preferIPv4Stack"
 
@@ -19,3 +22,28 @@ func ListenNetwork(host string, getenv func(string) string) string {
 	}
 	return "tcp"
 }
+
+// smallSocketBuffer is the size below which a buffer can't hold one large batch.
+const smallSocketBuffer = 1 << 20
+
+// SmallSocketBuffers returns advice about fixed socket buffers that limit a long link. Kafka's
+// sample file sets them, so many files do without anybody having chosen them.
+func (b *Broker) SmallSocketBuffers() (found []Finding) {
+	const roundTripsPerSecond = 20
+	for _, key := range []string{"socket.send.buffer.bytes", "socket.receive.buffer.bytes"} {
+		_, set := b.Static(key)
+		size := b.number(key)
+		if !b.IsBroker || !set || size <= 0 || size >= smallSocketBuffer {
+			continue
+		}
+		found = append(found, Finding{
+			Level: LevelAdvice, Key: key,
+			Text: fmt.Sprintf("%s=%d limits a connection to about %.1f MB/s at a round trip of %d ms.", key, size, float64(size)*roundTripsPerSecond/1e6, 1000/roundTripsPerSecond),
+			Fix:  "Remove it. The operating system then adapts the buffer to each link.",
+		})
+	}
+	return found
+}
+
+// FixesFetchers reports whether the file or a dynamic config sets num.replica.fetchers.
+func (b *Broker) FixesFetchers() bool { return b.explicit("num.replica.fetchers") }

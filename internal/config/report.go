@@ -133,6 +133,9 @@ func Explain(file string, p *Properties) *Report {
 	r.checkEncoding()
 	r.checkValues()
 	r.checkSuspects()
+	for _, f := range l.broker.SmallSocketBuffers() {
+		r.advise(f.Key, f.Text, f.Fix)
+	}
 	r.checkSuperUsers()
 	r.checkLogDirs()
 	r.checkConflicts()

@@ -206,7 +206,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 		},
 		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
 		SkipUploaded:   func() bool { return n.Config().FollowerFetchLastTieredOffsetEnable() },
-		Fetchers:       c.NumReplicaFetchers(),
+		Fetchers:       fetcherCount(c, n.Image()),
 		MaxWait:        c.ReplicaFetchWaitMax(),
 		MinBytes:       int32(c.ReplicaFetchMinBytes()),
 		MaxBytes:       int32(c.ReplicaFetchResponseMaxBytes()),

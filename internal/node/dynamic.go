@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/fetchloop"
 )
 
 // This file applies configs from the metadata while the node is running. n.static is the
@@ -92,8 +94,21 @@ func (n *Node) configureWorkers(u *update) {
 	if b, c := n.broker, n.Config(); u.reconfigured() {
 		b.disks.SetRecoveryThreads(c.NumRecoveryThreadsPerDataDir())
 		b.disks.SetCleaner(cleanerOptions(c))
-		b.fetchers.SetFetchers(c.NumReplicaFetchers())
 	}
+	n.broker.fetchers.SetFetchers(fetcherCount(n.Config(), u.image))
+}
+
+// fetcherCount returns the number of fetchers for each leader and log directory. Fenced brokers
+// count too, so that a failover doesn't also change the fetchers of all other partitions.
+func fetcherCount(c *config.Broker, image *metadata.Image) int {
+	if c.FixesFetchers() {
+		return c.NumReplicaFetchers()
+	}
+	brokers := 0
+	for range image.Brokers() {
+		brokers++
+	}
+	return fetchloop.DefaultFetchers(runtime.GOMAXPROCS(0), brokers, len(c.LogDirs))
 }
 
 // configureTopics passes changed configs to logs and leaders. If the broker's configs have changed,

@@ -221,6 +221,9 @@ func logIgnored(log *slog.Logger, c *config.Broker) {
 	for _, f := range slices.Concat(c.Losses(), c.LostLogins(), c.Unresolved()) {
 		log.Warn("a setting does not do what it asks for", "key", f.Key, "reason", f.Text, "fix", f.Fix)
 	}
+	for _, f := range c.SmallSocketBuffers() {
+		log.Warn("a small socket buffer slows down distant clients and followers", "key", f.Key, "reason", f.Text, "fix", f.Fix)
+	}
 	for _, v := range c.VariablesWithoutEffect(os.Getenv) {
 		if v.Fix == "" {
 			log.Info("variable has no effect", "variable", v.String(), "reason", v.Why)
