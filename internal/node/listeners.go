@@ -29,6 +29,7 @@ func (n *Node) bind(ctx context.Context) error {
 		QueuedBytes:     queuedBytes(c, server.MemorySize()),
 		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes", c.SocketSendBufferBytes()),
 		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes", c.SocketReceiveBufferBytes()),
+		Progress:        &n.served,
 		Backlog:         c.SocketListenBacklogSize(),
 		IdleTime:        c.ConnectionsMaxIdle(),
 		Limits:          connectionLimits(c),

@@ -18,11 +18,17 @@ import (
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // newLiveness returns the loop that judges other nodes. If failure detection is off, it gets no
 // evidence and never runs.
 func (n *Node) newLiveness() *livenessloop.Loop {
+	devices := new(osfs.Devices)
+	for _, dir := range n.static.LogDirs {
+		devices.Find(dir)
+	}
+	devices.Find(n.static.MetadataLogDir)
 	return livenessloop.New(livenessloop.Options{
 		ID: n.id, Incarnation: n.incarnation, Log: logging.Named(n.log, logging.Liveness), Ping: n.ping,
 		Report:   func(report []byte) { n.broker.uplink.SetReport(report) },
@@ -33,7 +39,12 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 				set.HandOverUnreached(time.Now(), f.NotFetching, f.Since)
 			}
 		},
-		Dirs:         n.watchedDirs,
+		Clients: func() (c liveness.Clients) {
+			c.Writes.Waiting, c.Writes.Ended = n.served.Writes.Count()
+			c.Reads.Waiting, c.Reads.Ended = n.served.Reads.Count()
+			return c
+		},
+		Dirs:         func() []livenessloop.Dir { return n.watchedDirs(devices) },
 		Disks:        func(disks []byte) { n.broker.uplink.SetDisks(disks) },
 		ReviewPauses: func() { n.broker.judged.Load().ReviewPauses() },
 		Resign:       func() { n.quorum.Resign(n.quorum.Status().Epoch) },
@@ -41,13 +52,13 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 }
 
 // watchedDirs returns the directories that may turn slow or full, once the replicas have started.
-func (n *Node) watchedDirs() (dirs []livenessloop.Dir) {
+func (n *Node) watchedDirs(devices *osfs.Devices) (dirs []livenessloop.Dir) {
 	if n.broker == nil || n.broker.judged.Load() == nil {
 		return nil
 	}
 	for _, d := range n.dirs.all() {
 		if d.Err() == nil {
-			dirs = append(dirs, watchedDir{d, n.static})
+			dirs = append(dirs, watchedDir{d, n.static, devices})
 		}
 	}
 	return dirs
@@ -56,12 +67,14 @@ func (n *Node) watchedDirs() (dirs []livenessloop.Dir) {
 // watchedDir implements livenessloop.Dir.
 type watchedDir struct {
 	*replica.Dir
-	static *config.Broker
+	static  *config.Broker
+	devices *osfs.Devices
 }
 
 func (d watchedDir) Sample() liveness.Sample {
 	s := liveness.Sample{Name: d.Name, ID: d.ID, Logs: slices.Contains(d.static.LogDirs, d.Path()), Metadata: d.Path() == d.static.MetadataLogDir}
 	s.Waiting, s.Ended = d.Waits().Count()
+	s.Bytes = d.devices.Bytes(d.Path())
 	s.Full = s.Logs && d.Space().Full()
 	return s
 }
@@ -129,4 +142,7 @@ func (n *Node) ping(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, 
 	}
 }
 
-func (d watchedDir) Probe() error { return d.Space().Probe() }
+func (d watchedDir) Probe() error {
+	d.devices.Find(d.Path()) // the disk may have been replaced
+	return d.Space().Probe()
+}

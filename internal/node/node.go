@@ -86,6 +86,7 @@ type Node struct {
 	monitor    *monitor.Monitor
 	telemetry  clientMetrics
 	server     *server.Server
+	served     server.Progress
 	control    *controllerSide // nil without the controller role
 	migration  *migrationSide  // nil unless this controller migrates from ZooKeeper
 	broker     *brokerSide     // nil without the broker role

@@ -71,7 +71,7 @@ func (w *watching) apply(old, image *metadata.Image, changes *metadata.Changes) 
 // tick makes a Tick, and hands out the results.
 func (w *watching) tick() error {
 	b, now := w.b, w.b.n.clock()
-	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples()})
+	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples(), Clients: b.clients()})
 	r := w.machine.Ready()
 	b.dir().Waits().Impaired.Store(w.machine.Impaired(b.dir().Name))
 	b.dir().Waits().HasBetterPeer.Store(w.machine.HasBetterPeer(b.dir().Name))
@@ -148,6 +148,8 @@ type slowness struct {
 	until time.Time
 	// hadFault is set once a call was slow, or the disk was full.
 	hadFault bool
+	// saturated makes the disk move many bytes. With inHandlers, the work waits before the disk.
+	saturated, inHandlers bool
 }
 
 // slowDown delays each call of a node's disk for some time. No call lasts beyond that time.
@@ -199,7 +201,21 @@ func (b *broker) samples() []liveness.Sample {
 	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true, Full: b.dir().Space().Full(), Waiting: b.waiting}
 	_, s.Ended = b.dir().Waits().Count()
 	b.n.slow.hadFault = b.n.slow.hadFault || s.Full
+	if b.n.slow.saturated {
+		s.Bytes = uint64(b.n.c.w.Now.UnixMicro()) * 100 // 100 MB/s
+	}
+	if b.n.slow.inHandlers {
+		s.Waiting = 0
+	}
 	return []liveness.Sample{s}
+}
+
+// clients returns the requests that are stuck in their handlers.
+func (b *broker) clients() (c liveness.Clients) {
+	if b.n.slow.inHandlers {
+		c.Writes.Waiting = b.waiting
+	}
+	return c
 }
 
 // probe takes as long as a write and a sync.

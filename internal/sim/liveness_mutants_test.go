@@ -58,6 +58,9 @@ var livenessMutants = []struct {
 	{"SlowLeaderAcknowledges", "a leader with an impaired directory treats acks=1 like acks=all", []mutant.Edit{
 		{"partition/replica/liveness.go", `r.impaired() || `, ``},
 	}, tried((*trial).staleLeader)},
+	{"BusyIsBroken", "a loaded disk is not compared with idle ones", []mutant.Edit{
+		{"cluster/liveness/load.go", ` && reaches(o.Load, own.Load)`, ``},
+	}, tried((*trial).busyDisk)},
 	{"SlowControllerStays", "an active controller with a slow disk resigns", []mutant.Edit{
 		{"cluster/liveness/disks.go", `if len(faster) > len(m.voters)/2 {`, `if false {`},
 	}, tried((*trial).slowController)},

@@ -144,3 +144,47 @@ func (s *trial) fullDisk() {
 	s.quick(8 * time.Second)
 	s.within(15*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id && s.partition(trailed).InISR(s.a.id) })
 }
+
+// busyDisk is saturated, and the other disks are idle. Then it hangs.
+func (s *trial) busyDisk() {
+	s.data.cfg.Silences = defaultSilence
+	s.boot()
+	s.a = s.leader()
+	s.createAll()
+	s.keepWriting(s.a, pair)
+	s.a.slow.saturated = true
+	s.a.slowDown(350*time.Millisecond, time.Minute)
+	s.pass(15 * time.Second)
+	s.must(s.Stats["disk_busy"] == 1 && s.Stats["disk_slow"] == 0 && s.leader() == s.a, "L6", "load is taken for a fault")
+	s.allUnchanged()
+	s.a.slow.saturated = false
+	s.a.slowDown(time.Hour, time.Minute)
+	s.within(bypassTime, "the move", s.withoutA)
+}
+
+// stuckClients get nothing from a broker that answers pings.
+func (s *trial) stuckClients() {
+	s.data.cfg.Silences = defaultSilence
+	s.begin()
+	s.keepWriting(s.a, pair)
+	s.a.slow.inHandlers = true
+	s.a.slowDown(time.Hour, 40*time.Second)
+	s.pass(25 * time.Second)
+	s.allUnchanged()
+	s.within(5*time.Second+bypassTime, "the move", s.withoutA)
+	s.within(40*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id })
+}
+
+// allClientsStuck leaves no better broker.
+func (s *trial) allClientsStuck() {
+	s.data.cfg.Silences = defaultSilence
+	s.begin()
+	for _, n := range s.nodes {
+		s.keepWriting(n, pair)
+		n.slow.inHandlers = true
+		n.slowDown(time.Hour, time.Minute)
+	}
+	s.pass(45 * time.Second)
+	s.must(s.Stats["clients_stuck"] >= 3, "L6", "%d brokers are stuck", s.Stats["clients_stuck"])
+	s.allUnchanged()
+}

@@ -65,6 +65,7 @@ type Sample struct {
 	Logs, Metadata bool
 	Full           bool
 	Waiting, Ended uint64 // the calls that clients wait for
+	Bytes          uint64 // that its device has read and written, or 0 if that is unknown
 }
 
 // Disk is a broker's description of one of its directories.
@@ -78,6 +79,7 @@ type Disk struct {
 	HasBetterPeer bool
 	Probed        bool          // a recent probe has succeeded
 	Lag           time.Duration // of a call; a lower bound if the directory is slow
+	Load          int64         // bytes per second, or 0 if that is unknown
 }
 
 // CanReplace reports whether d is healthy, and has the space or the speed that bad lacks.
@@ -137,6 +139,11 @@ type dir struct {
 	waited, hung time.Duration
 	calls        float64
 
+	load      loadMeter
+	clientLag time.Duration // see service.clientLag
+	// An impaired directory is excused while it is only busy. It is blamed once it was not.
+	excused, blamed bool
+
 	slow, impaired bool
 	slowSince      time.Time
 	recovered      time.Time
@@ -159,13 +166,14 @@ type disks struct {
 	compared   []Disks // what the controller has
 	comparedAt time.Time
 	resigned   time.Time
+	bypasses   []bypass
 }
 
 // Impaired reports whether a directory of this broker is slow or full, or has yet to prove that it
-// is well again.
+// is well again. One that is only busy is not impaired.
 func (m *Machine) Impaired(name string) bool {
 	d := m.dir(name)
-	return d != nil && d.impaired
+	return d != nil && d.blamed
 }
 
 // HasBetterPeer reports whether the replicas in a directory of this broker may pause fetching. See
@@ -214,8 +222,12 @@ func (m *Machine) look(now time.Time, d *dir, s Sample) {
 	waited := time.Duration(spanning) * elapsed
 	// The step in which such a call ends is stalled too, unless a new call fits into it.
 	ends := d.stuck.Equal(d.looked) && ended <= d.Waiting
+	d.load.add(now, s.Bytes)
 	if punctual && spanning > 0 {
 		d.stuck = now
+		if d.score == 0 {
+			d.load.restart() // only the load during a stall can explain it
+		}
 	}
 	if punctual && (spanning > 0 || ends) {
 		d.score = min(d.score+stall, slowScore)
@@ -246,7 +258,7 @@ func (d *dir) following() bool {
 
 // lag returns the time that a call of clients takes, or 0 if it is short.
 func (d *dir) lag() time.Duration {
-	return max(d.hung, time.Duration(float64(d.waited)/max(d.calls+float64(d.Waiting), 1)))
+	return max(d.hung, d.clientLag, time.Duration(float64(d.waited)/max(d.calls+float64(d.Waiting), 1)))
 }
 
 // stillSlow reports whether the directory is slow, or was and fails its probes. A bypassed one has
@@ -255,9 +267,9 @@ func (d *dir) stillSlow() bool {
 	return d.slow || d.impaired && d.worst.Slow && d.took[0] >= slowCall
 }
 
-// judgeDir gives the verdicts on one directory.
+// judgeDir decides whether a directory is impaired.
 func (m *Machine) judgeDir(now time.Time, d *dir) {
-	slow := d.score >= slowScore || d.slow && d.score >= easedScore
+	slow := d.score >= slowScore || d.slow && d.score >= easedScore || d.clientLag >= stuckAfter
 	if slow && !d.stillSlow() {
 		d.slowSince = now
 	}
@@ -270,13 +282,10 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 		if d.impaired = true; now.Sub(d.recovered) > relapse {
 			d.needed = 0
 		}
-		if d.needed = min(max(2*d.needed, firstProof), longestProof); d.Full {
-			m.say(DiskFull, "dir", d.Name)
-		} else {
-			m.say(DiskSlow, "dir", d.Name, "callTakes", d.lag().Round(time.Millisecond), "waitingCalls", d.Waiting)
-		}
+		d.needed = min(max(2*d.needed, firstProof), longestProof)
 	case d.impaired && d.proof >= d.needed:
 		d.impaired, d.recovered, d.betterPeerUntil = false, now, time.Time{}
+		d.excused, d.blamed = false, false
 		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
 		m.ready.ReviewPauses = true
 	}
@@ -287,6 +296,11 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 func (m *Machine) compareDir(now time.Time, d *dir) {
 	if d.slow || d.Full {
 		d.worst = d.describe(now)
+		d.worst.Slow = d.slow
+		m.blameOrExcuse(d)
+	}
+	if d.excused {
+		return
 	}
 	relieved := func(l *link) bool {
 		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.CanReplace(d.worst) })
@@ -298,11 +312,35 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 	}
 }
 
+// blameOrExcuse gives the verdict on a directory that is slow or full now. One that has a better
+// peer stays blamed, because its bypass changes the loads.
+func (m *Machine) blameOrExcuse(d *dir) {
+	reason := ""
+	if !d.Full && d.betterPeerUntil.IsZero() {
+		reason = m.whyBusy(d)
+	}
+	if reason != "" {
+		if !d.excused && !d.blamed {
+			m.say(DiskBusy, "dir", d.Name, "callTakes", d.worst.Lag, "bytesPerSecond", d.worst.Load, "reason", reason)
+		}
+		d.excused = true
+		return
+	}
+	switch {
+	case d.blamed:
+	case d.Full:
+		m.say(DiskFull, "dir", d.Name)
+	case !m.stuck: // that has its own verdict
+		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.Waiting, "bytesPerSecond", d.worst.Load)
+	}
+	d.excused, d.blamed = false, true
+}
+
 // describe returns what other nodes learn about a directory.
 func (d *dir) describe(now time.Time) Disk {
 	out := Disk{
-		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow, Full: d.Full, Impaired: d.impaired,
-		HasBetterPeer: !d.betterPeerUntil.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
+		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow && !d.excused, Full: d.Full, Impaired: d.impaired,
+		HasBetterPeer: !d.betterPeerUntil.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(), Load: d.load.rate(),
 	}
 	if !d.impaired { // a slow disk is judged only by what clients wait for
 		out.Lag = max(out.Lag, d.took[0], d.took[1])
@@ -327,6 +365,7 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 	m.dirs = slices.DeleteFunc(m.dirs, func(d *dir) bool {
 		return !slices.ContainsFunc(samples, func(s Sample) bool { return s.Name == d.Name && s.ID == d.ID })
 	})
+	m.trackBypasses(now)
 	asked := slices.ContainsFunc(m.links, func(l *link) bool { return l.disks.impaired() })
 	for _, s := range samples {
 		d := m.dir(s.Name)
@@ -335,6 +374,9 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 			m.dirs = append(m.dirs, d)
 		}
 		m.look(now, d, s)
+		if s.Logs {
+			d.clientLag = m.clientLag()
+		}
 		if m.judgeDir(now, d); d.impaired {
 			asked = true
 			m.compareDir(now, d)
@@ -352,7 +394,7 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 		}
 		all = append(all, d.describe(now))
 	}
-	changed := !slices.EqualFunc(all, m.own.Dirs, func(a, b Disk) bool { a.Lag = b.Lag; return a == b })
+	changed := !slices.EqualFunc(all, m.own.Dirs, func(a, b Disk) bool { a.Lag, a.Load = b.Lag, b.Load; return a == b })
 	if changed || asked && m.passed(now, m.own.at.Add(round)) {
 		m.own = description{Disks{m.self.ID, m.self.Epoch, all}, m.own.number + 1, now}
 		m.ready.ReviewPauses = m.ready.ReviewPauses || m.own.impaired()
@@ -432,8 +474,8 @@ func (m *Machine) compareDisks(now time.Time) (changed bool) {
 // judgeOffice makes the active controller resign if its metadata log is slow, and a majority of the
 // voters can do without it. Every commit waits for the disk of the quorum's leader.
 func (m *Machine) judgeOffice(now time.Time) {
-	i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Metadata && d.stillSlow() })
-	if !m.active || i < 0 || !m.passed(now, m.dirs[i].slowSince.Add(resignAfter)) || now.Sub(m.resigned) < stale {
+	i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Metadata && d.stillSlow() && !d.excused })
+	if !m.active || m.stuck || i < 0 || !m.passed(now, m.dirs[i].slowSince.Add(resignAfter)) || now.Sub(m.resigned) < stale {
 		return
 	}
 	own := m.dirs[i].worst

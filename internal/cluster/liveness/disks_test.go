@@ -19,6 +19,8 @@ type drive struct {
 	call, probe time.Duration
 	due         time.Time // the end of the writer's call
 	probed      time.Time // the end of the probe that is under way
+	load        int64     // bytes per second
+	turned      time.Time
 	probes      int
 	ticks       int
 	told        []description // by the last heartbeat
@@ -26,6 +28,10 @@ type drive struct {
 
 // turn moves the writer and the probe on, and returns the samples.
 func (d *drive) turn(w *world) []Sample {
+	if !d.turned.IsZero() {
+		d.Bytes += uint64(float64(d.load) * w.now.Sub(d.turned).Seconds())
+	}
+	d.turned = w.now
 	if d.Waiting = 0; d.call > 0 {
 		if d.Waiting = 1; d.due.IsZero() {
 			d.due = w.now.Add(d.call)

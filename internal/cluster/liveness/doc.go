@@ -19,6 +19,8 @@
 //   - A leader can be replaced only if the controller and enough followers miss it. It knows that
 //     they don't while one of them has answered a request that it sent less than its silence ago.
 //   - A log directory is impaired if it is slow or full. The other brokers then probe their disks.
+//   - One that is only busy keeps its leaders.
+//   - A broker that finishes no requests of clients counts as having slow directories.
 //
 // A broker's silence is part of its registration, so that all nodes use the same value. A broker
 // without one, such as Kafka's, is never missed for being silent, and is no witness.
@@ -27,5 +29,5 @@
 // package and package replication decide what a verdict means for each partition.
 //
 // The package is pure. Package livenessloop drives it. Start reading at event.go, then machine.go
-// (evidence), judge.go (verdicts), lease.go and disks.go (the last two rules).
+// (evidence), judge.go (verdicts), and lease.go, disks.go, load.go and clients.go (the last rules).
 package liveness

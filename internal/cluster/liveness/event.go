@@ -50,6 +50,7 @@ type Event struct {
 	Disks  string // of a Heartbeat or a ping; see DisksOf and DisksInPing
 	// Samples has this broker's directories, in a Tick. The Machine doesn't keep the slice.
 	Samples []Sample
+	Clients Clients // in a Tick
 }
 
 // Ready is the work for the caller after a Tick.
@@ -132,6 +133,9 @@ const (
 	DiskRecovered
 	ControllerSlow
 	Unreachable
+	DiskBusy
+	ClientsStuck
+	ClientsServed
 
 	VerdictKinds
 )
@@ -154,6 +158,9 @@ var verdicts = [VerdictKinds]struct {
 	DiskRecovered:      {"disk_recovered", "log directory is well again", true},
 	ControllerSlow:     {"controller_slow", "metadata log is slow; resigning in favor of a voter with a faster disk", false},
 	Unreachable:        {"unreachable", "followers answer this broker, but none reaches it; check its inter-broker listener. If that lasts, it hands over the partitions that can spare it", false},
+	DiskBusy:           {"disk_busy", "log directory is busy; its leaders stay, because the load would follow them", false},
+	ClientsStuck:       {"clients_stuck", "this broker finishes no writes or no reads of clients; partitions with enough replicas on working brokers go on without it. Restart it if that lasts", false},
+	ClientsServed:      {"clients_served", "this broker serves its clients again", true},
 }
 
 // String returns the name for metrics.

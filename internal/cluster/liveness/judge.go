@@ -8,11 +8,12 @@ import (
 )
 
 // tick sends the pings that are due, and draws all conclusions.
-func (m *Machine) tick(now time.Time, samples []Sample) {
+func (m *Machine) tick(now time.Time, samples []Sample, clients Clients) {
 	if now.Sub(m.deadline) > pause {
 		m.wake(now) // signs of life may be waiting in the sockets
 	}
 	m.deadline = now.Add(forever)
+	m.judgeClients(now, clients)
 	m.expireDisks(now)
 	m.judgeDisks(now, samples)
 	m.judgeOffice(now)

@@ -47,6 +47,7 @@ type Machine struct {
 
 	lease
 	disks
+	service
 	unlisted []kafka.BrokerID
 	// What Ready has returned last.
 	report      report
@@ -181,7 +182,7 @@ func (m *Machine) Step(now time.Time, e Event) {
 	l := m.link(e.Node)
 	switch e.Kind {
 	case Tick:
-		m.tick(now, e.Samples)
+		m.tick(now, e.Samples, e.Clients)
 	case Closed:
 		for _, l := range m.links {
 			before := len(l.conns)

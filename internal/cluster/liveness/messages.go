@@ -163,7 +163,8 @@ func MarkedImpaired(d *kmsg.DescribeLogDirsResponseDir) bool {
 
 // A description is encoded as an int32 for the broker, an int64 for its epoch, a uint32 for the
 // number and a uint16 for the count of directories. Each of these has its id, a byte of flags, and
-// a uint32 for the lag in milliseconds.
+// a uint32 for the lag in milliseconds. If it has a load, a second entry follows, without flags and
+// with KiB per second in place of the lag. Highwater 0.4.0 takes that for an unused directory.
 const (
 	descriptionSize = 18
 	diskSize        = 21
@@ -179,7 +180,8 @@ func (d *description) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(d.Broker))
 	b = binary.BigEndian.AppendUint64(b, uint64(d.Epoch))
 	b = binary.BigEndian.AppendUint32(b, d.number)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(d.Dirs)))
+	b = binary.BigEndian.AppendUint16(b, 0) // the count
+	entries := len(b)
 	for _, disk := range d.Dirs {
 		var flags byte
 		for i, set := range disk.flags() {
@@ -189,7 +191,12 @@ func (d *description) appendTo(b []byte) []byte {
 		}
 		b = append(append(b, disk.ID[:]...), flags)
 		b = binary.BigEndian.AppendUint32(b, uint32(min(disk.Lag.Milliseconds(), math.MaxUint32)))
+		if disk.Load > 0 {
+			b = append(append(b, disk.ID[:]...), 0)
+			b = binary.BigEndian.AppendUint32(b, uint32(min(disk.Load>>10, math.MaxUint32)))
+		}
 	}
+	binary.BigEndian.PutUint16(b[entries-2:], uint16((len(b)-entries)/diskSize))
 	return b
 }
 
@@ -207,6 +214,10 @@ func decodeDescriptions(encoded string) (all []description) {
 		}
 		for ; count > 0; count, b = count-1, b[diskSize:] {
 			disk := Disk{ID: kafka.DirectoryID(b[:16]), Lag: time.Duration(binary.BigEndian.Uint32(b[17:])) * time.Millisecond}
+			if last := len(d.Dirs) - 1; b[16] == 0 && last >= 0 && d.Dirs[last].ID == disk.ID {
+				d.Dirs[last].Load = int64(binary.BigEndian.Uint32(b[17:])) << 10
+				continue
+			}
 			for i, set := range disk.flags() {
 				*set = b[16]&(1<<i) != 0
 			}

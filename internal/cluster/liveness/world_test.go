@@ -29,6 +29,7 @@ const (
 type world struct {
 	t *testing.T
 	*Machine
+	clients    Clients
 	now, began time.Time
 	brokers    []Broker
 	others     map[kafka.BrokerID]behavior
@@ -116,7 +117,7 @@ func (w *world) run(d time.Duration) {
 		})
 		if samples := w.drive.turn(w); !w.now.Before(w.Deadline()) {
 			w.drive.ticks++
-			w.Step(w.now, Event{Kind: Tick, Samples: samples})
+			w.Step(w.now, Event{Kind: Tick, Samples: samples, Clients: w.clients})
 		}
 		w.take(w.Ready())
 	}

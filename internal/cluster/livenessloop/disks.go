@@ -26,6 +26,9 @@ func (l *Loop) sample() {
 	for _, d := range l.dirs {
 		l.samples = append(l.samples, d.Sample())
 	}
+	if l.opts.Clients != nil {
+		l.clients = l.opts.Clients()
+	}
 	l.following = slices.ContainsFunc(l.samples, func(s liveness.Sample) bool { return s.Waiting > 0 })
 }
 

@@ -31,6 +31,8 @@ type Options struct {
 	Dirs                 func() []Dir
 	Disks                func([]byte)
 	ReviewPauses, Resign func()
+	// Clients may be nil.
+	Clients func() liveness.Clients
 }
 
 // Loop owns the Machine. Its methods are safe for concurrent use, except for Apply. It takes
@@ -42,6 +44,7 @@ type Loop struct {
 	// These are used only by run. following is set if a call was under way at the last tick.
 	dirs      []Dir
 	samples   []liveness.Sample
+	clients   liveness.Clients
 	following bool
 
 	mu      sync.Mutex // guards machine
@@ -119,7 +122,7 @@ func (l *Loop) run() {
 		var pings []kmsg.Request
 		l.sample()
 		l.with(func(now time.Time) {
-			l.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: l.samples})
+			l.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: l.samples, Clients: l.clients})
 			ready = l.machine.Ready()
 			for range ready.Ping {
 				pings = append(pings, l.machine.Ping())

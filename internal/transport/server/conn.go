@@ -83,6 +83,8 @@ type conn struct {
 	clientID    string // of the last request; reused to avoid an allocation per request
 	hasClientID bool
 
+	progress *RequestCounter // counts the request that is being handled, or is nil
+
 	bytesIn  int64
 	bytesOut int64
 
@@ -278,6 +280,7 @@ func (c *conn) open() error {
 
 // end closes the connection and abandons its Pendings.
 func (c *conn) end(err error) {
+	c.endProgress() // a handler may have panicked
 	var refused *refusal
 	attrs := []any{"listener", c.l.Name, "connection", c.info.ID, "client", c.clientID, "reason", err}
 	switch {
@@ -591,6 +594,7 @@ func (c *conn) handle(frame []byte) error {
 	if !c.served.Load() && !c.stranger() {
 		c.served.Store(true)
 	}
+	c.beginProgress(h.key)
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
 		c.clientID, c.hasClientID = string(h.clientID), h.clientID != nil
 	}
@@ -623,6 +627,7 @@ func (c *conn) handle(frame []byte) error {
 	} else {
 		s.pending = c.guard(api, &s.req)
 	}
+	c.endProgress()
 	s.req.Body = nil
 	if h.key == apiVersionsKey {
 		c.software = c.l.metrics.moveSoftware(c.software, Software{c.info.Software, c.info.SoftwareVersion})

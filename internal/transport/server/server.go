@@ -56,6 +56,8 @@ type Config struct {
 	Processors *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
 	Closed func(*rpc.Conn)
+	// Progress, if not nil, counts the requests of clients.
+	Progress *Progress
 }
 
 // Listener is one entry of `listeners`.

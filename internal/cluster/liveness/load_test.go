@@ -1,0 +1,120 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+)
+
+const mb = 1 << 20
+
+// beside lets broker 3 describe a disk for some rounds.
+func (w *world) beside(rounds int, other Disk) {
+	for range rounds {
+		d := description{Disks: Disks{3, 103, []Disk{other}}, number: w.link(3).disks.number + 1}
+		w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: string(d.appendTo(nil))})
+		w.run(round)
+	}
+}
+
+func fastDisk(load int64) Disk { return Disk{Logs: true, Probed: true, Load: load} }
+
+// otherIsBypassed lets broker 3 be bypassed and recover.
+func (w *world) otherIsBypassed(load int64) {
+	w.beside(2, Disk{Logs: true, Slow: true, Impaired: true, HasBetterPeer: true, Load: load})
+	w.run(stale + round)
+}
+
+// wantBypass checks what the controller is told.
+func (w *world) wantBypass(want bool) {
+	w.t.Helper()
+	if d := w.drive.told[0].Dirs[0]; (d.Slow && d.HasBetterPeer) != want {
+		w.t.Fatalf("want a bypass: %v, but the heartbeat has %+v", want, d)
+	}
+}
+
+func TestBusyDiskKeepsItsLeaders(t *testing.T) {
+	w := newWorld(t, 2)
+	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
+	w.beside(60, fastDisk(30*mb))
+	w.expect(0, "disk_busy")
+	if w.wantBypass(false); w.Impaired("") {
+		t.Error("a busy directory delays writes with acks=1")
+	}
+	w.drive.call, w.drive.load = 0, 0
+	w.beside(15, fastDisk(0))
+	w.expect(0, "disk_recovered")
+}
+
+func TestSlowerUnderTheSameLoad(t *testing.T) {
+	w := newWorld(t, 2)
+	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
+	w.beside(2, fastDisk(90*mb))
+	w.expect(0, "disk_slow")
+	w.beside(30, fastDisk(0))
+	w.wantBypass(true)
+}
+
+func TestLoadedDiskStalls(t *testing.T) {
+	f := func(callBefore time.Duration, loadAfter int64, rounds int) {
+		t.Helper()
+		w := newWorld(t, 2)
+		w.drive.call, w.drive.load = callBefore, 100*mb
+		w.beside(10, fastDisk(0))
+		w.drive.call, w.drive.load = time.Hour, loadAfter
+		w.beside(rounds, fastDisk(0))
+		w.wantBypass(true)
+	}
+	f(time.Millisecond, 0, 2)
+	f(350*time.Millisecond, 0, 2)
+	f(350*time.Millisecond, 100*mb, 11) // only the writes hang
+}
+
+func TestLoadThatHasMovedStays(t *testing.T) {
+	f := func(load int64, want bool) {
+		t.Helper()
+		w := newWorld(t, 2)
+		w.otherIsBypassed(100 * mb)
+		w.drive.call, w.drive.load = 350*time.Millisecond, load
+		w.beside(5, fastDisk(100*mb))
+		w.wantBypass(want)
+	}
+	f(100*mb, false)
+	f(10*mb, true)
+}
+
+// The load is unknown.
+func TestBypassesEnd(t *testing.T) {
+	slow := func(w *world, want bool) {
+		t.Helper()
+		w.drive.call = 350 * time.Millisecond
+		w.beside(3, fastDisk(0))
+		w.wantBypass(want)
+	}
+	circle := func() *world {
+		w := newWorld(t, 2)
+		for range maxBypasses + 1 { // one bad disk is no circle
+			slow(w, true)
+			w.drive.call = 0
+			w.run(time.Minute)
+		}
+		w.otherIsBypassed(0)
+		slow(w, false)
+		return w
+	}
+	w := circle()
+	w.run(relapse)
+	slow(w, true)
+
+	w = circle()
+	w.drive.call = time.Hour
+	w.beside(2, fastDisk(0))
+	w.wantBypass(true)
+}
+
+func TestLoadOnTheWire(t *testing.T) {
+	d := description{Disks: Disks{3, 103, []Disk{fastDisk(125 * mb), {Metadata: true}}}}
+	got := decodeDescriptions(string(d.appendTo(nil)))[0].Dirs
+	if len(got) != 2 || got[0] != d.Dirs[0] || got[1] != d.Dirs[1] {
+		t.Errorf("%+v", got)
+	}
+}
