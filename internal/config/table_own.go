@@ -44,6 +44,9 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.log.dir.reserve.bytes", Type: Long, Default: "-1", Check: between(-1, 1<<50), Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The free space below which a log directory is full and refuses producers' records. The rest is kept for offsets, transactions and metadata. " +
 			"-1 means 1/32 of the disk, but at least 8 MiB and at most 1 GiB. With 0, a directory is full only when a write fails."},
+	{Name: "highwater.log.sync.interval.ms", Type: Long, Default: "60000", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "About how often each written log is synced in the background, so that a start after a crash has little to read. " +
+			"It takes longer with many logs or a slow disk. 0 turns it off, as in Kafka."},
 	{Name: "highwater.log.writeback.bytes", Type: Int, Default: "262144", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "On Linux, a segment's new bytes go to the disk in pieces of about this size, so that appends don't wait behind large bursts. This is no sync. " +
 			"Raise it for disks that allow few operations per second. 0 leaves the writeback to the kernel."},

@@ -551,6 +551,11 @@ func (b *Broker) HighwaterLogDirReserveBytes() int64 {
 	return b.value("highwater.log.dir.reserve.bytes").Int
 }
 
+// HighwaterLogSyncInterval returns highwater.log.sync.interval.ms.
+func (b *Broker) HighwaterLogSyncInterval() time.Duration {
+	return millis(b.value("highwater.log.sync.interval.ms").Int)
+}
+
 // HighwaterLogWritebackBytes returns highwater.log.writeback.bytes.
 func (b *Broker) HighwaterLogWritebackBytes() int {
 	return int(b.value("highwater.log.writeback.bytes").Int)

@@ -163,6 +163,7 @@ func (n *Node) createWorkers() {
 	b.disks = storageloop.New(storageloop.Options{
 		Dirs: storageDirs(n.dirs.forPartitions()), Log: logging.Named(n.log, logging.Storage),
 		RecoveryThreads:         c.NumRecoveryThreadsPerDataDir(),
+		QuickRecoveryThreads:    storageloop.QuickThreads,
 		InitialDelay:            max(c.LogInitialTaskDelay(), time.Millisecond),
 		RetentionCheck:          c.LogRetentionCheckInterval(),
 		RecoveryPointCheckpoint: c.LogFlushOffsetCheckpointInterval(),
@@ -170,6 +171,7 @@ func (n *Node) createWorkers() {
 		HighWatermarkCheckpoint: c.ReplicaHighWatermarkCheckpointInterval(),
 		ProducerExpirationCheck: c.ProducerIDExpirationCheckInterval(),
 		DeletedPartitionDelay:   c.LogSegmentDeleteDelay(),
+		SyncInterval:            c.HighwaterLogSyncInterval(),
 		WritebackBytes:          int64(c.HighwaterLogWritebackBytes()),
 		StartWriteback:          osfs.StartWriteback,
 		Cleaner:                 cleanerOptions(c),

@@ -61,6 +61,20 @@ func (d *partitions) uniqueKey(id uint64) []byte {
 	return fmt.Append(nil, "x", id)
 }
 
+// syncPeriodically syncs the written logs. Each broker has another interval, so that a power
+// failure finds both short and long unsynced ends.
+func (b *broker) syncPeriodically(dir *storage.Dir, now time.Time) error {
+	if dir.Space().Full() {
+		return nil
+	}
+	var errs []error
+	due, _ := dir.PendingWork().SyncsDue(now, time.Duration(b.n.id*b.n.id)*2*time.Second)
+	for _, y := range due {
+		errs = append(errs, b.unlessRotten(y.Log, y.Sync(now)))
+	}
+	return errors.Join(append(errs, dir.PendingWork().Save(due))...)
+}
+
 // keepLogs does the work of package storageloop: it syncs rolled segments, removes deleted ones,
 // and compacts. Brokers clean at different rates, so that their logs differ.
 func (b *broker) keepLogs() error {
@@ -71,6 +85,7 @@ func (b *broker) keepLogs() error {
 		for _, l := range inOrder(dir.PendingWork().FlushDue(now)) {
 			errs = append(errs, b.unlessRotten(l, l.FlushAt(now)))
 		}
+		errs = append(errs, b.syncPeriodically(dir.Dir, now))
 		for _, l := range inOrder(dir.PendingWork().RemovalDue(now)) {
 			_, err := l.RemoveDeleted(now)
 			errs = append(errs, err)

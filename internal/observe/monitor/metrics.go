@@ -30,6 +30,7 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 	m.writeTelemetry(w, m.node.Telemetry)
 	m.writeSpace(w)
 	m.writeImpaired(w)
+	m.writeUnsynced(w)
 	w.Idle(&m.idle)
 	w.Beans("kafka.log", "LogFlushStats").Histogram("LogFlushRateAndTimeMs").Timer(m.node.Flushes)
 	if q := m.quorum.Load(); q != nil {
@@ -198,6 +199,15 @@ func (m *Monitor) writeSpace(w *observe.Writer) {
 	usage(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r disk.Usage) int64 { return r.Reserve })
 	usage(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r disk.Usage) int64 { return r.Held })
 	usage(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r disk.Usage) int64 { return r.Refused })
+}
+
+func (m *Monitor) writeUnsynced(w *observe.Writer) {
+	f := w.Gauge("highwater_disk_oldest_unsynced_seconds", "An upper bound for the age of the oldest record that a power failure could take from a directory.")
+	for _, d := range m.node.Dirs() {
+		if d.Err() == nil {
+			f.Float(d.PendingWork().OldestUnsynced(time.Now()).Seconds(), w.Label("directory", d.Name))
+		}
+	}
 }
 
 func (m *Monitor) writeImpaired(w *observe.Writer) {

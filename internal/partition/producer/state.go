@@ -355,6 +355,37 @@ func (ps *State) Entries() []logfile.SnapshotEntry {
 	return out
 }
 
+// AllEntries is like Entries, but puts one more entry before a producer's for each of its older
+// batches.
+func (ps *State) AllEntries() (all []logfile.SnapshotEntry) {
+	for _, last := range ps.Entries() {
+		p := ps.byID[last.ProducerID]
+		for _, b := range p.batches[:max(int(p.n)-1, 0)] {
+			e := last
+			e.LastSequence, e.LastOffset, e.OffsetDelta, e.Timestamp = b.LastSequence, b.LastOffset, b.delta, b.Timestamp
+			all = append(all, e)
+		}
+		all = append(all, last)
+	}
+	return all
+}
+
+// FromAllEntries returns the state at offset that AllEntries has described.
+func FromAllEntries(all []logfile.SnapshotEntry, offset kafka.Offset) *State {
+	var lasts []logfile.SnapshotEntry
+	older := map[kafka.ProducerID][]Batch{}
+	for i, e := range all {
+		if i+1 < len(all) && all[i+1].ProducerID == e.ProducerID {
+			older[e.ProducerID] = append(older[e.ProducerID], Batch{e.LastSequence, e.OffsetDelta, e.LastOffset, e.Timestamp})
+		} else {
+			lasts = append(lasts, e)
+		}
+	}
+	ps := FromSnapshot(lasts, offset)
+	(&OlderBatches{state: ps, earlier: older}).Finish()
+	return ps
+}
+
 // FromSnapshot returns the state of a snapshot at offset.
 func FromSnapshot(entries []logfile.SnapshotEntry, offset kafka.Offset) *State {
 	ps := NewState(offset)

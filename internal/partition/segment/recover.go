@@ -33,9 +33,10 @@ func (s *Segment) Reindex(atomically bool) (Reindexing, error) {
 
 // ReindexFrom begins to rebuild the indexes after a crash. It keeps their valid entries below the
 // recovery point, and returns the batch at which to go on. ok is false if no entry is valid.
-func (s *Segment) ReindexFrom(recoveryPoint kafka.Offset) (_ Reindexing, at BatchPlace, ok bool, err error) {
+// saved may be nil.
+func (s *Segment) ReindexFrom(recoveryPoint kafka.Offset, saved *logfile.ResumePoint) (_ Reindexing, at BatchPlace, ok bool, err error) {
 	idx := s.newIndexes()
-	if at, ok, err = s.soundPrefix(idx, recoveryPoint); err == nil && ok {
+	if at, ok, err = s.soundPrefix(idx, recoveryPoint, saved); err == nil && ok {
 		s.idx = idx
 	}
 	return Reindexing{s, s.owner.IndexInterval()}, at, ok, err
@@ -147,7 +148,7 @@ func (s *Segment) emptyFile(name string) error {
 // soundPrefix loads the valid prefix of a segment's indexes below the recovery point and drops the
 // rest, returning the batch at which recovery starts. The index entry of that batch is also
 // dropped.
-func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at BatchPlace, ok bool, err error) {
+func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset, saved *logfile.ResumePoint) (at BatchPlace, ok bool, err error) {
 	size := s.Size()
 	var prev logfile.OffsetEntry
 	n, err := idx.offsets.sound(func(b []byte) bool {
@@ -180,7 +181,7 @@ func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at Batc
 	}
 	idx.offsets.count, idx.offsets.stored = n, n
 	for {
-		behind, err := s.soundTimes(idx, at, f)
+		behind, err := s.soundTimes(idx, at, f, saved)
 		if err != nil {
 			return at, false, err
 		}
@@ -239,7 +240,7 @@ func (s *Segment) batchAt(offsets *entryFile, i int, f vfs.File) (at BatchPlace,
 // index. It then checks whether batches after the last time entry have a larger timestamp. If none
 // does, the time index is complete and behind is -1. Otherwise behind is the number of offset index
 // entries it covers.
-func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File) (behind int, err error) {
+func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *logfile.ResumePoint) (behind int, err error) {
 	prev := logfile.TimeEntry{Timestamp: record.NoTimestamp}
 	last := prev
 	n, err := idx.times.sound(func(b []byte) bool {
@@ -265,6 +266,9 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File) (behind in
 			return 0, err
 		}
 		pos = int64(floor.Position)
+	}
+	if saved != nil && saved.MaxTimestamp <= last.Timestamp {
+		pos = max(pos, saved.Position) // the timestamps may have stood still for the whole segment
 	}
 	scan := ScanHeaders(f, pos, min(at.Pos+int64(at.Size), s.Size()))
 	defer scan.Close()

@@ -199,6 +199,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.writeLocked(v, a); err != nil {
 		return Appended{}, err
 	}
+	l.noteWritten(a.Now)
 	if l.config.Load().FlushInterval != Never {
 		l.dir.pendingWork.enlist(l)
 	}

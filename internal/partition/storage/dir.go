@@ -326,9 +326,9 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) 
 // use too much memory with 100,000 partitions, and listing the directory again is cheap.
 const maxKeptEntries = 12
 
-// EstimateRecovery returns an upper bound for the bytes that recovery of a partition has to read:
-// the size of the segments from its recovery point onward. It ignores files that can't be read,
-// because the subsequent Open reports them.
+// EstimateRecovery returns about how many bytes recovery of a partition has to read: those after
+// its resume point, or the segments from its recovery point on. It ignores files that can't be
+// read, because the subsequent Open reports them.
 func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 	entries, err := d.o.FS.List(d.path + "/" + p.Name)
 	if err != nil {
@@ -348,6 +348,9 @@ func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 			total += st.Size()
 		}
 		if base < point {
+			if saved := readResumePoint(d.o.FS, d.path+"/"+p.Name, point); saved != nil && saved.Segment == base {
+				total = max(total-saved.Position, 0)
+			}
 			break
 		}
 	}

@@ -45,7 +45,7 @@ func (l *opening) cleanUp() ([]string, error) {
 				return nil, fmt.Errorf("remove leftover: %w", err)
 			}
 		case e.IsDir():
-		case IsMissingMark(name), name == logfile.SegmentListFile:
+		case IsMissingMark(name), name == logfile.SegmentListFile, name == logfile.ResumeFile:
 			names = append(names, name)
 		case strings.HasSuffix(name, logfile.DeletedSuffix), strings.HasSuffix(name, ".tmp"):
 			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {

@@ -51,6 +51,8 @@ type Log struct {
 	moving    atomic.Bool
 	enlisted  atomic.Bool // see PendingWork
 	lastFlush atomic.Pointer[time.Time]
+	// writtenSince is the time of the first append after the last periodic sync, or nil.
+	writtenSince atomic.Pointer[time.Time]
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64

@@ -244,6 +244,11 @@ func (w *world) append() error {
 
 func (w *world) flush() error {
 	end := w.log.EndOffset()
+	if end%2 == 0 {
+		if err := syncPeriodically(w.dir, w.now); err != nil {
+			return err
+		}
+	}
 	if err := w.log.Flush(end); err != nil {
 		return err
 	}

@@ -58,6 +58,7 @@ type opening struct {
 
 	formerEnds []kafka.Offset // the offsets of the producer snapshots before recovery
 	doubts     []EpochDoubt
+	fromSaved  bool // the recovery of the last segment has begun at the resume point
 	epochFell  bool // recovery has accepted a lower leader epoch after a higher one
 }
 
@@ -179,7 +180,7 @@ func (l *opening) open() error {
 	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
 		return err
 	}
-	if err := l.health.suspendProducersLocked(l.loadProducersLocked(end, l.now, l.clean, &l.found), l.now); err != nil {
+	if err := l.health.suspendProducersLocked(l.loadProducers(end), l.now); err != nil {
 		return err
 	}
 	if !l.clean {
@@ -187,6 +188,9 @@ func (l *opening) open() error {
 		// may not be synced.
 		i, _ := slices.BinarySearch(l.snapshots.offsets, l.recoveryPoint)
 		l.snapshots.unsynced = slices.Clone(l.snapshots.offsets[i:])
+	}
+	if end > l.recovery.Load() {
+		l.noteWritten(l.now)
 	}
 	return nil
 }
@@ -542,7 +546,7 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	}
 	s.Recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
-	l.producers = from.ps
+	l.producers, l.fromSaved = from.ps, from.saved
 	return tailBytes, zeros, l.snapshots.takeLocked()
 }
 

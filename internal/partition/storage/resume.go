@@ -23,8 +23,8 @@ import (
 //     must point to its batch, and the time index must cover all timestamps up to there. Old
 //     entries can't reappear, because an index that was truncated is synced before the recovery
 //     point advances (Segment.IndexUnsynced).
-//   - The producer state. It is restored from the newest snapshot and the headers of the batches
-//     after it.
+//   - The producer state. It is restored from the resume point (periodic.go) or else the newest
+//     snapshot, and the headers of the batches after it.
 //   - The aborted transactions. The transaction index is synced with the .log
 //     (indexes.txnsUnsynced).
 //
@@ -37,6 +37,7 @@ type recoveryStart struct {
 	next    kafka.Offset    // base offset of that batch, or of the segment
 	ps      *producer.State // state at ps.end; earlier batches don't change it
 	aborted []logfile.AbortedEntry
+	saved   bool // ps comes from the resume point
 }
 
 // startWhole returns the recoveryStart for reading the whole segment.
@@ -60,7 +61,11 @@ func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 // segment's own files. ok is false if there is none.
 func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	s := l.segments[i]
-	idx, at, ok, err := s.ReindexFrom(l.recoveryPoint)
+	saved, err := l.resumePointIn(s)
+	if err != nil {
+		return from, false, err
+	}
+	idx, at, ok, err := s.ReindexFrom(l.recoveryPoint, saved)
 	var c *logfile.CorruptError
 	if err != nil && (errors.As(err, &c) || logfile.IsNotExist(err)) {
 		return from, false, nil // read the whole segment
@@ -68,6 +73,52 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	if err != nil || !ok {
 		return from, false, err
 	}
+	s.VerifyBelow(math.MaxInt64) // the checksums there haven't been verified yet
+	var ps *producer.State
+	if saved != nil {
+		ps, err = l.producersFromSaved(i, at, saved)
+	} else {
+		ps, err = l.producersFromSnapshots(i, at)
+	}
+	if ps == nil {
+		return from, false, logfile.UnlessCorrupt(err)
+	}
+	from = recoveryStart{idx: idx, pos: at.Pos, next: at.Base, ps: ps, saved: saved != nil}
+	for _, e := range idx.Aborted() {
+		if e.LastOffset <= e.FirstOffset { // a lost block contains zeros
+			return from, false, nil
+		}
+		if e.LastOffset < ps.End {
+			from.aborted = append(from.aborted, e)
+		}
+	}
+	return from, true, nil
+}
+
+// resumePointIn returns the resume point, if it is valid and lies in a segment.
+func (l *opening) resumePointIn(s *segment.Segment) (*logfile.ResumePoint, error) {
+	p := readResumePoint(l.fs, l.path, l.recoveryPoint)
+	if p == nil {
+		return nil, nil
+	}
+	if valid, err := s.Has(p); !valid {
+		return nil, err
+	}
+	return p, nil
+}
+
+// producersFromSaved returns the producers before the batch at in segment i, or at a later offset.
+func (l *opening) producersFromSaved(i int, at segment.BatchPlace, saved *logfile.ResumePoint) (*producer.State, error) {
+	ps := producer.FromAllEntries(saved.Producers, saved.End)
+	ps.Snapshot = saved.Segment // there is no .snapshot file at its end
+	ps.Expire(l.now, l.dir.settings.producerExpiration())
+	return l.advanceProducersLocked(&view{l.segments[:i+1]}, ps, at.Base)
+}
+
+// producersFromSnapshots is like producersFromSaved. It returns nil if the snapshot at the start of
+// the segment is damaged.
+func (l *opening) producersFromSnapshots(i int, at segment.BatchPlace) (*producer.State, error) {
+	s := l.segments[i]
 	// A snapshot inside the segment is removed after the recovery. The next recovery must arrive at
 	// the same state without it. Therefore use it only if there is also a valid snapshot at the
 	// start of the segment, or if the segment starts at offset 0.
@@ -80,7 +131,7 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 		_, err := l.snapshots.read(offset)
 		switch {
 		case offset == s.Base && err != nil:
-			return from, false, nil
+			return nil, nil
 		case offset == s.Base:
 			based = true
 		case offset > last && err == nil:
@@ -90,27 +141,21 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	if !based {
 		last = at.Base
 		if err := l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > s.Base }); err != nil {
-			return from, false, err
+			return nil, err
 		}
 	}
-	s.VerifyBelow(math.MaxInt64) // the checksums there haven't been verified yet
-	ps, err := l.producersAtLocked(l.segments[:i+1], last, l.now, false, &l.found)
-	if err != nil && errors.As(err, &c) {
-		return from, false, nil
+	return l.producersAtLocked(l.segments[:i+1], last, l.now, false, &l.found)
+}
+
+// loadProducers sets the producers at the end of the log. If recovery has brought them there from a
+// resume point, they have all their batches, and the log needn't be searched for older ones.
+func (l *opening) loadProducers(end kafka.Offset) error {
+	if !l.fromSaved || l.producers.End != end {
+		return l.loadProducersLocked(end, l.now, l.clean, &l.found)
 	}
-	if err != nil {
-		return from, false, err
-	}
-	from = recoveryStart{idx: idx, pos: at.Pos, next: at.Base, ps: ps}
-	for _, e := range idx.Aborted() {
-		if e.LastOffset <= e.FirstOffset { // a lost block contains zeros
-			return from, false, nil
-		}
-		if e.LastOffset < ps.End {
-			from.aborted = append(from.aborted, e)
-		}
-	}
-	return from, true, nil
+	ps := producer.FromAllEntries(l.producers.AllEntries(), end)
+	ps.Expire(l.now, l.dir.settings.producerExpiration())
+	return l.useProducersLocked(ps)
 }
 
 // startDamaged returns the recoveryStart after the known damage of a segment, if it has any. The

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,11 +24,13 @@ const progressInterval = 10 * time.Second
 // directory.
 const maxNotes = 200
 
-// cleanThreads is the minimum number of logs that are opened concurrently in a directory after a
-// clean shutdown. num.recovery.threads.per.data.dir limits recovery, but in this case there is
-// nothing to recover. Opening a log only waits for a few small reads, and a disk can serve many of
-// them concurrently. The value is a guess.
-const cleanThreads = 16
+// QuickThreads is a good number of logs to open concurrently in a directory, if each has less than
+// littleToRecover bytes to read. Opening such a log mostly waits for small reads, and a disk can
+// serve many of them concurrently. Both values are guesses.
+const (
+	QuickThreads    = 16
+	littleToRecover = 16 << 20
+)
 
 // Load opens the logs of all directories, several at a time, and recovers those that weren't closed
 // cleanly. If a partition has corrupt files that recovery can't repair, Load skips the partition
@@ -55,7 +58,7 @@ func ShortLogs(dirs []*storage.Dir) map[kafka.TopicPartition]bool {
 			continue
 		}
 		all, _ := d.Partitions() // Load reports the error
-		for part := range slices.Chunk(all, len(all)/cleanThreads+1) {
+		for part := range slices.Chunk(all, len(all)/QuickThreads+1) {
 			wg.Go(func() {
 				for _, p := range part {
 					if early, damaged := d.EndsEarly(p); early {
@@ -75,7 +78,7 @@ func ShortLogs(dirs []*storage.Dir) map[kafka.TopicPartition]bool {
 type opening struct {
 	logfile.PartitionDir
 	config storage.Config
-	bytes  int64 // upper bound for the bytes that recovery has to read
+	bytes  int64 // that recovery probably has to read
 }
 
 func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) storage.Config) error {
@@ -108,11 +111,7 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 	}
 	stop := p.start()
 	defer stop()
-	threads := int(d.threads.Load())
-	if clean {
-		threads = max(threads, cleanThreads)
-	}
-	err = d.each(ctx, threads, work, func(o *opening) {
+	err = d.eachBySize(ctx, work, func(o *opening) {
 		r, ok := d.open(o, p)
 		p.done.Add(1)
 		d.dir.LogsToRecover.Add(-1)
@@ -170,9 +169,26 @@ func (d *dirLoop) openings(all []logfile.PartitionDir, config func(p kafka.Topic
 // estimateRecovery determines how much there is to recover for each log, sorting the largest logs
 // first to make all threads finish at about the same time.
 func (d *dirLoop) estimateRecovery(ctx context.Context, work []opening) error {
-	err := d.each(ctx, int(d.threads.Load()), work, func(o *opening) { o.bytes = d.dir.EstimateRecovery(&o.PartitionDir) })
+	err := d.each(ctx, d.quickThreads(), work, func(o *opening) { o.bytes = d.dir.EstimateRecovery(&o.PartitionDir) })
 	slices.SortStableFunc(work, func(a, b opening) int { return cmp.Compare(b.bytes, a.bytes) })
 	return err
+}
+
+// eachBySize calls f for the partitions with much to recover, which come first, and for the others.
+func (d *dirLoop) eachBySize(ctx context.Context, work []opening, f func(o *opening)) error {
+	large := sort.Search(len(work), func(i int) bool { return work[i].bytes < littleToRecover })
+	if err := d.each(ctx, int(d.threads.Load()), work[:large], f); err != nil {
+		return err
+	}
+	return d.each(ctx, d.quickThreads(), work[large:], f)
+}
+
+func (d *dirLoop) quickThreads() int {
+	least := d.o.QuickRecoveryThreads
+	if clean, _ := d.dir.Clean(); clean {
+		least = QuickThreads
+	}
+	return max(int(d.threads.Load()), least)
 }
 
 // each calls f for every partition, using the given number of goroutines. It stops early if ctx is
@@ -228,7 +244,7 @@ type progress struct {
 	log   *slog.Logger
 	began time.Time
 	logs  int
-	bytes int64 // upper bound for the bytes that recovery has to read, according to estimateRecovery
+	bytes int64 // that recovery has to read, according to estimateRecovery
 
 	done, opened, segments, notes atomic.Int64
 	// left is the part of bytes belonging to logs that haven't been opened yet.

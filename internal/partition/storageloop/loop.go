@@ -19,6 +19,8 @@ type Options struct {
 	Log  *slog.Logger
 
 	RecoveryThreads int // num.recovery.threads.per.data.dir
+	// QuickRecoveryThreads takes its place for logs with little to recover, if it is larger.
+	QuickRecoveryThreads int
 
 	InitialDelay            time.Duration // log.initial.task.delay.ms
 	RetentionCheck          time.Duration // log.retention.check.interval.ms
@@ -29,6 +31,8 @@ type Options struct {
 	// DeletedPartitionDelay is log.segment.delete.delay.ms. …-delete directories that existed at
 	// startup are removed after this time.
 	DeletedPartitionDelay time.Duration
+	// SyncInterval is highwater.log.sync.interval.ms. 0 means no periodic syncs.
+	SyncInterval time.Duration
 	// WritebackBytes is highwater.log.writeback.bytes. Unless it is 0, StartWriteback must be set.
 	WritebackBytes int64
 	StartWriteback func(f vfs.File, from, to int64) error
@@ -152,6 +156,9 @@ func (d *dirLoop) start() {
 	d.done.Go(d.reportGaps)
 	d.done.Go(d.checkpoint)
 	d.done.Go(d.prepareRolls)
+	if d.o.SyncInterval > 0 {
+		d.done.Go(d.syncPeriodically)
+	}
 	if d.o.WritebackBytes > 0 {
 		d.done.Go(d.writeBack)
 	}

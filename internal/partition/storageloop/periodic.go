@@ -1,0 +1,70 @@
+package storageloop
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// These limits leave most of a volume with 3,000 operations per second to other work.
+const (
+	roundsPerInterval = 12 // each round ends with one checkpoint
+	minSyncPause      = 10 * time.Millisecond
+	maxSyncPause      = 100 * time.Millisecond
+	maxSyncsAtOnce    = 4
+)
+
+// syncPeriodically is the goroutine that keeps the recovery points near the ends of the logs; see
+// storage/periodic.go. Its calls are not among the directory's Waits.
+func (d *dirLoop) syncPeriodically() {
+	round := max(d.o.SyncInterval/roundsPerInterval, maxSyncPause)
+	t := time.NewTicker(round)
+	defer t.Stop()
+	for d.dir.Err() == nil {
+		select {
+		case <-d.stop:
+			return
+		case <-t.C:
+		}
+		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round)
+		begun := d.syncSome(due, syncPause(d.o.SyncInterval, written), time.Now().Add(round))
+		if d.exhausted() {
+			continue
+		}
+		if err := d.dir.PendingWork().Save(begun); err != nil && d.dir.Err() == nil {
+			d.o.Log.Warn("could not save the result of a sync; a start after a crash will take longer", "error", err)
+		}
+	}
+}
+
+// syncPause spreads the syncs of all written logs over half an interval, so that a backlog shrinks.
+func syncPause(interval time.Duration, written int) time.Duration {
+	return min(max(interval/2/time.Duration(max(written, 1)), minSyncPause), maxSyncPause)
+}
+
+// syncSome begins one sync after each pause until the deadline. It returns them when they have
+// ended. A full directory gets none, because a sync may have to write small files.
+func (d *dirLoop) syncSome(due []*storage.PeriodicSync, pause time.Duration, deadline time.Time) []*storage.PeriodicSync {
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, maxSyncsAtOnce)
+	for i, y := range due {
+		if slots <- struct{}{}; time.Now().After(deadline) || d.dir.Space().Full() || d.dir.Err() != nil {
+			return due[:i]
+		}
+		running.Go(func() {
+			defer func() { <-slots }()
+			if err := y.Sync(time.Now()); err != nil && !errors.Is(err, storage.ErrClosed) {
+				d.o.Log.Error("could not sync log", "partition", y.Log.Partition(), "error", err)
+			}
+		})
+		select {
+		case <-d.stop:
+			return nil // closing the logs does the rest
+		case <-time.After(pause):
+		}
+	}
+	return due
+}
