@@ -76,6 +76,18 @@ func liveValues(records []ledgerRecord) (live map[string]kafka.Offset, open map[
 	return live, open
 }
 
+// lostOnlyCompacted reports whether a replica has lost files, and compaction may have removed every
+// record below start. Without its oldest segment, a log only knows where its first batch began.
+func (d *partitions) lostOnlyCompacted(node kafka.BrokerID, id int32, start kafka.Offset) bool {
+	live, _ := liveValues(d.records[id])
+	for _, offset := range live {
+		if offset < start {
+			return false
+		}
+	}
+	return d.struck[rotPlace{node, id}] && start <= d.cleaned[id]
+}
+
 // checkFiles returns nil if a replica is online, and its files have all committed records.
 func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	fail := func(invariant, format string, args ...any) *Violation {

@@ -49,7 +49,8 @@ func (k *partitionCheck) checkOffsets(b *broker, r *replica.Replica) {
 		return
 	}
 	k.started[id] = start
-	if start > k.end(id) || start > k.deleted[id] && !k.c.data.cfg.Operations.Retention {
+	explained := start <= k.deleted[id] || k.c.data.cfg.Operations.Retention || k.c.data.lostOnlyCompacted(b.n.id, id, start)
+	if start > k.end(id) || !explained {
 		k.c.w.Fail("D14", "node %d: %v starts at %d; committed are %d, and deleted %d", b.n.id, r.Partition(), start, k.end(id), k.deleted[id])
 	}
 }

@@ -236,7 +236,8 @@ type rotPlace struct {
 
 // rotten reports whether a fault of the files explains an error.
 func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error) bool {
-	return errors.As(err, new(*logfile.CorruptError)) && p.Topic == topicName && d.faulty(id, p.Partition)
+	damagedOrRemoved := errors.As(err, new(*logfile.CorruptError)) || logfile.IsNotExist(err)
+	return damagedOrRemoved && p.Topic == topicName && d.faulty(id, p.Partition)
 }
 
 // unlessRotten drops the error of a log that has failed because of an injected fault. A node only
