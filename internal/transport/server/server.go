@@ -54,6 +54,8 @@ type Config struct {
 	SlowRequest time.Duration
 	// Processors is the gate at which clients take turns under overload. It may be nil.
 	Processors *admission.Gate
+	// turnGate returns the gate if a turn is needed now. Tests set it.
+	turnGate func(now time.Time) *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
 	Closed func(*rpc.Conn)
 	// Progress, if not nil, counts the requests of clients.
@@ -252,6 +254,9 @@ func (s *Server) Listen(ctx context.Context) error {
 		if s.processors, err = admissionloop.NewProcessors(s.cfg.Processors); err != nil {
 			return err
 		}
+	}
+	if s.cfg.turnGate == nil {
+		s.cfg.turnGate = s.processors.Gate
 	}
 	for _, l := range s.listeners {
 		if err := l.bind(ctx); err != nil {

@@ -47,7 +47,7 @@ func (c *conn) takeTurn(class admission.Class) {
 		return
 	}
 	c.endTurn()
-	gate := c.s.processors.Gate(c.now)
+	gate := c.s.cfg.turnGate(c.now)
 	if gate == nil {
 		return
 	}
