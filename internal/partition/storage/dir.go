@@ -339,7 +339,11 @@ func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 	}
 	point := d.checkpoints.RecoveryPoint(p.Partition)
 	var total int64
-	for i := len(entries) - 1; i >= 0; i-- { // names sort by offset
+	var saved *logfile.ResumePoint
+	for i := len(entries) - 1; i >= 0; i-- { // names sort by offset, and letters come after them
+		if entries[i].Name() == logfile.ResumeFile {
+			saved = readResumePoint(d.o.FS, d.path+"/"+p.Name, point)
+		}
 		base, suffix, ok := logfile.ParseSegmentName(entries[i].Name())
 		if !ok || suffix != logfile.LogSuffix {
 			continue
@@ -348,7 +352,7 @@ func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 			total += st.Size()
 		}
 		if base < point {
-			if saved := readResumePoint(d.o.FS, d.path+"/"+p.Name, point); saved != nil && saved.Segment == base {
+			if saved != nil && saved.Segment == base {
 				total = max(total-saved.Position, 0)
 			}
 			break
