@@ -16,19 +16,23 @@ import (
 // use and stays open until it is evicted. A file in use is never closed. The number of descriptors
 // therefore depends on the limit and on the number of files in use at the same time, but not on the
 // number of partitions.
+//
+// Using an open file takes only that file's lock, because every batch does it several times. So the
+// cache doesn't know the exact order of uses. It evicts the oldest candidate, but gives one that
+// was used in the meantime a second chance.
 type Cache struct {
 	fs    vfs.FS
-	limit int
+	limit atomic.Int64
+	open  atomic.Int64
 	wait  func(err error) bool // see SetWait
 
 	spaceWait func(dir string, err error, waits int) bool // see SetSpaceWait
 
-	mu     sync.Mutex
-	spaces []*Space // replaced, never modified
-	open   int
-	// idle is a ring of the files that are open but not in use, starting with the most recently
-	// used one.
-	idle File
+	mu     sync.Mutex // taken before a file's mu
+	spaces []*Space   // replaced, never modified
+	// candidates is a ring with all open files that aren't in use, newest first. A file in use may
+	// be in it too.
+	candidates File
 }
 
 // File is a log file in the cache. Its owner keeps the struct for as long as it needs the file.
@@ -46,14 +50,17 @@ type File struct {
 	// can return an error from Close. Such an error can only mean lost data if unsynced is true.
 	unsynced atomic.Bool
 
-	// The fields below are guarded by files.mu.
+	prev, next *File // guarded by files.mu
+
+	mu   sync.Mutex // guards the fields below
 	f    vfs.File
 	refs int
 	gone error // set by Forget: the file must not be opened again
 	// failed is the error of a writeback, or of Close if the cache evicted the file while it was
 	// unsynced. All later users receive it.
-	failed     error
-	prev, next *File
+	failed error
+	listed bool // among the candidates; a change also needs files.mu
+	used   bool // since it became the newest candidate
 }
 
 // handle is an open file that tracks unsynced writes.
@@ -100,16 +107,7 @@ func (h *handle) Close() error {
 // shed closes half of the open files, as far as they are idle, because the process has run out of
 // file descriptors. That happens when something else, such as a large number of connections, uses
 // more descriptors than planned. It reports whether it has closed any.
-func (c *Cache) shed() bool {
-	c.mu.Lock()
-	limit := c.limit
-	c.limit = c.open / 2
-	victims := c.evictLocked()
-	c.limit = limit
-	c.mu.Unlock()
-	c.close(victims)
-	return len(victims) > 0
-}
+func (c *Cache) shed() bool { return c.evict(c.open.Load() / 2) }
 
 // sparing is a file system that closes idle files of the cache when the process runs out of file
 // descriptors, and then retries. If no file is idle, it waits. Without it, a node with more
@@ -175,9 +173,10 @@ func (s sparing) RemoveAll(name string) error {
 
 // NewCache returns a cache of at most limit open files.
 func NewCache(fs vfs.FS, limit int) *Cache {
-	c := &Cache{limit: max(limit, 1)}
+	c := &Cache{}
+	c.SetLimit(limit)
 	c.fs = sparing{fs, c}
-	c.idle.prev, c.idle.next = &c.idle, &c.idle
+	c.candidates.prev, c.candidates.next = &c.candidates, &c.candidates
 	return c
 }
 
@@ -187,11 +186,7 @@ func (c *Cache) SetWait(wait func(err error) bool) { c.wait = wait }
 
 // SetLimit changes the number of open files. It takes effect when a file is next opened or
 // released.
-func (c *Cache) SetLimit(limit int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.limit = max(limit, 1)
-}
+func (c *Cache) SetLimit(limit int) { c.limit.Store(int64(max(limit, 1))) }
 
 // FS returns the cache's file system, with the cache's way to get a descriptor when there is none.
 func (c *Cache) FS() vfs.FS { return c.fs }
@@ -205,11 +200,7 @@ func (c *Cache) Wrap(fsys vfs.FS) vfs.FS {
 }
 
 // Open returns the number of open files.
-func (c *Cache) Open() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.open
-}
+func (c *Cache) Open() int { return int(c.open.Load()) }
 
 // File returns a reference to a file, which is opened on first use.
 func (c *Cache) File(name string) *File { return &File{files: c, name: name} }
@@ -221,14 +212,7 @@ func (c *Cache) Create(name string) (*File, vfs.File, error) {
 		return nil, nil, err
 	}
 	x := c.File(name)
-	f = &handle{f, x}
-	c.mu.Lock()
-	x.f, x.refs = f, 1
-	c.open++
-	victims := c.evictLocked()
-	c.mu.Unlock()
-	c.close(victims)
-	return x, f, nil
+	return x, x.opened(f), nil
 }
 
 // Use returns the open file, opening it if necessary. The caller must release it.
@@ -246,28 +230,30 @@ func (x *File) Use() (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f = &handle{f, x}
-	c.mu.Lock()
-	x.f, x.refs = f, 1
-	c.open++
-	victims := c.evictLocked()
-	c.mu.Unlock()
-	c.close(victims)
-	return f, nil
+	return x.opened(f), nil
+}
+
+// opened gives x a descriptor with one user.
+func (x *File) opened(f vfs.File) vfs.File {
+	c, h := x.files, &handle{f, x}
+	c.open.Add(1)
+	x.mu.Lock()
+	x.f, x.refs, x.used = h, 1, false
+	x.mu.Unlock()
+	c.evict(c.limit.Load())
+	return h
 }
 
 // IsOpen reports whether the cache has a descriptor of the file.
 func (x *File) IsOpen() bool {
-	c := x.files
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	return x.f != nil
 }
 
 func (x *File) useOpen() (vfs.File, error) {
-	c := x.files
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	switch {
 	case x.gone != nil:
 		return nil, x.gone
@@ -276,77 +262,121 @@ func (x *File) useOpen() (vfs.File, error) {
 	case x.f == nil:
 		return nil, nil
 	}
-	if x.refs == 0 {
-		x.unlinkLocked()
-	}
 	x.refs++
+	x.used = true
 	return x.f, nil
 }
 
-// Release must follow each successful call of Use. After the last one, the descriptor joins the
-// idle list, or is closed if the file is gone.
+// Release must follow each successful call of Use. After the last one, the descriptor may be
+// evicted, and is closed if the file is gone.
 func (x *File) Release() {
 	c := x.files
-	c.mu.Lock()
+	x.mu.Lock()
 	x.refs--
-	var victims []victim
-	if x.refs == 0 {
-		if x.gone != nil {
-			victims = append(victims, victim{x, x.f})
-			x.f = nil
-			c.open--
-		} else {
-			x.next, x.prev = c.idle.next, &c.idle
-			x.next.prev, c.idle.next = x, x
-			victims = c.evictLocked()
+	unsettled := x.refs == 0 && (!x.listed || x.gone != nil)
+	x.mu.Unlock()
+	if unsettled {
+		if f := x.settle(); f != nil {
+			victim{x, f}.close()
 		}
 	}
-	c.mu.Unlock()
-	c.close(victims)
+	c.evict(c.limit.Load())
+}
+
+// settle makes an idle file a candidate. If it is gone, it returns the descriptor to close instead.
+func (x *File) settle() vfs.File {
+	x.files.mu.Lock()
+	defer x.files.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.f == nil || x.refs > 0 {
+		return nil
+	}
+	x.unlinkLocked()
+	if x.gone != nil {
+		return x.takeDescriptorLocked()
+	}
+	x.linkLocked()
+	return nil
+}
+
+// linkLocked makes x the newest candidate. Like the next two methods, it needs both locks.
+func (x *File) linkLocked() {
+	ring := &x.files.candidates
+	x.next, x.prev = ring.next, ring
+	x.next.prev, ring.next = x, x
+	x.listed, x.used = true, false
 }
 
 func (x *File) unlinkLocked() {
-	x.prev.next, x.next.prev = x.next, x.prev
-	x.prev, x.next = nil, nil
+	if x.listed {
+		x.prev.next, x.next.prev = x.next, x.prev
+		x.prev, x.next, x.listed = nil, nil, false
+	}
 }
 
-// victim is a descriptor evicted from its file. It must be closed after unlocking files.mu.
+func (x *File) takeDescriptorLocked() vfs.File {
+	f := x.f
+	x.f = nil
+	x.files.open.Add(-1)
+	return f
+}
+
+// victim is a descriptor evicted from its file. It must be closed without the locks.
 type victim struct {
 	x *File
 	f vfs.File
 }
 
-// evictLocked evicts the least recently used files until the cache is within its limit. It returns
-// their descriptors.
-func (c *Cache) evictLocked() (victims []victim) {
-	for c.open > c.limit && c.idle.prev != &c.idle {
-		x := c.idle.prev
+func (v victim) close() {
+	if err := v.f.Close(); err != nil {
+		v.x.fail(err)
+	}
+}
+
+// evict closes idle files until at most limit are open. It reports whether it has closed any.
+func (c *Cache) evict(limit int64) bool {
+	if c.open.Load() <= limit {
+		return false
+	}
+	victims := c.takeVictims(limit)
+	for _, v := range victims {
+		v.close()
+	}
+	return len(victims) > 0
+}
+
+func (c *Cache) takeVictims(limit int64) (victims []victim) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	chances := c.open.Load() // or busy files could keep the search going for ever
+	for c.open.Load() > limit && c.candidates.prev != &c.candidates {
+		x := c.candidates.prev
+		x.mu.Lock()
 		x.unlinkLocked()
-		victims = append(victims, victim{x, x.f})
-		x.f = nil
-		c.open--
+		switch {
+		case x.refs > 0: // its last Release makes it a candidate again
+		case x.used && chances > 0:
+			chances--
+			x.linkLocked()
+		default:
+			victims = append(victims, victim{x, x.takeDescriptorLocked()})
+		}
+		x.mu.Unlock()
 	}
 	return victims
 }
 
-func (c *Cache) close(victims []victim) {
-	for _, v := range victims {
-		if err := v.f.Close(); err != nil {
-			v.x.fail(err)
-		}
-	}
-}
-
 // Err returns the error of a writeback or an eviction that may have lost unsynced data, or nil.
 func (x *File) Err() error {
-	x.files.mu.Lock()
-	defer x.files.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	return x.failed
 }
 
 func (x *File) fail(err error) {
-	x.files.mu.Lock()
-	defer x.files.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	x.failed = err
 }
 
@@ -354,25 +384,19 @@ func (x *File) fail(err error) {
 // uses fail with err. If Forget returns an error, unsynced data may have been lost; callers that
 // are about to remove the file can ignore this.
 func (x *File) Forget(err error) error {
-	c := x.files
-	c.mu.Lock()
-	if x.gone != nil {
-		c.mu.Unlock()
+	x.mu.Lock()
+	first := x.gone == nil
+	if first {
+		x.gone = err
+	}
+	x.mu.Unlock()
+	if !first {
 		return nil
 	}
-	x.gone = err
-	f := x.f
-	if f == nil || x.refs > 0 {
-		err := x.failed
-		c.mu.Unlock()
-		return err
+	if f := x.settle(); f != nil {
+		return errors.Join(x.Err(), f.Close())
 	}
-	x.unlinkLocked()
-	x.f = nil
-	c.open--
-	failed := x.failed
-	c.mu.Unlock()
-	return errors.Join(failed, f.Close())
+	return x.Err()
 }
 
 // Rename renames the file. Open descriptors stay valid.
