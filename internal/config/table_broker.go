@@ -375,7 +375,7 @@ var brokerKeys = []*Key{
 	{Name: "group.streams.acceptable.recovery.lag", Type: Long, Default: "10000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Internal: true,
 		Effect: InForce, Doc: "Maximum lag at which a replica of a task's state counts as caught up."},
 	{Name: "log.cleaner.threads", Type: Int, Default: "1", Check: atLeast(0), Importance: Medium, Update: ClusterWide,
-		Effect: InForce, Doc: "Maximum number of logs that are compacted at the same time."},
+		Effect: InForce, Doc: "Maximum number of logs that are compacted at the same time. If it is not set, a broker takes one for every four cores, up to 8."},
 	{Name: "log.cleaner.io.max.bytes.per.second", Type: Double, Default: "1.7976931348623157E308", Importance: Medium, Update: ClusterWide,
 		Effect: InForce, Doc: "Maximum rate of compaction's reads and writes."},
 	{Name: "log.cleaner.dedupe.buffer.size", Type: Long, Default: "134217728", Importance: Medium, Update: ClusterWide,

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"math"
+	"runtime"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
@@ -85,9 +86,15 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 
 // cleanerOptions returns the options for log compaction.
 func cleanerOptions(c *config.Broker) storageloop.CleanerOptions {
+	threads := c.LogCleanerThreads()
+	_, fixed := c.WithPrefix("log.cleaner.")["threads"]
+	if !fixed {
+		threads = storageloop.CleanersFor(runtime.GOMAXPROCS(0))
+	}
 	return storageloop.CleanerOptions{
 		Disabled:          !c.LogCleanerEnable(),
-		Threads:           c.LogCleanerThreads(),
+		Threads:           threads,
+		Shared:            !fixed,
 		DedupeBytes:       c.LogCleanerDedupeBufferSize(),
 		LoadFactor:        c.LogCleanerIOBufferLoadFactor(),
 		Backoff:           max(c.LogCleanerBackoff(), time.Millisecond),

@@ -41,12 +41,15 @@ var ErrAborted = errors.New("cleaning was aborted")
 
 // Options configures a Cleaner.
 type Options struct {
-	DedupeBytes int64   // log.cleaner.dedupe.buffer.size / log.cleaner.threads
+	DedupeBytes int64   // this cleaner's part of log.cleaner.dedupe.buffer.size
 	LoadFactor  float64 // log.cleaner.io.buffer.load.factor
 	HashKey     [2]uint64
 	// Pace is called periodically with the number of bytes read and written since the last call. It
 	// may block to limit the rate, and return an error to stop the clean. nil means no limit.
 	Pace func(bytes int) error
+	// Reserve is called once in a clean, with the most memory that its map can take. It may block
+	// until other cleaners have freed that much. It may be nil.
+	Reserve func(bytes int64)
 }
 
 // paceBytes is the number of bytes read and written between two calls of Pace.
@@ -241,6 +244,9 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 		return err
 	}
 	records := to - from // at most
+	if c.o.Reserve != nil {
+		c.o.Reserve(mapBytes(records, c.slots))
+	}
 	c.keys.reset(records, c.slots, int(float64(c.slots)*c.o.LoadFactor))
 	txns := producer.NewOutcomes(aborted)
 	for i, s := range dirty {

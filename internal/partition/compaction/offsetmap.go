@@ -37,6 +37,13 @@ const SlotSize = 24
 // uses more than 2 GiB.
 func mapSlots(bytes int64) int { return int(min(bytes, math.MaxInt32) / SlotSize) }
 
+// mapBytes returns the most memory that a map for n keys takes: its last table, which is half full,
+// and the smaller one before it.
+func mapBytes(n int64, slots int) int64 {
+	last := 2*min(n, int64(slots)) + 1
+	return min(2*last, int64(slots)) * SlotSize
+}
+
 // smallMap is the number of slots of the first table (400 KB). There are often many more records
 // than keys. Lookups in a table sized for the records would go to main memory, whereas a table that
 // grows with the number of keys mostly fits into a core's cache.

@@ -32,6 +32,7 @@ type CleanerOptions struct {
 	LoadFactor  float64
 	HashKey     [2]uint64
 	Pace        func(bytes int) error
+	Reserve     func(bytes int64)
 }
 
 type CleanStats struct {

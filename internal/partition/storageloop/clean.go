@@ -20,6 +20,8 @@ import (
 type CleanerOptions struct {
 	Disabled bool // log.cleaner.enable is false
 	Threads  int  // log.cleaner.threads
+	// Shared is set if Threads was chosen by CleanersFor; see clean_shared.go.
+	Shared bool
 	// DedupeBytes is log.cleaner.dedupe.buffer.size, the total for all threads. The memory is used
 	// only while a log is compacted.
 	DedupeBytes int64
@@ -148,9 +150,10 @@ func (l *Loop) startCleaners() {
 	stop := make(chan struct{})
 	c.stop, c.state.DeadThreads = stop, 0
 	pace := &pace{rate: o.MaxBytesPerSecond}
+	buffer := newSharedBuffer(o.DedupeBytes)
 	clear(c.last)
 	for id := range o.Threads {
-		c.threads.Go(func() { l.cleanerThread(id, o, pace, stop) })
+		c.threads.Go(func() { l.cleanerThread(id, o, pace, buffer, stop) })
 	}
 }
 
@@ -169,9 +172,18 @@ func (l *Loop) stopCleaners() {
 var errStopping = errors.New("the cleaner is stopping")
 
 // cleanerThread is the goroutine of one cleaner thread.
-func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan struct{}) {
+func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, buffer *sharedBuffer, stop <-chan struct{}) {
+	most, reserved := o.DedupeBytes/int64(o.Threads), int64(0)
+	var reserve func(int64)
+	if o.Shared && o.Threads > 1 {
+		most = o.DedupeBytes
+		reserve = func(bytes int64) {
+			buffer.reserve(bytes)
+			reserved = bytes
+		}
+	}
 	cleaner, err := compaction.NewCleaner(compaction.Options{
-		DedupeBytes: o.DedupeBytes / int64(o.Threads), LoadFactor: o.LoadFactor, HashKey: l.clean.key,
+		DedupeBytes: most, Reserve: reserve, LoadFactor: o.LoadFactor, HashKey: l.clean.key,
 		Pace: func(bytes int) error {
 			select {
 			case <-stop:
@@ -199,7 +211,13 @@ func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan stru
 		return
 	}
 	for {
-		if !l.cleanFilthiest(id, cleaner, o.Backoff) {
+		cleaned := l.cleanFilthiest(id, cleaner, o)
+		if reserved > 0 {
+			cleaner.Release()
+			buffer.release(reserved)
+			reserved = 0
+		}
+		if !cleaned {
 			cleaner.Release()
 			t := time.NewTimer(o.Backoff)
 			select {
@@ -219,8 +237,9 @@ func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan stru
 
 // cleanFilthiest compacts the log that needs it most and returns false if there was none or the
 // clean failed.
-func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, backoff time.Duration) bool {
-	log, r := l.pickFilthiest(time.Now())
+func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, o CleanerOptions) bool {
+	extra := o.Shared && id > 0
+	log, r := l.pickFilthiest(time.Now(), func(log *storage.Log) bool { return !extra || hasSpaceForAll(log, o.Threads) })
 	if log == nil {
 		return false
 	}
@@ -253,7 +272,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, backoff time.
 	case vfs.NoSpace(err):
 		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
 		c.mu.Lock()
-		c.postponed[log] = time.Now().Add(max(backoff, noSpaceBackoff))
+		c.postponed[log] = time.Now().Add(max(o.Backoff, noSpaceBackoff))
 		c.mu.Unlock()
 	default:
 		l.setAside(log, err)
@@ -271,7 +290,7 @@ func (l *Loop) setAside(log *storage.Log, reason error) {
 
 // pickFilthiest selects a log to compact and marks it as busy. Among the logs that are dirty enough
 // or overdue, it selects the one with the largest dirty ratio. It returns nil if there is none.
-func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
+func (l *Loop) pickFilthiest(now time.Time, allowed func(*storage.Log) bool) (*storage.Log, storage.CleanRange) {
 	c := &l.clean
 	c.picking.Lock()
 	defer c.picking.Unlock()
@@ -305,7 +324,7 @@ func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
 			ratio := r.Ratio()
 			maxDirt = max(maxDirt, ratio)
 			due := r.Overdue > 0 && r.CleanableBytes > 0 || ratio > log.Config().MinCleanableDirtyRatio
-			if due && (best == nil || ratio > found.Ratio()) {
+			if due && (best == nil || ratio > found.Ratio()) && allowed(log) {
 				best, found = log, r
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -32,6 +33,8 @@ func TestCleanerThreads(t *testing.T) {
 		{CleanerOptions{Threads: 1, DedupeBytes: 1 << 20}, 1, 0, 3},
 		{CleanerOptions{Threads: 2, DedupeBytes: 1 << 20}, 2, 0, 3},
 		{CleanerOptions{Threads: 5, DedupeBytes: 1 << 20}, 3, 0, 3},
+		{CleanerOptions{Threads: 5, DedupeBytes: 8 << 20, Shared: true}, 3, 0, 3},
+		{CleanerOptions{Threads: 6, DedupeBytes: 144, Shared: true}, 1, 0, 3}, // each needs it all
 		{CleanerOptions{Threads: 1, DedupeBytes: 144}, 1, 0, 3},
 		{CleanerOptions{Threads: 6, DedupeBytes: 144}, 0, 6, 0},
 		{CleanerOptions{Threads: 2, DedupeBytes: 1 << 20, Disabled: true}, 0, 0, 0},
@@ -74,6 +77,26 @@ func TestCleanerThreads(t *testing.T) {
 				t.Errorf("%+v: %d at once, %d cleaned; %+v", c.options, most, cleaned, s)
 			}
 		})
+	}
+}
+
+// With little free space, only the first of the cleaners that grow with the cores goes on.
+func TestSharedCleanersOnANearlyFullDisk(t *testing.T) {
+	fsys := vfs.NewMem()
+	d := openDir(t, fsys, "d")
+	defer d.Close(1)
+	log := compacted(t, d, "t", 400)
+	fsys.SetCapacity(1 << 30)
+	used := 1<<30 - d.Space().Free()
+	fsys.SetCapacity(used + 7*min(log.Size(), int64(log.Config().SegmentBytes)))
+	o := CleanerOptions{Threads: CleanersFor(64), Shared: true}
+	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 20, LoadFactor: 0.9})
+	if err != nil {
+		t.Fatal(err)
+	}
+	loop := New(Options{Dirs: []*storage.Dir{d}, Log: quiet})
+	if second, first := loop.cleanFilthiest(1, cleaner, o), loop.cleanFilthiest(0, cleaner, o); second || !first {
+		t.Errorf("the first has cleaned: %v; the second: %v", first, second)
 	}
 }
 
