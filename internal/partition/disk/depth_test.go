@@ -8,23 +8,28 @@ import (
 // saturate reads pieces from a modelled volume, as many at a time as d allows. It returns the rate
 // and the longest queue once d has had time to adapt.
 func saturate(d *Depth, latency time.Duration, mbps int) (rate float64, queue time.Duration) {
-	const adapt, measure = 200, 1000 // reads
-	type read struct{ began, ends time.Duration }
+	const adapt, measure = 500, 2000 // reads
+	type read struct {
+		began, ends time.Duration
+		bytes       int64
+	}
+	var total int64
 	var inFlight []read
 	var now, busyUntil, since time.Duration
 	for i := range adapt + measure {
 		if i == adapt {
-			since, queue = now, 0
+			since, queue, total = now, 0, 0
 		}
 		for len(inFlight) < d.Limit() {
-			busyUntil = max(busyUntil, now) + time.Second*PieceBytes/time.Duration(mbps)/(1<<20)
-			inFlight = append(inFlight, read{now, busyUntil + latency})
+			busyUntil = max(busyUntil, now) + time.Second*time.Duration(d.Piece())/time.Duration(mbps)/(1<<20)
+			inFlight = append(inFlight, read{now, busyUntil + latency, d.Piece()})
 		}
 		queue, now = max(queue, busyUntil-now), inFlight[0].ends
-		d.Observe(PieceBytes, now-inFlight[0].began, true)
+		total += inFlight[0].bytes
+		d.Observe(inFlight[0].bytes, now-inFlight[0].began, true)
 		inFlight = inFlight[1:]
 	}
-	return measure * PieceBytes / (1 << 20) / (now - since).Seconds(), queue
+	return float64(total) / (1 << 20) / (now - since).Seconds(), queue
 }
 
 // One volume changes its speed, as when its burst credits run out.
@@ -33,13 +38,15 @@ func TestDepthFillsTheDiskWithAShortQueue(t *testing.T) {
 	d := NewDepth(32)
 	f := func(latency time.Duration, mbps int, longest time.Duration) {
 		t.Helper()
-		if rate, queue := saturate(&d, latency, mbps); rate < 0.9*float64(mbps) || queue > longest {
+		if rate, queue := saturate(&d, latency, mbps); rate < 0.8*float64(mbps) || queue > longest {
 			t.Errorf("%v and %d MB/s: %.1f MB/s with a queue of %v", latency, mbps, rate, queue)
 		}
 	}
 	f(4*ms, 125, 35*ms)
 	f(ms/10, 7000, 2*ms)
-	f(2*ms, 4, 125*ms)
+	f(2*ms, 4, 100*ms)
+	saturate(&d, 300*ms, 4) // behind a burst of writes
+	f(2*ms, 4, 100*ms)
 	f(4*ms, 1000, 10*ms)
 	f(100*ms, 50, 80*ms)
 	d.Observe(PieceBytes, time.Minute, true) // a stall

@@ -117,7 +117,8 @@ func (s *Scheduler) Load(r disk.Stream, from, to int64) {
 // loadMissing starts to load the pieces of a range that need it, for as long as it gets turns.
 func (s *Scheduler) loadMissing(r disk.Stream, from, to int64, enter func() (admission.Turn, bool)) {
 	for from < to {
-		p := piece{r.File, from, min((from/disk.PieceBytes+1)*disk.PieceBytes, r.End)}
+		size := s.pieceBytes()
+		p := piece{r.File, from, min((from/size+1)*size, r.End)}
 		from = p.to
 		if !s.needsLoad(r, p) {
 			continue
@@ -132,6 +133,12 @@ func (s *Scheduler) loadMissing(r disk.Stream, from, to int64, enter func() (adm
 			turn.Leave() // another reader was first
 		}
 	}
+}
+
+func (s *Scheduler) pieceBytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.depth.Piece()
 }
 
 func (s *Scheduler) needsLoad(r disk.Stream, p piece) bool {
