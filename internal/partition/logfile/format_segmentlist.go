@@ -1,6 +1,7 @@
 package logfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -23,6 +24,8 @@ type ListedSegment struct {
 	Size      int64  // -1 if the segment lacks an unknown number of bytes
 	Digest    uint64 // 0 if it isn't known
 	Adopted   bool   // nothing has confirmed yet that the segment ends where it should
+	// MaxTimestamp is the largest timestamp of its records, or 0 if that isn't known or positive.
+	MaxTimestamp int64
 }
 
 // EncodeSegmentList returns the content of SegmentListFile.
@@ -33,7 +36,11 @@ func EncodeSegmentList(list []ListedSegment) []byte {
 		if s.Adopted {
 			origin = "adopted"
 		}
-		b = fmt.Appendf(b, "%d %d %d %x %s\n", s.Base, s.End, s.Size, s.Digest, origin)
+		b = fmt.Appendf(b, "%d %d %d %x %s", s.Base, s.End, s.Size, s.Digest, origin)
+		if s.MaxTimestamp > 0 {
+			b = fmt.Appendf(b, " %d", s.MaxTimestamp)
+		}
+		b = append(b, '\n')
 	}
 	return fmt.Appendf(b, "%08x\n", crc32.Checksum(b, castagnoli))
 }
@@ -49,16 +56,17 @@ func DecodeSegmentList(b []byte) (list []ListedSegment, _ error) {
 		return nil, &VersionError{version[:min(len(version), 20)]}
 	}
 	for line := range strings.Lines(rest) {
-		var f [5]string
+		var f [6]string
 		copy(f[:], strings.Fields(line))
 		base, err1 := strconv.ParseInt(f[0], 10, 64)
 		end, err2 := strconv.ParseInt(f[1], 10, 64)
 		size, err3 := strconv.ParseInt(f[2], 10, 32)
 		digest, err4 := strconv.ParseUint(f[3], 16, 64)
-		if errors.Join(err1, err2, err3, err4) != nil || base < 0 || end <= base || size < -1 {
+		newest, err5 := strconv.ParseUint(cmp.Or(f[5], "0"), 10, 63)
+		if errors.Join(err1, err2, err3, err4, err5) != nil || base < 0 || end <= base || size < -1 {
 			return nil, fmt.Errorf("malformed line %.80q", line)
 		}
-		list = append(list, ListedSegment{base, end, size, digest, f[4] == "adopted"})
+		list = append(list, ListedSegment{base, end, size, digest, f[4] == "adopted", int64(newest)})
 	}
 	return list, nil
 }

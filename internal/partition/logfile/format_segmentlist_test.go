@@ -18,7 +18,7 @@ func TestSegmentList(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := bytes.TrimPrefix(bytes.Split(page, []byte("```"))[1], []byte("text\n"))
-	want := []ListedSegment{{0, 1200, 52340, 0, true}, {1200, 2450, 1048201, 0x8f3a61c07d5e2b94, false}}
+	want := []ListedSegment{{0, 1200, 52340, 0, true, 0}, {1200, 2450, 1048201, 0x8f3a61c07d5e2b94, false, 1767225600000}}
 	if got, err := DecodeSegmentList(b); !slices.Equal(got, want) || !bytes.Equal(EncodeSegmentList(want), b) {
 		t.Errorf("got %+v, %v", got, err)
 	}

@@ -81,6 +81,7 @@ func (s *Segment) seal() error {
 	if err == nil {
 		err = s.idx.times.write()
 	}
+	s.newest.Store(s.idx.provenTimestamp())
 	s.idx.offsets.cool()
 	s.idx.times.cool()
 	return err

@@ -132,6 +132,9 @@ func (c *IndexCheck) Add(b *IntactBatch) {
 	}
 }
 
+// MaxTimestamp returns the largest timestamp of the batches so far, or -1.
+func (c *IndexCheck) MaxTimestamp() int64 { return c.largest }
+
 // Finish returns what is wrong, or "". The batches end at the offset end. Entries beyond that may
 // belong to later appends.
 func (c *IndexCheck) Finish(end kafka.Offset) string {

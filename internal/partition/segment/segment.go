@@ -41,6 +41,8 @@ type Segment struct {
 	digest     atomic.Uint64
 	listedSize atomic.Int32
 	adopted    atomic.Bool
+	// newest is the largest timestamp of a closed segment, or 0 if the indexes must be asked.
+	newest atomic.Int64
 	// recent refers to the newest batch in memory, or is 0; see recent.go.
 	recent atomic.Uint64
 
@@ -127,7 +129,10 @@ func (s *Segment) Path(suffix string) string {
 
 // Expected returns what the segment should hold, if it ends at the offset end.
 func (s *Segment) Expected(end kafka.Offset) logfile.ListedSegment {
-	return logfile.ListedSegment{Base: s.Base, End: end, Size: cmp.Or(int64(s.listedSize.Load()), s.Size()), Digest: s.digest.Load(), Adopted: s.adopted.Load()}
+	return logfile.ListedSegment{
+		Base: s.Base, End: end, Size: cmp.Or(int64(s.listedSize.Load()), s.Size()),
+		Digest: s.digest.Load(), Adopted: s.adopted.Load(), MaxTimestamp: s.newest.Load(),
+	}
 }
 
 // Expect sets the segment's entry in the list of segments, against which scans check it. With a
@@ -136,6 +141,10 @@ func (s *Segment) Expect(e logfile.ListedSegment) {
 	if e.Size == s.Size() {
 		e.Size = 0
 	}
+	if e.Size != 0 {
+		e.MaxTimestamp = 0 // of other records
+	}
+	s.newest.Store(max(e.MaxTimestamp, 0))
 	s.listedSize.Store(int32(e.Size))
 	s.digest.Store(e.Digest)
 	s.adopted.Store(e.Adopted)

@@ -11,7 +11,7 @@ import (
 // Summary is what the indexes know about a whole segment. Timestamps are in ms, or -1.
 type Summary struct {
 	FirstTimestamp                   int64        // the largest of the first batch
-	MaxTimestamp                     int64        // may be too low before LargestTimestamp was called
+	MaxTimestamp                     int64        // may be too low, except from CheckedSummary
 	MaxTimestampOffset               kafka.Offset // the last offset of the first batch with it
 	OffsetIndexBytes, TimeIndexBytes int64
 }

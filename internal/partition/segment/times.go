@@ -53,26 +53,64 @@ func findRecord(b record.Batch, want func(r *record.Record) bool) (Timestamped, 
 // LargestTimestamp returns the segment's largest timestamp. If its records have no timestamps, it
 // returns the modification time of the file.
 func (s *Segment) LargestTimestamp() (int64, error) {
-	if s == s.owner.Active() {
-		// After startup, the active segment may have timestamps that are not in its index yet.
-		if err := s.CheckEnd(); err != nil {
-			return 0, err
-		}
-	}
-	if err := s.checkTimes(); err != nil {
-		return 0, err
-	}
-	s.mu.Lock()
-	err := s.openIndexesLocked()
-	var t int64
-	if err == nil {
-		t = s.idx.maxTimestamp
-	}
-	s.mu.Unlock()
+	t, err := s.MaxTimestamp()
 	if err != nil || t >= 0 {
 		return t, err
 	}
 	return s.LastWritten()
+}
+
+// MaxTimestamp returns the largest timestamp of the records, or -1. It reads nothing if the list of
+// segments has that.
+func (s *Segment) MaxTimestamp() (int64, error) {
+	if t := s.newest.Load(); t > 0 && s.closedAndIntact() {
+		return t, nil
+	}
+	x, err := s.CheckedSummary()
+	return x.MaxTimestamp, err
+}
+
+func (s *Segment) closedAndIntact() bool { return s != s.owner.Active() && s.AllDamages() == nil }
+
+// CheckedSummary is like Summary, but also finds timestamps that the time index lacks.
+func (s *Segment) CheckedSummary() (Summary, error) {
+	if s == s.owner.Active() {
+		// After startup, the active segment may have timestamps that are not in its index yet.
+		if err := s.CheckEnd(); err != nil {
+			return Summary{}, err
+		}
+	}
+	if err := s.checkTimes(); err != nil {
+		return Summary{}, err
+	}
+	return s.Summary()
+}
+
+// LearnTimestamp finds the largest timestamp of a closed segment for the list of segments, and
+// reports whether that is new. It keeps nothing open or loaded but the .log. If the ends of the
+// indexes don't prove the timestamp, it leaves the segment to the scrub.
+func (s *Segment) LearnTimestamp() bool {
+	before := s.indexState()
+	if s.newest.Load() > 0 || s.Size() == 0 || !s.closedAndIntact() {
+		return false
+	}
+	idx := s.newIndexes()
+	defer idx.close(ErrClosed) //nolint:errcheck // only read
+	if s.loadIndexes(idx) != nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unchanged := s.changes == before.changes && s.closedAndIntact()
+	return unchanged && idx.provenTimestamp() > 0 && s.newest.CompareAndSwap(0, idx.provenTimestamp())
+}
+
+// provenTimestamp returns the value for Segment.newest.
+func (x *indexes) provenTimestamp() int64 {
+	if x.timesUnchecked != 0 {
+		return 0
+	}
+	return max(x.maxTimestamp, 0)
 }
 
 // LastWritten returns the modification time of a segment's file, in ms. It serves as the timestamp

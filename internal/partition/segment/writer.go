@@ -156,6 +156,7 @@ func (w *Writer) Size() int64 { return w.size }
 func (w *Writer) Publish(next kafka.Offset) {
 	s := w.Segment
 	s.idx = w.idx
+	s.newest.Store(w.idx.provenTimestamp())
 	s.SetEnd(min(next, s.Base+math.MaxInt32+1), w.size)
 	s.checked.Store(true)
 	w.shown = true

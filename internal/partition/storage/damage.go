@@ -206,7 +206,7 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 		}
 		h.doubt(v.doubts...)
 		if v.sealed && v.found == nil && v.doubts == nil {
-			s.Expect(logfile.ListedSegment{Digest: v.digest})
+			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}
 	})
 	if wrongIndex != "" {

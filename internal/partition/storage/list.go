@@ -134,6 +134,22 @@ func (t *segmentList) update() error {
 	return nil
 }
 
+// LearnTimestamps adds the largest timestamps that the list lacks, because Kafka or an older
+// release has written the segments. It ends early if stopping returns true.
+func (h *Health) LearnTimestamps(stopping func() bool) error {
+	learned := false
+	for _, s := range h.log.view.Load().segments {
+		if stopping() {
+			break
+		}
+		learned = s.LearnTimestamp() || learned
+	}
+	if !learned {
+		return nil
+	}
+	return h.log.list.update()
+}
+
 // announce adds the segments that a swap is about to put in the place of others, up to end.
 func (t *segmentList) announce(out []*segment.Writer, end kafka.Offset) error {
 	var more []logfile.ListedSegment
@@ -180,6 +196,9 @@ func (l *opening) readList(names []string) error {
 		default:
 			if twice && e.Digest != s.Expected(0).Digest {
 				e.Digest = 0 // either outcome of a swap
+			}
+			if twice {
+				e.MaxTimestamp = 0
 			}
 			if s.Expect(e); l.matched == nil {
 				l.matched = map[*segment.Segment]kafka.Offset{}

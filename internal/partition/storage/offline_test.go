@@ -31,6 +31,7 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 	byTime := func(_ *Dir, l *Log) error { _, _, err := l.OffsetForTimestamp(1000, l.EndOffset()); return err }
 	newest := func(_ *Dir, l *Log) error { _, _, err := l.OffsetOfMaxTimestamp(); return err }
 	retain := func(_ *Dir, l *Log) error {
+		forgetTimestamps(l)
 		l.SetHighWatermark(l.EndOffset())
 		_, err := l.DeleteOldSegments(now)
 		if err == nil {

@@ -391,24 +391,25 @@ func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error)
 
 func (v *view) offsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error) {
 	var best *segment.Segment
-	largest, at := record.NoTimestamp, kafka.Offset(0)
+	largest := record.NoTimestamp
 	for _, s := range v.segments {
 		if s.Size() == 0 {
 			continue
 		}
-		if _, err := s.LargestTimestamp(); err != nil {
-			return segment.Timestamped{}, false, err
-		}
-		x, err := s.Summary()
+		newest, err := s.MaxTimestamp()
 		if err != nil {
 			return segment.Timestamped{}, false, err
 		}
-		if x.MaxTimestamp > largest {
-			best, largest, at = s, x.MaxTimestamp, x.MaxTimestampOffset
+		if newest > largest {
+			best, largest = s, newest
 		}
 	}
 	if best == nil {
 		return segment.Timestamped{}, false, nil
 	}
-	return best.FindExactly(largest, at)
+	x, err := best.CheckedSummary()
+	if err != nil {
+		return segment.Timestamped{}, false, err
+	}
+	return best.FindExactly(x.MaxTimestamp, x.MaxTimestampOffset)
 }

@@ -134,6 +134,7 @@ func TestRetentionOfDamagedSegment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	forgetTimestamps(l)
 	if deleted, err := l.DeleteOldSegments(written.Add(time.Hour)); len(deleted) != 0 || err != nil {
 		t.Errorf("an hour after the last write: %v, %v", deleted, err)
 	}

@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -81,6 +84,7 @@ func TestReadersHoldNoLockAtTheDisk(t *testing.T) {
 		"largest timestamp": func(l *Log) error { _, _, err := l.OffsetOfMaxTimestamp(); return err },
 		"upload":            func(l *Log) error { _, _, err := l.view.Load().segments[0].IndexEntries(); return err },
 		"retention": func(l *Log) error {
+			forgetTimestamps(l)
 			_, _ = l.AdvanceStartOffset(coldBatches)
 			_, err := l.DeleteOldSegments(time.UnixMilli(2000))
 			return err
@@ -141,5 +145,67 @@ func TestBatchesAreVerifiedOnce(t *testing.T) {
 	}
 	if scanned == 0 || scanned > seg.Size() {
 		t.Errorf("read %d bytes to verify a segment of %d", scanned, seg.Size())
+	}
+}
+
+// forgetTimestamps gives the segments the entries of a release that lists no timestamps.
+func forgetTimestamps(l *Log) {
+	for _, s := range l.view.Load().segments {
+		e := s.Expected(0)
+		e.MaxTimestamp = 0
+		s.Expect(e)
+	}
+}
+
+func restartCold(t *testing.T, l *Log, fsys vfs.FS) *Log {
+	must(t, l.dir.Close(1))
+	_, l, err := startLogs(fsys, *l.Config())
+	must(t, err)
+	return l
+}
+
+func TestListedTimestampsSpareReads(t *testing.T) {
+	for _, learned := range []bool{false, true} {
+		fsys, l := coldLog(t)
+		if learned {
+			forgetTimestamps(l)
+			must(t, l.list.update())
+			l = restartCold(t, l, fsys)
+			must(t, l.Health().LearnTimestamps(func() bool { return false }))
+			l = restartCold(t, l, fsys)
+		}
+		fsys.during = func(name string, _ int) {
+			if !strings.Contains(name, logfile.SegmentName(2*coldBatches, "")) {
+				t.Errorf("learned %v: read the closed segment %s", learned, name)
+			}
+		}
+		_, found, err := l.OffsetForTimestamp(5000, l.EndOffset())
+		must(t, err)
+		deleted, err := l.DeleteOldSegments(time.UnixMilli(5000).Add(l.Config().RetentionTime))
+		if must(t, err); found || len(deleted) < 2 {
+			t.Errorf("learned %v: found %v, deleted %v", learned, found, deleted)
+		}
+	}
+}
+
+// A truncated segment grows to its old size again, with a newer record.
+func TestListedTimestampAfterTruncation(t *testing.T) {
+	fsys, l := coldLog(t)
+	const offset, newer = coldBatches - 1, 9000
+	now := time.UnixMilli(newer)
+	must(t, l.TruncateTo(offset, now))
+	b := record.NewBuilder(record.DefaultBatchOptions(0))
+	b.Append(newer, nil, make([]byte, 10))
+	raw, _ := b.AppendTo(nil)
+	v, err := record.Validate(raw, new(l.Config().Validation(faultPartition, record.Client, now)))
+	must(t, err)
+	epoch, _ := l.LatestEpoch()
+	_, err = l.AppendAsLeader(v, LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Client})
+	must(t, err)
+	_, err = l.Seal(now)
+	must(t, err)
+	l = restartCold(t, l, fsys)
+	if got, ok, err := l.OffsetForTimestamp(newer, l.EndOffset()); !ok || got.Offset != offset {
+		t.Errorf("found %+v, %v, %v", got, ok, err)
 	}
 }

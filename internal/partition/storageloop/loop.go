@@ -429,6 +429,7 @@ func (d *dirLoop) reportGaps() {
 				"If no other replica has them, restore the file from a backup while the node is stopped", "partition", log.Partition(), "firstMissing", g.First, "lastMissing", g.Last, "after", g.Before, "before", g.After, "gaps", len(gaps))
 		}
 	}
+	d.learnTimestamps()
 }
 
 // maxGaps limits the number of gaps that are logged per log.
