@@ -65,8 +65,16 @@ func (s *Scheduler) Wait() { s.await(func(*load) bool { return true }) }
 // Lookup implements disk.Scheduler. Lookups go ahead of consumers' records: they are small, and a
 // truncation or the first append after a start needs them too.
 func (s *Scheduler) Lookup(f vfs.File, p []byte, off int64) (int, error) {
+	if !s.started.Load() {
+		return f.ReadAt(p, off)
+	}
+	// Asking the kernel takes as long as the read. With a free turn, the answer doesn't matter.
+	if turn, free := s.gates.Reads.TryEnter(admission.Client); free {
+		defer turn.Leave()
+		return f.ReadAt(p, off)
+	}
 	to := off + int64(len(p))
-	if !s.started.Load() || s.cached(f, disk.Consumer, off, to) {
+	if s.cached(f, disk.Consumer, off, to) {
 		return f.ReadAt(p, off)
 	}
 	defer s.enter(admission.Client).Leave()
