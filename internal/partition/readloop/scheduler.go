@@ -36,8 +36,8 @@ type load struct {
 }
 
 const (
-	// A stream reads ahead by aheadFactor times what it has asked for, so that a seek for one record
-	// costs little. maxAhead keeps a volume with 1 GB/s and 4 ms busy.
+	// A stream reads ahead by aheadFactor times what it has asked for, so that a seek for one
+	// record costs little. maxAhead keeps a volume with 1 GB/s and 4 ms busy.
 	aheadFactor = 16
 	maxAhead    = 4 << 20
 )
