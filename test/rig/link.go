@@ -27,6 +27,10 @@ const (
 	mtu         = 9000                  // as within a cloud's network
 	maxBacklog  = 30 * time.Millisecond // a capped link drops what would wait longer; a guess
 	maxInFlight = 20_000                // packets; the device drops further ones
+
+	// Packets up to this size wait in the queue, but are never dropped. TCP repeats a lone request
+	// only after 200 ms, so the slowest write beside a copy would measure luck, and not the broker.
+	smallPacket = 1000
 )
 
 var links atomic.Int32 // gives each link a subnet
@@ -95,7 +99,8 @@ func (l *Link) receive(inFlight chan<- delayed) {
 			return
 		}
 		now, isIPv4 := time.Now(), buffer[0]>>4 == 4
-		if !isIPv4 || l.queue.backlog(now) > maxBacklog {
+		overflows := n > smallPacket && l.queue.backlog(now) > maxBacklog
+		if !isIPv4 || overflows {
 			continue
 		}
 		source, destination := buffer[12:16], buffer[16:20] // their order changes no checksum
