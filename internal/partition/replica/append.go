@@ -35,7 +35,7 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 		return a, err
 	}
 	rolled := false
-	err = r.stepLater(o.Wakeups, func(s *after) error {
+	err = r.appendStep(o.Wakeups, func(s *after) error {
 		if err = r.resumeAbortsLocked(s, now); err != nil {
 			return err
 		}

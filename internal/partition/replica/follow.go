@@ -118,7 +118,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	var log *storage.Log
 	var a storage.Appended
 	var full error
-	err := r.step(func(s *after) (err error) {
+	err := r.appendStep(nil, func(s *after) (err error) {
 		if log, err = r.followerLocked(p.LeaderEpoch); err != nil {
 			return err
 		}

@@ -20,20 +20,23 @@ func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 		return
 	}
 	for _, r := range s.sorted() {
-		if !r.role.Load().leads {
-			continue
+		if r.role.Load().leads {
+			r.nowOrAfterStall(livenessWork, func() { r.applyLiveness(now, silent) })
 		}
-		_ = r.stepUnlessStalled(nil, func(a *after) error {
-			if r.leader == nil {
-				return nil
-			}
-			if s.checkLost(r.leader) != nil {
-				r.acks.fail(kerr.NotEnoughReplicasAfterAppend)
-			}
-			r.applyLocked(a, r.leader.DropSilent(now, silent))
-			return nil
-		})
 	}
+}
+
+func (r *Replica) applyLiveness(now time.Time, silent []kafka.BrokerID) {
+	_ = r.step(func(a *after) error {
+		if r.leader == nil {
+			return nil
+		}
+		if r.set.checkLost(r.leader) != nil {
+			r.acks.fail(kerr.NotEnoughReplicasAfterAppend)
+		}
+		r.applyLocked(a, r.leader.DropSilent(now, silent))
+		return nil
+	})
 }
 
 // HandOverUnreached hands over the partitions whose other ISR members are all among followers.
@@ -99,7 +102,7 @@ func (s *Set) checkLost(l *replication.Leader) error {
 // replaceableLocked reports whether another broker may lead the partition by now, because this one
 // was cut off or paused, or has reported its directory as impaired.
 func (r *Replica) replaceableLocked() bool {
-	if r.stall.deposed.Load() {
+	if r.deposed.Load() != nil {
 		return true
 	}
 	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))

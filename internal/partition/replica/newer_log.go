@@ -117,12 +117,14 @@ func (r *Replica) raiseAnswered(now time.Time, c *replication.ISRChange, err err
 
 // expireRaise ends a wait that has lasted for raiseTimeout.
 func (r *Replica) expireRaise(now time.Time) {
-	if r.role.Load().leader != kafka.NoBroker || r.stalled() {
+	if r.role.Load().leader != kafka.NoBroker {
 		return // a follower may hold its lock for a long truncation
 	}
-	if raise := r.pendingRaise(); raise != nil && now.Sub(raise.since).Abs() >= raiseTimeout {
-		r.leadWithoutRaise(now, raise)
-	}
+	r.nowOrAfterStall(tickWork, func() {
+		if raise := r.pendingRaise(); raise != nil && now.Sub(raise.since).Abs() >= raiseTimeout {
+			r.leadWithoutRaise(now, raise)
+		}
+	})
 }
 
 // leadWithoutRaise applies the partition's metadata again, this time without waiting.

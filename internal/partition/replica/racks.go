@@ -24,13 +24,19 @@ func (s *Set) setImage(image *metadata.Image) (otherRacks bool) {
 // because a replica that no longer leads must not commit under a lower rule.
 func (s *Set) applyRacks(now time.Time) {
 	for _, r := range s.sorted() {
+		r.applyRacks(now)
+	}
+}
+
+func (r *Replica) applyRacks(now time.Time) {
+	r.unlessStalled(metadataWork, func() {
 		_ = r.step(func(a *after) error {
 			if r.leader != nil {
-				r.applyLocked(a, r.leader.SetRacks(*s.racks.Load(), now))
+				r.applyLocked(a, r.leader.SetRacks(*r.set.racks.Load(), now))
 			}
 			return nil
 		})
-	}
+	}, r.catchUp)
 }
 
 // spans reports whether some replicas of a partition are in enough racks.

@@ -249,7 +249,12 @@ func (r *Replica) readFailed(err error) error {
 // followerFetched records a follower's progress, ignoring a fetch from an earlier leader epoch
 // because in the new epoch the follower may have to truncate its log first.
 func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) error {
-	return r.stepUnlessStalled(reader.Wakeups, func(a *after) error {
+	for !r.lockUnlessStalled() {
+		if r.postponeFetch(now, epoch, reader, q, end) {
+			return nil
+		}
+	}
+	return r.stepAndUnlock(reader.Wakeups, func(a *after) error {
 		if r.leader == nil || r.leader.Epoch() != epoch {
 			return nil
 		}
@@ -267,6 +272,13 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)
 		r.applyLocked(a, e)
 		return err
+	})
+}
+
+func (r *Replica) postponeFetch(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) bool {
+	reader.Wakeups = nil // they belong to the request
+	return r.stall.postpone(work(reader.Follower), func() {
+		_ = r.followerFetched(now, epoch, reader, q, end) // the next fetch gets the error too
 	})
 }
 

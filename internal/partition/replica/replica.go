@@ -29,7 +29,8 @@ type Replica struct {
 	damage        damage
 	pause         pause
 	syncState     SyncState
-	stall         stall
+	stall         *stall
+	deposed       atomic.Pointer[role] // the next role of a stalled leader; usually nil
 	watches       watches
 	moveTarget    atomic.Pointer[Dir]          // move.dir, or nil
 	fetchesFenced atomic.Bool                  // see fenceFetches
@@ -119,7 +120,7 @@ func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
 // epoch.
 func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
 	ro := r.role.Load()
-	return ro.leads && ro.mode == open && !r.stall.deposed.Load(), ro.since
+	return ro.leads && ro.mode == open && r.deposed.Load() == nil, ro.since
 }
 
 // LeaderAndEpoch returns the partition's leader, as known to this broker. Clients that sent a
@@ -148,7 +149,7 @@ func (r *Replica) serving(asked kafka.LeaderEpoch, leaderOnly bool) (*role, erro
 	if ro.offline != nil {
 		return ro, r.offlineErr(ro.offline)
 	}
-	if r.stall.deposed.Load() {
+	if r.deposed.Load() != nil {
 		return ro, kerr.NotLeaderOrFollower
 	}
 	if err := ro.checkEpoch(asked); err != nil {
@@ -173,7 +174,7 @@ func (r *Replica) offlineErr(why error) error {
 // Lead makes this broker the leader in epoch p.LeaderEpoch. If it is already the leader in that
 // epoch, Lead applies the new state.
 func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
-	if leads, epoch := r.Leads(); leads && (p.LeaderEpoch > epoch+1 || r.stall.deposed.Load()) {
+	if leads, epoch := r.Leads(); leads && p.LeaderEpoch > epoch+1 {
 		// Another broker may have been the leader in an epoch that this one hasn't seen, because an
 		// image can contain multiple changes. In that case the followers may have truncated records
 		// copied from this broker, and another coordinator may have written transaction markers.
@@ -241,17 +242,21 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 // Follow makes this broker a follower of p.Leader, which is -1 if there is no leader.
 func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
-		if ro := r.role.Load(); ro.offline == nil {
-			r.role.Store(&role{leader: p.Leader, epoch: p.LeaderEpoch})
-			r.stall.deposed.Store(false)
-			r.raise = nil
-			r.resignLocked(kerr.NotLeaderOrFollower)
-			r.deletions.fail(kerr.NotLeaderOrFollower)
-		}
-		a.consumers, a.followers = true, true
+		r.followLocked(a, &role{leader: p.Leader, epoch: p.LeaderEpoch})
 		return nil
 	})
 	r.following()
+}
+
+func (r *Replica) followLocked(a *after, next *role) {
+	if ro := r.role.Load(); ro.offline == nil {
+		r.role.Store(next)
+		r.raise = nil
+		r.resignLocked(kerr.NotLeaderOrFollower)
+		r.deletions.fail(kerr.NotLeaderOrFollower)
+	}
+	r.deposed.Store(nil)
+	a.consumers, a.followers = true, true
 }
 
 // following reports a change of the replica's role to Options.Following.
@@ -263,10 +268,11 @@ func (r *Replica) following() {
 
 // applyConfig applies the topic's configuration.
 func (r *Replica) applyConfig(now time.Time, c *TopicConfig) {
-	if r.setThrottled(c); !r.stalled() {
+	r.setThrottled(c)
+	r.unlessStalled(metadataWork, func() {
 		r.configure(c.Log)
 		r.SetMinISR(now, c.MinISR)
-	}
+	}, r.catchUp)
 }
 
 // configure changes the configuration of the log and, during a move, of the copy that will replace
@@ -299,9 +305,10 @@ func (r *Replica) Tick(now time.Time) {
 		r.expireRaise(now)
 		return
 	}
-	if r.stalled() {
-		return
-	}
+	r.nowOrAfterStall(tickWork, func() { r.tickLeader(now) })
+}
+
+func (r *Replica) tickLeader(now time.Time) {
 	r.retryMissed(now)
 	r.closeTrailingGap(now)
 	_ = r.step(func(a *after) error {
@@ -323,6 +330,15 @@ type ISRResponse struct {
 // Altered applies the controller's response to c, a change passed to Options.Alter. It reports
 // whether c must be sent again.
 func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRResponse) (again bool) {
+	r.unlessStalled(alteredWork, func() { again = r.altered(now, c, response) }, func() {
+		if r.altered(now, c, response) {
+			r.set.opts.Alter(r, c)
+		}
+	})
+	return again
+}
+
+func (r *Replica) altered(now time.Time, c *replication.ISRChange, response ISRResponse) (again bool) {
 	if c.LogEpoch > 0 {
 		return r.raiseAnswered(now, c, response.Err)
 	}

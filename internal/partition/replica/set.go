@@ -368,7 +368,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 	restoration := kept.RestorationOf(image, t.ID)
 	s.restoreKept(now, t, restoration, partitions)
 	var config *TopicConfig
-	for id, p := range partitions {
+	for id, p := range s.withoutStalled(have, partitions) {
 		r := have.get(id)
 		if !p.HasReplica(s.opts.ID) {
 			if r != nil {
@@ -383,10 +383,6 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		}
 		if p.Leader == kafka.NoBroker {
 			s.leaderless.partitions[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
-		}
-		if r != nil && r.stalled() {
-			r.skipMetadata(&p)
-			continue
 		}
 		source, isSource := restoration.Awaits(s.opts.ID, id, &p)
 		if r == nil {
@@ -475,6 +471,9 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 		log.SetConfig(c.Log)
 	}
 	r := &Replica{set: s, partition: tp, topicID: t.ID}
+	if s.opts.Detach != nil {
+		r.stall = newStall()
+	}
 	r.log.Store(log)
 	r.setThrottled(c)
 	r.highWatermark.Store(log.HighWatermark())

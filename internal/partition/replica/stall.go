@@ -2,90 +2,199 @@ package replica
 
 // An append holds its replica's lock for as long as the disk takes. Some work goes through the
 // replicas of all directories in turn: a follower's fetch, the leaders' ticks, and new metadata. If
-// it waited for that lock, one stalled directory would stop the others.
+// it waited for that lock, one stalled directory would stop the others. So on a broker with several
+// directories, such work follows these rules:
 //
-// So that work waits only briefly, and then passes the replica over. Each kind can afford that. A
-// follower repeats its position, a tick comes again, and a later image contains the earlier ones.
-// When the lock is free again, the replica catches up with the newest image, and wakes its readers.
+//  1. It holds new appends back, so it waits only for the one under way.
+//  2. If that takes long, the replica is stalled, and the work is postponed. A later piece of the
+//     same kind replaces it, so nothing grows.
+//  3. When the lock is free again, the postponed work runs before the next append.
+//  4. A stalled leader that the metadata replaces stops serving at once, and resigns before its
+//     next step.
 
 import (
+	"iter"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// stall is the part of a Replica that concerns a lock that doesn't become free.
+// stall has a replica's state for these rules. It is nil without Options.Detach.
 type stall struct {
-	// abandoned counts the waits for the lock that were given up, and haven't ended yet.
-	abandoned atomic.Int32
-	// deposed is set while the role says that this broker leads, and skipped metadata denies it.
-	deposed atomic.Bool
+	holds     atomic.Int32 // no append begins unless this is 0
+	abandoned atomic.Int32 // waits for the lock that were given up; changes need mu
+
+	mu        sync.Mutex // taken last
+	released  sync.Cond  // holds has become 0
+	postponed []postponed
 }
+
+type postponed struct {
+	kind work
+	do   func()
+}
+
+// work is a kind of work that can be postponed. From 0 up, it is the fetch of that follower.
+type work kafka.BrokerID
+
+const (
+	metadataWork work = -1 - iota
+	tickWork
+	livenessWork
+	alteredWork
+)
 
 // stallPatience is the wait for the first replica of a directory. There is none for the others,
 // because they may be thousands. The value is a guess.
 const stallPatience = 100 * time.Millisecond
 
-// lockUnlessStalled acquires the replica's lock, or returns false.
-func (r *Replica) lockUnlessStalled() bool {
-	detach := r.set.opts.Detach
-	switch {
-	case detach == nil:
-		r.mu.Lock()
-		return true
-	case r.stall.abandoned.Load() > 0:
-		return false
-	case r.mu.TryLock():
+func newStall() *stall {
+	s := new(stall)
+	s.released.L = &s.mu
+	return s
+}
+
+// unlessStalled calls now, and keeps appends out meanwhile. If the replica is stalled, it postpones
+// later instead, and returns false.
+func (r *Replica) unlessStalled(kind work, now, later func()) bool {
+	if r.stall == nil {
+		now()
 		return true
 	}
-	inDir, patience := &r.Log().Dir().Waits().Abandoned, stallPatience
+	r.stall.holds.Add(1)
+	defer r.stall.release()
+	for !r.lockUnlessStalled() {
+		if r.stall.postpone(kind, later) {
+			return false
+		}
+	}
+	r.mu.Unlock()
+	now()
+	return true
+}
+
+// nowOrAfterStall is unlessStalled for work that is the same at any time.
+func (r *Replica) nowOrAfterStall(kind work, f func()) { r.unlessStalled(kind, f, f) }
+
+// lockUnlessStalled acquires the replica's lock, or returns false.
+func (r *Replica) lockUnlessStalled() bool {
+	if r.stall == nil {
+		r.mu.Lock()
+		return true
+	}
+	return r.stall.abandoned.Load() == 0 && (r.mu.TryLock() || r.awaitLock())
+}
+
+// awaitLock lets another goroutine wait for the lock, because a wait for a mutex can't be given up.
+func (r *Replica) awaitLock() (locked bool) {
+	s, inDir, patience := r.stall, &r.Log().Dir().Waits().Abandoned, stallPatience
 	if inDir.Load() > 0 {
 		patience = 0
 	}
 	var decided atomic.Bool // by the side that comes first
-	detach(patience, func() {
+	s.holds.Add(1)
+	r.set.opts.Detach(patience, func() {
+		defer s.release()
 		if r.mu.Lock(); !decided.Swap(true) {
 			return // the caller takes the lock over
 		}
 		r.mu.Unlock()
 		inDir.Add(-1)
-		r.stall.abandoned.Add(-1)
-		r.catchUp()
+		for _, p := range s.endWait() {
+			p.do()
+		}
+		r.watches.wakeAll()
 	})
-	if decided.Swap(true) {
-		return true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if locked = decided.Swap(true); !locked {
+		inDir.Add(1)
+		s.abandoned.Add(1)
 	}
-	inDir.Add(1)
-	r.stall.abandoned.Add(1)
-	return false
+	return locked
 }
 
-// stalled reports whether the replica must be passed over. It then catches up by itself.
-func (r *Replica) stalled() bool {
-	if r.set.opts.Detach == nil {
+// postpone returns false if the stall has just ended.
+func (s *stall) postpone(kind work, f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abandoned.Load() == 0 {
 		return false
 	}
-	if !r.lockUnlessStalled() {
-		return true
-	}
-	r.mu.Unlock()
-	return false
+	s.postponed = slices.DeleteFunc(s.postponed, func(p postponed) bool { return p.kind == kind })
+	s.postponed = append(s.postponed, postponed{kind, f})
+	return true
 }
 
-// skipMetadata takes the place of applying p to a stalled replica. A leader that has been replaced
-// must stop serving at once, so that its clients move on.
-func (r *Replica) skipMetadata(p *metadata.Partition) {
-	if r.role.Load().leads && p.Leader != r.set.opts.ID && !r.stall.deposed.Swap(true) {
+// endWait ends an abandoned wait. The last one gets the postponed work.
+func (s *stall) endWait() (due []postponed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abandoned.Add(-1) == 0 {
+		due, s.postponed = s.postponed, nil
+	}
+	return due
+}
+
+func (s *stall) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.holds.Add(-1) == 0 {
+		s.released.Broadcast()
+	}
+}
+
+func (s *stall) awaitRelease() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.holds.Load() > 0 {
+		s.released.Wait()
+	}
+}
+
+// appendStep is stepLater for an append. It lets other work go first.
+func (r *Replica) appendStep(w *Wakeups, f func(*after) error) error {
+	for r.mu.Lock(); r.stall != nil && r.stall.holds.Load() > 0; r.mu.Lock() {
+		r.mu.Unlock()
+		r.stall.awaitRelease()
+	}
+	return r.stepAndUnlock(w, f)
+}
+
+// withoutStalled leaves out the partitions whose replica is stalled, and postpones their metadata.
+// Removing a replica needs its disk, so that waits.
+func (s *Set) withoutStalled(t *topic, partitions iter.Seq2[int32, metadata.Partition]) iter.Seq2[int32, metadata.Partition] {
+	return func(yield func(int32, metadata.Partition) bool) {
+		more := true
+		for id, p := range partitions {
+			apply := func() { more = yield(id, p) }
+			if r := t.get(id); r == nil || r.stall == nil || !p.HasReplica(s.opts.ID) {
+				apply()
+			} else if !r.unlessStalled(metadataWork, apply, r.catchUp) && p.Leader != s.opts.ID {
+				r.depose(&role{leader: p.Leader, epoch: p.LeaderEpoch})
+			}
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+// depose makes a stalled leader refuse requests, so that its clients move on.
+func (r *Replica) depose(next *role) {
+	if r.role.Load().leads && r.deposed.CompareAndSwap(nil, next) {
 		r.following()
 		r.watches.wakeAll()
 	}
 }
 
-// catchUp does what may have been left out during a stall.
+// catchUp applies the newest metadata and configuration after a stall.
 func (r *Replica) catchUp() {
 	s := r.set
-	defer r.watches.wakeAll()
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	if current, _ := s.LookupID(r.topicID, r.partition.Partition); current != r {
@@ -95,6 +204,8 @@ func (r *Replica) catchUp() {
 	c := s.opts.Config(s.Image(), r.partition.Topic)
 	r.applyAgain(now)
 	r.applyConfig(now, &c)
+	r.applyRacks(now)
+	r.following()
 }
 
 // applyAgain applies the partition's state in the newest image. The caller holds Set.changing.

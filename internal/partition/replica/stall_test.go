@@ -18,6 +18,7 @@ func (w *world) freeze(r *Replica) (thaw func()) {
 	var detached sync.WaitGroup
 	w.set.opts.Now = func() time.Time { return t0 }
 	w.set.opts.Detach = func(_ time.Duration, f func()) { detached.Go(f) }
+	r.stall = newStall()
 	r.mu.Lock()
 	return func() {
 		r.mu.Unlock()
@@ -46,11 +47,12 @@ func TestStalledReplicaHoldsUpNoFollower(t *testing.T) {
 		t.Error("a broker without a replica was served")
 	}
 
-	if thaw(); !woken.Load() || write.state() != "open" {
-		t.Fatalf("woken: %v; the write is %s", woken.Load(), write.state())
-	}
-	if _, err := w.fetch(r, 2, 1); err != nil || write.state() != "ok" {
-		t.Errorf("fetch: %v; the write is %s", err, write.state())
+	// On a slow disk, the next append would stall the replica again before another fetch.
+	next := make(chan string)
+	go r.appendStep(nil, func(*after) error { next <- write.state(); return nil })
+	go thaw()
+	if state := <-next; state != "ok" || !woken.Load() {
+		t.Errorf("at the next append, the write is %s; woken: %v", state, woken.Load())
 	}
 }
 
@@ -85,5 +87,39 @@ func TestStalledReplicaHoldsUpNoMetadata(t *testing.T) {
 	}
 	if _, err := write.ack.Result(); !errors.Is(err, kerr.NotLeaderOrFollower) {
 		t.Errorf("the write from before the other leader is %s", write.state())
+	}
+}
+
+func TestReplacedLeaderCommitsNothingAfterAStall(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2, 3)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.ISR = []int32{self, 2} }))
+	write := appendTo(t, r, -1, batch(t, 1, 0, -1, 0))
+	w.set.racks.Store(&kafka.RackRule{Min: 2, Racks: map[kafka.BrokerID]string{self: "a", 2: "a", 3: "b"}})
+	w.set.applyRacks(t0)
+	if _, err := w.fetch(r, 2, 1); err != nil || write.state() != "open" {
+		t.Fatalf("fetch: %v; the write is %s", err, write.state())
+	}
+	thaw := w.freeze(r)
+	// This image also ends the rule for racks.
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 3, []int32{3} }))
+	thaw()
+	if _, err := write.ack.Result(); !errors.Is(err, kerr.NotLeaderOrFollower) {
+		t.Errorf("the write is %s", write.state())
+	}
+	if p, ok := r.Position(); !ok || p.Leader != 3 {
+		t.Errorf("it follows %+v", p)
+	}
+}
+
+func TestStalledReplicaHoldsUpNoISRChange(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	write := appendTo(t, r, -1, batch(t, 1, 0, -1, 0))
+	r.Tick(t0.Add(time.Hour))
+	thaw := w.freeze(r)
+	r.Altered(t0, w.alters[0], ISRResponse{ISR: []kafka.BrokerID{self}, PartitionEpoch: 1})
+	if thaw(); write.state() != "ok" {
+		t.Errorf("the write is %s", write.state())
 	}
 }

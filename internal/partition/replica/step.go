@@ -28,14 +28,7 @@ func (r *Replica) stepLater(w *Wakeups, f func(*after) error) error {
 	return r.stepAndUnlock(w, f)
 }
 
-// stepUnlessStalled is like stepLater, but does nothing if the replica is stalled.
-func (r *Replica) stepUnlessStalled(w *Wakeups, f func(*after) error) error {
-	if !r.lockUnlessStalled() {
-		return nil
-	}
-	return r.stepAndUnlock(w, f)
-}
-
+// stepAndUnlock is stepLater for a caller that has acquired the lock.
 func (r *Replica) stepAndUnlock(w *Wakeups, f func(*after) error) error {
 	var own Wakeups
 	if w == nil {
@@ -64,6 +57,9 @@ func (r *Replica) callAndUnlock(w *Wakeups, f func(*after) error) (*replication.
 	before := r.outline()
 	a := &r.after
 	*a = after{}
+	if next := r.deposed.Load(); next != nil {
+		r.followLocked(a, next)
+	}
 	err := r.guarded(a, f)
 	now := r.outline()
 	if failed := now.role.offline != before.role.offline; failed {
