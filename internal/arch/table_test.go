@@ -230,7 +230,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/vfs/objstore", "internal/partition/storeconf", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
+	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/partition/storeconf", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

@@ -32,6 +32,8 @@ const (
 	// idleSlice is the clients' time on an idle processor. busySlice is their time if none is idle.
 	// That chance comes only about every 10 ms.
 	idleSlice, busySlice = time.Millisecond, 5 * time.Millisecond
+	// longHandlers is how many handlers that have outlasted their slice may share a processor.
+	longHandlers = 3
 	// patience is how long each ready goroutine may delay the next turn. Without this end, other
 	// busy goroutines could be taken for the holders of turns for ever.
 	patience = 50 * time.Millisecond
@@ -102,7 +104,8 @@ func slicesFor(processors, ready int, gate admission.Stats) (int, time.Duration)
 	if idle := processors - ready; idle > 0 {
 		return idle, idleSlice
 	}
-	mayBeBusyWithClients := gate.Running >= processors
+	// Holders of turns may also be blocked, and the cleaner or the fetchers may have the CPU.
+	mayBeBusyWithClients := min(gate.Running, ready) >= longHandlers*processors
 	if mayBeBusyWithClients && gate.StalledFor < time.Duration(ready)*patience {
 		return 0, 0
 	}

@@ -82,8 +82,9 @@ func TestSlicesFor(t *testing.T) {
 			t.Errorf("%d slices of %v, want %d of %v", n, slice, want, wantSlice)
 		}
 	}
-	f(1, 1000, 0, 3, idleSlice)        // the holders are blocked
-	f(9, 0, 0, 1, busySlice)           // other work has the processors
-	f(4, 4, time.Millisecond, 0, 0)    // long handlers have them
-	f(4, 4, time.Second, 1, busySlice) // that can't be known for sure
+	f(1, 1000, 0, 3, idleSlice)          // the holders are blocked
+	f(9, 0, 0, 1, busySlice)             // other work has the processors
+	f(5, 99, 0, 1, busySlice)            // both
+	f(12, 12, time.Millisecond, 0, 0)    // long handlers have them
+	f(12, 12, time.Second, 1, busySlice) // that can't be known for sure
 }
