@@ -27,7 +27,7 @@ const (
 	// maxQueueDelay is how long reads may delay another call to the disk. The value is a guess.
 	maxQueueDelay = 25 * time.Millisecond
 	// maxPieceTime is more than twice the seek of a hard disk, which needs large pieces.
-	maxPieceTime = 40 * time.Millisecond
+	maxPieceTime = 28 * time.Millisecond
 	// maxLookupDepth is the default of Kafka's num.io.threads.
 	maxLookupDepth = 8
 	firstDepth     = 2

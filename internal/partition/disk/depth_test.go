@@ -44,9 +44,9 @@ func TestDepthFillsTheDiskWithAShortQueue(t *testing.T) {
 	}
 	f(4*ms, 125, 35*ms)
 	f(ms/10, 7000, 2*ms)
-	f(2*ms, 4, 100*ms)
+	f(2*ms, 4, 50*ms)
 	saturate(&d, 300*ms, 4) // behind a burst of writes
-	f(2*ms, 4, 100*ms)
+	f(2*ms, 4, 50*ms)
 	f(4*ms, 1000, 10*ms)
 	f(100*ms, 50, 80*ms)
 	d.Observe(PieceBytes, time.Minute, true) // a stall
