@@ -195,8 +195,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.directory }} of {{ $labels.instance }} is slow. Its partitions may have a copy less."
-          action: "Check the disk and its load. The replicas return by themselves once it is fast again."
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} is slow, or the broker is stuck. Its partitions may have a copy less."
+          action: "Read the log of highwater.liveness, and check the disk and its load. The replicas return by themselves once it is fast again."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-slow.md
 
       - alert: HighwaterOverloaded

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -42,6 +43,7 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 		Clients: func() (c liveness.Clients) {
 			c.Writes.Waiting, c.Writes.Ended = n.served.Writes.Count()
 			c.Reads.Waiting, c.Reads.Ended = n.served.Reads.Count()
+			c.Large.Waiting, c.Large.Ended = n.served.Large.Count()
 			return c
 		},
 		Dirs:         func() []livenessloop.Dir { return n.watchedDirs(devices) },
@@ -58,7 +60,7 @@ func (n *Node) watchedDirs(devices *osfs.Devices) (dirs []livenessloop.Dir) {
 	}
 	for _, d := range n.dirs.all() {
 		if d.Err() == nil {
-			dirs = append(dirs, watchedDir{d, n.static, devices})
+			dirs = append(dirs, watchedDir{d, n.static, devices, n.gates.Dir(d.Path())})
 		}
 	}
 	return dirs
@@ -69,12 +71,16 @@ type watchedDir struct {
 	*replica.Dir
 	static  *config.Broker
 	devices *osfs.Devices
+	gates   admission.Dir
 }
 
 func (d watchedDir) Sample() liveness.Sample {
 	s := liveness.Sample{Name: d.Name, ID: d.ID, Logs: slices.Contains(d.static.LogDirs, d.Path()), Metadata: d.Path() == d.static.MetadataLogDir}
 	s.Waiting, s.Ended = d.Waits().Count()
-	s.Bytes = d.devices.Bytes(d.Path())
+	s.ColdReads.Waiting, s.ColdReads.Ended = d.gates.Reads.Count()
+	s.Calls.Waiting, s.Calls.Ended = d.gates.Calls.Count()
+	read, written := d.devices.Bytes(d.Path())
+	s.Bytes, s.Written = read+written, written
 	s.Full = s.Logs && d.Space().Full()
 	return s
 }
@@ -83,6 +89,8 @@ func (d watchedDir) SetImpaired(impaired, hasBetterPeer bool) {
 	d.Waits().Impaired.Store(impaired)
 	d.Waits().HasBetterPeer.Store(hasBetterPeer)
 }
+
+func (d watchedDir) SetBusy(busy bool) { d.gates.SetBusy(busy) }
 
 func (n *Node) startLiveness(context.Context) error {
 	n.appliers[stageLiveness] = func(u *update) {

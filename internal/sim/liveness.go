@@ -203,6 +203,7 @@ func (b *broker) samples() []liveness.Sample {
 	b.n.slow.hadFault = b.n.slow.hadFault || s.Full
 	if b.n.slow.saturated {
 		s.Bytes = uint64(b.n.c.w.Now.UnixMicro()) * 100 // 100 MB/s
+		s.Written = s.Bytes
 	}
 	if b.n.slow.inHandlers {
 		s.Waiting = 0

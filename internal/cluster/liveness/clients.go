@@ -7,6 +7,8 @@ package liveness
 // finishes none for a long time, is stuck. It then describes its log directories as slow, with that
 // time as their lag. So the rules for disks apply: its leaders move only to brokers that do far
 // better, they return when it has proved itself, and they don't move in circles.
+//
+// Reads that hang in a directory are judged in the same way, but count only for that directory.
 
 import (
 	"slices"
@@ -18,7 +20,11 @@ const stuckAfter = 30 * time.Second
 
 // Clients counts the requests of clients at a Tick. The kinds are separate, because consumers go on
 // polling while all writes hang.
-type Clients struct{ Writes, Reads Requests }
+type Clients struct {
+	Writes, Reads Requests
+	// Large counts the requests that wait for memory which handlers hold. Small ones need none.
+	Large Requests
+}
 
 // Requests counts the requests that wait for their handler or are in it, and those that have left
 // it. A wait for records or for replicas comes after that.
@@ -26,9 +32,9 @@ type Requests struct{ Waiting, Ended uint64 }
 
 // service is the part of a Machine that knows about clients.
 type service struct {
-	writes, reads progress
-	counted       time.Time
-	stuck         bool
+	writes, reads, large progress
+	counted              time.Time
+	stuck                bool
 }
 
 // progress is the evidence about one kind of request.
@@ -46,31 +52,60 @@ func (p *progress) add(r Requests, elapsed time.Duration) {
 	p.last = r
 }
 
-// clientLag returns the lag that the log directories have because of unserved clients. It begins
-// early enough that a broker doesn't take over from one that got stuck shortly before itself.
-func (s *service) clientLag() time.Duration {
-	if unserved := max(s.writes.unserved, s.reads.unserved); unserved >= stuckAfter/farSlower {
-		return unserved
+// lag begins early enough that a broker doesn't take over from one that got stuck shortly before
+// itself.
+func (p *progress) lag() time.Duration {
+	if p.unserved >= stuckAfter/farSlower {
+		return p.unserved
 	}
 	return 0
+}
+
+// clientLag returns the lag that all log directories have because of unserved clients.
+func (s *service) clientLag() time.Duration { return max(s.writes.lag(), s.reads.lag(), s.large.lag()) }
+
+// dirReads is the evidence about the reads in one directory.
+type dirReads struct {
+	cold, calls progress
+	counted     time.Time
+}
+
+func (r *dirReads) lag() time.Duration { return max(r.cold.lag(), r.calls.lag()) }
+
+// countReads takes a directory's sample.
+func (m *Machine) countReads(now time.Time, r *dirReads, s Sample) {
+	elapsed := min(now.Sub(r.counted), round) // the rest was a pause of the process
+	r.counted = now
+	r.cold.add(s.ColdReads, elapsed)
+	r.calls.add(s.Calls, elapsed)
+	if s.ColdReads.Waiting+s.Calls.Waiting > 0 {
+		m.at(now.Add(round))
+	}
+}
+
+// holdsUpClients reports whether the directory's writes or reads hang.
+func (d *dir) holdsUpClients() bool {
+	return max(d.hung, d.reads.cold.unserved, d.reads.calls.unserved) >= round
 }
 
 // judgeClients gives the verdicts on this broker's service.
 func (m *Machine) judgeClients(now time.Time, c Clients) {
 	elapsed := min(now.Sub(m.counted), round) // the rest was a pause of the process
-	if slices.ContainsFunc(m.dirs, func(d *dir) bool { return d.hung >= round }) {
+	if slices.ContainsFunc(m.dirs, (*dir).holdsUpClients) {
 		elapsed = 0 // that directory gets its own verdict, which spares the others
 	}
 	m.counted = now
 	m.writes.add(c.Writes, elapsed)
 	m.reads.add(c.Reads, elapsed)
-	if c.Writes.Waiting+c.Reads.Waiting > 0 {
+	m.large.add(c.Large, elapsed)
+	if c.Writes.Waiting+c.Reads.Waiting+c.Large.Waiting > 0 {
 		m.at(now.Add(round))
 	}
 	stuck := m.clientLag() >= stuckAfter
 	switch {
 	case stuck && !m.stuck:
-		m.say(ClientsStuck, "stuckFor", m.clientLag().Round(time.Second), "waitingWrites", c.Writes.Waiting, "waitingReads", c.Reads.Waiting)
+		m.say(ClientsStuck, "stuckFor", m.clientLag().Round(time.Second), "waitingWrites", c.Writes.Waiting, "waitingReads", c.Reads.Waiting,
+			"waitingForMemory", c.Large.Waiting)
 	case !stuck && m.stuck:
 		m.say(ClientsServed)
 	}

@@ -52,3 +52,42 @@ func TestOtherCausesOfWaitingClients(t *testing.T) {
 		t.Errorf("verdicts %v", w.said)
 	}
 }
+
+func TestHangingReadsCountForTheirDirectory(t *testing.T) {
+	f := func(cold bool, inHandlers uint64) {
+		t.Helper()
+		w := newWorld(t, 2)
+		w.drive.Logs, w.drive.load = true, 100*mb
+		w.drive.others = []Sample{{Name: "healthy", Logs: true}}
+		w.clients.Reads.Waiting = inHandlers
+		reads := &w.drive.Calls
+		if cold {
+			reads = &w.drive.ColdReads
+		}
+		reads.Waiting = 4
+		for range 3 { // saturated
+			reads.Ended++
+			w.clients.Reads.Ended++
+			w.expect(stuckAfter-2*round, "")
+		}
+		w.expect(stuckAfter, "disk_slow")
+		w.beside(2, fastDisk(0))
+		w.wantBypass(true)
+		if w.Impaired("healthy") {
+			t.Error("the other directory is blamed")
+		}
+		reads.Waiting, w.clients.Reads.Waiting = 0, 0
+		w.expect(14*round, "disk_recovered")
+	}
+	f(true, 0)
+	f(true, 1)
+	f(false, 1)
+}
+
+func TestStuckLargeRequests(t *testing.T) {
+	w := newWorld(t, 2)
+	w.clients.Large.Waiting = 3
+	w.expect(stuckAfter+2*round, "clients_stuck")
+	w.clients.Large.Ended++
+	w.expect(2*round, "clients_served")
+}

@@ -66,6 +66,10 @@ type Sample struct {
 	Full           bool
 	Waiting, Ended uint64 // the calls that clients wait for
 	Bytes          uint64 // that its device has read and written, or 0 if that is unknown
+	Written        uint64 // the part of Bytes that was written
+	// ColdReads counts the reads that may go to the disk, and Calls all calls that change nothing.
+	// They are separate, because reads from the page cache go on while the disk hangs.
+	ColdReads, Calls Requests
 }
 
 // Disk is a broker's description of one of its directories.
@@ -139,8 +143,9 @@ type dir struct {
 	waited, hung time.Duration
 	calls        float64
 
-	load      loadMeter
-	clientLag time.Duration // see service.clientLag
+	load, written loadMeter
+	reads         dirReads
+	clientLag     time.Duration // of its own reads, or service.clientLag
 	// An impaired directory is excused while it is only busy. It is blamed once it was not.
 	excused, blamed bool
 
@@ -174,6 +179,12 @@ type disks struct {
 func (m *Machine) Impaired(name string) bool {
 	d := m.dir(name)
 	return d != nil && d.blamed
+}
+
+// Busy reports whether a directory of this broker keeps writes waiting because of its load.
+func (m *Machine) Busy(name string) bool {
+	d := m.dir(name)
+	return d != nil && d.excused && d.stillSlow()
 }
 
 // HasBetterPeer reports whether the replicas in a directory of this broker may pause fetching. See
@@ -223,10 +234,12 @@ func (m *Machine) look(now time.Time, d *dir, s Sample) {
 	// The step in which such a call ends is stalled too, unless a new call fits into it.
 	ends := d.stuck.Equal(d.looked) && ended <= d.Waiting
 	d.load.add(now, s.Bytes)
+	d.written.add(now, s.Written)
 	if punctual && spanning > 0 {
 		d.stuck = now
 		if d.score == 0 {
 			d.load.restart() // only the load during a stall can explain it
+			d.written.restart()
 		}
 	}
 	if punctual && (spanning > 0 || ends) {
@@ -331,7 +344,8 @@ func (m *Machine) blameOrExcuse(d *dir) {
 	case d.Full:
 		m.say(DiskFull, "dir", d.Name)
 	case !m.stuck: // that has its own verdict
-		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.Waiting, "bytesPerSecond", d.worst.Load)
+		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.Waiting, "bytesPerSecond", d.worst.Load,
+			"readsHangFor", d.reads.lag().Round(time.Second))
 	}
 	d.excused, d.blamed = false, true
 }
@@ -375,7 +389,8 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 		}
 		m.look(now, d, s)
 		if s.Logs {
-			d.clientLag = m.clientLag()
+			m.countReads(now, &d.reads, s)
+			d.clientLag = max(m.clientLag(), d.reads.lag())
 		}
 		if m.judgeDir(now, d); d.impaired {
 			asked = true

@@ -20,6 +20,8 @@ type drive struct {
 	due         time.Time // the end of the writer's call
 	probed      time.Time // the end of the probe that is under way
 	load        int64     // bytes per second
+	frozen      bool      // the load consists of reads
+	others      []Sample  // further directories
 	turned      time.Time
 	probes      int
 	ticks       int
@@ -29,7 +31,11 @@ type drive struct {
 // turn moves the writer and the probe on, and returns the samples.
 func (d *drive) turn(w *world) []Sample {
 	if !d.turned.IsZero() {
-		d.Bytes += uint64(float64(d.load) * w.now.Sub(d.turned).Seconds())
+		moved := uint64(float64(d.load) * w.now.Sub(d.turned).Seconds())
+		d.Bytes += moved
+		if !d.frozen {
+			d.Written += moved / 100
+		}
 	}
 	d.turned = w.now
 	if d.Waiting = 0; d.call > 0 {
@@ -46,7 +52,7 @@ func (d *drive) turn(w *world) []Sample {
 		d.probed = time.Time{}
 		w.Probed(w.now, d.Name, true)
 	}
-	return []Sample{d.Sample}
+	return append([]Sample{d.Sample}, d.others...)
 }
 
 func (d *drive) take(w *world, r Ready) {

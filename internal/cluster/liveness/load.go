@@ -9,7 +9,8 @@ package liveness
 //     well. The trouble has then moved here.
 //  3. The load may be unknown, or consist of small calls. So after a few such bypasses on different
 //     brokers, every slow disk counts as busy for a while.
-//  4. A disk that hangs is never busy.
+//  4. A disk that hangs is never busy. Reads don't excuse hanging writes, because a frozen file
+//     system can still be read.
 //
 // A busy directory is described as impaired, so that the others send their loads and nothing moves
 // to it. But it isn't described as slow, so no controller bypasses it.
@@ -27,13 +28,13 @@ const (
 	leastLoad = 2 << 20
 	// The load is the average of the last one or two loadWindows.
 	loadWindow = 1500 * time.Millisecond
-	// longestBusyWait is how long a disk that moves many bytes may end no call of clients.
+	// longestBusyWait is how long a loaded disk that still writes may end no call of clients.
 	longestBusyWait = 10 * time.Second
 	// maxBypasses within the time relapse are a circle.
 	maxBypasses = 3
 )
 
-// loadMeter turns Sample.Bytes into a rate.
+// loadMeter turns a counter of bytes into a rate.
 type loadMeter struct {
 	from, middle, last reading
 	moved              time.Time // when the counter last changed
@@ -109,9 +110,11 @@ func (m *Machine) trackBypass(now time.Time, broker kafka.BrokerID, disks Disks)
 // whyBusy returns the reason why the leaders of a slow directory should stay, or "".
 func (m *Machine) whyBusy(d *dir) string {
 	loaded := d.worst.Load >= leastLoad && !m.stuck
-	hangs := d.hung >= longestBusyWait || d.hung >= round && !loaded
+	stillWrites := loaded && d.written.rate() > 0
+	writesHang := d.hung >= longestBusyWait || d.hung >= round && !stillWrites
+	readsHang := d.reads.lag() >= stuckAfter
 	switch {
-	case hangs:
+	case writesHang || readsHang:
 		return ""
 	case loaded && !m.outdoneUnderLoad(d.worst):
 		return "no other disk is far faster under such a load"

@@ -1,8 +1,11 @@
 package liveness
 
 import (
+	"encoding/hex"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 const mb = 1 << 20
@@ -40,9 +43,15 @@ func TestBusyDiskKeepsItsLeaders(t *testing.T) {
 	if w.wantBypass(false); w.Impaired("") {
 		t.Error("a busy directory delays writes with acks=1")
 	}
+	if !w.Busy("") {
+		t.Error("doctor isn't told")
+	}
 	w.drive.call, w.drive.load = 0, 0
 	w.beside(15, fastDisk(0))
 	w.expect(0, "disk_recovered")
+	if w.Busy("") {
+		t.Error("an idle directory is busy")
+	}
 }
 
 func TestSlowerUnderTheSameLoad(t *testing.T) {
@@ -66,7 +75,7 @@ func TestLoadedDiskStalls(t *testing.T) {
 	}
 	f(time.Millisecond, 0, 2)
 	f(350*time.Millisecond, 0, 2)
-	f(350*time.Millisecond, 100*mb, 11) // only the writes hang
+	f(350*time.Millisecond, 100*mb, 11) // only the clients' writes hang
 }
 
 func TestLoadThatHasMovedStays(t *testing.T) {
@@ -116,5 +125,47 @@ func TestLoadOnTheWire(t *testing.T) {
 	got := decodeDescriptions(string(d.appendTo(nil)))[0].Dirs
 	if len(got) != 2 || got[0] != d.Dirs[0] || got[1] != d.Dirs[1] {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestReadsExcuseNoHangingWrites(t *testing.T) {
+	noticedAfter := func(load int64) time.Duration {
+		w := newWorld(t, 2)
+		w.drive.call, w.drive.load = time.Millisecond, load
+		w.run(5 * round)
+		w.drive.call, w.drive.frozen = time.Hour, true
+		began := w.now
+		for !w.Impaired("") && w.now.Sub(began) < time.Minute {
+			w.run(step)
+		}
+		return w.now.Sub(began)
+	}
+	if read, idle := noticedAfter(100*mb), noticedAfter(0); read != idle {
+		t.Errorf("noticed after %v with readers, and after %v without", read, idle)
+	}
+}
+
+// Highwater 0.4.0 reads as many entries of 21 bytes as the count says, each as a directory. It uses
+// only those with a flag, and relays all of them in their order.
+func TestLoadIsHarmlessToOlderBrokers(t *testing.T) {
+	slow := Disk{ID: kafka.DirectoryID{15: 7}, Logs: true, Metadata: true, Slow: true, Impaired: true, Lag: time.Second, Load: 4 * mb}
+	d := description{Disks: Disks{3, 103, []Disk{slow}}, number: 9}
+	const (
+		header = "00000003" + "0000000000000067" + "00000009" + "0002"
+		id     = "00000000000000000000000000000007"
+		want   = header + id + "17" + "000003e8" + id + "00" + "00001000"
+	)
+	if got := hex.EncodeToString(d.appendTo(nil)); got != want {
+		t.Errorf("sent %s, want %s", got, want)
+	}
+
+	slow.Load = 0
+	unused := Disk{ID: slow.ID, Lag: 4096 * time.Millisecond}
+	d.Dirs = []Disk{slow, unused} // what 0.4.0 decodes
+	if d.Of(slow.ID) != slow || d.Of(kafka.DirUnassigned) != slow || d.metadata() != slow || unused.CanReplace(slow) {
+		t.Error("the load counts as a directory")
+	}
+	if got := hex.EncodeToString(d.appendTo(nil)); got != want {
+		t.Errorf("relayed %s, want %s", got, want)
 	}
 }

@@ -13,6 +13,7 @@ type Dir interface {
 	// Sample must not wait for the disk.
 	Sample() liveness.Sample
 	SetImpaired(impaired, hasBetterPeer bool)
+	SetBusy(busy bool)
 	Probe() error
 }
 

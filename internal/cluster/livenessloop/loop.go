@@ -130,6 +130,7 @@ func (l *Loop) run() {
 			for i, d := range l.dirs {
 				name := l.samples[i].Name
 				d.SetImpaired(l.machine.Impaired(name), l.machine.HasBetterPeer(name))
+				d.SetBusy(l.machine.Busy(name))
 			}
 			timer.Reset(l.machine.Deadline().Sub(now))
 		})

@@ -184,6 +184,7 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 		if liveness.MarkedImpaired(&d) {
 			lines = append(lines, fmt.Sprintf("%s has a log directory that is slow or full, or was a short while ago: %s. "+
 				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence. "+
+				"If it says that this broker finishes no writes or no reads, the disk may be healthy: restart the broker if that lasts. "+
 				"If the disk doesn't answer at all, stop this broker, because it may serve old metadata.", subject, d.Dir))
 		}
 	}

@@ -12,6 +12,7 @@ type Gate struct {
 	now     func() time.Time
 	limit   atomic.Int64
 	running atomic.Int64
+	ended   atomic.Uint64
 	queued  atomic.Int64 // the sum of stats.Waiting
 
 	mu      sync.Mutex
@@ -102,6 +103,7 @@ func (t Turn) Leave() {
 	if g == nil {
 		return
 	}
+	g.ended.Add(1)
 	g.running.Add(-1)
 	if !t.until.IsZero() {
 		g.Grant(t.until.Sub(g.now()))
@@ -135,6 +137,14 @@ func (g *Gate) Waiting() int {
 		return 0
 	}
 	return int(g.queued.Load())
+}
+
+// Count returns how many turns are under way, and how many have ended. It takes no lock.
+func (g *Gate) Count() (running, ended uint64) {
+	if g == nil {
+		return 0, 0
+	}
+	return uint64(g.running.Load()), g.ended.Load()
 }
 
 // Stats returns the gate's state and counters.

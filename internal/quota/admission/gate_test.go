@@ -142,4 +142,18 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 	all.Wait()
 	f(31, Overload{DiskReads, "/d", 0, 0})
 	f(40)
+	g.Dir("/d").SetBusy(true)
+	f(41, Overload{DiskWrites, "/d", 0, 0})
+	g.Dir("/d").SetBusy(false)
+	f(42)
+}
+
+func TestCount(t *testing.T) {
+	g := NewGate(3, time.Now)
+	g.Enter(Client)
+	g.Enter(Client)
+	g.Enter(Client).Leave()
+	if running, ended := g.Count(); running != 2 || ended != 1 {
+		t.Errorf("%d running and %d ended", running, ended)
+	}
 }

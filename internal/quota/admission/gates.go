@@ -2,6 +2,7 @@ package admission
 
 import (
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,7 +22,19 @@ type Dir struct {
 	Writes, Calls *Gate
 	// Reads is for reads that miss the page cache. A holder of its turn may enter Calls.
 	Reads *Gate
+
+	busy *atomic.Bool
 }
+
+// SetBusy says whether failure detection finds the volume saturated. A few writers can do that
+// without ever waiting at a gate.
+func (d Dir) SetBusy(busy bool) {
+	if d.busy != nil {
+		d.busy.Store(busy)
+	}
+}
+
+func (d Dir) isBusy() bool { return d.busy != nil && d.busy.Load() }
 
 const (
 	// The directories share allCalls for their Writes, and again for their Calls. Each gets between
@@ -41,6 +54,7 @@ func NewGates(dirs []string, processors int, now func() time.Time) *Gates {
 			Writes: NewGate(calls, now),
 			Calls:  NewGate(calls, now),
 			Reads:  NewGate(firstReads, now),
+			busy:   new(atomic.Bool),
 		})
 	}
 	return g

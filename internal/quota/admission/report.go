@@ -60,7 +60,8 @@ func (g *Gates) Overloads() (all []Overload) {
 		for _, n := range r.Waiting {
 			o.Waiting += n
 		}
-		if r.Pressure >= highPressure || o.OldestMs >= longWait.Milliseconds() {
+		busy := r.Resource == DiskWrites && g.Dir(r.Dir).isBusy()
+		if busy || r.Pressure >= highPressure || o.OldestMs >= longWait.Milliseconds() {
 			all = append(all, o)
 		}
 	}

@@ -4,7 +4,27 @@ import "sync/atomic"
 
 // Progress counts the clients' requests for records, from before their turn until their handler
 // returns. Failure detection learns from it whether the broker still serves its clients.
-type Progress struct{ Writes, Reads RequestCounter }
+type Progress struct {
+	Writes, Reads RequestCounter
+	Large         MemoryCounter
+}
+
+// MemoryCounter counts the requests of any kind that need a share of QueuedBytes.
+type MemoryCounter struct {
+	server     atomic.Pointer[Server]
+	inHandlers atomic.Int64 // bytes
+	ended      atomic.Uint64
+}
+
+// Count returns how many clients wait for memory, and how many handlers that held some have
+// returned. The clients count only while handlers hold half of it, which can stop the largest
+// requests. Otherwise they may be waiting for other clients that send or read slowly.
+func (m *MemoryCounter) Count() (waiting, ended uint64) {
+	if s := m.server.Load(); s != nil && m.inHandlers.Load() >= max(s.budget.half, 1) {
+		waiting = uint64(s.WaitingForMemory())
+	}
+	return waiting, m.ended.Load()
+}
 
 // RequestCounter counts one kind of request.
 type RequestCounter struct{ begun, ended atomic.Int64 }
@@ -32,7 +52,21 @@ func (c *conn) beginProgress(key int16) {
 	c.progress.begun.Add(1)
 }
 
+// countHeldMemory must directly precede the handler.
+func (c *conn) countHeldMemory() {
+	if p := c.s.cfg.Progress; p != nil && c.budgeted > 0 && c.budget == c.s.budget {
+		c.inHandler = c.budgeted
+		p.Large.inHandlers.Add(int64(c.inHandler))
+	}
+}
+
 func (c *conn) endProgress() {
+	if c.inHandler > 0 {
+		large := &c.s.cfg.Progress.Large
+		large.ended.Add(1)
+		large.inHandlers.Add(-int64(c.inHandler))
+		c.inHandler = 0
+	}
 	switch {
 	case c.progress == nil:
 	case c.info.Node: // the handler has found that it is no client

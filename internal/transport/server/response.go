@@ -271,6 +271,10 @@ func (c *conn) writeOut(more bool) error {
 }
 
 func (c *conn) write(b []byte, more bool) error {
+	if r := c.progress; r != nil { // the next request now waits for its client, not for the broker
+		r.begun.Add(-1)
+		defer r.begun.Add(1)
+	}
 	if c.timed > 0 {
 		defer c.sentSince(time.Now())
 	}

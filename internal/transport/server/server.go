@@ -196,6 +196,9 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
 	s.controllerBudget, s.nodeBudget = newBudget(cfg.QueuedBytes), newBudget(cfg.QueuedBytes/4)
+	if cfg.Progress != nil {
+		cfg.Progress.Large.server.Store(s)
+	}
 	s.quota, s.controllerQuota = newConnectionQuota(s, cfg.BrokerDescriptors), newConnectionQuota(s, cfg.ControllerDescriptors)
 	for i := range cfg.Listeners {
 		l, err := s.newListenerLocked(cfg.Listeners[i])

@@ -28,28 +28,28 @@ func (d *Devices) Find(dir string) {
 
 // Bytes returns how much a directory's device has read and written for all programs, or 0 if that
 // is unknown. It doesn't wait for the disk.
-func (d *Devices) Bytes(dir string) uint64 {
+func (d *Devices) Bytes(dir string) (read, written uint64) {
 	file, found := d.statFiles.Load(dir)
 	if !found {
-		return 0
+		return 0, 0
 	}
 	text, err := os.ReadFile(file.(string))
 	if err != nil {
-		return 0
+		return 0, 0
 	}
 	return deviceBytes(string(text))
 }
 
-func deviceBytes(stat string) uint64 {
+func deviceBytes(stat string) (read, written uint64) {
 	const sectorsRead, sectorsWritten, sectorSize = 2, 6, 512
 	fields := strings.Fields(stat)
 	if len(fields) <= sectorsWritten {
-		return 0
+		return 0, 0
 	}
 	read, readErr := strconv.ParseUint(fields[sectorsRead], 10, 64)
 	written, writtenErr := strconv.ParseUint(fields[sectorsWritten], 10, 64)
 	if readErr != nil || writtenErr != nil {
-		return 0
+		return 0, 0
 	}
-	return (read + written) * sectorSize
+	return read * sectorSize, written * sectorSize
 }
