@@ -15,13 +15,14 @@ import (
 
 // Writeback chooses the next piece to write back in a log directory. The zero value does nothing.
 type Writeback struct {
-	mu     sync.Mutex // no other lock is taken after it
-	size   int64      // of a usual piece; 0 until Enable
-	wake   func()
-	pieces []Piece
-	index  map[*File]int // in pieces
-	total  int64         // bytes of pieces
-	taken  uint64        // counts the pieces that were due
+	mu       sync.Mutex // no other lock is taken after it
+	size     int64      // of a usual piece; 0 until Enable
+	wake     func()
+	pieces   []Piece
+	index    map[*File]int // in pieces
+	total    int64         // bytes of pieces
+	appended int64         // bytes since Enable
+	taken    uint64        // counts the pieces that were due
 }
 
 // Piece is a range of a file that appends have left behind.
@@ -61,6 +62,7 @@ func (w *Writeback) Appended(x *File, from, to int64) {
 	if w.size == 0 {
 		return
 	}
+	w.appended += to - from
 	i, ok := w.index[x]
 	if !ok {
 		i, w.index[x], w.pieces = len(w.pieces), len(w.pieces), append(w.pieces, Piece{x, from, from, w.taken})
@@ -77,9 +79,17 @@ func (w *Writeback) dueLocked(p Piece) bool {
 	return p.size() >= w.size || w.total >= maxBacklog*w.size
 }
 
-// Take removes the largest piece, if it is due. So the pieces grow if the caller is slow. It also
-// drops the pieces that no longer need a writeback.
-func (w *Writeback) Take() (largest Piece, ok bool) {
+// AppendedBytes returns the sum of all appends.
+func (w *Writeback) AppendedBytes() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.appended
+}
+
+// Take removes the largest piece, if it is due. Of one that is far larger than both most and the
+// usual size, it takes only the beginning. It also drops the pieces that no longer need a
+// writeback.
+func (w *Writeback) Take(most int64) (largest Piece, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range slices.Backward(w.pieces) {
@@ -89,11 +99,19 @@ func (w *Writeback) Take() (largest Piece, ok bool) {
 			largest = p
 		}
 	}
-	if ok = largest.file != nil && w.dueLocked(largest); ok {
-		w.removeLocked(largest)
-		w.taken++
+	if largest.file == nil || !w.dueLocked(largest) {
+		return largest, false
 	}
-	return largest, ok
+	w.taken++
+	if most = max(most, w.size, granule) &^ (granule - 1); largest.size()/2 < most {
+		w.removeLocked(largest)
+		return largest, true
+	}
+	largest.to = largest.from + most
+	w.pieces[w.index[largest.file]].from = largest.to
+	w.pieces[w.index[largest.file]].begun = w.taken
+	w.total -= most
+	return largest, true
 }
 
 // removeLocked moves the last piece to the place of p.

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -46,7 +47,7 @@ func (w *writebackTest) grow(name string, from, to int64) *File {
 func (w *writebackTest) starts(want ...string) {
 	w.t.Helper()
 	var got []string
-	for p, ok := w.Take(); ok; p, ok = w.Take() {
+	for p, ok := w.Take(1 << 40); ok; p, ok = w.Take(1 << 40) {
 		p.Start(func(f vfs.File, from, to int64) error {
 			got = append(got, fmt.Sprintf("%s %d-%d", path.Base(f.Name()), from>>10, to>>10))
 			return w.err
@@ -119,5 +120,29 @@ func TestWritebackWithoutSpaceKeepsTheFileUsable(t *testing.T) {
 	w.starts("a 0-256")
 	if err := x.Sync(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
+	const kbPerMs = 200
+	w := newWritebackTest(t)
+	var pace Pace
+	var next time.Time
+	var written int64
+	for ms := range int64(60_000) {
+		now := time.UnixMilli(ms)
+		if w.grow("a", ms*kbPerMs, (ms+1)*kbPerMs); !now.Before(next) {
+			pace.Note(now, w.AppendedBytes())
+			if p, ok := w.Take(pace.Most()); ok {
+				if p.from != written {
+					t.Fatalf("a piece begins at %d, want %d", p.from, written)
+				}
+				written, next = p.to, now.Add(pace.Pause(p, 0))
+			}
+		}
+		share := float64(written) / float64(w.AppendedBytes())
+		if ms == 3000 && share > 0.25 || ms >= 35_000 && share < 0.99 {
+			t.Fatalf("after %d ms, %.2f of the bytes are written back", ms, share)
+		}
 	}
 }

@@ -211,7 +211,7 @@ func TestFlushTogetherAfterFailedWriteback(t *testing.T) {
 	w := &d.PendingWork().Writeback
 	w.Enable(1, func() {})
 	w.Appended(logs[4].view.Load().active().File, 0, 1<<20)
-	piece, _ := w.Take()
+	piece, _ := w.Take(1 << 40)
 	piece.Start(func(vfs.File, int64, int64) error { return syscall.EIO })
 	d.Syncer().FlushTogether(logs)
 	wantRecoveryPoints(t, logs, 2, 2, 2, 2, 1)

@@ -1,9 +1,10 @@
 package storageloop
 
-import "time"
+import (
+	"time"
 
-// writebackPause limits a directory to 250 pieces per second. Above that rate the pieces grow.
-const writebackPause = 4 * time.Millisecond
+	"github.com/highwater/highwater/internal/partition/disk"
+)
 
 // writeBack is the goroutine that starts the writeback of appended bytes; see disk.Writeback. Its
 // calls are not among the directory's Waits, so they can't count as a slow disk.
@@ -15,15 +16,16 @@ func (d *dirLoop) writeBack() {
 		default:
 		}
 	})
+	var pace disk.Pace
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for d.dir.Err() == nil {
 		woken := wake
-		if piece, ok := w.Take(); ok {
-			began := time.Now()
+		began := time.Now()
+		pace.Note(began, w.AppendedBytes())
+		if piece, ok := w.Take(pace.Most()); ok {
 			piece.Start(d.o.StartWriteback)
-			// The call blocks while the disk's queue is full. Syncs then need their share of it.
-			pause.Reset(max(writebackPause, time.Since(began)))
+			pause.Reset(pace.Pause(piece, time.Since(began)))
 			woken = nil
 		} else {
 			pause.Reset(time.Minute) // to end after the directory has failed

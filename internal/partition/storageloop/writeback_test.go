@@ -34,7 +34,7 @@ func TestWritebackIsNoSync(t *testing.T) {
 		if waiting, _ := dir.Waits().Count(); waiting > 0 {
 			t.Errorf("%d calls wait", waiting)
 		}
-		for _, want := range [][2]int64{{0, 64}, {64, 288}} {
+		for _, want := range [][2]int64{{0, 64}, {64, 128}, {128, 192}, {192, 288}} {
 			select {
 			case got := <-pieces:
 				if got != want {

@@ -1,0 +1,47 @@
+package disk
+
+// The writeback follows the average rate of the appends, not their bursts. A burst of a few seconds
+// thus stays in the page cache at first, and doesn't share the CPU with its own writeback. And the
+// pieces of logs that grow in step don't reach a slow disk all at once.
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// paceMemory is about how far back the average reaches. With paceFactor, the writeback is as
+	// fast as a new, lasting load after 10 s, and has then left 5 s of it behind.
+	paceMemory = 15 * time.Second
+	paceFactor = 2
+	leastPace  = 1 << 20 // bytes per second
+	// leastPause limits a directory to 250 pieces per second. Above that rate the pieces grow.
+	leastPause = 4 * time.Millisecond
+)
+
+// Pace decides how fast pieces are written back.
+type Pace struct {
+	at       time.Time
+	appended int64
+	average  float64 // bytes per second
+}
+
+// Note takes the bytes that have been appended up to now.
+func (p *Pace) Note(now time.Time, appended int64) {
+	p.average *= math.Exp(-now.Sub(p.at).Seconds() / paceMemory.Seconds())
+	p.average += float64(appended-p.appended) / paceMemory.Seconds()
+	p.at, p.appended = now, appended
+}
+
+func (p *Pace) rate() float64 { return max(paceFactor*p.average, leastPace) }
+
+// Most returns the size that a piece may have if the usual one is too small for the rate. It allows
+// for the time that starting a piece takes.
+func (p *Pace) Most() int64 { return int64(p.rate() * (2 * leastPause).Seconds()) }
+
+// Pause returns the wait after a piece whose start took some time. That call blocks while the
+// disk's queue is full, and syncs then need their share of it.
+func (p *Pace) Pause(piece Piece, took time.Duration) time.Duration {
+	share := time.Duration(float64(piece.size()) / p.rate() * float64(time.Second))
+	return max(leastPause, took, share-took)
+}
