@@ -27,7 +27,7 @@ import (
 
 var errProduce = errors.New("cannot decode Produce")
 
-var errStalled = kerr.KafkaStorageError.With("The partition's log directory has stalled, and too many requests wait for it")
+var errStalled error = explained{kerr.KafkaStorageError.With("The partition's log directory has stalled, and too many requests wait for it")}
 
 // adminClientID is the client ID that may produce to internal topics.
 const adminClientID = "__admin_client"
@@ -233,7 +233,7 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	if memory := c.broker.Memory; memory != nil && r.Held > 0 {
 		dir := rep.Log().Dir().Path()
 		if !memory.Take(dir, r.Held) {
-			return explained{errStalled}
+			return errStalled
 		}
 		defer memory.Free(dir, r.Held)
 	}
@@ -337,7 +337,7 @@ func (c *produceCall) addError(r *rpc.Request, p *producePart) {
 	case errors.As(err, &withText):
 		p.ErrorMessage = kerr.Message(err)
 	}
-	if r.Version < 4 && (errors.Is(err, storage.ErrFull) || errors.Is(err, errStalled)) {
+	if r.Version < 4 && (errors.Is(err, storage.ErrFull) || err == errStalled) {
 		p.ErrorCode = kerr.NotLeaderOrFollower.Code // these clients don't know the code, and would give up
 	}
 	if p.ErrorCode == kerr.NotLeaderOrFollower.Code && r.Version >= 10 {
