@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/share/delivery"
 	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -321,5 +322,30 @@ func TestShareDeadLetters(t *testing.T) {
 	stored := c.state(kmsg.ReadShareGroupStateSummary, share.Item{Key: crewKey})
 	if !slices.Equal(c.letters, []string{"1", "2", "", "4"}) || stored.Finished != 4 {
 		t.Errorf("letters %q, state %+v", c.letters, stored)
+	}
+}
+
+func TestShareRequestCountsOncePerTopic(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 2, 1)
+	w.topic(2, "b", 2, 1)
+	c := &shareCall{Shares: &Shares{Broker: w.Broker}}
+	for _, topic := range []int{1, 2} {
+		for partition := range int32(2) {
+			p := &sharePart{from: new(sharing.Partition), acks: make([]delivery.Ack, 1)}
+			p.TopicID, p.Partition = topicID(topic), partition
+			if topic == 2 {
+				p.fetchErr.code, p.ackErr.code = -1, -1
+			}
+			c.parts = append(c.parts, p)
+		}
+	}
+	c.count(&rpc.Request{Meter: new(meter.API)})
+	want := replica.Counts{
+		replica.ShareFetches: 2, replica.FailedShareFetches: 1,
+		replica.ShareAcknowledgements: 2, replica.FailedShareAcknowledgements: 1,
+	}
+	if got := w.set.Stats().Total; got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

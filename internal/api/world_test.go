@@ -54,6 +54,7 @@ func newWorld(t testing.TB) *world {
 	o.Config = func(*metadata.Image, string) replica.TopicConfig { return w.config }
 	o.Alter = func(_ *replica.Replica, c *replication.ISRChange) { w.alters = append(w.alters, c) }
 	o.Replaceable = func(*replication.Leader) bool { return w.replaceable }
+	o.Count = true
 	w.set = replica.NewSet(o)
 	w.Broker = &Broker{
 		CoordinatorPartition: func(t *metadata.Topic, key string) int32 { return kafka.CoordinatorPartition(key, int32(t.Len())) },

@@ -83,3 +83,42 @@ func TestCopyStartsBetweenSyncs(t *testing.T) {
 	target.start = 20
 	f(20, 20, "", "")
 }
+
+type readCounter struct {
+	Reader
+	reads int
+}
+
+func (r *readCounter) Read(from int64) ([]Entry, int64, error) {
+	r.reads++
+	return r.Reader.Read(from)
+}
+
+// An abandoned group costs one comparison, until the start of the copy moves.
+func TestComparisonsOutlastRounds(t *testing.T) {
+	flow := flowOf(t)
+	source, target, c := copiedLogs(t, flow, 20)
+	early, _ := c.SavedSync()
+	early.Upstream, early.Downstream, early.Run, c.Run = 0, 0, 1, 1
+	var earlier Comparisons
+	f := func(copyStart int64, warning string) {
+		t.Helper()
+		target.start = copyStart
+		for round := range 3 {
+			log := source.look()
+			counter := &readCounter{Reader: log.Reader}
+			log.Reader = counter
+			l, err := flow.Link(partition, c.Position, syncsOf(early), log, target.look())
+			equal(t, err, nil)
+			l.Earlier = earlier
+			p, err := l.Checkpoint(Checkpoints{}, Group{Name: "g", Here: Commit{Offset: 15}})
+			equal(t, err, nil)
+			says(t, p.Warnings, warning)
+			equal(t, counter.reads > 0, round == 0)
+			equal(t, len(l.Compared), 1)
+			earlier = l.Compared
+		}
+	}
+	f(12, "")
+	f(17, "g has not read records of t-0 on A that B may lack")
+}

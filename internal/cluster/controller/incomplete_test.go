@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // copyOf describes a broker that returns. had is the end of an incomplete copy, -1 or ranked.
@@ -247,5 +248,21 @@ func TestFailoverBetweenRankedReplicas(t *testing.T) {
 	finish(k.c.Tick(k.now))
 	if p := k.partition("t", 0); p.Leader != 2 || !slices.Equal(p.ISR, []kafka.BrokerID{2, 3}) {
 		t.Errorf("%+v", p)
+	}
+}
+
+// The election leaves the ISR as it is, but the new leader may have lost markers.
+func TestIncompleteMemberOfISRNeedsTxnRepair(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2, 3)
+	k.create("t", -1, -1, []int32{1, 2, 3})
+	k.reportDir(1, extension.IncompleteDir(0))
+	k.alterISR(2, "t", 0, 2, 3, 1)
+	for leader, want := range map[int32][]kafka.TopicPartition{1: {{Topic: "t"}}, 3: nil} {
+		election := schema.NewPartitionChangeRecord()
+		election.TopicID, election.PartitionID, election.Leader = k.c.Image().Topic("t").ID, 0, leader
+		if got := k.c.UncleanElections([]Record{{Message: election}}); !slices.Equal(got, want) {
+			t.Errorf("leader %d: got %v, want %v", leader, got, want)
+		}
 	}
 }

@@ -71,3 +71,18 @@ func TestCatalogHasNoSecretConfigs(t *testing.T) {
 		t.Errorf("%s, %v", text, err)
 	}
 }
+
+func TestRejoinNamesWiderAccess(t *testing.T) {
+	closed := defaults{authorizerKey: "any"}
+	f := func(own defaults, want string) {
+		t.Helper()
+		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), closed), State: pair.State{Role: pair.Primary}}
+		v := &View{Image: metadata.Empty(), Static: own, State: pair.State{Version: 1, Role: pair.Fenced}, Peer: peer}
+		if p, c := Decide(v, Order{Verb: Rejoin}, kafka.UUID{}); c == nil || !strings.Contains(fmt.Sprint(p.Notes), want) {
+			t.Errorf("plan %+v; want a command, and the note %q", p, want)
+		}
+	}
+	f(closed, "[]")
+	f(nil, "would ignore the ACLs")
+	f(defaults{authorizerKey: "any", everyoneKey: "true"}, "Only this cluster has "+everyoneKey)
+}

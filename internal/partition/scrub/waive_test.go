@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -73,4 +74,29 @@ func TestNoSkipWhileRunningReplicaMayHaveTheSegment(t *testing.T) {
 			w.failf("consumers skip records that broker 2 has")
 		}
 	})
+}
+
+// This leader lacks the segments 1 and 3, and broker 3 is away.
+func TestSkipProbesEachGap(t *testing.T) {
+	f := func(wantSkip bool, followerLacks ...int) {
+		t.Helper()
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a | b | c | d | e", "", "", "")
+			w.setISR(1)
+			delta := metadata.NewDelta(w.image)
+			metadatatest.Replay(t, delta, &schema.FenceBrokerRecord{ID: 3, Epoch: 103})
+			w.image, _ = delta.Apply()
+			n.loseSegment(3)
+			n.loseSegment(1)
+			w.nodes[1].purge(false, followerLacks...)
+			a, err := n.repairer.newAttempt(&job{log: n.log(), replica: n.replica()}, repair.Span{})
+			w.must(err)
+			if got := a.skipWhileStopped(); got != wantSkip {
+				w.failf("broker 2 lacks the segments %v, and consumers skip: %t", followerLacks, got)
+			}
+		})
+	}
+	f(false, 1)
+	f(false, 3)
+	f(true, 1, 3)
 }

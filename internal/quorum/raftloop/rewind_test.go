@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -86,4 +88,30 @@ func TestRestoredFromOlderCopies(t *testing.T) {
 		s.kill(1)
 		s.start(1)
 	})
+}
+
+// The first segment begins below the only snapshot. No start could use a log that ends there.
+func TestRewindBelowOldestSnapshot(t *testing.T) {
+	fsys := vfs.NewMem()
+	must(t, fsys.MkdirAll("data"))
+	n, err := startMetadata(fsys, 1)
+	must(t, err)
+	must(t, errors.Join(n.propose(0, 10), n.snapshot(), n.propose(10, 22), n.snapshot(), n.propose(22, 30)))
+	n.now = n.now.Add(time.Hour)
+	must(t, n.r.Step(n.now, raft.Tick{}))
+	oldest := n.r.snapshots[0].id.Offset
+	f := func(to kafka.Offset, wantRefused bool, wantRecords int) {
+		t.Helper()
+		if err := rewindTo(to)(n); (err != nil) != wantRefused {
+			t.Fatalf("rewind to %d: %v", to, err)
+		}
+		n, err = startMetadata(fsys, 1)
+		must(t, err)
+		if len(n.seen) != wantRecords {
+			t.Errorf("rewind to %d: the records are %q", to, n.seen)
+		}
+	}
+	f(oldest-1, true, 30)
+	f(oldest, false, 22)
+	must(t, n.stop())
 }

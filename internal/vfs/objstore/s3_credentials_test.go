@@ -2,11 +2,13 @@ package objstore
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -114,4 +116,30 @@ func TestChainKeepsAKeyUntilItExpires(t *testing.T) {
 		f(time.Minute, "b", "b")
 		f(61*time.Minute, "", "")
 	})
+}
+
+func TestAuthoritiesApplyToSTS(t *testing.T) {
+	sts := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult>`,
+			`<Credentials><AccessKeyId>web</AccessKeyId><SecretAccessKey>s</SecretAccessKey></Credentials>`,
+			`</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
+	}))
+	defer sts.Close()
+	token := t.TempDir() + "/token"
+	must(t, os.WriteFile(token, []byte("token"), 0o600))
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", token)
+	t.Setenv("AWS_ENDPOINT_URL_STS", sts.URL)
+	endpoint, err := url.Parse(sts.URL)
+	must(t, err)
+	retrieve := func(authorities ...*x509.Certificate) error {
+		c := Chain("test", WebIdentity)
+		_, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: endpoint, PartSize: 5 << 20, Credentials: c, Authorities: authorities})
+		must(t, err)
+		_, err = c.RetrieveWithCredContext(nil)
+		return err
+	}
+	must(t, retrieve(sts.Certificate()))
+	if err := retrieve(); err == nil || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("without the authority: %v", err)
+	}
 }
