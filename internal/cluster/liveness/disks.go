@@ -99,15 +99,16 @@ type Disks struct {
 }
 
 // Of returns the directory of a replica. If the metadata doesn't name one, it is known only on a
-// broker with a single log directory. If all are full, any of them will do.
+// broker with a single log directory. If all are full, or all are slow, any of them will do.
 func (b Disks) Of(id kafka.DirectoryID) (found Disk) {
-	n, full := 0, true
+	n, full, slow := 0, true, true
 	for _, d := range b.Dirs {
 		if d.Logs && (d.ID == id || id == kafka.DirMigrating || id == kafka.DirUnassigned) {
 			found, n, full = d, n+1, full && d.Full
+			slow = slow && d.Slow && d.HasBetterPeer
 		}
 	}
-	if n > 1 && !full {
+	if n > 1 && !full && !slow {
 		return Disk{}
 	}
 	return found
@@ -145,7 +146,8 @@ type dir struct {
 
 	load, written loadMeter
 	reads         dirReads
-	clientLag     time.Duration // of its own reads, or service.clientLag
+	metadata      metadataStall
+	clientLag     time.Duration // of its own reads, service.clientLag or Machine.metadataLag
 	// An impaired directory is excused while it is only busy. It is blamed once it was not.
 	excused, blamed bool
 
@@ -282,7 +284,8 @@ func (d *dir) stillSlow() bool {
 
 // judgeDir decides whether a directory is impaired.
 func (m *Machine) judgeDir(now time.Time, d *dir) {
-	slow := d.score >= slowScore || d.slow && d.score >= easedScore || d.clientLag >= stuckAfter
+	heldUp := d.clientLag >= stuckAfter || m.metadataLag(d) > 0
+	slow := d.score >= slowScore || d.slow && d.score >= easedScore || heldUp
 	if slow && !d.stillSlow() {
 		d.slowSince = now
 	}
@@ -345,7 +348,7 @@ func (m *Machine) blameOrExcuse(d *dir) {
 		m.say(DiskFull, "dir", d.Name)
 	case !m.stuck: // that has its own verdict
 		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.Waiting, "bytesPerSecond", d.worst.Load,
-			"readsHangFor", d.reads.lag().Round(time.Second))
+			"readsHangFor", d.reads.lag().Round(time.Second), "metadataHangsElsewhereFor", m.metadataLag(d).Round(time.Second))
 	}
 	d.excused, d.blamed = false, true
 }
@@ -390,11 +393,14 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 		m.look(now, d, s)
 		if s.Logs {
 			m.countReads(now, &d.reads, s)
-			d.clientLag = max(m.clientLag(), d.reads.lag())
+			d.clientLag = max(m.clientLag(), d.reads.lag(), m.metadataLag(d))
 		}
 		if m.judgeDir(now, d); d.impaired {
 			asked = true
 			m.compareDir(now, d)
+		}
+		if s.Metadata {
+			d.judgeMetadata()
 		}
 	}
 	var all []Disk

@@ -114,7 +114,7 @@ func (m *Machine) whyBusy(d *dir) string {
 	writesHang := d.hung >= longestBusyWait || d.hung >= round && !stillWrites
 	readsHang := d.reads.lag() >= stuckAfter
 	switch {
-	case writesHang || readsHang:
+	case writesHang || readsHang || m.metadataLag(d) > 0:
 		return ""
 	case loaded && !m.outdoneUnderLoad(d.worst):
 		return "no other disk is far faster under such a load"
