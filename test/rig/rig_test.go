@@ -41,9 +41,9 @@ func shellIn(g *Group, script string) *exec.Cmd {
 
 func TestQueue(t *testing.T) {
 	q, begin := queue{limits: Limits{Latency: 4 * time.Millisecond, IOPS: 1000, MBPerSecond: 125}}, time.Now()
-	f := func(arrivalMs time.Duration, size int, wantMs int64) {
+	f := func(arrivalMs, size int, wantMs int64) {
 		t.Helper()
-		if got := q.add(begin.Add(arrivalMs*time.Millisecond), size).Sub(begin); got.Milliseconds() != wantMs {
+		if got := q.add(begin.Add(time.Duration(arrivalMs)*time.Millisecond), size).Sub(begin); got.Milliseconds() != wantMs {
 			t.Errorf("completes after %v, want %d ms", got, wantMs)
 		}
 	}
