@@ -20,6 +20,8 @@ type Dir struct {
 	*storage.Dir
 	ID   kafka.DirectoryID
 	Name string // absolute path, as used in requests
+
+	triedAt time.Time // see takesChanges; guarded by Set.changing
 }
 
 func (d *Dir) online() bool { return d.Err() == nil }
@@ -117,7 +119,7 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		out = slices.DeleteFunc(out, s.cordoned)
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
-			if count[d] = d.Count(); d.Space().Full() || d.Waits().Troubled() {
+			if count[d] = d.Count(); d.Space().Full() || !s.takesChanges(d) {
 				count[d] += math.MaxInt32 // after all that are well
 			}
 		}

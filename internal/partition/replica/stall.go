@@ -165,6 +165,34 @@ func (r *Replica) appendStep(w *Wakeups, f func(*after) error) error {
 	return r.stepAndUnlock(w, f)
 }
 
+// A directory gets tryPatience for a small change, at most once in tryEvery. Both are guesses.
+const (
+	tryPatience = time.Second
+	tryEvery    = 100 * time.Millisecond
+)
+
+// takesChanges reports whether a new replica can be created in a directory without a long wait. An
+// idle directory may have frozen unnoticed, so it first gets a harmless change.
+func (s *Set) takesChanges(d *Dir) bool {
+	waits := d.Waits()
+	if s.opts.Detach == nil || waits.Troubled() || s.opts.Now().Sub(d.triedAt) < tryEvery {
+		return !waits.Troubled()
+	}
+	var decided atomic.Bool // by the side that comes first
+	s.opts.Detach(tryPatience, func() {
+		waits.Begin()
+		_ = d.FS().SetModTime(d.Path(), s.opts.Now()) // an error is an answer too
+		if waits.End(); decided.Swap(true) {
+			waits.Abandoned.Add(-1)
+		}
+	})
+	answered := decided.Swap(true)
+	if d.triedAt = s.opts.Now(); !answered {
+		waits.Abandoned.Add(1)
+	}
+	return answered
+}
+
 // withoutStalled leaves out the partitions whose replica is stalled, and postpones their metadata.
 // Removing a replica needs its disk, so that waits.
 func (s *Set) withoutStalled(t *topic, partitions iter.Seq2[int32, metadata.Partition]) iter.Seq2[int32, metadata.Partition] {

@@ -123,3 +123,29 @@ func TestStalledReplicaHoldsUpNoISRChange(t *testing.T) {
 		t.Errorf("the write is %s", write.state())
 	}
 }
+
+func TestNewReplicasAvoidAnIdleFrozenDirectory(t *testing.T) {
+	m := newMover(t)
+	if err := m.open(); err != nil {
+		t.Fatal(err)
+	}
+	var hanging func()
+	m.set.opts.Now = func() time.Time { return t0 }
+	m.set.opts.Detach = func(_ time.Duration, f func()) {
+		if hanging == nil {
+			hanging = f // /a is tried first
+		} else {
+			f()
+		}
+	}
+	f := func(want bool) {
+		t.Helper()
+		if a, b := m.set.takesChanges(m.dirs[0]), m.set.takesChanges(m.dirs[1]); a != want || !b {
+			t.Errorf("/a takes changes: %v; /b: %v", a, b)
+		}
+	}
+	f(false)
+	f(false)
+	hanging()
+	f(true)
+}

@@ -16,7 +16,7 @@ type Waits struct {
 	Impaired atomic.Bool
 	// HasBetterPeer is set if, in addition, it is full or another broker has a far better disk.
 	HasBetterPeer atomic.Bool
-	// Abandoned counts the waits for its replicas that were given up, and haven't ended yet.
+	// Abandoned counts the waits for the directory that were given up, and haven't ended yet.
 	Abandoned atomic.Int32
 }
 
