@@ -36,6 +36,7 @@ func (n *Node) bind(ctx context.Context) error {
 		Requests:        n.monitor.Requests(),
 		SlowRequest:     c.HighwaterSlowRequest(),
 		Processors:      n.gates.Processors,
+		Handshakes:      n.gates.Handshakes,
 		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.ConnectionFailedAuthenticationDelay(),

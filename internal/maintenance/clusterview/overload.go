@@ -13,6 +13,8 @@ func overloaded(subject string, o admission.Overload) string {
 	switch o.Resource {
 	case admission.CPU:
 		what, advice = "requests wait for the CPU", "Give it more CPUs, add brokers, or set quotas for the busiest clients."
+	case admission.Handshakes:
+		what, advice = "TLS handshakes wait for the CPU", "Find the clients that connect again and again, or set max.connection.creation.rate."
 	case admission.DiskWrites:
 		what = "writes wait for the disk of " + o.Dir
 	case admission.DiskReads:

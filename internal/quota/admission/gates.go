@@ -10,6 +10,8 @@ import (
 type Gates struct {
 	// Processors is for the handlers of requests. Package admissionloop sets its limit.
 	Processors *Gate
+	// Handshakes is for the computations of TLS handshakes. It leaves a processor to other work.
+	Handshakes *Gate
 	Dirs       []Dir
 }
 
@@ -46,7 +48,7 @@ const (
 
 // NewGates returns the gates for a node with these log directories.
 func NewGates(dirs []string, processors int, now func() time.Time) *Gates {
-	g := &Gates{Processors: NewGate(processors, now)}
+	g := &Gates{Processors: NewGate(processors, now), Handshakes: NewGate(max(processors-1, 1), now)}
 	for _, path := range dirs {
 		calls := min(max(allCalls/len(dirs), minCalls), maxCalls)
 		g.Dirs = append(g.Dirs, Dir{

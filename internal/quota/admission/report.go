@@ -11,6 +11,7 @@ type Resource string
 // The resources.
 const (
 	CPU        Resource = "cpu"
+	Handshakes Resource = "tls_handshakes"
 	DiskWrites Resource = "disk_writes"
 	DiskCalls  Resource = "disk_calls"
 	DiskReads  Resource = "disk_reads"
@@ -19,7 +20,7 @@ const (
 // Report describes one gate.
 type Report struct {
 	Resource Resource
-	Dir      string // "" for CPU
+	Dir      string // "" unless it is a disk
 	Stats
 }
 
@@ -28,7 +29,7 @@ func (g *Gates) Reports() []Report {
 	if g == nil {
 		return nil
 	}
-	all := []Report{{CPU, "", g.Processors.Stats()}}
+	all := []Report{{CPU, "", g.Processors.Stats()}, {Handshakes, "", g.Handshakes.Stats()}}
 	for _, d := range g.Dirs {
 		all = append(all,
 			Report{DiskWrites, d.Path, d.Writes.Stats()},

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -73,9 +74,9 @@ type cork struct {
 	held  []byte
 
 	handshaking bool
-	computing   bool // it holds one of Server.handshakeTurns
-	received    int  // bytes of the handshake
-	charged     int  // the part of received that was taken from loginBudget
+	turn        admission.Turn // at Config.Handshakes
+	received    int            // bytes of the handshake
+	charged     int            // the part of received that was taken from loginBudget
 }
 
 // wrap runs the TLS handshake.
@@ -105,8 +106,11 @@ func (k *cork) Read(b []byte) (int, error) {
 		}
 		k.charged += n
 	}
-	k.owner.s.handshakeTurns <- struct{}{}
-	k.computing = true
+	class := k.owner.l.classOfHandshakes()
+	if begun := k.received > n; begun { // behind all new ones again, it could run out of time
+		class = max(class-1, admission.Replication)
+	}
+	k.turn = k.owner.s.cfg.Handshakes.Enter(class)
 	if k.owner.dead.Load() != nil || k.owner.draining.Load() {
 		return 0, io.EOF
 	}
@@ -115,10 +119,8 @@ func (k *cork) Read(b []byte) (int, error) {
 
 // endTurn lets another handshake compute. It is called before every wait for the client.
 func (k *cork) endTurn() {
-	if k.computing {
-		k.computing = false
-		<-k.owner.s.handshakeTurns
-	}
+	k.turn.Leave()
+	k.turn = admission.Turn{}
 }
 
 func (k *cork) Write(b []byte) (int, error) {

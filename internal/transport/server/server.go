@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,6 +53,8 @@ type Config struct {
 	SlowRequest time.Duration
 	// Processors is the gate at which clients take turns under overload. It may be nil.
 	Processors *admission.Gate
+	// Handshakes is the gate for the computations of TLS handshakes. It may be nil.
+	Handshakes *admission.Gate
 	// turnGate returns the gate if a turn is needed now. Tests set it.
 	turnGate func(now time.Time) *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
@@ -119,9 +120,6 @@ type Server struct {
 	// nodeBudget replaces it for the connections of other brokers.
 	nodeBudget *budget
 	processors *admissionloop.Processors // may be nil
-	// handshakeTurns limits how many TLS handshakes compute at once. Thousands of them would
-	// otherwise queue for the CPU ahead of requests and heartbeats.
-	handshakeTurns chan struct{}
 	// As in Kafka, the broker and the controller apply the limits separately. Otherwise the clients
 	// of a combined node could lock out the quorum.
 	budget, controllerBudget *budget
@@ -192,8 +190,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: log, loud: newLimiter(log), slow: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
-		handshakeTurns: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)),
-		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
+		loginBudget: newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
 	s.controllerBudget, s.nodeBudget = newBudget(cfg.QueuedBytes), newBudget(cfg.QueuedBytes/4)
 	if cfg.Progress != nil {

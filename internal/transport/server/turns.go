@@ -38,6 +38,18 @@ func classOfRest(api *rpc.API) admission.Class {
 	return admission.Replication
 }
 
+// classOfHandshakes lets the listeners for nodes go first. Before the handshake, nothing else tells
+// a node from a client.
+func (l *listener) classOfHandshakes() admission.Class {
+	switch {
+	case l.Controller:
+		return admission.Replication
+	case l.Protected:
+		return admission.Client // clients may use it too, and must not delay the quorum
+	}
+	return admission.Background
+}
+
 const shareFetchKey = 78
 
 // takeTurn waits until the connection may do work of a class. Other nodes never wait: they are few,
