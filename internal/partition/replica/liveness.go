@@ -105,5 +105,9 @@ func (r *Replica) replaceableLocked() bool {
 	if r.deposed.Load() != nil {
 		return true
 	}
-	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))
+	mustRemain := r.leader.SafeISR()
+	if r.impaired() && !r.leader.UnderMinISR() {
+		mustRemain = kafka.SafeISR(1) // the disk may hold up metadata that lowers min.insync.replicas
+	}
+	return len(r.leader.MaximalISR()) > mustRemain && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))
 }

@@ -149,3 +149,14 @@ func TestNewReplicasAvoidAnIdleFrozenDirectory(t *testing.T) {
 	hanging()
 	f(true)
 }
+
+func TestImpairedLeaderDoesNotRelyOnItsMinISR(t *testing.T) {
+	w := newWorld(t)
+	w.config.MinISR = 3
+	r := w.led(2, 3)
+	for _, impaired := range []bool{false, true} {
+		if w.dir.Waits().Impaired.Store(impaired); r.replaceableLocked() != impaired {
+			t.Errorf("impaired: %v, but replaceable: %v", impaired, !impaired)
+		}
+	}
+}
