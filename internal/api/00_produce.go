@@ -27,7 +27,7 @@ import (
 
 var errProduce = errors.New("cannot decode Produce")
 
-var errStalled error = explained{kerr.KafkaStorageError.With("The partition's log directory has stalled, and too many requests wait for it")}
+var errStalled error = explained{kerr.KafkaStorageError.With("The partition's log directory has stalled")}
 
 // adminClientID is the client ID that may produce to internal topics.
 const adminClientID = "__admin_client"
@@ -230,6 +230,9 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		return err
 	}
 	rep.Count(replica.Produces, 1)
+	if rep.Log().Dir().Waits().AppendsStalled.Load() {
+		return errStalled
+	}
 	if memory := c.broker.Memory; memory != nil && r.Held > 0 {
 		dir := rep.Log().Dir().Path()
 		if !memory.Take(dir, r.Held) {

@@ -254,6 +254,13 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 			return 0, false
 		}
 	}
+	if refusesReads(rep, c.reader) {
+		// Consumers repeat a failed fetch without a pause, so this error doesn't end the wait.
+		urgent := c.urgent
+		c.fail(p, q, kerr.KafkaStorageError)
+		c.urgent = urgent
+		return 0, false
+	}
 	err = rep.Read(now, c.reader, replica.ReadRequest{
 		Offset: p.FetchOffset, MaxBytes: min(int(p.MaxBytes), left), MinOneBatch: minOne, LeaderEpoch: epoch,
 		LastFetchedEpoch: p.LastFetchedEpoch, LogStart: p.LogStartOffset, Download: c.download(p),
@@ -312,6 +319,16 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	c.open = append(c.open, fetchWait{rep, p.FetchOffset, epoch, int(p.MaxBytes)})
 	return size, more
+}
+
+// refusesReads reports whether the reader is a client, and would hang in a stalled directory.
+// Followers have few connections, and must go on copying from the page cache.
+func refusesReads(rep *replica.Replica, reader replica.Reader) bool {
+	if reader.Follower >= 0 || reader.Repairing {
+		return false
+	}
+	log := rep.Log()
+	return log != nil && log.Dir().Waits().ReadsStalled.Load()
 }
 
 var noAborted = []storage.AbortedTxn{}

@@ -128,6 +128,13 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	if err != nil {
 		return err
 	}
+	searches := p.Timestamp >= 0 || p.Timestamp == replica.MaxTimestamp
+	if searches && refusesReads(rep, reader) {
+		if version < 3 {
+			return kerr.NotLeaderOrFollower // these clients may not know the other code
+		}
+		return kerr.KafkaStorageError
+	}
 	t, found, err := rep.Offset(reader, kafka.LeaderEpoch(p.CurrentLeaderEpoch), p.Timestamp)
 	if err != nil || !found {
 		return err

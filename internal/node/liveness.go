@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -91,6 +92,35 @@ func (d watchedDir) SetImpaired(impaired, hasBetterPeer bool) {
 }
 
 func (d watchedDir) SetBusy(busy bool) { d.gates.SetBusy(busy) }
+
+// stallsStep watches for calls that hang, with or without failure detection.
+func (n *Node) stallsStep() step {
+	var stop func()
+	return step{
+		name: "watch for stalled disks",
+		start: func(context.Context) error {
+			stop = admissionloop.WatchStalls(n.gates, n.dirAmongSeveral)
+			return nil
+		},
+		stop: func(context.Context) error {
+			stop()
+			return nil
+		},
+	}
+}
+
+// dirAmongSeveral returns nil if there is only one log directory, where refusals would help nobody.
+func (n *Node) dirAmongSeveral(path string) admissionloop.Appends {
+	if len(n.static.LogDirs) < 2 {
+		return nil
+	}
+	for _, d := range n.dirs.all() {
+		if d.Path() == path && d.Err() == nil {
+			return d.Waits()
+		}
+	}
+	return nil
+}
 
 func (n *Node) startLiveness(context.Context) error {
 	n.appliers[stageLiveness] = func(u *update) {

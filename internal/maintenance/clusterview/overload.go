@@ -2,6 +2,7 @@ package clusterview
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/quota/admission"
@@ -9,6 +10,10 @@ import (
 
 // overloaded names a resource that a broker lacks, and says what helps.
 func overloaded(subject string, o admission.Overload) string {
+	if o.HangsMs > 0 {
+		return fmt.Sprintf("%s has a log directory that hangs: %s. One of its %s has been under way for at least %v. Check the disk.",
+			subject, o.Dir, strings.ReplaceAll(string(o.Resource), "_", " "), time.Duration(o.HangsMs)*time.Millisecond)
+	}
 	what, advice := "calls wait for the disk of "+o.Dir, "Check whether the disk has stalled, or raise the volume's limits."
 	switch o.Resource {
 	case admission.CPU:

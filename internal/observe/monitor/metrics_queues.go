@@ -42,6 +42,12 @@ func (m *Monitor) writeGates(w *observe.Writer) {
 	for _, r := range reports {
 		f.Float(r.Saturated.Seconds(), w.Label("resource", string(r.Resource)), w.Label("directory", r.Dir))
 	}
+	f = w.Gauge("highwater_admission_longest_call_seconds", "A call to the disk has been under way for at least this time.")
+	for _, r := range reports {
+		if r.Resource != admission.CPU {
+			f.Float(r.Longest.Seconds(), w.Label("resource", string(r.Resource)), w.Label("directory", r.Dir))
+		}
+	}
 	w.Gauge("highwater_request_memory_waiting_connections", "Clients that wait for queued.max.request.bytes.").
 		Int(int64(m.node.Server.WaitingForMemory()))
 }

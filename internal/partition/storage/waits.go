@@ -18,6 +18,15 @@ type Waits struct {
 	HasBetterPeer atomic.Bool
 	// Abandoned counts the waits for the directory that were given up, and haven't ended yet.
 	Abandoned atomic.Int32
+	// ReadsStalled and AppendsStalled are set while such calls hang, if the broker has other
+	// directories. Clients are then refused, or they would use up the broker's connections.
+	ReadsStalled, AppendsStalled atomic.Bool
+}
+
+// SetStalled sets ReadsStalled and AppendsStalled.
+func (w *Waits) SetStalled(reads, appends bool) {
+	w.ReadsStalled.Store(reads)
+	w.AppendsStalled.Store(appends)
 }
 
 // Troubled reports whether a call to the directory may take long.

@@ -11,11 +11,22 @@ import (
 // FS returns fsys with a turn around each call in a log directory, so that a stalled disk holds a
 // bounded number of threads. It leaves out the calls of which a directory only ever has a few at a
 // time, such as Lock and SyncAll.
-func (g *Gates) FS(fsys vfs.FS) vfs.FS { return gatedFS{fsys, g} }
+func (g *Gates) FS(fsys vfs.FS) vfs.FS {
+	space := map[string]*Gate{}
+	for _, d := range g.Dirs {
+		space[d.Path] = NewGate(spaceCalls, d.Calls.now)
+	}
+	return gatedFS{fsys, g, space}
+}
+
+// spaceCalls limits a directory's calls of Space. They have their own gate, because most file
+// systems answer them from memory, and metrics and doctor need them while reads hang.
+const spaceCalls = 4
 
 type gatedFS struct {
 	vfs.FS
 	gates *Gates
+	space map[string]*Gate // by Dir.Path
 }
 
 // entrance is where the calls for one file wait.
@@ -71,7 +82,7 @@ func (f gatedFS) Stat(name string) (fs.FileInfo, error) {
 }
 
 func (f gatedFS) Space(dir string) (total, free int64, err error) {
-	defer f.at(dir).call().Leave()
+	defer f.space[f.gates.Dir(dir).Path].Enter(Client).Leave()
 	return f.FS.Space(dir)
 }
 

@@ -48,3 +48,15 @@ func TestFrozenDirectoryHoldsFewThreads(t *testing.T) {
 	close(disk.thaw)
 	all.Wait()
 }
+
+func (f *frozenFS) Space(string) (total, free int64, err error) { return 2, 1, nil }
+
+func TestSpaceDoesNotWaitBehindReads(t *testing.T) {
+	gates := NewGates([]string{"/a"}, 2, time.Now)
+	for range maxCalls {
+		defer gates.Dir("/a").Calls.Enter(Client).Leave()
+	}
+	if _, free, err := gates.FS(new(frozenFS)).Space("/a"); free != 1 || err != nil {
+		t.Errorf("%d bytes are free: %v", free, err)
+	}
+}

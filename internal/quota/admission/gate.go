@@ -14,6 +14,7 @@ type Gate struct {
 	running atomic.Int64
 	ended   atomic.Uint64
 	queued  atomic.Int64 // the sum of stats.Waiting
+	ages    turnAges
 
 	mu      sync.Mutex
 	lines   [Classes]line
@@ -40,6 +41,8 @@ type Stats struct {
 	SaturatedFor, StalledFor time.Duration
 	// Pressure is the share of about the last pressureTime in which something was waiting.
 	Pressure float64
+	// Longest is a time that some turn under way has lasted at least. See Gates.Look.
+	Longest time.Duration
 }
 
 const pressureTime = 10 * time.Second
@@ -47,7 +50,8 @@ const pressureTime = 10 * time.Second
 // Turn is the permission to use a resource. The zero Turn holds nothing.
 type Turn struct {
 	gate  *Gate
-	until time.Time // the end of its time slice, if it comes from Grant
+	group *atomic.Int64 // see turnAges
+	until time.Time     // the end of its time slice, if it comes from Grant
 }
 
 // NewGate returns a gate for limit turns at a time.
@@ -68,9 +72,9 @@ func (g *Gate) Enter(c Class) Turn {
 	g.enqueue(c, w)
 	w.admitted.Wait()
 	if w.slice > 0 {
-		return Turn{g, g.now().Add(w.slice)}
+		return Turn{g, g.ages.join(), g.now().Add(w.slice)}
 	}
-	return Turn{gate: g}
+	return Turn{gate: g, group: g.ages.join()}
 }
 
 // TryEnter returns a turn if that needs no wait.
@@ -81,7 +85,7 @@ func (g *Gate) TryEnter(c Class) (Turn, bool) {
 	if g.queued.Load() > 0 || !g.take() {
 		return Turn{}, false
 	}
-	return Turn{gate: g}, true
+	return Turn{gate: g, group: g.ages.join()}, true
 }
 
 // take begins a turn, unless the gate is at its limit.
@@ -103,6 +107,7 @@ func (t Turn) Leave() {
 	if g == nil {
 		return
 	}
+	t.group.Add(-1)
 	g.ended.Add(1)
 	g.running.Add(-1)
 	if !t.until.IsZero() {
@@ -156,6 +161,7 @@ func (g *Gate) Stats() Stats {
 	defer g.mu.Unlock()
 	now := g.countTimeLocked()
 	s := g.stats
+	s.Longest = time.Duration(g.ages.looks.Load()) * LookEvery
 	s.Limit, s.Running = int(g.limit.Load()), int(g.running.Load())
 	for c, l := range g.lines {
 		if l.head != nil {

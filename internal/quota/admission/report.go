@@ -45,6 +45,8 @@ type Overload struct {
 	Dir      string   `json:"dir,omitempty"`
 	Waiting  int      `json:"waiting"`
 	OldestMs int64    `json:"oldestMs"`
+	// HangsMs is set if a call has been under way for long. Others may wait behind its locks.
+	HangsMs int64 `json:"hangsMs,omitempty"`
 }
 
 // A resource is overloaded if work has lately waited for it most of the time, or if one wait is
@@ -61,8 +63,11 @@ func (g *Gates) Overloads() (all []Overload) {
 		for _, n := range r.Waiting {
 			o.Waiting += n
 		}
+		if r.Longest >= hangTime {
+			o.HangsMs = r.Longest.Milliseconds()
+		}
 		busy := r.Resource == DiskWrites && g.Dir(r.Dir).isBusy()
-		if busy || r.Pressure >= highPressure || o.OldestMs >= longWait.Milliseconds() {
+		if busy || o.HangsMs > 0 || r.Pressure >= highPressure || o.OldestMs >= longWait.Milliseconds() {
 			all = append(all, o)
 		}
 	}
