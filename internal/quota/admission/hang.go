@@ -18,6 +18,9 @@ const (
 type Progress struct {
 	running, ended uint64
 	without        time.Duration
+	// probation is the time left in which one look without progress renews a stall. A disk that
+	// ends a call now and then would otherwise collect clients for hangTime after each.
+	probation time.Duration
 }
 
 // Look takes the counts of the calls. They have stalled if some have been under way for hangTime,
@@ -29,7 +32,13 @@ func (p *Progress) Look(running, ended uint64) (stalled bool) {
 		p.without = 0
 	}
 	p.running, p.ended = running, ended
-	return p.without >= hangTime
+	relapsed := p.probation > 0 && p.without > 0
+	if relapsed || p.without >= hangTime {
+		p.probation = hangTime
+		return true
+	}
+	p.probation = max(p.probation-LookEvery, 0)
+	return false
 }
 
 // turnAges finds a long turn even among many short ones. New turns join one of two groups, and the

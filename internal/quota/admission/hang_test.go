@@ -17,6 +17,15 @@ func TestStallLastsUntilACallEnds(t *testing.T) {
 	if hung.Look(1, 1) {
 		t.Error("still stalled after a call has ended")
 	}
+	if !hung.Look(1, 1) {
+		t.Error("a relapse went unnoticed")
+	}
+	for range looksToHang {
+		hung.Look(0, 2)
+	}
+	if hung.Look(1, 2) || hung.Look(1, 2) {
+		t.Error("the probation has not ended")
+	}
 }
 
 func TestHangingCallIsReportedWithoutWaiters(t *testing.T) {
