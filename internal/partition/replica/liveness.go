@@ -16,12 +16,13 @@ import (
 // producers that would wait for them get an error at once.
 func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 	s.lostBrokers.Store(&lost)
+	s.silentBrokers.Store(&silent)
 	if len(silent)+len(lost) == 0 {
 		return
 	}
 	for _, r := range s.sorted() {
 		if r.role.Load().leads {
-			r.nowOrAfterStall(livenessWork, func() { r.applyLiveness(now, silent) })
+			r.nowOrAfterStall(livenessWork, func() { r.applyLiveness(now, *s.silentBrokers.Load()) })
 		}
 	}
 }

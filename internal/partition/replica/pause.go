@@ -19,7 +19,8 @@ import (
 // pause is the part of a Replica that concerns an impaired directory. Set.changing guards changes.
 type pause struct {
 	active atomic.Bool
-	member bool // of the ISR, in the last image
+	member bool              // of the ISR, in the last image
+	epoch  kafka.LeaderEpoch // in the last image; after a stall, the role may be ahead of it
 }
 
 func (r *Replica) impaired() bool { return r.Log().Dir().Waits().Impaired.Load() }
@@ -31,8 +32,8 @@ func (s *Set) Impaired(name string) bool {
 
 // considerPause must be called with each new state of the partition, before the role changes.
 func (r *Replica) considerPause(p *metadata.Partition) {
-	was, left := r.pause.active.Load(), r.pause.member && p.LeaderEpoch > r.role.Load().epoch
-	r.pause.member = p.InISR(r.set.opts.ID)
+	was, left := r.pause.active.Load(), r.pause.member && p.LeaderEpoch > r.pause.epoch
+	r.pause.member, r.pause.epoch = p.InISR(r.set.opts.ID), p.LeaderEpoch
 	paused := (was || left) && !r.pause.member && r.Log().Dir().Waits().HasBetterPeer.Load() && r.spared(p)
 	if paused != was {
 		r.pause.active.Store(paused)

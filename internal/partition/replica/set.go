@@ -111,12 +111,13 @@ type Options struct {
 
 // Set contains all replicas of this broker. A lookup holds a read lock for a few nanoseconds.
 type Set struct {
-	opts        Options
-	image       atomic.Pointer[metadata.Image]
-	racks       atomic.Pointer[kafka.RackRule] // of image
-	pairing     atomic.Pointer[pairing]
-	dirs        atomic.Pointer[dirList]
-	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
+	opts          Options
+	image         atomic.Pointer[metadata.Image]
+	racks         atomic.Pointer[kafka.RackRule] // of image
+	pairing       atomic.Pointer[pairing]
+	dirs          atomic.Pointer[dirList]
+	lostBrokers   atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
+	silentBrokers atomic.Pointer[[]kafka.BrokerID] // likewise
 
 	leaderThrottle, followerThrottle, replacementThrottle Throttle
 	failures                                              failures

@@ -13,6 +13,7 @@ package replica
 //     next step.
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sync"
@@ -39,13 +40,14 @@ type postponed struct {
 }
 
 // work is a kind of work that can be postponed. From 0 up, it is the fetch of that follower.
+// Postponed work runs in descending order, so that no follower is judged by an old position.
 type work kafka.BrokerID
 
 const (
-	metadataWork work = -1 - iota
-	tickWork
+	alteredWork work = -1 - iota
+	metadataWork
 	livenessWork
-	alteredWork
+	tickWork
 )
 
 // stallPatience is the wait for the first replica of a directory. There is none for the others,
@@ -105,7 +107,11 @@ func (r *Replica) awaitLock() (locked bool) {
 		r.mu.Unlock()
 		inDir.Add(-1)
 		for _, p := range s.endWait() {
-			p.do()
+			if p.kind == metadataWork { // appends must not wait for Set.changing for long
+				r.set.opts.Detach(stallPatience, p.do)
+			} else {
+				p.do()
+			}
 		}
 		r.watches.wakeAll()
 	})
@@ -136,6 +142,7 @@ func (s *stall) endWait() (due []postponed) {
 	defer s.mu.Unlock()
 	if s.abandoned.Add(-1) == 0 {
 		due, s.postponed = s.postponed, nil
+		slices.SortFunc(due, func(a, b postponed) int { return cmp.Compare(b.kind, a.kind) })
 	}
 	return due
 }

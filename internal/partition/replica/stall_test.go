@@ -160,3 +160,22 @@ func TestImpairedLeaderDoesNotRelyOnItsMinISR(t *testing.T) {
 		}
 	}
 }
+
+func TestStallCostsNoFollowerItsPlace(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2, 3)
+	appendTo(t, r, 1, batch(t, 1, 0, -1, 0))
+	thaw, late := w.freeze(r), t0.Add(time.Hour)
+	r.Tick(late)
+	w.set.ApplyLiveness(late, []kafka.BrokerID{3}, nil)
+	w.set.ApplyLiveness(late, nil, nil)
+	_, epoch := r.Leads()
+	for _, id := range []kafka.BrokerID{2, 3} {
+		if err := r.followerFetched(late, epoch, Reader{Follower: id, FollowerEpoch: -1}, ReadRequest{Offset: 1}, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if thaw(); len(w.alters) > 0 {
+		t.Errorf("the leader proposes %+v", w.alters[0])
+	}
+}

@@ -45,7 +45,7 @@ func (l *listener) classOfHandshakes() admission.Class {
 	case l.Controller:
 		return admission.Replication
 	case l.Protected:
-		return admission.Client // clients may use it too, and must not delay the quorum
+		return admission.Client // clients may use it too
 	}
 	return admission.Background
 }

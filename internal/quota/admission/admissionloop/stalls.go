@@ -47,6 +47,10 @@ func WatchStalls(gates *admission.Gates, find func(path string) Appends) (stop f
 type dirProgress struct{ reads, calls, appends admission.Progress }
 
 func (p *dirProgress) look(d admission.Dir, appends Appends) {
-	reads, calls := p.reads.Look(d.Reads.Count()), p.calls.Look(d.Calls.Count())
+	reads := p.reads.Look(d.Reads.Count()) && hasSeveral(d.Reads)
+	calls := p.calls.Look(d.Calls.Count()) && hasSeveral(d.Calls)
 	appends.SetStalled(reads || calls, p.appends.Look(appends.Count()))
 }
+
+// hasSeveral tells a stalled disk from one bad sector, which must not keep all consumers out.
+func hasSeveral(g *admission.Gate) bool { return g.Stats().Running+g.Waiting() > 1 }
