@@ -27,7 +27,7 @@ func (w *world) otherIsBypassed(load int64) {
 	w.run(stale + round)
 }
 
-// wantBypass checks what the controller is told.
+// wantBypass checks the report to the controller.
 func (w *world) wantBypass(want bool) {
 	w.t.Helper()
 	if d := w.drive.told[0].Dirs[0]; (d.Slow && d.HasBetterPeer) != want {

@@ -11,26 +11,42 @@ import (
 
 const (
 	// paceMemory is about how far back the average reaches. With paceFactor, the writeback is as
-	// fast as a new, lasting load after 10 s, and has then left 5 s of it behind.
+	// fast as a new, lasting load after 10 s, and has then left 6 s of it behind.
 	paceMemory = 15 * time.Second
 	paceFactor = 2
 	leastPace  = 1 << 20 // bytes per second
+	// A burst is a rate in the last burstMemory of at least leastBurst, and burstFactor times the
+	// average. A new, lasting load counts as one for 4 s.
+	burstMemory = 250 * time.Millisecond
+	burstFactor = 4
+	leastBurst  = 32 << 20
 	// leastPause limits a directory to 250 pieces per second. Above that rate the pieces grow.
 	leastPause = 4 * time.Millisecond
 )
 
 // Pace decides how fast pieces are written back.
 type Pace struct {
-	at       time.Time
-	appended int64
-	average  float64 // bytes per second
+	at              time.Time
+	appended        int64
+	average, recent float64 // bytes per second
 }
 
 // Note takes the bytes that have been appended up to now.
 func (p *Pace) Note(now time.Time, appended int64) {
-	p.average *= math.Exp(-now.Sub(p.at).Seconds() / paceMemory.Seconds())
-	p.average += float64(appended-p.appended) / paceMemory.Seconds()
+	update := func(rate float64, memory time.Duration) float64 {
+		return rate*math.Exp(-now.Sub(p.at).Seconds()/memory.Seconds()) + float64(appended-p.appended)/memory.Seconds()
+	}
+	p.average, p.recent = update(p.average, paceMemory), update(p.recent, burstMemory)
 	p.at, p.appended = now, appended
+}
+
+// BurstPause returns how long to take no piece, or 0. Even a few would slow a burst down, because
+// the file system holds a file's appends up while it finds blocks for a piece.
+func (p *Pace) BurstPause() time.Duration {
+	if p.recent > max(burstFactor*p.average, leastBurst) {
+		return burstMemory / 10
+	}
+	return 0
 }
 
 func (p *Pace) rate() float64 { return max(paceFactor*p.average, leastPace) }

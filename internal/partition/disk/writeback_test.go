@@ -133,7 +133,9 @@ func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
 		now := time.UnixMilli(ms)
 		if w.grow("a", ms*kbPerMs, (ms+1)*kbPerMs); !now.Before(next) {
 			pace.Note(now, w.AppendedBytes())
-			if p, ok := w.Take(pace.Most()); ok {
+			if wait := pace.BurstPause(); wait > 0 {
+				next = now.Add(wait)
+			} else if p, ok := w.Take(pace.Most()); ok {
 				if p.from != written {
 					t.Fatalf("a piece begins at %d, want %d", p.from, written)
 				}
@@ -141,7 +143,7 @@ func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
 			}
 		}
 		share := float64(written) / float64(w.AppendedBytes())
-		if ms == 3000 && share > 0.25 || ms >= 35_000 && share < 0.99 {
+		if ms == 3000 && share > 0.01 || ms >= 35_000 && share < 0.99 {
 			t.Fatalf("after %d ms, %.2f of the bytes are written back", ms, share)
 		}
 	}

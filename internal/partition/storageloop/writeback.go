@@ -23,7 +23,10 @@ func (d *dirLoop) writeBack() {
 		woken := wake
 		began := time.Now()
 		pace.Note(began, w.AppendedBytes())
-		if piece, ok := w.Take(pace.Most()); ok {
+		if wait := pace.BurstPause(); wait > 0 {
+			pause.Reset(wait)
+			woken = nil
+		} else if piece, ok := w.Take(pace.Most()); ok {
 			piece.Start(d.o.StartWriteback)
 			pause.Reset(pace.Pause(piece, time.Since(began)))
 			woken = nil
