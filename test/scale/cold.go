@@ -1,9 +1,13 @@
 package scale
 
 import (
+	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/test/peer"
 	"github.com/highwater/highwater/test/rig"
 )
 
@@ -60,8 +64,27 @@ func SearchByTime(b *Bed) Cost {
 		}
 	}
 	search()
+	b.awaitListedTimestamps(n, t)
 	b.reboot(n, t)
 	return b.cost(n.volume, search)
+}
+
+// awaitListedTimestamps waits until this build has put the timestamps of implanted segments into
+// its lists. It does that in the background, and a quick stop would cut it short.
+func (b *Bed) awaitListedTimestamps(n node, t *topic) {
+	if b.side.Software != peer.Highwater || b.side.Binary != "" {
+		return
+	}
+	withTimestamp := regexp.MustCompile(`(own|adopted) \d+\n`)
+	for p := range t.partitions {
+		b.await("timestamps in the list of segments", func() error {
+			list, err := os.ReadFile(n.partitionDir(t.name, p) + "/highwater-segments.deleted")
+			if got := len(withTimestamp.FindAll(list, -1)); err == nil && got < SearchedSegments/t.partitions-1 {
+				return fmt.Errorf("partition %d has %d", p, got)
+			}
+			return err
+		})
+	}
 }
 
 // ageAtKill is how long a node has for syncing its records.

@@ -86,23 +86,25 @@ func (s *Segment) CheckedSummary() (Summary, error) {
 	return s.Summary()
 }
 
-// LearnTimestamp finds the largest timestamp of a closed segment for the list of segments, and
-// reports whether that is new. It keeps nothing open or loaded but the .log. If the ends of the
-// indexes don't prove the timestamp, it leaves the segment to the scrub.
-func (s *Segment) LearnTimestamp() bool {
+// LearnTimestamp finds the largest timestamp of a closed segment for the list of segments.
+// It keeps nothing open or loaded but the .log. If the ends of the indexes don't prove the
+// timestamp, it leaves the segment to the scrub.
+func (s *Segment) LearnTimestamp() {
 	before := s.indexState()
 	if s.newest.Load() > 0 || s.Size() == 0 || !s.closedAndIntact() {
-		return false
+		return
 	}
 	idx := s.newIndexes()
 	defer idx.close(ErrClosed) //nolint:errcheck // only read
 	if s.loadIndexes(idx) != nil {
-		return false
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unchanged := s.changes == before.changes && s.closedAndIntact()
-	return unchanged && idx.provenTimestamp() > 0 && s.newest.CompareAndSwap(0, idx.provenTimestamp())
+	if unchanged {
+		s.newest.CompareAndSwap(0, idx.provenTimestamp())
+	}
 }
 
 // provenTimestamp returns the value for Segment.newest.

@@ -137,17 +137,17 @@ func (t *segmentList) update() error {
 // LearnTimestamps adds the largest timestamps that the list lacks, because Kafka or an older
 // release has written the segments. It ends early if stopping returns true.
 func (h *Health) LearnTimestamps(stopping func() bool) error {
-	learned := false
-	for _, s := range h.log.view.Load().segments {
+	segments := h.log.view.Load().segments
+	for _, s := range segments {
 		if stopping() {
 			break
 		}
-		learned = s.LearnTimestamp() || learned
+		s.LearnTimestamp()
 	}
-	if !learned {
+	if len(segments) == 1 {
 		return nil
 	}
-	return h.log.list.update()
+	return h.log.list.update() // a search may have learned them first
 }
 
 // announce adds the segments that a swap is about to put in the place of others, up to end.

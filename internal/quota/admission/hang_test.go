@@ -23,7 +23,7 @@ func TestStallLastsUntilACallEnds(t *testing.T) {
 	for range looksToHang {
 		hung.Look(0, 2)
 	}
-	if hung.Look(1, 2) || hung.Look(1, 2) {
+	if first, second := hung.Look(1, 2), hung.Look(1, 2); first || second {
 		t.Error("the probation has not ended")
 	}
 }
