@@ -198,6 +198,7 @@ func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
 	c.pause = quotas.add(quotas.account(quota.Produce, r), float64(r.Size))
 	r.Response.Throttle = c.pause
 	c.acks.Reset(len(c.parts), c.wake)
+	c.refuseForAlias(r)
 	for i := range c.parts {
 		c.parts[i].err = c.append(r, &c.parts[i])
 	}
@@ -312,6 +313,7 @@ func (c *produceCall) respond(r *rpc.Request, expired bool) {
 		// its metadata.
 		r.Response.None, r.Response.Close = true, failed
 	} else {
+		c.addAlias(r)
 		c.ThrottleTimeMs = throttleTime(r)
 		r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
 	}

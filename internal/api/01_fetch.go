@@ -137,6 +137,9 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		c.respond(r)
 		return nil
 	}
+	if c.refuseForRefresh(r) {
+		return nil
+	}
 	// There is no notification when a follower becomes the preferred replica.
 	quiet := c.near == nil
 	n := c.look(r, r.Received, quiet)
@@ -420,6 +423,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 		c.respondThrottled(r)
 		return
 	}
+	withAliases := c.hintPartitions(r)
 	c.session.Filter(c.seen, c.resp, c.maxSize)
 	if c.version >= 16 && c.reader.Follower < 0 { // followers know the brokers' addresses
 		for i := range c.resp.Topics {
@@ -429,6 +433,9 @@ func (c *fetchCall) respond(r *rpc.Request) {
 				}
 			}
 		}
+	}
+	if withAliases {
+		c.resp.NodeEndpoints = c.broker.addAliases(r, c.resp.NodeEndpoints)
 	}
 	c.session.Finish(r.Received, c.resp)
 	c.count(r)

@@ -31,6 +31,9 @@ type APIVersions struct {
 	Compare   bool
 	// Pair may be nil. A client that follows a switch still names the other cluster of the pair.
 	Pair Pair
+	// Greet, if not nil, learns the client's library and the node that it means, or NoBroker. It
+	// reports whether this node stands in for that one; see hints.go.
+	Greet func(r *rpc.Request, software, version string, node kafka.BrokerID) (standsIn bool)
 	// Features returns what this node supports and what the cluster has finalized. It is called for
 	// each request in version 3 and later.
 	Features func() Features
@@ -100,12 +103,19 @@ func (a *APIVersions) check(r *rpc.Request) error {
 	if !softwareName(software) || !softwareName(version) || (cluster == nil) != (node == -1) {
 		return kerr.InvalidRequest
 	}
-	if a.Compare && cluster != nil && (string(cluster) != a.ClusterID && !a.isPeer(string(cluster)) || node != int32(a.NodeID)) {
+	compare := a.Compare && cluster != nil
+	if compare && string(cluster) != a.ClusterID && !a.isPeer(string(cluster)) {
 		return kerr.RebootstrapRequired
 	}
-	if r.Conn.Software != string(software) || r.Conn.SoftwareVersion != string(version) {
-		r.Conn.Software, r.Conn.SoftwareVersion = string(software), string(version)
+	name, release := r.Conn.Software, r.Conn.SoftwareVersion
+	if name != string(software) || release != string(version) {
+		name, release = string(software), string(version)
 	}
+	standsIn := a.Greet != nil && a.Greet(r, name, release, kafka.BrokerID(node))
+	if compare && node != int32(a.NodeID) && !standsIn {
+		return kerr.RebootstrapRequired
+	}
+	r.Conn.Software, r.Conn.SoftwareVersion = name, release
 	return nil
 }
 

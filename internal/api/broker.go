@@ -28,6 +28,8 @@ type Broker struct {
 	// HiddenBrokers, if not nil, returns the brokers that Metadata leaves out because they seem to
 	// have failed.
 	HiddenBrokers func() []kafka.BrokerID
+	// Hints may be nil, unless ApiVersions calls Greet.
+	Hints *Hints
 
 	// Ask sends a request to the active controller.
 	Ask Ask

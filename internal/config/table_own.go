@@ -24,6 +24,9 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.election.wait.ms", Type: Long, Default: "15000", Check: atLeast(-1), Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "How long a partition waits for a better copy if the replica that Kafka would elect has lost its unsynced records, as in a power failure. " +
 			"Then the best running replica leads. With -1 it waits for all of its brokers, or for an unclean election. The value of that replica's broker counts."},
+	{Name: "highwater.failover.client.hints.enable", Type: Boolean, Default: "false", Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "Whether the surviving brokers make clients leave a silent broker, so that they don't wait for their timeouts. " +
+			"A hint names a survivor's address for the silent broker. It must be true on all brokers. Controllers read it from their registrations."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},

@@ -531,6 +531,11 @@ func (b *Broker) HighwaterElectionWait() time.Duration {
 	return millis(b.value("highwater.election.wait.ms").Int)
 }
 
+// HighwaterFailoverClientHintsEnable returns highwater.failover.client.hints.enable.
+func (b *Broker) HighwaterFailoverClientHintsEnable() bool {
+	return b.value("highwater.failover.client.hints.enable").Bool
+}
+
 // HighwaterFailureDetectionEnable returns highwater.failure.detection.enable.
 func (b *Broker) HighwaterFailureDetectionEnable() bool {
 	return b.value("highwater.failure.detection.enable").Bool

@@ -39,6 +39,7 @@ type brokerSide struct {
 	readback     readback
 	redirect     redirect
 	tiers        tiers
+	hints        api.Hints
 	standby      *standbyloop.Loop
 
 	// These keep a stalled log directory from stopping the others.
@@ -96,7 +97,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
 		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
-		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus,
+		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus, Hints: &b.hints,
 		Fetchers: b.fetchers.Stats, ShareStates: b.coordinators.shares, QueuedAssignments: b.uplink.QueuedAssignments,
 	})
 	b.reviews.start(time.Second, b.replicas.Review)
@@ -290,6 +291,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		ID: n.id, ClusterID: n.dirs.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
 		Image: n.Image, Config: n.Config, CheckSecurity: n.security.check,
 		Ask:                  n.ask,
+		Hints:                &b.hints,
 		AfterMetadata:        n.afterMetadata,
 		AutoCreate:           n.autoCreate,
 		ProducerID:           func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },

@@ -137,10 +137,11 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
+	v.Greet = b.Greet
 	b.Rolling = n.broker.redirect.rolling
 	b.Pair, v.Pair = n.broker.standby, n.broker.standby
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
-	l.Table = table(api.BrokerListener, n.quotas.Timed(b.Signposted(routes)))
+	l.Table = table(api.BrokerListener, n.quotas.Timed(b.GuardAliases(b.Signposted(routes))))
 	v.Table = l.Table
 	return l
 }

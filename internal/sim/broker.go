@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/unclean"
@@ -158,6 +159,10 @@ func (b *broker) register() {
 		}
 	}
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: safeguard.Feature.Name, MaxSupportedVersion: safeguard.Feature.Max})
+	if b.n.c.data.cfg.Hints {
+		f := hints.Feature(true)
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MaxSupportedVersion: f.Max})
+	}
 	if b.n.rack != "" {
 		req.Rack = new(b.n.rack)
 	}
@@ -779,12 +784,12 @@ func (b *broker) serve() {
 		ID: b.n.id, ClusterID: clusterID, Replicas: func() *replica.Set { return b.replicas }, Image: func() *metadata.Image { return b.image }, Config: properties,
 		CoordinatorPartition: func(_ *metadata.Topic, key string) int32 { return b.groups.Partition(key) },
 		Ask:                  b.ask, AskTransaction: b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, ProducerID: b.producerID,
-		Random: r.IntN, Sessions: api.NewSessions(1000, r), Observe: b.n.observer(),
+		Random: r.IntN, Sessions: api.NewSessions(1000, r), Observe: b.n.observer(), Hints: new(api.Hints),
 		Limits: api.Limits{FetchMaxBytes: 50 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 10 * time.Second},
 	}
-	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Features: func() api.Features { return api.Features{Epoch: -1} }}
+	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
 	groups := &api.Groups{Broker: h, Shards: b.groups}
 	txns := &api.Transactions{Broker: h, Shards: b.txns, Groups: b.groups}
-	v.Table = api.NewTable(api.BrokerListener, false, slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes())...)
+	v.Table = api.NewTable(api.BrokerListener, false, h.GuardAliases(slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
 	b.table = v.Table
 }

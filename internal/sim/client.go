@@ -60,8 +60,9 @@ type client struct {
 	n        *Net
 	from, to kafka.BrokerID
 	listener string
-	inFlight int  // the largest number of unanswered requests
-	old      bool // the process knows only oldVersions
+	inFlight int      // the largest number of unanswered requests
+	old      bool     // the process knows only oldVersions
+	software software // the zero value is Highwater
 	// These replace mostReconnect and connectTimeout unless they are 0.
 	maxBackoff, connectTimeout time.Duration
 
@@ -73,6 +74,11 @@ type client struct {
 	sent       []*call
 	closed     bool
 }
+
+// software is the name and the version of a client library.
+type software struct{ name, version string }
+
+var franzGo = software{"kgo", "v1.22.4"}
 
 const (
 	connectTimeout = 10 * time.Second // socket.connection.setup.timeout.ms
@@ -303,7 +309,8 @@ func (k *conn) negotiate() {
 	}
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = schema.APIs[req.Key()].Max
-	req.ClientSoftwareName, req.ClientSoftwareVersion, req.NodeID = "highwater", "0", -1
+	sw := cmp.Or(k.client.software, software{"highwater", "0"})
+	req.ClientSoftwareName, req.ClientSoftwareVersion, req.NodeID = sw.name, sw.version, -1
 	ask := &call{key: req.Key(), done: func(_ int16, body []byte, err error) {
 		if err != nil {
 			return

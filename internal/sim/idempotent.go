@@ -92,6 +92,9 @@ func (p *idempotent) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Durat
 	k := p.to[to]
 	if k == nil {
 		k = &client{n: p.d.c.net, from: p.id, to: to, listener: brokerListener, inFlight: inFlight}
+		if p.d.cfg.Hints {
+			k.software = franzGo
+		}
 		p.to[to] = k
 	}
 	p.waiting++
@@ -148,6 +151,11 @@ func (p *idempotent) send(n *raftNode, s *sequenced) {
 		}
 		q := &resp.Topics[0].Partitions[0]
 		p.d.c.w.Log("producer %d sent record %d to n%d: error %d, offset %d", p.producer, s.id, n.id, q.ErrorCode, q.BaseOffset)
+		for _, b := range resp.Brokers {
+			if b.Host != p.d.c.node(kafka.BrokerID(b.NodeID)).endpoint().Host {
+				p.d.c.Stats["batches refused for an alias"]++
+			}
+		}
 		i := slices.Index(p.batches, s)
 		switch {
 		case q.ErrorCode == 0:

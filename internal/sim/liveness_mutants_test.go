@@ -24,6 +24,17 @@ var livenessMutants = []struct {
 		{"cluster/liveness/judge.go", `least >= gone && !l.connected(now, false):`, `least >= gone:`},
 	}, tried((*trial).firewall)},
 
+	// Hints for clients.
+	{"RefusesAnyBatch", "only the next batch of a known producer is refused for an alias", []mutant.Edit{
+		{"api/hints.go", ` && log.Expects(batch)`, ` && batch.HasProducerID()`},
+	}, tried((*trial).hintsForProducers)},
+	{"HintsForNewConnections", "only a connection that is older than the round gets hints", []mutant.Edit{
+		{"cluster/hints/connection.go", `, round: v.Round}`, `}`},
+	}, tried((*trial).hintsForConsumers)},
+	{"ActsAsSilentBroker", "a substitute doesn't act as the silent broker", []mutant.Edit{
+		{"api/hints.go", `slices.Contains(aboutThisBroker, key) || `, ``},
+	}, tried((*trial).hintsStandIn)},
+
 	// Slow disks.
 	{"BypassToOneReplica", "a bypass leaves two replicas in sync", []mutant.Edit{
 		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR) &&`, `len(fit) >= minISR &&`},

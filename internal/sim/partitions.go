@@ -67,6 +67,8 @@ type DataConfig struct {
 	WithoutELR bool
 	// Controllers says how the controllers learn about the copies of a partition.
 	Controllers ControllerKind
+	// Hints turns the hints for clients on. The idempotent producers then get those of franz-go.
+	Hints bool
 	// KeepLeaders turns auto.leader.rebalance.enable off.
 	KeepLeaders bool
 	// Assignment, if not nil, has the replicas of each partition.

@@ -41,7 +41,9 @@ type job struct {
 	// Java selects the Java client. It can only copy, and supports the protocols consumer and
 	// classic.
 	Java bool
-	Seed uint64
+	// Patient keeps franz-go's default timeouts and backoffs.
+	Patient bool
+	Seed    uint64
 }
 
 const jobVariable = "CHAOS_JOB"
@@ -142,7 +144,11 @@ func TestHistoryClient(t *testing.T) {
 }
 
 func (r *recorder) options(more ...kgo.Opt) []kgo.Opt {
-	return append(append(impatient(), kgo.SeedBrokers(r.Addrs...), kgo.ClientID(r.Name), kgo.RequiredAcks(kgo.AllISRAcks()),
+	timing := impatient()
+	if r.Patient {
+		timing = []kgo.Opt{kgo.AlwaysRetryEOF()}
+	}
+	return append(append(timing, kgo.SeedBrokers(r.Addrs...), kgo.ClientID(r.Name), kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(200*time.Millisecond), kgo.TransactionTimeout(10*time.Second)), more...)
 }
 

@@ -33,6 +33,9 @@ func TestHistory(t *testing.T) {
 	if *faults > 0 {
 		groups = append(groups, "java")
 	}
+	if *hintedHistory {
+		kinds = append(kinds, hintedSilence)
+	}
 	nodes := 3
 	if *together {
 		nodes, kinds = regionSize, append(kinds, featureKinds...)
@@ -77,6 +80,9 @@ func TestHistory(t *testing.T) {
 		s.awaitCommitted("copy-"+name, map[int32]int64{0: 1})
 	}
 	planned, happened := schedule(s.rng), map[string]int{}
+	if *hintedHistory {
+		planned = append(planned, hintedSilence) // a restart resets the counters of hints
+	}
 	healStore := s.troubleStore()
 	for _, f := range planned {
 		begin := time.Now()
@@ -127,6 +133,9 @@ func TestHistory(t *testing.T) {
 	t.Logf("%d anomalies after %d faults:", len(found), len(planned))
 	for _, k := range kinds {
 		t.Logf("%4d %s", happened[k.name], k.name)
+	}
+	if *hintedHistory {
+		s.expectHints(`library="franz-go",hint="alias"`)
 	}
 	if *together {
 		s.checkCopies(ops)
@@ -236,6 +245,17 @@ type faultKind struct {
 	// happen injects one fault, ends it, and returns its description.
 	happen func(*scene) string
 }
+
+// hintedSilence gives the nodes their leaders back first, because only lost leaders cause hints.
+var hintedSilence = faultKind{"silence with hints", 12, func(s *scene) string {
+	s.restoreLeaders()
+	pause(2 * time.Second)
+	n, who := s.victim()
+	end := s.silence(n, []string{"frozen", "dropped"}[s.rng.IntN(2)])
+	pause(3*time.Second + s.upTo(2*time.Second))
+	end()
+	return who
+}}
 
 // kinds is the deck that a long run deals its faults from. Two fifths of them are kills.
 var kinds = append([]faultKind{

@@ -34,9 +34,10 @@ import (
 )
 
 var (
-	faults      = flag.Int("faults", 0, "how many faults happen while a history of groups and transactions is recorded; 0: 7, among them each fault of a disk")
-	eachFault   = flag.Int("each-fault", 0, "instead of -faults: how often each kind of fault happens; without Java clients")
-	historyKept = flag.String("keep-history", "", "a directory for the history and the output of the nodes, if a test that records a history fails")
+	faults        = flag.Int("faults", 0, "how many faults happen while a history of groups and transactions is recorded; 0: 7, among them each fault of a disk")
+	eachFault     = flag.Int("each-fault", 0, "instead of -faults: how often each kind of fault happens; without Java clients")
+	hintedHistory = flag.Bool("hints", false, "record the history with hints for clients, and with franz-go's default timeouts and backoffs")
+	historyKept   = flag.String("keep-history", "", "a directory for the history and the output of the nodes, if a test that records a history fails")
 )
 
 // shortGroups lets a group detect a lost member within a few seconds and makes a coordinator abort
@@ -102,6 +103,9 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	if peer.Software(*brokerFlag) == peer.Highwater {
 		properties = slices.Concat(properties, shortSessions, historySessions)
 	}
+	if *hintedHistory {
+		properties = append(properties, withHints...)
+	}
 	var store *peer.S3
 	if *tieredHistory {
 		store = startStore(t)
@@ -147,6 +151,7 @@ func (s *scene) start(j job) {
 	s.t.Helper()
 	s.started++
 	j.Client, j.Addrs, j.Seed = s.started, nil, s.rng.Uint64()
+	j.Patient = *hintedHistory
 	for _, n := range s.allNodes() {
 		j.Addrs = append(j.Addrs, n.Addr())
 	}

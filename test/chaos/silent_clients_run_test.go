@@ -25,8 +25,12 @@ import (
 type clientPair struct {
 	library            string // Java, librdkafka or franz-go
 	name               string
-	producer, consumer string // settings as key=value, separated by spaces
+	producer, consumer string    // settings as key=value, separated by spaces
+	options            []kgo.Opt // further ones for franz-go
 }
+
+// noProducer in place of the settings leaves Java's producer out.
+const noProducer = "none"
 
 // runPairs runs the pairs of one library until ctx ends. pairs has them by topic.
 func runPairs(ctx context.Context, library string, pairs map[string]clientPair, addrs []string, j *journal) error {
@@ -50,8 +54,8 @@ func runPairs(ctx context.Context, library string, pairs map[string]clientPair, 
 	case "franz-go":
 		var wg sync.WaitGroup
 		for name, p := range pairs {
-			wg.Go(func() { j.fail(franzWrite(ctx, name, p.producer, addrs, j)) })
-			wg.Go(func() { j.fail(franzRead(ctx, name, p.consumer, addrs, j)) })
+			wg.Go(func() { j.fail(franzWrite(ctx, name, p, addrs, j)) })
+			wg.Go(func() { j.fail(franzRead(ctx, name, p, addrs, j)) })
 		}
 		wg.Wait()
 		return nil
@@ -101,7 +105,7 @@ func runProgram(ctx context.Context, c *exec.Cmd, j *journal) error {
 }
 
 // franzClient returns a client with settings such as DialTimeout=1s.
-func franzClient(settings string, opts ...kgo.Opt) (*kgo.Client, error) {
+func (p clientPair) franzClient(settings string, opts ...kgo.Opt) (*kgo.Client, error) {
 	for s := range strings.FieldsSeq(settings) {
 		name, value, _ := strings.Cut(s, "=")
 		d, err := time.ParseDuration(value)
@@ -116,11 +120,11 @@ func franzClient(settings string, opts ...kgo.Opt) (*kgo.Client, error) {
 		}
 		opts = append(opts, opt)
 	}
-	return kgo.NewClient(opts...)
+	return kgo.NewClient(append(opts, p.options...)...)
 }
 
-func franzWrite(ctx context.Context, name, settings string, addrs []string, j *journal) error {
-	cl, err := franzClient(settings, kgo.SeedBrokers(addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+func franzWrite(ctx context.Context, name string, pair clientPair, addrs []string, j *journal) error {
+	cl, err := pair.franzClient(pair.producer, kgo.SeedBrokers(addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
 	}
@@ -139,8 +143,8 @@ func franzWrite(ctx context.Context, name, settings string, addrs []string, j *j
 	return nil
 }
 
-func franzRead(ctx context.Context, name, settings string, addrs []string, j *journal) error {
-	cl, err := franzClient(settings, kgo.WithContext(ctx), kgo.SeedBrokers(addrs...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.DisableAutoCommit())
+func franzRead(ctx context.Context, name string, pair clientPair, addrs []string, j *journal) error {
+	cl, err := pair.franzClient(pair.consumer, kgo.WithContext(ctx), kgo.SeedBrokers(addrs...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.DisableAutoCommit())
 	if err != nil {
 		return err
 	}

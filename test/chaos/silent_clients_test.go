@@ -62,7 +62,7 @@ func documentedPairs(t *testing.T) (pairs []clientPair) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "\n## Clients\n")
+	_, section, _ := strings.Cut(string(page), "\n### Shorter timeouts\n")
 	settings := func(cells string) string {
 		if *silentDefaults {
 			return ""
@@ -119,15 +119,7 @@ func followSilence(t *testing.T, rng *rand.Rand, pairs []clientPair, fault strin
 	_, err := j.await(c.topics)
 	c.must(err)
 	pause(time.Duration(rng.IntN(3000)) * time.Millisecond) // anywhere between two heartbeats
-	if fault == "frozen" {
-		c.Freeze(victim)
-	} else {
-		// These rules are in the node's namespace, so that they apply to the clients' packets too.
-		enter := places(3)[victim.ID()-1].Exec
-		c.must(nft("table ip dark {\nchain in { type filter hook input priority 0; policy drop; }\n"+
-			"chain out { type filter hook output priority 0; policy drop; }\n}\n", enter...))
-		defer func() { c.must(nft("delete table ip dark\n", enter...)) }()
-	}
+	defer c.silence(victim, fault)()
 	times, err := j.await(c.topics)
 	if err != nil && *silentDefaults {
 		t.Log(err) // a member may wait for so long that it loses its session
@@ -139,6 +131,21 @@ func followSilence(t *testing.T, rng *rand.Rand, pairs []clientPair, fault strin
 		took[pairs[slices.Index(c.topics, a.topic)].name+": "+a.verb] = d
 	}
 	return took
+}
+
+// silence freezes a node, or drops its packets, until end is called or the test has ended.
+func (c *cluster) silence(n peer.Node, fault string) (end func()) {
+	if fault == "frozen" {
+		c.Freeze(n)
+		return func() { c.Thaw(n) }
+	}
+	// These rules are in the node's namespace, so that they apply to the clients' packets too.
+	enter := places(len(c.Nodes))[n.ID()-1].Exec
+	c.must(nft("table ip dark {\nchain in { type filter hook input priority 0; policy drop; }\n"+
+		"chain out { type filter hook output priority 0; policy drop; }\n}\n", enter...))
+	end = sync.OnceFunc(func() { c.must(nft("delete table ip dark\n", enter...)) })
+	c.t.Cleanup(end)
+	return end
 }
 
 // coordinateAt makes a node the coordinator of all groups.
@@ -157,6 +164,8 @@ type activity struct{ topic, verb string }
 
 // journal notes when clients first complete something that they began after a given moment.
 type journal struct {
+	ignored []activity
+
 	mu    sync.Mutex // guards the fields below
 	since time.Time
 	first map[activity]map[int32]time.Duration // by partition, counted from since
@@ -200,7 +209,9 @@ func (j *journal) reset(topics []string) {
 	j.since, j.first = time.Now(), map[activity]map[int32]time.Duration{}
 	for _, name := range topics {
 		for _, verb := range []string{"write", "read", "commit"} {
-			j.first[activity{name, verb}] = map[int32]time.Duration{}
+			if a := (activity{name, verb}); !slices.Contains(j.ignored, a) {
+				j.first[a] = map[int32]time.Duration{}
+			}
 		}
 	}
 }

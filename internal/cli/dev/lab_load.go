@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // labLoad writes records numbered 0, 1, 2, … to each partition of the lab's topic, at a rate of at
@@ -37,6 +38,7 @@ func labClient(addrs []string, dialer *labDialer) []kgo.Opt {
 	retry := func(int) time.Duration { return 20 * time.Millisecond }
 	return []kgo.Opt{
 		kgo.SeedBrokers(addrs...), kgo.Dialer(dialer.dial), kgo.RetryBackoffFn(retry), kgo.MetadataMinAge(20 * time.Millisecond),
+		kgo.SoftwareNameAndVersion("highwater", kafka.Release),
 		kgo.AlwaysRetryEOF(), // a killed node closes its connections
 	}
 }

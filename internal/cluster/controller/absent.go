@@ -114,6 +114,7 @@ func (c *Controller) act(now time.Time) []Record {
 		}
 		return c.withoutImpaired(t, id, p)
 	})
+	c.announcer.noteFailover(now, records)
 	c.periodic.judge = now.Add(judgeAgain)
 	return records
 }

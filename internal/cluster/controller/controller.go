@@ -190,6 +190,7 @@ type Controller struct {
 	leaderRacks safeguard.LeaderRacks
 	replacer    replacer
 	pairing     pairing
+	announcer   announcer
 	Migration   Migration
 }
 
@@ -204,6 +205,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c.readSafeguards(now)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
+	c.announcer.begin(c, now)
 	c.keeper.c = c
 	c.keeper.watch(now)
 	c.recoverSoon()

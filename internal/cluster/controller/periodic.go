@@ -38,7 +38,7 @@ func after(now time.Time, d time.Duration) time.Time {
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
 	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.leaderRacks, c.periodic.replace,
-		c.periodic.unclean, c.periodic.recovery, c.keeper.due, c.periodic.tokens} {
+		c.periodic.unclean, c.periodic.recovery, c.announcer.due, c.keeper.due, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -52,6 +52,7 @@ func (c *Controller) Deadline() time.Time {
 // The decisions are checked in this order:
 //   - The migration from ZooKeeper ends.
 //   - The verdicts of package liveness take effect.
+//   - Hints for clients begin or end.
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
 //     suspended, their heartbeats may still be waiting in its sockets, so the check is postponed
 //     once.
@@ -72,6 +73,8 @@ func (c *Controller) Tick(now time.Time) Result {
 		return Result{Records: []Record{migrationState(metadata.PostMigration)}}
 	case due(p.judge):
 		return Result{Records: c.act(now)}
+	case due(c.announcer.due):
+		return c.announcer.review(now)
 	case due(p.fence):
 		interval := c.opt.SessionTimeout / 8
 		late := now.Sub(p.fence) > interval
@@ -87,7 +90,9 @@ func (c *Controller) Tick(now time.Time) Result {
 			return Result{}
 		}
 		p.fence = now // check for the next broker immediately
-		return Result{Records: c.endSession(b)}
+		records := c.endSession(b)
+		c.announcer.noteExpiry(now, b.ID, records)
+		return Result{Records: records}
 	case due(p.noOp):
 		p.noOp = after(now, c.opt.MaxIdleInterval)
 		return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}

@@ -50,6 +50,8 @@ const (
 	MinISRFeature  = "highwater.min.insync.replicas"
 	// SafeguardsFeature says that a broker or controller obeys the settings of package safeguard.
 	SafeguardsFeature = "highwater.safeguards"
+	// HintsFeature says that a broker can give hints to clients, and what its file says.
+	HintsFeature = "highwater.client.hints"
 	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
 	DisksRackPrefix = "highwater.disks:"
 	// UncommittedRack is the rack with which a repair also asks for uncommitted batches.

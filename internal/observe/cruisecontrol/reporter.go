@@ -94,7 +94,7 @@ func (r *Reporter) write(ctx context.Context, records []*kgo.Record) error {
 	if err != nil {
 		return err
 	}
-	cl, err := kgo.NewClient(append(opts, kgo.DefaultProduceTopic(r.settings.topic.name))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SoftwareNameAndVersion("highwater", kafka.Release), kgo.DefaultProduceTopic(r.settings.topic.name))...)
 	if err != nil {
 		return err
 	}

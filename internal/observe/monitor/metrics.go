@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kerr"
@@ -56,6 +58,7 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		m.writeDisks(w, b.Disks)
 		writeScrub(w, b)
 		writeKept(w, b.Replicas)
+		writeHints(w, b.Hints)
 		if b.Remote != nil {
 			writeTiered(w, b.Remote.Stats(), b.RemoteTimeouts)
 		}
@@ -234,6 +237,15 @@ func (m *Monitor) writeVerdicts(w *observe.Writer) {
 	f := w.Counter("highwater_liveness_verdicts_total", "Verdicts of this node's failure detection. Each one is a line in its log.")
 	for k := range liveness.VerdictKinds {
 		f.Int(m.node.Verdicts(k), w.Label("verdict", k.String()))
+	}
+}
+
+func writeHints(w *observe.Writer, h *api.Hints) {
+	f := w.Counter("highwater_client_hints_total", "Hints with which this broker has made clients leave a silent broker.")
+	for library := range hints.Libraries {
+		for kind := range hints.Kinds {
+			f.Int(h.Given[library][kind].Load(), w.Label("library", library.String()), w.Label("hint", kind.String()))
+		}
 	}
 }
 

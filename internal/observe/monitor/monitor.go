@@ -123,6 +123,7 @@ type Broker struct {
 	Shares       *sharing.Set
 	MinFetchRate func(now time.Time) float64
 	Standby      func() *standby.Status // may be nil
+	Hints        *api.Hints
 	// Remote is nil without tiered storage.
 	Remote         *remote.Manager
 	RemoteTimeouts *api.RemoteTimeouts

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -307,6 +308,13 @@ func (l *Log) Producers() []producer.Description {
 		out = append(out, p.Describe())
 	}
 	return out
+}
+
+// Expects reports whether a batch is the next one of a producer that the log knows.
+func (l *Log) Expects(b record.Batch) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.Get(b.ProducerID()).Expects(b)
 }
 
 // CountProducers returns the number of the log's producers, and the timestamp of the last record in

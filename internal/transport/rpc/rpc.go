@@ -45,7 +45,7 @@ type Request struct {
 }
 
 // Conn describes a connection and its client. Only Principal, Token, Node, Software,
-// SoftwareVersion and OnClose can change, and only between requests.
+// SoftwareVersion, Hints and OnClose can change, and only between requests.
 type Conn struct {
 	ID              string // Kafka's connection id, "127.0.0.1:9092-127.0.0.1:50000-0-1"
 	Listener        string // listener name
@@ -58,6 +58,7 @@ type Conn struct {
 	Node            bool   // a handler has found that the client is another broker
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
+	Hints           any // the handlers' state of the hints for this client, or nil
 	// OnClose, if a handler sets it, is called once after the connection has been closed.
 	OnClose func()
 	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It

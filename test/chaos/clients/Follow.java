@@ -47,7 +47,7 @@ public class Follow {
         AtomicBoolean committing = new AtomicBoolean();
         while (true) {
             ConsumerRecords<String, String> records = consumer.poll(Duration.ofMillis(100));
-            for (ConsumerRecord<String, String> r : records) System.out.println(topic + " read " + r.partition() + " " + r.value());
+            for (ConsumerRecord<String, String> r : records) System.out.println(topic + " read " + r.partition() + " " + r.timestamp());
             if (records.isEmpty() || committing.getAndSet(true)) continue;
             long now = System.currentTimeMillis();
             consumer.commitAsync((offsets, e) -> {
@@ -61,7 +61,7 @@ public class Follow {
         for (int i = 2; i < args.length; i += 3) {
             String topic = args[i];
             Properties producer = properties(args[0], args[i + 1]), consumer = properties(args[0], args[i + 2]);
-            start(topic, () -> write(producer, topic, Integer.parseInt(args[1])));
+            if (!args[i + 1].equals("none")) start(topic, () -> write(producer, topic, Integer.parseInt(args[1])));
             start(topic, () -> read(consumer, topic));
         }
         System.in.read();

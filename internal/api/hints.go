@@ -1,0 +1,325 @@
+package api
+
+// This file puts the hints of package hints into responses. Each library needs its own form:
+//
+//	library      alias                                   refresh
+//	Java         none                                    FETCH_SESSION_TOPIC_ID_ERROR
+//	librdkafka   in any Produce or Fetch                 NOT_LEADER_OR_FOLLOWER for one partition
+//	franz-go     only with NOT_LEADER_OR_FOLLOWER and    FETCH_SESSION_TOPIC_ID_ERROR
+//	             a leader epoch that is new to it
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/hints"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// Hints is the state of a broker's hints for clients. The zero value is ready to use.
+type Hints struct {
+	Given   [hints.Libraries][hints.Kinds]atomic.Int64
+	verdict atomic.Pointer[hints.Verdict] // of the latest image
+}
+
+// verdict reads the replicas' image, which is ahead of Image while metadata is being applied. A
+// replica that has its new leader epoch fences fetches at once, and those need the alias.
+func (b *Broker) verdict() *hints.Verdict {
+	image, v := b.Replicas().Image(), b.Hints.verdict.Load()
+	if v == nil || v.Image != image {
+		v = hints.VerdictOf(image, b.ID)
+		b.Hints.verdict.Store(v)
+	}
+	return v
+}
+
+// hinted returns nil unless the client uses a library that gets hints.
+func hinted(r *rpc.Request) *hints.Connection {
+	c, _ := r.Conn.Hints.(*hints.Connection)
+	return c
+}
+
+func (b *Broker) gave(c *hints.Connection, k hints.Kind) {
+	c.Gave(k)
+	b.Hints.Given[c.Library][k].Add(1)
+}
+
+// Greet is for APIVersions.Greet.
+func (b *Broker) Greet(r *rpc.Request, software, version string, node kafka.BrokerID) (standsIn bool) {
+	library, ok := hints.Recognize(software, version, r.Version)
+	if !ok {
+		return false
+	}
+	v, c := b.verdict(), hinted(r)
+	if c == nil {
+		c = hints.NewConnection(library, v)
+		r.Conn.Hints = c
+	}
+	meansAnother := node != kafka.NoBroker && node != b.ID
+	if !meansAnother || library == hints.Java || !v.MayStandIn(node) {
+		return false
+	}
+	c.StandsInFor = node
+	return true
+}
+
+// aboutThisBroker has the APIs that describe or change the broker that gets them, without naming
+// it. The APIs for configs name it, and their handlers compare the id.
+var aboutThisBroker = []kmsg.Key{
+	kmsg.ListGroups, kmsg.AlterReplicaLogDirs, kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.ListTransactions,
+}
+
+// GuardAliases returns routes that close a connection on which this broker would act as another.
+// Produce and Fetch need no guard: a broker answers them for its own replicas, or names the leader.
+func (b *Broker) GuardAliases(routes []Route) []Route {
+	guarded := slices.Clone(routes)
+	for i, route := range routes {
+		key := kmsg.Key(route.Key)
+		if key == kmsg.Produce || key == kmsg.Fetch {
+			continue
+		}
+		guarded[i].Handle = func(r *rpc.Request) *rpc.Pending {
+			c := hinted(r)
+			if c == nil || c.StandsInFor == kafka.NoBroker {
+				return route.Handle(r)
+			}
+			if slices.Contains(aboutThisBroker, key) || !b.verdict().MayStandIn(c.StandsInFor) {
+				r.Response.None, r.Response.Close = true, true
+				if log := r.Conn.LogCause; log != nil {
+					log(r.Key, fmt.Errorf("the connection is closed, because its client takes this broker for broker %d", c.StandsInFor))
+				}
+				return nil
+			}
+			return route.Handle(r)
+		}
+	}
+	return guarded
+}
+
+// aliases returns the silent brokers with their substitute's address, or nil if there is none.
+func aliases(r *rpc.Request, v *hints.Verdict) (nodes []wire.NodeEndpoint) {
+	// Most clients keep their library's default id, so the id alone wouldn't spread them.
+	at, ok := v.Substitute(r.Conn.Listener, r.Conn.Remote.Addr().Unmap().String()+" "+r.ClientID)
+	if !ok {
+		return nil
+	}
+	for _, id := range v.Silent {
+		nodes = append(nodes, wire.NodeEndpoint{NodeID: id, Host: at.Host, Port: int32(at.Port), Rack: v.Image.Broker(id).Rack})
+	}
+	return nodes
+}
+
+// addAliases adds the aliases to the endpoints of a response.
+func (b *Broker) addAliases(r *rpc.Request, nodes []wire.NodeEndpoint) []wire.NodeEndpoint {
+	v := b.verdict()
+	added := aliases(r, v)
+	if added == nil {
+		return nodes
+	}
+	b.gave(hinted(r), hints.Alias)
+	nodes = slices.DeleteFunc(nodes, func(n wire.NodeEndpoint) bool { return v.IsSilent(n.NodeID) })
+	return append(nodes, added...)
+}
+
+// errCarriesAlias refuses a batch only because franz-go reads endpoints with this error.
+var errCarriesAlias = fmt.Errorf("hint for the client: %w", kerr.NotLeaderOrFollower)
+
+// refuseForAlias may refuse one batch of franz-go, before the appends.
+func (c *produceCall) refuseForAlias(r *rpc.Request) {
+	conn := hinted(r)
+	if conn == nil || conn.Library != hints.FranzGo || c.Acks == 0 {
+		return
+	}
+	v := c.broker.verdict()
+	if !conn.Produces(r.Now, v, r.Version) {
+		return
+	}
+	for i := range c.parts {
+		if p := &c.parts[i]; p.err == nil && p.hasNewEpoch(v) && p.isNextInSequence() {
+			p.err = errCarriesAlias
+			conn.Gave(hints.Alias) // later requests may be handled before this one is answered
+			return
+		}
+	}
+}
+
+// hasNewEpoch reports whether this broker leads the partition, in an epoch of the current round.
+func (p *producePart) hasNewEpoch(v *hints.Verdict) bool {
+	tp := p.replica.Partition()
+	t := v.Image.Topic(tp.Topic)
+	if t == nil {
+		return false
+	}
+	state, ok := t.Partition(tp.Partition)
+	leads, epoch := p.replica.Leads()
+	return ok && leads && epoch == state.LeaderEpoch && hints.GetsNewEpoch(tp.Topic, &state, v.Silent)
+}
+
+// isNextInSequence reports whether the batch follows the last one of an idempotent producer. Only
+// then does a refusal keep the order, because the log refuses all later batches too. It takes any
+// sequence number from a producer that it doesn't know.
+func (p *producePart) isNextInSequence() bool {
+	batch, _, err := record.Next(p.Records)
+	if err != nil || len(batch) < record.HeaderSize || batch.Magic() != 2 {
+		return false
+	}
+	log := p.replica.Log()
+	return !log.Dir().Waits().AppendsStalled.Load() && log.Expects(batch)
+}
+
+// addAlias adds an alias to the response, if one is due.
+func (c *produceCall) addAlias(r *rpc.Request) {
+	b, conn := c.broker, hinted(r)
+	if conn == nil || len(c.parts) == 0 {
+		return
+	}
+	switch first := &c.parts[0]; conn.Library {
+	case hints.FranzGo:
+		if slices.ContainsFunc(c.parts, func(p producePart) bool { return p.err == errCarriesAlias }) {
+			c.NodeEndpoints = b.addAliases(r, c.NodeEndpoints)
+		}
+	case hints.Librdkafka: // it reads the endpoints if its partition names a leader
+		if conn.Produces(r.Now, b.verdict(), r.Version) && first.err == nil {
+			first.LeaderID, first.LeaderEpoch = b.currentLeader(first.topic.Name, first.topic.ID, first.Index)
+			c.NodeEndpoints = b.addAliases(r, b.addEndpoint(c.NodeEndpoints, r.Conn.Listener, first.LeaderID))
+		}
+	}
+}
+
+// dueHints returns the hints for a fetch. Only consumers get any.
+func (c *fetchCall) dueHints(r *rpc.Request) (conn *hints.Connection, alias, refresh bool) {
+	if conn = hinted(r); conn != nil && c.req.ReplicaID == kafka.NoBroker {
+		alias, refresh = conn.Fetches(r.Now, c.broker.verdict(), c.version)
+	}
+	return conn, alias, refresh
+}
+
+// refuseForRefresh may refuse a fetch as a whole, before it has read anything. Java then asks for
+// metadata on this connection, because it is the only one without a request.
+func (c *fetchCall) refuseForRefresh(r *rpc.Request) (refused bool) {
+	conn, _, refresh := c.dueHints(r)
+	if !refresh || conn.Library == hints.Librdkafka {
+		return false
+	}
+	c.broker.gave(conn, hints.Refresh)
+	c.resp.Fail(kerr.FetchSessionTopicIDError.Code)
+	c.count(r)
+	c.resp.AppendTo(&r.Response, r.Version)
+	c.put()
+	return true
+}
+
+// hintPartitions changes the partitions of a response so that they carry the hints that are due. It
+// reports whether the aliases belong into the response.
+func (c *fetchCall) hintPartitions(r *rpc.Request) (withAliases bool) {
+	conn, alias, refresh := c.dueHints(r)
+	switch {
+	case !alias && !refresh:
+		return false
+	case conn.Library == hints.FranzGo:
+		return alias && c.turnFencesIntoMoves()
+	case conn.Library != hints.Librdkafka:
+		return false
+	}
+	t, q := c.firstReadable()
+	switch {
+	case q == nil:
+	case alias:
+		q.LeaderID, q.LeaderEpoch = c.broker.currentLeader(t.Name, t.ID, q.Partition)
+		return true
+	default:
+		c.broker.gave(conn, hints.Refresh)
+		if q.Source != nil {
+			q.Source.Release()
+		}
+		q.Source, q.ErrorCode, q.PreferredReadReplica = nil, kerr.NotLeaderOrFollower.Code, kafka.NoBroker
+	}
+	return false
+}
+
+// firstReadable returns the first partition of the response that has no error, or only an old
+// leader epoch.
+func (c *fetchCall) firstReadable() (*wire.FetchTopicResponse, *wire.FetchPartitionResponse) {
+	for i := range c.resp.Topics {
+		t := &c.resp.Topics[i]
+		for j := range t.Partitions {
+			if q := &t.Partitions[j]; q.ErrorCode == 0 || q.ErrorCode == kerr.FencedLeaderEpoch.Code {
+				return t, q
+			}
+		}
+	}
+	return nil, nil
+}
+
+// turnFencesIntoMoves replaces FENCED_LEADER_EPOCH, for which franz-go would ask any broker for
+// metadata, even the silent one. It reports whether there was such an error.
+func (c *fetchCall) turnFencesIntoMoves() (turned bool) {
+	for i := range c.resp.Topics {
+		for j := range c.resp.Topics[i].Partitions {
+			if q := &c.resp.Topics[i].Partitions[j]; q.ErrorCode == kerr.FencedLeaderEpoch.Code {
+				q.ErrorCode, turned = kerr.NotLeaderOrFollower.Code, true
+			}
+		}
+	}
+	return turned
+}
+
+// imageWait is the longest delay of a Metadata request in awaitImage. It is a guess.
+const imageWait = 500 * time.Millisecond
+
+// awaitImage delays a Metadata request while this broker applies metadata, or returns nil. A client
+// asks only once after a hint, so it must not get the old leaders.
+func (b *Broker) awaitImage(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pending {
+	if hinted(r) == nil || b.AfterMetadata == nil {
+		return nil
+	}
+	if v := b.verdict(); !v.On || v.Image.Provenance().Offset <= b.Image().Provenance().Offset {
+		return nil
+	}
+	p := &rpc.Pending{Deadline: r.Now.Add(imageWait), Resume: func(r *rpc.Request, _ bool) *rpc.Pending { return b.metadata(r, req) }}
+	b.AfterMetadata(p.Complete)
+	return p
+}
+
+// listSilent changes how a Metadata response lists the silent brokers; see hints.Listing.
+func (b *Broker) listSilent(r *rpc.Request, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
+	conn := hinted(r)
+	if conn == nil {
+		return
+	}
+	v := b.verdict()
+	listing := conn.AsksMetadata(r.Now, v, len(req.Topics) > 0)
+	if listing == hints.AsUsual {
+		return
+	}
+	for _, alias := range aliases(r, v) {
+		id := int32(alias.NodeID)
+		if namesLeader(resp, id) {
+			continue
+		}
+		resp.Brokers = slices.DeleteFunc(resp.Brokers, func(n kmsg.MetadataResponseBroker) bool { return n.NodeID == id })
+		if resp.ControllerID == id {
+			resp.ControllerID = int32(b.ID)
+		}
+		if listing == hints.Aliased {
+			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: alias.Host, Port: alias.Port, Rack: alias.Rack})
+		}
+	}
+}
+
+func namesLeader(resp *kmsg.MetadataResponse, id int32) bool {
+	for i := range resp.Topics {
+		if slices.ContainsFunc(resp.Topics[i].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == id }) {
+			return true
+		}
+	}
+	return false
+}

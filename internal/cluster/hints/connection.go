@@ -1,0 +1,124 @@
+package hints
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Connection is the state of the hints on one connection of a tested library.
+//
+// The rules:
+//  1. Only a connection that is older than the round gets its hints, and each of them once. So
+//     the connections that a hint causes don't cause further hints.
+//  2. librdkafka and franz-go get an alias. Java would keep its dead connection, and gets none.
+//  3. A consumer gets a refresh, unless it has asked for metadata by itself. The alias comes
+//     first, or the client might ask the silent broker.
+//  4. Metadata doesn't take a hint back; see Listing.
+type Connection struct {
+	Library Library
+	// StandsInFor is the other broker that the client takes this one for, or NoBroker.
+	StandsInFor kafka.BrokerID
+
+	produces, fetches bool
+
+	round                kafka.Offset
+	began                time.Time // the first request or response in this round
+	aliasDue, refreshDue bool
+}
+
+// Kind is a kind of hint.
+type Kind int8
+
+// The kinds of hint.
+const (
+	Alias Kind = iota
+	Refresh
+	Kinds // their number
+)
+
+func (k Kind) String() string { return [...]string{"alias", "refresh"}[k] }
+
+// aliasTime is how long a refresh waits for the alias, which may come from another broker. It is
+// the default fetch wait of most clients.
+const aliasTime = 500 * time.Millisecond
+
+// The first versions that can carry a hint.
+const (
+	produceWithEndpoints = 10
+	fetchWithEndpoints   = 16
+	fetchWithTopicIDs    = 13
+)
+
+// NewConnection returns the state of a connection that has just been opened.
+func NewConnection(library Library, v *Verdict) *Connection {
+	return &Connection{Library: library, StandsInFor: kafka.NoBroker, round: v.Round}
+}
+
+// follow makes the hints due when a round begins, and cancels them when the silence ends.
+func (c *Connection) follow(now time.Time, v *Verdict) {
+	switch {
+	case len(v.Silent) == 0:
+		c.aliasDue, c.refreshDue = false, false
+	case v.Round > c.round:
+		c.round, c.began = v.Round, now
+		c.aliasDue, c.refreshDue = c.Library != Java, true
+	}
+}
+
+// Produces notes a Produce request, and reports whether its response should carry an alias.
+func (c *Connection) Produces(now time.Time, v *Verdict, version int16) (alias bool) {
+	c.produces = true
+	c.follow(now, v)
+	return c.aliasDue && version >= produceWithEndpoints
+}
+
+// Fetches notes a consumer's Fetch request, and returns the hints for its response.
+func (c *Connection) Fetches(now time.Time, v *Verdict, version int16) (alias, refresh bool) {
+	c.fetches = true
+	c.follow(now, v)
+	aliasHadTime := c.Library == Java || now.Sub(c.began) >= aliasTime
+	refresh = c.refreshDue && aliasHadTime && version >= fetchWithTopicIDs
+	return c.aliasDue && version >= fetchWithEndpoints, refresh
+}
+
+// Gave notes that a response has carried a hint. After a refresh, the client needs no alias.
+func (c *Connection) Gave(k Kind) {
+	c.aliasDue = false
+	if k == Refresh {
+		c.refreshDue = false
+	}
+}
+
+// Listing says how a Metadata response shows a silent broker that leads none of its partitions.
+// One that still leads is listed as usual, because it may yet answer.
+type Listing int8
+
+const (
+	// AsUsual changes nothing.
+	AsUsual Listing = iota
+	// Omitted leaves the broker out, as after its fencing. That makes librdkafka's consumer leave a
+	// silent coordinator.
+	Omitted
+	// Aliased keeps the alias. librdkafka's producer would otherwise abort its requests to the
+	// substitute, and write their records twice.
+	Aliased
+)
+
+// AsksMetadata notes a Metadata request. namesTopics is false if it asks for all topics or for
+// none, as admin clients do.
+func (c *Connection) AsksMetadata(now time.Time, v *Verdict, namesTopics bool) Listing {
+	c.follow(now, v)
+	if namesTopics {
+		c.refreshDue = false
+	}
+	switch {
+	case len(v.Silent) == 0:
+		return AsUsual
+	case c.Library == Librdkafka && c.produces && namesTopics:
+		return Aliased
+	case c.Library == Java && !c.fetches:
+		return AsUsual
+	}
+	return Omitted
+}
