@@ -142,9 +142,10 @@ var packages = []row{
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
 	{"internal/node/standbyagent", deterministic, "internal/cluster/standby internal/partition/replica internal/partition/wire"},
 	{"internal/node/standbyloop", live, "internal/node/standbyagent internal/transport/peer internal/client/clientconf"},
+	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
-	{"internal/node", live, "internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
@@ -165,7 +166,7 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/node/assembly internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/diskfault", tool, "internal/partition/storage"},

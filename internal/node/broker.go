@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
@@ -83,7 +84,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	b.found.RecoverShortLogs(image, n.id, n.log.Warn)
 	b.found = logdirs.Start{}
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
-		return replica.RecoveryConfig(topicConfig(n.Config(), image, tp.Topic).Log, image, tp)
+		return replica.RecoveryConfig(assembly.TopicConfig(n.Config(), image, tp.Topic).Log, image, tp)
 	}); err != nil {
 		return loadError(err)
 	}
@@ -123,7 +124,7 @@ func (n *Node) createWorkers() {
 	b.replicas = replica.NewSet(replica.Options{
 		ID: n.id, Dirs: n.dirs.forPartitions(), LostDirs: n.dirs.lost(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
-			return topicConfig(n.Config(), image, topic)
+			return assembly.TopicConfig(n.Config(), image, topic)
 		},
 		Alter:       b.alters.add,
 		Replaceable: func(l *replication.Leader) bool { return n.liveness.Replaceable(l) },

@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 )
 
@@ -25,7 +26,7 @@ func (n *Node) applyConfigs(u *update) {
 		case r.Type == metadata.ResourceBroker && (r.Name == "" || r.Name == n.idText()):
 			changed = true
 		case r.Type == metadata.ResourceTopic:
-			for _, note := range config.StoredTopic(overrides(image, metadata.ResourceTopic, r.Name)) {
+			for _, note := range config.StoredTopic(assembly.Overrides(image, metadata.ResourceTopic, r.Name)) {
 				n.warnOnce("check a config of this topic", note, "topic", r.Name)
 			}
 		}
@@ -35,7 +36,7 @@ func (n *Node) applyConfigs(u *update) {
 	}
 	old := n.config.Load()
 	c, notes := n.static.WithDynamic(
-		overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, n.idText()))
+		assembly.Overrides(image, metadata.ResourceBroker, ""), assembly.Overrides(image, metadata.ResourceBroker, n.idText()))
 	for _, note := range notes {
 		n.warnOnce("check this dynamic config", note)
 	}

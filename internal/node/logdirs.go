@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/readloop"
@@ -449,7 +450,7 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 			}
 			image := o.Image()
 			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config {
-				return replica.RecoveryConfig(topicConfig(o.Config(), image, tp.Topic).Log, image, tp)
+				return replica.RecoveryConfig(assembly.TopicConfig(o.Config(), image, tp.Topic).Log, image, tp)
 			})
 			if err != nil {
 				return nil, err

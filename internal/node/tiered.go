@@ -12,7 +12,6 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -100,28 +99,6 @@ func (t *tiers) stop() {
 	}
 	if c, ok := t.store.(io.Closer); ok {
 		_ = c.Close() // it only has idle connections
-	}
-}
-
-// configureTier adds the settings for tiered storage to a log's configuration.
-func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, topic string) {
-	switch log.Tier.Mode = remote.ModeOf(image, topic); {
-	case topic == kafka.RemoteLogMetadata:
-		// Replicas delete old records because of these, so they must outlast a power failure.
-		log.FlushMessages = 1
-		// Retention would lose live entries, and compaction all of them, because they have no key.
-		log.RetentionTime, log.RetentionBytes, log.Compact = -1, -1, false
-	case log.Tier.Mode == storage.TierOn:
-		log.Tier = storage.TierConfig{
-			Mode: storage.TierOn, CopyDisabled: t.RemoteCopyDisable || t.Compact,
-			LocalTime: milliseconds(t.LocalRetentionMs), LocalBytes: t.LocalRetentionBytes,
-			LagTime: milliseconds(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
-		}
-	case controller.HoldsDeletions(image):
-		log.Tier.Mode = storage.TierUnknown
-	case log.Tier.Mode == storage.TierOff && image.Provenance().Epoch > raft.RecoveryEpochStep/2:
-		// A controller switches tiering off only with deletion, but a recovery can forget the key.
-		log.Tier.Mode = storage.TierUnknown
 	}
 }
 

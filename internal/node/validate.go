@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/observe/otlp"
@@ -149,7 +150,7 @@ func (v *validation) checkOwnConnection() {
 }
 
 func (v *validation) withDynamic(image *metadata.Image) *config.Broker {
-	c, _ := v.c.WithDynamic(overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, fmt.Sprint(v.c.NodeID)))
+	c, _ := v.c.WithDynamic(assembly.Overrides(image, metadata.ResourceBroker, ""), assembly.Overrides(image, metadata.ResourceBroker, fmt.Sprint(v.c.NodeID)))
 	return c
 }
 

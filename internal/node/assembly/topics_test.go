@@ -1,4 +1,4 @@
-package node
+package assembly
 
 import (
 	"strings"
@@ -33,7 +33,7 @@ func logConfigAt(t *testing.T, epoch kafka.LeaderEpoch, topic string, configs ..
 		}
 	}
 	image, _ = d.Apply()
-	return topicConfig(c, image, topic).Log
+	return TopicConfig(c, image, topic).Log
 }
 
 func TestCatalogIgnoresRetentionAndCompaction(t *testing.T) {

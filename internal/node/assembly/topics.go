@@ -1,0 +1,150 @@
+package assembly
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// TopicConfig returns a topic's effective configuration in the form that its logs and leaders use.
+func TopicConfig(c *config.Broker, image *metadata.Image, topic string) replica.TopicConfig {
+	t := c.Topic(Overrides(image, metadata.ResourceTopic, topic))
+	log := storage.Config{
+		SegmentBytes:                t.SegmentBytes,
+		SegmentAge:                  t.Segment,
+		SegmentJitter:               t.SegmentJitter,
+		SegmentIndexBytes:           t.SegmentIndexBytes,
+		IndexIntervalBytes:          t.IndexIntervalBytes,
+		RetentionTime:               milliseconds(t.RetentionMs),
+		RetentionBytes:              t.RetentionBytes,
+		Delete:                      t.Delete,
+		Compact:                     t.Compact,
+		FileDeleteDelay:             t.FileDeleteDelay,
+		FlushMessages:               t.FlushMessages,
+		FlushInterval:               t.Flush,
+		Preallocate:                 t.Preallocate,
+		DeleteRetention:             t.DeleteRetention,
+		MinCompactionLag:            t.MinCompactionLag,
+		MaxCompactionLag:            t.MaxCompactionLag,
+		MinCleanableDirtyRatio:      t.MinCleanableDirtyRatio,
+		Compression:                 record.ProducerCodec,
+		CompressionLevel:            codec.DefaultLevel,
+		TimestampType:               record.CreateTime,
+		TimestampBeforeMax:          t.TimestampBeforeMaxMs,
+		TimestampAfterMax:           t.TimestampAfterMaxMs,
+		MaxMessageBytes:             t.MaxMessageBytes,
+		MaxDecompressedMessageBytes: t.MaxDecompressedBytes,
+		TrustCompressed:             c.HighwaterCompressionValidation() == "header",
+	}
+	if controller.HoldsDeletions(image) {
+		log.RetentionTime, log.RetentionBytes = -1, -1
+		// The coordinators need only the newest record of each key, whatever the configs were.
+		if topic != kafka.ConsumerOffsetsTopic && topic != kafka.TransactionStateTopic {
+			log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
+		}
+	}
+	configureTier(&log, &t, image, topic)
+	if t.LogAppendTime {
+		log.TimestampType = record.LogAppendTime
+	}
+	switch t.CompressionType {
+	case "uncompressed":
+		log.Compression = codec.None
+	case "gzip":
+		log.Compression, log.CompressionLevel = codec.Gzip, t.GzipLevel
+	case "snappy":
+		log.Compression = codec.Snappy
+	case "lz4":
+		log.Compression, log.CompressionLevel = codec.LZ4, t.LZ4Level
+	case "zstd":
+		log.Compression, log.CompressionLevel = codec.Zstd, t.ZstdLevel
+	}
+	state := pair.Of(image)
+	if !standby.MayCompact(image, state, topic) {
+		log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
+	}
+	return replica.TopicConfig{
+		Log: replica.HoldForPair(log, state.Role), MinISR: t.MinInsyncReplicas,
+		LeaderThrottled: throttled(c, t.LeaderThrottled), FollowerThrottled: throttled(c, t.FollowerThrottled),
+	}
+}
+
+// configureTier adds the settings for tiered storage to a log's configuration.
+func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, topic string) {
+	switch log.Tier.Mode = remote.ModeOf(image, topic); {
+	case topic == kafka.RemoteLogMetadata:
+		// Replicas delete old records because of these, so they must outlast a power failure.
+		log.FlushMessages = 1
+		// Retention would lose live entries, and compaction all of them, because they have no key.
+		log.RetentionTime, log.RetentionBytes, log.Compact = -1, -1, false
+	case log.Tier.Mode == storage.TierOn:
+		log.Tier = storage.TierConfig{
+			Mode: storage.TierOn, CopyDisabled: t.RemoteCopyDisable || t.Compact,
+			LocalTime: milliseconds(t.LocalRetentionMs), LocalBytes: t.LocalRetentionBytes,
+			LagTime: milliseconds(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
+		}
+	case controller.HoldsDeletions(image):
+		log.Tier.Mode = storage.TierUnknown
+	case log.Tier.Mode == storage.TierOff && image.Provenance().Epoch > raft.RecoveryEpochStep/2:
+		// A controller switches tiering off only with deletion, but a recovery can forget the key.
+		log.Tier.Mode = storage.TierUnknown
+	}
+}
+
+// throttled returns this broker's partitions in a list of throttled replicas. The list is either
+// "*" or has entries like "partition:broker".
+func throttled(c *config.Broker, list []string) (t replica.Throttled) {
+	for _, entry := range list {
+		if entry == "*" {
+			return replica.Throttled{All: true}
+		}
+		partition, broker, _ := strings.Cut(entry, ":")
+		if id, err := strconv.Atoi(broker); err != nil || id != int(c.NodeID) {
+			continue
+		}
+		if p, err := strconv.ParseInt(partition, 10, 32); err == nil {
+			if t.Partitions == nil {
+				t.Partitions = make(map[int32]bool)
+			}
+			t.Partitions[int32(p)] = true
+		}
+	}
+	return t
+}
+
+// milliseconds converts a config value. -1 stays -1, and a value that overflows a Duration becomes
+// storage.Never.
+func milliseconds(n int64) time.Duration {
+	switch {
+	case n < 0:
+		return -1
+	case n > math.MaxInt64/int64(time.Millisecond):
+		return storage.Never
+	}
+	return time.Duration(n) * time.Millisecond
+}
+
+// Overrides returns the configs that the metadata has for a topic or a broker.
+func Overrides(image *metadata.Image, t metadata.ResourceType, name string) map[string]string {
+	m := make(map[string]string)
+	if c := image.Config(metadata.Resource{Type: t, Name: name}); c != nil {
+		for _, e := range c.Entries {
+			m[e.Name] = e.Value
+		}
+	}
+	return m
+}
