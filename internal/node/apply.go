@@ -3,12 +3,10 @@ package node
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
@@ -50,8 +48,6 @@ type update struct {
 
 func (u *update) reconfigured() bool { return u.oldConfig != nil }
 
-func (u *update) pairChanged() bool { return pair.Text(u.old) != pair.Text(u.image) }
-
 // apply applies an image, on the loader's goroutine. Each start step adds the appliers of the parts
 // that it has created.
 func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
@@ -90,16 +86,10 @@ func (n *Node) applyToReplicas(u *update) {
 	}
 	n.logTopics(u.old, u.image, u.changes)
 	n.warnOfSharedAddresses(u)
-	now := time.Now()
 	if n.phase.is(stopping) && handedOver(u.image, n.id) {
 		n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
 	}
-	if u.pairChanged() {
-		n.broker.uplink.DiscardProducerIDs(pair.Of(u.image).FirstProducer)
-	}
-	n.broker.replicas.Apply(now, u.image, u.changes)
-	n.configureTopics(now, u)
-	n.broker.standby.Apply(u.image, !u.changes.Empty())
+	n.broker.assembled.Apply(u.image, u.changes, u.reconfigured())
 }
 
 // forgotten returns a replica of a broker that is missing in the image of a recovered quorum. No

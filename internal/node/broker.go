@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
@@ -35,6 +37,7 @@ import (
 // brokerSide holds the parts of a node that exist only with the broker role.
 type brokerSide struct {
 	// These exist from the start because the listeners' handlers refer to them.
+	assembled    *assembly.Broker
 	coordinators *coordinators
 	creation     autoCreation
 	readback     readback
@@ -65,6 +68,19 @@ type brokerSide struct {
 	listening map[string]config.Endpoint // the bound listeners by name; guarded by Node.applyMu
 }
 
+// assemble builds the broker on this node's disks and connections.
+func (b *brokerSide) assemble(n *Node) {
+	b.standby = newStandby(n)
+	clock := assembly.Clock{Now: time.Now, Unique: randomBytes, Parallel: storageloop.Parallel, Detach: b.detacher.Run}
+	b.assembled = assembly.New(brokerDisk{n}, clock, brokerNetwork{n}, assembly.Options{
+		ID: n.id, ClusterID: n.dirs.identity.clusterID, Config: n.Config, Image: n.Image, Log: n.log, Standby: b.standby,
+		RoleChanged: func(r *replica.Replica) {
+			b.coordinators.update(r)
+			b.tiers.update(r)
+		},
+	})
+}
+
 func randomBytes() (b [16]byte) {
 	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
 	return b
@@ -84,7 +100,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	b.found.RecoverShortLogs(image, n.id, n.log.Warn)
 	b.found = logdirs.Start{}
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
-		return replica.RecoveryConfig(assembly.TopicConfig(n.Config(), image, tp.Topic).Log, image, tp)
+		return b.assembled.RecoveryConfig(image, tp)
 	}); err != nil {
 		return loadError(err)
 	}
@@ -117,50 +133,7 @@ func (n *Node) createWorkers() {
 	b.alters = newAlters(b.uplink)
 	b.fetchers = n.newFetchers()
 	b.syncer = storageloop.NewSyncer()
-	var detach func(time.Duration, func())
-	if len(c.LogDirs) > 1 {
-		detach = b.detacher.Run
-	}
-	b.replicas = replica.NewSet(replica.Options{
-		ID: n.id, Dirs: n.dirs.forPartitions(), LostDirs: n.dirs.lost(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
-		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
-			return assembly.TopicConfig(n.Config(), image, topic)
-		},
-		Alter:       b.alters.add,
-		Replaceable: func(l *replication.Leader) bool { return n.liveness.Replaceable(l) },
-		Following: func(r *replica.Replica) {
-			b.fetchers.Update(r)
-			b.coordinators.update(r)
-			b.tiers.update(r)
-		},
-		Failed:   n.replicaFailed,
-		Assigned: b.uplink.Assign, AssignedSameLog: b.uplink.AssignSameLog,
-		Moving:   func(r *replica.Replica) { b.mover.Add(r) },
-		Cordoned: n.dirs.isCordoned,
-		Sync:     b.syncer.Add,
-		Parallel: storageloop.Parallel,
-		Detach:   detach, Now: time.Now,
-		Rolled:  func(l *storage.Log) { b.disks.Rolled(l) },
-		Removed: func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
-		Moved: func(tp kafka.TopicPartition, from, to string) {
-			n.log.Info("replica moved to another log directory", "partition", tp.String(), "from", from, "to", to)
-		},
-		Note: func(msg string, tp kafka.TopicPartition, err error) {
-			if err == nil {
-				n.log.Info(msg, "partition", tp.String())
-				return
-			}
-			n.log.Warn(msg, "partition", tp.String(), "error", err)
-		},
-		LogEnds:        b.uplink.SetLogEnds,
-		ElectionWait:   func() time.Duration { return n.Config().HighwaterElectionWait() },
-		AwaitsReports:  controller.AwaitsReports,
-		HoldsDeletions: controller.HoldsDeletions,
-		Withheld:       b.standby.Withheld,
-		Unique:         randomBytes,
-		Remote:         b.tiers.remote(),
-		Count:          n.monitor.Enabled(),
-	})
+	b.replicas = b.assembled.CreateReplicas(b.tiers.manager, n.monitor.Enabled())
 	b.mover = n.newMover()
 	b.disks = storageloop.New(storageloop.Options{
 		Dirs: storageDirs(n.dirs.forPartitions()), Log: logging.Named(n.log, logging.Storage),
@@ -189,8 +162,7 @@ func (n *Node) createWorkers() {
 func (n *Node) startReplicas() {
 	b := n.broker
 	b.setThrottles(n.Config())
-	b.replicas.Start(time.Now(), n.Image())
-	b.standby.Apply(n.Image(), true)
+	b.assembled.Start(n.Image())
 	b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // the shards wait for this
 	n.appliers[stageReplicas] = n.applyToReplicas
 	n.appliers[stageCoordinators] = func(u *update) { b.coordinators.metadataChanged(u.image, u.changes) }
@@ -287,15 +259,11 @@ func (n *Node) replicaFailed(r *replica.Replica, err error) {
 // brokerAPI returns the dependencies of the handlers of broker listeners.
 func (n *Node) brokerAPI() *api.Broker {
 	b := n.broker
-	c := n.static
-	return &api.Broker{
-		ID: n.id, ClusterID: n.dirs.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
-		Image: n.Image, Config: n.Config, CheckSecurity: n.security.check,
-		Ask:                  n.ask,
+	return b.assembled.Handlers(&api.Broker{
+		CheckSecurity:        n.security.check,
 		Hints:                &b.hints,
 		AfterMetadata:        n.afterMetadata,
 		AutoCreate:           n.autoCreate,
-		ProducerID:           func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },
 		AskTransaction:       b.coordinators.verifier.Ask,
 		CoordinatorPartition: b.coordinators.partition,
 		ShareStates:          b.coordinators.shareStates,
@@ -311,13 +279,53 @@ func (n *Node) brokerAPI() *api.Broker {
 		OutOfFiles:           n.dirs.outOfFiles,
 		RemoteTimeouts:       &b.tiers.timeouts,
 		Random:               mathrand.IntN,
-		Sessions:             api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), newRand()),
-		Limits: api.Limits{
-			FetchMaxBytes:           c.FetchMaxBytes(),
-			MaxRequestPartitionSize: c.MaxRequestPartitionSizeLimit(),
-			AutoCreateTopicsEnable:  c.AutoCreateTopicsEnable(),
-			RequestTimeout:          c.RequestTimeout(),
-			RackAware:               c.ReplicaSelectorClass() == config.RackAwareReplicaSelector,
-		},
-	}
+	}, newRand())
+}
+
+// brokerDisk implements assembly.Disk with the goroutines of package storageloop.
+type brokerDisk struct{ n *Node }
+
+func (d brokerDisk) Cordoned(path string) bool            { return d.n.dirs.isCordoned(path) }
+func (d brokerDisk) Sync(leaders []*replica.Replica)      { d.n.broker.syncer.Add(leaders) }
+func (d brokerDisk) Rolled(l *storage.Log)                { d.n.broker.disks.Rolled(l) }
+func (d brokerDisk) Moving(r *replica.Replica)            { d.n.broker.mover.Add(r) }
+func (d brokerDisk) Failed(r *replica.Replica, err error) { d.n.replicaFailed(r, err) }
+
+func (d brokerDisk) Dirs() (open []*replica.Dir, lost []string) {
+	return d.n.dirs.forPartitions(), d.n.dirs.lost()
+}
+
+func (d brokerDisk) Removed(dir *storage.Dir, name string, delay time.Duration) {
+	d.n.broker.disks.RemovePartition(dir, name, delay)
+}
+
+// brokerNetwork implements assembly.Network with the uplink and the fetchers.
+type brokerNetwork struct{ n *Node }
+
+func (w brokerNetwork) Replaceable(l *replication.Leader) bool { return w.n.liveness.Replaceable(l) }
+func (w brokerNetwork) Following(r *replica.Replica)           { w.n.broker.fetchers.Update(r) }
+func (w brokerNetwork) LogEnds(report []byte)                  { w.n.broker.uplink.SetLogEnds(report) }
+
+func (w brokerNetwork) Ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
+	w.n.ask(req, deadline, done)
+}
+
+func (w brokerNetwork) ProducerID(done func(kafka.ProducerID, error)) {
+	w.n.broker.uplink.ProducerID(done)
+}
+
+func (w brokerNetwork) DiscardProducerIDs(first kafka.ProducerID) {
+	w.n.broker.uplink.DiscardProducerIDs(first)
+}
+
+func (w brokerNetwork) Alter(r *replica.Replica, c *replication.ISRChange) {
+	w.n.broker.alters.add(r, c)
+}
+
+func (w brokerNetwork) Assigned(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
+	w.n.broker.uplink.Assign(p, dir, accepted)
+}
+
+func (w brokerNetwork) AssignedSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
+	w.n.broker.uplink.AssignSameLog(p, dir)
 }

@@ -3,11 +3,9 @@ package node
 import (
 	"context"
 	"runtime"
-	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 )
@@ -110,22 +108,6 @@ func fetcherCount(c *config.Broker, image *metadata.Image) int {
 		brokers++
 	}
 	return fetchloop.DefaultFetchers(runtime.GOMAXPROCS(0), brokers, len(c.LogDirs))
-}
-
-// configureTopics passes changed configs to logs and leaders. If the broker's configs have changed,
-// all topics are affected because they inherit from them.
-func (n *Node) configureTopics(now time.Time, u *update) {
-	if u.reconfigured() || u.pairChanged() && !pair.Of(u.old).SameForLogs(pair.Of(u.image)) {
-		for _, name := range n.broker.replicas.Names() {
-			n.broker.replicas.Configure(now, u.image, name)
-		}
-		return
-	}
-	for r := range u.changes.Configs() {
-		if r.Type == metadata.ResourceTopic {
-			n.broker.replicas.Configure(now, u.image, r.Name)
-		}
-	}
 }
 
 // serveListeners starts to accept clients on the listeners in the configuration file, as modified

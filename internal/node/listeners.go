@@ -20,7 +20,7 @@ import (
 // startup. It does not accept connections yet.
 func (n *Node) bind(ctx context.Context) error {
 	if n.broker != nil {
-		n.broker.standby = newStandby(n)
+		n.broker.assemble(n)
 	}
 	c, shares := n.static, n.descriptors()
 	n.log.Info("limiting connections to the file descriptors that the logs don't need", "broker", shares.broker, "controller", shares.controller)
@@ -139,7 +139,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
 	v.Greet = b.Greet
 	b.Rolling = n.broker.redirect.rolling
-	b.Pair, v.Pair = n.broker.standby, n.broker.standby
+	v.Pair = b.Pair
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
 	l.Table = table(api.BrokerListener, n.quotas.Timed(b.GuardAliases(b.Signposted(routes))))
 	v.Table = l.Table

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/readloop"
@@ -450,7 +449,7 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 			}
 			image := o.Image()
 			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config {
-				return replica.RecoveryConfig(assembly.TopicConfig(o.Config(), image, tp.Topic).Log, image, tp)
+				return b.assembled.RecoveryConfig(image, tp)
 			})
 			if err != nil {
 				return nil, err

@@ -69,13 +69,6 @@ func (t *tiers) create(n *Node) error {
 	return nil
 }
 
-func (t *tiers) remote() replica.Remote {
-	if t.manager == nil {
-		return nil
-	}
-	return t.manager
-}
-
 // update must be called after a replica's role has changed.
 func (t *tiers) update(r *replica.Replica) {
 	switch {

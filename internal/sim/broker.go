@@ -30,6 +30,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -49,8 +50,9 @@ const brokerListener = "PLAINTEXT"
 // partitions, and a controller if the process has that role. It replaces package node, assembling
 // the same parts but using timers of the World instead of goroutines.
 type broker struct {
-	n    *raftNode
-	life int
+	n         *raftNode
+	life      int
+	assembled *assembly.Broker // nil until the metadata has caught up
 
 	delta    *metadata.Delta
 	image    *metadata.Image // the last one that the broker applied
@@ -95,8 +97,10 @@ type broker struct {
 
 // properties returns the configuration shared by all nodes. The parts under test receive their
 // node's id separately.
-var properties = sync.OnceValue(func() *config.Broker {
-	b, err := config.NewBroker(config.NewProperties(map[string]string{
+var properties = sync.OnceValue(func() *config.Broker { return propertiesWith(nil) })
+
+func propertiesWith(more map[string]string) *config.Broker {
+	all := map[string]string{
 		"process.roles": "broker,controller", "node.id": "1", "listeners": "PLAINTEXT://10.0.0.1:9092,CONTROLLER://10.0.0.1:9093",
 		"controller.listener.names": controllerListener, "controller.quorum.voters": "1@10.0.0.1:9093", "log.dirs": "/logs",
 		"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500", "metadata.max.idle.interval.ms": "0",
@@ -105,12 +109,14 @@ var properties = sync.OnceValue(func() *config.Broker {
 		"group.consumer.min.session.timeout.ms": "3000", "group.consumer.session.timeout.ms": "3000",
 		"group.consumer.min.heartbeat.interval.ms": "300", "group.consumer.heartbeat.interval.ms": "300",
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
-	}))
+	}
+	maps.Copy(all, more)
+	b, err := config.NewBroker(config.NewProperties(all))
 	if err != nil {
 		panic(err)
 	}
 	return b
-})
+}
 
 func newBroker(n *raftNode) (*broker, error) {
 	b := &broker{
@@ -118,10 +124,7 @@ func newBroker(n *raftNode) (*broker, error) {
 		fetchers: make(map[fetcherID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
 	}
 	b.contacts = make(map[kafka.BrokerID]*contact)
-	r := n.c.w.Rand("incarnations")
-	for i := range b.incarnation {
-		b.incarnation[i] = byte(r.IntN(256))
-	}
+	b.incarnation = n.c.w.UUID("incarnations")
 	n.incarnation = b.incarnation
 	if err := b.openDirs(); err != nil {
 		return nil, err
@@ -359,8 +362,7 @@ func (b *broker) apply() error {
 	b.image = image
 	now := b.n.clock()
 	if b.replicas != nil {
-		b.replicas.Apply(now, image, changes)
-		b.configure(changes)
+		b.assembled.Apply(image, changes, false)
 		b.listed = nil
 		b.groups.metadataChanged(image, changes)
 		b.txns.metadataChanged(image, changes)
@@ -509,8 +511,8 @@ func (b *broker) askOnce(req kmsg.Request, timeout time.Duration, done func(kmsg
 	b.n.client(leader, purposeOf(req), controllerListener).request(req, 0, timeout, done)
 }
 
-// ask repeats a request until the active controller responds or the deadline has passed.
-func (b *broker) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
+// Ask repeats a request until the active controller responds or the deadline has passed.
+func (b *broker) Ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
 	left := deadline.Sub(b.n.clock())
 	if left <= 0 {
 		done(nil, kerr.RequestTimedOut)
@@ -523,7 +525,7 @@ func (b *broker) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Respon
 				return nil
 			}
 			b.in(50*time.Millisecond, func() error {
-				b.ask(req, deadline, done)
+				b.Ask(req, deadline, done)
 				return nil
 			})
 			return nil
@@ -545,7 +547,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if p.Kind != logfile.Current {
 			continue
 		}
-		config := b.n.c.data.topicConfig(b.image, p.Partition.Topic).Log
+		config := b.assembled.RecoveryConfig(b.image, p.Partition)
 		l, _, err := dir.Open(p, config, b.n.clock())
 		if err != nil && b.n.filled && strings.Contains(err.Error(), "there is no room to keep") {
 			b.n.c.Stats["torn tails without room"]++
@@ -576,8 +578,29 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 	return refused, err
 }
 
+// assemble builds the broker as package node does. b is both its disk and its network.
+func (b *broker) assemble() {
+	n, d := b.n, b.n.c.data
+	clock := assembly.Clock{Now: n.clock, Unique: func() [16]byte { return n.c.w.UUID("unique") }}
+	b.assembled = assembly.New(b, clock, b, assembly.Options{
+		ID: n.id, ClusterID: clusterID, Config: d.config, Log: notesLog{n}, SegmentBytes: d.cfg.SegmentBytes,
+		Image: func() *metadata.Image { return b.image },
+		RoleChanged: func(r *replica.Replica) {
+			b.groups.update(r)
+			b.txns.update(r)
+		},
+	})
+}
+
+// notesLog adds a node's messages to the trace.
+type notesLog struct{ n *raftNode }
+
+func (l notesLog) Info(msg string, args ...any) { l.n.c.w.Log("n%d: %s %v", l.n.id, msg, args) }
+func (l notesLog) Warn(msg string, args ...any) { l.Info(msg, args...) }
+
 // recover opens the logs and creates the replicas assigned to this broker by the metadata.
 func (b *broker) recover() error {
+	b.assemble()
 	b.found.RecoverShortLogs(b.image, b.n.id, func(string, ...any) {})
 	for _, tp := range slices.SortedFunc(maps.Keys(b.found.Short), func(x, y kafka.TopicPartition) int { return cmp.Compare(x.String(), y.String()) }) {
 		b.n.c.Stats["short logs"]++
@@ -600,71 +623,7 @@ func (b *broker) recover() error {
 	}
 	b.groups = newGroups(b)
 	b.txns, b.verifier = newTxns(b)
-	b.replicas = replica.NewSet(replica.Options{
-		ID: b.n.id, Dirs: b.dirs, LagMax: lagMax, Session: b.n.c.data.cfg.Timeouts.Session,
-		Config: b.n.c.data.topicConfig, Replaceable: b.replaceable,
-		Alter: func(r *replica.Replica, c *replication.ISRChange) {
-			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
-			b.n.c.Stats["ISR changes"]++
-			b.n.c.data.checkJoin(b, r, c)
-			if b.judging {
-				b.checkDrop(r, c)
-			}
-			b.alters.Add(r, c)
-			b.in(b.stall(), b.alter)
-		},
-		Following: func(r *replica.Replica) {
-			b.following(r)
-			b.groups.update(r)
-			b.txns.update(r)
-		},
-		Failed: func(r *replica.Replica, err error) {
-			var broken *invariant.Broken
-			if errors.As(err, &broken) {
-				w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
-			} else if b.n.c.data.rotten(b.n.id, r.Partition(), err) {
-				b.n.c.Stats["damaged logs failed"]++
-				if b.n.c.data.losesFiles() {
-					r.HandOver() // it must heal without a restart
-				} else {
-					w.After(time.Second, func() { b.exit(false) }) // as an operator would
-				}
-			} else if !errors.Is(err, errDisk) {
-				w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
-			}
-		},
-		Assigned: b.assign, AssignedSameLog: b.assignSameLog,
-		LogEnds: func(report []byte) {
-			b.logEnds = report
-			b.lifecycle.Report(b.n.clock())
-		},
-		Moving: func(*replica.Replica) {},
-		Sync: func(leaders []*replica.Replica) {
-			leaders = slices.Clone(leaders)
-			if b.syncing == nil {
-				b.syncing = map[*replica.Replica]kafka.Offset{}
-			}
-			for _, r := range leaders {
-				b.syncing[r] = r.Log().RecoveryPoint()
-			}
-			b.in(syncTime+b.stall(), func() error {
-				for _, r := range leaders {
-					delete(b.syncing, r)
-				}
-				replica.SyncLeaders(b.n.clock, leaders)
-				return nil
-			})
-		},
-		Rolled:  func(l *storage.Log) {},
-		Removed: func(*storage.Dir, string, time.Duration) {},
-		Note:    func(msg string, p kafka.TopicPartition, err error) { w.Log("n%d %v: %s: %v", b.n.id, p, msg, err) },
-		Unique: func() (id [16]byte) {
-			for i := range id {
-				id[i] = byte(w.Rand("unique").IntN(256))
-			}
-			return id
-		},
-	})
+	b.replicas = b.assembled.CreateReplicas(nil, false)
 	for p, err := range refused { // in any order
 		b.replicas.Broken(p, err)
 	}
@@ -761,7 +720,7 @@ func (b *broker) alter() error {
 	}
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.BrokerID, req.BrokerEpoch, req.Topics = int32(b.n.id), int64(b.lifecycle.Epoch()), q.Topics
-	b.ask(req, b.n.clock().Add(b.n.c.data.cfg.AlterTimeout), func(m kmsg.Response, err error) {
+	b.Ask(req, b.n.clock().Add(b.n.c.data.cfg.AlterTimeout), func(m kmsg.Response, err error) {
 		resp, _ := m.(*kmsg.AlterPartitionResponse)
 		if err != nil {
 			b.n.c.Stats["unanswered ISR changes"]++
@@ -780,16 +739,78 @@ func (b *broker) alter() error {
 // serve opens the listener for clients and brokers.
 func (b *broker) serve() {
 	r := b.n.c.w.Rand(fmt.Sprintf("broker %d", b.n.id))
-	h := &api.Broker{
-		ID: b.n.id, ClusterID: clusterID, Replicas: func() *replica.Set { return b.replicas }, Image: func() *metadata.Image { return b.image }, Config: properties,
+	h := b.assembled.Handlers(&api.Broker{
 		CoordinatorPartition: func(_ *metadata.Topic, key string) int32 { return b.groups.Partition(key) },
-		Ask:                  b.ask, AskTransaction: b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, ProducerID: b.producerID,
-		Random: r.IntN, Sessions: api.NewSessions(1000, r), Observe: b.n.observer(), Hints: new(api.Hints),
-		Limits: api.Limits{FetchMaxBytes: 50 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 10 * time.Second},
-	}
+		AskTransaction:       b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, Random: r.IntN, Observe: b.n.observer(),
+		Hints: new(api.Hints),
+	}, r)
 	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
 	groups := &api.Groups{Broker: h, Shards: b.groups}
 	txns := &api.Transactions{Broker: h, Shards: b.txns, Groups: b.groups}
 	v.Table = api.NewTable(api.BrokerListener, false, h.GuardAliases(slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
 	b.table = v.Table
+}
+
+// The remaining methods complete assembly.Disk and assembly.Network.
+
+func (b *broker) Dirs() (open []*replica.Dir, lost []string)  { return b.dirs, nil }
+func (b *broker) Cordoned(string) bool                        { return false }
+func (b *broker) Rolled(*storage.Log)                         {}
+func (b *broker) Moving(*replica.Replica)                     {}
+func (b *broker) Removed(*storage.Dir, string, time.Duration) {}
+
+func (b *broker) Sync(leaders []*replica.Replica) {
+	leaders = slices.Clone(leaders)
+	if b.syncing == nil {
+		b.syncing = map[*replica.Replica]kafka.Offset{}
+	}
+	for _, r := range leaders {
+		b.syncing[r] = r.Log().RecoveryPoint()
+	}
+	b.in(syncTime+b.stall(), func() error {
+		for _, r := range leaders {
+			delete(b.syncing, r)
+		}
+		replica.SyncLeaders(b.n.clock, leaders)
+		return nil
+	})
+}
+
+func (b *broker) Failed(r *replica.Replica, err error) {
+	w := b.n.c.w
+	var broken *invariant.Broken
+	if errors.As(err, &broken) {
+		w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
+	} else if b.n.c.data.rotten(b.n.id, r.Partition(), err) {
+		b.n.c.Stats["damaged logs failed"]++
+		if b.n.c.data.losesFiles() {
+			r.HandOver() // it must heal without a restart
+		} else {
+			w.After(time.Second, func() { b.exit(false) }) // as an operator would
+		}
+	} else if !errors.Is(err, errDisk) {
+		w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
+	}
+}
+
+func (b *broker) Alter(r *replica.Replica, c *replication.ISRChange) {
+	b.n.c.w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
+	b.n.c.Stats["ISR changes"]++
+	b.n.c.data.checkJoin(b, r, c)
+	if b.judging {
+		b.checkDrop(r, c)
+	}
+	b.alters.Add(r, c)
+	b.in(b.stall(), b.alter)
+}
+
+func (b *broker) LogEnds(report []byte) {
+	b.logEnds = report
+	b.lifecycle.Report(b.n.clock())
+}
+
+func (b *broker) DiscardProducerIDs(first kafka.ProducerID) {
+	if b.ids[0] < first {
+		b.ids = [2]kafka.ProducerID{}
+	}
 }

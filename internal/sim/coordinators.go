@@ -45,15 +45,9 @@ type shard[S coordinator.Shard] struct {
 }
 
 func newGroups(b *broker) *shards[*group.Shard] {
-	r := b.n.c.w.Rand("members")
 	return &shards[*group.Shard]{b: b, running: map[int32]*shard[*group.Shard]{}, opts: coordloop.Options[*group.Shard]{
 		New: func(int32, kafka.LeaderEpoch) *group.Shard {
-			return group.New(group.Options{Config: properties, NewID: func() (id kafka.UUID) {
-				for i := range id {
-					id[i] = byte(r.IntN(256))
-				}
-				return id
-			}})
+			return group.New(group.Options{Config: properties, NewID: func() kafka.UUID { return b.n.c.w.UUID("members") }})
 		},
 		Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup, WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
 	}}
@@ -73,7 +67,7 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 	}}
 	options := func(p purpose) txnloop.Options {
 		return txnloop.Options{
-			Shards: s, Image: func() *metadata.Image { return b.image }, Timeout: 3 * time.Second, ProducerID: b.producerID,
+			Shards: s, Image: func() *metadata.Image { return b.image }, Timeout: 3 * time.Second, ProducerID: b.ProducerID,
 			Endpoint: func(id kafka.BrokerID) (peer.Endpoint, bool) {
 				return peer.Endpoint{Port: uint16(id)}, b.image.Broker(id) != nil
 			},
@@ -99,8 +93,8 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 	return s, txnloop.NewVerifier(options(forVerification))
 }
 
-// producerID calls done with an unused producer id.
-func (b *broker) producerID(done func(kafka.ProducerID, error)) {
+// ProducerID calls done with an unused producer id.
+func (b *broker) ProducerID(done func(kafka.ProducerID, error)) {
 	if b.ids[0] < b.ids[1] {
 		b.ids[0]++
 		done(b.ids[0]-1, nil)
@@ -108,7 +102,7 @@ func (b *broker) producerID(done func(kafka.ProducerID, error)) {
 	}
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID, req.BrokerEpoch = int32(b.n.id), int64(b.lifecycle.Epoch())
-	b.ask(req, b.n.clock().Add(5*time.Second), func(m kmsg.Response, err error) {
+	b.Ask(req, b.n.clock().Add(5*time.Second), func(m kmsg.Response, err error) {
 		resp, _ := m.(*kmsg.AllocateProducerIDsResponse)
 		if err != nil || resp.ErrorCode != 0 {
 			done(kafka.NoProducerID, kerr.CoordinatorLoadInProgress)

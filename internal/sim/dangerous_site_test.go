@@ -96,7 +96,7 @@ func (s *site) hold(id kafka.BrokerID, topic string, held bool) {
 	s.data.held[placement{id, topic}] = held
 	if b := s.node(id).broker; b != nil && b.replicas != nil {
 		if r, err := b.replicas.Lookup(topic, 0); err == nil {
-			b.following(r)
+			b.Following(r)
 		}
 	}
 }

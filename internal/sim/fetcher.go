@@ -28,9 +28,9 @@ type fetcher struct {
 	unwritten []func()
 }
 
-// following moves a replica to the fetcher of its current leader, or away from all fetchers if it
+// Following moves a replica to the fetcher of its current leader, or away from all fetchers if it
 // has none.
-func (b *broker) following(r *replica.Replica) {
+func (b *broker) Following(r *replica.Replica) {
 	b.in(b.stall(), func() error {
 		before := b.of[r]
 		p, ok := r.Position()
@@ -74,7 +74,7 @@ func (b *broker) fetcher(id fetcherID) *fetcher {
 		Own: id.lane,
 		Changed: func(r *replica.Replica) {
 			b.n.c.Stats["changes of lane"]++
-			b.following(r)
+			b.Following(r)
 		},
 		CatchingUp: func() bool { return !b.fetcher(fetcherID{id.leader, fetchloop.CatchUp}).copier.Empty() },
 	})

@@ -136,8 +136,8 @@ func pingResult(err error) liveness.Kind {
 	return liveness.PingUnclear
 }
 
-// replaceable implements replica.Options.Replaceable.
-func (b *broker) replaceable(l *replication.Leader) bool {
+// Replaceable implements replica.Options.Replaceable.
+func (b *broker) Replaceable(l *replication.Leader) bool {
 	return b.watch != nil && b.watch.machine.Replaceable(b.n.clock(), l)
 }
 

@@ -110,7 +110,7 @@ func (b *broker) keptLogs() (count int) {
 func (b *broker) startReplicas() {
 	aside := b.keptLogs() - len(b.dir().Logs())
 	opened := b.dir().Logs()
-	b.replicas.Start(b.n.clock(), b.image)
+	b.assembled.Start(b.image)
 	for _, l := range opened {
 		// A stray copy must count, or it would make up for a log that was deleted.
 		if b.dir().Log(l.Partition()) != l && (strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) || !b.hasOtherCopy(l)) {
@@ -529,8 +529,8 @@ type assignment struct {
 	sameLog   bool
 }
 
-// assign reports a replica's directory, as package uplink does.
-func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
+// Assigned reports a replica's directory, as package uplink does.
+func (b *broker) Assigned(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
 	if _, incomplete := extension.IncompleteEnd(dir); incomplete {
 		b.n.c.Stats["incomplete replicas reported"]++
 	} else if dir == kafka.DirLost {
@@ -539,7 +539,7 @@ func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepte
 	b.queueAssignment(assignment{partition: p, dir: dir, accepted: accepted})
 }
 
-func (b *broker) assignSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
+func (b *broker) AssignedSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
 	b.queueAssignment(assignment{partition: p, dir: dir, sameLog: true})
 }
 
@@ -556,7 +556,7 @@ func (b *broker) sendAssignment() error {
 		TopicID: a.partition.TopicID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: a.partition.Partition}},
 	}}}}
 	extension.SameLog.SetIf(&req.Directories[0].Topics[0].Partitions[0].UnknownTags, a.sameLog)
-	b.ask(req, b.n.clock().Add(5*time.Second), func(_ kmsg.Response, err error) {
+	b.Ask(req, b.n.clock().Add(5*time.Second), func(_ kmsg.Response, err error) {
 		if err == nil {
 			if b.assigning = b.assigning[1:]; a.accepted != nil {
 				a.accepted()
@@ -715,7 +715,7 @@ func (b *broker) revival(t *task) logdirs.Revival {
 	}
 	return logdirs.Revival{
 		Path: b.offline.Path(), Name: b.offline.Name, ID: b.n.id, ClusterID: clusterID, Known: known, FS: b.n.disk, Replicas: b.replicas,
-		NewID: b.n.newDirID, Open: b.openDir, Assign: b.assign, Unregister: b.dirsFailed,
+		NewID: b.n.newDirID, Open: b.openDir, Assign: b.Assigned, Unregister: b.dirsFailed,
 		Image:    func() *metadata.Image { return b.image },
 		Step:     func(step string) { b.n.c.w.Log("n%d revives its directory: %s", b.n.id, step) },
 		Released: func(*storage.Dir) bool { return true },

@@ -8,13 +8,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota"
 )
@@ -219,22 +219,7 @@ func (d *partitions) countChange(key string, m kmsg.Response) {
 
 // topicConfig returns a topic's configuration with the administrator's changes.
 func (d *partitions) topicConfig(image *metadata.Image, topic string) replica.TopicConfig {
-	c := d.topic
-	value := func(key string) string {
-		v, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
-		return v
-	}
-	if n, err := strconv.Atoi(value(minISRKey)); err == nil {
-		c.MinISR = n
-	}
-	if n, err := strconv.ParseInt(value(retentionKey), 10, 64); err == nil {
-		c.Log.RetentionBytes = n
-	}
-	if policy := value(policyKey); policy != "" && topic == topicName {
-		c.Log.Compact, c.Log.Delete = strings.Contains(policy, "compact"), strings.Contains(policy, "delete")
-	}
-	c.LeaderThrottled.All, c.FollowerThrottled.All = value(leaderThrottledKey) == "*", value(followerThrottledKey) == "*"
-	return c
+	return assembly.TopicConfig(d.config(), image, topic)
 }
 
 // deleteRecords deletes up to an offset near the end of the committed records. The leader must
@@ -275,15 +260,6 @@ func (d *partitions) wipe(r *rand.Rand) {
 		n.crashWith(true, true)
 	}
 	n.startAfter(upTo(r, time.Second))
-}
-
-// configure passes changed topic configs to the replicas, as package node does.
-func (b *broker) configure(changes *metadata.Changes) {
-	for r := range changes.Configs() {
-		if r.Type == metadata.ResourceTopic {
-			b.replicas.Configure(b.n.clock(), b.image, r.Name)
-		}
-	}
 }
 
 // maintain starts the broker's retention and sets the rates of its throttles. After the faults, the

@@ -6,15 +6,15 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/compaction"
-	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -160,9 +160,9 @@ func drawSilences(r *rand.Rand, nodes int) (silences []time.Duration) {
 
 // partitions contains a cluster's producers and the checks of the records they write.
 type partitions struct {
-	c     *RaftCluster
-	cfg   DataConfig
-	topic replica.TopicConfig
+	c      *RaftCluster
+	cfg    DataConfig
+	config func() *config.Broker // of all brokers
 	*partitionCheck
 	groups *groupCheck
 	txns   *txnCheck
@@ -190,19 +190,7 @@ const topicName = "t"
 // NewDataCluster returns a quorum of nodes that are also brokers.
 func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
-	topic := replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: data.MinISR}
-	topic.Log.SegmentBytes = data.SegmentBytes
-	topic.Log.TimestampBeforeMax, topic.Log.TimestampAfterMax = math.MaxInt64, math.MaxInt64
-	if data.Operations.RotEvery > 0 {
-		topic.Log.IndexIntervalBytes = 500
-	}
-	if data.Files.Every > 0 {
-		topic.Log.IndexIntervalBytes, topic.Log.DeleteRetention, topic.Log.FileDeleteDelay = 300, time.Second, 2*time.Second
-	}
-	if data.Operations.Synced {
-		topic.Log.FlushMessages = 1
-	}
-	c.data = &partitions{c: c, cfg: data, topic: topic, filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
+	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
 		err := n.disk.Mkdir("logs")
@@ -214,6 +202,30 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 		}
 	}
 	return c
+}
+
+// brokerConfig returns the brokers' file.
+func (d DataConfig) brokerConfig() *config.Broker {
+	keys := map[string]string{
+		minISRKey:                            fmt.Sprint(max(d.MinISR, 1)),
+		"broker.session.timeout.ms":          fmt.Sprint(d.Timeouts.Session.Milliseconds()),
+		"replica.lag.time.max.ms":            fmt.Sprint(d.Timeouts.Lag.Milliseconds()),
+		"log.message.timestamp.after.max.ms": fmt.Sprint(int64(math.MaxInt64)),
+		"request.timeout.ms":                 "10000",
+		"auto.create.topics.enable":          "false",
+	}
+	if d.Operations.RotEvery > 0 {
+		keys["log.index.interval.bytes"] = "500"
+	}
+	if d.Files.Every > 0 {
+		keys["log.index.interval.bytes"] = "300"
+		keys["log.cleaner.delete.retention.ms"] = "1000"
+		keys["log.segment.delete.delay.ms"] = "2000"
+	}
+	if d.Operations.Synced {
+		keys["log.flush.interval.messages"] = "1"
+	}
+	return propertiesWith(keys)
 }
 
 // workload creates the topic and starts the producers. They write until the given time.

@@ -138,7 +138,7 @@ func (p *txnProducer) age() {
 	w.After(10*time.Second, func() { then(p.age) }) // the broker may end before it answers
 	n.do(n.life, func() error {
 		b := n.broker
-		b.producerID(func(fresh kafka.ProducerID, err error) {
+		b.ProducerID(func(fresh kafka.ProducerID, err error) {
 			if err != nil || over {
 				then(p.age)
 				return

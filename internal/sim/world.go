@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // World contains the virtual clock, the scheduled events and the random numbers of one run.
@@ -58,6 +60,15 @@ func (w *World) Rand(name string) *rand.Rand {
 		w.rands[name] = r
 	}
 	return r
+}
+
+// UUID draws an ID from the stream with the given name.
+func (w *World) UUID(name string) (id kafka.UUID) {
+	r := w.Rand(name)
+	for i := range id {
+		id[i] = byte(r.IntN(256))
+	}
+	return id
 }
 
 // Fault reports whether the fault with this name may happen, and records it if so.
