@@ -146,7 +146,7 @@ func TestHistoryClient(t *testing.T) {
 func (r *recorder) options(more ...kgo.Opt) []kgo.Opt {
 	timing := impatient()
 	if r.Patient {
-		timing = []kgo.Opt{kgo.AlwaysRetryEOF()}
+		timing = []kgo.Opt{kgo.AlwaysRetryEOF(), franzVersion()}
 	}
 	return append(append(timing, kgo.SeedBrokers(r.Addrs...), kgo.ClientID(r.Name), kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(200*time.Millisecond), kgo.TransactionTimeout(10*time.Second)), more...)

@@ -7,8 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -104,6 +106,16 @@ func runProgram(ctx context.Context, c *exec.Cmd, j *journal) error {
 	return lines.Err()
 }
 
+// franzVersion makes franz-go announce its version, as it does in an application. A test binary
+// doesn't know the versions of its modules.
+func franzVersion() kgo.Opt {
+	modules, err := os.ReadFile("../../go.mod")
+	if err != nil {
+		panic(err)
+	}
+	return kgo.SoftwareNameAndVersion("kgo", string(regexp.MustCompile(`twmb/franz-go (v\S+)`).FindSubmatch(modules)[1]))
+}
+
 // franzClient returns a client with settings such as DialTimeout=1s.
 func (p clientPair) franzClient(settings string, opts ...kgo.Opt) (*kgo.Client, error) {
 	for s := range strings.FieldsSeq(settings) {
@@ -120,7 +132,7 @@ func (p clientPair) franzClient(settings string, opts ...kgo.Opt) (*kgo.Client, 
 		}
 		opts = append(opts, opt)
 	}
-	return kgo.NewClient(append(opts, p.options...)...)
+	return kgo.NewClient(append(append(opts, franzVersion()), p.options...)...)
 }
 
 func franzWrite(ctx context.Context, name string, pair clientPair, addrs []string, j *journal) error {

@@ -21,8 +21,8 @@ func (l Library) String() string { return [...]string{"java", "librdkafka", "fra
 // tested has the releases that get hints, without their patch numbers. A hint relies on behavior
 // that no specification promises, so a newer release gets none until it has been tested.
 var tested = [Libraries][]string{
-	Java:       {"3.9", "4.4"},
-	Librdkafka: {"2.16"},
+	Java:       {"3.9", "4.0", "4.1", "4.2", "4.3", "4.4"},
+	Librdkafka: {"2.10", "2.11", "2.12", "2.13", "2.14", "2.15", "2.16"},
 	FranzGo:    {"v1.22"},
 }
 
