@@ -6,6 +6,7 @@ package api
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -71,9 +72,25 @@ func wrap(r *rpc.Request) *kmsg.EnvelopeRequest {
 	return env
 }
 
+// wrappedID is the correlation id of the requests that Wrap makes. Clients count up from 0.
+const wrappedID = math.MinInt32
+
+// Repeatable reports whether a new controller may get an envelope that the old one may have
+// executed. A client's change may not: it could undo a later one, or fail because of itself.
+func Repeatable(env *kmsg.EnvelopeRequest) bool {
+	var inner rpc.Request
+	if !readRequest(&inner, env.RequestData) {
+		return false
+	}
+	key := kmsg.Key(inner.Key)
+	onlyReads := key == kmsg.DescribeQuorum || key == kmsg.ListPartitionReassignments
+	createsAutomatically := key == kmsg.CreateTopics && inner.CorrelationID == wrappedID
+	return onlyReads || createsAutomatically
+}
+
 // Wrap puts a request on behalf of a client into an Envelope. The request's version must be set.
 func Wrap(req kmsg.Request, clientID string, client *rpc.Conn) *kmsg.EnvelopeRequest {
-	r := &rpc.Request{Key: req.Key(), Version: req.GetVersion(), ClientID: clientID, HasClientID: true, Conn: client, Body: schema.AppendMessage(nil, req)}
+	r := &rpc.Request{Key: req.Key(), Version: req.GetVersion(), CorrelationID: wrappedID, ClientID: clientID, HasClientID: true, Conn: client, Body: schema.AppendMessage(nil, req)}
 	return wrap(r)
 }
 
@@ -82,7 +99,7 @@ func Unwrap(req kmsg.Request, env *kmsg.EnvelopeResponse) (kmsg.Response, error)
 	if env.ErrorCode != 0 {
 		return nil, kerr.ForCode(env.ErrorCode)
 	}
-	body, err := responseBody(&rpc.Request{Key: req.Key(), Version: req.GetVersion()}, env.ResponseData)
+	body, err := responseBody(&rpc.Request{Key: req.Key(), Version: req.GetVersion(), CorrelationID: wrappedID}, env.ResponseData)
 	if err != nil {
 		return nil, err
 	}

@@ -233,3 +233,16 @@ func TestForwardBadAnswers(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatable(t *testing.T) {
+	client := new(rpc.Conn)
+	for _, key := range Forwarded {
+		onlyReads := key == kmsg.DescribeQuorum || key == kmsg.ListPartitionReassignments
+		if got := Repeatable(wrap(&rpc.Request{Key: key.Int16(), Conn: client})); got != onlyReads {
+			t.Errorf("a client's %s: %v", key.Name(), got)
+		}
+	}
+	if !Repeatable(Wrap(createTopics(7, "one"), "client", client)) {
+		t.Error("an automatic creation would wait for a silent controller")
+	}
+}

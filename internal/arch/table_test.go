@@ -122,7 +122,7 @@ var packages = []row{
 	{"internal/cluster/livenessloop", live, "internal/cluster/liveness internal/transport/peer"},
 	{"internal/coordinator/coordloop", live, "internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/partition/replica internal/transport/meter"},
 	{"internal/coordinator/txnloop", live, "internal/coordinator/txn internal/transport/peer internal/metadata"},
-	{"internal/share/shareloop", live, "internal/share/sharing"},
+	{"internal/share/shareloop", live, "internal/transport/peer internal/share/sharing"},
 	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client"},
 	{"internal/transport/server", live, "internal/quota internal/quota/admission/admissionloop internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
@@ -145,7 +145,8 @@ var packages = []row{
 	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
-	{"internal/node", live, "internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node/addressee", pure, "internal/coordinator/share"},
+	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},

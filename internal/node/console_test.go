@@ -131,6 +131,10 @@ func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
 // A stream leaves nothing behind, so a closed console costs nothing.
 func TestConsoleStreamsEnd(t *testing.T) {
 	n, admin := startWithRecord(t)
+	// This opens the connection on which the node forwards reads for all clients.
+	if _, err := admin.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"t": {0: {}}}); err != nil {
+		t.Fatal(err)
+	}
 	admin.Close()
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	for _, view := range []string{"cluster?topic=t&written", "messages?topic=t", "groups", "transactions", "mirrors", "security"} {

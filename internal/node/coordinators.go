@@ -73,7 +73,7 @@ func newCoordinators(n *Node) *coordinators {
 		return txnloop.Options{
 			Shards: all.txns, Image: n.Image, Ask: n.ask, Endpoint: n.brokerEndpoint, Timeout: c.RequestTimeout(),
 			Send: func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error)) {
-				n.peers.clients[why].SendVersion(to, req, versions, timeout, done)
+				n.askLeader(why, to, req, versions, timeout, done)
 			},
 			ProducerID: func(done func(kafka.ProducerID, error)) { n.broker.uplink.ProducerID(done) },
 		}
@@ -110,6 +110,8 @@ func (c *coordinators) metadataChanged(image *metadata.Image, changes *metadata.
 	c.shares.MetadataChanged(image, changes)
 	c.groups.MetadataChanged(image, changes)
 	c.txns.MetadataChanged(image, changes)
+	c.markers.MetadataChanged()
+	c.verifier.MetadataChanged()
 }
 
 func (c *coordinators) stop() {

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -152,7 +153,7 @@ func (m *metadataLog) otherControllers() (others []raft.Node) {
 func (m *metadataLog) askAndWait(ctx context.Context, to raft.Node, req kmsg.Request) (kmsg.Response, error) {
 	var resp kmsg.Response
 	done := make(chan error, 1)
-	m.peers.send(forQuorum, to, req, m.static.ControllerQuorumRequestTimeout(), func(r kmsg.Response, err error) {
+	m.peers.send(forQuorum, to, peer.Role{}, req, m.static.ControllerQuorumRequestTimeout(), func(r kmsg.Response, err error) {
 		resp = r
 		done <- err
 	})

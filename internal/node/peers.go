@@ -2,13 +2,17 @@ package node
 
 import (
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/addressee"
 	"github.com/highwater/highwater/internal/node/standbyagent"
 	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
@@ -26,7 +30,8 @@ type purpose int
 const (
 	forQuorum       purpose = iota // Raft: one request in flight per voter
 	forHeartbeats                  // this broker's registration and heartbeats
-	forRequests                    // client requests that only the controller can handle
+	forRequests                    // clients' changes, which only the controller can make
+	forRepeatable                  // reads from the controller, and the automatic creation of topics
 	forReplicas                    // ISR changes, log directory changes, and producer ID blocks
 	forRegistration                // this controller's registration
 	forData                        // followers' fetches
@@ -54,6 +59,11 @@ func purposeOf(req kmsg.Request) purpose {
 		return forReplicas
 	case kmsg.ControllerRegistration:
 		return forRegistration
+	case kmsg.CreateTopics, kmsg.DescribeQuorum: // this node's own: those of clients have an envelope
+		return forRepeatable
+	}
+	if env, ok := req.(*kmsg.EnvelopeRequest); ok && api.Repeatable(env) {
+		return forRepeatable
 	}
 	return forRequests
 }
@@ -63,6 +73,8 @@ type peers struct {
 	clients  [purposes]*peer.Client
 	refusals bool // a refused connection means that the process has exited
 	answered func(to raft.Node, sent time.Time, resp kmsg.Response, err error)
+	// controller is the latest active one, or nil. Unlike the quorum's status, it needs no lock.
+	controller atomic.Pointer[kafka.BrokerID]
 }
 
 const (
@@ -105,7 +117,7 @@ func (p *peers) close() {
 // Send implements raftloop.Peer.
 func (p *peers) Send(to raft.Node, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	sent := time.Now()
-	p.send(forQuorum, to, req, timeout, func(resp kmsg.Response, err error) {
+	p.send(forQuorum, to, peer.Role{}, req, timeout, func(resp kmsg.Response, err error) {
 		p.answered(to, sent, resp, err)
 		if p.refusals && peer.Refused(err) {
 			err = fmt.Errorf("%w: %w", raft.ErrRefused, err)
@@ -114,9 +126,8 @@ func (p *peers) Send(to raft.Node, req kmsg.Request, timeout time.Duration, done
 	})
 }
 
-// leaveOthers cancels requests to controllers other than the active one. Client requests continue:
-// they may already have been executed, in which case retrying them could return a different
-// response.
+// leaveOthers cancels the urgent requests to controllers other than the active one at once. The
+// others depend on controllerRole.
 func (p *peers) leaveOthers(active raft.Node) {
 	for _, why := range []purpose{forHeartbeats, forReplicas, forRegistration} {
 		p.clients[why].CloseOthers(p.endpoint(active))
@@ -129,9 +140,36 @@ func (p *peers) endpoint(n raft.Node) peer.Endpoint {
 
 // send sends a request to a controller. It never uses a version too old to express the contents of
 // the request.
-func (p *peers) send(why purpose, to raft.Node, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
+func (p *peers) send(why purpose, to raft.Node, role peer.Role, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	versions := peer.Range{Min: raft.MinVersion(req), Max: req.MaxVersion()}
-	p.clients[why].SendVersion(p.endpoint(to), req, versions, timeout, done)
+	p.clients[why].SendToRole(p.endpoint(to), role, req, versions, timeout, done)
+}
+
+// controllerRole lasts until another controller is known to be active.
+func (p *peers) controllerRole(why purpose, to raft.Node) peer.Role {
+	if why == forHeartbeats {
+		// The controller takes this connection as a sign of life, and a reset is sent only once.
+		return peer.Role{}
+	}
+	before := p.controller.Load() // may be older than to
+	return peer.Role{Repeatable: why != forRequests, Replaced: func() bool {
+		active := p.controller.Load()
+		return active != before && *active != to.ID
+	}}
+}
+
+// askLeader sends a request to the leader or coordinator of its parts. It fails with
+// peer.ErrReplaced once the metadata names that address for none of them.
+func (n *Node) askLeader(why purpose, to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error)) {
+	wasAsked := func(id kafka.BrokerID) bool {
+		at, _ := n.brokerEndpoint(id)
+		return at == to
+	}
+	role := peer.Role{Repeatable: true, Replaced: func() bool {
+		leaders, known := addressee.Leaders(n.Image(), req, n.broker.coordinators.partition)
+		return known && !slices.ContainsFunc(leaders, wasAsked)
+	}}
+	n.peers.clients[why].SendToRole(to, role, req, versions, timeout, done)
 }
 
 // askReplica sends the request of a repair to another broker.

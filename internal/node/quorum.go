@@ -171,6 +171,9 @@ func (n *Node) committed(b raftloop.Batch) {
 // active when its requests arrive.
 func (n *Node) leaderChanged(l raftloop.LeaderChange) {
 	n.liveness.SetController(l.Leader, l.Local)
+	if l.Leader != kafka.NoBroker {
+		n.peers.controller.Store(&l.Leader)
+	}
 	if n.static.IsController {
 		n.leadController(l)
 	}
@@ -240,7 +243,8 @@ func (n *Node) askController(req kmsg.Request, timeout time.Duration, done func(
 		done(nil, uplink.ErrNoController)
 		return
 	}
-	n.peers.send(purposeOf(req), to, req, timeout, done)
+	why := purposeOf(req)
+	n.peers.send(why, to, n.peers.controllerRole(why, to), req, timeout, done)
 }
 
 // leaveOldController cancels requests to a controller that is no longer active, causing them to be

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/share/shareloop"
 	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // addShares creates the parts that share groups need. None of them starts a goroutine or a timer
@@ -56,11 +57,11 @@ func (c *coordinators) addShares(n *Node) {
 	})
 }
 
-// brokerSender returns a function that sends requests to brokers by their ID.
+// brokerSender returns a function that sends requests to leaders and coordinators by their ID.
 func (n *Node) brokerSender(why purpose) shareloop.Send {
 	return func(to kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
 		if at, ok := n.brokerEndpoint(to); ok {
-			n.peers.clients[why].Send(at, req, n.static.RequestTimeout(), done)
+			n.askLeader(why, at, req, peer.Range{}, n.static.RequestTimeout(), done)
 		} else {
 			done(nil, kerr.BrokerNotAvailable)
 		}

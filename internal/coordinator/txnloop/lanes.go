@@ -1,6 +1,8 @@
 package txnloop
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -44,4 +46,22 @@ func (l *lanes[T]) next(to kafka.BrokerID) {
 	if len(items) > 0 {
 		l.send(to, items)
 	}
+}
+
+// takeMoved removes the waiting items that belong to another broker by now.
+func (l *lanes[T]) takeMoved(moved func(from kafka.BrokerID, item T) bool) (taken []T) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, from := range slices.Sorted(maps.Keys(l.waiting)) {
+		var kept []T
+		for _, item := range l.waiting[from] {
+			if moved(from, item) {
+				taken = append(taken, item)
+			} else {
+				kept = append(kept, item)
+			}
+		}
+		l.waiting[from] = kept
+	}
+	return taken
 }

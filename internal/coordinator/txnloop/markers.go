@@ -1,6 +1,7 @@
 package txnloop
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -27,7 +28,7 @@ type Options struct {
 	// Endpoint returns the address on which a broker listens for other brokers, according to the
 	// latest metadata. It also works for this broker.
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
-	// Send is Client.SendVersion of package peer.
+	// Send is Client.SendToRole of package peer, for the leader or coordinator of the request.
 	Send func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error))
 	// Ask sends a request to the active controller. Only kept topics need it.
 	Ask func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error))
@@ -78,18 +79,24 @@ func (m *Markers) Turn(partition int32, s *txn.Shard) {
 	}
 }
 
+// MetadataChanged redirects the markers that wait behind a request to their former leader.
+func (m *Markers) MetadataChanged() {
+	image := m.opts.Image()
+	moved := func(from kafka.BrokerID, t marker) bool {
+		return slices.ContainsFunc(t.Partitions, func(p kafka.TopicPartition) bool { return leaderOf(image, p) != from })
+	}
+	for _, t := range m.lanes.takeMoved(moved) {
+		m.route(t)
+	}
+}
+
 // route groups markers by the leader of their partitions.
 func (m *Markers) route(all marker) {
 	image := m.opts.Image()
 	var brokers []kafka.BrokerID
 	by := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, p := range all.Partitions {
-		leader := gone
-		if t := image.Topic(p.Topic); t != nil {
-			if in, ok := t.Partition(p.Partition); ok {
-				leader = in.Leader
-			}
-		}
+		leader := leaderOf(image, p)
 		if by[leader] == nil {
 			brokers = append(brokers, leader)
 		}
@@ -111,6 +118,15 @@ func (m *Markers) route(all marker) {
 
 // gone represents the leader of a nonexistent partition.
 const gone kafka.BrokerID = -2
+
+func leaderOf(image *metadata.Image, p kafka.TopicPartition) kafka.BrokerID {
+	if t := image.Topic(p.Topic); t != nil {
+		if in, ok := t.Partition(p.Partition); ok {
+			return in.Leader
+		}
+	}
+	return gone
+}
 
 func same(err error, n int) []error {
 	errs := make([]error, n)

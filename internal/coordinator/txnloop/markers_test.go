@@ -242,3 +242,59 @@ func TestVerifier(t *testing.T) {
 		t.Errorf("without a coordinator: %v", got["6"])
 	}
 }
+
+// move gives a partition to another broker.
+func (w *world) move(topic kafka.TopicID, partition, to int32) {
+	d, change := metadata.NewDelta(w.image), schema.NewPartitionChangeRecord()
+	change.TopicID, change.PartitionID, change.Leader = topic, partition, to
+	metadatatest.Replay(w.t, d, change)
+	w.image, _ = d.Apply()
+}
+
+// takeOne returns the only request since the last call, which must have gone to a port.
+func (w *world) takeOne(port uint16) sent {
+	w.t.Helper()
+	all := w.take()
+	if len(all) != 1 || all[0].to != port {
+		w.t.Fatalf("want one request to %d: %+v", port, all)
+	}
+	return all[0]
+}
+
+func TestQueuedMarkerFollowsLeader(t *testing.T) {
+	w := newWorld(t)
+	m := NewMarkers(w.opts)
+	m.lanes.add(1, marker{})
+	w.takeOne(9001) // gets no response
+	w.transaction(0)
+	m.Turn(0, w.Shard)
+	m.MetadataChanged()
+	w.move(metadatatest.TopicID(1), 0, 2)
+	m.MetadataChanged()
+	s := w.takeOne(9002)
+	s.done(markersAnswer(s.req, nil), nil)
+	if got := w.state(); got != "CompleteCommit" {
+		t.Errorf("the state is %s", got)
+	}
+}
+
+func TestVerifierFollowsCoordinator(t *testing.T) {
+	w := newWorld(t)
+	v := NewVerifier(w.opts)
+	var results []error
+	for range 2 {
+		v.Ask(kmsg.AddPartitionsToTxnRequestTransaction{}, func(_ kmsg.AddPartitionsToTxnResponseTransaction, err error) {
+			results = append(results, err)
+		})
+	}
+	silent := w.takeOne(9003)
+	answer := &kmsg.AddPartitionsToTxnResponse{Transactions: make([]kmsg.AddPartitionsToTxnResponseTransaction, 1)}
+	w.move(metadatatest.TopicID(2), 0, 2)
+	v.MetadataChanged()
+	w.takeOne(9002).done(answer, nil)
+	silent.done(nil, peer.ErrReplaced)
+	w.takeOne(9002).done(answer, nil)
+	if !slices.Equal(results, []error{nil, nil}) {
+		t.Errorf("results: %v", results)
+	}
+}

@@ -33,14 +33,32 @@ func NewVerifier(o Options) *Verifier {
 // any goroutine. The error is a kerr value. It is UNSUPPORTED_VERSION if the coordinator is too old
 // to support the request.
 func (v *Verifier) Ask(t kmsg.AddPartitionsToTxnRequestTransaction, done func(kmsg.AddPartitionsToTxnResponseTransaction, error)) {
-	q := question{t, done}
+	v.route(question{t, done})
+}
+
+// MetadataChanged redirects the questions that wait behind a request to their former coordinator.
+func (v *Verifier) MetadataChanged() {
+	moved := func(from kafka.BrokerID, q question) bool { return v.coordinatorOf(q) != from }
+	for _, q := range v.lanes.takeMoved(moved) {
+		v.route(q)
+	}
+}
+
+func (v *Verifier) route(q question) {
+	if to := v.coordinatorOf(q); to != kafka.NoBroker {
+		v.lanes.add(to, q)
+	} else {
+		q.fail(kerr.CoordinatorNotAvailable)
+	}
+}
+
+func (v *Verifier) coordinatorOf(q question) kafka.BrokerID {
 	if topic := v.opts.Image().Topic(kafka.TransactionStateTopic); topic != nil {
-		if p, ok := topic.Partition(v.opts.Shards.Partition(t.TransactionalID)); ok && p.Leader != kafka.NoBroker {
-			v.lanes.add(p.Leader, q)
-			return
+		if p, ok := topic.Partition(v.opts.Shards.Partition(q.TransactionalID)); ok {
+			return p.Leader
 		}
 	}
-	q.fail(kerr.CoordinatorNotAvailable)
+	return kafka.NoBroker
 }
 
 func (q *question) fail(err error) { q.done(kmsg.AddPartitionsToTxnResponseTransaction{}, err) }
@@ -76,6 +94,12 @@ func (v *Verifier) send(to kafka.BrokerID, all []question) {
 	}
 	v.opts.Send(at, req, peer.Range{Min: 4, Max: req.MaxVersion()}, v.opts.Timeout, func(resp kmsg.Response, err error) {
 		defer v.lanes.next(to)
+		if errors.Is(err, peer.ErrReplaced) {
+			for _, t := range req.Transactions {
+				v.route(*asked[t.TransactionalID])
+			}
+			return
+		}
 		if err != nil {
 			if !errors.Is(err, kerr.UnsupportedVersion) {
 				err = kerr.NetworkException.With("ask the transaction coordinator on broker %d: %v", to, err)

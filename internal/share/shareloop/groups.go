@@ -1,6 +1,7 @@
 package shareloop
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -8,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // Initialize creates or resets the state of share partitions.
@@ -64,10 +66,20 @@ func (s *States) EndOffsets(partitions []kafka.TopicPartition, done func([]kafka
 			requests[p.Leader] = askLatest(requests[p.Leader], tp)
 		}
 	}
-	finished := countdown(len(requests), func() { done(offsets, errs) })
+	var leaderReplaced atomic.Bool
+	finished := countdown(len(requests), func() {
+		if leaderReplaced.Load() {
+			s.EndOffsets(partitions, done)
+		} else {
+			done(offsets, errs)
+		}
+	})
 	for leader, req := range requests {
 		s.opts.Send(leader, req, func(resp kmsg.Response, err error) {
 			defer finished()
+			if errors.Is(err, peer.ErrReplaced) {
+				leaderReplaced.Store(true)
+			}
 			if err != nil {
 				return
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // clusterImage has topic a with three partitions and a state topic, all led by broker 2.
@@ -116,4 +117,23 @@ func TestRetries(t *testing.T) {
 	f(0, kerr.UnknownTopicOrPartition, time.Second, nil)
 	f(3, kerr.UnknownTopicOrPartition, time.Second, kerr.UnknownTopicOrPartition)
 	f(0, kerr.FencedLeaderEpoch, time.Second, kerr.FencedLeaderEpoch)
+}
+
+func TestEndOffsetsFollowLeader(t *testing.T) {
+	image, change := clusterImage(t), schema.NewPartitionChangeRecord()
+	change.TopicID, change.PartitionID, change.Leader = metadatatest.TopicID(1), 0, 3
+	s := NewStates(Options{Image: func() *metadata.Image { return image }, Send: func(to kafka.BrokerID, _ kmsg.Request, done func(kmsg.Response, error)) {
+		if to == 2 {
+			image = clusterImage(t, change)
+			done(nil, peer.ErrReplaced)
+			return
+		}
+		partitions := []kmsg.ListOffsetsResponseTopicPartition{{Offset: 7}}
+		done(&kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: "a", Partitions: partitions}}}, nil)
+	}})
+	var got []kafka.Offset
+	s.EndOffsets([]kafka.TopicPartition{{Topic: "a"}}, func(offsets []kafka.Offset, _ []error) { got = offsets })
+	if !slices.Equal(got, []kafka.Offset{7}) {
+		t.Errorf("offsets: %v", got)
+	}
 }

@@ -125,10 +125,15 @@ func (c *Client) Send(to Endpoint, req kmsg.Request, timeout time.Duration, done
 // SendVersion is like Send, but restricts the version. If the peer supports none of the versions,
 // the error is UNSUPPORTED_VERSION.
 func (c *Client) SendVersion(to Endpoint, req kmsg.Request, versions Range, timeout time.Duration, done func(kmsg.Response, error)) {
+	c.SendToRole(to, Role{}, req, versions, timeout, done)
+}
+
+// SendToRole is like SendVersion, but can fail early with ErrReplaced. See replaced.go.
+func (c *Client) SendToRole(to Endpoint, role Role, req kmsg.Request, versions Range, timeout time.Duration, done func(kmsg.Response, error)) {
 	if versions == (Range{}) {
 		versions.Max = req.MaxVersion()
 	}
-	k := &call{req: req, versions: versions, deadline: time.Now().Add(timeout), done: done}
+	k := &call{req: req, role: role, versions: versions, deadline: time.Now().Add(timeout), done: done}
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()

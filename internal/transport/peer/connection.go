@@ -28,6 +28,8 @@ type connection struct {
 	in       *bufio.Reader
 	versions [schema.MaxAPIKey + 1]served
 
+	abandoned bool // review is about to reset it; guarded by l.mu
+
 	ended chan struct{} // closed when the reader has exited; err is the reason
 	err   error
 	once  sync.Once

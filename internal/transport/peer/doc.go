@@ -18,8 +18,9 @@
 //     decoded.
 //
 // Each endpoint has one goroutine (link.run), which connects, writes and enforces deadlines. Each
-// connection has a reader goroutine, and there is another one while connecting. Client.Close stops
-// them and waits for them to exit. These goroutines call done, so it must not block.
+// connection has a reader goroutine, and there is another one while connecting, and one while calls
+// with a Role wait. Client.Close stops them and waits for them to exit. These goroutines call done,
+// so it must not block.
 //
 // Start with link.go. Client.Connect and Client.Probe use separate connections.
 package peer

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"time"
 
@@ -13,10 +14,12 @@ import (
 // call is a pending request.
 type call struct {
 	req      kmsg.Request
+	role     Role
 	versions Range
 	deadline time.Time
 	done     func(kmsg.Response, error)
-	id       int32 // correlation id, once sent
+	id       int32       // correlation id, once sent
+	conn     *connection // nil until it is sent
 }
 
 // link manages the connection to one endpoint. Its goroutine, run, connects when there is something
@@ -27,12 +30,13 @@ type link struct {
 	signal chan struct{} // signals that something was queued or that more requests can be sent
 	buf    []byte        // buffer into which run encodes requests
 
-	mu       sync.Mutex // guards the fields below
-	queued   []*call    // not sent yet
-	inFlight []*call    // sent, in the order of their responses
-	nextID   int32
-	closed   bool
-	left     bool // Leave was called, so run must close the connection
+	mu        sync.Mutex // guards the fields below
+	queued    []*call    // not sent yet
+	inFlight  []*call    // sent, in the order of their responses
+	nextID    int32
+	closed    bool
+	left      bool // Leave was called, so run must close the connection
+	reviewing bool // the goroutine review runs
 }
 
 func newLink(c *Client, to Endpoint) *link {
@@ -49,6 +53,10 @@ func (l *link) enqueue(k *call) error {
 		return fmt.Errorf("%s: %w", l.to, ErrQueueFull)
 	}
 	l.queued = append(l.queued, k)
+	if k.hasRole() && !l.reviewing {
+		l.reviewing = true
+		l.c.tasks.Go(l.review)
+	}
 	l.wake()
 	return nil
 }
@@ -250,6 +258,9 @@ func (l *link) expire(now time.Time) (next time.Time, broken bool) {
 	l.queued = keep(l.queued)
 	l.mu.Unlock()
 	for _, k := range late {
+		if k.hasRole() && k.conn != nil {
+			k.conn.reset() // see rule 3 in replaced.go
+		}
 		k.done(nil, fmt.Errorf("%s: %w", l.to, ErrTimeout))
 	}
 	return next, broken
@@ -273,6 +284,11 @@ func (l *link) write(conn *connection) error {
 	var until time.Time
 	out := l.buf[:0]
 	l.mu.Lock()
+	if conn.abandoned {
+		l.mu.Unlock()
+		conn.reset() // before run closes it in the ordinary way
+		return net.ErrClosed
+	}
 	for len(l.queued) > 0 && len(l.inFlight) < l.c.cfg.MaxInFlight && len(out) < 1<<20 {
 		k := l.queued[0]
 		l.queued[0] = nil
@@ -283,7 +299,7 @@ func (l *link) write(conn *connection) error {
 			continue
 		}
 		k.req.SetVersion(version)
-		k.id = l.nextID
+		k.id, k.conn = l.nextID, conn
 		l.nextID = (l.nextID + 1) & 0x7fffffff
 		out = l.c.appendRequest(out, k.req, k.id)
 		l.inFlight = append(l.inFlight, k)
