@@ -1,7 +1,12 @@
 package osfs
 
 import (
+	"errors"
+	"fmt"
+	"slices"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -9,7 +14,7 @@ import (
 var waysToAsk = map[string]pageCache{"cachestat": byCachestat, "mincore": byMincore, "read or mincore": byReadOrMincore}
 
 // halfCached returns a file of 8 MiB whose first half has just been written. The rest is a hole.
-func halfCached(t testing.TB, cache pageCache) vfs.File {
+func halfCached(t testing.TB, way string) vfs.File {
 	f, err := New(t.TempDir()).Create("f")
 	if err != nil {
 		t.Fatal(err)
@@ -22,16 +27,59 @@ func halfCached(t testing.TB, cache pageCache) vfs.File {
 		t.Fatal(err)
 	}
 	fd, _ := f.Fd()
-	if cached, err := cache(fd, 0, 1); !cached || err != nil {
-		t.Skip("the call doesn't work here:", err)
+	if cached, err := waysToAsk[way](fd, 0, 1); !cached || err != nil {
+		if why := excuse(t, way, fd, err); why != "" {
+			t.Skipf("%s doesn't work here: %s", way, why)
+		}
+		t.Fatalf("%s should work here, but doesn't find a written page: %v", way, err)
 	}
 	return f
+}
+
+// excuse returns why a call may fail on this machine, or "" if it must work.
+func excuse(t testing.TB, way string, fd uintptr, failure error) string {
+	var stat unix.Statfs_t
+	if err := unix.Fstatfs(int(fd), &stat); err != nil {
+		t.Fatal(err)
+	}
+	switch uint32(stat.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
+	case unix.OVERLAYFS_SUPER_MAGIC:
+		if way == "cachestat" {
+			return "it sees nothing through overlayfs"
+		}
+	default:
+		return "the file system may have a cache of its own"
+	}
+	if refused := errors.Is(failure, unix.ENOSYS) || errors.Is(failure, unix.EPERM); way != "cachestat" || !refused {
+		return ""
+	}
+	if slices.Compare(kernelVersion(t), []int{6, 5}) < 0 {
+		return "it needs Linux 6.5"
+	}
+	if mode, _ := unix.PrctlRetInt(unix.PR_GET_SECCOMP, 0, 0, 0, 0); mode == unix.SECCOMP_MODE_FILTER {
+		return "seccomp refuses it"
+	}
+	return ""
+}
+
+func kernelVersion(t testing.TB) []int {
+	var name unix.Utsname
+	var major, minor int
+	err := unix.Uname(&name)
+	if err == nil {
+		_, err = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return []int{major, minor}
 }
 
 func TestPageCache(t *testing.T) {
 	for name, cache := range waysToAsk {
 		t.Run(name, func(t *testing.T) {
-			f := halfCached(t, cache)
+			f := halfCached(t, name)
 			if !cache.Has(f, 4095, 4097) || !cache.Has(f, 1, 4<<20) {
 				t.Error("written pages are missing")
 			}
@@ -52,7 +100,7 @@ func BenchmarkPageCacheHas(b *testing.B) {
 	for name, cache := range waysToAsk {
 		for size, bytes := range map[string]int64{"4K": 4 << 10, "1M": 1 << 20} {
 			b.Run(name+"/"+size, func(b *testing.B) {
-				f := halfCached(b, cache)
+				f := halfCached(b, name)
 				b.ReportAllocs()
 				for b.Loop() {
 					cache.Has(f, 0, bytes)
