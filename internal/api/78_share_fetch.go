@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/share/delivery"
 	"github.com/highwater/highwater/internal/share/sharing"
@@ -137,6 +138,7 @@ func (c *shareFetch) attempt(r *rpc.Request, last bool) *rpc.Pending {
 		return c.respond(r)
 	}
 	last = last || !r.Now.Before(c.deadline)
+	c.dropStalled()
 	pending := &rpc.Pending{Deadline: c.deadline}
 	for _, p := range c.open {
 		p.from.Wait(pending)
@@ -170,6 +172,19 @@ func (c *shareFetch) dropForbidden(r *rpc.Request) bool {
 		return err != nil
 	})
 	return len(c.open) < before
+}
+
+// dropStalled fails the partitions whose read would hang. As in Fetch, this error doesn't end the
+// wait, or the consumer would spin.
+func (c *shareFetch) dropStalled() {
+	c.open = slices.DeleteFunc(c.open, func(p *sharePart) bool {
+		leads, _ := p.from.Replica().LeadsSince() // otherwise the client must learn the new leader
+		refused := leads && refusesReads(p.from.Replica(), replica.Reader{Follower: kafka.NoBroker})
+		if refused {
+			p.listed, p.fetchErr.code = true, kerr.KafkaStorageError.Code
+		}
+		return refused
+	})
 }
 
 func (c *shareFetch) hasMinBytes() bool {

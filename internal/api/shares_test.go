@@ -171,6 +171,20 @@ func TestShareFetchWaits(t *testing.T) {
 	c.acks("b", 0, 2, delivery.Accept, kerr.NotLeaderOrFollower)
 }
 
+func TestStalledDirectoryRefusesShareFetch(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.write("0")
+	waits := c.set.Dirs()[0].Waits()
+	waits.SetStalled(true, false)
+	r, p := c.begin(c.shares.ShareFetch, c.fetchOf("a", 100))
+	if p == nil {
+		t.Error("the fetch doesn't wait, so its consumer would spin")
+	}
+	c.gets(r, p, "error 56, leader 0 of 0")
+	waits.SetStalled(false, false)
+	c.takes("a", 100, "0-0*1 in 1")
+}
+
 func TestShareSessions(t *testing.T) {
 	c := newCrew(newBank(t))
 	c.write("0", "1")
