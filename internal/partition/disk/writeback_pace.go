@@ -33,10 +33,11 @@ type Pace struct {
 
 // Note takes the bytes that have been appended up to now.
 func (p *Pace) Note(now time.Time, appended int64) {
-	update := func(rate float64, memory time.Duration) float64 {
-		return rate*math.Exp(-now.Sub(p.at).Seconds()/memory.Seconds()) + float64(appended-p.appended)/memory.Seconds()
-	}
-	p.average, p.recent = update(p.average, paceMemory), update(p.recent, burstMemory)
+	elapsed, added := now.Sub(p.at), float64(appended-p.appended)
+	fading := func(memory time.Duration) float64 { return math.Exp(-elapsed.Seconds() / memory.Seconds()) }
+	p.average = p.average*fading(paceMemory) + added/paceMemory.Seconds()
+	// A busy disk can block the caller for seconds. The bytes of that time are no burst.
+	p.recent = p.recent*fading(burstMemory) + added/max(burstMemory, elapsed).Seconds()
 	p.at, p.appended = now, appended
 }
 

@@ -148,3 +148,13 @@ func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
 		}
 	}
 }
+
+func TestSteadyLoadOnABusyDiskIsNoBurst(t *testing.T) {
+	var p Pace
+	for second := int64(0); second < 60; second += 2 { // each piece blocks for that long
+		p.Note(time.Unix(second, 0), second*100<<20)
+	}
+	if pause := p.BurstPause(); pause > 0 {
+		t.Errorf("the writeback pauses for %v", pause)
+	}
+}
