@@ -5,6 +5,9 @@ package storageloop
 func (d *dirLoop) learnTimestamps() {
 	stopping := func() bool { return d.stopping() || d.dir.Err() != nil }
 	for _, log := range d.dir.All() {
+		if stopping() {
+			return // each further log would cost a call to the disk
+		}
 		if err := log.Health().LearnTimestamps(stopping); err != nil {
 			d.o.Log.Error("could not write the list of segments", "partition", log.Partition(), "error", err)
 		}
