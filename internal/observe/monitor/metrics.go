@@ -178,7 +178,7 @@ func (m *Monitor) writeSpace(w *observe.Writer) {
 		if d.Err() != nil {
 			continue
 		}
-		if size, free, err := d.Space().Stat(); err == nil {
+		if size, free, err := d.Space().LastStat(); err == nil {
 			label := w.Label("directory", d.Name)
 			f.Int(free, label)
 			labels, sizes, rooms = append(labels, label), append(sizes, size), append(rooms, d.Space().Usage())

@@ -26,6 +26,7 @@ type Space struct {
 	held          atomic.Int64 // size of the reserve file; changed under mu
 	refused       atomic.Int64 // appends
 	resumes       atomic.Int64
+	last          atomic.Pointer[stat]
 
 	mu     sync.Mutex // held while the reserve file changes; no other lock is taken after it
 	closed bool       // the directory is unlocked, so the file belongs to another process
@@ -64,7 +65,25 @@ func (s *Space) SetFull(full bool) { s.full.Store(full) }
 func (s *Space) CountRefusal() { s.refused.Add(1) }
 
 // Stat returns the total size and the free space of the disk, in bytes.
-func (s *Space) Stat() (total, free int64, err error) { return s.fs.Space(s.path) }
+func (s *Space) Stat() (total, free int64, err error) {
+	total, free, err = s.fs.Space(s.path)
+	s.last.Store(&stat{total, free, err})
+	return total, free, err
+}
+
+type stat struct {
+	total, free int64
+	err         error
+}
+
+// LastStat returns the latest result of Stat, which Check renews. It is for reports, which must not
+// hang with the disk. It calls Stat only if nothing has done so yet.
+func (s *Space) LastStat() (total, free int64, err error) {
+	if last := s.last.Load(); last != nil {
+		return last.total, last.free, last.err
+	}
+	return s.Stat()
+}
 
 // Usage returns what is known about the free space. It doesn't access the disk.
 func (s *Space) Usage() Usage {

@@ -231,7 +231,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		e := LogDir{Name: d.Name, Offline: !d.online()}
 		if !e.Offline {
 			e.Cordoned = s.cordoned(d)
-			e.Total, e.Usable, e.Err = d.Space().Stat()
+			e.Total, e.Usable, e.Err = d.Space().LastStat()
 			e.Space = d.Space().Usage()
 			for _, l := range d.Logs() {
 				if want(l.Partition()) {
