@@ -37,7 +37,7 @@ type Position struct {
 // a live leader, and the replica hasn't paused fetching.
 func (r *Replica) Position() (p Position, ok bool) {
 	ro := r.role.Load()
-	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker || r.pause.active.Load() {
+	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker || r.pause.active.Load() || r.removed.Load() {
 		return p, false
 	}
 	log := r.Log()

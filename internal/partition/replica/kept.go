@@ -181,6 +181,10 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 		if t.Restoring || q.Name != "" && q.Name != t.Name {
 			continue
 		}
+		if m := s.yetToKeep(t.ID); m != nil { // answer like a broker that hasn't seen the deletion
+			report.Offset = min(report.Offset, m.offset-1)
+			continue
+		}
 		f := kept.Found{Topic: t}
 		f.Layout, _ = t.Layout(image)
 		for _, d := range s.Dirs() {

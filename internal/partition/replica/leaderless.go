@@ -29,6 +29,7 @@ type leaderless struct {
 func (s *Set) Review(now time.Time) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	s.finishRemovals(func(m *removal) bool { return !m.dir.holdsUpRemovals() })
 	s.reviewIncomplete(now)
 	s.reportLogEnds()
 }

@@ -31,6 +31,7 @@ type Replica struct {
 	syncState     SyncState
 	stall         *stall
 	deposed       atomic.Pointer[role] // the next role of a stalled leader; usually nil
+	removed       atomic.Bool          // it has left the set, but a stall may keep it from stopping
 	watches       watches
 	moveTarget    atomic.Pointer[Dir]          // move.dir, or nil
 	fetchesFenced atomic.Bool                  // see fenceFetches
@@ -398,6 +399,6 @@ func (r *Replica) stop(why error) {
 
 // Stopped reports whether the partition was removed from this broker. Another Replica may have
 // replaced it since.
-func (r *Replica) Stopped() bool { return r.role.Load().offline == errStopped }
+func (r *Replica) Stopped() bool { return r.role.Load().offline == errStopped || r.removed.Load() }
 
 var errStopped = errors.New("the partition was removed from this broker")

@@ -224,6 +224,7 @@ func (s *Set) retire(r *Replica) {
 
 // retireDir forgets the replicas and the refused logs of a failed directory.
 func (s *Set) retireDir(name string) {
+	s.finishRemovals(func(m *removal) bool { return m.dir.Name == name })
 	for _, r := range slices.SortedFunc(slices.Values(s.All()), compareReplicas) {
 		if s.dirOf(r.Log()).Name == name {
 			s.retire(r)

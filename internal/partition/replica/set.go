@@ -125,7 +125,7 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning, incomplete, lacking, ranked, leaderless, claims, starting and
+	// replaced, returning, incomplete, lacking, ranked, leaderless, claims, removals, starting and
 	// releaseDue.
 	changing   sync.Mutex
 	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
@@ -136,6 +136,7 @@ type Set struct {
 	ranked     []kafka.TopicPartition // for noteIncomplete
 	leaderless leaderless
 	claims     []kafka.TopicPartition // see claims.go
+	removals   []*removal             // see stall.go
 	starting   bool                   // true while Start or Revive runs
 	releaseDue bool                   // releaseKept may have work
 
@@ -282,6 +283,7 @@ func (s *Set) All() []*Replica {
 func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Changes) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	s.finishRemovals(func(m *removal) bool { return !m.mayOutlast(image, s.opts.ID) })
 	defer s.noteReplaced()
 	defer s.applyRole(now, image)()
 	if s.setImage(image) {
@@ -593,6 +595,11 @@ func (s *Set) removeTopic(t *topic) {
 	delete(s.byName, t.name)
 	delete(s.byID, t.id)
 	s.mu.Unlock()
+	for i, r := range t.partitions {
+		if r != nil && s.postponeRemoval(r, kerr.UnknownTopicOrPartition, s.deleteDir) {
+			t.partitions[i] = nil
+		}
+	}
 	s.syncToKeep(t)
 	for _, r := range t.partitions {
 		if r != nil {
@@ -603,7 +610,9 @@ func (s *Set) removeTopic(t *topic) {
 
 func (s *Set) removeReplica(r *Replica) {
 	s.leave(r)
-	s.deleteLog(r, kerr.NotLeaderOrFollower, s.deleteMoved)
+	if !s.postponeRemoval(r, kerr.NotLeaderOrFollower, s.deleteMoved) {
+		s.deleteLog(r, kerr.NotLeaderOrFollower, s.deleteMoved)
+	}
 }
 
 // leave undoes enter.

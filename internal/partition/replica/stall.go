@@ -8,7 +8,8 @@ package replica
 //  1. It holds new appends back, so it waits only for the one under way.
 //  2. If that takes long, the replica is stalled, and the work is postponed. A later piece of the
 //     same kind replaces it, so nothing grows.
-//  3. When the lock is free again, the postponed work runs before the next append.
+//  3. When the lock is free again, the postponed work runs before the next append. For metadata,
+//     which needs Set.changing, appends wait only for stallPatience.
 //  4. A stalled leader that the metadata replaces stops serving at once, and resigns before its
 //     next step.
 
@@ -22,6 +23,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // stall has a replica's state for these rules. It is nil without Options.Detach.
@@ -44,7 +47,8 @@ type postponed struct {
 type work kafka.BrokerID
 
 const (
-	alteredWork work = -1 - iota
+	removalWork work = -1 - iota
+	alteredWork
 	metadataWork
 	livenessWork
 	tickWork
@@ -181,14 +185,23 @@ const (
 // takesChanges reports whether a new replica can be created in a directory without a long wait. An
 // idle directory may have frozen unnoticed, so it first gets a harmless change.
 func (s *Set) takesChanges(d *Dir) bool {
-	waits := d.Waits()
-	if s.opts.Detach == nil || waits.Troubled() || s.opts.Now().Sub(d.triedAt) < tryEvery {
-		return !waits.Troubled()
+	return !d.Waits().Troubled() && s.answers(d, func() { s.touch(d) })
+}
+
+func (s *Set) touch(d *Dir) {
+	_ = d.FS().SetModTime(d.Path(), s.opts.Now()) // an error is an answer too
+}
+
+// answers reports whether try returns in time. If not, it counts as abandoned until it does.
+func (s *Set) answers(d *Dir, try func()) bool {
+	if s.opts.Detach == nil || s.opts.Now().Sub(d.triedAt) < tryEvery {
+		return true
 	}
+	waits := d.Waits()
 	var decided atomic.Bool // by the side that comes first
 	s.opts.Detach(tryPatience, func() {
 		waits.Begin()
-		_ = d.FS().SetModTime(d.Path(), s.opts.Now()) // an error is an answer too
+		try()
 		if waits.End(); decided.Swap(true) {
 			waits.Abandoned.Add(-1)
 		}
@@ -201,7 +214,7 @@ func (s *Set) takesChanges(d *Dir) bool {
 }
 
 // withoutStalled leaves out the partitions whose replica is stalled, and postpones their metadata.
-// Removing a replica needs its disk, so that waits.
+// For replicas that are removed, see postponeRemoval.
 func (s *Set) withoutStalled(t *topic, partitions iter.Seq2[int32, metadata.Partition]) iter.Seq2[int32, metadata.Partition] {
 	return func(yield func(int32, metadata.Partition) bool) {
 		more := true
@@ -251,4 +264,108 @@ func (r *Replica) applyAgain(now time.Time) {
 			yield(r.partition.Partition, p)
 		})
 	}
+}
+
+// Removing a log needs its disk, and all later metadata would wait for that. So a replica in a
+// stalled directory only leaves the set, and Review removes its log when the disk answers. If the
+// process ends first, the next one treats the log like any whose removal it has missed.
+//
+// The removal can't be put off beyond an image that needs the log or its name. That image waits.
+//
+// The callers of the functions below must hold Set.changing.
+
+// removal is a log whose replica has left the set. Its fate is decided at that moment.
+type removal struct {
+	dir    *Dir
+	log    *storage.Log
+	remove func(*Dir, *storage.Log)
+
+	mustKeep, intact bool
+	entry            kept.Topic   // if mustKeep
+	offset           kafka.Offset // of the image that has removed the replica
+}
+
+// mayOutlast reports whether an image can be applied while the log is still there.
+func (m *removal) mayOutlast(image *metadata.Image, self kafka.BrokerID) bool {
+	tp := m.log.Partition()
+	if t := image.Topic(tp.Topic); t != nil {
+		if p, exists := t.Partition(tp.Partition); exists && p.HasReplica(self) {
+			return false
+		}
+	}
+	if !m.mustKeep {
+		return true
+	}
+	entry, stillKept := kept.Get(image, m.log.TopicID())
+	restored := image.TopicByID(m.log.TopicID()) != nil
+	return stillKept && entry.Epoch == m.entry.Epoch && !restored
+}
+
+// postponeRemoval takes the place of deleteLog if the directory is stalled, and reports that.
+func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.Log)) bool {
+	if hasOtherLogs := r.movesTo() != nil || len(r.cancelled) > 0; r.stall == nil || hasOtherLogs {
+		return false
+	}
+	log, image := r.Log(), s.Image()
+	m := &removal{
+		dir: s.dirOf(log), log: log, remove: remove,
+		mustKeep: s.mustKeep(log), intact: !s.onProbation(r), offset: image.Provenance().Offset,
+	}
+	m.entry, _ = kept.Get(image, r.topicID)
+	if !m.dir.online() || !m.mayOutlast(image, s.opts.ID) {
+		return false
+	}
+	stop := func() { r.stop(why) }
+	if r.unlessStalled(removalWork, stop, stop) && s.takesRemovals(m.dir) {
+		return false
+	}
+	r.removed.Store(true)
+	r.depose(&role{leader: kafka.NoBroker, epoch: r.role.Load().epoch})
+	r.following()
+	delete(s.returning, r.key())
+	delete(s.incomplete, r)
+	s.removals = append(s.removals, m)
+	s.opts.Note("log will be removed when its stalled directory answers", r.partition, nil)
+	return true
+}
+
+// holdsUpRemovals reports whether calls to the directory are known to hang. In a full one, they may
+// be waiting for the very space that a removal frees.
+func (d *Dir) holdsUpRemovals() bool {
+	hangs := d.Waits().Abandoned.Load() > 0 || d.Waits().AppendsStalled.Load()
+	return hangs && !d.Space().Full()
+}
+
+// takesRemovals also tries the directory, with a change and a sync like those of a removal.
+func (s *Set) takesRemovals(d *Dir) bool {
+	if d.Space().Full() {
+		return true
+	}
+	return !d.holdsUpRemovals() && s.answers(d, func() {
+		s.touch(d)
+		_ = d.FS().SyncDir(d.Path()) // the removal meets the error again
+	})
+}
+
+// finishRemovals removes the logs that are due, however long that takes.
+func (s *Set) finishRemovals(due func(*removal) bool) {
+	s.removals = slices.DeleteFunc(s.removals, func(m *removal) bool {
+		if !due(m) {
+			return false
+		}
+		if wasKept := m.mustKeep && s.keep(m.dir, m.log, m.intact); !wasKept {
+			m.remove(m.dir, m.log)
+		}
+		return true
+	})
+}
+
+// yetToKeep returns the oldest removal that will keep a log of a topic, or nil.
+func (s *Set) yetToKeep(id kafka.TopicID) *removal {
+	for _, m := range s.removals {
+		if m.mustKeep && m.log.TopicID() == id {
+			return m
+		}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -178,4 +180,117 @@ func TestStallCostsNoFollowerItsPlace(t *testing.T) {
 	if thaw(); len(w.alters) > 0 {
 		t.Errorf("the leader proposes %+v", w.alters[0])
 	}
+}
+
+func TestLogDirsDoesNotAskTheDisk(t *testing.T) {
+	w := newWorld(t)
+	for _, size := range []int64{1 << 20, 2 << 20} {
+		w.fsys.SetCapacity(size)
+		w.dir.Space().Check()
+		w.fsys.SetCapacity(3 << 20)
+		if got := w.set.LogDirs(nil)[0].Total; got != size {
+			t.Errorf("the size is %d, but the last check found %d", got, size)
+		}
+	}
+}
+
+var (
+	deleteTopic = &schema.RemoveTopicRecord{TopicID: topicID(1)}
+	keptEntry   = kept.Topic{ID: topicID(1), Name: "a", Epoch: 9}
+)
+
+func reassignTo(replicas ...int32) schema.Record { return partitionRecord(1, 0, replicas...) }
+
+// stalledIdle returns a world with one record, in a directory whose next try hangs until thaw.
+func stalledIdle(t *testing.T) (w *world, thaw func()) {
+	w = newWorld(t)
+	var hanging func()
+	w.set.opts.Now = func() time.Time { return t0 }
+	w.set.opts.Detach = func(_ time.Duration, f func()) { hanging = f }
+	appendTo(t, w.led(2), 1, batch(t, 1, 0, -1, 0))
+	return w, func() {
+		hanging()
+		w.set.Review(t0)
+	}
+}
+
+func (w *world) expectRemoved(n int) {
+	w.t.Helper()
+	if len(w.removed) != n {
+		w.t.Fatalf("removed %q, want %d; there are %q", w.removed, n, w.dirs())
+	}
+}
+
+func TestRemovalPassesAHangingAppend(t *testing.T) {
+	f := func(leader int32, removal schema.Record) {
+		t.Helper()
+		w := newWorld(t)
+		r := w.led(2)
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = leader }))
+		thaw := w.freeze(r)
+		w.apply(removal)
+		w.set.Review(t0)
+		w.expectRemoved(0)
+		if _, follows := r.Position(); follows || !r.Stopped() {
+			t.Error("the replica goes on")
+		}
+		if err := appendTo(t, r, 1, batch(t, 1, 0, -1, 0)).err; !errors.Is(err, kerr.NotLeaderOrFollower) {
+			t.Errorf("append: %v", err)
+		}
+		thaw()
+		w.set.Review(t0)
+		w.expectRemoved(1)
+	}
+	f(self, deleteTopic)
+	f(2, deleteTopic)
+	f(self, reassignTo(2))
+	f(2, reassignTo(2))
+}
+
+func TestNewReplicaGetsNoRemovedLog(t *testing.T) {
+	f := func(removal schema.Record, creation ...schema.Record) {
+		t.Helper()
+		w, thaw := stalledIdle(t)
+		w.apply(removal)
+		w.expectRemoved(0)
+		w.apply(creation...)
+		thaw()
+		w.expectRemoved(1)
+		if end := w.get("a", 0).Log().EndOffset(); end != 0 || !slices.Contains(w.dirs(), "a-0") {
+			t.Errorf("the new log ends at %d; there are %q", end, w.dirs())
+		}
+	}
+	f(deleteTopic, topicRecord(2, "a"), partitionRecord(2, 0, self))
+	f(reassignTo(2), reassignTo(2, self))
+}
+
+func TestPostponedRemovalKeepsTheLog(t *testing.T) {
+	w, thaw := stalledIdle(t)
+	w.apply(keptEntry.Record(), deleteTopic)
+	if topics := w.set.Kept(kept.Query{}).Topics; topics != nil {
+		t.Errorf("the broker answers before it knows its copy: %+v", topics)
+	}
+	thaw()
+	w.expectRemoved(0)
+	if c := w.set.Kept(kept.Query{}).Topics[0].Copies; len(c) != 1 || c[0].End != 1 || !c[0].Intact {
+		t.Errorf("the copies are %+v", c)
+	}
+}
+
+func TestReassignedLogIsNotKeptLater(t *testing.T) {
+	w, thaw := stalledIdle(t)
+	w.apply(reassignTo(2))
+	w.expectRemoved(0)
+	w.apply(keptEntry.Record(), deleteTopic)
+	thaw()
+	w.expectRemoved(1)
+}
+
+func TestFullDirectoryEndsThePostponement(t *testing.T) {
+	w, _ := stalledIdle(t)
+	w.apply(deleteTopic)
+	w.expectRemoved(0)
+	w.dir.Space().SetFull(true)
+	w.set.Review(t0)
+	w.expectRemoved(1)
 }
