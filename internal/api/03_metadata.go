@@ -21,13 +21,6 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	if !decode(r, &req) {
 		return nil
 	}
-	if p := b.awaitImage(r, &req); p != nil {
-		return p
-	}
-	return b.metadata(r, &req)
-}
-
-func (b *Broker) metadata(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pending {
 	image, listener := b.Image(), r.Conn.Listener
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.Version = r.Version
@@ -60,7 +53,7 @@ func (b *Broker) metadata(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pendin
 				resp.Topics = append(resp.Topics, describe(t))
 			}
 		}
-		b.listSilent(r, req, resp)
+		b.listSilent(r, &req, resp)
 		respond(r, resp)
 		return nil
 	}
@@ -72,10 +65,10 @@ func (b *Broker) metadata(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pendin
 		switch {
 		case r.Version < 12 && (q.Topic == nil || !id.IsZero()):
 			// The fields have existed since version 10, but are only used since version 12.
-			return refuseMetadata(r, req, kerr.InvalidRequest)
+			return refuseMetadata(r, &req, kerr.InvalidRequest)
 		case q.Topic == nil && id.IsZero():
 			causesOf(r).log(kerr.UnknownServerError.With("a topic has neither a name nor an id"))
-			return refuseMetadata(r, req, kerr.UnknownServerError) // Kafka fails with an exception
+			return refuseMetadata(r, &req, kerr.UnknownServerError) // Kafka fails with an exception
 		}
 	}
 	var create []string
@@ -126,7 +119,7 @@ func (b *Broker) metadata(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pendin
 	if len(create) > 0 {
 		b.AutoCreate(r, create)
 	}
-	b.listSilent(r, req, resp)
+	b.listSilent(r, &req, resp)
 	respond(r, resp)
 	return nil
 }

@@ -77,31 +77,37 @@ var aboutThisBroker = []kmsg.Key{
 	kmsg.ListGroups, kmsg.AlterReplicaLogDirs, kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.ListTransactions,
 }
 
-// GuardAliases returns routes that close a connection on which this broker would act as another.
-// Produce and Fetch need no guard: a broker answers them for its own replicas, or names the leader.
-func (b *Broker) GuardAliases(routes []Route) []Route {
-	guarded := slices.Clone(routes)
+// Hinted returns routes that are fit for clients with hints.
+func (b *Broker) Hinted(routes []Route) []Route {
+	routes = slices.Clone(routes)
 	for i, route := range routes {
-		key := kmsg.Key(route.Key)
-		if key == kmsg.Produce || key == kmsg.Fetch {
-			continue
-		}
-		guarded[i].Handle = func(r *rpc.Request) *rpc.Pending {
-			c := hinted(r)
-			if c == nil || c.StandsInFor == kafka.NoBroker {
-				return route.Handle(r)
-			}
-			if slices.Contains(aboutThisBroker, key) || !b.verdict().MayStandIn(c.StandsInFor) {
-				r.Response.None, r.Response.Close = true, true
-				if log := r.Conn.LogCause; log != nil {
-					log(r.Key, fmt.Errorf("the connection is closed, because its client takes this broker for broker %d", c.StandsInFor))
-				}
-				return nil
-			}
-			return route.Handle(r)
+		switch kmsg.Key(route.Key) {
+		case kmsg.Produce, kmsg.Fetch: // a broker answers them for its own replicas, or names the leader
+		case kmsg.Metadata:
+			routes[i].Handle = b.afterImage(route.Handle) // its answer replaces an old alias
+		default:
+			routes[i].Handle = b.onlyAsItself(route.Handle)
 		}
 	}
-	return guarded
+	return routes
+}
+
+// onlyAsItself closes a connection on which this broker would act as another.
+func (b *Broker) onlyAsItself(handle rpc.Handler) rpc.Handler {
+	return func(r *rpc.Request) *rpc.Pending {
+		c, key := hinted(r), kmsg.Key(r.Key)
+		if c == nil || c.StandsInFor == kafka.NoBroker {
+			return handle(r)
+		}
+		if slices.Contains(aboutThisBroker, key) || !b.verdict().MayStandIn(c.StandsInFor) {
+			r.Response.None, r.Response.Close = true, true
+			if log := r.Conn.LogCause; log != nil {
+				log(r.Key, fmt.Errorf("the connection is closed, because its client takes this broker for broker %d", c.StandsInFor))
+			}
+			return nil
+		}
+		return handle(r)
+	}
 }
 
 // aliases returns the silent brokers with their substitute's address, or nil if there is none.
@@ -272,21 +278,29 @@ func (c *fetchCall) turnFencesIntoMoves() (turned bool) {
 	return turned
 }
 
-// imageWait is the longest delay of a Metadata request in awaitImage. It is a guess.
+// imageWait is the longest delay of a request in afterImage. It is a guess.
 const imageWait = 500 * time.Millisecond
 
-// awaitImage delays a Metadata request while this broker applies metadata, or returns nil. A client
-// asks only once after a hint, so it must not get the old leaders.
-func (b *Broker) awaitImage(r *rpc.Request, req *kmsg.MetadataRequest) *rpc.Pending {
-	if hinted(r) == nil || b.AfterMetadata == nil {
-		return nil
+// afterImage delays a request while this broker applies metadata. A client asks only once after a
+// hint, so it must not get the old leaders.
+func (b *Broker) afterImage(handle rpc.Handler) rpc.Handler {
+	return func(r *rpc.Request) *rpc.Pending {
+		if hinted(r) == nil || b.AfterMetadata == nil {
+			return handle(r)
+		}
+		v := b.verdict()
+		applying := v.Image.Provenance().Offset > b.Image().Provenance().Offset
+		if !v.On || !applying {
+			return handle(r)
+		}
+		body := slices.Clone(r.Body)
+		p := &rpc.Pending{Deadline: r.Now.Add(imageWait), Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
+			r.Body = body
+			return handle(r)
+		}}
+		b.AfterMetadata(p.Complete)
+		return p
 	}
-	if v := b.verdict(); !v.On || v.Image.Provenance().Offset <= b.Image().Provenance().Offset {
-		return nil
-	}
-	p := &rpc.Pending{Deadline: r.Now.Add(imageWait), Resume: func(r *rpc.Request, _ bool) *rpc.Pending { return b.metadata(r, req) }}
-	b.AfterMetadata(p.Complete)
-	return p
 }
 
 // listSilent changes how a Metadata response lists the silent brokers; see hints.Listing.

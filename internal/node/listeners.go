@@ -141,7 +141,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	b.Rolling = n.broker.redirect.rolling
 	v.Pair = b.Pair
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
-	l.Table = table(api.BrokerListener, n.quotas.Timed(b.GuardAliases(b.Signposted(routes))))
+	l.Table = table(api.BrokerListener, n.quotas.Timed(b.Hinted(b.Signposted(routes))))
 	v.Table = l.Table
 	return l
 }

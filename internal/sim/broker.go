@@ -747,7 +747,7 @@ func (b *broker) serve() {
 	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
 	groups := &api.Groups{Broker: h, Shards: b.groups}
 	txns := &api.Transactions{Broker: h, Shards: b.txns, Groups: b.groups}
-	v.Table = api.NewTable(api.BrokerListener, false, h.GuardAliases(slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
+	v.Table = api.NewTable(api.BrokerListener, false, h.Hinted(slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
 	b.table = v.Table
 }
 
