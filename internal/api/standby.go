@@ -138,9 +138,7 @@ func (b *Broker) abortableOffsets(producer kafka.ProducerID, err error) error {
 }
 
 // wantsLocal reports whether a client is an operator's, which reads this cluster whatever its role.
-func wantsLocal(r *rpc.Request) bool {
-	return strings.HasPrefix(r.ClientID, extension.LocalClient) || r.ClientID == "highwater-console"
-}
+func wantsLocal(r *rpc.Request) bool { return extension.IsLocalClient(r.ClientID) }
 
 // point responds as the primary does. Without one it resets the connection. Any response would
 // keep the client here, although it may be able to reach the primary.
@@ -203,7 +201,7 @@ func (b *Broker) notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		if r.Version >= 15 {
 			q.ReplicaID = q.ReplicaState.ID
 		}
-		comparesCopies := q.MaxBytes == 1 && q.MaxWaitMillis == 0 && q.SessionEpoch == -1 // see package unclean
+		comparesCopies := extension.IsComparingFetch(q)
 		own = q.ReplicaID != -1 || comparesCopies || wantsLocal(r)
 	case *kmsg.ListOffsetsRequest:
 		own = q.ReplicaID != -1 || wantsLocal(r)

@@ -249,8 +249,7 @@ type fetched func(*Copy) (*kmsg.FetchResponseTopicPartition, error)
 
 // fetchAtEnds sends one broker a Fetch at the ends of its copies, with the given last epochs.
 func (s *LogEndQuery) fetchAtEnds(copies []*Copy, epoch func(*Copy) kafka.LeaderEpoch, then func(fetched)) {
-	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaID, req.SessionEpoch, req.MaxBytes = -1, -1, 1
+	req := extension.NewComparingFetch()
 	for i, c := range copies {
 		if i == 0 || copies[i-1].of.Topic != c.of.Topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: c.of.Topic, TopicID: c.of.TopicID})

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -68,7 +69,25 @@ const (
 	// LocalClient begins the id of a client that wants to see a standby itself, and not be sent to
 	// the primary.
 	LocalClient = "highwater-local"
+	// ConsoleClient is the client id of the console, which is such a client too.
+	ConsoleClient = "highwater-console"
 )
+
+// IsLocalClient reports whether a client reads a cluster whatever its role in a pair.
+func IsLocalClient(id string) bool { return strings.HasPrefix(id, LocalClient) || id == ConsoleClient }
+
+// NewComparingFetch returns a consumer's Fetch with which an unclean election compares the ends of
+// logs. It asks for one byte, and has no session. A standby answers it for itself.
+func NewComparingFetch() *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.SessionEpoch, req.MaxBytes = -1, 1
+	return req
+}
+
+// IsComparingFetch reports whether a request has the form of NewComparingFetch.
+func IsComparingFetch(req *kmsg.FetchRequest) bool {
+	return req.MaxBytes == 1 && req.MaxWaitMillis == 0 && req.SessionEpoch == -1
+}
 
 // RepairReplicaID is Kafka's replica id for debugging. A fetch with it gets CORRUPT_MESSAGE where a
 // consumer would be asked to wait for a repair.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
@@ -45,7 +46,7 @@ func (v *visitor) connect(ctx context.Context) (*connection, error) {
 	}
 	// A page must soon say that a node doesn't answer.
 	a, err := client.NewAdmin(ctx, io.Discard, []client.Property{
-		{Key: "bootstrap.servers", Value: strings.Join(t.Seeds, ",")}, {Key: "client.id", Value: "highwater-console"},
+		{Key: "bootstrap.servers", Value: strings.Join(t.Seeds, ",")}, {Key: "client.id", Value: extension.ConsoleClient},
 		{Key: "request.timeout.ms", Value: "3000"}, {Key: "default.api.timeout.ms", Value: "5000"},
 	}, opts...)
 	if err != nil {
