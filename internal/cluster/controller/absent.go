@@ -137,7 +137,8 @@ func (c *Controller) withoutAbsent(t *metadata.Topic, id int32, p *metadata.Part
 		return absent(b) && (absent(p.Leader) || slices.Contains(witnesses[b], p.Leader))
 	})
 	sure := slices.DeleteFunc(slices.Clone(isr), func(b kafka.BrokerID) bool {
-		return absent(b) || !c.mayLead(b, p) || absent(p.Leader) && !slices.Contains(witnesses[p.Leader], b)
+		mayHearOldLeader := absent(p.Leader) && !slices.Contains(witnesses[p.Leader], b)
+		return absent(b) || !c.mayLead(b, p) || mayHearOldLeader
 	})
 	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.leaderMinISR(t.Name, p)) || !c.spans(p, sure) {
 		return nil

@@ -258,7 +258,8 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	// A failed directory must be recorded before the broker is unfenced and its replicas elected.
 	failing := b.Fenced && slices.ContainsFunc(req.OfflineLogDirs, func(d [16]byte) bool { return slices.Contains(b.LogDirs, d) })
 	// Without a session, the heartbeat has waited in a queue since before the session ended.
-	if next == stateUnfenced && (failing || b.Fenced && !p.session) {
+	outdated := b.Fenced && !p.session
+	if next == stateUnfenced && (failing || outdated) {
 		next = stateFenced
 	}
 	p.failedDirs = slices.Clone(req.OfflineLogDirs)
@@ -387,7 +388,8 @@ func (c *Controller) brokerShutdown(records []Record, id kafka.BrokerID, dirs []
 		b := &metadata.Broker{ID: id, LogDirs: dirs}
 		u := leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker, restarts: true, returning: b}
 		return c.updateLeaders(records, u, func(p *metadata.Partition) bool {
-			return p.InISR(id) || p.Leader != kafka.NoBroker && slices.Contains(p.ELR, id) && lacksDirectory(b, p)
+			leavesELR := p.Leader != kafka.NoBroker && slices.Contains(p.ELR, id) && lacksDirectory(b, p)
+			return p.InISR(id) || leavesELR
 		})
 	}
 	u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: id, restarts: true}

@@ -136,34 +136,11 @@ func (b *change) build() *schema.PartitionChangeRecord {
 		b.elrNext = slices.DeleteFunc(slices.Clone(b.elrNext), b.lost)
 	}
 	if leader != b.now.Leader {
-		switch {
-		case unclean:
-			r.ISR = []int32{int32(leader)}
-			if b.now.Recovery != metadata.Recovering {
-				r.LeaderRecoveryState = int8(metadata.Recovering)
-			}
-		case slices.Contains(b.elrNext, leader):
-			b.isr = []kafka.BrokerID{leader}
-			b.elrNext = without(b.elrNext, leader)
-		}
-		r.Leader = int32(leader)
+		b.setLeader(r, leader, unclean)
 	}
-	if r.Leader == noLeaderChange && (b.newEpoch || !containsAll(b.replicas, b.now.Replicas)) {
-		r.Leader = int32(b.now.Leader)
-	}
-	if r.ISR != nil || !b.elr || b.obeys != nil && b.commits(leader) {
-		b.elrNext = nil
-	}
-	if !slices.Equal(b.elrNext, b.now.ELR) {
-		r.EligibleLeaderReplicas = kafka.Int32s(b.elrNext)
-	}
-	// Without ELR, the ISR never becomes empty: its last member remains in it, and only that
-	// replica can become the leader again.
-	if r.ISR == nil && (len(b.isr) > 0 || b.elr) && !slices.Equal(b.isr, b.now.ISR) {
-		r.ISR = kafka.Int32s(b.isr)
-	}
-	// Before 3.6, a smaller ISR requires a new leader epoch (KAFKA-15021).
-	if b.facts.LeaderEpochBumpRequiredOnIsrShrink && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
+	b.setELR(r, leader)
+	b.setISR(r)
+	if r.Leader == noLeaderChange && b.needsNewEpoch(r) {
 		r.Leader = int32(b.now.Leader)
 	}
 	b.lastKnownLeader(r)
@@ -174,20 +151,73 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	if b.recovery != b.now.Recovery {
 		r.LeaderRecoveryState = int8(b.recovery)
 	}
-	if r.ISR == nil && r.EligibleLeaderReplicas == nil && r.LastKnownELR == nil && r.Leader == noLeaderChange && r.Replicas == nil &&
-		r.RemovingReplicas == nil && r.AddingReplicas == nil && r.LeaderRecoveryState == -1 && r.Directories == nil {
+	if changesNothing(r) {
 		return nil
 	}
 	return r
 }
 
+// setLeader records another leader, or none. One from outside the ISR becomes its only member.
+func (b *change) setLeader(r *schema.PartitionChangeRecord, leader kafka.BrokerID, unclean bool) {
+	r.Leader = int32(leader)
+	switch {
+	case unclean:
+		r.ISR = []int32{int32(leader)}
+		if b.now.Recovery != metadata.Recovering {
+			r.LeaderRecoveryState = int8(metadata.Recovering)
+		}
+	case slices.Contains(b.elrNext, leader):
+		b.isr = []kafka.BrokerID{leader}
+		b.elrNext = without(b.elrNext, leader)
+	}
+}
+
+// setELR records the eligible replicas. There are none once the leader can commit without them.
+func (b *change) setELR(r *schema.PartitionChangeRecord, leader kafka.BrokerID) {
+	if electedUncleanly := r.ISR != nil; electedUncleanly || !b.elr {
+		b.elrNext = nil
+	} else if b.obeys != nil && b.commits(leader) {
+		b.elrNext = nil
+	}
+	if !slices.Equal(b.elrNext, b.now.ELR) {
+		r.EligibleLeaderReplicas = kafka.Int32s(b.elrNext)
+	}
+}
+
+// setISR records the ISR, unless an unclean election has. Without ELR, the ISR never becomes empty:
+// its last member remains in it, and only that replica can become the leader again.
+func (b *change) setISR(r *schema.PartitionChangeRecord) {
+	keepsLastMember := len(b.isr) == 0 && !b.elr
+	if r.ISR == nil && !keepsLastMember && !slices.Equal(b.isr, b.now.ISR) {
+		r.ISR = kafka.Int32s(b.isr)
+	}
+}
+
+// needsNewEpoch reports whether a leader that stays gets a new leader epoch. Before 3.6, a smaller
+// ISR requires one too (KAFKA-15021).
+func (b *change) needsNewEpoch(r *schema.PartitionChangeRecord) bool {
+	if losesReplica := !containsAll(b.replicas, b.now.Replicas); losesReplica || b.newEpoch {
+		return true
+	}
+	return b.facts.LeaderEpochBumpRequiredOnIsrShrink && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR)
+}
+
+func changesNothing(r *schema.PartitionChangeRecord) bool {
+	sameLeader := r.Leader == noLeaderChange && r.LeaderRecoveryState == -1
+	sameCandidates := r.ISR == nil && r.EligibleLeaderReplicas == nil && r.LastKnownELR == nil
+	sameReplicas := r.Replicas == nil && r.RemovingReplicas == nil && r.AddingReplicas == nil && r.Directories == nil
+	return sameLeader && sameCandidates && sameReplicas
+}
+
 // completeReassignment completes a reassignment once all of its target replicas are in sync.
 func (b *change) completeReassignment() {
-	if len(b.removing) == 0 && len(b.adding) == 0 || b.keepsOld {
+	reassigning := len(b.removing) > 0 || len(b.adding) > 0
+	if !reassigning || b.keepsOld {
 		return
 	}
 	isr, replicas := withoutAll(b.isr, b.removing), withoutAll(b.replicas, b.removing)
-	if len(b.removing) > 0 && (b.allIncomplete(isr) || len(replicas) == 0) || !containsAll(isr, b.adding) {
+	removesLastWholeCopy := len(b.removing) > 0 && (b.allIncomplete(isr) || len(replicas) == 0)
+	if removesLastWholeCopy || !containsAll(isr, b.adding) {
 		return
 	}
 	if len(b.adding) < len(b.removing) && !containsAll(isr, replicas) {
@@ -217,65 +247,86 @@ func (b *change) eligible() {
 
 // valid reports whether a broker may lead without losing records.
 func (b *change) valid(id kafka.BrokerID) bool {
-	return (slices.Contains(b.isr, id) || slices.Contains(b.elrNext, id) && b.allIncomplete(b.isr)) && b.acceptable(id)
+	fromELR := slices.Contains(b.elrNext, id) && b.allIncomplete(b.isr)
+	return (slices.Contains(b.isr, id) || fromELR) && b.acceptable(id)
 }
 
+// elect applies rule 3.
 func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 	if b.waits {
 		return kafka.NoBroker, false
 	}
-	present := func(id kafka.BrokerID) bool { return b.valid(id) && (b.absent == nil || !b.absent(id)) }
-	if to := b.leaders.Preferred(b.replicas, b.isr); b.election == electPreferred && present(to) {
-		return to, false
-	}
-	if b.valid(b.now.Leader) {
-		return b.now.Leader, false
-	}
-	order := b.leaders.Order(b.replicas)
-	for _, fits := range []func(kafka.BrokerID) bool{present, b.valid} {
-		if i := slices.IndexFunc(order, fits); i >= 0 {
-			return order[i], false
-		}
-	}
-	if b.now.Incomplete(b.now.Leader) && slices.Contains(b.isr, b.now.Leader) {
-		return b.now.Leader, false // until a whole replica is in sync
+	if leader := b.cleanLeader(); leader != kafka.NoBroker {
+		return leader, false
 	}
 	if b.lastResort != nil {
 		return b.electLastResort()
 	}
+	leader = b.uncleanLeader()
+	return leader, leader != kafka.NoBroker
+}
+
+// cleanLeader returns the replica that leads without losing records, or NoBroker.
+func (b *change) cleanLeader() kafka.BrokerID {
+	present := func(id kafka.BrokerID) bool { return b.valid(id) && (b.absent == nil || !b.absent(id)) }
+	if to := b.leaders.Preferred(b.replicas, b.isr); b.election == electPreferred && present(to) {
+		return to
+	}
+	if b.valid(b.now.Leader) {
+		return b.now.Leader
+	}
+	order := b.leaders.Order(b.replicas)
+	for _, fits := range []func(kafka.BrokerID) bool{present, b.valid} {
+		if i := slices.IndexFunc(order, fits); i >= 0 {
+			return order[i]
+		}
+	}
+	if b.now.Incomplete(b.now.Leader) && slices.Contains(b.isr, b.now.Leader) {
+		return b.now.Leader // until a whole replica is in sync
+	}
+	return kafka.NoBroker
+}
+
+// uncleanLeader returns the replica that leads although it may lack records, or NoBroker. That is
+// the best copy, or the last known leader, or the first live replica.
+func (b *change) uncleanLeader() kafka.BrokerID {
 	last, choose := b.returningLeader(), b.succeed
 	if b.election == electUnclean {
 		choose = b.choose
+	} else if last == kafka.NoBroker {
+		return kafka.NoBroker
 	}
-	if choose != nil && (b.election == electUnclean || last != kafka.NoBroker) {
-		if b.starting != nil && slices.ContainsFunc(b.replicas, b.starting) {
-			return kafka.NoBroker, false
-		}
-		if live := slices.DeleteFunc(slices.Clone(b.replicas), func(id kafka.BrokerID) bool { return !b.acceptable(id) }); len(live) > 1 {
-			switch best, wait := choose(live); {
-			case wait:
-				return kafka.NoBroker, false
-			case best != kafka.NoBroker:
-				return best, true
-			}
-		}
+	live := slices.DeleteFunc(slices.Clone(b.replicas), func(id kafka.BrokerID) bool { return !b.acceptable(id) })
+	switch best, wait := b.bestCopy(live, choose); {
+	case wait:
+		return kafka.NoBroker
+	case best != kafka.NoBroker:
+		return best
+	case last != kafka.NoBroker:
+		return last
+	case len(live) > 0:
+		return live[0]
 	}
-	if last != kafka.NoBroker {
-		return last, true
-	}
-	if b.election == electUnclean {
-		for _, id := range b.replicas {
-			if b.acceptable(id) {
-				return id, true
-			}
-		}
+	return kafka.NoBroker
+}
+
+// bestCopy asks choose, which may be nil, once no broker with a replica is starting.
+func (b *change) bestCopy(live []kafka.BrokerID, choose func([]kafka.BrokerID) (kafka.BrokerID, bool)) (best kafka.BrokerID, wait bool) {
+	switch {
+	case choose == nil:
+	case b.starting != nil && slices.ContainsFunc(b.replicas, b.starting):
+		return kafka.NoBroker, true
+	case len(live) > 1:
+		return choose(live)
 	}
 	return kafka.NoBroker, false
 }
 
 // returningLeader returns the last known leader if it may lead again, or else NoBroker.
 func (b *change) returningLeader() kafka.BrokerID {
-	if last := b.now.LastKnownELR; b.elr && len(b.isr) == 0 && len(b.elrNext) == 0 && len(last) == 1 && slices.Contains(b.replicas, last[0]) && b.acceptable(last[0]) {
+	last := b.now.LastKnownELR
+	onlyCandidate := b.elr && len(b.isr) == 0 && len(b.elrNext) == 0 && len(last) == 1
+	if onlyCandidate && slices.Contains(b.replicas, last[0]) && b.acceptable(last[0]) {
 		return last[0]
 	}
 	return kafka.NoBroker

@@ -42,7 +42,9 @@ func (b *change) kafkasChoice(live []kafka.BrokerID) kafka.BrokerID {
 	}
 	choice := kafka.NoBroker
 	for _, id := range choices {
-		if slices.Contains(live, id) && (choice == kafka.NoBroker || b.now.Barred(choice) && !b.now.Barred(id)) {
+		first := choice == kafka.NoBroker
+		better := !first && b.now.Barred(choice) && !b.now.Barred(id)
+		if slices.Contains(live, id) && (first || better) {
 			choice = id
 		}
 	}
@@ -139,7 +141,8 @@ func (b *change) chooseAnyOf(live []kafka.BrokerID) kafka.BrokerID {
 func replaces(p *metadata.Partition, copies []unclean.Copy, best, trusted kafka.BrokerID) bool {
 	had, _ := extension.IncompleteEnd(p.Directory(trusted))
 	return !p.Incomplete(best) && slices.ContainsFunc(copies, func(k unclean.Copy) bool {
-		return k.Broker == best && (had == 0 || k.End >= had && k.Epoch == p.LeaderEpoch-1)
+		hasLostEnd := k.End >= had && k.Epoch == p.LeaderEpoch-1
+		return k.Broker == best && (had == 0 || hasLostEnd)
 	})
 }
 

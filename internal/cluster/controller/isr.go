@@ -57,7 +57,8 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 		if b == u.remove || b == u.unclean {
 			return u.restarts
 		}
-		return b != u.add && c.heart.starting(b) || c.heart.reviving(b, p)
+		stillStarting := b != u.add && c.heart.starting(b)
+		return stillStarting || c.heart.reviving(b, p)
 	}
 	if u.returning != nil {
 		others := ch.lost
@@ -274,7 +275,9 @@ func (c *Controller) electLeader(records []Record, topic string, id int32, kind 
 	if !ok {
 		return records, kerr.UnknownTopicOrPartition.With("No such partition as %s-%d", topic, id)
 	}
-	if kind == electPreferred && p.Leader == c.leaderRacks.Preferred(p.Replicas, p.ISR) || kind == electUnclean && p.Leader != kafka.NoBroker {
+	alreadyPreferred := kind == electPreferred && p.Leader == c.leaderRacks.Preferred(p.Replicas, p.ISR)
+	alreadyLed := kind == electUnclean && p.Leader != kafka.NoBroker
+	if alreadyPreferred || alreadyLed {
 		return records, kerr.ElectionNotNeeded
 	}
 	r := c.elect(t, id, &p, kind, b)

@@ -209,7 +209,8 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 		if !s.Possible(t, p) {
 			return Result{}, kerr.InvalidRequest.With("The plan doesn't fit partition %d.", i)
 		}
-		if !k.c.active(s.Broker) || !s.Missing && !slices.Contains(p.Replicas, s.Broker) {
+		mayBeSource := s.Missing || slices.Contains(p.Replicas, s.Broker)
+		if !k.c.active(s.Broker) || !mayBeSource {
 			return Result{}, kerr.InvalidReplicaAssignment.With("Broker %d can't lead partition %d now. Repeat the command.", s.Broker, i)
 		}
 		replicas := withoutAll(p.Replicas, p.Adding) // this cancels a reassignment
@@ -220,7 +221,8 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 		r := record.Message.(*schema.PartitionRecord)
 		r.LeaderEpoch = int32(max(t.Epoch, s.LastEpoch+1))
 		r.PartitionEpoch, r.LeaderRecoveryState = r.LeaderEpoch, int8(metadata.Recovering)
-		if records = append(records, record); !s.Complete {
+		records = append(records, record)
+		if !s.Complete {
 			incomplete++
 		}
 	}
@@ -233,7 +235,8 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 
 // mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.
 func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
-	return safeguard.Ignoring(k.c.Image()) != nil || k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
+	allTimedOut := k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
+	return allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
 }
 
 // keptInterval is how often the entries are checked while there are any. The value is a guess.

@@ -94,7 +94,9 @@ func (c *Controller) cancelReassignment(t *metadata.Topic, id int32, p *metadata
 	}
 	replicas, isr := withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
 	unclean := c.uncleanElection(t.Name)
-	if len(isr) == 0 || len(isr) < len(p.ISR) && !slices.ContainsFunc(isr, func(b kafka.BrokerID) bool { return !p.Incomplete(b) }) {
+	whole := func(b kafka.BrokerID) bool { return !p.Incomplete(b) }
+	leavesOnlyIncomplete := len(isr) < len(p.ISR) && !slices.ContainsFunc(isr, whole)
+	if len(isr) == 0 || leavesOnlyIncomplete {
 		// Only replicas that were being added are whole and in sync. One of the others must become
 		// the leader, and the records it lacks are lost.
 		if len(replicas) == 0 {

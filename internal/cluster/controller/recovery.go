@@ -306,16 +306,11 @@ func (c *Controller) electRecovered(done *unclean.LogEndQuery) (res Result) {
 		key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 		copies := c.reports(r, key, p)
 		if best := unclean.Best(copies); best != kafka.NoBroker {
-			ch := c.change(t, id, p)
-			ch.lastResort = nil
-			ch.election, ch.waits, ch.acceptable = electUnclean, false, func(b kafka.BrokerID) bool { return b == best }
-			if gone := withoutAll(r.withoutLog(p), append(slices.Clone(p.Adding), best)); len(p.Removing) == 0 {
-				ch.removing = gone[:min(len(gone), len(p.Adding))] // the claims take their places
-			}
 			res.Compared = append(res.Compared, Comparison{key.TopicPartition, copies})
-			return ch.build()
+			return r.elect(c.change(t, id, p), best)
 		}
-		if state.Partitions++; len(r.withoutLog(p)) == len(p.Replicas) {
+		state.Partitions++
+		if len(r.withoutLog(p)) == len(p.Replicas) {
 			// A broker creates no log for a lost replica until another one leads.
 			lost := schema.NewPartitionChangeRecord()
 			lost.TopicID, lost.PartitionID, lost.Directories = t.ID, id, slices.Repeat([]kafka.DirectoryID{kafka.DirLost}, len(p.Replicas))
@@ -330,12 +325,34 @@ func (c *Controller) electRecovered(done *unclean.LogEndQuery) (res Result) {
 			return c.electRecovered(&r.next)
 		}}
 	}
+	return c.noteRecovery(res, r, state, orphans)
+}
+
+// elect makes the best copy the leader.
+func (r *recoveryRound) elect(ch *change, best kafka.BrokerID) *schema.PartitionChangeRecord {
+	p := ch.now
+	ch.election, ch.waits, ch.lastResort = electUnclean, false, nil
+	ch.acceptable = func(b kafka.BrokerID) bool { return b == best }
+	if len(p.Removing) == 0 {
+		gone := withoutAll(r.withoutLog(p), append(slices.Clone(p.Adding), best))
+		ch.removing = gone[:min(len(gone), len(p.Adding))] // the claims take their places
+	}
+	return ch.build()
+}
+
+// noteRecovery adds to a round's elections what the recovery waits for, or else its end. orphans
+// give up the partitions that have no log.
+func (c *Controller) noteRecovery(res Result, r *recoveryRound, state RecoveryState, orphans []Record) Result {
+	img := c.Image()
 	awaited := slices.Sorted(maps.Keys(r.awaits))
 	for _, id := range awaited {
 		state.Waits = append(state.Waits, fmt.Sprintf("broker %d %s", id, r.awaits[id]))
 	}
 	set := func(key string, value *string) {
-		if old, ok := img.ConfigValue(clusterDefaults, key); ok != (value != nil) || ok && old != *value {
+		old, exists := img.ConfigValue(clusterDefaults, key)
+		removed := value == nil && exists
+		changed := value != nil && (!exists || old != *value)
+		if removed || changed {
 			res.Records = append(res.Records, configRecord(clusterDefaults, key, value))
 		}
 	}
@@ -347,7 +364,9 @@ func (c *Controller) electRecovered(done *unclean.LogEndQuery) (res Result) {
 		set(recoveryLostKey, nil)
 		set(recoveryEpochKey, nil) // last, because the records may span batches
 	}
-	if was := c.recovery.reported; state.Partitions == 0 || state.Partitions != was.Partitions || state.Orphans != was.Orphans || !slices.Equal(state.Waits, was.Waits) {
+	was := c.recovery.reported
+	changed := state.Partitions != was.Partitions || state.Orphans != was.Orphans || !slices.Equal(state.Waits, was.Waits)
+	if changed || state.Partitions == 0 {
 		c.recovery.reported, res.Recovery = state, &state
 	}
 	return res
@@ -357,8 +376,22 @@ func (c *Controller) electRecovered(done *unclean.LogEndQuery) (res Result) {
 //
 // A broker that was called lost is not awaited. But if it runs and has records, its copy competes.
 func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadata.Partition) []unclean.Copy {
-	var candidates []unclean.Candidate
-	complete := true
+	candidates, complete := c.recoveryCandidates(r, key, p)
+	if !complete || len(candidates) == 0 {
+		return nil
+	}
+	if r.done == nil {
+		r.next.Add(key, candidates)
+		r.asks = true
+		return nil
+	}
+	return r.usableCopies(key, candidates)
+}
+
+// recoveryCandidates returns the replicas that could lead. complete is false if a broker that may
+// have a better copy can't be asked yet.
+func (c *Controller) recoveryCandidates(r *recoveryRound, key unclean.Partition, p *metadata.Partition) (candidates []unclean.Candidate, complete bool) {
+	complete = true
 	for _, id := range p.Replicas {
 		switch {
 		case c.mayLead(id, p):
@@ -374,7 +407,8 @@ func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadat
 	}
 	// If the replicas have moved, any broker may have the best copy. It claims that before it is
 	// unfenced. While the metadata is not confirmed, a stale log may hide such a move.
-	if len(candidates) > 0 && (HoldsDeletions(c.Image()) || len(p.Adding) > 0 || len(withoutAll(r.withoutLog(p), r.lost)) > 0) {
+	mayHaveMoved := HoldsDeletions(c.Image()) || len(p.Adding) > 0 || len(withoutAll(r.withoutLog(p), r.lost)) > 0
+	if len(candidates) > 0 && mayHaveMoved {
 		for b := range c.Image().Brokers() {
 			if !b.Active() && !r.lacksLog(b.ID, p) {
 				r.await(b.ID, "is not running, and %v may have moved there", key.TopicPartition)
@@ -382,15 +416,13 @@ func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadat
 			}
 		}
 	}
-	if !complete || len(candidates) == 0 {
-		return nil
-	}
-	if r.done == nil {
-		r.next.Add(key, candidates)
-		r.asks = true
-		return nil
-	}
+	return candidates, complete
+}
+
+// usableCopies returns the candidates' answers, or nil if one is still awaited.
+func (r *recoveryRound) usableCopies(key unclean.Partition, candidates []unclean.Candidate) []unclean.Copy {
 	copies, _ := r.done.Copies(key, candidates)
+	complete := true
 	var usable []unclean.Copy
 	for _, k := range candidates {
 		i := slices.IndexFunc(copies, func(c unclean.Copy) bool { return c.Candidate == k })

@@ -203,7 +203,8 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 		if s.Epoch > math.MaxInt32-2*command.Step {
 			return errors.New("the leader epochs are used up")
 		}
-		if s.Epoch += command.Step; s.Role == pair.Promoting {
+		s.Epoch += command.Step
+		if s.Role == pair.Promoting {
 			s.Promotion.Epoch = s.Epoch
 		}
 	}
@@ -214,9 +215,11 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 	for t := range img.Topics() {
 		for n, q := range t.Partitions() {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
-			if epoch, ok := resigned[id]; command.Step > 0 {
+			epoch, ok := resigned[id]
+			leaderResigned := ok && epoch == q.LeaderEpoch
+			if command.Step > 0 {
 				res.Records = append(res.Records, p.c.withEpoch(id, s.Epoch))
-			} else if q.Leader != kafka.NoBroker && (command.Renew || ok && epoch == q.LeaderEpoch) {
+			} else if q.Leader != kafka.NoBroker && (command.Renew || leaderResigned) {
 				res.Records = append(res.Records, p.c.nextLeaderEpoch(id, q.Leader))
 			}
 		}

@@ -277,86 +277,15 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 		}
 		return Result{Response: schema.ErrorResponse(req, err)}
 	}
-	type asked struct {
-		name *string
-		id   kafka.TopicID
+	var asked []kmsg.DeleteTopicsRequestTopic
+	for _, name := range req.TopicNames {
+		asked = append(asked, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	var list []asked
-	for _, n := range req.TopicNames {
-		list = append(list, asked{name: &n})
-	}
-	for _, t := range req.Topics {
-		list = append(list, asked{t.Topic, t.TopicID})
-	}
-	names, ids := make(map[string]int), make(map[kafka.TopicID]int)
-	for _, a := range list {
-		switch {
-		case a.name != nil && a.id.IsZero():
-			names[*a.name]++
-		case a.name == nil && !a.id.IsZero():
-			ids[a.id]++
-		}
-	}
-	deleted := newDeletions(c, &x)
-	reported := make(map[kafka.TopicID]bool) // duplicate IDs that already have an error
-	answer := func(name *string, id kafka.TopicID, err error) {
-		out := kmsg.NewDeleteTopicsResponseTopic()
-		out.Topic, out.TopicID = name, id
-		setError(&out.ErrorCode, &out.ErrorMessage, err)
-		resp.Topics = append(resp.Topics, out)
-	}
-	remove := func(t *metadata.Topic) { answer(new(t.Name), t.ID, deleted.add(t)) }
-	img := c.Image()
-	for _, a := range list {
-		switch {
-		case a.name == nil && a.id.IsZero():
-			answer(nil, a.id, kerr.InvalidRequest.With("Neither topic name nor id were specified."))
-		case a.name != nil && !a.id.IsZero():
-			answer(a.name, a.id, kerr.InvalidRequest.With("You may not specify both topic name and topic id."))
-		case a.name != nil:
-			switch n := names[*a.name]; {
-			case n > 1:
-				names[*a.name] = -1 // the response now contains the error
-				answer(a.name, kafka.TopicID{}, kerr.InvalidRequest.With("Duplicate topic name."))
-				continue
-			case n < 0:
-				continue
-			}
-			t := img.Topic(*a.name)
-			switch {
-			case !x.describable(*a.name):
-				answer(a.name, kafka.TopicID{}, kerr.TopicAuthorizationFailed)
-			case t == nil:
-				answer(a.name, kafka.TopicID{}, kerr.UnknownTopicOrPartition)
-			case !x.authorized(*a.name):
-				answer(a.name, kafka.TopicID{}, kerr.TopicAuthorizationFailed)
-			case ids[t.ID] > 0:
-				answer(a.name, t.ID, kerr.InvalidRequest.With("The provided topic name maps to an ID that was already supplied."))
-			default:
-				remove(t)
-			}
-		default:
-			if ids[a.id] > 1 {
-				if !reported[a.id] {
-					reported[a.id] = true
-					answer(nil, a.id, kerr.InvalidRequest.With("Duplicate topic id."))
-				}
-				continue
-			}
-			t := img.TopicByID(a.id)
-			switch {
-			case t == nil:
-				answer(nil, a.id, kerr.UnknownTopicID)
-			case !x.authorized(t.Name) && !x.describable(t.Name):
-				answer(nil, a.id, kerr.TopicAuthorizationFailed)
-			case !x.authorized(t.Name):
-				answer(new(t.Name), a.id, kerr.TopicAuthorizationFailed)
-			case names[t.Name] == 1:
-				// The request also identifies this topic by name, and the error is returned there.
-				// Like Kafka, delete neither.
-			default:
-				remove(t)
-			}
+	asked = append(asked, req.Topics...)
+	lookup, deleted := newDeletionLookup(c.Image(), &x, asked, resp), newDeletions(c, &x)
+	for _, a := range asked {
+		if t := lookup.find(a.Topic, a.TopicID); t != nil {
+			lookup.answer(new(t.Name), t.ID, deleted.add(t))
 		}
 	}
 	if len(deleted.Records) > MaxRecords {
@@ -364,6 +293,93 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 	}
 	deleted.Atomic, deleted.Response = true, resp
 	return deleted.Result
+}
+
+// deletionLookup finds the topics that a DeleteTopics request may delete, and refuses the others.
+type deletionLookup struct {
+	image *metadata.Image
+	x     *Context
+	resp  *kmsg.DeleteTopicsResponse
+	// How often the request has each name and id. A duplicate is refused once, and is then -1.
+	names map[string]int
+	ids   map[kafka.TopicID]int
+}
+
+func newDeletionLookup(image *metadata.Image, x *Context, asked []kmsg.DeleteTopicsRequestTopic, resp *kmsg.DeleteTopicsResponse) *deletionLookup {
+	l := &deletionLookup{image: image, x: x, resp: resp, names: map[string]int{}, ids: map[kafka.TopicID]int{}}
+	for _, a := range asked {
+		switch id := kafka.TopicID(a.TopicID); {
+		case a.Topic != nil && id.IsZero():
+			l.names[*a.Topic]++
+		case a.Topic == nil && !id.IsZero():
+			l.ids[id]++
+		}
+	}
+	return l
+}
+
+// find returns nil if the topic must not be deleted.
+func (l *deletionLookup) find(name *string, id kafka.TopicID) *metadata.Topic {
+	switch {
+	case name == nil && id.IsZero():
+		l.answer(nil, id, kerr.InvalidRequest.With("Neither topic name nor id were specified."))
+	case name == nil:
+		return l.byID(id)
+	case id.IsZero():
+		return l.byName(*name)
+	default:
+		l.answer(name, id, kerr.InvalidRequest.With("You may not specify both topic name and topic id."))
+	}
+	return nil
+}
+
+func (l *deletionLookup) byName(name string) *metadata.Topic {
+	var noID kafka.TopicID
+	switch t := l.image.Topic(name); {
+	case l.names[name] < 0:
+	case l.names[name] > 1:
+		l.names[name] = -1
+		l.answer(&name, noID, kerr.InvalidRequest.With("Duplicate topic name."))
+	case !l.x.describable(name):
+		l.answer(&name, noID, kerr.TopicAuthorizationFailed)
+	case t == nil:
+		l.answer(&name, noID, kerr.UnknownTopicOrPartition)
+	case !l.x.authorized(name):
+		l.answer(&name, noID, kerr.TopicAuthorizationFailed)
+	case l.ids[t.ID] != 0:
+		l.answer(&name, t.ID, kerr.InvalidRequest.With("The provided topic name maps to an ID that was already supplied."))
+	default:
+		return t
+	}
+	return nil
+}
+
+func (l *deletionLookup) byID(id kafka.TopicID) *metadata.Topic {
+	switch t := l.image.TopicByID(id); {
+	case l.ids[id] < 0:
+	case l.ids[id] > 1:
+		l.ids[id] = -1
+		l.answer(nil, id, kerr.InvalidRequest.With("Duplicate topic id."))
+	case t == nil:
+		l.answer(nil, id, kerr.UnknownTopicID)
+	case !l.x.authorized(t.Name) && !l.x.describable(t.Name):
+		l.answer(nil, id, kerr.TopicAuthorizationFailed)
+	case !l.x.authorized(t.Name):
+		l.answer(new(t.Name), id, kerr.TopicAuthorizationFailed)
+	case l.names[t.Name] == 1:
+		// The request also identifies this topic by name, and the error is returned there. Like
+		// Kafka, delete neither.
+	default:
+		return t
+	}
+	return nil
+}
+
+func (l *deletionLookup) answer(name *string, id kafka.TopicID, err error) {
+	out := kmsg.NewDeleteTopicsResponseTopic()
+	out.Topic, out.TopicID = name, id
+	setError(&out.ErrorCode, &out.ErrorMessage, err)
+	l.resp.Topics = append(l.resp.Topics, out)
 }
 
 // CreatePartitions handles API 37, versions 0 to 3.

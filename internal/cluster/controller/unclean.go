@@ -143,7 +143,8 @@ func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.Broke
 // answer may hide a longer copy. It waits for a session, after which a broker that has crashed is
 // fenced. A new process of trusted is always asked.
 func (c *Controller) asksAgain(b *ballot, key unclean.Partition, live []kafka.BrokerID, copies []unclean.Copy, trusted kafka.BrokerID) bool {
-	if b.together || len(copies) == len(live) && !slices.ContainsFunc(copies, unclean.Copy.MayAnswer) {
+	allAnswered := len(copies) == len(live) && !slices.ContainsFunc(copies, unclean.Copy.MayAnswer)
+	if b.together || allAnswered {
 		return false
 	}
 	if slices.Contains(live, trusted) && !slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Broker == trusted }) {

@@ -72,7 +72,8 @@ func forgetSource(s *pair.State) {
 
 // wentBack reports whether a standby's source may have less than the copy.
 func (v *View) wentBack() bool {
-	return v.State.Role == pair.Standby && (v.State.Halted || v.Peer != nil && v.Peer.Course != Continues)
+	otherHistory := v.Peer != nil && v.Peer.Course != Continues
+	return v.State.Role == pair.Standby && (v.State.Halted || otherHistory)
 }
 
 const (

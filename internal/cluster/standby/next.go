@@ -74,7 +74,8 @@ func Feeds(peer *Answer, s pair.State) bool {
 		return false
 	}
 	p := peer.State
-	return s.Kafka || p.Pair == s.Pair && p.Term == s.Term && (p.Role == pair.Primary || p.Role == pair.Frozen)
+	leadsThisTerm := p.Pair == s.Pair && p.Term == s.Term && (p.Role == pair.Primary || p.Role == pair.Frozen)
+	return s.Kafka || leadsThisTerm
 }
 
 // partner returns the peer's state, or the zero value if it is unknown or about another pair.
@@ -133,27 +134,50 @@ func demote(s pair.State, term, complete int64, why string) *Command {
 }
 
 func nextOfStandby(v *View) *Command {
+	if c := followPeersRole(v); c != nil {
+		return c
+	}
+	if c := tendCopies(v); c != nil {
+		return c
+	}
+	return followCatalog(v)
+}
+
+// followPeersRole returns what a standby does because its source's role or term has changed.
+func followPeersRole(v *View) *Command {
 	s, p := v.State, v.partner()
+	forked := v.Peer != nil && v.Peer.Course == Forked
+	// If the peer has copied in that term, this cluster has led it, and has forgotten that.
+	handedOver := p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0
+	raisedEpochs := p.Term == s.Term && p.Epoch > s.Epoch
+	gaveUpSwitch := p.Role == pair.Primary && p.Term == s.Term && p.Switch >= s.Switch
 	switch {
-	case !s.Halted && v.Peer != nil && v.Peer.Course == Forked:
+	case forked && !s.Halted:
 		s.Halted = true
 		return &Command{State: &s, Why: "the source was started from older metadata"}
-	case p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0: // or this cluster has led that term, and forgotten it
+	case handedOver:
 		s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
 		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
 		return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
-	case p.Role == pair.Primary && (p.Term > s.Term || p.Term == s.Term && p.Epoch > s.Epoch):
+	case p.Role == pair.Primary && (p.Term > s.Term || raisedEpochs):
 		if p.Term > s.Term { // Ready says nothing about the records of the new term
 			s.Switch, s.Ready, s.Doubted = 0, false, v.Now.UnixMilli()
 		}
 		s.Term, s.Epoch = p.Term, max(s.Epoch, p.Epoch)
 		return &Command{State: &s, Why: "the primary has begun a term"}
-	case s.Switch != 0 && (p.Role == pair.Primary && p.Term == s.Term && p.Switch >= s.Switch || v.Waited >= 2*FreezeLimit):
+	case s.Switch != 0 && (gaveUpSwitch || v.Waited >= 2*FreezeLimit):
 		s.Switch, s.Ready = 0, false
 		return &Command{State: &s, Why: "the switch took too long"}
 	}
-	if c := tendCopies(v); c != nil || !Feeds(v.Peer, s) || v.Peer.Oldest < s.Synced {
-		return c
+	return nil
+}
+
+// followCatalog returns the next step towards the source's topics and settings. During a switch,
+// the last one reports that the copy is ready.
+func followCatalog(v *View) *Command {
+	s := v.State
+	if !Feeds(v.Peer, s) || v.Peer.Oldest < s.Synced {
+		return nil
 	}
 	if defaults := v.Peer.Catalog.Defaults; len(defaults) > 0 && !maps.Equal(s.Defaults, defaults) {
 		s.Defaults = defaults
@@ -197,14 +221,17 @@ func tendCopies(v *View) *Command {
 		if r.Resigned {
 			c.Resigned = append(c.Resigned, r)
 		}
-		switch f, ok := rewinds[r.TopicIDPartition]; {
-		case ok && !(r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))):
+		f, rewinding := rewinds[r.TopicIDPartition]
+		finished := rewinding && r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))
+		switch {
+		case rewinding && !finished:
 			c.Rewinds = append(c.Rewinds, f)
-		case !ok && r.Outdated && r.Whole:
+		case !rewinding && r.Outdated && r.Whole:
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
 		}
 	}
-	due := complete-s.Complete >= completeInterval.Milliseconds() || s.Filling && complete > s.Complete
+	filled := s.Filling && complete > s.Complete
+	due := filled || complete-s.Complete >= completeInterval.Milliseconds()
 	switch {
 	case c.Why != "":
 		s.Filling = true

@@ -85,7 +85,8 @@ func Decide(v *View, o Order, id kafka.UUID) (*Plan, *Command) {
 	if c != nil && o.Confirmed && (o.Role != v.State.Role || o.Term != v.State.Term) {
 		p.refuse("The cluster's role has changed since the plan was shown.")
 	}
-	if p.Obstacles != nil || p.Risks != nil && !o.Force {
+	needsForce := p.Risks != nil && !o.Force
+	if p.Obstacles != nil || needsForce {
 		c = nil
 	}
 	return &p.Plan, c
@@ -284,6 +285,14 @@ func (p *planner) promote(id kafka.UUID) *Command {
 	case s.Role != pair.Standby:
 		return p.wrongRole("the standby")
 	}
+	p.warnOfSource()
+	add(&p.Steps, "Stop copying, abort the open transactions, and serve clients.")
+	return p.beginPromotion(s.Kafka)
+}
+
+// warnOfSource says whether the source may go on taking writes after a promotion.
+func (p *planner) warnOfSource() {
+	s := p.State
 	switch {
 	case MayRun(p.Unreached):
 		add(&p.Risks, "The source may still take writes: %v.", p.Unreached)
@@ -301,8 +310,6 @@ func (p *planner) promote(id kafka.UUID) *Command {
 	case p.Peer.State.Role != pair.Standby && p.Peer.State.Role != pair.Fenced:
 		add(&p.Risks, "The source still takes writes. Use switch, which loses nothing.")
 	}
-	add(&p.Steps, "Stop copying, abort the open transactions, and serve clients.")
-	return p.beginPromotion(s.Kafka)
 }
 
 // beginPromotion leaves the term as it is if the cluster detaches, so that its peer isn't fenced.

@@ -57,7 +57,8 @@ func (s *LogEndQuery) Overlooked(p Partition, offline func(kafka.BrokerID) bool)
 	}
 	noLogs := len(online) == 0 && !slices.ContainsFunc(others, func(c Copy) bool { return !c.lacksLog() })
 	for _, c := range others {
-		if noLogs || len(online) > 0 && online[0].End >= 0 && Best([]Copy{online[0], c}) == c.Broker {
+		beatsKafkasChoice := len(online) > 0 && online[0].End >= 0 && Best([]Copy{online[0], c}) == c.Broker
+		if noLogs || beatsKafkasChoice {
 			found = append(found, c.Broker)
 		}
 	}
@@ -74,7 +75,8 @@ func (s *LogEndQuery) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.
 		l.Copies = append(l.Copies, *c)
 		l.Away = slices.DeleteFunc(l.Away, func(id kafka.BrokerID) bool { return id == c.Broker && c.End >= 0 })
 		if c.Broker == leader {
-			l.From, l.Exact, l.Open = c.End, c.End == 0 || c.Epoch >= 0 && c.Epoch == p.LeaderEpoch-1, c.open
+			followedLastLeader := c.Epoch >= 0 && c.Epoch == p.LeaderEpoch-1
+			l.From, l.Exact, l.Open = c.End, c.End == 0 || followedLastLeader, c.open
 		}
 	}
 	return l

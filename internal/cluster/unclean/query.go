@@ -198,7 +198,9 @@ func Containing(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (fo
 	}
 	own := copies[i]
 	for _, c := range copies {
-		if c.Err == nil && c.End >= own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.End > own.End && (c.Epoch == led || c.extends)) {
+		sameHistory := own.Epoch < 0 || c.Epoch == own.Epoch
+		continuesOwn := c.End > own.End && (c.Epoch == led || c.extends)
+		if c.Err == nil && c.End >= own.End && (sameHistory || continuesOwn) {
 			found = append(found, c)
 		}
 	}

@@ -80,7 +80,7 @@ func IsLocalClient(id string) bool { return strings.HasPrefix(id, LocalClient) |
 // logs. It asks for one byte, and has no session. A standby answers it for itself.
 func NewComparingFetch() *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.SessionEpoch, req.MaxBytes = -1, 1
+	req.ReplicaID, req.SessionEpoch, req.MaxBytes = -1, -1, 1
 	return req
 }
 

@@ -113,8 +113,10 @@ func (r Restoration) Awaits(id kafka.BrokerID, partition int32, p *metadata.Part
 // it must begin outside the ISR and the ELR. It then has to match the leader's log like any other.
 func (r Restoration) MayUse(c Copy, p *metadata.Partition) bool {
 	if s, awaited := r.Awaits(c.Broker, c.Partition, p); awaited {
-		return s.Missing || c.End == s.End && c.LastEpoch == s.LastEpoch
+		asPlanned := c.End == s.End && c.LastEpoch == s.LastEpoch
+		return s.Missing || asPlanned
 	}
-	// The leader of an unclean election has nothing better.
-	return p.HasReplica(c.Broker) && (p.Recovery == metadata.Recovering || !p.InISR(c.Broker) && !slices.Contains(p.ELR, c.Broker))
+	trusted := p.InISR(c.Broker) || slices.Contains(p.ELR, c.Broker)
+	nothingBetter := p.Recovery == metadata.Recovering // after an unclean election
+	return p.HasReplica(c.Broker) && (!trusted || nothingBetter)
 }

@@ -233,7 +233,8 @@ func (r *Raft) poll(now time.Time) {
 // successionOver reports whether a leader that is shutting down can stop waiting: another replica
 // is the leader, no successor can be elected, or the timeout has expired.
 func (r *Raft) successionOver(now time.Time) bool {
-	if !now.Before(r.shutdownAt) || !r.isVoter() || r.leader != kafka.NoBroker && r.leader != r.cfg.ID {
+	anotherLeads := r.leader != kafka.NoBroker && r.leader != r.cfg.ID
+	if anotherLeads || !now.Before(r.shutdownAt) || !r.isVoter() {
 		return true
 	}
 	// This replica still votes, so it counts towards the majority that elects a successor, but it

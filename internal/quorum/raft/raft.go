@@ -436,7 +436,10 @@ func (r *Raft) isVoter() bool { return r.eligible() && r.Voters().Contains(r.sel
 // voters that have a leader refuse its pre-vote and name the leader, which sends the high
 // watermark.
 func (r *Raft) mayStand() bool {
-	return r.isVoter() || r.eligible() && r.log.removing(r.self, r.committed())
+	if r.isVoter() {
+		return true
+	}
+	return r.eligible() && r.log.removing(r.self, r.committed())
 }
 
 // eligible reports whether this replica is fit for elections, whatever the voter set says.

@@ -122,9 +122,7 @@ func (r *Raft) handleVote(now time.Time, listener string, m *kmsg.VoteRequest) k
 
 func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTopicPartition) (bool, *kerr.Error) {
 	epoch, lastEpoch := kafka.LeaderEpoch(p.CandidateEpoch), kafka.LeaderEpoch(p.LastOffsetEpoch)
-	// A candidate has bumped its epoch above the last one in its log. For a pre-vote, the epoch has
-	// not been bumped, so both may be equal.
-	if p.LastOffset < 0 || lastEpoch < 0 || lastEpoch > epoch || lastEpoch == epoch && !p.PreVote {
+	if !possibleVote(p) {
 		return false, kerr.InvalidRequest
 	}
 	if err := r.forVoter(p.CandidateID, epoch); err != nil {
@@ -156,7 +154,8 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 	}
 	theirs := kafka.OffsetAndEpoch{Offset: p.LastOffset, Epoch: lastEpoch}
 	upToDate := compareOffsetAndEpoch(theirs, r.log.endOffsetAndEpoch()) >= 0
-	granted := r.canVoteFor(candidate, upToDate, p.PreVote) || p.PreVote && p.LastOffset == 0 && r.lacksHistory()
+	bothWithoutHistory := p.PreVote && p.LastOffset == 0 && r.lacksHistory()
+	granted := r.canVoteFor(candidate, upToDate, p.PreVote) || bothWithoutHistory
 	if granted && !p.PreVote {
 		r.vote(candidate)
 	}
@@ -169,6 +168,18 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 	}
 	r.note(false, "answered vote request", "candidate", candidate, "leaderEpoch", epoch, "preVote", p.PreVote, "granted", granted)
 	return granted, nil
+}
+
+// possibleVote reports whether a correct replica could have sent the request. A candidate has
+// bumped its epoch above the last one in its log. For a pre-vote it hasn't, so both may be equal.
+func possibleVote(p *kmsg.VoteRequestTopicPartition) bool {
+	switch {
+	case p.LastOffset < 0 || p.LastOffsetEpoch < 0:
+		return false
+	case p.PreVote:
+		return p.LastOffsetEpoch <= p.CandidateEpoch
+	}
+	return p.LastOffsetEpoch < p.CandidateEpoch
 }
 
 func (r *Raft) handleBeginQuorumEpoch(now time.Time, listener string, m *kmsg.BeginQuorumEpochRequest) kmsg.Response {
@@ -279,9 +290,10 @@ func (r *Raft) learn(now time.Time, leader kafka.BrokerID, epoch kafka.LeaderEpo
 			endpoints = v.Endpoints
 		}
 	}
+	reachableOther := leader != kafka.NoBroker && leader != r.cfg.ID && len(endpoints) > 0
+	addsKnowledge := r.leader == kafka.NoBroker || len(endpoints) > len(r.leaderEndpoints)
 	switch {
-	case leader == r.cfg.ID && (epoch != r.epoch || r.leader != r.cfg.ID),
-		leader != kafka.NoBroker && epoch == r.epoch && r.leader != kafka.NoBroker && leader != r.leader:
+	case r.contradicts(leader, epoch):
 		r.note(true, "node named a different leader for this epoch", "leaderEpoch", epoch, "leader", r.leader, "other", leader)
 		return kerr.InvalidRequest
 	case epoch > r.epoch:
@@ -295,8 +307,7 @@ func (r *Raft) learn(now time.Time, leader kafka.BrokerID, epoch kafka.LeaderEpo
 		default:
 			r.follow(now, epoch, leader, endpoints)
 		}
-	case epoch == r.epoch && leader != kafka.NoBroker && leader != r.cfg.ID && len(endpoints) > 0 &&
-		(r.leader == kafka.NoBroker || len(endpoints) > len(r.leaderEndpoints)):
+	case epoch == r.epoch && reachableOther && addsKnowledge:
 		r.follow(now, epoch, leader, endpoints)
 	case epoch == r.epoch && leader == r.leader && r.role == Follower && !now.Before(r.fetchAt):
 		// This observer lost its leader and asked other nodes, which report that the same node is
@@ -307,6 +318,15 @@ func (r *Raft) learn(now time.Time, leader kafka.BrokerID, epoch kafka.LeaderEpo
 		}
 	}
 	return nil
+}
+
+// contradicts reports whether this node knows that an epoch can't have the leader.
+func (r *Raft) contradicts(leader kafka.BrokerID, epoch kafka.LeaderEpoch) bool {
+	if leader == r.cfg.ID {
+		return epoch != r.epoch || r.leader != r.cfg.ID
+	}
+	bothKnown := leader != kafka.NoBroker && r.leader != kafka.NoBroker
+	return epoch == r.epoch && bothKnown && leader != r.leader
 }
 
 func (r *Raft) handleDescribeQuorum(now time.Time, m *kmsg.DescribeQuorumRequest) kmsg.Response {

@@ -176,7 +176,8 @@ func (r *Raft) voteAnswered(now time.Time, n Node, q *kmsg.VoteRequest, m *kmsg.
 	if kafka.LeaderEpoch(asked.CandidateEpoch) != r.epoch || asked.PreVote != (r.role == Prospective) {
 		return true // the response belongs to an election that is over
 	}
-	if r.role != Prospective && r.role != Candidate || r.role == Prospective && r.backoff {
+	collectsPreVotes := r.role == Prospective && !r.backoff
+	if !collectsPreVotes && r.role != Candidate {
 		return true
 	}
 	if p.ErrorCode != 0 {
@@ -328,7 +329,8 @@ func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kms
 		id := kafka.OffsetAndEpoch{Offset: p.SnapshotID.EndOffset, Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)}
 		// Only accept a snapshot that advances this log. A correct leader never offers an older
 		// one.
-		if r.log.hasSnapshot(id) && id != bootstrapSnapshot || id.Offset <= r.highWatermark {
+		stored := r.log.hasSnapshot(id) && id != bootstrapSnapshot
+		if stored || id.Offset <= r.highWatermark {
 			r.note(true, "ignored snapshot that leader offered, because it is not needed", "snapshot", id)
 			good = false
 			break

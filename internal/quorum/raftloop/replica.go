@@ -232,24 +232,8 @@ func (r *Replica) align(now time.Time) (raft.LogState, error) {
 		for _, c := range control {
 			state.Control = append(state.Control, raft.ControlAt{Offset: r.latest.Offset - 1, Record: c})
 		}
-		for i := range r.snapshots {
-			s := &r.snapshots[i]
-			f, err := OpenSnapshot(r.opt.FS, r.dir, s.id)
-			var bad *SnapshotError
-			var disk *fs.PathError
-			if errors.As(err, &bad) && !errors.As(err, &disk) && s.id != r.latest {
-				// It isn't needed because there is a newer one. It will be deleted based on the age
-				// of its file.
-				r.slog.Warn("old snapshot is damaged", "snapshot", s.id, "error", err)
-				continue
-			}
-			if err != nil {
-				return state, err
-			}
-			s.last = f.LastTimestamp
-			if err := f.Close(); err != nil {
-				return state, err
-			}
+		if err := r.readSnapshotTimes(); err != nil {
+			return state, err
 		}
 		if r.replacesLog(r.latest) {
 			// The node crashed after it had stored a fetched snapshot, but before it reset the log.
@@ -259,26 +243,8 @@ func (r *Replica) align(now time.Time) (raft.LogState, error) {
 			}
 		}
 	}
-	if start := r.log.StartOffset(); start > 0 {
-		at := kafka.Offset(-1)
-		for _, s := range r.snapshots {
-			if s.id.Offset >= start {
-				at = s.id.Offset
-				break
-			}
-		}
-		if at < 0 {
-			return state, fmt.Errorf("%s: log starts at %d, but there is no snapshot of the earlier records", r.dir, start)
-		}
-		// The log's first segment may begin below the oldest snapshot.
-		if at > start {
-			if err := r.log.DeletePrefix(now, at); err != nil {
-				return state, err
-			}
-		}
-		if err := r.dropSnapshotsBelow(r.log.StartOffset()); err != nil {
-			return state, err
-		}
+	if err := r.startAtSnapshot(now); err != nil {
+		return state, err
 	}
 	for _, s := range r.snapshots {
 		state.Snapshots = append(state.Snapshots, s.id)
@@ -291,6 +257,51 @@ func (r *Replica) align(now time.Time) (raft.LogState, error) {
 	}
 	// From now on, everything in the log counts as flushed, so flush it.
 	return state, r.log.Flush()
+}
+
+// readSnapshotTimes notes the timestamp of the last record in each snapshot.
+func (r *Replica) readSnapshotTimes() error {
+	for i := range r.snapshots {
+		s := &r.snapshots[i]
+		f, err := OpenSnapshot(r.opt.FS, r.dir, s.id)
+		var bad *SnapshotError
+		var disk *fs.PathError
+		if errors.As(err, &bad) && !errors.As(err, &disk) && s.id != r.latest {
+			// It isn't needed because there is a newer one. It will be deleted based on the age
+			// of its file.
+			r.slog.Warn("old snapshot is damaged", "snapshot", s.id, "error", err)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		s.last = f.LastTimestamp
+		if err := f.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startAtSnapshot makes a log that has lost its first records start at its oldest usable snapshot,
+// and deletes the older ones.
+func (r *Replica) startAtSnapshot(now time.Time) error {
+	start := r.log.StartOffset()
+	if start <= 0 {
+		return nil
+	}
+	for _, s := range r.snapshots {
+		if s.id.Offset < start {
+			continue
+		}
+		if s.id.Offset > start { // the log's first segment may begin below the snapshot
+			if err := r.log.DeletePrefix(now, s.id.Offset); err != nil {
+				return err
+			}
+		}
+		return r.dropSnapshotsBelow(r.log.StartOffset())
+	}
+	return fmt.Errorf("%s: log starts at %d, but there is no snapshot of the earlier records", r.dir, start)
 }
 
 // scanned is the result of scan.
@@ -338,7 +349,9 @@ func (r *Replica) replacesLog(id kafka.OffsetAndEpoch) bool {
 	if id.Offset > end {
 		return true
 	}
-	if last, ok := r.epochAt(end - 1); !ok || last >= id.Epoch && end > id.Offset {
+	last, hasRecords := r.epochAt(end - 1)
+	beyondSnapshot := last >= id.Epoch && end > id.Offset
+	if !hasRecords || beyondSnapshot {
 		return false
 	}
 	// No checksum covers the epoch of a batch, so the last batch alone is not enough to drop a log.
