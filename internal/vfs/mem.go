@@ -30,7 +30,7 @@ type Mem struct {
 	fault    func(Op) error
 	capacity int64 // limit for the total size of all files; 0 means no limit
 	used     int64
-	locks    map[string]bool
+	locks    map[*node]bool
 	crashed  bool
 }
 
@@ -108,7 +108,7 @@ type nameChange struct {
 
 // NewMem returns an empty file system.
 func NewMem() *Mem {
-	return &Mem{root: newDir(), locks: map[string]bool{}}
+	return &Mem{root: newDir(), locks: map[*node]bool{}}
 }
 
 func newDir() *node {
@@ -625,32 +625,32 @@ func (m *Mem) Lock(name string) (Unlocker, error) {
 	if err != nil {
 		return nil, pathError(OpLock, name, err)
 	}
-	key := path.Clean("/" + name)
-	if m.locks[key] {
+	if m.locks[dir.names[base]] {
 		return nil, fmt.Errorf("lock %s: %w", name, ErrLocked)
 	}
 	if dir.names[base] == nil {
 		dir.link(base, &node{})
 	}
+	key := dir.names[base] // a new file of the same name has its own lock
 	m.locks[key] = true
-	return &heldLock{&m.mu, m.locks, key}, nil
+	return &heldLock[*node]{&m.mu, m.locks, key}, nil
 }
 
 // heldLock is a lock on a file of an in-memory file system.
-type heldLock struct {
+type heldLock[K comparable] struct {
 	mu   *sync.Mutex // guards held
-	held map[string]bool
-	key  string // "" after Unlock
+	held map[K]bool  // nil after Unlock
+	key  K
 }
 
-func (l *heldLock) Unlock() error {
+func (l *heldLock[K]) Unlock() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.key == "" {
+	if l.held == nil {
 		return fs.ErrClosed
 	}
 	delete(l.held, l.key)
-	l.key = ""
+	l.held = nil
 	return nil
 }
 

@@ -398,7 +398,7 @@ func (o *Overlay) Lock(name string) (Unlocker, error) {
 		dir.names[base] = &layer{}
 	}
 	o.locks[key] = true
-	return &heldLock{&o.mu, o.locks, key}, nil
+	return &heldLock[string]{&o.mu, o.locks, key}, nil
 }
 
 // Space returns the size and the free space of the other file system's disk.
