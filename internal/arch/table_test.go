@@ -105,7 +105,7 @@ var packages = []row{
 	{"internal/partition/wire", deterministic, "internal/partition/storage internal/transport/rpc"},
 	{"internal/partition/replica", deterministic, "internal/partition/candidacy internal/metadata/pair internal/metadata/kept internal/partition/logmove internal/partition/replication internal/partition/repair internal/metadata/safeguard internal/quota"},
 	{"internal/partition/remote", deterministic, "internal/partition/tiered internal/partition/replica internal/transport/meter"},
-	{"internal/partition/restore", deterministic, "internal/partition/storage internal/partition/siphash"},
+	{"internal/partition/restore", deterministic, "internal/partition/storage"},
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
 	{"internal/share/sharing", deterministic, "internal/share/delivery internal/partition/replica"},

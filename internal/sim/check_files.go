@@ -312,10 +312,6 @@ func (l findingsLog) Warn(msg string, args ...any) {
 	for _, a := range args {
 		if tp, ok := a.(kafka.TopicPartition); ok {
 			l.b.finding(tp, "logs: %s %v", msg, args)
-			// For its followers, a leader with another replica's log is like a new leader.
-			if strings.HasPrefix(msg, "replaced compacted log") && l.b.replicas.Membership(tp).Leader == l.b.n.id {
-				l.b.n.c.data.checkNewLeader(tp.Partition)
-			}
 		}
 	}
 }

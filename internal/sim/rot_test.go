@@ -69,6 +69,6 @@ var rotMutants = []mutant.Mutant{
 		{"partition/scrub/fetch.go", `&& !slices.Contains(r.Others, id) {`, `&& r.Others == nil {`},
 	}},
 	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
-		{"partition/repair/plan.go", `Plan{Verdict: Wait, Why: err, Start: r.commonStart(d)}`, `Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
+		{"partition/repair/plan.go", `p.Start = r.commonStart(d)`, `p = Plan{Verdict: Patch, Fill: nothing}`},
 	}},
 }

@@ -20,15 +20,13 @@ type Answer struct {
 	// Resume, if it is above the requested offset, is where the damage ends or the log starts. It
 	// is NoEnd beyond the end of the log.
 	Resume kafka.Offset
-	// GapEnd, if it is above the requested offset, is the log end of a follower that has no batch
-	// from that offset on. Kafka and Highwater 0.3.0 give an empty answer there instead.
-	GapEnd kafka.Offset
 }
 
 // Batch is a batch with the right checksum.
 type Batch struct {
 	First, Last   kafka.Offset
 	Epoch         kafka.LeaderEpoch
+	Records       int32
 	Full          bool // it has a record for each of its offsets
 	Transactional bool
 	Digest        uint64 // see record.Batch.Digest

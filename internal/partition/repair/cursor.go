@@ -14,10 +14,9 @@ type Cursor struct {
 	Next          kafka.Offset // after the last batch
 	HighWatermark kafka.Offset // in the last answer
 
-	floor kafka.Offset // no batch may begin below it
-	begun kafka.Offset // the offset of a batch that the last answer has cut off, if it is above 0
-
-	afterBatch bool // the last answer ended with a whole batch
+	floor  kafka.Offset // no batch may begin below it
+	begun  kafka.Offset // the offset of a batch that the last answer has cut off, if it is above 0
+	digest uint64       // of the batches so far
 }
 
 // ErrEnd says that a Cursor has reached the replica's high watermark.
@@ -26,11 +25,7 @@ var ErrEnd = errors.New("no further batch is committed")
 // Read passes the batches of the next fetch that begin below end to add.
 func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
 	a := r.fetchBatch(c.From, c.Next)
-	if c.afterBatch && a.Resume == NoEnd && a.GapEnd > c.Next && end != NoEnd {
-		return c.passTrailingGap(r, min(a.GapEnd, end))
-	}
 	batches, err := r.usable(c.From, &a, c.Next)
-	c.afterBatch = len(batches) > 0 && a.Next <= 0
 	if c.HighWatermark = a.HighWatermark; len(batches) == 0 {
 		if a.Err == nil && c.Next >= a.HighWatermark && end == NoEnd {
 			return ErrEnd
@@ -52,30 +47,11 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 			return err
 		}
 		c.floor, c.Next = b.Last+1, b.Last+1
+		c.digest += b.Digest
 	}
 	if c.begun = a.Next; c.Next < end {
 		return err
 	}
-	return nil
-}
-
-// passTrailingGap moves over the gap at the end of the replica's log, up to end. That gap may stand
-// for lost records, so the copy must not hide that another replica has them.
-func (c *Cursor) passTrailingGap(r *Replicas, end kafka.Offset) error {
-	if !r.Compacted && c.Next < r.UnreadableEnd { // only the verdict Lost may drop these offsets
-		return lacks(c.From, "doesn't have offset %d", c.Next)
-	}
-	for _, id := range r.Others {
-		if id == c.From {
-			continue
-		}
-		if held, err := r.holdsAny(id, Span{c.Next, end}); err != nil {
-			return err
-		} else if held {
-			return lacks(c.From, "lacks records from offset %d on that broker %d has", c.Next, id)
-		}
-	}
-	c.Next, c.floor, c.afterBatch = end, end, false
 	return nil
 }
 
@@ -86,6 +62,19 @@ const NoEnd kafka.Offset = 1<<63 - 1
 func (r *Replicas) copyFrom(id kafka.BrokerID, s Span, add func(Batch) error) (err error) {
 	for c := (Cursor{From: id, Next: max(s.First, r.Start), floor: s.First}); c.Next < s.End && err == nil; {
 		err = c.Read(r, s.End, add)
+	}
+	return err
+}
+
+// Verify reads the replica's batches again, from start on. It returns ErrDiffers unless they are
+// those that the cursor has passed.
+func (c *Cursor) Verify(r *Replicas, start kafka.Offset) (err error) {
+	again := Cursor{From: c.From, Next: start}
+	for again.Next < c.Next && err == nil {
+		err = again.Read(r, c.Next, func(Batch) error { return nil })
+	}
+	if err == nil && again.digest != c.digest {
+		return ErrDiffers
 	}
 	return err
 }

@@ -1,17 +1,13 @@
 package repair
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-var (
-	outOfRange = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1, GapEnd: -1}
-	statedGap  = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1, GapEnd: 20}
-)
+var outOfRange = Answer{Err: kerr.OffsetOutOfRange, HighWatermark: -1, Next: -1}
 
 // trailingGap returns a compacted leader's view of a follower that has the offsets below 15, and
 // whose log ends at 20. The digest of each batch is 1.
@@ -34,6 +30,7 @@ func trailingGap(highWatermark kafka.Offset, inGap Answer) *Replicas {
 	return r
 }
 
+// A follower whose log ends with a gap is no holder until its next batch.
 func TestPlanWithTrailingGap(t *testing.T) {
 	var r *Replicas
 	f := func(name string, d Range, want Verdict) {
@@ -45,22 +42,18 @@ func TestPlanWithTrailingGap(t *testing.T) {
 	damaged := Range{Span: Span{10, 20}}
 	differs := Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 4}
 
-	r = trailingGap(20, statedGap)
-	f("up to the log end", damaged, Replace)
-	f("into the gap", Range{Span: Span{10, 17}}, Replace)
+	r = trailingGap(20, outOfRange)
+	f("up to the log end", damaged, Wait)
+	f("into the gap", Range{Span: Span{10, 17}}, Wait)
 	f("beyond the log end", Range{Span: Span{10, 21}}, Wait)
 	f("only in the gap", Range{Span: Span{15, 20}}, Lost)
-	f("other batches", differs, Replace)
 	f("same batches", Range{Span: Span{10, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
 	f("no batches", Range{Span: Span{15, 20}, MayBeIntact: true, LocalDigest: 5}, Keep)
 	r.Compacted = false
-	f("not compacted, other batches", differs, Replace)
-	r.UnreadableEnd = 20
 	f("not compacted, damaged", damaged, Lost)
 
-	r = trailingGap(12, statedGap)
-	f("uncommitted, damaged", damaged, Replace)
-	f("uncommitted, other batches", differs, Replace)
+	r = trailingGap(12, outOfRange)
+	f("uncommitted, damaged", damaged, Wait)
 
 	fetch := r.Fetch
 	r.Others = []kafka.BrokerID{2, 3}
@@ -80,37 +73,11 @@ func TestPlanWithTrailingGap(t *testing.T) {
 	f("empty answer, other batches", differs, Wait)
 }
 
-func TestWholeWithTrailingGap(t *testing.T) {
-	n := 0
-	fill, err := trailingGap(20, statedGap).Whole(2, 20)
-	if err = errors.Join(err, fill(func([]byte) error { n++; return nil })); err != nil || n != 15 {
-		t.Errorf("got %d batches: %v", n, err)
-	}
-	refused := func(name string, at kafka.Offset, a Answer, wantFinal bool) {
-		t.Helper()
-		r := trailingGap(20, statedGap)
-		fetch := r.Fetch
-		r.Fetch = func(id kafka.BrokerID, offset kafka.Offset) Answer {
-			if offset == at {
-				return a
-			}
-			return fetch(id, offset)
-		}
-		if _, err := r.Whole(2, 20); err == nil || IsFinal(err) != wantFinal {
-			t.Errorf("%s: got %v, final %v", name, err, IsFinal(err))
-		}
-	}
-	refused("truncated", 15, outOfRange, true)
-	refused("a begun batch", 14, Answer{Batches: batches(14), HighWatermark: 20, Next: 15}, true)
-	refused("damaged", 15, corrupt, true)
-	refused("timeout", 15, Answer{Err: errors.New("timeout")}, false)
-}
-
 // Broker 3 has a record in broker 2's trailing gap, but this log expects another epoch there.
 func TestOtherEpochInTrailingGap(t *testing.T) {
 	f := func(intact Span, want Verdict) {
 		t.Helper()
-		r := trailingGap(20, statedGap)
+		r := trailingGap(20, outOfRange)
 		fetch := r.Fetch
 		r.Others = []kafka.BrokerID{2, 3}
 		r.EpochAt = func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.LeaderEpoch(offset / 15), true }

@@ -5,13 +5,9 @@
 // offset had the same batch there. Only compaction can have changed it since. For a leader that is
 // alone in the ISR, the batch need not be committed.
 //
-// All kinds of topic have the same order of repairs:
-//
-//  1. Patch the range with batches that are provably the ones it had. Any others may lack a
-//     tombstone or an abort marker, or bring back a record whose tombstone is gone here. In a log
-//     that has a record for every other offset, a record for every offset of the range will do.
-//  2. Replace the log from its start, with the batches of one replica that holds the range.
-//  3. Copy the partition again from its leader; see Cursor.
+// A repair has three outcomes: it patches the range with proof, copies the partition again, or
+// waits for an operator. A patch without proof could lack a tombstone or an abort marker, or bring
+// back a record whose tombstone is gone here.
 //
 // Records are lost only if every replica has answered that it lacks them.
 //
@@ -19,5 +15,5 @@
 // succeed, and then to write. Equal results show that the replica wasn't compacted in between.
 //
 // The package is pure. Package scrub sends its requests and changes the files. Start reading at
-// Replicas.Plan.
+// the table in plan.go.
 package repair

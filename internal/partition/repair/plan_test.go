@@ -26,6 +26,10 @@ func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
 	return &Replicas{
 		Others: []kafka.BrokerID{2}, HighWatermark: 1000, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true },
 		Fetch: func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
+		ISR:   []kafka.BrokerID{2, 3}, Memory: new(Memory),
+		WasCompacted: func(kafka.BrokerID) (bool, error) { return false, nil },
+		HasGaps:      func(kafka.Offset) (bool, error) { return false, nil },
+		OwnBatch:     func(kafka.Offset) (*Batch, error) { return nil, nil },
 	}
 }
 
@@ -39,10 +43,9 @@ var untrusted = map[string]Answer{
 }
 
 func whole(first Answer) error {
-	_, err := replicas(func(offset kafka.Offset) Answer {
+	return replicas(func(offset kafka.Offset) Answer {
 		return map[bool]Answer{true: first, false: {Batches: batches(2), HighWatermark: first.HighWatermark, Next: -1}}[offset == 0]
-	}).Whole(2, 3)
-	return err
+	}).copyFrom(2, Span{0, 3}, func(Batch) error { return nil })
 }
 
 func refuses(name string, _ uint64) error {
@@ -96,7 +99,8 @@ func keepsHeld(name string) error {
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	})
 	for _, thinned := range []bool{false, true} {
-		r.HasCompactionGaps = func() (bool, error) { return thinned, nil }
+		r.Memory = new(Memory)
+		r.HasGaps = func(kafka.Offset) (bool, error) { return thinned, nil }
 		for _, s := range r.Plan(Range{Span: Span{10, 900}, Missing: true}).Lost {
 			if s.First <= c.offset && c.offset < s.End {
 				return fmt.Errorf("%v is lost, but a replica has offset %d", s, c.offset)
@@ -120,14 +124,14 @@ func TestUnevenCompaction(t *testing.T) {
 	r := replicas(nil)
 	r.Others = []kafka.BrokerID{2, 3}
 	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
-		if from == 2 && offset > 10 {
+		if from == 2 && offset > 10 && offset < 14 {
 			offset = 14
 		}
 		theirs := batches(offset)
 		theirs[0].Full = offset != 10
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	}
-	if p := r.Plan(Range{Span: Span{10, 14}, Missing: true}); p.Verdict != Replace || p.Lost != nil {
+	if p := r.Plan(Range{Span: Span{10, 14}, Missing: true}); p.Verdict != Copy || p.Lost != nil {
 		t.Errorf("got verdict %d (%v), and %v is lost", p.Verdict, p.Why, p.Lost)
 	}
 }
@@ -147,12 +151,15 @@ func TestHoldersLackDifferentRecords(t *testing.T) {
 			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
 		}
 		for _, missing := range []bool{false, true} {
+			if missing && want == Lost {
+				want = GiveUp
+			}
 			if p := r.Plan(Range{Span: Span{10, 15}, Missing: missing}); p.Verdict != want {
 				t.Errorf("compacted %v (%v), missing %v: got verdict %d (%v), want %d", compacted, unknown, missing, p.Verdict, p.Why, want)
 			}
 		}
 	}
-	f(true, nil, Replace)
+	f(true, nil, Copy)
 	f(false, errors.New("timeout"), Wait)
 	f(false, nil, Lost)
 }
@@ -163,7 +170,7 @@ func TestMutants(t *testing.T) {
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
-		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/plan.go", `if partial != nil {`, `if false {`}}},
+		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `if partial != nil {`, `if false {`}}},
 		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/search.go", `batches[0].Last < s.End {`, `batches[0].Last <= try {`}}},
 		{Name: "GuessDamageEnd", Rule: "a search goes on where the damage ends", Edits: []mutant.Edit{{"partition/repair/search.go", `case a.Resume > try:`, `case false:`}}},
 		{Name: "ProbeOnlyEnds", Rule: "the middle of a compacted range is searched", Edits: []mutant.Edit{{"partition/repair/search.go", `return first < s.End, err`, `return first < 0, err`}}},
@@ -202,7 +209,7 @@ func TestLostCompacted(t *testing.T) {
 	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, want Verdict) {
 		t.Helper()
 		r := replicas(nil)
-		r.Others, r.Compacted = []kafka.BrokerID{2, 3}, true
+		r.Others, r.Compacted, r.Cleaned = []kafka.BrokerID{2, 3}, true, 900
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if damaged(from, offset) {
 				return Answer{Err: kerr.CorruptMessage}
@@ -240,7 +247,7 @@ func TestSameSizeBelowCleanedOffset(t *testing.T) {
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	})
 	d := Range{Span: Span{10, 12}, Size: 10, Bytes: func(_ int64, n int) []byte { return bytes.Repeat([]byte{7}, n) }}
-	for cleaned, want := range map[kafka.Offset]Verdict{-1: Patch, 10: Patch, 11: Replace, 12: Replace} {
+	for cleaned, want := range map[kafka.Offset]Verdict{-1: Patch, 10: Patch, 11: Copy, 12: Copy} {
 		if r.Compacted, r.Cleaned = true, cleaned; r.Plan(d).Verdict != want {
 			t.Errorf("cleaned up to %d: got verdict %d, want %d", cleaned, r.Plan(d).Verdict, want)
 		}
@@ -275,17 +282,6 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 	f("thinned", func(b *Batch) { b.Full = false })
 }
 
-// A replica that doesn't answer may be the one that was compacted, so nothing counts as lost yet.
-func TestUnknownCompaction(t *testing.T) {
-	for err, want := range map[error]Verdict{nil: Ask, errors.New("timeout"): Wait} {
-		r := replicas(func(kafka.Offset) Answer { return Answer{Err: kerr.CorruptMessage} })
-		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, err }
-		if p := r.WithoutReplace(Plan{Verdict: Replace, Lost: []Span{{10, 11}}, Why: ErrDiffers}); p.Verdict != want {
-			t.Errorf("after %v: got verdict %d, want %d", err, p.Verdict, want)
-		}
-	}
-}
-
 // This log has gaps, and no replica says that it was compacted. Broker 2 lacks the offsets 11 and
 // 12, and broker 3 only 12.
 func TestSmallerHolderBesideGaps(t *testing.T) {
@@ -297,7 +293,7 @@ func TestSmallerHolderBesideGaps(t *testing.T) {
 		t.Helper()
 		r := replicas(nil)
 		r.Others, r.Leader, r.Lagging = []kafka.BrokerID{2, 3}, 2, c.lagging
-		r.HasCompactionGaps = func() (bool, error) { return true, nil }
+		r.HasGaps = func(kafka.Offset) (bool, error) { return true, nil }
 		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, nil }
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if from == 3 && c.down {
@@ -310,13 +306,13 @@ func TestSmallerHolderBesideGaps(t *testing.T) {
 			theirs[0].Full = !c.partial || offset != 13
 			return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 		}
-		if p := r.Plan(Range{Span: Span{10, 14}, Size: c.size, Bytes: func(int64, int) []byte { return nil }}); p.Verdict != want {
+		if p := r.Plan(Range{Span: Span{10, 14}, Size: c.size, Bytes: func(int64, int) []byte { return nil }}); p.Verdict != want || (want == Copy && !c.down && p.Source != 3) {
 			t.Errorf("%+v: got verdict %d (%v), want %d", c, p.Verdict, p.Why, want)
 		}
 	}
-	f(situation{size: 15}, Replace)
+	f(situation{size: 15}, Copy)
 	f(situation{size: 15, down: true}, Wait)
-	f(situation{size: 10, down: true}, Replace)
-	f(situation{size: 15, down: true, partial: true}, Replace)
-	f(situation{size: 15, lagging: true}, Wait)
+	f(situation{size: 10, down: true}, Copy)
+	f(situation{size: 15, down: true, partial: true}, Copy)
+	f(situation{size: 15, lagging: true}, Copy)
 }

@@ -80,7 +80,7 @@ func (r *Replicas) heldInPart(s Span) error {
 		if held, err := r.holdsAny(id, s); err != nil {
 			return err
 		} else if held {
-			return fmt.Errorf("the log is compacted, and broker %d has only some of these offsets; its copy must become whole first", id)
+			return fmt.Errorf("the log has gaps, and broker %d has only some of these offsets; its copy must become whole first", id)
 		}
 	}
 	return nil

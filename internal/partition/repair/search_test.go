@@ -68,7 +68,7 @@ func TestLongUnknownDamage(t *testing.T) {
 	}
 	f(corrupt, true, Wait)
 	f(corrupt, false, Lost)
-	f(Answer{Err: kerr.OffsetOutOfRange}, true, Lost)
+	f(Answer{Err: kerr.OffsetOutOfRange}, true, GiveUp)
 }
 
 // TestDamageAtLogStart has a replica with one damaged batch, far into the missing range.

@@ -136,8 +136,8 @@ func (r *Replica) TakeSkip() repair.Span {
 }
 
 // StepDown asks the controller for another leader, because this one is damaged, and reports whether
-// it did. holders have the damaged records. stuck is set if those aren't committed, so that no
-// follower gets past them.
+// it did. holders have the damaged records. stuck is set if followers or consumers won't get past
+// them under this leader.
 //
 // The replica is reported as lost, which also takes it out of the ISR. With the next image, it
 // reports its directory again and rejoins as a follower.
@@ -146,7 +146,9 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 	r.mu.Lock()
 	if l := r.leader; l != nil && r.move == nil && !l.Pending() {
 		held := slices.ContainsFunc(holders, func(id kafka.BrokerID) bool { return slices.Contains(l.ISR(), id) })
-		spared = held && l.Suffices(r.set.others(l.ISR())) || stuck && len(l.ISR()) > 1
+		othersSuffice := held && l.Suffices(r.set.others(l.ISR()))
+		mustGo := stuck && len(l.ISR()) > 1
+		spared = othersSuffice || mustGo
 	}
 	r.mu.Unlock()
 	if !spared || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {

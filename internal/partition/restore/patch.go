@@ -10,7 +10,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -27,12 +26,16 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now ti
 	if err := cmp.Or(checkSpace(l.Dir(), size), l.Health().Recheck(ds[0].Segment, now, pace)); err != nil {
 		return nil, err
 	}
-	m, err := begin(l, ds[0].Segment, ds[0].Segment+1, now)
+	rw, err := l.BeginRewrite()
 	if err != nil {
 		return nil, err
 	}
-	defer m.rw.Close()
-	s := m.old[0]
+	defer rw.Close()
+	m, err := begin(l, rw, ds[0].Segment, now)
+	if err != nil {
+		return nil, err
+	}
+	s := m.old
 	if !slices.Equal(s.AllDamages(), ds) {
 		return nil, storage.ErrChanged
 	}
@@ -57,11 +60,11 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now ti
 // indexAborted makes the transaction indexes of a patch. If it has no further markers, it takes the
 // old index, because only that may know where their transactions began.
 func (m *replacement) indexAborted(same bool) error {
-	if aborted, err := m.old[0].AbortedFrom(0); same && err == nil {
+	if aborted, err := m.old.AbortedFrom(0); same && err == nil {
 		m.out[0].Aborted = aborted
 		return nil
 	}
-	ps, err := m.rw.OpenBefore(m.old[0])
+	ps, err := m.rw.OpenBefore(m.old)
 	for _, w := range m.out {
 		var r segment.Replayed
 		if w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size()); err == nil {
@@ -105,132 +108,55 @@ func splice(s *segment.Segment, ds []segment.Damage, fills []Fill, add func(reco
 	return copyIntact(pos, s.Size())
 }
 
-// Replace replaces all segments below end, a result of Seal, in one step. fill has the batches from
-// the log start offset on. Replace returns the files with the damaged bytes.
-//
-// It refuses batches that lack an intact record without a reason; see gaps.go. With unproven,
-// it keeps segments aside instead of returning ErrUnproven.
-func Replace(l *storage.Log, end kafka.Offset, fill Fill, unproven bool, now time.Time) (aside []string, err error) {
-	m, err := begin(l, 0, end, now)
-	if err != nil {
-		return nil, err
-	}
-	defer m.rw.Close()
-	if m.end != end {
-		return nil, storage.ErrChanged
-	}
-	if l.Moving() { // see SetMoving
-		return nil, errors.New("the log is being moved to another directory; cancel that move")
-	}
-	gaps, err := newGapCheck(l, m.rw)
-	if err != nil {
-		return nil, err
-	}
-	defer gaps.stop()
-	ps := producer.NewState(0)
-	err = fill(func(b record.Batch) error {
-		if err := m.add(b); err != nil {
-			return err
-		}
-		if err := gaps.add(b); err != nil {
-			return err
-		}
-		f, err := producer.FactsOf(b, 0)
-		if err != nil {
-			return err
-		}
-		if e, ok := ps.Apply(&f); ok {
-			w := m.out[m.at]
-			w.Aborted = append(w.Aborted, e)
-		}
-		return nil
-	})
-	if err == nil {
-		err = gaps.finish(end, fill, unproven)
-	}
-	if err != nil {
-		return nil, err
-	}
-	m.keep = gaps.keep
-	// The new batches may be less compacted than the old ones. A clean that took them for compacted
-	// would remove tombstones, but not the records that they delete.
-	if err := m.rw.ForgetCleaned(); err != nil {
-		return nil, err
-	}
-	return m.commit(now)
-}
-
-// replacement writes a new segment for each of some adjacent sealed segments.
+// replacement writes the segments that take the place of a sealed one.
 type replacement struct {
 	l   *storage.Log
 	rw  *storage.Rewrite
-	old []*segment.Segment
+	old *segment.Segment
 	end kafka.Offset      // the base offset of the segment after old
-	out []*segment.Writer // one for each of old, and further ones; see limit
+	out []*segment.Writer // the last one gets the batches
 	// limit is the size at which another segment begins. A range can span files that are gone.
 	limit int64
-	keep  map[*segment.Segment]bool // those of old that go into .aside files as a whole
 
-	at   int          // the segment of out that gets batches
 	next kafka.Offset // after the last batch
 	buf  []byte       // batches that haven't been written yet
 }
 
-// begin begins to replace the segments with offsets in [from, to).
-func begin(l *storage.Log, from, to kafka.Offset, now time.Time) (_ *replacement, err error) {
-	rw, err := l.BeginRewrite()
+// begin begins to replace the segment with this base offset.
+func begin(l *storage.Log, rw *storage.Rewrite, base kafka.Offset, now time.Time) (*replacement, error) {
+	found := rw.Segments(base, base+1)
+	if len(found) == 0 || found[0].Base == rw.SealedEnd() {
+		return nil, storage.ErrChanged
+	}
+	s := found[0]
+	if err := checkSpace(l.Dir(), s.Size()); err != nil {
+		return nil, err
+	}
+	w, err := rw.NewSegment(s.Base)
 	if err != nil {
 		return nil, err
 	}
-	m := &replacement{l: l, rw: rw, limit: int64(l.Config().SegmentBytes)}
-	defer func() {
-		if err != nil {
-			m.rw.Close()
-		}
-	}()
-	if m.old = rw.Segments(from, to); len(m.old) == 0 || m.old[len(m.old)-1].Base == rw.SealedEnd() {
-		return nil, storage.ErrChanged
-	}
-	m.next, m.end = m.old[0].Base, rw.EndOf(m.old[len(m.old)-1])
-	var size int64
-	for _, s := range m.old {
-		size, m.limit = size+s.Size(), max(m.limit, s.Size(), s.Expected(0).Size)
-	}
-	if err := checkSpace(l.Dir(), size); err != nil {
+	if w.Modified, err = rw.Modified(s); logfile.IsNotExist(err) {
+		w.Modified = now.UnixMilli()
+	} else if err != nil {
 		return nil, err
 	}
-	for _, s := range m.old {
-		w, err := rw.NewSegment(s.Base)
-		if err != nil {
-			return nil, err
-		}
-		m.out = append(m.out, w)
-		if w.Modified, err = rw.Modified(s); logfile.IsNotExist(err) {
-			w.Modified = now.UnixMilli()
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	limit := max(int64(l.Config().SegmentBytes), s.Size(), s.Expected(0).Size)
+	return &replacement{l: l, rw: rw, old: s, end: rw.EndOf(s), out: []*segment.Writer{w}, limit: limit, next: s.Base}, nil
 }
+
+func (m *replacement) last() *segment.Writer { return m.out[len(m.out)-1] }
 
 func (m *replacement) add(b record.Batch) error {
 	if err := b.Check(); err != nil {
 		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
-		return unfit("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
+		return fmt.Errorf("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
 	}
-	for m.at+1 < len(m.out) && b.LastOffset() >= m.out[m.at+1].Segment.Base {
-		if b.BaseOffset() < m.out[m.at+1].Segment.Base {
-			return unfit("the batch at offset %d reaches into the next segment", b.BaseOffset())
-		}
-		if err := m.write(); err != nil {
-			return err
-		}
-		m.at++
-	}
-	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > m.limit || !w.Segment.Fits(b.LastOffset())) {
+	w := m.last()
+	full := w.Size()+int64(len(b)) > m.limit || !w.Segment.Fits(b.LastOffset())
+	if full && w.Size() > 0 {
 		if err := m.write(); err != nil {
 			return err
 		}
@@ -238,9 +164,9 @@ func (m *replacement) add(b record.Batch) error {
 		if err != nil {
 			return err
 		}
-		next.Modified, m.out, m.at = w.Modified, slices.Insert(m.out, m.at+1, next), m.at+1
+		next.Modified, m.out = w.Modified, append(m.out, next)
 	}
-	if err := m.out[m.at].Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
+	if err := m.last().Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
 		return err
 	}
 	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < segment.ChunkSize {
@@ -257,7 +183,7 @@ func (m *replacement) add(b record.Batch) error {
 const spareChunks = 16
 
 func (m *replacement) write() error {
-	err := m.out[m.at].Write(m.buf)
+	err := m.last().Write(m.buf)
 	m.buf = m.buf[:0]
 	return err
 }
@@ -270,17 +196,11 @@ func (m *replacement) commit(now time.Time) (aside []string, err error) {
 			err = w.Finish()
 		}
 	}
-	var keep []segment.Damage
-	for _, s := range m.old {
-		if keep = append(keep, s.AllDamages()...); m.keep[s] {
-			keep = append(keep, segment.Damage{Segment: s.Base, First: s.Base, To: s.Size()})
-		}
+	if err == nil {
+		aside, err = m.l.Health().KeepDamaged(m.old.AllDamages())
 	}
 	if err == nil {
-		aside, err = m.l.Health().KeepDamaged(keep)
-	}
-	if err == nil {
-		err = m.rw.SwapRepaired(m.old, m.out, now)
+		err = m.rw.SwapRepaired([]*segment.Segment{m.old}, m.out, now)
 	}
 	return aside, err
 }

@@ -2,7 +2,6 @@ package scrub
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,12 +20,11 @@ import (
 type attempt struct {
 	*Repairer
 	*job
-	others    *repair.Replicas
-	standing  replica.Membership
-	skip      repair.Span // an operator has given these offsets up, if they are lost
-	needsCopy bool        // no repair can remove some of the damage
-
-	transactional bool // of any plan
+	others        *repair.Replicas
+	standing      replica.Membership
+	skip          repair.Span // an operator has given these offsets up, if they are lost
+	needsCopy     bool        // of any plan
+	transactional bool        // of any plan
 }
 
 func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
@@ -38,11 +36,6 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
-	for _, d := range l.Damage() {
-		if !d.Kind.Readable() {
-			others.UnreadableEnd = max(others.UnreadableEnd, d.End)
-		}
-	}
 	if a.standing.Alone { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}
@@ -52,75 +45,52 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 			others.Start = start
 		}
 	}
-	others.HasCompactionGaps = func() (bool, error) {
-		if j.thinned == nil {
-			thinned, err := l.Health().HasCompactionGaps(r.unpaced)
-			if err != nil {
-				return false, err
-			}
-			j.thinned = &thinned
-		}
-		return *j.thinned, nil
-	}
+	others.Memory = &j.memory
+	others.HasGaps = func(from kafka.Offset) (bool, error) { return l.Health().HasGaps(from, r.unpaced) }
+	others.OwnBatch = func(from kafka.Offset) (*repair.Batch, error) { return intactBatch(l, from) }
 	return a, nil
 }
 
-// repairSegment repairs all damage of one segment or none, and returns what is left. replaced is
-// set if it has repaired the whole log.
-func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding, replaced bool) {
+// repairSegment repairs all damage of one segment or none, and returns what is left.
+func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	if damage[0].Kind == segment.Gap && a.others.Lagging {
-		return nil, false
-	}
-	if d := damage[len(damage)-1]; d.Kind == segment.Overlaps {
-		a.needsCopy = true
-		a.stepDown(a.others.Others, false)
-		return []repair.Finding{findingOf(d, d.File+" overlaps the next segment; stop the node, and restore all segments from one backup")}, false
+		return nil
 	}
 	var plans []repair.Plan
 	var err error
 	for _, d := range damage {
-		a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
-		began := a.o.Now()
-		p := a.sourcesFor(d).Plan(a.rangeOf(d))
-		if a.pauseAfter(began); a.settle(d, p) {
-			return nil, false
+		p := a.plan(d)
+		if a.settle(d, p) {
+			return nil
 		}
 		a.transactional = a.transactional || p.Transactional
-		a.stepDown(p.Holders, d.End > a.log.HighWatermark() && !d.Kind.Readable())
-		allowed := p.Lost != nil && a.skip.First <= p.Lost[0].First && p.Lost[len(p.Lost)-1].End <= a.skip.End
-		// Missing files leave no bytes that an operator could save, and may be gone on purpose.
-		ready := p.Verdict == repair.Patch || allowed || p.Verdict == repair.Lost && d.Kind.Gone()
-		if p.Verdict == repair.Replace && !ready {
-			answered := p.Why == nil
-			var final, unfit bool
-			if final, unfit, p.Why = a.replace(p.Holders); p.Why == nil {
-				if d.Kind.Gone() && p.Size == 0 {
-					a.noteGivenUp(span(d))
-				}
-				return nil, true
-			}
-			// A mere suspicion must not cost an intact record.
-			if answered && unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
-				return nil, false
-			}
-			if answered && final && !d.Kind.Readable() {
-				p = a.sourcesFor(d).WithoutReplace(p)
+		a.stepDown(d, p)
+		if p.Verdict == repair.Copy {
+			a.needsCopy, a.source = true, p.Source
+			if a.copyFailed != nil {
+				p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
 			}
 		}
-		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy && !d.Kind.Readable(); !ready {
+		if p.Verdict != repair.Patch && p.Verdict != repair.GiveUp {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
 		}
 		plans = append(plans, p)
 	}
 	if err == nil {
 		if err = a.patch(damage, plans); err == nil {
-			return nil, false
+			return nil
 		}
 	}
 	if a.skip != (repair.Span{}) && lostIn(plans) != nil {
 		a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
 	}
-	return findingsOf(damage, plans, err), false
+	return findingsOf(damage, plans, err)
+}
+
+func (a *attempt) plan(d segment.Damage) repair.Plan {
+	defer a.pauseAfter(a.o.Now())
+	a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
+	return a.sourcesFor(d).Plan(a.rangeOf(d))
 }
 
 // sourcesFor adds this broker to the replicas if the damaged records may be uploaded. It then
@@ -141,7 +111,7 @@ func lostIn(plans []repair.Plan) (lost []repair.Span) {
 	return lost
 }
 
-const wrongList = "no file is missing, stop the node and delete the partition's " + logfile.SegmentListFile
+const wrongList = "; if the files are as they should be, stop the node and delete the partition's " + logfile.SegmentListFile
 
 // findingsOf describes the damage of a segment that wasn't patched because of err.
 func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []repair.Finding) {
@@ -150,17 +120,18 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 		together = repair.Span{First: lost[0].First, End: lost[len(lost)-1].End}
 	}
 	for i, p := range plans {
-		switch why := cmp.Or(p.Why, err).Error(); {
-		case p.Verdict == repair.Wait && damage[i].Kind == segment.Missing:
-			all = append(all, findingOf(damage[i], why+"; if "+wrongList))
-		case (p.Verdict == repair.Replace || p.Verdict == repair.Copy) && damage[i].Kind == segment.Missing:
-			all = append(all, findingOf(damage[i], why+"; if every replica says this, and "+wrongList))
-		case p.Verdict == repair.Ask, p.Verdict == repair.Lost && !damage[i].Kind.Gone():
+		d, why := damage[i], cmp.Or(p.Why, err).Error()
+		skipFailed := p.Verdict == repair.GiveUp && !d.Kind.Gone()
+		onlyListShowsIt := d.Kind == segment.Missing || d.Kind == segment.Differs
+		switch {
+		case p.Verdict == repair.Lost, skipFailed:
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}
-		case damage[i].Kind != segment.Gap || p.Holders != nil:
-			all = append(all, findingOf(damage[i], why))
+		case p.Verdict == repair.Wait && onlyListShowsIt:
+			all = append(all, findingOf(d, why+wrongList))
+		case d.Kind != segment.Gap || p.Holders != nil:
+			all = append(all, findingOf(d, why))
 		}
 	}
 	return all
@@ -170,8 +141,10 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	if d.Kind == segment.Unlinked { // the node still has every batch
 		return repair.Range{}
 	}
+	resized := d.Kind == segment.Differs && d.Size != d.To
 	return repair.Range{
 		Span: span(d), Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
+		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: a.skip,
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
 }
@@ -179,14 +152,15 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 // settle does what a plan allows without copying, and reports whether the damage is gone.
 func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 	needed := repair.Span{First: max(d.First, a.log.LocalStartOffset()), End: d.End}
-	if p.Verdict == repair.Keep || needed.First >= needed.End && d.Kind != segment.Unlinked {
+	belowStart := needed.First >= needed.End && d.Kind != segment.Unlinked
+	if p.Verdict == repair.Keep || belowStart {
 		accepted := a.log.Health().Accept(d, a.o.Now()) == nil
 		if accepted && d.Kind == segment.Differs {
 			a.o.Log.Warn("keeping segment that differs from the list of segments, because no replica has a better copy", "partition", a.log.Partition(), "file", d.File)
 		}
 		return accepted
 	}
-	if d.Kind.Gone() && p.Verdict == repair.Lost && p.Lost[0].First <= needed.First {
+	if d.Kind.Gone() && p.Verdict == repair.GiveUp && p.Lost[0].First <= needed.First {
 		if p.Lost[0].End == needed.End && a.log.Health().Accept(d, a.o.Now()) == nil {
 			a.noteGivenUp(needed)
 			return true
@@ -198,7 +172,7 @@ func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 	if a.log.Tier().HasRemoteOnly() { // the records before the missing ones exist
 		return false
 	}
-	if moved, _ := a.log.AdvanceStartOffset(p.Start); moved && p.Verdict != repair.Lost {
+	if moved, _ := a.log.AdvanceStartOffset(p.Start); moved && p.Verdict != repair.GiveUp {
 		a.noteGivenUp(repair.Span{First: needed.First, End: p.Start})
 	}
 	return false
@@ -247,52 +221,6 @@ func (a *attempt) pauseAfter(began time.Time) {
 	a.pause = max(a.pause, min(2*a.o.Now().Sub(began), time.Hour))
 }
 
-// replace replaces all sealed segments with the batches of one holder. One with an unproven gap
-// comes last. After an error, unfit is set if each holder contradicts this log. final is set if
-// each does so, or lacks a part of it for now.
-func (a *attempt) replace(holders []kafka.BrokerID) (final, unfit bool, err error) {
-	defer a.pauseAfter(a.o.Now())
-	final, unfit = true, true
-	if a.others.Lagging {
-		if !slices.Contains(holders, a.standing.Leader) {
-			return false, false, repair.ErrLagging
-		}
-		holders = []kafka.BrokerID{a.standing.Leader}
-		defer func() { a.sealed = 0 }()
-	}
-	if a.sealed == 0 || a.sealed > a.log.EndOffset() {
-		// A damaged log isn't compacted, so this stays above the cleaned offset.
-		if a.sealed, err = a.log.Seal(a.o.Now()); err != nil {
-			return false, false, err
-		}
-	}
-	var answers []string
-	damage, queue := a.log.Damage(), slices.Clone(holders)
-	for i := 0; i < len(queue); i++ {
-		var aside []string
-		fill, err := a.others.Whole(queue[i], a.sealed)
-		if err == nil {
-			aside, err = restore.Replace(a.log, a.sealed, fillOf(fill), i >= len(holders), a.o.Now())
-		}
-		switch {
-		case err == nil:
-			a.o.Log.Warn("replaced compacted log with the copy of another replica", "partition", a.log.Partition(), "below", a.sealed, "from", queue[i])
-			a.repaired(damage, queue[i:i+1], aside)
-			fallthrough
-		case passing(err):
-			a.sealed = 0
-			return false, false, err
-		case errors.Is(err, restore.ErrUnproven):
-			queue = append(queue, queue[i])
-			continue
-		}
-		unfit = unfit && errors.Is(err, restore.ErrUnfit)
-		final = final && (repair.IsFinal(err) || errors.Is(err, restore.ErrUnfit))
-		answers = append(answers, fmt.Sprintf("copy the log of broker %d up to offset %d: %v", queue[i], a.sealed-1, err))
-	}
-	return final, unfit, errors.New(strings.Join(answers, "; "))
-}
-
 func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside []string) {
 	var spans []repair.Span
 	for _, d := range damage {
@@ -305,12 +233,16 @@ func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside
 	a.o.Log.Warn("repaired damaged records; check the disk", "partition", a.log.Partition(), "offsets", text(spans...), "from", fmt.Sprint(slices.Compact(from)), "damagedBytesIn", strings.Join(aside, ","))
 }
 
-func (a *attempt) stepDown(holders []kafka.BrokerID, stuck bool) {
+// stepDown hands the leadership over, if another replica serves the range better.
+func (a *attempt) stepDown(d segment.Damage, p repair.Plan) {
+	blocksFollowers := d.End > a.log.HighWatermark() && !d.Kind.Readable()
+	// No patch will come, so the readers would wait for as long as this replica leads.
+	followerIsSource := p.Verdict == repair.Copy && p.Source != a.o.ID
 	every := stepDownEvery
 	if a.stuck > 0 { // the copy needs another leader
 		every = copyPatience / 4
 	}
-	if now := a.o.Now(); now.Sub(a.steppedDown).Abs() >= every && a.replica.StepDown(holders, stuck) {
+	if now := a.o.Now(); now.Sub(a.steppedDown).Abs() >= every && a.replica.StepDown(p.Holders, blocksFollowers || followerIsSource) {
 		a.steppedDown = now
 		a.o.Log.Info("handing over the leadership of a damaged replica", "partition", a.log.Partition())
 	}

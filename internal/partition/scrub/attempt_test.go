@@ -82,6 +82,7 @@ func TestLagsBeforeFirstFetch(t *testing.T) {
 		n.steps(2)
 		n.append(w.history[6])
 		n.append(w.history[7])
+		n.allowCopy()
 		n.verify()
 	})
 }
@@ -421,9 +422,8 @@ func TestStaleSegmentIsNotKept(t *testing.T) {
 				}
 				w.settle()
 				w.settle()
-				if k := n.keys(); slices.Contains(k, "b") {
-					w.failf("%v damage %v", k, n.log().Damage())
-				}
+				n.allowCopy()
+				n.wantAdvice("reassign the replica") // it could also be a restored last copy
 			})
 		})
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// A replica that no repair can make whole copies its partition again:
+// A replica that no patch can make whole copies its partition again:
 //
-//  1. It reads the leader's log through, into a second log. The old one stays in service.
+//  1. It reads its source's log through, into a second log. The old one stays in service.
 //  2. It goes offline, and so leaves the ISR.
 //  3. Once it is outside the ISR and the ELR, it reads the rest, and the copy takes over.
 //  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
@@ -44,6 +44,8 @@ type copying struct {
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
 	cursor     repair.Cursor
+	began      time.Time
+	start      kafka.Offset // where the cursor began
 	// The rate is limited below the offset backlog. Above it, the copy might never catch up.
 	backlog kafka.Offset
 	next    time.Time // when the rate allows the next batch
@@ -72,9 +74,8 @@ func (c *copier) step(jobs []*job) {
 	if k := c.current; k != nil {
 		if err := c.advance(k); err != nil {
 			k.Discard()
-			if c.current = nil; !passing(err) {
-				c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", k.Partition, "error", err)
-			}
+			c.current = nil
+			c.failed(k.Partition, k.job, err)
 		}
 	}
 	for _, d := range c.o.Replicas.Dirs() {
@@ -90,11 +91,24 @@ func (c *copier) step(jobs []*job) {
 		}
 	}
 	for _, j := range jobs {
-		if p := j.log.Partition(); j.stuck >= stuckAttempts && c.current == nil && c.o.Replicas.Membership(p).OthersMeetMinISR && c.take(p) {
+		p := j.log.Partition()
+		needsCopy := j.stuck >= stuckAttempts && j.source != c.o.ID
+		if needsCopy && c.current == nil && c.o.Replicas.Membership(p).OthersMeetMinISR && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
 		}
 	}
 	c.done = slices.DeleteFunc(c.done, c.prune)
+}
+
+// failed reports a copy that was dropped. j is nil if the log is offline.
+func (c *copier) failed(p kafka.TopicPartition, j *job, err error) {
+	if passing(err) {
+		return
+	}
+	c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
+	if j != nil { // the source must be chosen again
+		j.copyFailed, j.memory, j.stuck = err, repair.Memory{}, stuckAttempts-1
+	}
 }
 
 // take reports whether a try is due, and if so delays the next one.
@@ -124,16 +138,21 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 	if c.current != nil || !standing.OthersMeetMinISR {
 		return false
 	}
+	source := standing.Leader
+	if j != nil {
+		source = j.source
+	}
 	to, err := restore.NewCopy(d, p, id, config, c.o.Now())
 	if err != nil {
-		c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
+		c.failed(p, j, err)
 		return false
 	}
-	c.current = &copying{Copy: to, job: j, tiered: config.Tier.Mode == storage.TierOn, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: standing.Leader}}
+	c.current = &copying{Copy: to, job: j, tiered: config.Tier.Mode == storage.TierOn, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: source}}
+	c.current.began = c.o.Now()
 	if config.Compact {
 		c.current.hurry = c.o.Now().Add(config.DeleteRetention / 4)
 	}
-	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", standing.Leader)
+	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", source)
 	return true
 }
 
@@ -145,8 +164,9 @@ func (c *copier) advance(k *copying) error {
 	if k.job != nil {
 		damage = k.job.log.Damage()
 	}
+	needless := k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || damage == nil)
 	switch {
-	case err != nil, k.Dir.Err() != nil, k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || damage == nil):
+	case err != nil, k.Dir.Err() != nil, needless:
 		return storage.ErrChanged
 	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
 		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
@@ -159,6 +179,9 @@ func (c *copier) advance(k *copying) error {
 		return err
 	}
 	if k.job != nil {
+		if err := k.checkTombstones(others, c.o.Now()); err != nil {
+			return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
+		}
 		k.job.replica.Fail(damage[0].Err())
 		k.job = nil
 		delete(c.due, k.Partition) // the old log may be needed at once
@@ -183,6 +206,17 @@ func (c *copier) advance(k *copying) error {
 	return err
 }
 
+// checkTombstones returns an error if a tombstone may have expired on the source after its record
+// was copied. Half of its time is a margin for the clean that began that time.
+func (k *copying) checkTombstones(others *repair.Replicas, now time.Time) error {
+	log := k.job.log
+	tookLong := now.Sub(k.began) >= log.Config().DeleteRetention/2
+	if !tookLong || !log.Compacted() {
+		return nil
+	}
+	return k.cursor.Verify(others, k.start)
+}
+
 // stall returns why, once a copy has been held up for too long.
 func (c *copier) stall(k *copying, why error) error {
 	if k.stalled = cmp.Or(k.stalled, c.o.Now()); c.o.Now().Sub(k.stalled).Abs() < copyPatience {
@@ -191,7 +225,7 @@ func (c *copier) stall(k *copying, why error) error {
 	return why
 }
 
-// read copies for at most a Tick, and reports whether it has reached the leader's high watermark.
+// read copies for at most a Tick, and reports whether it has reached the source's high watermark.
 func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
 	if k.tiered {
 		if why := c.skipUploaded(k, others); why != nil {
@@ -222,7 +256,7 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 			if unknown != nil || start <= k.cursor.Next {
 				return false, err
 			}
-			k.cursor = repair.Cursor{From: k.cursor.From, Next: start}
+			k.start, k.cursor = start, repair.Cursor{From: k.cursor.From, Next: start}
 			if err := k.StartAt(start, began); err != nil {
 				return false, err
 			}
@@ -235,12 +269,12 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 
 // skipUploaded lets a copy begin after the records in remote storage. They may not fit on the disk.
 func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
-	local, err := c.leaderOffset(k, replica.EarliestLocalTimestamp)
+	local, err := c.sourceOffset(k, replica.EarliestLocalTimestamp)
 	if err != nil {
 		return err
 	}
 	q := replica.PrefixQuery{Partition: k.Partition, TopicID: k.TopicID, Gone: kafka.OffsetAndEpoch{Offset: local.Offset - 1, Epoch: kafka.NoLeaderEpoch}}
-	if q.Uploaded, err = c.leaderOffset(k, replica.LatestTieredTimestamp); err != nil {
+	if q.Uploaded, err = c.sourceOffset(k, replica.LatestTieredTimestamp); err != nil {
 		return err
 	}
 	if q.Start, err = others.StartOf(k.cursor.From); err != nil {
@@ -248,7 +282,7 @@ func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
 	}
 	prefix, err := c.o.Replicas.Remote().Prefix(q)
 	if prefix != nil {
-		k.cursor.Next, err = prefix.End, k.StartAfter(prefix, c.o.Now())
+		k.start, k.cursor.Next, err = prefix.End, prefix.End, k.StartAfter(prefix, c.o.Now())
 	} else if err == nil && local.Offset > q.Start {
 		err = errors.New("the records in remote storage can't be skipped yet")
 	}
@@ -256,7 +290,7 @@ func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
 	return err
 }
 
-func (c *copier) leaderOffset(k *copying, timestamp int64) (o kafka.OffsetAndEpoch, _ error) {
+func (c *copier) sourceOffset(k *copying, timestamp int64) (o kafka.OffsetAndEpoch, _ error) {
 	req := startRequest(k.Partition)
 	req.Topics[0].Partitions[0].Timestamp = timestamp
 	m, err := c.o.Ask(k.cursor.From, req)

@@ -10,8 +10,10 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -25,7 +27,7 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		return nil, errors.New("the metadata has no such partition")
 	}
 	p, _ := t.Partition(tp.Partition)
-	r := &repair.Replicas{Leader: p.Leader, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
+	r := &repair.Replicas{Self: o.ID, Leader: p.Leader, ISR: p.ISR, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
 	for _, id := range slices.Concat([]kafka.BrokerID{p.Leader}, p.ISR, p.Replicas) {
 		if id != o.ID && id != kafka.NoBroker && !o.Replicas.Retired(image, id, &p) && !slices.Contains(r.Others, id) {
 			r.Others = append(r.Others, id)
@@ -105,8 +107,6 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 	a := repair.Answer{Err: kerr.ForCode(p.ErrorCode), HighWatermark: p.HighWatermark, Next: kafka.NoOffset}
 	if errors.Is(a.Err, kerr.CorruptMessage) {
 		a.Resume = p.LastStableOffset
-	} else if errors.Is(a.Err, kerr.OffsetOutOfRange) {
-		a.GapEnd = p.LastStableOffset
 	}
 	for rest := p.RecordBatches; len(rest) > 0; {
 		b, after, err := record.Next(rest)
@@ -129,10 +129,36 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		}
 		body, _ := b.Checksummed()
 		a.Batches = append(a.Batches, repair.Batch{
-			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Bytes: b, Body: body,
+			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Records: b.Count(), Bytes: b, Body: body,
 			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1, Transactional: b.Transactional(), Digest: b.Digest(),
 		})
 		rest = after
 	}
 	return a
+}
+
+// intactBatch implements repair.Replicas.OwnBatch.
+func intactBatch(l *storage.Log, from kafka.Offset) (*repair.Batch, error) {
+	for from < l.EndOffset() {
+		s, err := l.Read(from, 1, true, l.EndOffset())
+		if e, ok := errors.AsType[*logfile.CorruptError](err); ok && e.End > from {
+			from = e.End
+			continue
+		}
+		if err != nil || s.Len() == 0 {
+			s.Release()
+			return nil, err
+		}
+		b := make(record.Batch, s.Len())
+		_, err = s.ReadAt(b, 0)
+		s.Release()
+		if err != nil {
+			return nil, err
+		}
+		if b.Count() != 0 { // -1 for an old message
+			return &repair.Batch{First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count()}, nil
+		}
+		from = max(b.NextOffset(), from+1)
+	}
+	return nil, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -95,6 +96,9 @@ func missingModel(t testing.TB, seed uint64) error {
 			w.failf("the log is offline")
 		}
 		n.steps(8) // no scrub runs
+		if !listed {
+			n.allowCopy()
+		}
 		n.verify()
 		for name, b := range n.files(isSegment) {
 			if len(b) > int(n.config.SegmentBytes) {
@@ -112,6 +116,7 @@ func longGapModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
 		n := w.nodes[0]
+		w.plain = true
 		for w.setISR(2, 1); len(n.segments()) < 6; {
 			w.write(30)
 		}
@@ -140,6 +145,7 @@ func TestMovedIntoGap(t *testing.T) {
 			w.settle()
 			n.flip(n.batches()[3], 7, bit)
 			w.settle()
+			n.allowCopy()
 			if got, err := n.consume(7); got != 7 || err != nil {
 				w.failf("a read at 7 returns %d, %v", got, err)
 			}
@@ -239,6 +245,7 @@ func gapCase(name string) func(testing.TB, uint64) error {
 			n.purge(gone != nil, gone...)
 			n.check()
 			n.steps(6)
+			n.allowCopy()
 			var got []string
 			var has []record.Batch
 			for i, word := range strings.Fields(strings.ReplaceAll(c.words, "|", "")) {
@@ -395,6 +402,7 @@ func laggingModel(t testing.TB, seed uint64) error {
 		n.steps(2)
 		n.append(w.history[6])
 		n.append(w.history[7])
+		n.allowCopy()
 		n.verify()
 	})
 }
@@ -410,6 +418,7 @@ func TestDamageInCopiedCompaction(t *testing.T) {
 			n := w.nodes[0]
 			n.zero(n.batches()[1], 0, 150)
 			w.settle()
+			n.allowCopy()
 			got := "waits"
 			if findings := n.replica().Findings(); len(findings) > 0 && findings[0].Lost {
 				got = "lost"
@@ -438,6 +447,9 @@ func TestNoFallbackToFewerRecords(t *testing.T) {
 				n.zero(all[4], 0, 1000)
 				w.nodes[1].flip(all[0], 40, 0)
 				w.settle()
+				if n.allowCopy(); n.replica().AllowSkip(repair.Span{End: w.end()}) == nil { // x
+					n.steps(1)
+				}
 				if got := strings.Join(n.keys(), " "); got != "p q a b c d e" {
 					w.failf("the log has %q", got)
 				}

@@ -50,13 +50,7 @@ func lostFileModel(t testing.TB, seed uint64) error {
 			w.failf("a read at %d passes to %d", b.BaseOffset(), got)
 		}
 		n.steps(3)
-		// Without the lost marker, an aborted tombstone looks like one that the others must have.
-		// The replica then copies its partition again.
-		if strings.Contains(fmt.Sprint(n.replica().Findings()), "it lacks the tombstone") {
-			w.setISR(2, 3)
-			n.steps(8)
-			w.setISR(2, 3, 1)
-		}
+		n.allowCopy()
 		n.verify()
 		n.crash()
 		n.check()
@@ -127,23 +121,15 @@ func wrongListModel(t testing.TB, seed uint64) error {
 		}
 		w.settle()
 		w.settle()
-		w.followListAdvice()
 		for _, n := range w.nodes {
+			n.allowCopy()
+			if strings.Contains(fmt.Sprint(n.replica().Findings()), wrongList) {
+				n.whileStopped(n.removeList)
+				w.settle()
+			}
 			n.verify()
 		}
 	})
-}
-
-// followListAdvice deletes one list if the findings of all replicas advise that. Each of them is
-// waiting for a whole copy of the compacted log then.
-func (w *world) followListAdvice() {
-	for _, n := range w.nodes {
-		if !strings.Contains(fmt.Sprint(n.replica().Findings()), "delete the partition's "+logfile.SegmentListFile) {
-			return
-		}
-	}
-	w.nodes[0].whileStopped(w.nodes[0].removeList)
-	w.settle()
 }
 
 func TestIndexRemovedWithSegment(t *testing.T) {

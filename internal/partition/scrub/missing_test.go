@@ -38,6 +38,7 @@ func removedModel(t testing.TB, seed uint64) error {
 			w.failf("without %s, the log starts at %d; incomplete: %v", gone, l.LogStartOffset(), l.Incomplete())
 		}
 		w.settle()
+		n.allowCopy()
 		n.verify()
 		if n.crash(); n.log().Incomplete() {
 			w.failf("the log is incomplete after its repair")
@@ -124,6 +125,7 @@ func TestLastCopyBetweenMissingSegments(t *testing.T) {
 			w.settle()
 			w.settle()
 			for _, n := range w.nodes {
+				n.allowCopy()
 				if l := n.log(); !slices.Equal(n.keys(), []string{"only", "z"}) || l.LogStartOffset() > 81 || l.Damage() != nil {
 					w.failf("compact %v: node %d starts at %d with %v, and knows of %+v", compact, n.id, l.LogStartOffset(), n.keys(), n.replica().Findings())
 				}

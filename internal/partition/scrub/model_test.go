@@ -111,7 +111,9 @@ func compactedModel(t testing.TB, seed uint64) error {
 		n, fetches := w.nodes[0], 1+w.rng.IntN(30)
 		n.spoil(n.batches(), 8) // in a gap, another base offset can't be noticed
 		w.asked = func(source *node) error {
-			if len(n.files(func(name string) bool { return strings.HasSuffix(name, ".cleaned") })) == 0 {
+			patching := len(n.files(func(name string) bool { return strings.HasSuffix(name, ".cleaned") })) > 0
+			copying := n.repairer.copier.current != nil && n.log() != nil
+			if !patching && !copying {
 				return nil
 			}
 			if fetches--; fetches == 0 { // the second clean removes tombstones, if there are new segments
@@ -122,6 +124,7 @@ func compactedModel(t testing.TB, seed uint64) error {
 			return nil
 		}
 		w.settle()
+		n.allowCopy()
 		n.verify()
 		n.crash()
 		for range 3 {
@@ -191,6 +194,7 @@ func compactedBadSourceModel(t testing.TB, seed uint64) error {
 		}
 		n.check()
 		n.repairer.Step()
+		n.allowCopy()
 		n.verify()
 	})
 }
@@ -287,15 +291,14 @@ func startModel(t testing.TB, seed uint64) error {
 // TestPowerCuts cuts the power after every disk call of a repair, and of the start after that.
 func TestPowerCuts(t *testing.T) {
 	rows := map[string]string{
-		"A repair replaces a segment.":                                           "patch",
-		"A repair replaces all sealed segments of a compacted log, in one step.": "replace",
-		"A repair replaces a segment in which recovery has met damage.":          "start",
-		"A repair fills a gap in a log that had no list of segments.":            "gap",
-		"A repair restores a segment that only the list knows.":                  "listed",
-		"A copy of the leader's log replaces the partition's directory.":         "copy",
-		"A repair drops lost offsets.":                                           "skip",
-		"A repair replaces the empty segment that stands for missing ones.":      "missing",
-		"Missing segments are given up.":                                         "give up",
+		"A repair replaces a segment.":                                        "patch",
+		"A repair replaces a segment in which recovery has met damage.":       "start",
+		"A repair fills a gap in a log that had no list of segments.":         "gap",
+		"A repair restores a segment that only the list knows.":               "listed",
+		"A copy of another replica's log replaces the partition's directory.": "copy",
+		"A repair drops lost offsets.":                                        "skip",
+		"A repair replaces the empty segment that stands for missing ones.":   "missing",
+		"Missing segments are given up.":                                      "give up",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
@@ -315,8 +318,9 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 		return copyPowerCuts(t, seed)
 	}
 	for calls, more := 0, true; more; calls++ {
-		w := newWorld(t, seed, kind == "replace")
+		w := newWorld(t, seed, false)
 		err := w.try(func() {
+			w.plain = kind == "gap"
 			w.write(90)
 			n := w.nodes[0]
 			n.clean()
@@ -441,20 +445,18 @@ func TestMutants(t *testing.T) {
 	}
 	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
-	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `case same.holds():`, `case true:`)
-	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `&& r.proves(d, all) {`, `{`)
-	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
-	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/rewrite_repair.go", `if lowerTo(&r.log.cleaned, r.log.start.Load()) {`, `if false {`)
-	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "restore/patch.go", `w.Aborted = append(w.Aborted, e)`, `_, _ = w, e`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `case same.holds():`, `case true:`)
+	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `q.gatheredSame() {`, `q.all.complete() {`)
+	add("ReadOnce", "both readings must be equal", compactedModel, "repair/gather.go", `second != first {`, `false && second != first {`)
 	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = aborted`, `_ = aborted`)
-	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(keep)`, `KeepDamaged(nil)`)
+	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(m.old.AllDamages())`, `KeepDamaged(nil)`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
-	}, "scrub/attempt.go", `repair.Lost && d.Kind.Gone()`, `repair.Lost`)
-	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("replace"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
+	}, "repair/plan.go", `lost && q.d.Missing &&`, `lost &&`)
+	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
-	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("replace"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
+	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.health.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() ||`, `true ||`)
@@ -463,14 +465,14 @@ func TestMutants(t *testing.T) {
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/patch.go", `w.Aborted = r.Aborted`, `_ = r`)
 	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/patch.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
 	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "storage/damage.go", `gaps > 1`, `gaps > 9`)
-	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `held.holders == nil && held.unknown == nil:`, `held.holders == nil:`)
-	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `all.Transactional && (`, `false && (`)
-	add("CopySameGap", "a replica with the same gap is no source", gapCase("nobody has it"), "repair/plan.go", `case d.MayBeIntact && same.digest == d.LocalDigest:`, `case false:`)
+	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `// row 2`, `q.held.unknown = nil`)
+	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `|| q.all.transactional)`, `)`)
+	add("CopySameGap", "a replica with the same gap is no source", gapCase("nobody has it"), "repair/gather.go", `case d.MayBeIntact && same.digest == d.LocalDigest:`, `case false:`)
 	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/scan.go", `want.Size > v.size ||`, ``)
 	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
 	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
 	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/scan.go", `want.Digest != 0 && want.Digest != v.digest:`, `false:`)
-	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/plan.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
+	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
 	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
 	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/truncate_damaged.go", `d == nil || !d.Kind.Gone() {`, `d == nil || true {`)
 	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "storage/aborted.go", `begun[0].FirstOffset < to {`, `false {`)
@@ -479,11 +481,19 @@ func TestMutants(t *testing.T) {
 	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.scanRemoved(v)`, ``)
 	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
 	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
-	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `if a.others.Lagging {`, `if false {`)
 	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
 	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
+	add("LeadWithoutPatch", "a leader hands over to a source", sourceCase("a leader hands over"), "scrub/attempt.go", `p.Source != a.o.ID`, `false`)
+	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "repair/source.go", `!slices.Contains(q.ISR, c.id)`, `!slices.Contains(q.Others, c.id)`)
+	add("CopyDamagedSource", "a source can be read through", sourceCase("all are damaged"), "repair/source.go", `case c.err != nil:`, `case false:`)
+	add("CopySameLoss", "a gap is only copied if all have answered", sourceCase("a stopped replica may have the file"), "repair/source.go", `q.d.Missing && size == 0`, `false`)
+	add("CopyOnSuspicion", "a suspicion costs no intact record", sourceCase("a restored file"), "repair/source.go", `&& !q.d.Suspected`, ``)
+	add("CopyOverIntact", "a source has each intact record", gapCase("the holders lack a record"), "repair/source.go", `case c.lacks != NoEnd:`, `case false:`)
+	add("DropTombstone", "a corrupt range isn't dropped beside its records", sourceCase("the manual's example"), "repair/plan.go", `lost && loss.within(q.d.Skip)`, `lost`)
+	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!tookLong ||`, `!tookLong || true ||`)
+	add("StartAfterCompacted", "a cleaner's gap moves no log start", sourceCase("the oldest file is compacted elsewhere"), "repair/loss.go", `q.compaction && q.d.First`, `false && q.d.First`)
 	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `OutOfSync: s.replaceable(&p) &&`, `OutOfSync:`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)

@@ -25,13 +25,11 @@ type Repairer struct {
 
 // job is the state of a log that is damaged or suspected.
 type job struct {
-	log     *storage.Log
-	replica *replica.Replica
-	known   []segment.Damage // as last reported
-	tried   time.Time
-	pause   time.Duration // after tried
-	// sealed is the end of what the last attempt wanted to replace as a whole, or 0.
-	sealed      kafka.Offset
+	log         *storage.Log
+	replica     *replica.Replica
+	known       []segment.Damage // as last reported
+	tried       time.Time
+	pause       time.Duration // after tried
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
 	doubting    doubting
@@ -40,8 +38,10 @@ type job struct {
 	unexplained int
 	cleared     time.Time
 	// stuck counts the attempts in a row after which only a new copy of the partition can help.
-	stuck   int
-	thinned *bool // see repair.Replicas.HasCompactionGaps; nil until it is known
+	stuck      int
+	source     kafka.BrokerID // for that copy
+	copyFailed error          // why the last one was dropped
+	memory     repair.Memory
 }
 
 // Tick is the time between two calls of Repairer.Step.
@@ -155,7 +155,7 @@ func (r *Repairer) examine(j *job) {
 			r.found(j.log, d)
 		}
 	}
-	j.known, j.pause, j.sealed, j.stuck, j.thinned = damage, 0, 0, 0, nil
+	j.known, j.pause, j.stuck, j.memory = damage, 0, 0, repair.Memory{}
 	j.replica.SetFindings(findings, false)
 }
 
@@ -203,11 +203,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		for n < len(rest) && rest[n].Segment == rest[0].Segment {
 			n++
 		}
-		left, replaced := a.repairSegment(rest[:n])
-		if findings, rest = append(findings, left...), rest[n:]; replaced {
-			findings = nil
-			break
-		}
+		findings, rest = append(findings, a.repairSegment(rest[:n])...), rest[n:]
 	}
 	if r.o.Sleep(0) != nil {
 		return

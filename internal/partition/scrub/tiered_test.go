@@ -5,15 +5,14 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
-// The batches that replace a log don't show a transaction whose records are only remote. An upload
+// The batches of a patch don't show a transaction whose records are only remote. An upload
 // without its abort would make those records visible on all replicas.
-func TestReplaceKeepsAbortOfRemoteRecords(t *testing.T) {
+func TestPatchKeepsAbortOfRemoteRecords(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
 		n := w.nodes[0]
@@ -30,8 +29,8 @@ func TestReplaceKeepsAbortOfRemoteRecords(t *testing.T) {
 			}
 		}
 		f("before")
-		_, err = restore.Replace(l, 3, func(add func(record.Batch) error) error { return errors.Join(add(w.history[1]), add(w.history[2])) }, false, w.now)
-		w.must(err)
+		n.flip(n.batches()[0], 40, 0)
+		w.settle()
 		f("after")
 	})
 }

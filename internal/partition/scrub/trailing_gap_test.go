@@ -59,8 +59,8 @@ func TestFollowerEndsWithGap(t *testing.T) {
 	f("needs consent", false, nothing, "after skip-lost: a b c")
 	f("a replica is down", false, down, "waits")
 	f("a replica has the record", false, restored, "a b c d")
-	f("compacted", true, nothing, "a b c")
-	f("compacted, low high watermark", true, uncommitted, "a b c")
+	f("compacted", true, nothing, "waits") // for the follower's next batch
+	f("compacted, low high watermark", true, uncommitted, "waits")
 	f("compacted, a replica is down", true, down, "waits")
 	f("compacted, a replica has the record", true, restored, "a b c d")
 }

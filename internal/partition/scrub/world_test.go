@@ -52,6 +52,7 @@ type world struct {
 	offsets map[int64]kafka.Offset
 	remote  replica.Remote
 
+	plain     bool // write no transactions
 	epoch     kafka.LeaderEpoch
 	sequences map[kafka.ProducerID]int32
 	open      map[kafka.ProducerID]bool // producers with an open transaction
@@ -287,7 +288,7 @@ func (w *world) write(batches int) {
 
 func (w *world) data(id kafka.ProducerID) record.Batch {
 	o, count := record.DefaultBatchOptions(0), 1+w.rng.IntN(3)
-	if id > 1 {
+	if id > 1 && !w.plain {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = id, 0, w.sequences[id], true
 		w.sequences[id] += int32(count)
 		w.open[id] = true
@@ -350,6 +351,30 @@ func (w *world) settle() {
 			n.check()
 			n.repairer.Step()
 		}
+	}
+}
+
+// allowCopy does what the controller does for a replica that copies its partition again, if this
+// one is damaged. It then restores the metadata.
+func (n *node) allowCopy() {
+	if n.log() != nil && n.log().Damage() == nil {
+		return
+	}
+	before := n.image
+	others := slices.DeleteFunc([]int32{1, 2, 3}, func(id int32) bool { return id == int32(n.id) })
+	n.setISR(append(others, int32(n.id))...)
+	for i := 0; i < 4*stuckAttempts && n.log() != nil; i++ {
+		n.steps(1)
+	}
+	if n.log() == nil {
+		n.setISR(others...)
+		n.steps(2)
+	}
+	n.setISR(append(others, int32(n.id))...)
+	n.steps(1)
+	n.image = before
+	for _, o := range n.nodes {
+		o.options.Replicas.Apply(n.now, before, new(metadata.Changes))
 	}
 }
 

@@ -215,11 +215,11 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 	return err
 }
 
-// HasCompactionGaps reads the log, and reports whether it lacks records above its start, apart from
-// its damage and one gap. See CheckSegment for pace.
-func (h *Health) HasCompactionGaps(pace func(int) error) (thinned bool, err error) {
+// HasGaps reads the log from the segment with an offset on. It reports whether that lacks records
+// above the log start, apart from its damage and one gap. See CheckSegment for pace.
+func (h *Health) HasGaps(from kafka.Offset, pace func(int) error) (thinned bool, err error) {
 	gaps, all := 0, h.log.view.Load()
-	for _, s := range all.segments {
+	for _, s := range all.segments[all.floor(from):] {
 		err = h.scanStable(s, s != all.active(), pace, func(v *scanner) {
 			if v.found != nil && v.found[0].Kind == segment.Gap {
 				gaps++

@@ -51,14 +51,6 @@ func (r *Rewrite) OpenBefore(s *segment.Segment) (ps *producer.State, err error)
 	return ps, err
 }
 
-// ForgetCleaned makes the whole log count as dirty.
-func (r *Rewrite) ForgetCleaned() error {
-	if lowerTo(&r.log.cleaned, r.log.start.Load()) {
-		return r.log.dir.checkpoints.WriteCleanedOffsets()
-	}
-	return nil
-}
-
 // SwapRepaired is Swap for damaged segments.
 func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
 	l := r.log

@@ -1,0 +1,106 @@
+package repair
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// loss has committed offsets of a range that every other replica has answered that it lacks.
+type loss struct {
+	spans []Span
+	rest  Fill  // the other batches of the range
+	why   error // the answers
+}
+
+func (l loss) within(s Span) bool {
+	return s.First <= l.spans[0].First && l.spans[len(l.spans)-1].End <= s.End
+}
+
+func (q *inquiry) planLoss(v Verdict, l loss) Plan {
+	return Plan{Verdict: v, Holders: q.held.holders, Lost: l.spans, Fill: l.rest, Why: l.why}
+}
+
+// findLoss returns the lost offsets, or the reason why none count as lost. That is an *otherEpoch
+// if a replica has them, but contradicts this log's leader epochs.
+func (q *inquiry) findLoss() (loss, error) {
+	if q.d.MayBeIntact {
+		return loss{}, errors.New("the records are readable")
+	}
+	if q.held.unknown != nil {
+		return loss{}, q.held.unknown
+	}
+	if q.held.contradicting != nil && q.held.holders == nil {
+		return loss{}, q.held.contradicting
+	}
+	l, err := loss{q.all.lost, q.all.fill, q.all.why}, q.all.err
+	// A part of the range could lack its tombstones or markers in this log.
+	markerMayBeInGap := !q.gapless && q.all.transactional && q.held.holders != nil
+	if q.Compacted || markerMayBeInGap || q.all.complete() {
+		whole := Span{max(q.d.First, q.Start), q.d.End}
+		l, err = loss{[]Span{whole}, nothing, cmp.Or(q.all.err, joined(q.held.refusals))}, q.heldInPart(whole)
+	}
+	if err == nil {
+		err = q.confirmLost(l.spans)
+	}
+	if err != nil {
+		return loss{}, err
+	}
+	return l, nil
+}
+
+// confirmLost returns an error if the records may still turn up.
+func (r *Replicas) confirmLost(lost []Span) error {
+	if lost[len(lost)-1].End > r.HighWatermark {
+		return errors.New("the records are not known to be committed")
+	}
+	for _, s := range lost {
+		for _, id := range r.Others {
+			batches, err := r.read(id, s.First)
+			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < s.End {
+				return e
+			}
+			if len(batches) == 0 && !IsFinal(err) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// lossIsHarmless reports whether a missing range can be given up without an operator. It has no
+// bytes that one could save, and may be gone on purpose. But a holder's gap may stand for an
+// expired tombstone. Its cleaner has then also removed an earlier record, which would stay here.
+func (q *inquiry) lossIsHarmless() bool {
+	if q.compaction && q.d.First <= q.Start { // the log start would move, although nothing is lost
+		return false
+	}
+	mayLackEarlier := func(c comparison) bool { return min(c.lacks, c.end) < q.d.First }
+	nothingIsLeft := q.all.size == 0
+	restFits := q.gapless && !q.compaction
+	return !slices.ContainsFunc(q.compared, mayLackEarlier) && (nothingIsLeft || restFits)
+}
+
+// commonStart returns the lowest log start of another replica within a missing range at this log's
+// start, if no replica has anything below it. Otherwise it returns 0.
+func (r *Replicas) commonStart(d Range) kafka.Offset {
+	if !d.Missing || d.First > r.Start {
+		return 0
+	}
+	lowest := d.End
+	for _, id := range r.Others {
+		start, err := r.StartOf(id)
+		if err != nil {
+			return 0
+		}
+		if start > r.Start {
+			lowest = min(lowest, start)
+		}
+	}
+	if lowest == d.End || r.heldInPart(Span{r.Start, lowest}) != nil {
+		return 0
+	}
+	return lowest
+}
