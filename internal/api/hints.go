@@ -33,11 +33,13 @@ type Hints struct {
 // verdict reads the replicas' image, which is ahead of Image while metadata is being applied. A
 // replica that has its new leader epoch fences fetches at once, and those need the alias.
 func (b *Broker) verdict() *hints.Verdict {
-	image, v := b.Replicas().Image(), b.Hints.verdict.Load()
-	if v == nil || v.Image != image {
-		v = hints.VerdictOf(image, b.ID)
-		b.Hints.verdict.Store(v)
+	latest := b.Hints.verdict.Load()
+	image := b.Replicas().Image()
+	if latest != nil && latest.Image == image {
+		return latest
 	}
+	v := hints.VerdictOf(image, b.ID).After(latest)
+	b.Hints.verdict.CompareAndSwap(latest, v)
 	return v
 }
 
@@ -145,7 +147,7 @@ func (c *produceCall) refuseForAlias(r *rpc.Request) {
 		return
 	}
 	v := c.broker.verdict()
-	if !conn.Produces(r.Now, v, r.Version) {
+	if !conn.Produces(r.Now, v, r.Version, c.HasTransactionalID) {
 		return
 	}
 	for i := range c.parts {
@@ -193,7 +195,7 @@ func (c *produceCall) addAlias(r *rpc.Request) {
 			c.NodeEndpoints = b.addAliases(r, c.NodeEndpoints)
 		}
 	case hints.Librdkafka: // it reads the endpoints if its partition names a leader
-		if conn.Produces(r.Now, b.verdict(), r.Version) && first.err == nil {
+		if conn.Produces(r.Now, b.verdict(), r.Version, c.HasTransactionalID) && first.err == nil {
 			first.LeaderID, first.LeaderEpoch = b.currentLeader(first.topic.Name, first.topic.ID, first.Index)
 			c.NodeEndpoints = b.addAliases(r, b.addEndpoint(c.NodeEndpoints, r.Conn.Listener, first.LeaderID))
 		}

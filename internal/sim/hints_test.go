@@ -65,8 +65,9 @@ func (s *trial) hasNote() bool {
 
 // application is one connection of a library. It has the metadata from before the silence.
 type application struct {
-	s *trial
-	k *client
+	s               *trial
+	k               *client
+	transactionalID *string
 }
 
 // answer is a response without its records.
@@ -76,7 +77,7 @@ type answer struct {
 }
 
 func (s *trial) connect(sw software, to *raftNode) application {
-	app := application{s, &client{n: s.net, from: outside, to: to.id, listener: brokerListener, inFlight: 1, software: sw}}
+	app := application{s: s, k: &client{n: s.net, from: outside, to: to.id, listener: brokerListener, inFlight: 1, software: sw}}
 	app.hostOfA()
 	return app
 }
@@ -144,7 +145,7 @@ func (app application) produce(topic string, producer kafka.ProducerID, sequence
 	b.Append(app.s.w.Now.UnixMilli(), nil, []byte("probe"))
 	batch, err := b.Build()
 	app.s.must(err == nil, "X1", "build batch: %v", err)
-	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1500,
+	req := &kmsg.ProduceRequest{TransactionID: app.transactionalID, Acks: -1, TimeoutMillis: 1500,
 		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
 	resp, hosts := app.ask(atMost{req, 12}).(*kmsg.ProduceResponse), map[int32]string{}
 	for _, b := range resp.Brokers {
@@ -197,6 +198,8 @@ func (s *trial) hintsForProducers() {
 	const known, unknown, plain = 7, 8, kafka.NoProducerID
 	s.beginWithHints()
 	rd, franz, jvm := s.connect(librdkafka, s.b), s.connect(franzGo, s.b), s.connect(java, s.b)
+	transactional := s.connect(librdkafka, s.b)
+	transactional.transactionalID = new("shop")
 	franz.produce(trailed, known, 0)
 	s.hush(s.a)
 	s.announced()
@@ -206,6 +209,9 @@ func (s *trial) hintsForProducers() {
 	s.expect("A2", "a producer's Metadata", rd.hostOfA(trailed), alias)
 	s.expect("A1", "the list of brokers", rd.hostOfA(), "")
 	s.expect("A1", "an admin client's Metadata", s.connect(librdkafka, s.b).hostOfA(trailed), "")
+
+	s.expect("A6", "librdkafka's transactional producer", transactional.produce(trailed, plain, 0), answer{})
+	s.expect("A6", "its Metadata", transactional.hostOfA(trailed), "")
 
 	s.expect("A3", "a batch without idempotence", franz.produce(trailed, plain, 0), answer{})
 	s.expect("A3", "a batch of an unknown producer", franz.produce(trailed, unknown, 5), answer{})
@@ -256,6 +262,8 @@ func (s *trial) hintsStandIn() {
 	for _, req := range []kmsg.Request{kmsg.NewPtrDescribeLogDirsRequest(), kmsg.NewPtrAlterReplicaLogDirsRequest(), kmsg.NewPtrListGroupsRequest()} {
 		s.must(aliased().try(req) == nil, "A5", "b answers request %d for a", req.Key())
 	}
+	s.data.setSafeguard(s.leader(), hints.Key, "false") // clients still have the alias
+	s.within(2*prompt, "the end of the hints", func() bool { return !s.hasNote() })
 	app := aliased()
 	s.expect("A5", "a batch for a's partition", app.produce(pair, kafka.NoProducerID, 0), answer{err: kerr.NotLeaderOrFollower})
 

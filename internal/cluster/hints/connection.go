@@ -67,7 +67,12 @@ func (c *Connection) follow(now time.Time, v *Verdict) {
 }
 
 // Produces notes a Produce request, and reports whether its response should carry an alias.
-func (c *Connection) Produces(now time.Time, v *Verdict, version int16) (alias bool) {
+func (c *Connection) Produces(now time.Time, v *Verdict, version int16, transactional bool) (alias bool) {
+	if transactional && c.Library == Librdkafka {
+		// It would use the alias for its coordinator after the broker's return. And it names no id,
+		// so the substitute couldn't send it away.
+		return false
+	}
 	c.produces = true
 	c.follow(now, v)
 	return c.aliasDue && version >= produceWithEndpoints

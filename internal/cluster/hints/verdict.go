@@ -15,6 +15,8 @@ type Verdict struct {
 	On     bool             // see Setting.On
 	Silent []kafka.BrokerID // empty unless On is set
 	Round  kafka.Offset     // 0 if Silent is empty
+	// aliased has the brokers that have been silent in this verdict or an earlier one.
+	aliased []kafka.BrokerID
 }
 
 // VerdictOf returns the verdict for the broker self.
@@ -31,6 +33,19 @@ func VerdictOf(image *metadata.Image, self kafka.BrokerID) *Verdict {
 		}
 	}
 	return v
+}
+
+// After returns the verdict with what it must remember of the one before, which may be nil.
+func (v Verdict) After(previous *Verdict) *Verdict {
+	if previous != nil {
+		v.aliased = previous.aliased
+	}
+	for _, id := range v.Silent {
+		if !slices.Contains(v.aliased, id) {
+			v.aliased = append(slices.Clip(v.aliased), id)
+		}
+	}
+	return &v
 }
 
 // IsSilent reports whether clients should leave a broker.
@@ -70,10 +85,14 @@ func hash(client string, id kafka.BrokerID) uint64 {
 // MayStandIn reports whether a broker may talk to a client that takes it for the broker id.
 //
 // The client may have its alias from a broker that has newer metadata, or may use it after the
-// silence. Neither does harm, until that broker coordinates again: franz-go would then ask the
-// substitute for its group or transaction, again and again. Kafka's own check of the id ends that.
+// hints have ended. Neither does harm, until that broker coordinates again: franz-go would then
+// keep asking the substitute for its group or transaction. Kafka's own check of the id ends that.
 func (v *Verdict) MayStandIn(id kafka.BrokerID) bool {
-	return v.On && (v.IsSilent(id) || !coordinates(v.Image, id))
+	if v.IsSilent(id) {
+		return true
+	}
+	noteMayFollow := v.On && v.Image.Broker(id) != nil
+	return (noteMayFollow || slices.Contains(v.aliased, id)) && !coordinates(v.Image, id)
 }
 
 func coordinates(image *metadata.Image, id kafka.BrokerID) bool {
