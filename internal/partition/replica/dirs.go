@@ -274,20 +274,3 @@ func (s *Set) DirFailed(failed *storage.Dir, why error) {
 		}
 	}
 }
-
-// assign reports the directory of a replica to the controller, unless the metadata is already up to
-// date or the metadata version doesn't support directories. The caller must hold Set.changing.
-func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
-	s.noteCaughtUp(r, p)
-	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
-		return
-	}
-	if p.Leader == kafka.NoBroker && s.lacks(p.Directory(s.opts.ID)) && !p.Incomplete(s.opts.ID) {
-		s.returning[r.key()] = reported // so withholds sends the second report that an election needs
-	}
-	if r.resigned.Load() && s.opts.AssignedSameLog != nil {
-		s.opts.AssignedSameLog(r.key(), d.ID)
-		return
-	}
-	s.opts.Assigned(r.key(), d.ID, nil)
-}

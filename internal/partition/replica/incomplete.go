@@ -148,48 +148,6 @@ func lossOf(log *storage.Log) candidacy.Loss {
 	return candidacy.SyncedEnd
 }
 
-// reportIncomplete reports a replica that lacks records. It returns false if the real directory may
-// be reported instead. It is called for each change of the partition.
-func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
-	state, log := s.incomplete[r], r.Log()
-	if state == nil {
-		return false
-	}
-	end := log.Health().MissingEnd()
-	if end > 0 { // a truncation may have caused it
-		state.had = end
-	}
-	reported, reports := p.Directory(s.opts.ID) == state.dir(), s.mustReport(state, p)
-	if end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
-		_ = log.Health().AcceptEnd() // an error takes the directory offline
-	}
-	if !log.Incomplete() {
-		if reports && reported && p.Leader == kafka.NoBroker {
-			return false // reviewIncomplete comes back
-		}
-		if reports && !reported && s.returning[r.key()].passed(s.opts.ID, p) {
-			// The first report may still be on its way. Or an election needs this one again, as in
-			// reviewIncomplete.
-			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil)
-		}
-		delete(s.incomplete, r)
-		if !s.onProbation(r) {
-			s.resumeMove(r)
-		}
-		return false
-	}
-	if reports && !reported {
-		s.opts.Assigned(r.key(), state.dir(), nil)
-	}
-	return reports || p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
-}
-
-// mustReport reports whether the metadata must show a replica as incomplete. A recovered quorum
-// compares all copies by itself.
-func (s *Set) mustReport(state *incomplete, p *metadata.Partition) bool {
-	return state.Stage() != candidacy.Unreported && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
-}
-
 // ReportingIncomplete reports whether the metadata has yet to show an incomplete replica. The
 // broker must stay fenced until it does.
 func (s *Set) ReportingIncomplete() bool {

@@ -59,29 +59,6 @@ func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// withholds reports whether the controller must not learn yet that r is in d. It is called for
-// each change of the partition.
-func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
-	state, returns := s.returning[r.key()]
-	switch {
-	case p.Directory(s.opts.ID) == kafka.DirLost, returns && p.Incomplete(s.opts.ID):
-		if !state.passed(s.opts.ID, p) {
-			return true
-		}
-		s.returning[r.key()] = reported
-	case returns:
-		delete(s.returning, r.key())
-		if p.Leader == kafka.NoBroker && p.Directory(s.opts.ID) == d.ID {
-			// Kafka's controller holds an election for each report, but with the old directory.
-			s.opts.Assigned(r.key(), d.ID, nil)
-		}
-		if !s.onProbation(r) {
-			s.resumeMove(r)
-		}
-	}
-	return false
-}
-
 // HasUnprovenELR reports whether a replica on probation is still an eligible leader. The next
 // process would report its directory. So the controller must not take this shutdown for a clean
 // one.
