@@ -37,7 +37,7 @@ func (s *Set) checkRecovering(key kafka.TopicIDPartition, p *metadata.Partition)
 		if s.lacks(dir) {
 			return &missingDirError{dir} // only the operator knows whether that disk is lost
 		}
-		s.opts.Assigned(key, kafka.DirLost, nil)
+		s.report().lost(key, nil)
 	}
 	return errNoLog
 }
@@ -65,7 +65,7 @@ func (s *Set) claim() {
 		for _, l := range d.Logs() {
 			if tp := l.Partition(); s.claimable(l) {
 				s.claims = append(s.claims, tp)
-				s.opts.Assigned(kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: tp.Partition}, d.ID, nil)
+				s.report().stored(kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: tp.Partition}, d)
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func (s *Set) claim() {
 		}
 		if i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { _, exists := d.OfflineTopicID(tp); return exists && d.online() }); i >= 0 {
 			s.claims = append(s.claims, tp)
-			s.opts.Assigned(kafka.TopicIDPartition{TopicID: s.Image().Topic(tp.Topic).ID, Partition: tp.Partition}, s.Dirs()[i].ID, nil)
+			s.report().stored(kafka.TopicIDPartition{TopicID: s.Image().Topic(tp.Topic).ID, Partition: tp.Partition}, s.Dirs()[i])
 		}
 	}
 	if len(s.claims) > 0 {

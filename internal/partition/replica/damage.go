@@ -151,7 +151,7 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 		spared = othersSuffice || mustGo
 	}
 	r.mu.Unlock()
-	if !spared || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+	if !spared || !r.set.canReport() {
 		return false
 	}
 	r.resign()

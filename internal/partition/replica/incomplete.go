@@ -173,9 +173,8 @@ func (s *Set) reviewIncomplete(now time.Time) {
 		s.stepIncomplete(now, r, &p)
 		d := s.dirOf(r.Log())
 		awaited := p.InISR(s.opts.ID) || slices.Contains(p.ELR, s.opts.ID) || slices.Contains(p.Trusted(), s.opts.ID)
-		if awaited && s.incomplete[r].Stage() == candidacy.Unreported && s.returning[r.key()].passed(s.opts.ID, &p) {
-			// Other controllers hold an election for each report, but with the old directory.
-			s.opts.Assigned(r.key(), d.ID, nil)
+		if awaited && s.incomplete[r].Stage() == candidacy.Unreported {
+			s.reportAgain(r, &p)
 		}
 		s.assign(r, d, &p)
 	}

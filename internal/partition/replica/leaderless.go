@@ -99,7 +99,7 @@ func (s *Set) AcceptLoss(now time.Time, tp kafka.TopicPartition, epoch kafka.Lea
 	}
 	if s.awaitsOldDisk(tp) {
 		// The broker creates a log for a replica without a directory, once the metadata shows that.
-		s.opts.Assigned(kafka.TopicIDPartition{TopicID: t.ID, Partition: tp.Partition}, kafka.DirUnassigned, nil)
+		s.report().unplaced(kafka.TopicIDPartition{TopicID: t.ID, Partition: tp.Partition})
 		return true
 	}
 	r, _ := s.Lookup(tp.Topic, tp.Partition)

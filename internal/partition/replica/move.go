@@ -76,7 +76,7 @@ func (s *Set) forgetMove(r *Replica) *move {
 		return nil
 	}
 	if d := s.dirOf(r.Log()); m.asked && !d.ID.IsZero() && d.online() {
-		s.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, d.ID, nil)
+		s.report().stored(r.key(), d)
 	}
 	return m
 }
@@ -146,7 +146,7 @@ func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n
 	switch {
 	case !caughtUp:
 		return MoveMore, n, buf
-	case accepted || m.dir.ID.IsZero() || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported:
+	case accepted || m.dir.ID.IsZero() || !r.set.canReport():
 		return r.finishMove(now, m, buf), n, buf
 	case !asked:
 		r.askMove(m)
@@ -163,7 +163,7 @@ func (r *Replica) askMove(m *move) {
 	}
 	m.asked = true
 	r.mu.Unlock()
-	r.set.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, m.dir.ID, func() {
+	r.set.report().moving(r.key(), m.dir, func() {
 		r.mu.Lock()
 		m.accepted = true
 		r.mu.Unlock()

@@ -1,9 +1,17 @@
 package replica
 
-// A single replica can fail while its log directory works. The controller only knows of failed
-// directories, so the broker reports the replica's directory as lost. The controller then removes
-// the replica from the ISR and doesn't elect it. The broker reports the real directory again when
-// it has opened the log.
+// A broker has one way to tell the controller about a single replica: it reports the replica's
+// directory (KIP-858). All such reports are made here. They have these meanings:
+//
+//	meaning     directory            the controller then
+//	stored      the real one         may elect the replica, or adds it in a recovered quorum
+//	moving      the move's target    records it, after which the move may end
+//	lost        DirLost              removes the replica from the ISR, and doesn't elect it
+//	incomplete  see incomplete.dir   prefers other replicas; see package candidacy
+//	unplaced    DirUnassigned        forgets the old disk, so that the broker creates a log
+//
+// A replica is lost if it has failed while its log directory works, or if it resigns as the leader.
+// For a replica with an open log, Set.assign chooses the report.
 
 import (
 	"errors"
@@ -14,25 +22,66 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// assign reports the directory of a replica to the controller, unless the metadata is already up to
-// date or the metadata version doesn't support directories. The caller must hold Set.changing.
-func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
-	s.noteCaughtUp(r, p)
-	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
-		return
-	}
-	if p.Leader == kafka.NoBroker && s.lacks(p.Directory(s.opts.ID)) && !p.Incomplete(s.opts.ID) {
-		s.returning[r.key()] = reported // so withholds sends the second report that an election needs
-	}
-	if r.resigned.Load() && s.opts.AssignedSameLog != nil {
-		s.opts.AssignedSameLog(r.key(), d.ID)
-		return
-	}
-	s.opts.Assigned(r.key(), d.ID, nil)
+// reporter sends the reports. It takes no locks.
+type reporter struct {
+	send        func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func())
+	sendSameLog func(p kafka.TopicIDPartition, dir kafka.DirectoryID) // may be nil
 }
 
-// reportIncomplete reports a replica that lacks records. It returns false if the real directory may
-// be reported instead. It is called for each change of the partition.
+func (s *Set) report() reporter { return reporter{s.opts.Assigned, s.opts.AssignedSameLog} }
+
+func (t reporter) stored(p kafka.TopicIDPartition, d *Dir) { t.send(p, d.ID, nil) }
+
+// stillStored is stored for a replica that has only resigned, and so may stay in the ELR.
+func (t reporter) stillStored(p kafka.TopicIDPartition, d *Dir) {
+	if t.sendSameLog == nil {
+		t.stored(p, d)
+		return
+	}
+	t.sendSameLog(p, d.ID)
+}
+
+func (t reporter) moving(p kafka.TopicIDPartition, to *Dir, accepted func()) {
+	t.send(p, to.ID, accepted)
+}
+
+func (t reporter) lost(p kafka.TopicIDPartition, accepted func()) { t.send(p, kafka.DirLost, accepted) }
+
+func (t reporter) incomplete(p kafka.TopicIDPartition, i *incomplete) { t.send(p, i.dir(), nil) }
+
+func (t reporter) unplaced(p kafka.TopicIDPartition) { t.send(p, kafka.DirUnassigned, nil) }
+
+// canReport reports whether the metadata has directories.
+func (s *Set) canReport() bool {
+	return s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported
+}
+
+// assign makes the report that is due for a replica in d. It must be called for each change of the
+// partition, with Set.changing held. The first rule that applies decides:
+//
+//  1. A replica that lacks records is reported as incomplete, while the metadata must show that.
+//  2. A replica on probation stays lost; see revive.go.
+//  3. Any other is reported as stored, unless the metadata says so already.
+func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
+	s.noteCaughtUp(r, p)
+	if s.reportIncomplete(r, p) || s.withholds(r, d, p) {
+		return
+	}
+	listed := p.Directory(s.opts.ID)
+	if d.ID.IsZero() || listed == d.ID || !s.canReport() {
+		return
+	}
+	if p.Leader == kafka.NoBroker && s.lacks(listed) && !p.Incomplete(s.opts.ID) {
+		s.returning[r.key()] = reported // so withholds sends the second report that an election needs
+	}
+	if r.resigned.Load() {
+		s.report().stillStored(r.key(), d)
+	} else {
+		s.report().stored(r.key(), d)
+	}
+}
+
+// reportIncomplete is rule 1. It returns false if the real directory may be reported instead.
 func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	state, log := s.incomplete[r], r.Log()
 	if state == nil {
@@ -42,39 +91,48 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	if end > 0 { // a truncation may have caused it
 		state.had = end
 	}
-	reported, reports := p.Directory(s.opts.ID) == state.dir(), s.mustReport(state, p)
-	if end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
+	mustShow := s.mustReport(state, p)
+	due := mustShow && p.Directory(s.opts.ID) != state.dir()
+	// Until the controller knows of the loss, a place in the ISR proves nothing.
+	caughtUp := end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && !due
+	if caughtUp || !log.Incomplete() {
 		_ = log.Health().AcceptEnd() // an error takes the directory offline
 	}
-	if !log.Incomplete() {
-		if reports && reported && p.Leader == kafka.NoBroker {
-			return false // reviewIncomplete comes back
+	if log.Incomplete() {
+		if due {
+			s.report().incomplete(r.key(), state)
 		}
-		if reports && !reported && s.returning[r.key()].passed(s.opts.ID, p) {
-			// The first report may still be on its way. Or an election needs this one again, as in
-			// reviewIncomplete.
-			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil)
-		}
-		delete(s.incomplete, r)
-		if !s.onProbation(r) {
-			s.resumeMove(r)
-		}
-		return false
+		leadsIncomplete := p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
+		return mustShow || leadsIncomplete
 	}
-	if reports && !reported {
-		s.opts.Assigned(r.key(), state.dir(), nil)
+	if mustShow && !due && p.Leader == kafka.NoBroker {
+		return false // reviewIncomplete comes back
 	}
-	return reports || p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
+	if due { // the report as incomplete may still be on its way
+		s.reportAgain(r, p)
+	}
+	delete(s.incomplete, r)
+	if !s.onProbation(r) {
+		s.resumeMove(r)
+	}
+	return false
+}
+
+// reportAgain reports a replica as stored even if the metadata says so, unless it is on probation.
+// Other controllers hold an election for each report, but with the directory from before it.
+func (s *Set) reportAgain(r *Replica, p *metadata.Partition) {
+	if s.returning[r.key()].passed(s.opts.ID, p) {
+		s.report().stored(r.key(), s.dirOf(r.Log()))
+	}
 }
 
 // mustReport reports whether the metadata must show a replica as incomplete. A recovered quorum
 // compares all copies by itself.
 func (s *Set) mustReport(state *incomplete, p *metadata.Partition) bool {
-	return state.Stage() != candidacy.Unreported && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
+	return state.Stage() != candidacy.Unreported && p.Leader != s.opts.ID && s.canReport() && !s.awaitsReports(p)
 }
 
-// withholds reports whether the controller must not learn yet that r is in d. It is called for
-// each change of the partition.
+// withholds is rule 2. It reports whether the controller must not learn yet that r is in d.
 func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
 	state, returns := s.returning[r.key()]
 	switch {
@@ -86,8 +144,7 @@ func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
 	case returns:
 		delete(s.returning, r.key())
 		if p.Leader == kafka.NoBroker && p.Directory(s.opts.ID) == d.ID {
-			// Kafka's controller holds an election for each report, but with the old directory.
-			s.opts.Assigned(r.key(), d.ID, nil)
+			s.reportAgain(r, p)
 		}
 		if !s.onProbation(r) {
 			s.resumeMove(r)
@@ -126,14 +183,15 @@ func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition)
 		return // it bypasses a full directory, and this replica stays eligible
 	}
 	// A lost replica is only created as a copy of a leader. So one broker must keep trying.
-	if broken || p.Leader == s.opts.ID && len(p.ISR) > 1 {
+	blocksOthers := p.Leader == s.opts.ID && len(p.ISR) > 1
+	if broken || blocksOthers {
 		s.reportLost(t, id, p)
 	}
 }
 
 func (s *Set) reportLost(t *metadata.Topic, id int32, p *metadata.Partition) {
-	if p.InISR(s.opts.ID) && len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
-		s.opts.Assigned(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, kafka.DirLost, nil)
+	if p.InISR(s.opts.ID) && len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.canReport() {
+		s.report().lost(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, nil)
 	}
 }
 
@@ -142,11 +200,11 @@ func (s *Set) reportLost(t *metadata.Topic, id int32, p *metadata.Partition) {
 // a leader epoch, which fences them.
 func (r *Replica) fenceFetches(p *metadata.Partition) bool {
 	s := r.set
-	if p.Incomplete(s.opts.ID) || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+	if p.Incomplete(s.opts.ID) || !s.canReport() {
 		return true // it can't be elected cleanly, or can't be reported
 	}
 	if !r.fetchesFenced.Load() {
-		s.opts.Assigned(r.key(), kafka.DirLost, func() { r.fetchesFenced.Store(true) })
+		s.report().lost(r.key(), func() { r.fetchesFenced.Store(true) })
 	}
 	return r.fetchesFenced.Load()
 }
