@@ -26,10 +26,8 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// txnIndexCheck checks a log's transaction indexes, and remembers for which offsets they are known
-// to be complete.
+// txnIndexCheck remembers for which offsets a log's transaction indexes are known to be complete.
 type txnIndexCheck struct {
-	log *Log
 	// inherited is the log end offset when the log was opened. It never changes afterwards.
 	inherited kafka.Offset
 	// replayed is the last result of openBefore, or nil. Log.flushing guards it.
@@ -77,19 +75,18 @@ func (c *txnIndexCheck) add(n offsetRange) {
 // checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
 // in [from, to), below the last stable offset. It reads the current segments. Those that compaction
 // has replaced were checked before that. The caller must not hold the log's locks.
-func (c *txnIndexCheck) checkAborted(by disk.Reader, from, to kafka.Offset) error {
-	l := c.log
-	stable := l.LastStableOffset(c.inherited)
+func (l *Log) checkAborted(by disk.Reader, from, to kafka.Offset) error {
+	stable := l.LastStableOffset(l.checkedTxns.inherited)
 	if to = min(to, stable); from >= to {
 		return nil
 	}
-	if from = c.skip(from); from >= to {
+	if from = l.checkedTxns.skip(from); from >= to {
 		return nil
 	}
 	generation, v := l.generation.Load(), l.view.Load()
-	end, wrong, err := c.compareMarkers(by, v, from, to, stable)
+	end, wrong, err := l.compareMarkers(by, v, from, to, stable)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
-		return c.checkAborted(by, from, to) // a segment was removed in the meantime
+		return l.checkAborted(by, from, to) // a segment was removed in the meantime
 	}
 	if err != nil {
 		if logfile.UnlessCorrupt(err) != nil {
@@ -98,12 +95,12 @@ func (c *txnIndexCheck) checkAborted(by disk.Reader, from, to kafka.Offset) erro
 		end = from // a reader behind the damage must search for itself
 	}
 	if len(wrong) > 0 {
-		if err := c.repairAborted(wrong); err != nil {
+		if err := l.repairAborted(wrong); err != nil {
 			return err
 		}
 	}
 	if l.generation.Load() == generation { // a truncation can look like damage
-		c.add(offsetRange{from, end})
+		l.checkedTxns.add(offsetRange{from, end})
 	}
 	return nil
 }
@@ -111,18 +108,18 @@ func (c *txnIndexCheck) checkAborted(by disk.Reader, from, to kafka.Offset) erro
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
 // may differ. The transaction that begins at stable may have no marker.
-func (c *txnIndexCheck) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
-	r := c.log.batchesIn(v, from)
+func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
+	r := l.batchesIn(v, from)
 	r.by = by
 	defer r.Close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
-	missing := c.log.health.firstStandIn(v, from)
+	missing := l.health.firstStandIn(v, from)
 	unlessUndecided := func(err error) error {
 		if len(begun) > 0 && begun[0].FirstOffset < to {
-			return c.log.health.awaitMarker(err, missing)
+			return l.health.awaitMarker(err, missing)
 		}
 		return err
 	}
@@ -140,8 +137,8 @@ func (c *txnIndexCheck) compareMarkers(by disk.Reader, v *view, from, to, stable
 		if err != nil {
 			return end, wrong, unlessUndecided(err)
 		}
-		if b == nil || b.BaseOffset() >= c.inherited {
-			return c.inherited, wrong, nil // this process writes all later markers
+		if b == nil || b.BaseOffset() >= l.checkedTxns.inherited {
+			return l.checkedTxns.inherited, wrong, nil // this process writes all later markers
 		}
 		if end = b.BaseOffset(); len(begun) > 0 {
 			end = begun[0].FirstOffset
@@ -226,25 +223,24 @@ func (r *BatchReader) compareMarker(first kafka.Offset) (ends, right bool, err e
 
 // repairAborted rebuilds the transaction indexes of those segments that are still in the log.
 // Appends wait only if the active segment is among them.
-func (c *txnIndexCheck) repairAborted(wrong map[*segment.Segment]bool) error {
-	l := c.log
+func (l *Log) repairAborted(wrong map[*segment.Segment]bool) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if l.isClosed() {
 		return ErrClosed
 	}
 	v := l.view.Load()
-	changed, err := c.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] })
+	changed, err := l.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] })
 	if err == nil && wrong[v.active()] {
 		var ps *producer.State
-		ps, err = c.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
+		ps, err = l.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
 		if err == nil {
 			// This brings the headers into the page cache. The rebuild meets the same errors.
 			_, _ = v.active().Replay(ps, 0, math.MaxInt64)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			var more []string
-			more, err = c.rebuildAborted(l.view.Load().segments, func(s *segment.Segment) bool { return s == v.active() })
+			more, err = l.rebuildAborted(l.view.Load().segments, func(s *segment.Segment) bool { return s == v.active() })
 			changed = append(changed, more...)
 		}
 	}
@@ -267,8 +263,7 @@ type openTxns struct {
 // ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
 // deleted, damaged or missing. The next call continues from the result. The caller must hold
 // l.flushing.
-func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*producer.State, error) {
-	l := c.log
+func (l *Log) openBefore(segments []*segment.Segment, i int) (*producer.State, error) {
 	fromSnapshot := func(s *segment.Segment) (*producer.State, error) {
 		entries, err := l.snapshots.read(s.Base)
 		return producer.FromSnapshot(entries, s.Base), err
@@ -278,7 +273,7 @@ func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*produce
 		return nil, err
 	}
 	next, generation := 0, l.generation.Load()
-	if known := c.replayed; known != nil && known.generation == generation {
+	if known := l.checkedTxns.replayed; known != nil && known.generation == generation {
 		if j := (&view{segments}).floor(known.base); j <= i && segments[j].Base == known.base {
 			ps, next = producer.FromSnapshot(known.entries, known.base), j
 		}
@@ -301,18 +296,18 @@ func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*produce
 		return nil, damage
 	}
 	open := slices.DeleteFunc(ps.Entries(), func(e logfile.SnapshotEntry) bool { return e.TxnFirstOffset < 0 })
-	c.replayed = &openTxns{generation, segments[i].Base, slices.Clone(open)}
+	l.checkedTxns.replayed = &openTxns{generation, segments[i].Base, slices.Clone(open)}
 	return ps, nil
 }
 
 // rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
 // have changed.
-func (c *txnIndexCheck) rebuildAborted(segments []*segment.Segment, want func(*segment.Segment) bool) (changed []string, err error) {
+func (l *Log) rebuildAborted(segments []*segment.Segment, want func(*segment.Segment) bool) (changed []string, err error) {
 	for i, s := range segments {
 		if !want(s) {
 			continue
 		}
-		ps, err := c.openBefore(segments, i)
+		ps, err := l.openBefore(segments, i)
 		if err != nil {
 			return changed, err
 		}
@@ -322,7 +317,7 @@ func (c *txnIndexCheck) rebuildAborted(segments []*segment.Segment, want func(*s
 		}
 		differs, err := s.ReplaceAborted(r.Aborted)
 		if err != nil && differs {
-			err = c.log.fail(err)
+			err = l.fail(err)
 		}
 		if err != nil {
 			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.File.Path(), err)
@@ -341,7 +336,7 @@ func (l *opening) restoreIndexes(segments []*segment.Segment) error {
 	if !slices.ContainsFunc(segments, lacks) {
 		return nil
 	}
-	_, err := l.checkedTxns.rebuildAborted(segments, lacks)
+	_, err := l.rebuildAborted(segments, lacks)
 	l.checkedTxns.replayed = nil // recovery may still remove segments
 	n := 0
 	for _, s := range segments {

@@ -316,7 +316,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		}
 	}
 	if len(v.segments) == 1 && l.flushing.TryLock() { // otherwise the next Flush does it
-		err := l.list.begin()
+		err := l.beginList()
 		if l.flushing.Unlock(); err != nil {
 			return false, l.fail(err)
 		}
@@ -336,7 +336,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	}
 	s.IndexUnsynced.Store(true)
 	l.producers.End = max(l.producers.End, base)
-	if err := l.snapshots.takeLocked(); err != nil {
+	if err := l.snapshots.takeLocked(l.producers); err != nil {
 		return false, l.fail(err)
 	}
 	n, err := l.newSegmentLocked(base, now)

@@ -49,9 +49,11 @@ type Health struct {
 func (l *Log) Health() *Health { return &l.health }
 
 // Damage returns the damaged ranges that are known, in ascending order.
-func (l *Log) Damage() []segment.Damage {
+func (l *Log) Damage() []segment.Damage { return l.view.Load().damage() }
+
+func (v *view) damage() []segment.Damage {
 	var all []segment.Damage
-	for _, s := range l.view.Load().segments {
+	for _, s := range v.segments {
 		all = append(all, s.AllDamages()...)
 	}
 	return all
@@ -157,7 +159,7 @@ func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes 
 		err = h.check(s, uncached, pace)
 	}
 	if err == nil && next == kafka.NoOffset { // once for all the digests that it has learned
-		err = h.log.list.update()
+		err = h.log.updateList()
 	}
 	return next, err
 }

@@ -221,7 +221,7 @@ func TestTransactionIndexIsCheckedOnce(t *testing.T) {
 	if n := reads(func() { must(t, w.open()) }); n > 0 {
 		t.Errorf("the start reads the segments %d times", n)
 	}
-	check := func() { must(t, w.log.checkedTxns.checkAborted(disk.Upkeep, 0, w.end)) }
+	check := func() { must(t, w.log.checkAborted(disk.Upkeep, 0, w.end)) }
 	if first, second := reads(check), reads(check); first == 0 || second > 0 {
 		t.Errorf("%d reads, and then %d", first, second)
 	}

@@ -395,8 +395,10 @@ func (l *Log) reportCorruption(err error) {
 }
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
-	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p, path: path}
-	l.checkedTxns.log, l.snapshots.log, l.removals.log, l.list.log, l.health.log, l.tier.log = l, l, l, l, l, l
+	l := &Log{dir: d, folder: folder{fs: d.o.FS, path: path}, files: d.o.Files, partition: p}
+	l.snapshots.folder = &l.folder
+	l.list = segmentList{folder: &l.folder, view: &l.view, epochs: &l.epochs, wanted: l.hasCheckpoints()}
+	l.health.log, l.tier.log = l, l
 	l.config.Store(d.settings.shared(&c))
 	l.unstable.Store(-1)
 	l.cleaned.Store(-1)

@@ -87,7 +87,7 @@ func (l *Log) PrepareRoll() error {
 		err = l.dir.checkpoints.WriteRecoveryPoints()
 	}
 	if err == nil {
-		err = l.list.begin()
+		err = l.beginList()
 	}
 	if err != nil && !l.isClosed() {
 		return l.fail(err)
@@ -241,7 +241,7 @@ func (l *Log) settleLocked() ([]*segment.Segment, error) {
 		return nil, err
 	}
 	l.producers.End = max(l.producers.End, end)
-	if err := l.snapshots.takeLocked(); err != nil {
+	if err := l.snapshots.takeLocked(l.producers); err != nil {
 		return nil, err
 	}
 	segments := v.unsynced(l.recovery.Load())

@@ -48,7 +48,7 @@ func (h *Health) Adopt() (gaps []Gap, _ error) {
 		}
 	}
 
-	return gaps, l.list.update()
+	return gaps, l.updateList()
 }
 
 // setAsideLocked removes segments after a gap or a corrupt batch from the log. It starts with the

@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -28,14 +29,18 @@ import (
 
 // segmentList is a log's logfile.SegmentListFile. Log.flushing guards it.
 type segmentList struct {
-	log    *Log
+	*folder
+	view   *atomic.Pointer[view]
+	epochs *EpochHistory // is written before the list
+	wanted bool          // not for the metadata log, which is never compacted
+
 	synced kafka.Offset // the segments that end at or below it are durable
 	sum    uint64       // of the file's content, or 0 if there is no file
 }
 
 // entries returns what the list should have for the current segments.
 func (t *segmentList) entries() (list []logfile.ListedSegment) {
-	segments := t.log.view.Load().segments
+	segments := t.view.Load().segments
 	for i, s := range segments[:len(segments)-1] {
 		if e := s.Expected(segments[i+1].Base); e.End <= t.synced || e.Size < 0 {
 			list = append(list, e)
@@ -46,22 +51,22 @@ func (t *segmentList) entries() (list []logfile.ListedSegment) {
 
 // write makes the file list the current segments, and further ones.
 func (t *segmentList) write(more ...logfile.ListedSegment) error {
-	l, list := t.log, append(t.entries(), more...)
-	err := l.epochs.write(l.fs, l.path, l.EndOffset())
-	// A first list must have all segments of other programs. The metadata log is never compacted.
-	if !l.hasCheckpoints() || t.sum == 0 && (len(list) == 0 || t.unlisted()) {
+	list := append(t.entries(), more...)
+	err := t.epochs.write(t.fs, t.path, t.view.Load().active().Next())
+	// A first list must have all segments of other programs.
+	if !t.wanted || t.sum == 0 && (len(list) == 0 || t.unlisted()) {
 		return err
 	}
 	b := logfile.EncodeSegmentList(list)
 	if err == nil && listSum(b) != t.sum {
 		t.sum = unknownSum
-		err = vfs.WriteFileAtomic(l.fs, l.path, logfile.SegmentListFile, b)
+		err = vfs.WriteFileAtomic(t.fs, t.path, logfile.SegmentListFile, b)
 	}
 	onlyListed := func(d segment.Damage) bool { return d.Kind == segment.Missing || d.Kind == segment.Differs }
-	if vfs.NoSpace(err) && !slices.ContainsFunc(t.log.Damage(), onlyListed) { // the next check writes it again
+	if vfs.NoSpace(err) && !slices.ContainsFunc(t.view.Load().damage(), onlyListed) { // the next check writes it again
 		return t.remove()
 	} else if err != nil {
-		return fmt.Errorf("write %s/%s: %w", t.log.path, logfile.SegmentListFile, err)
+		return fmt.Errorf("write %s/%s: %w", t.path, logfile.SegmentListFile, err)
 	}
 	t.sum = listSum(b)
 	return nil
@@ -72,16 +77,16 @@ const unknownSum = 1
 
 // unlisted reports whether an adopted segment has yet to be synced.
 func (t *segmentList) unlisted() bool {
-	return slices.ContainsFunc(t.log.view.Load().segments, func(s *segment.Segment) bool { return s.Base >= t.synced && s.Expected(0).Adopted })
+	return slices.ContainsFunc(t.view.Load().segments, func(s *segment.Segment) bool { return s.Base >= t.synced && s.Expected(0).Adopted })
 }
 
-// begin writes an empty list before the first roll, unless there is one.
-func (t *segmentList) begin() error {
-	if t.sum != 0 || !t.log.isReplica() {
+// beginList writes an empty list before the first roll, unless there is one.
+func (l *Log) beginList() error {
+	if l.list.sum != 0 || !l.isReplica() {
 		return nil
 	}
-	t.sum = unknownSum
-	return t.tryWrite()
+	l.list.sum = unknownSum
+	return l.list.tryWrite()
 }
 
 // tryWrite is write for a change that must go on without space or descriptors. The old list can
@@ -104,7 +109,7 @@ func (t *segmentList) remove() error {
 		return nil
 	}
 	t.sum = 0
-	return errors.Join(logfile.UnlessNotExist(t.log.fs.Remove(t.log.path+"/"+logfile.SegmentListFile)), t.log.fs.SyncDir(t.log.path))
+	return errors.Join(logfile.UnlessNotExist(t.fs.Remove(t.path+"/"+logfile.SegmentListFile)), t.fs.SyncDir(t.path))
 }
 
 // extend lists the segments below base, which have been synced.
@@ -116,20 +121,20 @@ func (t *segmentList) extend(base kafka.Offset) error {
 	return t.tryWrite()
 }
 
-// update is tryWrite for a caller without locks. An error fails the log.
-func (t *segmentList) update() error {
-	t.log.flushing.Lock()
-	defer t.log.flushing.Unlock()
-	if t.log.isClosed() || t.log.Err() != nil {
+// updateList is tryWrite for a caller without locks. An error fails the log.
+func (l *Log) updateList() error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	if l.isClosed() || l.Err() != nil {
 		return nil
 	}
-	if t.sum != 0 {
-		if _, err := t.log.fs.Stat(t.log.path + "/" + logfile.SegmentListFile); err != nil {
-			t.sum = unknownSum // somebody has removed it
+	if l.list.sum != 0 {
+		if _, err := l.fs.Stat(l.path + "/" + logfile.SegmentListFile); err != nil {
+			l.list.sum = unknownSum // somebody has removed it
 		}
 	}
-	if err := t.tryWrite(); err != nil {
-		return t.log.fail(err)
+	if err := l.list.tryWrite(); err != nil {
+		return l.fail(err)
 	}
 	return nil
 }
@@ -147,14 +152,14 @@ func (h *Health) LearnTimestamps(stopping func() bool) error {
 	if len(segments) == 1 {
 		return nil
 	}
-	return h.log.list.update() // a search may have learned them first
+	return h.log.updateList() // a search may have learned them first
 }
 
 // announce adds the segments that a swap is about to put in the place of others, up to end.
 func (t *segmentList) announce(out []*segment.Writer, end kafka.Offset) error {
 	var more []logfile.ListedSegment
 	for _, w := range slices.Backward(out) {
-		e, v := w.Segment.Expected(end), t.log.view.Load()
+		e, v := w.Segment.Expected(end), t.view.Load()
 		e.Size, end = w.Size(), e.Base
 		// A damaged file must not pass for its replacement.
 		if old := v.segments[v.floor(e.Base)]; old.AllDamages() == nil || old.Base != e.Base || old.Size() != e.Size && e.Size > 0 {

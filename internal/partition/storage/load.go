@@ -30,7 +30,7 @@ func (l *Log) useProducersLocked(ps *producer.State) error {
 	l.producers, l.noProducers = ps, nil
 	ps.Replicated(l.hw.Load())
 	l.publishUnstableLocked()
-	return l.snapshots.takeLocked()
+	return l.snapshots.takeLocked(l.producers)
 }
 
 // producersAtLocked returns the producer state at offset last, based on the segments and snapshots

@@ -16,8 +16,8 @@ import (
 
 // Log is the log of one partition.
 type Log struct {
-	dir       *Dir
-	fs        vfs.FS
+	dir *Dir
+	folder
 	files     *Files
 	partition kafka.TopicPartition
 
@@ -38,8 +38,6 @@ type Log struct {
 	unreplicated atomic.Bool
 	// recovery is the recovery point. Invariant: everything below it is synced.
 	recovery atomic.Int64
-	// namesDirty is set if the names in the directory have changed since the last sync.
-	namesDirty atomic.Bool
 	// namesSyncing is set while the sync that has cleared namesDirty is under way.
 	namesSyncing atomic.Bool
 	// firstRollNear is set once the first segment is half full or half as old as it may get, and
@@ -75,7 +73,6 @@ type Log struct {
 	// append holds it during its buffered write, but it is never held during a sync, except when a
 	// log is opened, truncated or closed.
 	mu        sync.Mutex
-	path      string // of the directory; changes when the directory is renamed
 	topicID   kafka.TopicID
 	producers *producer.State
 	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
@@ -95,6 +92,14 @@ type Log struct {
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already
 	// done. Truncations hold it as well. Lock it before mu.
 	flushing sync.Mutex
+}
+
+// folder is a partition's directory. A Log shares it with the parts that have files there.
+type folder struct {
+	fs   vfs.FS
+	path string // changes under Log.mu when the directory is renamed
+	// namesDirty is set if the names in the directory have changed since the last sync.
+	namesDirty atomic.Bool
 }
 
 // Partition returns the topic name and partition number, as derived from the directory name.

@@ -190,7 +190,7 @@ func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 	}
 	l.producers = ps
 	l.publishUnstableLocked()
-	if err := l.snapshots.takeLocked(); err != nil {
+	if err := l.snapshots.takeLocked(l.producers); err != nil {
 		return l.fail(err)
 	}
 	return nil

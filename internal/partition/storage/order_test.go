@@ -227,7 +227,7 @@ func TestTruncationRemembersBatches(t *testing.T) {
 	for _, n := range []int{9, 4} {
 		sequenced(t, l, n)
 		l.mu.Lock()
-		err := l.snapshots.takeLocked()
+		err := l.snapshots.takeLocked(l.producers)
 		l.mu.Unlock()
 		if err != nil {
 			t.Fatal(err)
@@ -281,7 +281,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	d, l := faultLog(t, fsys, DefaultConfig())
 	sequenced(t, l, 1)
 	l.mu.Lock()
-	err := l.snapshots.takeLocked()
+	err := l.snapshots.takeLocked(l.producers)
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)

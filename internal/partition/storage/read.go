@@ -283,7 +283,7 @@ func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
 	if err != nil {
 		return dst, err
 	}
-	if err := s.log.checkedTxns.checkAborted(s.by, s.offset, upper); err != nil {
+	if err := s.log.checkAborted(s.by, s.offset, upper); err != nil {
 		return dst, err
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.

@@ -547,7 +547,7 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	s.Recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers, l.fromSaved = from.ps, from.saved
-	return tailBytes, zeros, l.snapshots.takeLocked()
+	return tailBytes, zeros, l.snapshots.takeLocked(l.producers)
 }
 
 // recoverFrom implements recoverSegment, starting at from.

@@ -13,7 +13,6 @@ import (
 
 // pendingRemovals are the .deleted files of a log that wait for file.delete.delay.ms.
 type pendingRemovals struct {
-	log   *Log
 	files []segment.Removal // guarded by Log.mu
 	// next is the time when the first of them is due, or nil if there is none.
 	next atomic.Pointer[time.Time]
@@ -26,15 +25,20 @@ func (p *pendingRemovals) setLocked(all []segment.Removal) {
 		return
 	}
 	p.next.Store(new(slices.MinFunc(all, func(a, b segment.Removal) int { return a.Due.Compare(b.Due) }).Due))
-	p.log.dir.pendingWork.enlist(p.log)
+}
+
+func (l *Log) setRemovalsLocked(all []segment.Removal) {
+	l.removals.setLocked(all)
+	if len(all) > 0 {
+		l.dir.pendingWork.enlist(l)
+	}
 }
 
 // removeNowLocked immediately removes files scheduled for removal if a segment is about to get the
 // same names. Readers with an open descriptor can continue. A reader that opens the file by name
 // must not get the wrong one.
-func (p *pendingRemovals) removeNowLocked(segments []*segment.Segment) error {
-	l := p.log
-	if len(p.files) == 0 {
+func (l *Log) removeNowLocked(segments []*segment.Segment) error {
+	if len(l.removals.files) == 0 {
 		return nil
 	}
 	names := make(map[string]bool, 5*len(segments))
@@ -44,7 +48,7 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment.Segment) error {
 		}
 	}
 	var kept []segment.Removal
-	for _, r := range p.files {
+	for _, r := range l.removals.files {
 		if !names[r.Name] {
 			kept = append(kept, r)
 			continue
@@ -56,7 +60,7 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment.Segment) error {
 			return l.fail(fmt.Errorf("remove %s: %w", r.Name, err))
 		}
 	}
-	p.setLocked(kept)
+	l.setRemovalsLocked(kept)
 	return nil
 }
 
@@ -72,7 +76,7 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 			kept = append(kept, r)
 		}
 	}
-	l.removals.setLocked(kept)
+	l.setRemovalsLocked(kept)
 	l.mu.Unlock()
 	for _, r := range ripe {
 		if r.File != nil {
@@ -82,5 +86,5 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 			return 0, l.fail(fmt.Errorf("remove %s: %w", r.Name, err))
 		}
 	}
-	return len(ripe), l.list.update() // a full disk may have kept it from being written
+	return len(ripe), l.updateList() // a full disk may have kept it from being written
 }

@@ -113,7 +113,7 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 	grow(base + 103)
 	middle = l.EndOffset()
 	l.mu.Lock()
-	err := l.snapshots.takeLocked() // as in a clean shutdown
+	err := l.snapshots.takeLocked(l.producers) // as in a clean shutdown
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 	grow(base + 240)
 	l.mu.Lock()
 	// This snapshot is above the recovery point, so it can't be trusted at startup.
-	err = l.snapshots.takeLocked()
+	err = l.snapshots.takeLocked(l.producers)
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)

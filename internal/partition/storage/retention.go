@@ -40,12 +40,11 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if l.tier.On() || l.tier.marked.Load() {
 		err = cmp.Or(err, l.dir.checkpoints.WriteStartOffsets())
 	}
-	return deleted, cmp.Or(l.list.deleteFiles(old, now), err)
+	return deleted, cmp.Or(l.deleteFiles(old, now), err)
 }
 
 // deleteFiles deletes the first segments of a log, which have left its view.
-func (t *segmentList) deleteFiles(old []*segment.Segment, now time.Time) error {
-	l := t.log
+func (l *Log) deleteFiles(old []*segment.Segment, now time.Time) error {
 	var removals []segment.Removal
 	rerr := l.list.tryWrite() // or the next start would take these segments for missing
 	if rerr == nil {
@@ -203,7 +202,7 @@ func (l *Log) detachWhileLocked(due func(s *segment.Segment, next kafka.Offset) 
 		}
 		v = l.view.Load()
 	}
-	if err := l.removals.removeNowLocked(v.segments[:n]); err != nil {
+	if err := l.removeNowLocked(v.segments[:n]); err != nil {
 		return nil, err
 	}
 	// Readers check the log start offset, so advance it before the segments disappear.
@@ -252,7 +251,7 @@ func (l *Log) forgetSegmentsLocked(segments []*segment.Segment, removals []segme
 	for _, s := range segments {
 		l.health.endAbsenceLocked(s)
 	}
-	l.removals.setLocked(append(l.removals.files, removals...))
+	l.setRemovalsLocked(append(l.removals.files, removals...))
 	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {
 		return len(segments) > 0 && segments[(&view{segments}).floor(o)].Base == o
 	})
@@ -264,7 +263,7 @@ func (l *Log) removeSegmentsLocked(segments []*segment.Segment, now time.Time) e
 	if len(segments) == 0 {
 		return nil
 	}
-	if err := l.removals.removeNowLocked(segments); err != nil {
+	if err := l.removeNowLocked(segments); err != nil {
 		return err
 	}
 	removals, err := l.renameSegments(segments, now, true)

@@ -76,5 +76,5 @@ func (l *Log) restoreProducersLocked(writers producer.TailWriters, end kafka.Off
 	}
 
 	l.publishUnstableLocked()
-	return l.snapshots.takeLocked()
+	return l.snapshots.takeLocked(l.producers)
 }

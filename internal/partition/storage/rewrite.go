@@ -249,7 +249,7 @@ func (r *Rewrite) prepareSwap(old []*segment.Segment) (at int, err error) {
 	if l.generation.Load() != r.generation || at < 0 || at+len(old) >= len(segments) || !slices.Equal(segments[at:at+len(old)], old) {
 		return 0, ErrChanged
 	}
-	return at, l.removals.removeNowLocked(old)
+	return at, l.removeNowLocked(old)
 }
 
 // showSwapped makes new segments visible to readers, in place of n old ones.

@@ -37,7 +37,7 @@ func (r *Rewrite) Suspect(err error) { r.log.health.suspectFile(err) }
 // lost.
 func (r *Rewrite) Aborted(from, to kafka.Offset) ([]logfile.AbortedEntry, error) {
 	l := r.log
-	if err := l.checkedTxns.checkAborted(disk.Upkeep, from, to); err != nil {
+	if err := l.checkAborted(disk.Upkeep, from, to); err != nil {
 		return nil, l.readFailed(err)
 	}
 	var out []logfile.AbortedEntry

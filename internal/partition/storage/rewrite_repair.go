@@ -45,7 +45,7 @@ func (r *Rewrite) OpenBefore(s *segment.Segment) (ps *producer.State, err error)
 	// Each call goes on from the last one, so that syncs wait for only one segment at a time.
 	for i := 0; i <= r.view.floor(s.Base) && logfile.UnlessCorrupt(err) == nil; i++ {
 		r.log.flushing.Lock()
-		ps, err = r.log.checkedTxns.openBefore(r.view.segments, i)
+		ps, err = r.log.openBefore(r.view.segments, i)
 		r.log.flushing.Unlock()
 	}
 	return ps, err

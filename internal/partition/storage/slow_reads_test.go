@@ -169,7 +169,7 @@ func TestListedTimestampsSpareReads(t *testing.T) {
 		fsys, l := coldLog(t)
 		if learned {
 			forgetTimestamps(l)
-			must(t, l.list.update())
+			must(t, l.updateList())
 			l = restartCold(t, l, fsys)
 			must(t, l.Health().LearnTimestamps(func() bool { return false }))
 			l = restartCold(t, l, fsys)

@@ -9,30 +9,29 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // snapshotFiles are the producer snapshots in a log's directory. Log.mu guards the lists.
 type snapshotFiles struct {
-	log      *Log
+	*folder
 	offsets  []kafka.Offset // of the existing files, ascending
 	unsynced []kafka.Offset // of those that aren't synced
 }
 
-// takeLocked writes a producer snapshot at l.producers.end if that has advanced since the
+// takeLocked writes a producer snapshot at ps.End if that has advanced since the
 // last one. It doesn't sync the file. If a crash leaves a partial file, its checksum doesn't match
 // and recovery ignores it.
-func (p *snapshotFiles) takeLocked() error {
-	l := p.log
-	ps := l.producers
+func (p *snapshotFiles) takeLocked(ps *producer.State) error {
 	if ps.End <= ps.Snapshot {
 		return nil
 	}
-	name, content := l.path+"/"+logfile.SegmentName(ps.End, logfile.SnapshotSuffix), logfile.EncodeSnapshot(ps.Entries())
+	name, content := p.path+"/"+logfile.SegmentName(ps.End, logfile.SnapshotSuffix), logfile.EncodeSnapshot(ps.Entries())
 	i, found := slices.BinarySearch(p.offsets, ps.End)
 	if found {
-		b, err := l.fs.ReadFile(name, logfile.MaxSnapshotSize)
+		b, err := p.fs.ReadFile(name, logfile.MaxSnapshotSize)
 		found = err == nil && bytes.Equal(b, content)
 	}
 	if !found {
@@ -45,16 +44,16 @@ func (p *snapshotFiles) takeLocked() error {
 		p.offsets = slices.Insert(p.offsets, i, ps.End)
 	}
 	p.unsynced = append(p.unsynced, ps.End)
-	l.namesDirty.Store(true)
+	p.namesDirty.Store(true)
 	return nil
 }
 
 // write writes a file, replacing any old one of the same name.
 func (p *snapshotFiles) write(name string, content []byte) error {
-	if err := p.log.fs.Remove(name); err != nil && !logfile.IsNotExist(err) {
+	if err := p.fs.Remove(name); err != nil && !logfile.IsNotExist(err) {
 		return fmt.Errorf("replace producer snapshot: %w", err)
 	}
-	f, err := p.log.fs.Create(name)
+	f, err := p.fs.Create(name)
 	if err != nil {
 		return fmt.Errorf("create producer snapshot: %w", err)
 	}
@@ -67,8 +66,8 @@ func (p *snapshotFiles) write(name string, content []byte) error {
 
 // read reads a producer snapshot.
 func (p *snapshotFiles) read(offset kafka.Offset) ([]logfile.SnapshotEntry, error) {
-	name := p.log.path + "/" + logfile.SegmentName(offset, logfile.SnapshotSuffix)
-	b, err := p.log.fs.ReadFile(name, logfile.MaxSnapshotSize)
+	name := p.path + "/" + logfile.SegmentName(offset, logfile.SnapshotSuffix)
+	b, err := p.fs.ReadFile(name, logfile.MaxSnapshotSize)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +80,7 @@ func (p *snapshotFiles) read(offset kafka.Offset) ([]logfile.SnapshotEntry, erro
 
 // sync syncs a producer snapshot. It does nothing if the snapshot has already been removed.
 func (p *snapshotFiles) sync(path string, offset kafka.Offset) error {
-	f, err := p.log.fs.Open(path+"/"+logfile.SegmentName(offset, logfile.SnapshotSuffix), vfs.ReadWrite)
+	f, err := p.fs.Open(path+"/"+logfile.SegmentName(offset, logfile.SnapshotSuffix), vfs.ReadWrite)
 	if logfile.IsNotExist(err) {
 		return nil
 	}
@@ -93,7 +92,6 @@ func (p *snapshotFiles) sync(path string, offset kafka.Offset) error {
 
 // dropLocked removes the producer snapshots for which drop returns true.
 func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
-	l := p.log
 	if !slices.ContainsFunc(p.offsets, drop) {
 		return nil
 	}
@@ -103,10 +101,10 @@ func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
 			kept = append(kept, o)
 			continue
 		}
-		if err := l.fs.Remove(l.path + "/" + logfile.SegmentName(o, logfile.SnapshotSuffix)); err != nil && !logfile.IsNotExist(err) {
+		if err := p.fs.Remove(p.path + "/" + logfile.SegmentName(o, logfile.SnapshotSuffix)); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove producer snapshot: %w", err)
 		}
-		l.namesDirty.Store(true)
+		p.namesDirty.Store(true)
 	}
 	p.offsets = kept
 	return nil

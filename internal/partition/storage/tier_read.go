@@ -62,7 +62,7 @@ func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
 	if err := t.checkCarried(base); err != nil {
 		return err
 	}
-	return t.log.checkedTxns.checkAborted(disk.Upkeep, base, end)
+	return t.log.checkAborted(disk.Upkeep, base, end)
 }
 
 // carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows
@@ -91,7 +91,7 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 		return ErrChanged
 	}
 	if err == nil && len(wrong) > 0 {
-		err = l.checkedTxns.repairAborted(wrong)
+		err = l.repairAborted(wrong)
 	}
 	if err == nil {
 		t.carried.Store(&carriedCheck{weak.Make(v), base})

@@ -249,7 +249,7 @@ func (t *Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.T
 	if len(old) == 0 {
 		return nil, err
 	}
-	return due[max(len(due)-len(old), 0):], l.list.deleteFiles(old, now)
+	return due[max(len(due)-len(old), 0):], l.deleteFiles(old, now)
 }
 
 // pastLocalRetention returns the closed segments below limit that may go, and where they end. A
@@ -290,7 +290,7 @@ func (t *Tier) detachBelow(end kafka.Offset, revision uint64) ([]*segment.Segmen
 	}
 	v := l.view.Load()
 	n := v.floor(end)
-	if err := l.removals.removeNowLocked(v.segments[:n]); err != nil {
+	if err := l.removeNowLocked(v.segments[:n]); err != nil {
 		return nil, err
 	}
 	l.view.Store(&view{slices.Clip(v.segments[n:])})

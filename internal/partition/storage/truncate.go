@@ -171,7 +171,7 @@ func (l *Log) truncateSegmentsLocked(segments []*segment.Segment, now time.Time)
 	if err := l.removeSegmentsLocked(segments, now); err != nil {
 		return err
 	}
-	return l.removals.removeNowLocked(segments)
+	return l.removeNowLocked(segments)
 }
 
 // TruncateFullyAndStartAt empties the log and sets the offset of its next record. The log start

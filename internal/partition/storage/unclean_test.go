@@ -422,7 +422,7 @@ func TestSnapshotAtNewEnd(t *testing.T) {
 		size = l.Size()
 		sequenced(t, l, 5)
 		l.mu.Lock()
-		err := l.snapshots.takeLocked()
+		err := l.snapshots.takeLocked(l.producers)
 		l.mu.Unlock()
 		if err != nil {
 			t.Fatal(err)
