@@ -45,7 +45,7 @@ func lossMutants() []lossMutant {
 		{"ShortLogIsClean", "a broker with a short log registers as after a crash", mutant.Edit{trust, `len(s.Short) > 0 ||`, ``}, short},
 		{"MissingLogIsClean", "a broker that lacks a log registers as after a crash", mutant.Edit{trust, `|| storage.LacksLogs(s.Dirs)`, ``}, losing("plain/stopped/every", eligible)},
 		{"TrustShortLog", "a short log is recovered", mutant.Edit{trust, `d.RequireRecovery(tp)`, `_ = d`}, short},
-		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || i > 0 && epoch != previous {`, `if !clean && i > 0 {`}, restarted},
+		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || disagrees {`, `if _ = disagrees; !clean && i > 0 {`}, restarted},
 		{"HideFailedDirectory", "the controller hears of a failed directory", mutant.Edit{trust, `report(d.ID)`, ``}, revived},
 		{"ReviveAsEligible", "replicas are reported as lost before their directory returns", mutant.Edit{revival, `r.reportLost(withoutDir)`, `r.reportLost(nil)`}, revived},
 		{"ReviveBeforeFailure", "a directory returns only after the controller has recorded its failure", mutant.Edit{revival, `return !registered()`, `return true`}, revived},

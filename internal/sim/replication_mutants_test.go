@@ -121,7 +121,7 @@ var replicationMutants = []struct {
 		{"partition/storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
 	}, deleting},
 	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
-		{"partition/storage/retention.go", `|| hw < next {`, `|| hw < 0 {`},
+		{"partition/storage/retention.go", `:= hw < next`, `:= hw < 0`},
 	}, deleting},
 	{"RestartKeepsHighWatermark", "a follower that empties its log adjusts its high watermark", []mutant.Edit{
 		{"partition/replica/follow.go", `a.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())`, ``},

@@ -151,7 +151,8 @@ func (r *Revival) check() (m logfile.Meta, err error) {
 		return m, stillBroken(err)
 	}
 	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool {
-		return logfile.IsPartitionLink(e) || e.IsDir() && e.Name() != "lost+found"
+		mayBeLog := e.IsDir() && e.Name() != "lost+found"
+		return logfile.IsPartitionLink(e) || mayBeLog
 	})
 	m, err = logfile.ReadMeta(r.FS, r.Path)
 	switch missing := errors.Is(err, fs.ErrNotExist); {

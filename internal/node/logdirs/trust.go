@@ -26,7 +26,8 @@ func (s *Start) PreviousEpoch() kafka.BrokerEpoch {
 	previous := Unclean
 	for i, d := range s.All {
 		clean, epoch := d.Clean()
-		if !clean || i > 0 && epoch != previous {
+		disagrees := i > 0 && epoch != previous
+		if !clean || disagrees {
 			return Unclean
 		}
 		previous = epoch

@@ -132,7 +132,8 @@ func (f Facts) trusted() bool { return slices.Contains(f.Partition.Trusted(), f.
 // ELR stays barred beside a whole one.
 func (f Facts) mayBeElected() bool {
 	eligible := f.Partition.InISR(f.ID) || slices.Contains(f.Partition.ELR, f.ID)
-	return f.trusted() || !eligible && f.Loss == UnsyncedTail && f.mayHinder()
+	hindersFromOutside := !eligible && f.Loss == UnsyncedTail && f.mayHinder()
+	return f.trusted() || hindersFromOutside
 }
 
 // mayHinder reports whether a controller may mind the bar of a replica that is not trusted. Kafka's

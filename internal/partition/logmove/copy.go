@@ -143,8 +143,9 @@ func checkBatchAt(l *storage.Log, offset kafka.Offset) error {
 func (m *Copy) align(from *storage.Log, now time.Time) error {
 	l := m.log
 	start, end := from.LocalStartOffset(), from.EndOffset()
-	// Either from was truncated below its start, or l has forgotten the remote records.
-	if l.LocalStartOffset() > start || from.Tier().HasRemoteOnly() && l.LogStartOffset() > from.LogStartOffset() {
+	truncatedBelowStart := l.LocalStartOffset() > start
+	forgotRemote := from.Tier().HasRemoteOnly() && l.LogStartOffset() > from.LogStartOffset()
+	if truncatedBelowStart || forgotRemote {
 		return l.StartCopyAt(from, start, now)
 	}
 	next := l.EndOffset()

@@ -53,7 +53,9 @@ func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
 		return Answer{Err: err}
 	}
 	if a.Resume = NoEnd; start > offset {
-		if first := r.Fetch(id, start); first.Err != nil || len(first.Batches) > 0 && first.Batches[0].First <= offset {
+		first := r.Fetch(id, start)
+		hasOffset := len(first.Batches) > 0 && first.Batches[0].First <= offset
+		if first.Err != nil || hasOffset {
 			first.Resume = max(first.Resume, start)
 			return first
 		}
@@ -97,7 +99,9 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 		next = a.Batches[i+1].First
 	}
 	confirmed := i > 0 && a.Batches[i-1].Last+1 == b.First
-	if b.Last < offset || i > 0 && b.First <= a.Batches[i-1].Last || !confirmed && next >= 0 && next <= b.Last {
+	overlapsPrevious := i > 0 && b.First <= a.Batches[i-1].Last
+	mayHaveMoved := !confirmed && next >= 0 && next <= b.Last
+	if b.Last < offset || overlapsPrevious || mayHaveMoved {
 		return lacks(id, "has batches out of order at offset %d", offset)
 	}
 	own, ok := r.EpochAt(b.Last)

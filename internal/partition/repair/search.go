@@ -59,7 +59,9 @@ func anyEpoch(batches []Batch, err error) ([]Batch, error) {
 func (r *Replicas) resumption(lost, end kafka.Offset) (first kafka.Offset, unknown error) {
 	first = end
 	for _, id := range r.Others {
-		if at, err := r.firstHeld(id, Span{lost + 1, end}); at < first || at == first && err == nil {
+		at, err := r.firstHeld(id, Span{lost + 1, end})
+		confirmsFirst := at == first && err == nil
+		if at < first || confirmsFirst {
 			first, unknown = at, err
 		}
 		if unknown == nil {

@@ -236,7 +236,8 @@ func (s *Set) Retired(image *metadata.Image, id kafka.BrokerID, p *metadata.Part
 	if image.Broker(id) != nil {
 		return false
 	}
-	recovered := s.awaitsReports(p) || s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
+	deletionsHeld := s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
+	recovered := s.awaitsReports(p) || deletionsHeld
 	mayBeUnknown := recovered || image.ZkMigration().Running()
 	return !mayBeUnknown || slices.Contains(p.Removing, id)
 }

@@ -18,7 +18,11 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 	log, doubted := r.Log(), Copy{r}.Doubted(p)
 	offset = max(offset, log.LocalStartOffset())
 	newer := p.LastEpoch > p.LeaderEpoch // the metadata knows nothing of these records
-	if !r.isAt(p) || offset >= p.Offset || !doubted && !newer && !r.mayBeCommitted(log, offset) {
+	if !r.isAt(p) || offset >= p.Offset {
+		return nil
+	}
+	worthSaving := doubted || newer || r.mayBeCommitted(log, offset)
+	if !worthSaving {
 		return nil
 	}
 	lost := fmt.Sprintf("leader %d lacks offsets %d to %d", p.Leader, offset, p.Offset-1)
@@ -40,7 +44,8 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 // watermark can't rule that out, because after a crash it is seconds old. But clean elections lose
 // no committed records.
 func (r *Replica) mayBeCommitted(log *storage.Log, offset kafka.Offset) bool {
-	return offset < r.highWatermark.Load() || r.uncleanAfter(log, offset) && !r.copied(log, offset)
+	electionMayHaveLostIt := r.uncleanAfter(log, offset) && !r.copied(log, offset)
+	return offset < r.highWatermark.Load() || electionMayHaveLostIt
 }
 
 // uncleanAfter reports whether an unclean election may have followed the record at offset.

@@ -173,13 +173,15 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart kafka.Offset) bool {
 	// Nor can it check records below this log's own start, because their epochs are forgotten.
 	hidden := p.LastEpoch == kafka.NoLeaderEpoch && p.LogStart == p.Offset
-	if leaderStart != p.Offset && !hidden || log.Size() == 0 {
+	leaderCanCheck := leaderStart != p.Offset && !hidden
+	if leaderCanCheck || log.Size() == 0 {
 		return false
 	}
 	if r.highWatermark.Load() >= p.Offset && !r.uncleanAfter(log, p.Offset) {
 		return false // committed, and no election can have lost them
 	}
-	verified := p.LastEpoch == p.LeaderEpoch || r.fetchedIn != nil && r.fetchedIn.epoch == p.LeaderEpoch
+	fetchedInEpoch := r.fetchedIn != nil && r.fetchedIn.epoch == p.LeaderEpoch
+	verified := p.LastEpoch == p.LeaderEpoch || fetchedInEpoch
 	return !verified
 }
 

@@ -47,8 +47,9 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 	if err != nil {
 		s.opts.Note("log of a deleted topic could not be kept", l.Partition(), err)
 	}
+	yieldsToFullDisk := errors.Is(err, storage.ErrFull) && t.AtLeast != kept.ForGood
 	switch {
-	case errors.Is(err, storage.ErrFull) && t.AtLeast != kept.ForGood || !d.online():
+	case yieldsToFullDisk || !d.online():
 		return false
 	case err != nil:
 		s.markStray("partition", d, l, errDeleted)
@@ -158,7 +159,8 @@ func (s *Set) releaseKept() {
 	image := s.Image()
 	for _, d := range s.Dirs() {
 		for _, id := range d.Kept().Topics() {
-			if kept.Has(image, id) || !d.online() || s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image) {
+			deletionsHeld := s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
+			if kept.Has(image, id) || !d.online() || deletionsHeld {
 				continue
 			}
 			for _, l := range d.Kept().Of(id) {

@@ -166,7 +166,8 @@ func (r *Replica) endOfUnlistedEpoch(ro *role, log *storage.Log, follower kafka.
 		inherited, _ = log.EpochAt(ro.epochStart - 1)
 	}
 	inherited = max(inherited, 0)
-	if inherited < asked || inherited == asked && ro.epochStart < q.Offset {
+	followerIsLonger := inherited == asked && ro.epochStart < q.Offset
+	if inherited < asked || followerIsLonger {
 		return inherited, ro.epochStart, true
 	}
 	// The logs diverge somewhere in the epochs that the history has dropped. The follower gives up

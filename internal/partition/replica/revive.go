@@ -38,7 +38,8 @@ const (
 func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
 	caughtUp := p.Leader != kafka.NoBroker && p.InISR(id)
 	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
-	return b == reported || caughtUp || b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
+	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
+	return b == reported || caughtUp || trustedAsAfterCrash
 }
 
 func (r *Replica) key() kafka.TopicIDPartition {
@@ -90,7 +91,8 @@ func (s *Set) WithoutDir(d *Dir) (keys []kafka.TopicIDPartition) {
 				continue
 			}
 			dir := p.Directory(s.opts.ID)
-			withoutDir := dir == d.ID || dir == kafka.DirLost || alone && dir != kafka.DirUnassigned
+			noOtherCandidate := alone && dir != kafka.DirUnassigned
+			withoutDir := dir == d.ID || dir == kafka.DirLost || noOtherCandidate
 			if i := slices.IndexFunc(s.Dirs(), func(o *Dir) bool { return o.ID == dir }); i >= 0 {
 				withoutDir = s.Dirs()[i].Name == d.Name
 			}
@@ -133,10 +135,11 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 	s.dirs.Store(next)
 	for _, l := range d.Futures() {
 		r, _ := s.Lookup(l.Partition().Topic, l.Partition().Partition)
+		movesElsewhere := r != nil && r.movesTo() != nil
 		switch why := s.strayBecause(image, l); {
 		case why != nil:
 			s.markStray("future replica", d, l, why)
-		case d.Log(l.Partition()) != nil || r != nil && r.movesTo() != nil:
+		case d.Log(l.Partition()) != nil || movesElsewhere:
 			s.markStray("future replica", d, l, errElsewhere)
 		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
 			s.resumeMove(r)

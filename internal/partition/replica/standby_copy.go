@@ -243,7 +243,8 @@ func (r *Replica) discards(log *storage.Log, to kafka.Offset) bool {
 		return false // its leader has yet to save the records from the fork on
 	}
 	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.CleanedTo()
-	forked := p.mode == copying && log.Compacted() && (f.Exceeded || to < end && !r.copied(log, to))
+	dropsOwnRecords := to < end && !r.copied(log, to)
+	forked := p.mode == copying && log.Compacted() && (f.Exceeded || dropsOwnRecords)
 	return cleaned || forked
 }
 

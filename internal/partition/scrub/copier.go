@@ -81,7 +81,8 @@ func (c *copier) step(jobs []*job) {
 	for _, d := range c.o.Replicas.Dirs() {
 		for _, p := range d.RepairQueue().Refused() {
 			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
-			if !ok || d.Err() != nil || c.current != nil && c.current.Partition == p || !c.take(p) {
+			beingCopied := c.current != nil && c.current.Partition == p
+			if !ok || d.Err() != nil || beingCopied || !c.take(p) {
 				continue
 			}
 			id, _ := d.OfflineTopicID(p)

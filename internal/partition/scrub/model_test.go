@@ -471,7 +471,7 @@ func TestMutants(t *testing.T) {
 	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/scan.go", `want.Size > v.size ||`, ``)
 	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
 	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
-	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/scan.go", `want.Digest != 0 && want.Digest != v.digest:`, `false:`)
+	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/scan.go", `want.Digest != 0 && want.Digest != v.digest`, `false`)
 	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
 	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
 	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/truncate_damaged.go", `d == nil || !d.Kind.Gone() {`, `d == nil || true {`)

@@ -133,7 +133,8 @@ func (r *Repairer) examine(j *job) {
 	}
 	if now := r.o.Now(); j.unexplained < 2 || now.Sub(j.cleared).Abs() >= suspectPause {
 		n, err := j.log.Health().CheckSuspects(r.unpaced)
-		if !passing(err) || n > 0 && len(j.log.Damage())+len(j.log.Health().EpochDoubts()) == 0 {
+		foundNothing := n > 0 && len(j.log.Damage())+len(j.log.Health().EpochDoubts()) == 0
+		if !passing(err) || foundNothing {
 			if j.unexplained++; j.unexplained == 2 {
 				r.o.Log.Warn("a read or a clean failed, but the check found no damaged batch; run highwater fsck", "partition", j.log.Partition(), "dir", j.log.Path(), "error", err)
 			}
@@ -225,7 +226,8 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		j.pause = lostPause
 	}
 	a.waiveWithLeader()
-	if skips := a.skipWhileStopped(); skips || lost > 0 && lost == len(findings) {
+	allLost := lost > 0 && lost == len(findings)
+	if skips := a.skipWhileStopped(); skips || allLost {
 		j.log.Health().GoOnWithoutRepair(r.o.Now(), a.transactional && !skips)
 	}
 	j.replica.SetFindings(findings, lost > 0)

@@ -125,7 +125,9 @@ func (s *Segment) EndsInsideBatch(f vfs.File, next kafka.Offset, pos, size int64
 		return false, err
 	}
 	n, whole, bad := record.PeekSize(h)
-	if bad != nil || whole && (pos+int64(n) <= size || h.BaseOffset() < next || !s.Fits(h.BaseOffset())) {
+	fitsInFile := whole && pos+int64(n) <= size
+	wrongOffset := whole && (h.BaseOffset() < next || !s.Fits(h.BaseOffset()))
+	if bad != nil || fitsInFile || wrongOffset {
 		return false, nil //nolint:nilerr // a damaged header is an answer
 	}
 	if !headerWhole(h) {

@@ -210,14 +210,21 @@ const NeverGivenUp = math.MaxInt64
 // full. It returns them.
 func (k *KeptLogs) GiveUpOldest() (erased []KeptLog) {
 	topics, space := k.Topics(), k.dir.space
-	if topics == nil || !space.Full() && space.Free() >= space.Usage().Resume {
+	if topics == nil {
+		return nil
+	}
+	hasSpace := !space.Full() && space.Free() >= space.Usage().Resume
+	if hasSpace {
 		return nil
 	}
 	var oldest []KeptLog
 	for _, id := range topics {
 		// Erasing a log on another disk would free nothing here.
 		logs := slices.DeleteFunc(k.Of(id), func(l KeptLog) bool { return k.dir.isLink(l.Name) })
-		if len(oldest) == 0 || len(logs) > 0 && logs[0].Deleted < oldest[0].Deleted {
+		if len(logs) == 0 {
+			continue
+		}
+		if len(oldest) == 0 || logs[0].Deleted < oldest[0].Deleted {
 			oldest = logs
 		}
 	}

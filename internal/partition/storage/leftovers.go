@@ -116,7 +116,9 @@ func (l *opening) removeIndexesOfDeleted(names, useless []string) ([]string, err
 	all := len(names)
 	for _, base := range namedOffsets(useless, logfile.LogSuffix+logfile.DeletedSuffix) {
 		index := logfile.SegmentName(base, logfile.IndexSuffix)
-		if slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix)) || slices.Contains(names, index) && slices.Contains(useless, index+logfile.DeletedSuffix) {
+		hasNewLog := slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix))
+		hasNewIndex := slices.Contains(names, index) && slices.Contains(useless, index+logfile.DeletedSuffix)
+		if hasNewLog || hasNewIndex {
 			continue // they belong to the segment that has replaced it
 		}
 		for _, suffix := range segment.Suffixes[1:] {

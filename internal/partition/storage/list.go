@@ -54,7 +54,8 @@ func (t *segmentList) write(more ...logfile.ListedSegment) error {
 	list := append(t.entries(), more...)
 	err := t.epochs.write(t.fs, t.path, t.view.Load().active().Next())
 	// A first list must have all segments of other programs.
-	if !t.wanted || t.sum == 0 && (len(list) == 0 || t.unlisted()) {
+	tooEarly := t.sum == 0 && (len(list) == 0 || t.unlisted())
+	if !t.wanted || tooEarly {
 		return err
 	}
 	b := logfile.EncodeSegmentList(list)
@@ -162,7 +163,9 @@ func (t *segmentList) announce(out []*segment.Writer, end kafka.Offset) error {
 		e, v := w.Segment.Expected(end), t.view.Load()
 		e.Size, end = w.Size(), e.Base
 		// A damaged file must not pass for its replacement.
-		if old := v.segments[v.floor(e.Base)]; old.AllDamages() == nil || old.Base != e.Base || old.Size() != e.Size && e.Size > 0 {
+		old := v.segments[v.floor(e.Base)]
+		sizeTellsApart := old.Size() != e.Size && e.Size > 0
+		if old.AllDamages() == nil || old.Base != e.Base || sizeTellsApart {
 			more = append(more, e)
 		}
 	}

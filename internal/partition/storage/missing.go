@@ -169,7 +169,8 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	v := l.view.Load()
 	i := v.floor(d.Segment)
 	s := v.segments[i]
-	if !slices.Equal(s.AllDamages(), segment.Damages{d}) || d.From < d.To && !d.Kind.Readable() {
+	hasDamagedBytes := d.From < d.To && !d.Kind.Readable()
+	if !slices.Equal(s.AllDamages(), segment.Damages{d}) || hasDamagedBytes {
 		return ErrChanged
 	}
 	l.generation.Add(1)
@@ -313,7 +314,8 @@ func (l *opening) findMissingSegments(names []string) error {
 		}
 		slices.Sort(bases)
 		for _, base := range slices.Compact(l.withFirstBase(bases)) {
-			if err := l.addStandIn(base, slices.Contains(proven, base) || base < first && len(l.epochs.stored) > 0); err != nil {
+			inHistory := base < first && len(l.epochs.stored) > 0
+			if err := l.addStandIn(base, slices.Contains(proven, base) || inHistory); err != nil {
 				return err
 			}
 		}
@@ -397,14 +399,16 @@ func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
 	if exists {
 		after = after[1:]
 	}
-	if len(after) == 0 || after[0].Base <= l.startOffset || exists && l.segments[i].Size() > 0 {
+	hasBatches := exists && l.segments[i].Size() > 0
+	if len(after) == 0 || after[0].Base <= l.startOffset || hasBatches {
 		return nil
 	}
 	name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix)
 	if i > 0 {
 		before := l.segments[i-1]
 		end, err := before.LastBatchEnd()
-		if err = logfile.UnlessCorrupt(err); err != nil || before.Absent() && !exists && listed < 0 {
+		coveredByPrevious := before.Absent() && !exists && listed < 0
+		if err = logfile.UnlessCorrupt(err); err != nil || coveredByPrevious {
 			return err
 		}
 		if end > base { // a restored file has these offsets

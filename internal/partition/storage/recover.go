@@ -117,10 +117,11 @@ func (l *opening) open() error {
 	} else if end < l.recoveryPoint {
 		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
 	}
-	if len(l.segments) > 0 && end < l.startOffset {
+	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
+	if endsBeforeStart {
 		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
 	}
-	if truncating || len(l.segments) > 0 && end < l.startOffset {
+	if truncating || endsBeforeStart {
 		if err := l.removeSegmentsLocked(l.segments, l.now); err != nil {
 			return err
 		}
@@ -233,7 +234,8 @@ func (l *opening) findSegments(names []string) error {
 	l.formerEnds = slices.Clone(l.snapshots.offsets)
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
-		if !ok || suffix != logfile.IndexSuffix && suffix != logfile.TimeIndexSuffix && suffix != logfile.TxnIndexSuffix {
+		isIndex := suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix
+		if !ok || !isIndex {
 			continue
 		}
 		if i, found := find(base); found {
@@ -681,7 +683,9 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
 	end := next + b.LastOffset + 1 - b.FirstOffset
 	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
-	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
+	noCleanerExplainsIt := b.FirstOffset < next || !l.Compacted()
+	syncedThere := end == l.recoveryPoint && noCleanerExplainsIt
+	if rolled || syncedThere {
 		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
 	// Damage after it would count as an unsynced tail, and end the log. So a scan must decide.

@@ -68,7 +68,12 @@ func (l *opening) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) 
 	l.epochs.assign(epoch, first)
 	// A deleted batch before the history doesn't contradict it. The later epochs must stay, because
 	// their batches may be damaged.
-	if later := l.epochs.stored; len(later) > 0 && first < later[0].Start && (epoch == later[0].Epoch || epoch < later[0].Epoch && last < later[0].Start) {
+	later := l.epochs.stored
+	if len(later) == 0 || first >= later[0].Start {
+		return
+	}
+	precedesHistory := epoch < later[0].Epoch && last < later[0].Start
+	if epoch == later[0].Epoch || precedesHistory {
 		for _, e := range later {
 			l.epochs.assign(e.Epoch, e.Start)
 		}

@@ -44,7 +44,8 @@ type recoveryStart struct {
 func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	s := l.segments[i]
 	ps, err := l.producersAtLocked(l.segments[:i], s.Base, l.now, false, &l.found)
-	if l.health.repairable(err) || err == nil && s.Damages() != nil {
+	damagedItself := err == nil && s.Damages() != nil
+	if l.health.repairable(err) || damagedItself {
 		return l.startDamaged(s, below)
 	} else if err != nil {
 		return recoveryStart{}, err

@@ -179,7 +179,9 @@ func (l *Log) detachWhileLocked(due func(s *segment.Segment, next kafka.Offset) 
 		if !last {
 			next = v.segments[n+1].Base
 		}
-		if last && s.Size() == 0 || hw < next {
+		emptyActive := last && s.Size() == 0
+		uncommitted := hw < next
+		if emptyActive || uncommitted {
 			break
 		}
 		ok, err := due(s, next)

@@ -26,7 +26,8 @@ func (l *Log) BeginClean(dirty CleanRange) (*Rewrite, error) {
 // LogChanged reports whether a change of the log since the beginning explains err.
 func (r *Rewrite) LogChanged(err error) bool {
 	l := r.log
-	return l.generation.Load() != r.generation || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].Base > r.view.segments[0].Base
+	lostToRetention := logfile.IsNotExist(err) && l.view.Load().segments[0].Base > r.view.segments[0].Base
+	return l.generation.Load() != r.generation || errors.Is(err, ErrClosed) || l.isClosed() || lostToRetention
 }
 
 // Suspect has a segment checked if err says that it is corrupt.

@@ -133,18 +133,21 @@ const reasonMissing = "the segment is missing, or has lost its end"
 func (v *scanner) compareWithList(onDisk int64) {
 	want := v.listed
 	early := v.sealed && v.next < v.end && v.found.Last(v.size) == nil
+	otherSize := want.Size >= 0 && want.Size != v.size
+	otherDigest := want.Digest != 0 && want.Digest != v.digest
 	switch {
 	case early && (want.Size > v.size || want.Size < 0):
 		v.addTail(segment.Missing, v.next, v.size, reasonMissing)
 	case v.found != nil || !v.sealed:
-	case want.Size >= 0 && want.Size != v.size || want.Digest != 0 && want.Digest != v.digest:
+	case otherSize || otherDigest:
 		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
 		v.found[0].Own, v.digest = v.digest, 0
 	case early && want.Adopted && !v.compacted && !v.thinned && v.end > v.l.start.Load():
 		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
 	}
 	last := v.found.Last(v.size)
-	v.thinned = v.thinned || early && last == nil && v.end > v.l.start.Load()
+	endsWithGap := early && last == nil && v.end > v.l.start.Load()
+	v.thinned = v.thinned || endsWithGap
 	for i, d := range v.found {
 		v.found[i].Size = d.To - d.From
 	}
@@ -233,7 +236,8 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 	if v.last == nil {
 		v.last = new(segment.IntactBatch)
 	}
-	v.thinned = v.thinned || !b.Full || b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
+	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
+	v.thinned = v.thinned || !b.Full || followsGap
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
 	return ""
 }
@@ -245,7 +249,10 @@ func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 		want, ok := v.l.epochs.at(o.Next - 1)
 		return ok && o.Epoch == b.Epoch && o.Epoch != want
 	}
-	if b.Epoch == kafka.NoLeaderEpoch || b.First >= v.known || !contradicts(b) || v.last != nil && contradicts(v.last) {
+	if b.Epoch == kafka.NoLeaderEpoch || b.First >= v.known || !contradicts(b) {
+		return ""
+	}
+	if v.last != nil && contradicts(v.last) {
 		return ""
 	}
 	if b.To < v.Size {

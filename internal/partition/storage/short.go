@@ -18,7 +18,8 @@ import (
 // leaves errors of the disk to Open. It may be called concurrently.
 func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 	synced, listed := d.checkpoints.get(recoveryPoints, p.Partition)
-	if p.Kind != logfile.Current || listed && synced <= 0 {
+	nothingSynced := listed && synced <= 0
+	if p.Kind != logfile.Current || nothingSynced {
 		return false, false
 	}
 	l := &Log{dir: d, folder: folder{fs: d.o.FS, path: d.path + "/" + p.Name}, files: d.o.Files, partition: p.Partition}

@@ -119,7 +119,8 @@ func (t *Tier) GiveUpIfOff(mode TierMode, leads bool) {
 		defer l.flushing.Unlock()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.writableLocked() != nil || !leads && t.HasRemoteOnly() {
+		awaitsLeader := !leads && t.HasRemoteOnly()
+		if l.writableLocked() != nil || awaitsLeader {
 			return
 		}
 		l.advanceStartLocked(l.LocalStartOffset())
@@ -146,7 +147,8 @@ func (l *opening) findStart(names []string) (kafka.Offset, error) {
 	if !l.mayBeTiered() || l.startOffset >= first {
 		return max(l.startOffset, first), nil
 	}
-	lost := len(history) == 0 && (l.tier.marked.Load() || l.startListed && l.segments[0].Size() > 0)
+	startIsCheckpointed := l.startListed && l.segments[0].Size() > 0
+	lost := len(history) == 0 && (l.tier.marked.Load() || startIsCheckpointed)
 	switch {
 	case lost || slices.Contains(names, logfile.LostEpochsFile):
 		return l.startOffset, errors.Join(l.tier.mark(), l.tier.create(logfile.LostEpochsFile))

@@ -48,7 +48,11 @@ func parseTruncationMark(name string) (m truncationMark, ok bool) {
 // Otherwise it returns nil. The caller holds flushing.
 func (l *Log) markTruncation(offset kafka.Offset) (*truncationMark, error) {
 	m := &truncationMark{offset: offset, start: l.LogStartOffset()}
-	if m.start == 0 || !l.hasCheckpoints() || offset >= l.EndOffset() || offset >= m.start && l.hasBatchWithin(m.start, offset) {
+	if m.start == 0 || !l.hasCheckpoints() || offset >= l.EndOffset() {
+		return nil, nil
+	}
+	keepsBatch := offset >= m.start && l.hasBatchWithin(m.start, offset)
+	if keepsBatch {
 		return nil, nil
 	}
 	if err := l.dir.checkpoints.WriteStartOffsets(); err != nil {

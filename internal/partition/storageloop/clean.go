@@ -323,7 +323,8 @@ func (l *Loop) pickFilthiest(now time.Time, allowed func(*storage.Log) bool) (*s
 			late = max(late, r.Overdue)
 			ratio := r.Ratio()
 			maxDirt = max(maxDirt, ratio)
-			due := r.Overdue > 0 && r.CleanableBytes > 0 || ratio > log.Config().MinCleanableDirtyRatio
+			overdue := r.Overdue > 0 && r.CleanableBytes > 0
+			due := overdue || ratio > log.Config().MinCleanableDirtyRatio
 			if due && (best == nil || ratio > found.Ratio()) && allowed(log) {
 				best, found = log, r
 			}

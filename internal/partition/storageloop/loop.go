@@ -352,7 +352,8 @@ func (d *dirLoop) keep() {
 		}
 		now := time.Now()
 		full := d.dir.Space().Full()
-		if !now.Before(retention) || full && now.Sub(retained) >= fullRetentionCheck {
+		dueForSpace := full && now.Sub(retained) >= fullRetentionCheck
+		if !now.Before(retention) || dueForSpace {
 			retained, retention = now, now.Add(d.o.RetentionCheck)
 			d.retain(now)
 		}

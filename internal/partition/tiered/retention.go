@@ -22,7 +22,8 @@ func (v *View) NewStart(m Marks, r Retention, pending, now int64) kafka.Offset {
 	}
 	for _, p := range v.After(start) {
 		old := r.Millis >= 0 && p.MaxTimestamp < now-r.Millis
-		if p.End > min(uploaded, m.HighWatermark) || !old && p.End > needed {
+		retained := !old && p.End > needed
+		if p.End > min(uploaded, m.HighWatermark) || retained {
 			break
 		}
 		start = p.End
@@ -79,7 +80,8 @@ func (v *View) Obsolete(start, localStart kafka.Offset, leader kafka.LeaderEpoch
 	for _, s := range v.Segments {
 		// After an unclean election, a later leader may use the offsets below start again.
 		expired := s.Last < start && s.Epochs[len(s.Epochs)-1].Epoch <= leader
-		if expired || s.State == DeleteStarted || s.State == CopyStarted && v.replaced(s, start, localStart) {
+		abandoned := s.State == CopyStarted && v.replaced(s, start, localStart)
+		if expired || s.State == DeleteStarted || abandoned {
 			out = append(out, s)
 		}
 	}
