@@ -56,7 +56,7 @@ func NewCopy(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config st
 
 func (c *Copy) path() string { return c.Dir.Path() + "/" + c.Partition.String() }
 
-// StartAt empties the copy, because the leader has deleted all below offset.
+// StartAt empties the copy, because its source has deleted all below offset.
 func (c *Copy) StartAt(offset kafka.Offset, now time.Time) error {
 	return c.log.TruncateFullyAndStartAt(offset, kafka.NoOffset, now)
 }
@@ -66,7 +66,7 @@ func (c *Copy) StartAfter(p *storage.Prefix, now time.Time) error {
 	return c.log.Tier().StartAfter(p, now)
 }
 
-// Append adds a committed batch of the leader.
+// Append adds a committed batch of the source.
 func (c *Copy) Append(b record.Batch, now time.Time) error {
 	if space := c.Dir.Space(); space.Full() || !space.CanSpare(len(b)) {
 		return space.ErrReserved()
@@ -76,7 +76,7 @@ func (c *Copy) Append(b record.Batch, now time.Time) error {
 		return err
 	}
 	defer v.Release()
-	if c.log.Size() == 0 && b.BaseOffset() < c.log.EndOffset() { // the leader's log starts inside it
+	if c.log.Size() == 0 && b.BaseOffset() < c.log.EndOffset() { // the source's log starts inside it
 		if err := c.StartAt(b.BaseOffset(), now); err != nil {
 			return err
 		}

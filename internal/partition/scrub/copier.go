@@ -191,10 +191,15 @@ func (c *copier) advance(k *copying) error {
 	if !standing.OutOfSync || k.Dir.Log(k.Partition) != nil {
 		return nil
 	}
+	return c.takeOver(k)
+}
+
+// takeOver puts a whole copy in the place of the offline log.
+func (c *copier) takeOver(k *copying) error {
 	if err := k.Finish(c.o.Now()); err != nil {
 		return err
 	}
-	err = c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
+	err := c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
 		if now := c.o.Replicas.Membership(k.Partition); !now.OutOfSync || !now.OthersMeetMinISR {
 			return storage.ErrChanged
 		}

@@ -194,18 +194,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if err != nil {
 		return
 	}
-	var findings []repair.Finding
-	for rest := j.known; len(rest) > 0; {
-		if n, f := a.postponeOldest(rest); n > 0 {
-			findings, rest = append(findings, f), rest[n:]
-			continue
-		}
-		n := 1
-		for n < len(rest) && rest[n].Segment == rest[0].Segment {
-			n++
-		}
-		findings, rest = append(findings, a.repairSegment(rest[:n])...), rest[n:]
-	}
+	findings := a.repairSegments()
 	if r.o.Sleep(0) != nil {
 		return
 	}
@@ -236,6 +225,23 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if len(left) == 0 && r.o.Repaired != nil {
 		r.o.Repaired(j.log)
 	}
+}
+
+// repairSegments goes through the known damage, and returns what is left.
+func (a *attempt) repairSegments() []repair.Finding {
+	var findings []repair.Finding
+	for rest := a.known; len(rest) > 0; {
+		if n, f := a.postponeOldest(rest); n > 0 {
+			findings, rest = append(findings, f), rest[n:]
+			continue
+		}
+		n := 1
+		for n < len(rest) && rest[n].Segment == rest[0].Segment {
+			n++
+		}
+		findings, rest = append(findings, a.repairSegment(rest[:n])...), rest[n:]
+	}
+	return findings
 }
 
 // report logs a finding unless the last attempt had the same one.

@@ -422,17 +422,7 @@ func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
 		before.SetEnd(min(base, before.Next()), before.Size())
 	}
 	end := after[0].Base
-	// Retention takes the age of an empty segment from its file.
-	modified, err := after[0].LastWritten()
-	if err == nil && proven {
-		err = l.health.mark(base, missingSegmentSuffix)
-	}
-	if err == nil {
-		_, err = segment.SizeOrCreate(l.owner(), name)
-	}
-	if err == nil {
-		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))
-	}
+	err := l.createStandIn(name, base, after[0], proven)
 	if err != nil {
 		return err
 	}
@@ -446,4 +436,20 @@ func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
 		s.SetDamages(segment.Damages{{Kind: segment.Absent}}) // the caller learns where it ends
 	}
 	return nil
+}
+
+// createStandIn writes the mark of a proven loss, and then the empty file.
+func (l *opening) createStandIn(name string, base kafka.Offset, next *segment.Segment, proven bool) error {
+	// Retention takes the age of an empty segment from its file.
+	modified, err := next.LastWritten()
+	if err == nil && proven {
+		err = l.health.mark(base, missingSegmentSuffix)
+	}
+	if err == nil {
+		_, err = segment.SizeOrCreate(l.owner(), name)
+	}
+	if err == nil {
+		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))
+	}
+	return err
 }

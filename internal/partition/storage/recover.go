@@ -88,47 +88,12 @@ func (l *opening) open() error {
 	if err := l.scanUnmatched(); err != nil {
 		return err
 	}
-	end := l.startOffset
-	switch {
-	case len(l.segments) == 0:
-	case l.clean:
-		if s := l.segments[len(l.segments)-1]; s.Size() > 0 {
-			s.SetEnd(s.Base+math.MaxInt32+1, s.Size()) // the actual end isn't known yet
-		}
-		if err = l.restoreIndexes(l.segments); err == nil {
-			end, err = l.cleanEnd(l.segments)
-		}
-		var c *logfile.CorruptError
-		if errors.As(err, &c) {
-			l.found.note("recovering log, because it is damaged although the shutdown was clean", "error", err)
-			l.clean = false
-			end, err = l.recoverSegments()
-		}
-	default:
-		end, err = l.recoverSegments()
-	}
+	end, err := l.findEnd()
 	if err != nil {
 		return err
 	}
-	to, truncating := l.interruptedTruncation(end)
-	if truncating {
-		l.found.note("finishing a truncation below the log start offset", "end", to, "dir", l.path)
-		l.startOffset = to
-	} else if end < l.recoveryPoint {
-		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
-	}
-	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
-	if endsBeforeStart {
-		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
-	}
-	if truncating || endsBeforeStart {
-		if err := l.removeSegmentsLocked(l.segments, l.now); err != nil {
-			return err
-		}
-		l.segments = nil
-		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
-			return err
-		}
+	if err := l.emptyIfBelowStart(end); err != nil {
+		return err
 	}
 	if len(l.segments) == 0 {
 		// With the old history, the segments below the new one would seem to be missing.
@@ -192,6 +157,56 @@ func (l *opening) open() error {
 	}
 	if end > l.recovery.Load() {
 		l.noteWritten(l.now)
+	}
+	return nil
+}
+
+// findEnd returns the end offset. It recovers the log, unless a clean shutdown has left it intact.
+func (l *opening) findEnd() (end kafka.Offset, err error) {
+	end = l.startOffset
+	switch {
+	case len(l.segments) == 0:
+	case l.clean:
+		if s := l.segments[len(l.segments)-1]; s.Size() > 0 {
+			s.SetEnd(s.Base+math.MaxInt32+1, s.Size()) // the actual end isn't known yet
+		}
+		if err = l.restoreIndexes(l.segments); err == nil {
+			end, err = l.cleanEnd(l.segments)
+		}
+		var c *logfile.CorruptError
+		if errors.As(err, &c) {
+			l.found.note("recovering log, because it is damaged although the shutdown was clean", "error", err)
+			l.clean = false
+			end, err = l.recoverSegments()
+		}
+	default:
+		end, err = l.recoverSegments()
+	}
+	return end, err
+}
+
+// emptyIfBelowStart removes all segments if the log ends below its start offset, or if a truncation
+// to such an offset was interrupted.
+func (l *opening) emptyIfBelowStart(end kafka.Offset) error {
+	to, truncating := l.interruptedTruncation(end)
+	if truncating {
+		l.found.note("finishing a truncation below the log start offset", "end", to, "dir", l.path)
+		l.startOffset = to
+	} else if end < l.recoveryPoint {
+		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
+	}
+	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
+	if endsBeforeStart {
+		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
+	}
+	if truncating || endsBeforeStart {
+		if err := l.removeSegmentsLocked(l.segments, l.now); err != nil {
+			return err
+		}
+		l.segments = nil
+		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -356,19 +371,8 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	// the recovery point was written. In that case its indexes may not be synced, so recover it as
 	// well.
 	first := (&view{segments}).floor(l.recoveryPoint - 1)
-	for _, s := range segments[:first] {
-		s.VerifyBelow(math.MaxInt64)
-	}
-	if err := l.restoreIndexes(segments[:first]); err != nil {
+	if err := l.checkSynced(segments[:first]); err != nil {
 		return 0, err
-	}
-	for i, s := range segments[:first] {
-		if err := s.CheckTxnIndex(); err != nil {
-			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
-			if _, _, err := l.recoverSegment(i, true); err != nil {
-				return 0, err
-			}
-		}
 	}
 	counted := 0
 	remaining := func(n int) { l.dir.SegmentsToRecover.Add(int64(n - counted)); counted = n }
@@ -390,16 +394,9 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		if err != nil {
 			return 0, err
 		}
-		// A power failure can preserve a segment but lose the end of the previous one, exactly at a
-		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
-		// compacted.
-		early := i+1 < len(segments) && tailBytes == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
-		own := early && l.hasList && segments[i+1].Base > l.list.synced // see list.go
-		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && (own || s.Contiguous())
-		hole := lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(segments[i+1:])
-		if !hole && l.isReplica() && (lost || own) {
-			s.Expect(logfile.ListedSegment{Size: -1})
-			if err := l.scanAtStart(s); err != nil {
+		hole := false
+		if tailBytes == 0 && i+1 < len(segments) {
+			if hole, err = l.checkGapAfter(s, segments[i+1:]); err != nil {
 				return 0, err
 			}
 		}
@@ -414,49 +411,97 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 			}
 			continue
 		}
-		gone := segments[i+1:]
-		followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
-		if tailBytes > 0 && !zeros {
-			if err := l.keepTail(s, followed); err != nil {
-				return 0, err
-			}
+		if err := l.endWith(i, tailBytes, zeros, hole); err != nil {
+			return 0, err
 		}
-		l.found.TruncatedTo = s.Next()
-		l.found.TruncatedBytes += tailBytes
-		l.found.DroppedSegments = len(gone)
-		if hole {
-			missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
-			names, err := l.setAsideLocked(gone)
-			if err != nil {
-				return 0, err
-			}
-			l.found.note("log has a gap; ending it there and setting aside the segments after it",
-				"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.Next(),
-				"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
-		} else if followed {
-			// A power failure can damage a batch and preserve later ones, but so can a single bad
-			// sector. In that case the later segments are the only copy.
-			names, err := l.setAsideLocked(gone)
-			if err != nil {
-				return 0, err
-			}
-			l.found.note("log has a damaged batch; ending it there and setting aside the segments after it",
-				"end", s.Next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
-		} else if len(gone) > 0 {
-			if err := l.removeSegmentsLocked(gone, l.now); err != nil {
-				return 0, err
-			}
-		}
-		// Cut last. Until then, the bad batch shows the next recovery where the log ends.
-		if tailBytes > 0 {
-			if err := s.TruncateTail(); err != nil {
-				return 0, err
-			}
-		}
-		l.segments = segments[: i+1 : i+1]
 		break
 	}
 	return l.segments[len(l.segments)-1].Next(), nil
+}
+
+// checkSynced restores the indexes of the first segments, whose batches need no recovery.
+func (l *opening) checkSynced(segments []*segment.Segment) error {
+	for _, s := range segments {
+		s.VerifyBelow(math.MaxInt64)
+	}
+	if err := l.restoreIndexes(segments); err != nil {
+		return err
+	}
+	for i, s := range segments {
+		if err := s.CheckTxnIndex(); err != nil {
+			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
+			if _, _, err := l.recoverSegment(i, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkGapAfter reports whether the log must end at a gap between s and the later segments. If
+// records are lost there and the log goes on, it marks them as missing.
+func (l *opening) checkGapAfter(s *segment.Segment, later []*segment.Segment) (hole bool, _ error) {
+	// A power failure can preserve a segment but lose the end of the previous one, exactly at a
+	// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
+	// compacted.
+	next := later[0].Base
+	early := s.Next() < next && next-s.Next() < hugeGap
+	own := early && l.hasList && next > l.list.synced // see list.go
+	lost := early && next > l.recoveryPoint && l.neverCleaned(s, next) && (own || s.Contiguous())
+	hole = lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(later)
+	if !hole && l.isReplica() && (lost || own) {
+		s.Expect(logfile.ListedSegment{Size: -1})
+		if err := l.scanAtStart(s); err != nil {
+			return false, err
+		}
+	}
+	return hole, nil
+}
+
+// endWith ends the log after the intact batches of segment i. Later segments are set aside,
+// unless they are all empty.
+func (l *opening) endWith(i int, tailBytes int64, zeros, hole bool) error {
+	s, gone := l.segments[i], l.segments[i+1:]
+	followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
+	if tailBytes > 0 && !zeros {
+		if err := l.keepTail(s, followed); err != nil {
+			return err
+		}
+	}
+	l.found.TruncatedTo = s.Next()
+	l.found.TruncatedBytes += tailBytes
+	l.found.DroppedSegments = len(gone)
+	if hole {
+		missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
+		names, err := l.setAsideLocked(gone)
+		if err != nil {
+			return err
+		}
+		l.found.note("log has a gap; ending it there and setting aside the segments after it",
+			"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.Next(),
+			"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
+	} else if followed {
+		// A power failure can damage a batch and preserve later ones, but so can a single bad
+		// sector. In that case the later segments are the only copy.
+		names, err := l.setAsideLocked(gone)
+		if err != nil {
+			return err
+		}
+		l.found.note("log has a damaged batch; ending it there and setting aside the segments after it",
+			"end", s.Next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
+	} else if len(gone) > 0 {
+		if err := l.removeSegmentsLocked(gone, l.now); err != nil {
+			return err
+		}
+	}
+	// Cut last. Until then, the bad batch shows the next recovery where the log ends.
+	if tailBytes > 0 {
+		if err := s.TruncateTail(); err != nil {
+			return err
+		}
+	}
+	l.segments = l.segments[: i+1 : i+1]
+	return nil
 }
 
 // goesOnAfterGap reports whether the log keeps the segments after a gap in its unsynced records, as
@@ -576,20 +621,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
 		}
 		if err == nil {
-			if facts, err = l.checkBatch(s, b, pos, next); err != nil {
-				err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
-			} else if facts.FirstOffset > next {
-				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
-			}
-			if err == nil && facts.FirstOffset != next && b.Magic() >= 2 {
-				err = l.checkMoved(s, pos, next, &facts)
-			}
-			if err == nil && facts.LeaderEpoch > epoch {
-				err = l.checkRaised(f, pos, size, epoch, &facts)
-			}
-			if err == nil && facts.LeaderEpoch >= 0 && facts.LeaderEpoch < epoch {
-				err = l.checkFallen(s, f, pos, size, epoch, &facts)
-			}
+			facts, err = l.checkInPlace(s, f, b, pos, next, epoch)
 		}
 		var c *logfile.CorruptError
 		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
@@ -642,6 +674,27 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		return 0, false, err
 	}
 	return tailBytes, zeros, nil
+}
+
+// checkInPlace verifies a batch, and compares its offset and leader epoch with its neighbors. The
+// batch before it ends at next, and has the given epoch.
+func (l *opening) checkInPlace(s *segment.Segment, f vfs.File, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (facts record.Facts, err error) {
+	size := s.Size()
+	if facts, err = l.checkBatch(s, b, pos, next); err != nil {
+		err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
+	} else if facts.FirstOffset > next {
+		err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
+	}
+	if err == nil && facts.FirstOffset != next && b.Magic() >= 2 {
+		err = l.checkMoved(s, pos, next, &facts)
+	}
+	if err == nil && facts.LeaderEpoch > epoch {
+		err = l.checkRaised(f, pos, size, epoch, &facts)
+	}
+	if err == nil && facts.LeaderEpoch >= 0 && facts.LeaderEpoch < epoch {
+		err = l.checkFallen(s, f, pos, size, epoch, &facts)
+	}
+	return facts, err
 }
 
 // checkBatch verifies the checksum of a batch during recovery and that its offsets continue the

@@ -148,6 +148,12 @@ func (v *scanner) compareWithList(onDisk int64) {
 	last := v.found.Last(v.size)
 	endsWithGap := early && last == nil && v.end > v.l.start.Load()
 	v.thinned = v.thinned || endsWithGap
+	v.describeRanges(onDisk)
+}
+
+// describeRanges sets what each range should hold, and the kind of one at the end of the file.
+func (v *scanner) describeRanges(onDisk int64) {
+	want, last := v.listed, v.found.Last(v.size)
 	for i, d := range v.found {
 		v.found[i].Size = d.To - d.From
 	}
