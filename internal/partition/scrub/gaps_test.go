@@ -257,7 +257,7 @@ func gapCase(name string) func(testing.TB, uint64) error {
 			}
 			if w.history = has; n.log().Damage() != nil {
 				got = append(got, "waits")
-			} else if n.verify(); (gone == nil || c.want == "gone") && !strings.Contains(c.words, "bad") && n.options.Stats.Found.Load() > 0 {
+			} else if n.verify(); (gone == nil || c.want == "gone") && !strings.Contains(c.words, "bad") && n.options.Stats.Found.Load()+n.options.Stats.Repaired.Load() > 0 {
 				w.failf("the gap was taken for damage")
 			}
 			if f := n.options.Replicas.Findings(partition); len(f) == 1 && f[0].Skipped {

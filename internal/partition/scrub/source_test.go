@@ -27,7 +27,7 @@ func (n *node) wantAdvice(text string) {
 	}
 }
 
-// sources are scripts about the choice of a log to copy. All topics are compacted.
+// sources are scripts about the replica that a repair reads. All topics are compacted.
 var sources = map[string]func(w *world, n *node){
 	"the manual's example": func(w *world, n *node) {
 		w.script("a -a b | c", "", "a -a", "a -a")
@@ -82,6 +82,22 @@ var sources = map[string]func(w *world, n *node){
 		if n.wantKeys("b c"); n.log().LogStartOffset() != 0 {
 			w.failf("the log starts at %d", n.log().LogStartOffset())
 		}
+	},
+	// Node 2 has the very batches when it is asked, but no longer when they are written.
+	"a clean during a patch": func(w *world, n *node) {
+		w.script("a | x -a b | c", "x", "x", "x")
+		n.purge(false, 1)
+		w.asked = func(source *node) error {
+			if len(n.files(func(name string) bool { return strings.HasSuffix(name, ".cleaned") })) > 0 {
+				w.asked = nil
+				w.must(source.log().TruncateTo(0, w.now))
+				source.append(w.history[3])
+				source.append(w.history[4])
+			}
+			return nil
+		}
+		n.steps(3)
+		n.wantKeys("a -a b c")
 	},
 	"a stopped replica may have the file": func(w *world, n *node) {
 		w.script("a | b | c", "", "b", "")
