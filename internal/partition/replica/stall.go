@@ -278,6 +278,7 @@ func (r *Replica) applyAgain(now time.Time) {
 type removal struct {
 	dir    *Dir
 	log    *storage.Log
+	stop   func() // waits until the replica no longer uses the log
 	remove func(*Dir, *storage.Log)
 
 	mustKeep, intact bool
@@ -315,8 +316,8 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 	if !m.dir.online() || !m.mayOutlast(image, s.opts.ID) {
 		return false
 	}
-	stop := func() { r.stop(why) }
-	if r.unlessStalled(removalWork, stop, stop) && s.takesRemovals(m.dir) {
+	m.stop = sync.OnceFunc(func() { r.stop(why) })
+	if r.unlessStalled(removalWork, m.stop, m.stop) && s.takesRemovals(m.dir) {
 		return false
 	}
 	r.removed.Store(true)
@@ -353,6 +354,7 @@ func (s *Set) finishRemovals(due func(*removal) bool) {
 		if !due(m) {
 			return false
 		}
+		m.stop()
 		if wasKept := m.mustKeep && s.keep(m.dir, m.log, m.intact); !wasKept {
 			m.remove(m.dir, m.log)
 		}

@@ -264,6 +264,20 @@ func TestNewReplicaGetsNoRemovedLog(t *testing.T) {
 	f(reassignTo(2), reassignTo(2, self))
 }
 
+func TestReplicaStopsBeforeItsLogIsRemoved(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.freeze(r)
+	w.set.opts.Detach = func(time.Duration, func()) {}
+	w.apply(deleteTopic)
+	r.mu.Unlock() // the append has ended, but the postponed work hasn't run yet
+	w.apply(topicRecord(2, "a"), partitionRecord(2, 0, self))
+	w.expectRemoved(1)
+	if r.role.Load().offline != errStopped {
+		t.Error("the replica may still use its log")
+	}
+}
+
 func TestPostponedRemovalKeepsTheLog(t *testing.T) {
 	w, thaw := stalledIdle(t)
 	w.apply(keptEntry.Record(), deleteTopic)
