@@ -329,11 +329,11 @@ func (d *partitions) rot(r *rand.Rand) {
 	}
 }
 
-// holds reports whether a node has a good copy of a segment's offsets from start on, and can be
-// started with it.
+// holds reports whether a node has a good, synced copy of a segment's offsets from start on, and
+// can be started with it.
 func (d *partitions) holds(n *raftNode, id int32, s storedSegment, start kafka.Offset) bool {
 	l, segments := d.stored(n, id)
-	if l == nil || l.HighWatermark() < s.end || l.LocalStartOffset() > max(start, s.base) {
+	if l == nil || min(l.HighWatermark(), l.RecoveryPoint()) < s.end || l.LocalStartOffset() > max(start, s.base) {
 		return false
 	}
 	for i, o := range segments {
