@@ -350,6 +350,8 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		if p.ahead.Offset > 0 && at.LeaderEpoch == p.asked.LeaderEpoch && at.Offset == p.asked.Offset {
 			at.Offset, at.LastEpoch = p.ahead.Offset, p.ahead.LastEpoch
 		}
+		// A new log start outdates no response. That may have the next one, which isn't repeated.
+		p.asked.LogStart = at.LogStart
 		if !p.known || at != p.asked {
 			p.since = c.requests
 		}

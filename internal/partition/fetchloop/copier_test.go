@@ -130,6 +130,24 @@ func TestCrossedHighWatermark(t *testing.T) {
 	f(true, 0)
 }
 
+// The same holds for a log start, if the second request reports the previous one.
+func TestCrossedLogStart(t *testing.T) {
+	c := newSingle(t, 100)
+	c.answer(records(0, batch(t, 1, 0, "b")))
+	c.next()
+	c.Update(c.now, c.first, true)
+	c.next()
+	for _, start := range []int64{1, 2} {
+		q := records(0, nil)
+		q.HighWatermark, q.LogStartOffset = 2, start
+		c.answer(q)
+		if got := c.first.Log().LogStartOffset(); got != start {
+			t.Errorf("the log starts at %d, want %d", got, start)
+		}
+		c.next()
+	}
+}
+
 // All partitions of a fetcher fail when their leader is late, and leave when it dies. The time for
 // each must not depend on their number.
 func BenchmarkFailAll(b *testing.B) {
