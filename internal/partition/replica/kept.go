@@ -236,6 +236,9 @@ func (r *Replica) endKeptTransactions(now time.Time, from kept.Restoration, p *m
 	if source, ok := from.Awaits(r.set.opts.ID, r.partition.Partition, p); ok {
 		m.source = source
 	}
+	if latest, _ := r.Log().LatestEpoch(); latest < p.LeaderEpoch {
+		r.markedIn.Store(int32(p.LeaderEpoch))
+	}
 	if err := r.writeMissed(now, m, p.LeaderEpoch); err != nil && r.role.Load().offline == nil {
 		r.missed.Store(m)
 		r.set.opts.Note("restored partition takes no writes until it can end its open transactions", r.partition, err)

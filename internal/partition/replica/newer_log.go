@@ -68,7 +68,9 @@ func (r *Replica) askForEpochLocked(a *after, now time.Time, p replication.Parti
 		return false
 	}
 	inLog, newer := newerEpoch(r.Log(), p.LeaderEpoch)
-	if !newer && !reusesEpoch(r.Log(), p) {
+	begunHere := r.markedIn.Load() == int32(p.LeaderEpoch)
+	reused := !begunHere && reusesEpoch(r.Log(), p)
+	if !newer && !reused {
 		return false
 	}
 	// To a controller that doesn't know LogEpoch, this changes nothing.

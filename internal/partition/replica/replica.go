@@ -40,6 +40,8 @@ type Replica struct {
 	newerBatches  atomic.Pointer[newerBatches] // usually nil
 	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
 	missed atomic.Pointer[missedMarkers]
+	// markedIn is the leader epoch that this process has begun with such markers, before it led.
+	markedIn atomic.Int32
 
 	leaderThrottled, followerThrottled atomic.Bool
 	replacesLost                       atomic.Bool // the controller is adding it in place of a lost one
