@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,6 +35,7 @@ import (
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -54,10 +56,12 @@ type broker struct {
 	life      int
 	assembled *assembly.Broker // nil until the metadata has caught up
 
-	delta    *metadata.Delta
-	image    *metadata.Image // the last one that the broker applied
-	replaced bool            // the changes since image must be found by comparing two images
-	applying bool
+	delta      *metadata.Delta
+	image      *metadata.Image // the last one that the broker applied
+	replaced   bool            // the changes since image must be found by comparing two images
+	applying   bool
+	stalled    bool // it applies no metadata
+	wantsFence bool // its heartbeats ask for that
 
 	incarnation  kafka.UUID
 	*controlling // nil unless this node may be a controller
@@ -85,6 +89,8 @@ type broker struct {
 	options  fetchloop.Options
 	groups   *shards[*group.Shard]
 	txns     *shards[*txn.Shard]
+	tier     *remote.Manager  // nil without tiered storage
+	standby  assembly.Standby // nil outside of a pair
 	verifier *txnloop.Verifier
 	ids      [2]kafka.ProducerID // the next producer id, and the end of the block
 
@@ -150,7 +156,7 @@ func newBroker(n *raftNode) (*broker, error) {
 
 func (b *broker) register() {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), clusterID, b.incarnation, int64(b.found.PreviousEpoch())
+	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), b.n.c.id(), b.incarnation, int64(b.found.PreviousEpoch())
 	l := kmsg.NewBrokerRegistrationRequestListener()
 	l.Name, l.Host, l.Port = brokerListener, b.n.endpoint().Host, 9092
 	req.Listeners = append(req.Listeners, l)
@@ -180,8 +186,8 @@ func (b *broker) register() {
 
 func (b *broker) control() {
 	b.in(time.Second, b.registerController)
-	o := controller.OptionsOf(properties())
-	o.NodeID, o.ClusterID, o.Incarnation, o.Rand = b.n.id, clusterID, b.incarnation, b.n.c.w.Rand(fmt.Sprintf("controller %d", b.n.id))
+	o := controller.OptionsOf(b.n.c.data.controllerConfig())
+	o.NodeID, o.ClusterID, o.Incarnation, o.Rand = b.n.id, b.n.c.id(), b.incarnation, b.n.c.w.Rand(fmt.Sprintf("controller %d", b.n.id))
 	o.SessionTimeout = b.n.c.data.cfg.Timeouts.Session
 	for _, v := range b.n.c.static.Voters() {
 		o.QuorumNodes = append(o.QuorumNodes, v.Key.ID)
@@ -286,6 +292,11 @@ func replay(d *metadata.Delta, b raftloop.Batch) error {
 // commit applies a committed batch of the metadata log.
 func (b *broker) commit(batch raftloop.Batch) {
 	b.n.c.data.replay(batch)
+	for _, from := range b.n.c.data.recoveries {
+		if batch.BaseOffset >= from && b.controlling == nil {
+			batch.Epoch += raft.RecoveryEpochStep
+		}
+	}
 	if err := replay(b.delta, batch); err != nil {
 		b.n.c.w.Fail("K4", "node %d: %v", b.n.id, err)
 		return
@@ -348,6 +359,9 @@ func (b *broker) leaveOldController() {
 
 // apply passes a new image to the parts of the broker, in the same order as package node.
 func (b *broker) apply() error {
+	if b.stalled {
+		return nil
+	}
 	b.applying = false
 	image, changes := b.delta.Apply()
 	if image == b.image {
@@ -384,7 +398,7 @@ func (b *broker) after() {
 			return b.turn(func() error { return b.decider.Tick(b.n.clock()) })
 		})
 	}
-	if at := b.lifecycle.Deadline(); !at.IsZero() {
+	if at := b.lifecycle.Deadline(); !at.IsZero() && !b.n.onlyController() {
 		b.tick(1, at.Sub(now), (*broker).live)
 	}
 	if b.watch != nil {
@@ -478,7 +492,7 @@ func (b *broker) tell(q lifecycle.Request) {
 	}
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
 	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = int32(b.n.id), int64(q.BrokerEpoch), q.MetadataEnd
-	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
+	hb.WantFence, hb.WantShutdown = q.WantFence || b.wantsFence, q.WantShutDown
 	for _, d := range q.OfflineDirs {
 		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
 	}
@@ -544,7 +558,10 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 	}
 	refused := map[kafka.TopicPartition]error{}
 	for _, p := range ps {
-		if p.Kind != logfile.Current {
+		if p.Kind == logfile.Deleted {
+			b.Removed(dir, p.Name, time.Second)
+		}
+		if p.Kind != logfile.Current && p.Kind != logfile.Future {
 			continue
 		}
 		config := b.assembled.RecoveryConfig(b.image, p.Partition)
@@ -566,7 +583,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if l.Damage() != nil {
 			b.n.c.Stats["damaged logs opened"]++
 		}
-		if missing := l.Health().MissingSegments(); len(missing) > 0 && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
+		if missing := l.Health().MissingSegments(); len(missing) > 0 && !b.n.damaged && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.LogStartOffset(), l.EndOffset(), l.HighWatermark())
@@ -582,21 +599,48 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 func (b *broker) assemble() {
 	n, d := b.n, b.n.c.data
 	clock := assembly.Clock{Now: n.clock, Unique: func() [16]byte { return n.c.w.UUID("unique") }}
+	if d.newTier != nil {
+		b.tier = d.newTier(b)
+	}
+	if d.newStandby != nil {
+		b.standby = d.newStandby(b)
+	}
 	b.assembled = assembly.New(b, clock, b, assembly.Options{
-		ID: n.id, ClusterID: clusterID, Config: d.config, Log: notesLog{n}, SegmentBytes: d.cfg.SegmentBytes,
+		ID: n.id, ClusterID: b.n.c.id(), Config: d.config, Standby: b.standby, Log: b.notes(), SegmentBytes: cmp.Or(n.segmentBytes, d.cfg.SegmentBytes),
 		Image: func() *metadata.Image { return b.image },
 		RoleChanged: func(r *replica.Replica) {
 			b.groups.update(r)
 			b.txns.update(r)
+			if b.tier != nil {
+				b.tier.Wake()
+			}
 		},
 	})
 }
 
-// notesLog adds a node's messages to the trace.
-type notesLog struct{ n *raftNode }
+// notes returns a logger that adds each message to the trace, and counts it among the Stats.
+func (b *broker) notes() *slog.Logger { return slog.New(notesHandler{slog.DiscardHandler, b.n}) }
 
-func (l notesLog) Info(msg string, args ...any) { l.n.c.w.Log("n%d: %s %v", l.n.id, msg, args) }
-func (l notesLog) Warn(msg string, args ...any) { l.Info(msg, args...) }
+type notesHandler struct {
+	slog.Handler
+	n *raftNode
+}
+
+func (h notesHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
+func (h notesHandler) WithAttrs([]slog.Attr) slog.Handler           { return h }
+
+// earlyDeletion is a reason in a message, which is counted too.
+const earlyDeletion = "the disk is full, and the segment is uploaded"
+
+func (h notesHandler) Handle(_ context.Context, r slog.Record) error {
+	c, attrs := h.n.c, slices.Collect(r.Attrs)
+	c.w.Log("n%d: %s %v", h.n.id, r.Message, attrs)
+	c.Stats[r.Message]++
+	if slices.ContainsFunc(attrs, func(a slog.Attr) bool { return a.Value.Any() == earlyDeletion }) {
+		c.Stats[earlyDeletion]++
+	}
+	return nil
+}
 
 // recover opens the logs and creates the replicas assigned to this broker by the metadata.
 func (b *broker) recover() error {
@@ -618,12 +662,13 @@ func (b *broker) recover() error {
 	}
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag
 	b.options = fetchloop.Options{
-		ID: b.n.id, BrokerEpoch: b.lifecycle.Epoch, Log: b.log(), MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20,
+		ID: b.n.id, BrokerEpoch: b.lifecycle.Epoch, Log: b.notes(), MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20,
 		PartitionBytes: b.n.c.data.cfg.PartitionBytes, GrowWindows: b.n.id%2 == 0, Backoff: time.Second, Timeout: 3 * time.Second,
+		SkipUploaded: func() bool { return b.n.skipsUploaded },
 	}
 	b.groups = newGroups(b)
 	b.txns, b.verifier = newTxns(b)
-	b.replicas = b.assembled.CreateReplicas(nil, false)
+	b.replicas = b.assembled.CreateReplicas(b.tier, false)
 	for p, err := range refused { // in any order
 		b.replicas.Broken(p, err)
 	}
@@ -742,22 +787,30 @@ func (b *broker) serve() {
 	h := b.assembled.Handlers(&api.Broker{
 		CoordinatorPartition: func(_ *metadata.Topic, key string) int32 { return b.groups.Partition(key) },
 		AskTransaction:       b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, Random: r.IntN, Observe: b.n.observer(),
-		Hints: new(api.Hints),
+		RemoteTimeouts: new(api.RemoteTimeouts),
+		Hints:          new(api.Hints),
 	}, r)
-	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
+	v := &api.APIVersions{ClusterID: b.n.c.id(), NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
 	groups := &api.Groups{Broker: h, Shards: b.groups}
 	txns := &api.Transactions{Broker: h, Shards: b.txns, Groups: b.groups}
-	v.Table = api.NewTable(api.BrokerListener, false, h.Hinted(slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
+	routes := slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes())
+	v.Table = api.NewTable(api.BrokerListener, false, h.Hinted(h.Signposted(routes))...)
 	b.table = v.Table
 }
 
 // The remaining methods complete assembly.Disk and assembly.Network.
 
-func (b *broker) Dirs() (open []*replica.Dir, lost []string)  { return b.dirs, nil }
-func (b *broker) Cordoned(string) bool                        { return false }
-func (b *broker) Rolled(*storage.Log)                         {}
-func (b *broker) Moving(*replica.Replica)                     {}
-func (b *broker) Removed(*storage.Dir, string, time.Duration) {}
+func (b *broker) Dirs() (open []*replica.Dir, lost []string) { return b.dirs, nil }
+func (b *broker) Cordoned(string) bool                       { return false }
+func (b *broker) Rolled(*storage.Log)                        {}
+func (b *broker) Moving(*replica.Replica)                    {}
+
+// Removed erases a directory in a rig. Other runs keep it, so that their disks fill up.
+func (b *broker) Removed(dir *storage.Dir, name string, delay time.Duration) {
+	if b.n.c.data.cfg.Scripted {
+		b.in(min(delay, time.Second), func() error { return dir.RemovePartition(name) })
+	}
+}
 
 func (b *broker) Sync(leaders []*replica.Replica) {
 	leaders = slices.Clone(leaders)
@@ -788,7 +841,7 @@ func (b *broker) Failed(r *replica.Replica, err error) {
 		} else {
 			w.After(time.Second, func() { b.exit(false) }) // as an operator would
 		}
-	} else if !errors.Is(err, errDisk) {
+	} else if !errors.Is(err, errDisk) && !b.n.powerless {
 		w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
 	}
 }

@@ -98,6 +98,9 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 		return fail("R8", "is offline")
 	}
 	var got []ledgerRecord
+	for _, b := range d.remoteBatches(l, 0) {
+		got = appendRecords(got, b)
+	}
 	for _, s := range d.segmentsOf(n, l.Path()) {
 		intact := 0
 		for at, b := range s.batches() {
@@ -160,7 +163,6 @@ func (d *partitions) checkHealed() {
 		return
 	}
 	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
-		d.c.Stats["runs that need an unclean election"]++
 		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
 	} else if v != nil {
 		w.Fail(v.Invariant, "%s", v.Text)
@@ -182,7 +184,6 @@ func (d *partitions) awaitHealing() *Violation {
 	}
 	for id := range int32(d.cfg.Partitions) {
 		if p, _ := d.partition(id); v == nil && d.lostTail(id, &p) {
-			d.c.Stats["runs that lost an uncommitted tail"]++
 			w.Abandon("the only copy of uncommitted records is damaged")
 			return nil
 		}
@@ -263,9 +264,14 @@ func (d *partitions) faulty(broker kafka.BrokerID, id int32) bool {
 	return d.struck[rotPlace{broker, id}] || d.rotBelow[rotPlace{broker, id}] > 0
 }
 
+// hadFault is like faulty, for any topic.
+func (d *partitions) hadFault(broker kafka.BrokerID, tp kafka.TopicPartition) bool {
+	return d.c.node(broker).damaged || (tp.Topic == topicName && d.faulty(broker, tp.Partition))
+}
+
 // finding checks that a fault explains what a broker says of a replica.
 func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
-	if tp.Topic != topicName || !b.n.c.data.faulty(b.n.id, tp.Partition) {
+	if !b.n.c.data.hadFault(b.n.id, tp) && !b.n.powerless {
 		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
 	}
 }
@@ -297,7 +303,7 @@ type findingsLog struct{ b *broker }
 
 func (findingsLog) Debug(string, ...any) {}
 
-func (l findingsLog) Info(msg string, args ...any) { l.b.n.c.w.Log("n%d: %s %v", l.b.n.id, msg, args) }
+func (l findingsLog) Info(msg string, args ...any) { l.b.notes().Info(msg, args...) }
 
 func (l findingsLog) Error(msg string, args ...any) { l.Warn(msg, args...) }
 

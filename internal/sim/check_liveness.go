@@ -157,6 +157,9 @@ func (c *controlling) proposed(records [][]byte) {
 		_ = c.delta.ReplayBytes(metadata.Provenance{Offset: c.delta.At().Offset + 1}, value)
 	}
 	c.image, _ = c.delta.Apply()
+	if check := c.b.n.c.data.decided; check != nil {
+		check(c.request, before, c.image)
+	}
 	for _, value := range records {
 		m, _, _ := schema.ReadFramed(schema.LogMetadata, value)
 		switch r := m.(type) {

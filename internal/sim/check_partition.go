@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
@@ -39,9 +40,10 @@ type partitionCheck struct {
 	acks     int
 	calmAcks int
 
-	registered map[int32]*schema.RegisterBrokerRecord // the latest record of each broker
-	deleted    map[int32]kafka.Offset                 // the highest offset of any DeleteRecords
-	started    map[int32]kafka.Offset                 // the highest log start of any replica
+	registered   map[int32]*schema.RegisterBrokerRecord // the latest record of each broker
+	registeredAt map[kafka.BrokerID]kafka.Offset        // of the first record with that epoch
+	deleted      map[int32]kafka.Offset                 // the highest offset of any DeleteRecords
+	started      map[int32]kafka.Offset                 // the highest log start of any replica
 }
 
 // written is a batch below the high watermark.
@@ -67,21 +69,25 @@ type crashed struct {
 func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
 		crashed: make(map[kafka.BrokerID]crashed), thin: make(map[int32]bool), registered: make(map[int32]*schema.RegisterBrokerRecord),
-		deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
+		registeredAt: make(map[kafka.BrokerID]kafka.Offset), deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
 }
 
 // checkRegistrations checks that a process keeps its broker epoch when it registers twice in a row.
 // As in Kafka, it gets a new epoch if a late request of another process came in between. All three
 // records can be in one batch.
 func (k *partitionCheck) checkRegistrations(b raftloop.Batch) {
-	for _, value := range b.Records {
+	for i, value := range b.Records {
 		id, version, body, err := schema.ReadFrameHeader(value)
 		var now schema.RegisterBrokerRecord
 		if err != nil || id != schema.IDRegisterBrokerRecord || schema.ReadAll(&now, body, version) != nil {
 			continue
 		}
-		if was := k.registered[now.BrokerID]; was != nil && was.IncarnationID == now.IncarnationID && was.BrokerEpoch != now.BrokerEpoch {
+		was := k.registered[now.BrokerID]
+		if was != nil && was.IncarnationID == now.IncarnationID && was.BrokerEpoch != now.BrokerEpoch {
 			k.c.w.Fail("D5", "the same process of broker %d has epoch %d, and had %d", now.BrokerID, now.BrokerEpoch, was.BrokerEpoch)
+		}
+		if was == nil || was.BrokerEpoch != now.BrokerEpoch {
+			k.registeredAt[kafka.BrokerID(now.BrokerID)] = b.BaseOffset + kafka.Offset(i)
 		}
 		k.registered[now.BrokerID] = &now
 	}
@@ -115,14 +121,15 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.w.Log("partition %d: leader %d of epoch %d, ISR %v, ELR %v, last known ELR %v", id, p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnownELR)
 			}
 			if k.cancelledLastCopy(&was, &p) {
-				k.c.Stats["runs abandoned"]++
 				k.c.w.Abandon("a cancelled reassignment has removed the last intact copy")
 			}
 			if m, ours := safeguard.MoveOf(old, t.ID, id, &was); ours && !p.HasReplica(m.From) {
 				k.c.Stats["replicas replaced"]++
 			}
 			k.noteThin(id, &was, &p)
-			k.electable(id, &p)
+			if !k.c.data.copies {
+				k.electable(id, &p)
+			}
 			k.checkState(id, &p)
 		}
 	}
@@ -168,6 +175,9 @@ func (k *partitionCheck) end(partition int32) kafka.Offset {
 
 // look checks the partitions of a broker.
 func (k *partitionCheck) look(b *broker) {
+	if k.c.data.copies {
+		return
+	}
 	for _, r := range b.all() {
 		if r.Partition().Topic != topicName || b.offline != nil && r.Log().Dir() == b.offline.Dir {
 			continue
@@ -300,6 +310,12 @@ func (k *partitionCheck) read(b *broker, r *replica.Replica, from, to kafka.Offs
 // batches iterates over the batches of a log from one offset up to another.
 func (k *partitionCheck) batches(b *broker, r *replica.Replica, from, to kafka.Offset) iter.Seq[record.Batch] {
 	return func(yield func(record.Batch) bool) {
+		for _, batch := range k.c.data.remoteBatches(r.Log(), from) {
+			if batch.BaseOffset() >= to || !yield(batch) {
+				return
+			}
+			from = batch.NextOffset()
+		}
 		for from < to {
 			s, err := r.Log().Read(from, 1<<20, true, to)
 			if err != nil || s.Len() == 0 {
@@ -325,6 +341,14 @@ func (k *partitionCheck) batches(b *broker, r *replica.Replica, from, to kafka.O
 			}
 		}
 	}
+}
+
+// remoteBatches returns the batches from an offset on that a log has only in remote storage.
+func (d *partitions) remoteBatches(l *storage.Log, from kafka.Offset) []record.Batch {
+	if d.uploaded == nil || from >= l.LocalStartOffset() {
+		return nil
+	}
+	return slices.DeleteFunc(d.uploaded(l), func(b record.Batch) bool { return b.LastOffset() < from || b.BaseOffset() >= l.LocalStartOffset() })
 }
 
 // electable checks that each member of the ISR and of the ELR has all committed records because the

@@ -100,9 +100,9 @@ func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []wr
 }
 
 // checkOwnEpoch checks that a leader's log is in the leader's epoch (D20). Otherwise the leader
-// can't tell others where that epoch begins or ends.
+// can't tell others where that epoch begins or ends. In a pair, it begins the epoch when it serves.
 func (k *partitionCheck) checkOwnEpoch(b *broker, r *replica.Replica, leads kafka.LeaderEpoch) {
-	if latest, _ := r.Log().LatestEpoch(); latest != leads && online(r) {
+	if latest, _ := r.Log().LatestEpoch(); latest != leads && online(r) && b.replicas.Serving() {
 		k.c.w.Fail("D20", "node %d leads %v in epoch %d, but its log is in epoch %d", b.n.id, r.Partition(), leads, latest)
 	}
 }

@@ -153,7 +153,6 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 // tombstone or marker has expired on the new one. Kafka has that gap too.
 func (d *partitions) checkNewLeader(id int32) {
 	if d.lagsBelow(id, d.expired[id]) {
-		d.c.Stats["runs abandoned"]++
 		d.c.w.Abandon("the leader has changed while a replica copied expired tombstones")
 	}
 }

@@ -47,7 +47,7 @@ type shard[S coordinator.Shard] struct {
 func newGroups(b *broker) *shards[*group.Shard] {
 	return &shards[*group.Shard]{b: b, running: map[int32]*shard[*group.Shard]{}, opts: coordloop.Options[*group.Shard]{
 		New: func(int32, kafka.LeaderEpoch) *group.Shard {
-			return group.New(group.Options{Config: properties, NewID: func() kafka.UUID { return b.n.c.w.UUID("members") }})
+			return group.New(group.Options{Config: b.n.c.data.config, NewID: func() kafka.UUID { return b.n.c.w.UUID("members") }})
 		},
 		Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup, WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
 	}}
@@ -68,6 +68,9 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 	options := func(p purpose) txnloop.Options {
 		return txnloop.Options{
 			Shards: s, Image: func() *metadata.Image { return b.image }, Timeout: 3 * time.Second, ProducerID: b.ProducerID,
+			Ask: func(req kmsg.Request, _ time.Time, done func(kmsg.Response, error)) {
+				b.Ask(req, b.n.clock().Add(3*time.Second), done) // the caller's deadline is by the real clock
+			},
 			Endpoint: func(id kafka.BrokerID) (peer.Endpoint, bool) {
 				return peer.Endpoint{Port: uint16(id)}, b.image.Broker(id) != nil
 			},

@@ -32,7 +32,6 @@ func newSite(w *World) *site {
 		Voters: voters, Observers: nodes - voters, Dynamic: true, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
 	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence, WithoutELR: r.IntN(2) == 0})
-	c.data.held = map[placement]bool{}
 	return &site{script: script{c, r}}
 }
 
@@ -88,18 +87,7 @@ func (s *site) damage() {
 }
 
 // hold keeps a replica from fetching, or lets it fetch again.
-func (s *site) hold(id kafka.BrokerID, topic string, held bool) {
-	if s.data.held[placement{id, topic}] == held {
-		return
-	}
-	s.w.Log("n%d holds %s: %v", id, topic, held)
-	s.data.held[placement{id, topic}] = held
-	if b := s.node(id).broker; b != nil && b.replicas != nil {
-		if r, err := b.replicas.Lookup(topic, 0); err == nil {
-			b.Following(r)
-		}
-	}
-}
+func (s *site) hold(id kafka.BrokerID, topic string, held bool) { s.node(id).holdFetches(topic, held) }
 
 // stop ends processes at the same time, each either cleanly or by a kill.
 func (s *site) stop(ids ...kafka.BrokerID) {

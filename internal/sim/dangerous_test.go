@@ -33,7 +33,7 @@ func TestDangerousSteps(t *testing.T) {
 func runDangerousStep(w *World) (c *RaftCluster, err error) {
 	s := newSite(w)
 	c = s.RaftCluster
-	defer c.data.endTasks()
+	defer c.w.endTasks()
 	defer func() {
 		if w.Failed() != nil {
 			_, err = recover(), w.Failed()

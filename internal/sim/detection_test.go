@@ -52,12 +52,12 @@ type trial struct {
 
 // The topics of a trial have one partition each.
 const (
-	led     = "led"     // on a, b and c; the first one leads
-	trailed = "trailed" // on b, a and c
-	pair    = "pair"    // on a and b
-	strict  = "strict"  // like led, with min.insync.replicas=3
-	paired  = "paired"  // on b and a
-	demands = "demands" // like trailed, with min.insync.replicas=3
+	led       = "led"     // on a, b and c; the first one leads
+	trailed   = "trailed" // on b, a and c
+	twoCopies = "pair"    // on a and b
+	strict    = "strict"  // like led, with min.insync.replicas=3
+	paired    = "paired"  // on b and a
+	demands   = "demands" // like trailed, with min.insync.replicas=3
 )
 
 // prompt is the time for a few requests and a commit.
@@ -74,8 +74,7 @@ func tried(run func(*trial)) simulation {
 			MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: 30 * time.Second,
 			Timeouts: longTimeouts, Silences: slices.Repeat([]time.Duration{silence}, 7),
 		})
-		c.data.held = map[placement]bool{}
-		defer c.data.endTasks()
+		defer c.w.endTasks()
 		s := &trial{&site{script: script{c, r}}, c.node(4), c.node(5), c.node(6), c.node(7), silence}
 		return c, play(c, func(*scenario) { run(s) })
 	}
@@ -97,7 +96,7 @@ func (s *trial) boot() {
 func (s *trial) createAll() {
 	s.create(led, "2", s.a, s.b, s.c)
 	s.create(trailed, "1", s.b, s.a, s.c)
-	s.create(pair, "1", s.a, s.b)
+	s.create(twoCopies, "1", s.a, s.b)
 	s.create(paired, "1", s.b, s.a)
 	s.create(strict, "3", s.a, s.b, s.c)
 	s.create(demands, "3", s.b, s.a, s.c)
@@ -132,7 +131,7 @@ func (s *trial) unchanged(topics ...string) {
 	}
 }
 
-func (s *trial) allUnchanged() { s.unchanged(led, trailed, pair, paired, strict, demands) }
+func (s *trial) allUnchanged() { s.unchanged(led, trailed, twoCopies, paired, strict, demands) }
 
 func (s *trial) fenced(n *raftNode) bool { return s.data.newest.Broker(n.id).Fenced }
 
@@ -170,7 +169,7 @@ func (s *trial) silentBroker() {
 	s.pass(prompt)
 	s.must(s.writeTo(s.b, led, -1) == 0 && s.writeTo(s.b, trailed, -1) == 0, "L6", "acks=all doesn't continue")
 	s.pass(began.Add(beforeSessionEnd).Sub(s.w.Now))
-	s.unchanged(pair, paired, strict, demands)
+	s.unchanged(twoCopies, paired, strict, demands)
 	s.within(longTimeouts.Session/2, "the fencing", func() bool { return s.fenced(s.a) })
 }
 
@@ -181,7 +180,7 @@ func (s *trial) silentController() {
 	s.hush(s.a)
 	// The quorum's fetch timeout comes first, and the new controller has to miss the broker too.
 	s.within(2500*time.Millisecond+s.silence, "the move", s.withoutA)
-	s.unchanged(pair, paired, strict, demands)
+	s.unchanged(twoCopies, paired, strict, demands)
 }
 
 func (s *trial) silentKafka() {
@@ -200,7 +199,7 @@ func (s *trial) endedProcess() {
 	s.a.crashWith(true, true)
 	s.within(prompt/2, "the move", s.withoutA)
 	s.pass(fullRefusal - prompt)
-	s.unchanged(pair, paired, strict, demands)
+	s.unchanged(twoCopies, paired, strict, demands)
 	s.within(3*prompt, "the fencing", func() bool { return s.fenced(s.a) })
 }
 
@@ -221,7 +220,7 @@ func (s *trial) cutLink() {
 	s.within(s.silence+prompt, "the removal", func() bool { return !s.partition(led).InISR(s.c.id) })
 	s.pass(longTimeouts.Session / 2)
 	s.must(s.partition(led).LeaderEpoch == 0 && s.writeTo(s.a, led, -1) == 0, "L6", "the leader doesn't go on")
-	s.unchanged(trailed, pair, paired, strict, demands)
+	s.unchanged(trailed, twoCopies, paired, strict, demands)
 }
 
 func (s *trial) cutFromControllers() {
@@ -268,7 +267,7 @@ func (s *trial) isolatedLeader() {
 	s.a.isolate(time.Minute)
 	s.within(s.silence+prompt, "the move", s.withoutA)
 	s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
-	s.must(s.writeTo(s.a, pair, 1) == 0 && s.writeTo(s.a, strict, 1) == 0, "L6", "a leader that can't be replaced doesn't acknowledge")
+	s.must(s.writeTo(s.a, twoCopies, 1) == 0 && s.writeTo(s.a, strict, 1) == 0, "L6", "a leader that can't be replaced doesn't acknowledge")
 }
 
 // pausedLeader hears from its followers again before it learns of its replacement.
@@ -323,7 +322,7 @@ func (s *trial) proxy() {
 	for _, behind := range [][]*raftNode{{s.a}, s.nodes[:s.cfg.Voters], s.nodes} {
 		s.restartProxy(s.rand, behind, listeners)
 		s.pass(3 * time.Second)
-		s.unchanged(pair, paired, strict, demands)
+		s.unchanged(twoCopies, paired, strict, demands)
 	}
 }
 
@@ -331,13 +330,13 @@ func (s *trial) proxy() {
 func (s *trial) firewall() {
 	s.boot()
 	s.create(led, "2", s.a, s.b, s.c)
-	s.create(pair, "1", s.a, s.b)
+	s.create(twoCopies, "1", s.a, s.b)
 	s.idle()
 	s.net.block(port{s.a.id, brokerListener}, time.Hour, true, errRefused)
 	s.pass(min(longTimeouts.Session, longTimeouts.Lag/2))
-	s.unchanged(led, pair)
+	s.unchanged(led, twoCopies)
 	moved := func() bool {
-		l, p := s.partition(led), s.partition(pair)
+		l, p := s.partition(led), s.partition(twoCopies)
 		return l.Leader == s.b.id && len(l.ISR) == 3 && p.Leader == s.b.id && len(p.ISR) == 2
 	}
 	s.within(longTimeouts.Lag/2, "the handover", moved)

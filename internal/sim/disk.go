@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -31,6 +32,30 @@ func (c *RaftCluster) diskError(r *rand.Rand) {
 		counting = counting || op.Kind == vfs.OpRename || op.Kind == vfs.OpTruncate
 		return counting && !c.calm && !c.inspecting && !n.rotten
 	}))
+}
+
+// failPowerAfter cuts the power in the middle of a step, after some more changes of the logs.
+func (n *raftNode) failPowerAfter(changes int) {
+	n.failing = true
+	n.disk.SetFault(func(op vfs.Op) error {
+		if n.c.inspecting || !strings.HasPrefix(op.Name, "logs") {
+			return nil
+		}
+		if op.Kind.Changes() {
+			changes--
+		}
+		if changes >= 0 {
+			return nil
+		}
+		n.powerless = true
+		n.c.w.After(0, func() {
+			if n.powerless {
+				n.c.Stats["power failures within a step"]++
+				n.crashWith(false, true)
+			}
+		})
+		return errDisk
+	})
 }
 
 // inspect runs f, in which the simulator itself uses a disk. No disk error hits f.

@@ -39,7 +39,7 @@ func (c *RaftCluster) inject(kind string, period time.Duration, end time.Time, f
 	if period == 0 {
 		return
 	}
-	count := 0
+	kind, count := c.name+kind, 0
 	c.every(c.w.Rand(kind+" times").Int64N, period, end, func() {
 		count++
 		if name := fmt.Sprintf("%s-%d", kind, count); c.w.Fault(name) {
@@ -90,7 +90,7 @@ func (c *RaftCluster) roll(r *rand.Rand) {
 // nodeSet has one bit for each node. The lowest one is for node 1.
 type nodeSet int
 
-func (n *raftNode) bit() nodeSet { return 1 << (n.id - 1) }
+func (n *raftNode) bit() nodeSet { return 1 << (n.id - n.c.cfg.IDOffset - 1) }
 
 func (c *RaftCluster) everyone() nodeSet { return 1<<len(c.nodes) - 1 }
 

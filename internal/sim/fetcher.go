@@ -82,14 +82,19 @@ func (b *broker) fetcher(id fetcherID) *fetcher {
 	return f
 }
 
-// background implements fetchloop.Background. Anything may happen before and after the work.
+// background implements fetchloop.Background. Anything may happen before and after the work, and
+// while it waits for remote storage.
 func (f *fetcher) background(work func(), done func(time.Time)) {
-	f.b.in(f.b.stall(), func() error {
-		work()
-		f.b.in(f.b.stall(), func() error {
-			done(f.b.n.clock())
+	b := f.b
+	b.in(b.stall(), func() error {
+		if before := b.n.c.data.beforeTruncation; before != nil {
+			before(b.n)
+		}
+		b.spawn(func(*task) {
+			work()
+			b.n.c.w.sleep(b.stall())
+			done(b.n.clock())
 			f.step()
-			return nil
 		})
 		return nil
 	})

@@ -86,6 +86,9 @@ func (n *raftNode) logIn(topic string, id int32) *storage.Log {
 
 // mayLose reports whether a partition has to survive the loss of a file on n.
 func (d *partitions) mayLose(n *raftNode, id int32) bool {
+	if d.undeleting {
+		return false
+	}
 	p, _ := d.partition(id)
 	if keeper := d.keeper(id); d.c.calm || keeper == nil || keeper == n || !p.InISR(keeper.id) || slices.Contains(p.Removing, keeper.id) || !p.HasReplica(n.id) {
 		return false

@@ -50,7 +50,7 @@ func runBlackouts(w *World) (c *RaftCluster, err error) {
 			_, err = recover(), w.Failed()
 		}
 	}()
-	defer c.data.endTasks()
+	defer c.w.endTasks()
 	w.Log("min.insync.replicas %d, without ELR %v, controllers of kind %d", cfg.MinISR, cfg.WithoutELR, cfg.Controllers)
 	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}}
 	b := &blackout{floorCheck: d.checkFloor(), minISR: cfg.MinISR, backups: map[kafka.BrokerID][2][]file{}}

@@ -176,7 +176,7 @@ func (s *trial) hintsForConsumers() {
 	s.expect("A2", "franz-go's alias", franz.fetch(trailed, 0), answer{kerr.NotLeaderOrFollower, alias})
 	s.expect("A2", "Java's refresh", jvm.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 	s.expect("A2", "a consumer's Metadata", rdAtC.hostOfA(second), "")
-	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(pair), s.a.endpoint().Host)
+	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(twoCopies), s.a.endpoint().Host)
 	s.pass(time.Second)
 	s.expect("A2", "librdkafka's refresh", rd.fetch(trailed, -1), answer{err: kerr.NotLeaderOrFollower})
 	s.expect("A2", "franz-go's refresh", franz.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
@@ -265,7 +265,7 @@ func (s *trial) hintsStandIn() {
 	s.data.setSafeguard(s.leader(), hints.Key, "false") // clients still have the alias
 	s.within(2*prompt, "the end of the hints", func() bool { return !s.hasNote() })
 	app := aliased()
-	s.expect("A5", "a batch for a's partition", app.produce(pair, kafka.NoProducerID, 0), answer{err: kerr.NotLeaderOrFollower})
+	s.expect("A5", "a batch for a's partition", app.produce(twoCopies, kafka.NoProducerID, 0), answer{err: kerr.NotLeaderOrFollower})
 
 	s.until("a's return", func() bool { return s.partition(kafka.TransactionStateTopic).Leader == s.a.id })
 	s.pass(prompt)

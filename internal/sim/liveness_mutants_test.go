@@ -32,7 +32,7 @@ var livenessMutants = []struct {
 		{"cluster/hints/connection.go", `, round: v.Round}`, `}`},
 	}, tried((*trial).hintsForConsumers)},
 	{"ActsAsSilentBroker", "a substitute doesn't act as the silent broker", []mutant.Edit{
-		{"api/hints.go", `slices.Contains(aboutThisBroker, key) || `, ``},
+		{"api/hints.go", `slices.Contains(aboutThisBroker, key) || `, `key < 0 || `},
 	}, tried((*trial).hintsStandIn)},
 
 	// Slow disks.

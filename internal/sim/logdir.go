@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"iter"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -97,7 +97,7 @@ func (b *broker) keptLogs() (count int) {
 	b.n.c.inspect(func() error {
 		entries, err := b.n.disk.List("logs")
 		for _, e := range entries {
-			if e.IsDir() && !strings.HasSuffix(e.Name(), "-delete") {
+			if e.IsDir() && !strings.HasSuffix(e.Name(), "-delete") && !strings.HasSuffix(e.Name(), "-future") {
 				count++
 			}
 		}
@@ -112,6 +112,9 @@ func (b *broker) startReplicas() {
 	opened := b.dir().Logs()
 	b.assembled.Start(b.image)
 	for _, l := range opened {
+		if kept.Has(b.image, l.TopicID()) && !strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) {
+			continue // a kept log has the name of a deleted one
+		}
 		// A stray copy must count, or it would make up for a log that was deleted.
 		if b.dir().Log(l.Partition()) != l && (strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) || !b.hasOtherCopy(l)) {
 			aside++
@@ -167,31 +170,39 @@ func (d *partitions) fill(r *rand.Rand) {
 	}
 	end, greedy := c.w.Now.Add(upTo(r, longestFault)), r.IntN(2) == 0
 	for _, n := range victims {
-		if n.filled {
-			continue
-		}
-		c.w.Log("n%d: the disk fills up, to the last byte %v", n.id, greedy)
-		n.filled = true
-		n.leave(r.Int64N(n.reserve() * 5 / 4))
-		var again func()
-		again = func() {
-			if n.filled = !c.calm && c.w.Now.Before(end); !n.filled {
-				c.w.Log("n%d: the disk has room", n.id)
-				n.disk.SetCapacity(0)
-				return
-			}
-			if greedy {
-				n.leave(0)
-			}
-			c.w.After(50*time.Millisecond, again)
-		}
-		again()
+		n.fill(r, end, greedy)
 	}
+}
+
+func (n *raftNode) fill(r *rand.Rand, end time.Time, greedy bool) {
+	c := n.c
+	if n.filled || c.data.undeleting {
+		return
+	}
+	c.w.Log("n%d: the disk fills up, to the last byte %v", n.id, greedy)
+	n.filled = true
+	n.leave(r.Int64N(n.reserve() * 5 / 4))
+	var again func()
+	again = func() {
+		if n.filled = !c.calm && c.w.Now.Before(end); !n.filled {
+			c.w.Log("n%d: the disk has room", n.id)
+			n.disk.SetCapacity(0)
+			return
+		}
+		if greedy {
+			n.leave(0)
+		}
+		c.w.After(50*time.Millisecond, again)
+	}
+	again()
 }
 
 // waitForSpace replaces the wait of a write that has used up the reserve file. A step can't wait
 // here, so a few bytes become free at once.
 func (n *raftNode) waitForSpace(_ string, _ error, waits int) bool {
+	if !n.filled {
+		return false // a script has injected the error
+	}
 	n.c.Stats["writes waited for space"]++
 	n.leave(256 << waits)
 	return true
@@ -226,7 +237,6 @@ type decay struct {
 	// step leave out what lies below it, and repaired looks at it in the end.
 	rotBelow map[rotPlace]kafka.Offset
 	stats    scrub.Stats
-	tasks    []func() // each ends a coroutine
 }
 
 type rotPlace struct {
@@ -237,7 +247,7 @@ type rotPlace struct {
 // rotten reports whether a fault of the files explains an error.
 func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error) bool {
 	damagedOrRemoved := errors.As(err, new(*logfile.CorruptError)) || logfile.IsNotExist(err)
-	return damagedOrRemoved && p.Topic == topicName && d.faulty(id, p.Partition)
+	return damagedOrRemoved && d.hadFault(id, p)
 }
 
 // unlessRotten drops the error of a log that has failed because of an injected fault. A node only
@@ -398,7 +408,7 @@ func (d *partitions) repaired() bool {
 	for id := range int32(d.cfg.Partitions) {
 		p, _ := d.partition(id)
 		if why := d.needsOperator(id, &p); why != "" {
-			d.c.Stats["runs in which "+why]++
+			d.c.w.Abandon(why)
 			return false
 		}
 		for _, m := range p.Replicas {
@@ -464,35 +474,8 @@ func (t *task) scrubOptions() *scrub.Options {
 	}
 }
 
-// task runs code that blocks, as a coroutine. It only runs within steps of its process.
-type task struct {
-	b      *broker
-	yield  func(struct{}) bool
-	resume func() error
-}
-
-// spawn runs f until it first blocks.
-func (b *broker) spawn(f func(*task)) {
-	t := &task{b: b}
-	next, stop := iter.Pull(func(yield func(struct{}) bool) {
-		t.yield = yield
-		f(t)
-	})
-	t.resume = func() error {
-		next()
-		b.listed = nil // a repaired log may have been opened
-		return nil
-	}
-	b.n.c.data.tasks = append(b.n.c.data.tasks, stop)
-	next()
-}
-
-// endTasks ends the coroutines of all processes.
-func (d *partitions) endTasks() {
-	for _, stop := range d.tasks {
-		stop()
-	}
-}
+// spawn runs f until it first blocks. It goes on only within steps of this process.
+func (b *broker) spawn(f func(*task)) { b.n.c.w.spawn(b, f) }
 
 // sleep lets anything happen in the meantime, sometimes even if d is 0.
 func (t *task) sleep(d time.Duration) error {
@@ -501,14 +484,6 @@ func (t *task) sleep(d time.Duration) error {
 	}
 	t.b.in(d, t.resume)
 	return t.block()
-}
-
-func (t *task) block() error {
-	if t.yield == nil || !t.yield(struct{}{}) {
-		t.yield = nil
-		return scrub.ErrStopped
-	}
-	return nil
 }
 
 func (t *task) ask(to kafka.BrokerID, req kmsg.Request) (resp kmsg.Response, err error) {
@@ -603,7 +578,7 @@ func (b *broker) openDirs() error {
 
 func (b *broker) openDir(path string) (*storage.Dir, error) {
 	n := b.n
-	return storage.OpenDir(path, storage.Options{FS: n.disk, Files: n.files, SyncAllFrom: 2, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
+	return storage.OpenDir(path, storage.Options{FS: n.disk, Files: n.files, SyncAllFrom: 2, ProducerExpiration: 24 * time.Hour, Verification: !n.c.data.cfg.Scripted, Reserve: n.reserve()})
 }
 
 // dirID returns the ID of a log directory. One of several is formatted at its first use.
@@ -644,7 +619,7 @@ func (b *broker) dirsFailed(ids ...kafka.DirectoryID) { b.lifecycle.DirsFailed(b
 func (d *partitions) failDir(r *rand.Rand) {
 	n := d.c.nodes[len(d.c.nodes)-1]
 	b := n.broker
-	if b == nil || b.table == nil || b.offline != nil || len(b.dir().Logs()) == 0 || d.c.w.Now.Before(n.paused) || d.hasThinCopy(n.id) {
+	if b == nil || b.table == nil || b.offline != nil || len(b.dir().Logs()) == 0 || d.c.w.Now.Before(n.paused) || d.hasThinCopy(n.id) || d.undeleting {
 		return
 	}
 	n.do(n.life, func() error {

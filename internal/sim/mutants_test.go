@@ -18,6 +18,14 @@ func TestMutants(t *testing.T) {
 		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: edits})
 		runs[name] = run
 	}
+	of := func(feature string) mutantAdder {
+		return func(run simulation) func(name, rule, file, from, to string, more ...mutant.Edit) {
+			return func(name, rule, file, from, to string, more ...mutant.Edit) {
+				add(feature+"-"+name, rule, append(more, mutant.Edit{file, from, to}), run)
+			}
+		}
+	}
+	undeleteMutants(of("undelete"))
 	for _, m := range raftMutants {
 		add(m.name, m.rule, m.edits, quorum(m.change))
 	}

@@ -203,9 +203,13 @@ func (d *partitions) lowerMinISR() {
 
 func (d *partitions) configRequest(key, value string) kmsg.Request {
 	d.c.w.Log("set %s=%s", key, value)
+	return topicConfigRequest(topicName, key, value)
+}
+
+func topicConfigRequest(topic, key, value string) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topicName,
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 	}}
 	return req

@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -14,7 +15,10 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/partition/compaction"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -73,6 +77,10 @@ type DataConfig struct {
 	KeepLeaders bool
 	// Assignment, if not nil, has the replicas of each partition.
 	Assignment [][]int32
+	// Scripted is set in a rig. Its voters are no brokers, and no transaction is verified.
+	Scripted bool
+	// Properties has further keys for the files of all nodes.
+	Properties map[string]string
 
 	Outages    OutagesConfig
 	Operations OperationsConfig
@@ -160,9 +168,10 @@ func drawSilences(r *rand.Rand, nodes int) (silences []time.Duration) {
 
 // partitions contains a cluster's producers and the checks of the records they write.
 type partitions struct {
-	c      *RaftCluster
-	cfg    DataConfig
-	config func() *config.Broker // of all brokers
+	c                *RaftCluster
+	cfg              DataConfig
+	config           func() *config.Broker // of all brokers
+	controllerConfig func() *config.Broker
 	*partitionCheck
 	groups *groupCheck
 	txns   *txnCheck
@@ -175,8 +184,30 @@ type partitions struct {
 	keepers map[int32]*raftNode // see files.go
 	cleaner *compaction.Cleaner // shared by all brokers
 
+	extras
+
 	produced uint64
 	until    time.Time // when the producers stop
+}
+
+// extras is what features add to a cluster. Each field may be zero.
+type extras struct {
+	// undeleting is set from the topic's deletion until its replicas are in sync again. No disk
+	// loses data meanwhile, because a restored partition begins with one copy.
+	undeleting bool
+	// copies is set in a standby. The checks of each step don't apply to its logs.
+	copies bool
+	// uploaded returns a log's batches in remote storage, in order.
+	uploaded   func(*storage.Log) []record.Batch
+	newStandby func(*broker) assembly.Standby
+	// decided is called when a controller proposes records. req is nil for a periodic decision.
+	decided   func(req kmsg.Request, before, after *metadata.Image)
+	newTier   func(*broker) *remote.Manager
+	afterStep func(*raftNode)
+	// beforeTruncation is called before a follower truncates its log, or skips ahead.
+	beforeTruncation func(*raftNode)
+	// recoveries has the offsets from which brokers see the epochs of a recovered quorum.
+	recoveries []kafka.Offset
 }
 
 // placement identifies a broker's replicas of a topic.
@@ -191,6 +222,8 @@ const topicName = "t"
 func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
 	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
+	c.data.controllerConfig = sync.OnceValue(func() *config.Broker { return propertiesWith(data.Properties) })
+	c.data.held = map[placement]bool{}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
 		err := n.disk.Mkdir("logs")
@@ -225,6 +258,7 @@ func (d DataConfig) brokerConfig() *config.Broker {
 	if d.Operations.Synced {
 		keys["log.flush.interval.messages"] = "1"
 	}
+	maps.Copy(keys, d.Properties)
 	return propertiesWith(keys)
 }
 
@@ -267,7 +301,7 @@ func (d *partitions) workload(until time.Time) {
 // createTopic sends the request to a random broker, which forwards it to the active controller. It
 // retries every second until the topic exists.
 func (d *partitions) createTopic() {
-	if d.newest.Topic(topicName) != nil {
+	if d.newest.Topic(topicName) != nil || d.undeleting {
 		return
 	}
 	w := d.c.w

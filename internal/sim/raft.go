@@ -25,9 +25,10 @@ import (
 // RaftCluster is a metadata quorum and its observers.
 type RaftCluster struct {
 	w        *World
+	name     string // sets a second cluster apart: it precedes the names of its faults
 	cfg      RaftConfig
 	net      *Net
-	nodes    []*raftNode // indexed by id - 1; the first cfg.Voters are the voters at the start
+	nodes    []*raftNode // in the order of their ids; the first cfg.Voters are the voters at the start
 	static   raft.VoterSet
 	calm     bool      // the faults have ended
 	operated time.Time // the last step of callOperator, which comes after the clients have ended
@@ -35,6 +36,8 @@ type RaftCluster struct {
 	logger   *slog.Logger
 	// inspecting is set while the simulator itself uses a disk.
 	inspecting bool
+	// epilogue, if not nil, goes on after the final checks.
+	epilogue func() error
 
 	data     *partitions // nil if the run has only a quorum
 	proposed uint64
@@ -95,7 +98,7 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 	}
 	c.net.received = c.received
 	for i := range cfg.Voters + cfg.Observers {
-		n := &raftNode{c: c, id: kafka.BrokerID(i + 1), disk: vfs.NewMem(), old: cfg.OldNodes}
+		n := &raftNode{c: c, id: cfg.IDOffset + kafka.BrokerID(i+1), disk: vfs.NewMem(), old: cfg.OldNodes}
 		n.dir[0], n.dir[15] = 0xd0, byte(i+1)
 		// In a dynamic quorum, an observer may become a voter.
 		n.canVote = i < cfg.Voters || cfg.Dynamic
@@ -168,6 +171,9 @@ func (c *RaftCluster) format(n *raftNode) {
 	}
 }
 
+// id returns the ID by which brokers, controllers and clients know the cluster.
+func (c *RaftCluster) id() string { return c.name + clusterID }
+
 func (c *RaftCluster) String() string {
 	if c.data == nil {
 		return c.cfg.String()
@@ -180,6 +186,7 @@ func (c *RaftCluster) String() string {
 func (c *RaftCluster) commits() *commitCheck { return c.commit }
 
 func (c *RaftCluster) node(id kafka.BrokerID) *raftNode {
+	id -= c.cfg.IDOffset
 	if id < 1 || int(id) > len(c.nodes) {
 		return nil
 	}
@@ -301,7 +308,7 @@ func (c *RaftCluster) leader() *raftNode {
 func (c *RaftCluster) Run() error {
 	w := c.w
 	if c.data != nil {
-		defer c.data.endTasks()
+		defer c.w.endTasks()
 	}
 	for _, n := range c.nodes {
 		n.startAfter(upTo(w.Rand("start"), time.Second))
@@ -316,23 +323,7 @@ func (c *RaftCluster) Run() error {
 	if err := w.Run(end); err != nil || w.abandoned {
 		return err
 	}
-	w.Log("healed")
-	c.calm = true
-	c.net.Heal()
-	for _, n := range c.nodes {
-		if n.paused.After(w.Now) {
-			n.paused = w.Now
-		}
-		if !n.up {
-			n.start()
-		} else {
-			todo := n.inbox
-			n.inbox = nil
-			for _, f := range todo {
-				f()
-			}
-		}
-	}
+	c.heal()
 	if c.cfg.ReconfigureEvery > 0 {
 		w.After(settled, c.lastChange)
 	}
@@ -353,7 +344,32 @@ func (c *RaftCluster) Run() error {
 	if v := w.Failed(); v != nil {
 		return v
 	}
+	if c.epilogue != nil && !w.abandoned {
+		return c.epilogue()
+	}
 	return nil
+}
+
+// heal ends all faults.
+func (c *RaftCluster) heal() {
+	w := c.w
+	w.Log("healed")
+	c.calm = true
+	c.net.Heal()
+	for _, n := range c.nodes {
+		if n.paused.After(w.Now) {
+			n.paused = w.Now
+		}
+		if !n.up {
+			n.start()
+		} else {
+			todo := n.inbox
+			n.inbox = nil
+			for _, f := range todo {
+				f()
+			}
+		}
+	}
 }
 
 // workload proposes records to every node that believes it is the leader. The records of a deposed

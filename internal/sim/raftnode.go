@@ -31,7 +31,9 @@ const clusterID = "simulated-cluster-0000"
 
 // raftNode is a machine: a disk and a process that stores a replica of the metadata log on it.
 type raftNode struct {
-	rack string // of its next registration
+	rack          string // of its next registration
+	segmentBytes  int32  // replaces that of the cluster, unless it is 0
+	skipsUploaded bool   // follower.fetch.last.tiered.offset.enable
 
 	crowding
 	c   *RaftCluster
@@ -43,6 +45,8 @@ type raftNode struct {
 	slow    slowness
 	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
 	lostEnds bool
+	// damaged is set once a script has damaged any of its logs.
+	damaged bool
 	// cutOpenFile is set if a segment was cut while the present process ran.
 	cutOpenFile bool
 	// beforeStart changes the disk before the next process starts. It may be nil.
@@ -55,6 +59,8 @@ type raftNode struct {
 
 	up          bool
 	doomed      bool          // the process ends right after its next fetch of partitions
+	powerless   bool          // the power has failed during this step; see failPowerAfter
+	failing     bool          // the power fails soon, or has failed
 	dark        bool          // the machine has no power
 	forgot      bool          // it has lost records and has not caught up yet
 	emptied     bool          // like forgot, but only if the whole metadata log was removed
@@ -216,6 +222,8 @@ func (l *watchedLog) Flush() error {
 func (n *raftNode) endpoint() raft.Endpoint {
 	return raft.Endpoint{Listener: controllerListener, Host: fmt.Sprintf("node%d", n.id), Port: 9093 + n.moved}
 }
+
+func (n *raftNode) onlyController() bool { return n.canVote && n.c.data.cfg.Scripted }
 
 // key identifies the node with its present disk.
 func (n *raftNode) key() raft.ReplicaKey { return raft.ReplicaKey{ID: n.id, Directory: n.dir} }
@@ -523,6 +531,7 @@ func (n *raftNode) guard(f func() error) {
 	switch {
 	case errors.As(err, &broken) && !n.rotten:
 		n.c.w.Fail(broken.Text[:2], "node %d: %s", n.id, broken.Text)
+	case n.powerless: // the crash follows
 	case errors.Is(err, errDisk):
 		n.c.w.Log("n%d ends: %v", n.id, err)
 		n.c.Stats["disk errors"]++
@@ -555,8 +564,11 @@ func (n *raftNode) do(life int, f func() error) {
 }
 
 func (n *raftNode) run(life int, f func() error) {
-	if n.up && n.life == life {
+	if n.up && n.life == life && !n.powerless {
 		n.guard(f)
+		if d := n.c.data; d != nil && d.afterStep != nil {
+			d.afterStep(n)
+		}
 		n.after()
 	}
 }
@@ -565,7 +577,7 @@ func (n *raftNode) run(life int, f func() error) {
 // tick.
 func (n *raftNode) after() {
 	w := n.c.w
-	if w.failed != nil || n.replica == nil || !n.up {
+	if w.failed != nil || n.replica == nil || !n.up || n.powerless {
 		return
 	}
 	for n.replica.HasUndelivered() && w.failed == nil {
@@ -666,6 +678,10 @@ func (n *raftNode) lastFetch(k *conn) {
 // crashWith terminates the process immediately. If lossless is true, the disk retains all data, as
 // if only the process had been killed. power specifies whether the machine still has power.
 func (n *raftNode) crashWith(lossless, power bool) {
+	if n.powerless {
+		lossless, n.powerless = false, false
+	}
+	n.failing = false
 	n.c.w.Log("n%d crashes, lossless %v, with power %v", n.id, lossless, power)
 	n.up, n.dark = false, !power
 	n.c.net.ended(n.id, power)

@@ -33,7 +33,7 @@ func runRestore(w *World) (c *RaftCluster, err error) {
 			_, err = recover(), w.Failed()
 		}
 	}()
-	defer c.data.endTasks()
+	defer c.w.endTasks()
 	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}}
 	for _, n := range c.nodes {
 		n.start()
@@ -45,7 +45,7 @@ func runRestore(w *World) (c *RaftCluster, err error) {
 	copies, hasLate := d.copyInTurn()
 
 	c = c.restoredFrom(copies)
-	defer c.data.endTasks()
+	defer c.w.endTasks()
 	d = &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, records: d.records}
 	d.checkFloor()
 	for _, n := range c.nodes {

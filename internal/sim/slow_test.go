@@ -55,20 +55,20 @@ func (s *trial) quick(d time.Duration) {
 func (s *trial) slowDisk() {
 	s.begin()
 	s.must(s.Stats["probes"] == 0, "L6", "a healthy cluster probes its disks")
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(s.slowness(), 6*time.Second)
 	s.within(bypassTime, "the move", s.withoutA)
 	s.pass(time.Second) // a leader like Kafka's first answers the fetch that waits
 	s.quick(s.a.slow.until.Sub(s.w.Now) + 8*time.Second)
 	s.must(s.partition(led).LeaderEpoch == 1 && s.partition(trailed).PartitionEpoch == 1, "L6", "the replica came and went")
-	s.unchanged(pair, paired, strict, demands)
+	s.unchanged(twoCopies, paired, strict, demands)
 	s.within(15*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id && s.partition(trailed).InISR(s.a.id) })
 }
 
 // slowDiskNeeded lets another replica end. The slow one must return, but not as the leader.
 func (s *trial) slowDiskNeeded() {
 	s.begin()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(300*time.Millisecond, time.Minute)
 	s.within(bypassTime, "the move", s.withoutA)
 	s.c.crashWith(true, true)
@@ -80,7 +80,7 @@ func (s *trial) slowDiskNeeded() {
 // staleLeader has a slow disk, and doesn't learn that it was replaced.
 func (s *trial) staleLeader() {
 	s.begin()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(200*time.Millisecond, time.Minute)
 	s.a.broker.applying = true // no image is applied from now on
 	s.within(bypassTime, "the move", s.withoutA)
@@ -93,7 +93,7 @@ func (s *trial) slowController() {
 	s.boot()
 	s.a = s.leader()
 	s.createAll()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(s.slowness(), time.Minute)
 	s.within(bypassTime, "the move", s.withoutA)
 	s.within(bypassTime, "the resignation", func() bool { return s.leader() != nil && s.leader() != s.a })
@@ -108,7 +108,7 @@ func (s *trial) allDisksSlow() {
 	s.boot()
 	s.a = s.leader()
 	s.createAll()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	delay := s.slowness()
 	for _, n := range s.nodes {
 		n.slowDown(delay, 5*time.Second)
@@ -122,7 +122,7 @@ func (s *trial) allDisksSlow() {
 func (s *trial) allSlowAndPause() {
 	s.data.cfg.Silences = defaultSilence
 	s.begin()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	for _, n := range s.nodes {
 		n.slowDown(200*time.Millisecond, time.Hour)
 	}
@@ -136,7 +136,7 @@ func (s *trial) fullDisk() {
 	s.data.cfg.Operations.FillEvery = time.Hour // for the reserve
 	s.begin()
 	s.a.leave(s.a.reserve() / 2)
-	s.within(bypassTime, "the move", func() bool { return s.withoutA() && s.partition(pair).Leader == s.b.id })
+	s.within(bypassTime, "the move", func() bool { return s.withoutA() && s.partition(twoCopies).Leader == s.b.id })
 	s.pass(time.Second)
 	s.quick(3 * time.Second)
 	s.unchanged(paired, strict, demands)
@@ -151,7 +151,7 @@ func (s *trial) busyDisk() {
 	s.boot()
 	s.a = s.leader()
 	s.createAll()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slow.saturated = true
 	s.a.slowDown(350*time.Millisecond, time.Minute)
 	s.pass(15 * time.Second)
@@ -166,7 +166,7 @@ func (s *trial) busyDisk() {
 func (s *trial) stuckClients() {
 	s.data.cfg.Silences = defaultSilence
 	s.begin()
-	s.keepWriting(s.a, pair)
+	s.keepWriting(s.a, twoCopies)
 	s.a.slow.inHandlers = true
 	s.a.slowDown(time.Hour, 40*time.Second)
 	s.pass(25 * time.Second)
@@ -180,7 +180,7 @@ func (s *trial) allClientsStuck() {
 	s.data.cfg.Silences = defaultSilence
 	s.begin()
 	for _, n := range s.nodes {
-		s.keepWriting(n, pair)
+		s.keepWriting(n, twoCopies)
 		n.slow.inHandlers = true
 		n.slowDown(time.Hour, time.Minute)
 	}

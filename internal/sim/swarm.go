@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // RaftConfig is the configuration drawn by a seed before its run. No run has all kinds of faults,
@@ -11,6 +13,7 @@ import (
 type RaftConfig struct {
 	Voters    int
 	Observers int
+	IDOffset  kafka.BrokerID // is added to the ids of the nodes, which begin at 1
 	// Dynamic selects kraft.version 1, which stores the voters in records. Otherwise the voters
 	// come from controller.quorum.voters.
 	Dynamic  bool

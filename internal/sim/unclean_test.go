@@ -65,7 +65,7 @@ func runDisaster(w *World) (c *RaftCluster, err error) {
 			_, err = recover(), w.Failed()
 		}
 	}()
-	defer c.data.endTasks()
+	defer c.w.endTasks()
 	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, committed: map[uint64]bool{}}
 	d.setUp()
 	d.decay()

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"hash"
 	"hash/fnv"
+	"iter"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/scrub"
 )
 
 // World contains the virtual clock, the scheduled events and the random numbers of one run.
@@ -25,6 +28,9 @@ type World struct {
 	Events    int
 	failed    *Violation
 	abandoned bool
+	excuse    string            // why the run was abandoned
+	running   *task             // nil outside of tasks
+	tasks     []func()          // each ends one
 	Trace     func(line string) // called with every logged event; see Log
 
 	// Faults contains the names of the faults so far. If Only is not nil, no other faults happen
@@ -95,7 +101,13 @@ func (w *World) At(t time.Time, f func()) {
 func (w *World) After(d time.Duration, f func()) { w.At(w.Now.Add(d), f) }
 
 // Run executes the scheduled events up to and including end, or until an invariant is violated.
-func (w *World) Run(end time.Time) error {
+func (w *World) Run(end time.Time) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			w.failWith(p)
+			err = w.Run(end) // returns at once
+		}
+	}()
 	last := int64(end.Sub(start))
 	for w.failed == nil && !w.abandoned && len(w.queue) > 0 && w.queue[0].at <= last {
 		e := w.queue.pop()
@@ -135,10 +147,19 @@ func (w *World) Fail(invariant, format string, args ...any) {
 	}
 }
 
+// failWith turns a panic into a violation, so that its seed is reported and shrunk.
+func (w *World) failWith(p any) {
+	if v, ok := p.(*Violation); ok {
+		w.Fail(v.Invariant, "%s", v.Text)
+	} else {
+		w.Fail("panic", "%v\n%s", p, debug.Stack())
+	}
+}
+
 // Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
 func (w *World) Abandon(why string) {
 	w.Log("abandoned: %s", why)
-	w.abandoned = true
+	w.abandoned, w.excuse = true, why
 }
 
 // Failed returns the first invariant violation or nil.
@@ -154,6 +175,86 @@ func (w *World) Hash() string {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], w.hash.Sum64())
 	return fmt.Sprintf("%x-%d", b, w.Events)
+}
+
+// task runs code that blocks, as a coroutine.
+type task struct {
+	b      *broker // nil unless it is a part of a process
+	yield  func(struct{}) bool
+	resume func() error
+}
+
+// spawn runs f until it first blocks.
+func (w *World) spawn(b *broker, f func(*task)) {
+	t := &task{b: b}
+	next, stop := iter.Pull(func(yield func(struct{}) bool) {
+		defer func() {
+			if p := recover(); p != nil && t.yield != nil {
+				w.failWith(p)
+			}
+		}()
+		t.yield = yield
+		f(t)
+	})
+	t.resume = func() error {
+		outer := w.running
+		w.running = t
+		next()
+		w.running = outer
+		if b != nil {
+			b.listed = nil // a repaired log may have been opened
+		}
+		return nil
+	}
+	w.tasks = append(w.tasks, func() {
+		w.running = t
+		stop()
+	})
+	_ = t.resume()
+}
+
+// endTasks ends all coroutines, after a run.
+func (w *World) endTasks() {
+	for _, stop := range w.tasks {
+		stop()
+	}
+}
+
+// block returns an error if the run has ended meanwhile.
+func (t *task) block() error {
+	if t.yield == nil || !t.yield(struct{}{}) {
+		t.yield = nil
+		return scrub.ErrStopped
+	}
+	return nil
+}
+
+// wait blocks the running task until wake is first called. If the run or the task's process ends
+// before that, it doesn't return.
+func (w *World) wait(begin func(wake func())) {
+	t, woken := w.running, false
+	begin(func() {
+		if !woken {
+			woken = true
+			w.resumeAfter(t, 0)
+		}
+	})
+	if err := t.block(); err != nil {
+		panic(err)
+	}
+}
+
+// sleep blocks the running task for some time.
+func (w *World) sleep(d time.Duration) {
+	w.wait(func(func()) { w.resumeAfter(w.running, d) })
+}
+
+func (w *World) resumeAfter(t *task, d time.Duration) {
+	if t.b != nil {
+		t.b.in(d, t.resume)
+	} else {
+		w.After(d, func() { _ = t.resume() })
+	}
 }
 
 // event is a scheduled event. Its time is in nanoseconds since start.

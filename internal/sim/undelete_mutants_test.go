@@ -1,12 +1,6 @@
-package keptsim
+package sim
 
-import (
-	"testing"
-
-	"github.com/highwater/highwater/internal/testkit/mutant"
-)
-
-func TestMutants(t *testing.T) {
+func undeleteMutants(caughtBy mutantAdder) {
 	const (
 		plan     = "metadata/kept/plan.go"
 		topic    = "metadata/kept/topic.go"
@@ -17,24 +11,19 @@ func TestMutants(t *testing.T) {
 		set      = "partition/replica/set.go"
 		offsets  = "coordinator/group/offsets_kept.go"
 	)
-	var all []mutant.Mutant
-	f := func(name, rule, file, from, to string) {
-		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, from, to}}})
-	}
+	f := caughtBy(onKeptTopic((*undeletion).rounds))
 	f("protected", "a protected topic isn't deleted", control, "pattern != \"\"", "false")
 	f("whole-name", "a pattern matches a whole name", "metadata/kept/protect.go", "re.FindString(topic) == topic", "re.MatchString(topic)")
 	f("off", "nothing is kept by default", control, "d.keep > 0 && ", "")
 	f("in-sync", "only a copy that was in sync is complete", plan, "slices.Contains(p.InSync, id) && ", "")
 	f("crashed", "a copy that was kept after a crash may lack its end", replicas, "s.keep(d, l, clean)", "s.keep(d, l, clean || true)")
 	f("complete-first", "a complete copy beats a longer one", plan, " || s.Complete != o.Complete", "")
-	f("epoch-first", "a newer copy beats a longer one", plan, "cmp.Compare(s.LastEpoch, o.LastEpoch), ", "")
 	f("lost-files", "a copy that has lost files is not used", logs, "size != about.Bytes", "size < 0")
 	f("restart", "kept logs survive a start", "partition/storage/dir.go", "!d.kept.find(p)", "true")
 	f("missed", "a broker that has missed the deletion keeps its log", set, "s.keepFound(d)", "")
 	f("renamed", "a broker may miss a deletion and a new name together", set, "s.removeRenamed(changes)", "")
 	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1)", "s.LastEpoch + 1")
 	f("stale", "only the source is in the ISR", control, "[]kafka.BrokerID{s.Broker}", "append([]kafka.BrokerID{s.Broker}, without(replicas, s.Broker)...)")
-	f("hidden", "a stale log keeps no unchecked records below its start", "partition/replica/follow.go", "&& !hidden", "&& (!hidden || true)")
 	f("empty-source", "a source never leads with an empty log", set, "!source.Missing && s.lacksKept", "false && !source.Missing && s.lacksKept")
 	f("configs", "the configs return with the topic", topic, "l.Configs = c.Entries", "")
 	f("log-start", "deleted records stay deleted", logs, "startOffsets: l.Start", "startOffsets: 0")
@@ -44,11 +33,9 @@ func TestMutants(t *testing.T) {
 	f("outcome", "a committed transaction is shown", txns, "return o, true", "return open, true")
 	f("old-coordinator", "a former coordinator changes no outcome", txns, "old.CoordinatorEpoch >= o.CoordinatorEpoch", "false")
 	f("alive", "a live transaction is left to its coordinator", txns, "open, r.Untracked", "open, true")
-	f("earlier-txn", "outcomes don't apply to an incomplete copy", txns, "!s.Complete", "false")
 	f("name-taken", "transactions are aborted if the name was taken", control, "t.Untracked = true", "")
 	f("other-name", "transactions are aborted under another name", control, "name != t.Name || ", "")
 	f("too-old", "transactions are aborted after the longest timeout", control, " || k.mayLackOutcomes(x.Now, t)", "")
-	f("unplanned", "transactions are aborted in a copy that the plan has not seen", replicas, "began >= from.Epoch", "began >= 0")
 	f("sync-markers", "the markers are synced", replicas, "err = log.Flush(log.EndOffset())", "")
 	f("entry-stays", "the entry stays until the source has led", control, " && !recovers(img.TopicByID(t.ID))", "")
 	f("save-offsets", "offsets are saved from a new topic of the name", offsets, "m.write(&m.saves, saved, n, &o)", "")
@@ -59,5 +46,16 @@ func TestMutants(t *testing.T) {
 	f("hold", "recovered metadata erases nothing", control, " && !HoldsDeletions(img)", "")
 	f("erase", "logs go with their entry", replicas, "s.opts.Removed(d.Dir, l.Name, 0)", "")
 	f("oldest", "a full disk gives up the oldest topic first", logs, "logs[0].Deleted < oldest[0].Deleted", "logs[0].Deleted > oldest[0].Deleted")
-	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+
+	f = caughtBy(undeleteScripts["hidden"])
+	f("hidden", "a stale log keeps no unchecked records below its start", "partition/replica/follow.go", "&& !hidden", "&& (!hidden || true)")
+
+	f = caughtBy(undeleteScripts["unplanned"])
+	f("unplanned", "transactions are aborted in a copy that the plan has not seen", replicas, "began >= from.Epoch", "began >= 0")
+
+	f = caughtBy(undeleteScripts["earlier-txn"])
+	f("earlier-txn", "outcomes don't apply to an incomplete copy", txns, "!s.Complete", "false")
+
+	f = caughtBy(undeleteScripts["epoch-first"])
+	f("epoch-first", "a newer copy beats a longer one", plan, "cmp.Compare(s.LastEpoch, o.LastEpoch), ", "")
 }
