@@ -26,6 +26,7 @@ func TestMutants(t *testing.T) {
 		}
 	}
 	undeleteMutants(of("undelete"))
+	tieredMutants(of("tiered"))
 	for _, m := range raftMutants {
 		add(m.name, m.rule, m.edits, quorum(m.change))
 	}

@@ -1,12 +1,6 @@
-package tiersim
+package sim
 
-import (
-	"testing"
-
-	"github.com/highwater/highwater/internal/testkit/mutant"
-)
-
-func TestMutants(t *testing.T) {
+func tieredMutants(caughtBy mutantAdder) {
 	const (
 		view      = "partition/tiered/view.go"
 		history   = "partition/tiered/history.go"
@@ -18,10 +12,7 @@ func TestMutants(t *testing.T) {
 		prefix    = "partition/remote/prefix.go"
 		read      = "partition/remote/read.go"
 	)
-	var all []mutant.Mutant
-	f := func(name, rule, file, from, to string) {
-		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, from, to}}})
-	}
+	f := caughtBy(runTiered(tieredEndings...))
 	f("uploaded", "a local segment goes only if it is uploaded", local, "min(uploaded, l.hw.Load())", "l.hw.Load()")
 	f("finished", "an unfinished upload covers nothing", view, "s.State == CopyFinished && p.From", "s.State <= CopyFinished && p.From")
 	f("live", "a deleted segment covers nothing", view, "s.State == CopyFinished && p.From", "s.State >= CopyFinished && p.From")
@@ -32,35 +23,54 @@ func TestMutants(t *testing.T) {
 	f("time", "a segment expires with its newest record", retention, "p.MaxTimestamp < now-r.Millis", "p.EventTime < now-r.Millis")
 	f("overlap", "each remote byte counts once", retention, "end, n = p.Start, ", "end, n = p.End-1, ")
 	f("pending", "uploaded bytes don't count as local too", "partition/remote/round.go", "epoch, backlog.Bytes", "epoch, k.log.Size()")
-	f("evidence", "an empty catalogue moves no log start", retention, "m.Start, v.DeletedEnd()", "m.Start, m.LocalStart")
-	f("catch-up", "a new leader passes what its predecessor has deleted", retention, "m.Start, v.DeletedEnd()", "m.Start, m.Start")
 	f("below-start", "a remote segment goes only if it lies below the log start", retention, "s.Last < start &&", "s.Start < start &&")
-	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")
 	f("replaced", "an unfinished upload stays until it is replaced", retention, " && v.replaced(s, start, localStart)", "")
 	f("abandoned", "an unfinished upload goes once it is replaced", retention, "v.replaced(s, start, localStart)", "false")
 	f("resume", "a deletion is resumed", retention, " || s.State == DeleteStarted", "")
 	f("announce", "the catalogue changes before the objects go", "partition/remote/delete.go", "s.write(ctx, *seg, tiered.DeleteStarted)", "seg, m.o.Store.Delete(ctx, seg)")
 	f("failed", "a failed upload doesn't finish", upload, "cmp.Or(u.unchanged(), err)", "u.unchanged()")
 	f("new-topic", "a sweep waits for current metadata", sweep, "m.o.AwaitMetadata(ctx)", "ctx.Err()")
+	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
+	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.tier.HasRemoteOnly() {", "if false {")
+	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
+	f("follower-off", "only a leader gives up the remote records", tier, "!leads && t.HasRemoteOnly()", "false")
+
+	f = caughtBy(tieredEnding((*tiering).abortAcrossTiers))
+	f("snapshot", "a missing snapshot is rebuilt", tier, "v.segments[i].Base)", "base)")
+	f("aborted", "an abort may be in a local segment", read, "k.log.Tier().EachAborted(from, add)", "nil")
+	f("producers", "a new follower learns of open transactions", prefix, "ps.Apply(&facts)", "_ = facts")
+	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "c != nil && *c ==", "true || *c ==")
+	f("first-snapshot", "a lost first snapshot is restored", tier, "return err != nil", "return false")
+
+	f = caughtBy(tieredEnding((*tiering).divergeRemotely))
+	f("truncation", "a truncation into remote records begins again", "partition/storage/truncate.go", "offset = start", "")
+
+	f = caughtBy(tieredEnding((*tiering).missDeletion))
+	f("catch-up", "a new leader passes what its predecessor has deleted", retention, "m.Start, v.DeletedEnd()", "m.Start, m.Start")
+
+	f = caughtBy(tieredEnding((*tiering).deleteTopic))
+	f("mark", "a log stays tiered without its config", tier, "l.tier.marked.Load() || mode", "mode")
 	f("kept", "a kept topic keeps its segments", sweep, "!kept.Has(image, p.TopicID)", "true")
 	f("held", "recovered metadata deletes nothing", sweep, "m.o.HoldsDeletions(image)", "false")
 	f("no-replica", "a sweep needs no replica", sweep, "p.Leader == s.m.o.ID", "p.Leader < 0")
-	f("mark", "a log stays tiered without its config", tier, "l.tier.marked.Load() || mode", "mode")
-	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
-	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.tier.HasRemoteOnly() {", "if false {")
-	f("truncation", "a truncation into remote records begins again", "partition/storage/truncate.go", "offset = start", "")
-	f("snapshot", "a missing snapshot is rebuilt", tier, "v.segments[i].Base)", "base)")
-	f("producers", "a new follower learns of open transactions", prefix, "ps.Apply(&facts)", "_ = facts")
-	f("aborted", "an abort may be in a local segment", read, "k.log.Tier().EachAborted(from, add)", "nil")
-	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
+
+	f = caughtBy(tieredEnding((*tiering).forgetTopic))
+	f("forgotten", "a topic that a recovery forgot keeps its segments", sweep, "<= s.m.o.RecoveryEpochStep/2", ">= 0")
+
+	f = caughtBy(tieredEnding((*tiering).switchOffAndOn))
 	f("doomed", "a doomed segment lets no local one go", view, "return p.Doomed", "return false")
 	f("doom", "a sweep announces itself", sweep, "if doomed ||", "if true || doomed ||")
-	f("forgotten", "a topic that a recovery forgot keeps its segments", sweep, "<= s.m.o.RecoveryEpochStep/2", ">= 0")
-	f("follower-off", "only a leader gives up the remote records", tier, " || !leads && t.HasRemoteOnly()", "")
-	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
+
+	f = caughtBy(tieredEnding((*tiering).loseCatalog))
+	f("evidence", "an empty catalogue moves no log start", retention, "m.Start, v.DeletedEnd()", "m.Start, m.LocalStart")
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
-	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "c != nil && *c ==", "true || *c ==")
-	f("first-snapshot", "a lost first snapshot is restored", tier, "return err != nil", "return false")
+
+	f = caughtBy(tieredEnding((*tiering).splitStore))
 	f("found", "a replica looks for an upload itself", "partition/remote/confirm.go", "= t.found[p.ID];", "= true;")
-	mutant.Test(t, all, func(_ string, seed uint64) error { return run(t, seed) })
+
+	f = caughtBy(tieredEnding((*tiering).reuseOffsets))
+	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")
+
+	f = caughtBy(tieredEnding((*tiering).forgetConfigs))
+	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
 }

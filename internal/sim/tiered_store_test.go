@@ -1,0 +1,259 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// remoteTier is the store and the catalogue's topic of a cluster. Both are models. They fail, hang,
+// and carry out requests that have timed out.
+type remoteTier struct {
+	director
+	c *RaftCluster
+
+	failOneIn     int      // of the calls; 0 means none
+	late          []func() // requests that have timed out, and may still take effect
+	storeDown     bool
+	otherStore    *raftNode // it finds no object
+	held          bool      // the metadata may be too old for deletions
+	slowDeletions bool      // their first records time out, and arrive later
+
+	objects   map[kafka.UUID]*object
+	uploads   map[kafka.UUID][]record.Batch // also the failed and the deleted ones
+	catalog   [][]byte
+	catalogID kafka.TopicID
+	listed    tiered.Catalog
+	clients   map[*raftNode]*tierClient
+	// changed is called after each record of the catalogue. A segment is nil if it isn't listed.
+	changed func(before, after *tiered.Segment)
+}
+
+// object is an uploaded segment.
+type object struct {
+	log     []byte
+	parts   [tiered.Parts][]byte
+	late    bool // it has arrived after its deletion began
+	damaged bool
+}
+
+func tieredProperties() map[string]string {
+	return map[string]string{"remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": "500"}
+}
+
+// addRemoteTier gives tiered storage to all brokers that start from now on.
+func addRemoteTier(c *RaftCluster) *remoteTier {
+	t := &remoteTier{
+		director: director{c.w, c.w.Rand("store")}, c: c, catalogID: c.w.UUID("store"),
+		objects: map[kafka.UUID]*object{}, uploads: map[kafka.UUID][]record.Batch{}, clients: map[*raftNode]*tierClient{},
+	}
+	t.changed = func(_, _ *tiered.Segment) {}
+	t.failOneIn = 8 << t.rand.IntN(5)
+	c.data.newTier = t.newManager
+	t.begin(t.forever(4*time.Second, func() {
+		if !t.slowDeletions {
+			t.arrive()
+		}
+	}))
+	return t
+}
+
+// newManager does the work of package tieredloop for one process.
+func (t *remoteTier) newManager(b *broker) *remote.Manager {
+	k, log := &tierClient{remoteTier: t, n: b.n}, b.notes()
+	t.clients[b.n] = k
+	m := remote.New(remote.Options{
+		ID: b.n.id, Config: t.c.data.config, Store: storeClient{k}, Topic: catalogClient{k}, Partitions: 1,
+		Now: b.n.clock, Info: log.Info, Warn: log.Warn, RecoveryEpochStep: raft.RecoveryEpochStep,
+		Replicas:       func() *replica.Set { return b.replicas },
+		HoldsDeletions: func(*metadata.Image) bool { return t.held },
+		NewID:          func() kafka.UUID { return t.UUID("segments") },
+		Go:             func(f func(context.Context)) { b.begin(func() { f(context.Background()) }) },
+		AwaitMetadata: func(context.Context) error {
+			goal := t.c.data.newest.Provenance().Offset
+			for t.travel(); b.image.Provenance().Offset < goal; {
+				t.sleep(remote.TickInterval)
+			}
+			return nil
+		},
+	})
+	b.begin(t.forever(4*remote.TickInterval, m.Tick))
+	return m
+}
+
+// travel lets anything else happen. Now and then it hangs.
+func (t *remoteTier) travel() {
+	t.sleep(t.upTo(20 * time.Millisecond))
+	if t.oneIn(6*t.failOneIn) && t.strikes("store-hangs") {
+		for end := t.Now.Add(t.upTo(20 * time.Second)); t.failOneIn > 0 && t.Now.Before(end); {
+			t.sleep(500 * time.Millisecond)
+		}
+	}
+}
+
+// call carries out a request, unless it fails. It may take effect all the same, also much later.
+func (t *remoteTier) call(effect func()) error {
+	t.travel()
+	if t.oneIn(t.failOneIn) && t.strikes("store-fails") {
+		if t.oneIn(2) {
+			t.late = append(t.late, effect)
+		}
+		return context.DeadlineExceeded
+	}
+	effect()
+	t.travel()
+	return nil
+}
+
+// arrive carries out one of the late requests.
+func (t *remoteTier) arrive() {
+	if n := len(t.late); n > 0 {
+		i := t.rand.IntN(n)
+		t.late[i]()
+		t.late = slices.Delete(t.late, i, i+1)
+	}
+}
+
+func (t *remoteTier) heal() {
+	t.failOneIn, t.slowDeletions = 0, false
+	for len(t.late) > 0 {
+		t.arrive()
+	}
+}
+
+// tierClient is the access of one process to a remoteTier.
+type tierClient struct {
+	*remoteTier
+	n        *raftNode
+	position remote.Position
+	read     tiered.Catalog // up to position
+}
+
+// storeClient implements tiered.Store.
+type storeClient struct{ *tierClient }
+
+func (k storeClient) call(effect func()) error {
+	if k.storeDown {
+		return errRefused
+	}
+	return k.remoteTier.call(effect)
+}
+
+func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {
+	k.travel()
+	o, p, id := &object{log: make([]byte, s.Size), parts: u.Parts}, s.Partition, s.ID
+	if n, err := u.Log.ReadAt(o.log, 0); n < len(o.log) {
+		return nil, err
+	}
+	intact := 0
+	for _, b := range (file{data: o.log}).batches() {
+		k.uploads[id] = append(k.uploads[id], b)
+		intact += len(b)
+	}
+	o.damaged = intact < len(o.log)
+	return nil, k.call(func() {
+		listed := k.listed.Segment(p, id)
+		o.late = listed == nil || listed.State != tiered.CopyStarted
+		k.objects[id] = o
+	})
+}
+
+func (k storeClient) get(s *tiered.Segment) (o *object, err error) {
+	if err = k.call(func() { o = k.objects[s.ID] }); err == nil && (o == nil || k.n == k.otherStore) {
+		err = tiered.ErrMissing
+	}
+	return o, err
+}
+
+func (k storeClient) Read(_ context.Context, s *tiered.Segment, position int64, into []byte) error {
+	o, err := k.get(s)
+	if err == nil {
+		require(copy(into, o.log[position:]) == len(into), "a read beyond the object")
+		if at := record.LogOverhead + k.rand.IntN(40); at < len(into) && k.oneIn(k.failOneIn) {
+			into[at] ^= 0x40
+		}
+	}
+	return err
+}
+
+func (k storeClient) Part(_ context.Context, s *tiered.Segment, p tiered.Part) ([]byte, error) {
+	o, err := k.get(s)
+	if err != nil {
+		return nil, err
+	}
+	return o.parts[p], nil
+}
+
+func (k storeClient) Delete(_ context.Context, s *tiered.Segment) error {
+	id := s.ID
+	listed := k.listed.Segment(s.Partition, id)
+	require(listed == nil || listed.State == tiered.DeleteStarted, "T4: the objects of %+v are deleted", listed)
+	return k.call(func() { delete(k.objects, id) })
+}
+
+// catalogClient implements remote.Topic.
+type catalogClient struct{ *tierClient }
+
+func (k catalogClient) Read(_ context.Context, _ int32, from remote.Position) (page remote.Page, _ error) {
+	err := k.call(func() {
+		page = remote.Page{End: int64(len(k.catalog)), Next: from, Restart: from.TopicID != k.catalogID}
+		if page.Restart {
+			page.Next = remote.Position{TopicID: k.catalogID}
+			return
+		}
+		for o := from.Offset; o < min(page.End, from.Offset+40); o++ {
+			page.Values = append(page.Values, remote.Value{Offset: o, Bytes: k.catalog[o]})
+			page.Next.Offset = o + 1
+		}
+	})
+	if err != nil || from != k.position {
+		return page, err
+	}
+	k.position = page.Next
+	if page.Restart {
+		k.read = tiered.Catalog{}
+	}
+	for _, v := range page.Values {
+		if r, err := tiered.Decode(v.Bytes); err == nil {
+			k.read.Apply(r)
+		}
+	}
+	return page, nil
+}
+
+func (k catalogClient) Append(_ context.Context, _ int32, value []byte) (offset kafka.Offset, _ error) {
+	r, err := tiered.Decode(value)
+	must(err)
+	commit := func() {
+		k.Log("catalogue: %v state %d, %d to %d %v, by %d", r.ID, r.State, r.Start, r.Last, r.Epochs, r.Broker)
+		before := k.listed.Segment(r.Partition, r.ID)
+		offset, k.catalog = int64(len(k.catalog)), append(k.catalog, value)
+		k.listed.Apply(r)
+		after := k.listed.Segment(r.Partition, r.ID)
+		if after != nil && after.State == tiered.CopyFinished {
+			require(k.objects[r.ID] != nil, "T1: %+v has no objects", after)
+			require(!k.objects[r.ID].damaged, "T1: %+v has a damaged batch", after)
+		}
+		k.changed(before, after)
+	}
+	if r.State == tiered.DeleteStarted {
+		require(!k.held, "T4: a deletion begins while the metadata may be too old")
+		if k.slowDeletions && k.listed.Segment(r.Partition, r.ID) != nil {
+			k.late = append(k.late, commit)
+			return 0, context.DeadlineExceeded
+		}
+	}
+	err = k.call(commit)
+	if k.oneIn(4 * k.failOneIn) { // a repetition
+		k.late = append(k.late, commit)
+	}
+	return offset, err
+}
