@@ -171,7 +171,6 @@ var packages = []row{
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/diskfault", tool, "internal/partition/storage"},
-	{"internal/sim/pairsim", tool, "internal/sim internal/sim/diskfault internal/node/standbyagent"},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 
 	{"internal/testkit/clocktest", tool, ""},

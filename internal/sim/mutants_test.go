@@ -27,6 +27,8 @@ func TestMutants(t *testing.T) {
 	}
 	undeleteMutants(of("undelete"))
 	tieredMutants(of("tiered"))
+	standbyMutants(t, of("standby"))
+	checkStandbyDeletions(t, runs)
 	for _, m := range raftMutants {
 		add(m.name, m.rule, m.edits, quorum(m.change))
 	}

@@ -170,20 +170,13 @@ func (q Query) Request() kmsg.Request {
 	return req
 }
 
-// Decoded is a response that has never been encoded. It saves a simulation a third of its time.
-type Decoded struct {
-	kmsg.Response
-	Answer Answer
-}
-
 // AnswerOf returns the answer in the response to a Query.
 func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
-	d, decoded := resp.(Decoded)
-	a := &d.Answer
+	a := new(Answer)
 	switch {
 	case err != nil:
 		return nil, err
-	case !decoded && !extension.StandbyQuery.GetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a):
+	case !extension.StandbyQuery.GetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a):
 		return nil, ErrUnsupported
 	case a.Denied:
 		return nil, fmt.Errorf("%w: %s", ErrDenied, a.Error)

@@ -434,7 +434,7 @@ func TestDeletions(t *testing.T) {
 	fixture.CompareRows(t, "internals/deletions.md", rows, "Directories of partitions")
 	headings := []string{"A log directory that returns", "A standby", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
 	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "internals/deletions.md"))); !slices.Equal(got, headings) {
-		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage, pairsim and node know %q", got, headings)
+		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage, sim and node know %q", got, headings)
 	}
 	for name, row := range rows {
 		t.Run(strings.TrimSuffix(name, "."), func(t *testing.T) {

@@ -1,3 +1,3 @@
-// Package diskfault damages the segments of a simulated broker, and fills its disk. The models of
-// tiered storage and of the standby share it. They decide which copy they can spare.
+// Package diskfault reads and damages the segment files of a simulated broker. Its callers decide
+// which copy they can spare.
 package diskfault

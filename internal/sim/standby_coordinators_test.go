@@ -1,13 +1,13 @@
-package pairsim
+package sim
 
 import (
 	"cmp"
 	"errors"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/group"
@@ -21,6 +21,28 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 )
 
+// TestPromotedCoordinators promotes shards whose clients are ahead of them. They need no cluster.
+func TestPromotedCoordinators(t *testing.T) { sweep(t, 20, promotedShards(t)) }
+
+type promotion struct {
+	director
+	t *testing.T
+}
+
+func promotedShards(t *testing.T) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		p := promotion{director{w, w.Rand("promotion")}, t}
+		return new(RaftCluster), p.play(func() {
+			before, after := p.promoted()
+			p.checkGroups(before, after)
+			p.checkShares(before, after)
+			for range 10 {
+				p.checkTransactions(before, after)
+			}
+		})
+	}
+}
+
 const (
 	promotedProducer = 1 << 48
 	forkEnd          = 50
@@ -28,7 +50,7 @@ const (
 
 // promoted returns the metadata before and after a promotion, in which topic 1 has forked at
 // forkEnd, and the coordinators' topics after their first record.
-func (w *world) promoted() (before, after *metadata.Image) {
+func (w promotion) promoted() (before, after *metadata.Image) {
 	d := metadatatest.NewDelta(w.t)
 	metadatatest.Replay(w.t, d, &schema.FeatureLevelRecord{Name: metadata.TransactionVersionFeature, FeatureLevel: 2})
 	var forks []pair.Fork
@@ -52,21 +74,11 @@ func reload[S coordinator.Shard](r *coordinatortest.Runner[S], image *metadata.I
 	r.Restart()
 }
 
-// checkCoordinators promotes shards whose clients are ahead of them.
-func (w *world) checkCoordinators() {
-	before, after := w.promoted()
-	w.checkGroups(before, after)
-	w.checkShares(before, after)
-	for range 10 {
-		w.checkTransactions(before, after)
-	}
-}
-
-func (w *world) checkGroups(before, after *metadata.Image) {
+func (w promotion) checkGroups(before, after *metadata.Image) {
 	r := coordinatortest.New(w.t, schema.LogGroup, before, func() *group.Shard {
-		return group.New(group.Options{Config: func() *config.Broker { return w.config }})
+		return group.New(group.Options{Config: properties})
 	})
-	offset := w.rng.Int64N(2 * forkEnd)
+	offset := w.rand.Int64N(2 * forkEnd)
 	for _, want := range []int64{min(offset, forkEnd), offset} {
 		must(r.Do(func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 			return s.OffsetCommit(now, call, &kmsg.OffsetCommitRequest{Version: 9, Group: "g", Generation: -1, RetentionTimeMillis: -1,
@@ -86,7 +98,7 @@ func (w *world) checkGroups(before, after *metadata.Image) {
 	}
 }
 
-func (w *world) checkShares(before, after *metadata.Image) {
+func (w promotion) checkShares(before, after *metadata.Image) {
 	r := coordinatortest.New(w.t, schema.LogShare, before, func() *share.Shard {
 		return share.New(share.Options{UpdatesPerSnapshot: 10, PruneInterval: time.Hour, ColdInterval: time.Hour})
 	})
@@ -98,7 +110,7 @@ func (w *world) checkShares(before, after *metadata.Image) {
 		must(it.Err)
 		return it.StartOffset
 	}
-	start := w.rng.Int64N(2 * forkEnd)
+	start := w.rand.Int64N(2 * forkEnd)
 	ask(kmsg.InitializeShareGroupState, start)
 	for _, want := range []int64{min(start, forkEnd), 3 * forkEnd} {
 		reload(r, after)
@@ -154,13 +166,13 @@ func (p *transactor) recover() error {
 	return p.init()
 }
 
-func (w *world) checkTransactions(before, after *metadata.Image) {
+func (w promotion) checkTransactions(before, after *metadata.Image) {
 	r := coordinatortest.New(w.t, schema.LogTransaction, before, func() *txn.Shard {
-		return txn.New(txn.Options{Config: func() *config.Broker { return w.config }})
+		return txn.New(txn.Options{Config: properties})
 	})
-	p := transactor{r, txn.Producer{TransactionalID: "t", ID: -1, Epoch: -1}, int16(4 + w.rng.IntN(2)), 7}
+	p := transactor{r, txn.Producer{TransactionalID: "t", ID: -1, Epoch: -1}, int16(4 + w.rand.IntN(2)), 7}
 	successor, committer := p, p
-	copied := w.rng.IntN(4)
+	copied := w.rand.IntN(4)
 	for _, step := range []func() error{p.init, p.add, func() error { committer = p; return p.end(true) }}[:copied] {
 		must(step())
 	}
@@ -168,7 +180,7 @@ func (w *world) checkTransactions(before, after *metadata.Image) {
 	if copied == 3 && p.version == 5 {
 		must(committer.end(true))
 	}
-	p.ID, p.Epoch, p.fresh, successor.fresh = 7, max(p.Epoch, 0)+int16(w.rng.IntN(3)), promotedProducer, promotedProducer+1
+	p.ID, p.Epoch, p.fresh, successor.fresh = 7, max(p.Epoch, 0)+int16(w.rand.IntN(3)), promotedProducer, promotedProducer+1
 	for _, err := range []error{p.add(), p.end(true)} {
 		require(errors.Is(err, map[int16]error{4: kerr.InvalidProducerIDMapping, 5: kerr.TransactionAbortable}[p.version]), "an inherited producer gets %v", err)
 	}

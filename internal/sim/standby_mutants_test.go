@@ -1,14 +1,13 @@
-package pairsim
+package sim
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
-func TestMutants(t *testing.T) {
+func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	const (
 		next    = "cluster/standby/next.go"
 		orders  = "cluster/standby/orders.go"
@@ -21,45 +20,65 @@ func TestMutants(t *testing.T) {
 		groups  = "coordinator/group/offsets_promotion.go"
 		txns    = "coordinator/txn/promotion.go"
 	)
-	var all []mutant.Mutant
-	f := func(name, rule, file, from, to string) {
-		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, from, to}}})
-	}
+	f := caughtBy(onPair((*pairing).rounds))
+	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
+	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Write(img, lists)...)", "append(appendConfigs(nil, s.Write(img, lists)...), res.Records...)")
+	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
+
+	f = caughtBy(onPair((*pairing).switchOver))
 	f("freeze", "only a primary appends", "partition/replica/append.go", "ro.mode != open", "ro.mode == copying")
 	f("coordinators", "only a primary loads coordinators", "partition/replica/replica.go", " && ro.mode == open", "")
 	f("topics", "only a primary changes topics, quotas and ACLs", control, "copied && !s.Role.Serves()", "false")
 	f("configs", "only a primary changes configs", control, " && !ownGroups", " && ownGroups")
-	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
-	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Write(img, lists)...)", "append(appendConfigs(nil, s.Write(img, lists)...), res.Records...)")
 	f("ready", "the primary hands over only to a complete copy", next, "p.Ready && ", "")
 	f("ends", "the copy must reach the frozen ends", next, " && own.End == source.End", "")
-	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")
-	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Outdated = false, false", "")
-	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
 	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0", "s.Ready")
+
+	f = caughtBy(onPair((*pairing).takeBack))
 	f("old-ready", "a switch ends with its term", next, "if p.Term > s.Term {", "if false {")
+
+	f = caughtBy(onPair((*pairing).forgetTopic))
 	f("recovered", "recovered metadata deletes no topic", "cluster/standby/diff.go", "!c.Recovered && ", "")
-	f("filling", "promote refuses a copy that was never complete", orders, "s.Filling && ", "false && ")
-	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
-	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.Oldest < s.Synced", "false")
-	all[len(all)-1].Edits = append(all[len(all)-1].Edits, mutant.Edit{history, "return Behind", "return Continues"})
+
+	f = caughtBy(onPair((*pairing).showOldMetadata))
+	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.Oldest < s.Synced", "false", mutant.Edit{history, "return Behind", "return Continues"})
+
+	f = caughtBy(onPair((*pairing).restore))
 	f("restored", "a source with older files is neither confirmed nor copied", history, "return Forked", "return Continues")
 	f("ask-first", "that is checked again before a truncation", copier, " || source.Course != standby.Continues", "")
 	f("one-handover", "a cluster with older files doesn't take over again", next, " && p.Synced == 0", "")
+
+	f = caughtBy(onPair((*pairing).restart))
 	f("release-step", "a primary that doesn't wait takes new epochs", orders, "switchStep + kafka.LeaderEpoch(id[15])", "0")
-	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
-	f("later-follower", "a follower may have a later epoch than a copying leader", leader, "end != kafka.NoOffset || ro.mode == open", "true")
+	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
+	f("start", "a primary waits for its peer after a start", next, "vouched != s.Term", "false")
+	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
+	f("release", "promote ends that wait", control, "s.Released = p.c.next", "")
+
+	f = caughtBy(onPair((*pairing).electUncleanly))
 	f("resign", "a leader resigns before it truncates", copies, "c.resignLocked(kerr.NotLeaderOrFollower)", "")
 	f("unclean", "the standby follows an unclean election", copier, "LastFetchedEpoch: at.LastEpoch", "LastFetchedEpoch: -1")
+
+	f = caughtBy(onPair((*pairing).expireIdle))
 	f("log-start", "the standby follows the source's log start", copies, "start > p.LogStart", "false")
+
+	f = caughtBy(onPair((*pairing).missTombstone))
 	f("tombstones", "a copy that has missed tombstones starts again", copier, "gap := config.Compact &&", "gap := false &&")
-	f("slow-copy", "so does a first copy", copier, "case gap &&", "case x.complete > 0 && gap &&")
-	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
-	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
 	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))", "r.Rewound")
-	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
+
+	f = caughtBy(onPair((*pairing).hurryTombstone))
+	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
+
+	f = caughtBy(onPair((*pairing).detach))
+	f("filling", "promote refuses a copy that was never complete", orders, "s.Filling && ", "false && ")
+	f("later-follower", "a follower may have a later epoch than a copying leader", leader, "end != kafka.NoOffset || ro.mode == open", "true")
+	f("slow-copy", "so does a first copy", copier, "case gap &&", "case x.complete > 0 && gap &&")
 	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
 	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
+	f("detach", "a detach doesn't fence the primary", orders, "if !detach {", "if true {")
+
+	f = caughtBy(onPair((*pairing).promote))
+	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
 	f("epoch-step", "a promotion's epochs are above those of the old primary", orders, "kafka.LeaderEpoch(promotionStep)", "kafka.LeaderEpoch(1)")
 	f("producer-ids", "each term has its own producer IDs", control, "s.FirstProducer > max(img.NextProducerID(), 0)", "false")
 	f("abort", "a promotion aborts open transactions", leader, "err = r.abortInheritedLocked(now, ro, p)", "")
@@ -67,17 +86,14 @@ func TestMutants(t *testing.T) {
 	f("one-gap", "but only once", "partition/producer/promotion.go", "p.batches[p.n-1].LastOffset >= fork", "fork == 0")
 	f("oldest-first", "and only with its oldest batch", "partition/producer/promotion.go", "return errRepeat", "return nil")
 	f("outranked", "a broker that hears of a later term stops at once", next, "(seen > s.Term || vouched", "(vouched")
-	f("start", "a primary waits for its peer after a start", next, "vouched != s.Term", "false")
-	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
-	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
-	f("release", "promote ends that wait", control, "s.Released = p.c.next", "")
 	f("hold", "a fenced cluster doesn't compact", leader, "role == pair.Fenced", "false")
 	f("fork", "a return begins at the receipt's forks", orders, "c.Rewinds = p.rewinds()", "")
 	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
 	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().Synced == 0", "false")
 	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
 	f("filling-disk", "or becomes full", "partition/replica/kept.go", "t.Deleted = storage.NeverGivenUp", "")
-	f("detach", "a detach doesn't fence the primary", orders, "if !detach {", "if true {")
+
+	f = caughtBy(promotedShards(t))
 	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
 	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
 	f("members", "a member of a lost group joins again", groups, "Promotion.Epoch > 0", "Promotion.Epoch < 0")
@@ -85,6 +101,15 @@ func TestMutants(t *testing.T) {
 	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
 	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
 	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
+
+	f = func(name, rule, file, from, to string, _ ...mutant.Edit) {
+		caughtBy(standbyScripts[name])(name, rule, file, from, to)
+	}
+	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
+	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Outdated = false, false", "")
+	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")
+	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
+	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
 	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
 	f("fork-in-log", "the primary's log shows a fork that the receipt lacks", orders, "r.Forked != nil", "false")
 	f("deleted-fork", "unless it was deleted there", reports, "end != 0 && end <= s.Log().LogStartOffset() || ", "")
@@ -101,23 +126,18 @@ func TestMutants(t *testing.T) {
 	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.resumeAbortsLocked(a, now)", "nil")
 	f("abort-first", "and before any write", "partition/replica/append.go", "r.resumeAbortsLocked(s, now)", "nil")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
+}
+
+// checkStandbyDeletions checks that each deletion by a standby has its mutant.
+func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A standby's leader truncates its log.":                                "save",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")
 	for row, name := range deletions {
-		if !slices.ContainsFunc(all, func(m mutant.Mutant) bool { return m.Name == name }) {
+		if mutants["standby-"+name] == nil {
 			t.Errorf("no mutant for %q", row)
 		}
 	}
-	mutant.Test(t, all, func(name string, seed uint64) error {
-		if script := scripts[name]; script != nil {
-			return play(t, seed, script)
-		}
-		if script := damageScripts[name]; script != nil {
-			return playIn(&world{t: t, together: true}, seed, script)
-		}
-		return run(t, seed)
-	})
 }
