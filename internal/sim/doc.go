@@ -12,6 +12,10 @@
 //
 // TestFloor cuts the power of all nodes, and compares the elections with Kafka's.
 //
+// TestTogether draws features independently, and lets them act on one topic. TestUndelete,
+// TestTiered and TestStandby are scripts for one feature each, which may lose or delete records on
+// purpose; see rig_test.go. Package assembly builds each broker, as it does in a server.
+//
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.
 //

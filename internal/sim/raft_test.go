@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/sim/shrink"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 var (
@@ -59,17 +60,17 @@ func TestFetchesAroundPause(t *testing.T) { checkSeed(t, quorum(nil), 1798703048
 // A node loses its log while its last answer is on the way to the leader, which then adds it.
 func TestNewVoterLosesLog(t *testing.T) { checkSeed(t, quorum(nil), 1798715403) }
 
-// sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth
-// seed twice to check that both runs are equal. A run that reaches nothing proves nothing, so each
-// of the Stats in reach must occur within the usual number of seeds. It returns the sum of the
-// Stats.
+// sweep runs seeds in parallel: as many of the usual number as package effort says, or -seeds. It
+// runs every fiftieth seed twice to check that both runs are equal. A run that reaches nothing
+// proves nothing, so each of the Stats in reach must occur within the usual number of seeds. It
+// returns the sum of the Stats.
 func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]int {
 	if *seedFlag != 0 {
 		traceSeed(t, run)
 		return nil
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	n := cmp.Or(*seedsFlag, usual)
+	n := cmp.Or(*seedsFlag, effort.Seeds(usual))
 	if testing.Short() {
 		n = min(n, 50)
 	}
@@ -91,6 +92,10 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 				mu.Lock()
 				ran++
 				events += w.Events
+				if why := excuseOf(w, c); why != "" {
+					sum["excused"]++
+					sum["excused: "+why]++
+				}
 				for k, v := range c.Stats {
 					sum[k] += v
 				}
@@ -100,6 +105,10 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 	}
 	wg.Wait()
 	t.Logf("%d seeds of %d, %d events in %v: %v", ran, n, events, time.Since(began).Round(time.Millisecond), sum)
+	// A short sweep is too small a sample for a rate, so it may have two more.
+	if excused := sum["excused"]; excused > 2+ran*mostExcused/100 {
+		t.Errorf("the checks have excused %d of %d runs, which is more than %d %%", excused, ran, mostExcused)
+	}
 	if t.Failed() || ran < usual {
 		return sum
 	}
@@ -109,6 +118,18 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 		}
 	}
 	return sum
+}
+
+// mostExcused is the percentage of a sweep's runs that may have an excuse. An excuse that became
+// common would hide faults.
+const mostExcused = 5
+
+// excuseOf returns why a run was held to less than all invariants, or "".
+func excuseOf(w *World, c *RaftCluster) string {
+	if !w.abandoned && !c.operated.IsZero() {
+		return "it has healed only with an operator"
+	}
+	return w.excuse
 }
 
 // checkSeed runs one seed. If it fails, the report shows the last events of the shrunk run.

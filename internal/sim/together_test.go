@@ -43,6 +43,8 @@ var mainFeatures = []feature{
 	}, nil},
 	{"racks", "commits across racks", func(_ *rand.Rand, c *RaftConfig, _ *DataConfig) { c.Observers = 2 }, changeRacks},
 	{"replacement", "replicas replaced", func(_ *rand.Rand, c *RaftConfig, _ *DataConfig) { c.Chaos += 6 * time.Second }, loseBrokers},
+	{"undelete", "topics restored", func(*rand.Rand, *RaftConfig, *DataConfig) {}, deleteAndRestore},
+	{"tiering", "remote batches read", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Properties = tieredProperties() }, tierTopic},
 }
 
 // otherFeatures are each in one run of four. More of them would leave little time with a leader.
@@ -56,22 +58,33 @@ var otherFeatures = []feature{
 	{"slow disks", "slow calls", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.SlowEvery = 8 * time.Second }, nil},
 	{"idempotence", "idempotent acks", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Idempotent = 1 }, nil},
 	{"groups", "partitions of consumers", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Members, d.Consumers = 1, 1 }, nil},
+	{"standby", "switches to the standby", func(_ *rand.Rand, c *RaftConfig, d *DataConfig) {
+		// A pair needs clocks that agree, and tombstones that outlast a whole copy.
+		c.ClockOffset, c.StepEvery = 0, 0
+		d.Properties = map[string]string{"log.cleaner.delete.retention.ms": "15000"}
+	}, addStandby},
 }
+
+// refusedPairs are refused by the product. If a seed draws both features, the first one stays.
+var refusedPairs = []string{"compaction + tiering", "tiering + standby"}
 
 // TestTogether draws each feature independently of the others. Two have met if both had an effect
 // in the same run.
 func TestTogether(t *testing.T) {
-	reach := append(pairsOf(mainFeatures), "ranges repaired")
+	reach := append(slices.DeleteFunc(pairsOf(mainFeatures), refused), "ranges repaired")
 	for _, f := range otherFeatures {
 		reach = append(reach, f.proof)
 	}
-	sweep(t, 14, together, reach...)
+	sweep(t, 14, together(), reach...)
 }
 
 func TestRareTogether(t *testing.T) {
-	checkSeed(t, together, 1798700433) // an eligible replica truncates into a missing segment
-	checkSeed(t, together, 1798701996) // the last leader restarts while its copy is compared
+	run := together("undelete", "tiering", "standby")
+	checkSeed(t, run, 1798700433) // an eligible replica truncates into a missing segment
+	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared
 }
+
+func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
 
 func pairsOf(features []feature) (pairs []string) {
 	for i, f := range features {
@@ -82,8 +95,13 @@ func pairsOf(features []feature) (pairs []string) {
 	return pairs
 }
 
-// together has the mild faults and the checks of TestLostFiles.
-func together(w *World) (*RaftCluster, error) {
+// together has the mild faults and the checks of TestLostFiles. A pinned seed names the features
+// that it must do without.
+func together(without ...string) simulation {
+	return func(w *World) (*RaftCluster, error) { return runTogether(w, without) }
+}
+
+func runTogether(w *World, without []string) (*RaftCluster, error) {
 	cfg, data := DrawOperations(w)
 	r := w.Rand("together")
 	lossKind{files: FilesConfig{Overlap: r.IntN(2) == 0}}.configure(r, &cfg, &data)
@@ -92,7 +110,12 @@ func together(w *World) (*RaftCluster, error) {
 	var names []string
 	for i, f := range slices.Concat(mainFeatures, otherFeatures) {
 		r := w.Rand("feature " + f.name)
-		if n := r.IntN(12); n < 3 || n < 8 && i < len(mainFeatures) {
+		twelfths := 3
+		if i < len(mainFeatures) {
+			twelfths = 8
+		}
+		possible := !slices.Contains(without, f.name) && !slices.ContainsFunc(names, func(other string) bool { return refused(other + " + " + f.name) })
+		if r.IntN(12) < twelfths && possible {
 			f.configure(r, &cfg, &data)
 			drawn, names = append(drawn, f), append(names, f.name)
 		}
@@ -158,7 +181,7 @@ func (d *partitions) readCommitted() {
 		var out replica.Read
 		from, err := n.broker.replicas.Lookup(topicName, id)
 		q := replica.ReadRequest{Offset: r.Int64N(d.end(id) + 1), MaxBytes: 2000, LeaderEpoch: -1, LastFetchedEpoch: -1}
-		if err != nil || from.Read(n.clock(), replica.Reader{Follower: -1, AnyReplica: true, Committed: true, ProgressRecorded: true}, q, &out) != nil {
+		if err != nil || q.Offset < l.LocalStartOffset() || from.Read(n.clock(), replica.Reader{Follower: -1, AnyReplica: true, Committed: true, ProgressRecorded: true}, q, &out) != nil {
 			return err
 		}
 		defer out.Records.Release()
