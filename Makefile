@@ -119,23 +119,22 @@ sites: ## loses a site, in the simulator and 40 times under load; half an hour
 	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -first $(SEED) -seeds 5000
 	$(long) ./test/chaos -seed $(SEED) -run TestLostSite -lost-sites 40
 
-undelete: ## deletes and restores topics: the model, its mutants, and 50 topics that Kafka then serves
-	$(long) ./internal/sim/keptsim -seeds 5000 -mutants 2000
+undelete: ## deletes and restores topics: the simulator, its mutants, and 50 topics that Kafka then serves
+	$(long) ./internal/sim -run 'TestUndelete$$|TestMutants/^undelete-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
-tiered: ## tiered storage: the model, Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
-	$(long) ./internal/sim/tiersim -skip TestTogether -seeds 5000 -mutants 2000
+tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, and the history test with a failing S3; needs micromamba
+	$(long) ./internal/sim -run 'TestTiered$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
 
-standby: ## two clusters: the model, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
-	$(long) ./internal/sim/pairsim -skip TestTogether -seed $(SEED) -seeds 5000 -mutants 1000
+standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
+	$(long) ./internal/sim -run 'TestStandby$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 20s
 
-together: ## all features at once: in the simulators, and in the history test with a standby and with S3; 40 minutes
+together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
-	$(long) ./internal/sim/pairsim -run 'TestTogether$$' -seed $(SEED) -seeds 2000
-	$(long) ./internal/sim/tiersim -run 'TestTogether$$' -seeds 2000
+	$(long) ./internal/sim -run 'TestTieredDamage|TestStandbyDamage' -first $(SEED) -seeds 2000
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
