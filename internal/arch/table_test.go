@@ -167,10 +167,9 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/node/standbyagent internal/sim/diskfault internal/node/assembly internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/node/standbyagent internal/node/assembly internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
-	{"internal/sim/diskfault", tool, "internal/partition/storage"},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 
 	{"internal/testkit/clocktest", tool, ""},

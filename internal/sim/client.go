@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -254,6 +255,34 @@ func (c *client) leave() {
 	if c.conn != nil {
 		c.conn.hangUp()
 	}
+}
+
+// connections has one application's clients, by broker.
+type connections map[kafka.BrokerID]*client
+
+// get returns the client for a broker, which may be new.
+func (all connections) get(n *Net, from, to kafka.BrokerID, inFlight int) *client {
+	if all[to] == nil {
+		all[to] = &client{n: n, from: from, to: to, listener: brokerListener, inFlight: inFlight}
+	}
+	return all[to]
+}
+
+// batchOf returns a batch whose records all have the same key.
+func batchOf(o record.BatchOptions, at time.Time, key []byte, values ...[]byte) record.Batch {
+	b := record.NewBuilder(o)
+	for _, value := range values {
+		b.Append(at.UnixMilli(), key, value)
+	}
+	batch, err := b.Build()
+	if err != nil {
+		panic(err)
+	}
+	return batch
+}
+
+func toPartition(topic string, id int32, batch []byte) []kmsg.ProduceRequestTopic {
+	return []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: id, Records: batch}}}}
 }
 
 // conn is the client's side of a connection.

@@ -9,7 +9,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/record"
 )
 
 // TestCompaction checks invariant S7 on logs that have been through crashes, truncations and
@@ -69,31 +68,10 @@ func (d *partitions) compact(b *broker, r *replica.Replica) error {
 
 // committedValues returns the newest committed value of each key below an offset.
 func (d *partitions) committedValues(b *broker, r *replica.Replica, end kafka.Offset) map[string]string {
-	type write struct {
-		key, value string
-		committed  bool
-	}
-	var writes []*write
-	open := map[kafka.ProducerID][]*write{}
-	for batch := range d.batches(b, r, 0, r.Log().EndOffset()) {
-		producer := batch.ProducerID()
-		for rec := range batch.All() {
-			if batch.Control() {
-				marker, _ := record.ParseMarker(rec.Key, rec.Value)
-				for _, w := range open[producer] {
-					w.committed = marker.Type == record.Commit
-				}
-				delete(open, producer)
-			} else if batch.BaseOffset() < end {
-				w := &write{string(rec.Key), string(rec.Value), !batch.Transactional()}
-				writes, open[producer] = append(writes, w), append(open[producer], w)
-			}
-		}
-	}
 	values := map[string]string{}
-	for _, w := range writes {
-		if w.committed {
-			values[w.key] = w.value
+	for _, rec := range d.fates(b, r) {
+		if rec.visible() && rec.offset < end {
+			values[rec.key] = rec.value
 		}
 	}
 	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })

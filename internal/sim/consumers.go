@@ -25,7 +25,7 @@ const (
 type consumer struct {
 	d    *partitions
 	id   kafka.BrokerID // of its machine
-	to   map[kafka.BrokerID]*client
+	to   connections
 	node kafka.BrokerID // the coordinator, or -1
 
 	member string
@@ -44,7 +44,7 @@ func (d *partitions) startConsumers() {
 		d.c.w.After(2*time.Second, func() { d.createInternal(kafka.ConsumerOffsetsTopic) })
 	}
 	for i := range d.cfg.Consumers {
-		c := &consumer{d: d, id: outside + 50 + kafka.BrokerID(i), to: map[kafka.BrokerID]*client{}, node: -1}
+		c := &consumer{d: d, id: outside + 50 + kafka.BrokerID(i), to: connections{}, node: -1}
 		c.begin()
 		d.c.w.After(3*time.Second, c.step)
 	}
@@ -100,11 +100,7 @@ func (c *consumer) step() {
 		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.ID, Partitions: slices.Clone(c.owned)})
 	}
 	sent, member := w.Now, c.member
-	k := c.to[n.id]
-	if k == nil {
-		k = &client{n: c.d.c.net, from: c.id, to: n.id, listener: brokerListener, inFlight: 5}
-		c.to[n.id] = k
-	}
+	k := c.to.get(c.d.c.net, c.id, n.id, 5)
 	k.request(req, 1, 2*time.Second, func(m kmsg.Response, err error) {
 		next()
 		resp, _ := m.(*kmsg.ConsumerGroupHeartbeatResponse)

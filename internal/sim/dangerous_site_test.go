@@ -239,12 +239,8 @@ func (s *site) write(topic string, acks int16) int16 {
 }
 
 func (s *site) writeTo(n *raftNode, topic string, acks int16) int16 {
-	b := record.NewBuilder(record.DefaultBatchOptions(0))
-	b.Append(s.w.Now.UnixMilli(), nil, []byte("probe"))
-	batch, err := b.Build()
-	s.must(err == nil, "X1", "build batch: %v", err)
-	req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 1500,
-		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+	batch := batchOf(record.DefaultBatchOptions(0), s.w.Now, nil, []byte("probe"))
+	req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 1500, Topics: toPartition(topic, 0, batch)}
 	if resp, ok := s.ask(n, brokerListener, atMost{req, 12}).(*kmsg.ProduceResponse); ok {
 		return resp.Topics[0].Partitions[0].ErrorCode
 	}

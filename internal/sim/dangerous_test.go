@@ -33,12 +33,7 @@ func TestDangerousSteps(t *testing.T) {
 func runDangerousStep(w *World) (c *RaftCluster, err error) {
 	s := newSite(w)
 	c = s.RaftCluster
-	defer c.w.endTasks()
-	defer func() {
-		if w.Failed() != nil {
-			_, err = recover(), w.Failed()
-		}
-	}()
+	defer w.endScript(&err)
 	s.setUp()
 	for range s.rand.IntN(4) {
 		s.damage()

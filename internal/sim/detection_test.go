@@ -74,7 +74,6 @@ func tried(run func(*trial)) simulation {
 			MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: 30 * time.Second,
 			Timeouts: longTimeouts, Silences: slices.Repeat([]time.Duration{silence}, 7),
 		})
-		defer c.w.endTasks()
 		s := &trial{&site{script: script{c, r}}, c.node(4), c.node(5), c.node(6), c.node(7), silence}
 		return c, play(c, func(*scenario) { run(s) })
 	}

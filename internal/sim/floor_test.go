@@ -45,14 +45,9 @@ func runBlackouts(w *World) (c *RaftCluster, err error) {
 		Voters: 1, Observers: 3, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
 	}, cfg)
-	defer func() {
-		if w.Failed() != nil {
-			_, err = recover(), w.Failed()
-		}
-	}()
-	defer c.w.endTasks()
+	defer w.endScript(&err)
 	w.Log("min.insync.replicas %d, without ELR %v, controllers of kind %d", cfg.MinISR, cfg.WithoutELR, cfg.Controllers)
-	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}}
+	d := &disaster{script: script{c, r}, clients: connections{}}
 	b := &blackout{floorCheck: d.checkFloor(), minISR: cfg.MinISR, backups: map[kafka.BrokerID][2][]file{}}
 	b.compares = cfg.Controllers != likeKafka
 	b.createTopic()

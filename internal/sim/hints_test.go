@@ -141,12 +141,8 @@ func (app application) produce(topic string, producer kafka.ProducerID, sequence
 	if producer != kafka.NoProducerID {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence = producer, 0, sequence
 	}
-	b := record.NewBuilder(o)
-	b.Append(app.s.w.Now.UnixMilli(), nil, []byte("probe"))
-	batch, err := b.Build()
-	app.s.must(err == nil, "X1", "build batch: %v", err)
-	req := &kmsg.ProduceRequest{TransactionID: app.transactionalID, Acks: -1, TimeoutMillis: 1500,
-		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+	batch := batchOf(o, app.s.w.Now, nil, []byte("probe"))
+	req := &kmsg.ProduceRequest{TransactionID: app.transactionalID, Acks: -1, TimeoutMillis: 1500, Topics: toPartition(topic, 0, batch)}
 	resp, hosts := app.ask(atMost{req, 12}).(*kmsg.ProduceResponse), map[int32]string{}
 	for _, b := range resp.Brokers {
 		hosts[b.NodeID] = b.Host

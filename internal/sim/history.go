@@ -3,12 +3,14 @@ package sim
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/history"
 )
@@ -66,13 +68,13 @@ type reader struct {
 	d      *partitions
 	id     kafka.BrokerID // of its machine
 	client int
-	to     map[kafka.BrokerID]*client
+	to     connections
 	next   map[int32]kafka.Offset
 }
 
 func (d *partitions) startReader() {
 	d.recorder = &recorder{w: d.c.w}
-	r := &reader{d: d, id: outside + 60, client: d.recorder.client(), to: map[kafka.BrokerID]*client{}, next: map[int32]kafka.Offset{}}
+	r := &reader{d: d, id: outside + 60, client: d.recorder.client(), to: connections{}, next: map[int32]kafka.Offset{}}
 	d.c.w.After(4*time.Second, r.poll)
 }
 
@@ -89,11 +91,7 @@ func (r *reader) poll() {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, r.next[partition], r.d.cfg.PartitionBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topicName, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	k := r.to[n.id]
-	if k == nil {
-		k = &client{n: r.d.c.net, from: r.id, to: n.id, listener: brokerListener, inFlight: 1}
-		r.to[n.id] = k
-	}
+	k := r.to.get(r.d.c.net, r.id, n.id, 1)
 	op := r.d.recorder.begin(history.Op{Client: r.client, Kind: history.Poll})
 	k.request(atMost{req, 11}, 4, 2*time.Second, func(m kmsg.Response, err error) {
 		if err != nil || r.next[partition] != p.FetchOffset {
@@ -168,25 +166,13 @@ func (d *partitions) anomalies() {
 			d.c.w.Fail("H", "partition %d: %v", id, err)
 			return
 		}
-		open := map[kafka.ProducerID][]history.Record{}
-		var visible []history.Record
-		for batch := range d.batches(b, r, 0, r.Log().EndOffset()) {
-			switch who := batch.ProducerID(); {
-			case batch.Control():
-				for rec, err := range batch.All() {
-					if kind, _ := record.ParseControlKey(rec.Key); err == nil && kind == record.Commit {
-						visible = append(visible, open[who]...)
-					}
-				}
-				delete(open, who)
-			case batch.Transactional():
-				open[who] = append(open[who], values(id, batch, 0)...)
-			default:
-				visible = append(visible, values(id, batch, 0)...)
+		for _, rec := range d.fates(b, r) {
+			if rec.visible() {
+				last.Records = append(last.Records, history.Record{
+					Partition: history.Partition{Topic: topicName, Partition: id}, Offset: rec.offset, Value: int64(rec.id()),
+				})
 			}
 		}
-		slices.SortFunc(visible, func(a, b history.Record) int { return cmp.Compare(a.Offset, b.Offset) })
-		last.Records = append(last.Records, visible...)
 	}
 	d.recorder.done(last)
 	ops := make([]history.Op, len(d.recorder.ops))
@@ -196,4 +182,50 @@ func (d *partitions) anomalies() {
 	for _, a := range history.Check(ops) {
 		d.c.w.Fail("H", "%v", a)
 	}
+}
+
+// fatedRecord is a record, with the marker that has ended its transaction.
+type fatedRecord struct {
+	offset     kafka.Offset
+	producer   kafka.ProducerID
+	key, value string
+	fate       string // "commit", "abort", "open", or "" without a transaction
+}
+
+func (r fatedRecord) visible() bool { return r.fate == "" || r.fate == "commit" }
+
+// id returns the number that the producer gave the record.
+func (r fatedRecord) id() uint64 { return binary.BigEndian.Uint64([]byte(r.value)) }
+
+// fatesOf returns the records of a log, without the markers.
+func fatesOf(log []record.Batch) (all []fatedRecord) {
+	open := map[kafka.ProducerID][]int{}
+	for _, b := range log {
+		for r, err := range b.All() {
+			if err != nil {
+				panic(&Violation{"S5", fmt.Sprintf("the batch at %d: %v", b.BaseOffset(), err)})
+			}
+			switch id := b.ProducerID(); {
+			case b.Control():
+				fate := "abort"
+				if kind, _ := record.ParseControlKey(r.Key); kind == record.Commit {
+					fate = "commit"
+				}
+				for _, i := range open[id] {
+					all[i].fate = fate
+				}
+				delete(open, id)
+			case b.Transactional():
+				open[id] = append(open[id], len(all))
+				all = append(all, fatedRecord{r.Offset, id, string(r.Key), string(r.Value), "open"})
+			default:
+				all = append(all, fatedRecord{r.Offset, id, string(r.Key), string(r.Value), ""})
+			}
+		}
+	}
+	return all
+}
+
+func (d *partitions) fates(b *broker, r *replica.Replica) []fatedRecord {
+	return fatesOf(slices.Collect(d.batches(b, r, 0, r.Log().EndOffset())))
 }

@@ -25,7 +25,7 @@ const inFlight = 5
 type idempotent struct {
 	d         *partitions
 	id        kafka.BrokerID // of its machine
-	to        map[kafka.BrokerID]*client
+	to        connections
 	partition int32
 
 	producer kafka.ProducerID // -1 before it has one
@@ -56,7 +56,7 @@ type sequenced struct {
 func (d *partitions) startIdempotent() {
 	d.sent = map[uint64]kafka.ProducerID{}
 	for i := range d.cfg.Idempotent {
-		p := &idempotent{d: d, id: outside + 40 + kafka.BrokerID(i), to: map[kafka.BrokerID]*client{}, partition: int32(i % d.cfg.Partitions), producer: kafka.NoProducerID}
+		p := &idempotent{d: d, id: outside + 40 + kafka.BrokerID(i), to: connections{}, partition: int32(i % d.cfg.Partitions), producer: kafka.NoProducerID}
 		d.c.w.After(3*time.Second, p.step)
 	}
 }
@@ -89,13 +89,9 @@ func (p *idempotent) step() {
 }
 
 func (p *idempotent) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := p.to[to]
-	if k == nil {
-		k = &client{n: p.d.c.net, from: p.id, to: to, listener: brokerListener, inFlight: inFlight}
-		if p.d.cfg.Hints {
-			k.software = franzGo
-		}
-		p.to[to] = k
+	k := p.to.get(p.d.c.net, p.id, to, inFlight)
+	if p.d.cfg.Hints {
+		k.software = franzGo
 	}
 	p.waiting++
 	k.request(req, 0, timeout, func(m kmsg.Response, err error) {
@@ -123,12 +119,7 @@ func (p *idempotent) batch(n *raftNode) *sequenced {
 	}
 	o := record.DefaultBatchOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence = p.producer, 0, p.next
-	b := record.NewBuilder(o)
-	b.Append(w.Now.UnixMilli(), p.d.uniqueKey(s.id), binary.BigEndian.AppendUint64(nil, s.id))
-	var err error
-	if s.bytes, err = b.Build(); err != nil {
-		w.Fail("X1", "build batch: %v", err)
-	}
+	s.bytes = batchOf(o, w.Now, p.d.uniqueKey(s.id), binary.BigEndian.AppendUint64(nil, s.id))
 	p.next++
 	p.batches = append(p.batches, s)
 	p.d.sent[s.id] = p.producer
@@ -139,7 +130,7 @@ func (p *idempotent) batch(n *raftNode) *sequenced {
 func (p *idempotent) send(n *raftNode, s *sequenced) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 2000
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topicName, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: s.bytes}}}}
+	req.Topics = toPartition(topicName, p.partition, s.bytes)
 	p.d.late(p.id, n.id, atMost{req, 12})
 	first := len(p.batches) > 0 && p.batches[0] == s
 	p.ask(n.id, atMost{req, 12}, 5*time.Second, func(m kmsg.Response, err error) {

@@ -43,7 +43,7 @@ type ownership struct {
 type member struct {
 	d    *partitions
 	id   kafka.BrokerID // of its machine
-	to   map[kafka.BrokerID]*client
+	to   connections
 	node kafka.BrokerID // the coordinator, or -1
 
 	// instance is the member's group.instance.id or nil. After a restart, it is replaced by another
@@ -72,7 +72,7 @@ func (m *member) who() string {
 // rejects it.
 func (m *member) restart() {
 	m.successor = true
-	n := &member{d: m.d, id: m.id, to: map[kafka.BrokerID]*client{}, node: -1, instance: m.instance, former: m}
+	n := &member{d: m.d, id: m.id, to: connections{}, node: -1, instance: m.instance, former: m}
 	n.find()
 }
 
@@ -81,7 +81,7 @@ func (d *partitions) startMembers() {
 	d.groups = &groupCheck{committed: map[int32]int64{}, late: map[int32]lateCommit{}, owners: map[ownership]string{}}
 	d.c.w.After(2*time.Second, func() { d.createInternal(kafka.ConsumerOffsetsTopic) })
 	for i := range d.cfg.Members {
-		m := &member{d: d, id: outside + 20 + kafka.BrokerID(i), to: map[kafka.BrokerID]*client{}, node: -1}
+		m := &member{d: d, id: outside + 20 + kafka.BrokerID(i), to: connections{}, node: -1}
 		if i%2 == 1 {
 			m.instance = kmsg.StringPtr(strconv.Itoa(i))
 		}
@@ -98,11 +98,7 @@ func (m *member) again(f func()) {
 }
 
 func (m *member) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := m.to[to]
-	if k == nil {
-		k = &client{n: m.d.c.net, from: m.id, to: to, listener: brokerListener, inFlight: 5}
-		m.to[to] = k
-	}
+	k := m.to.get(m.d.c.net, m.id, to, 5)
 	k.request(req, 0, timeout, done)
 }
 

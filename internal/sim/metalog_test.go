@@ -66,7 +66,7 @@ var metadataLosses = map[string]simulation{
 		s.refetches(err, false)
 	}),
 	"DamagedWithOtherHistory": bereaved(3, func(s *loss) {
-		s.others = &scenario{NewRaftCluster(NewWorld(^s.w.Seed), s.cfg, nil), s.rand}
+		s.others = &scenario{script{NewRaftCluster(NewWorld(^s.w.Seed), s.cfg, nil), s.rand}}
 		s.others.workload(start.Add(time.Hour))
 		s.others.begin()
 		s.refetches(s.damage(), false)
@@ -159,7 +159,7 @@ func (s *loss) refetches(opening error, want bool) {
 	r, o := &s.refetch, s.others
 	r.Now, r.Address = func() time.Time { return o.w.Now }, func(to raft.Node) string { return to.Host }
 	r.Sleep = func(d time.Duration) error {
-		o.run(d)
+		o.pass(d)
 		return nil
 	}
 	r.Ask = func(to raft.Node, req kmsg.Request, _ time.Time) (resp kmsg.Response, err error) {

@@ -267,7 +267,7 @@ func (d *partitions) workload(until time.Time) {
 	d.until = until
 	d.c.w.After(2*time.Second, d.createTopic)
 	for i := range d.cfg.Producers {
-		p := &producer{d: d, id: outside + 1 + kafka.BrokerID(i), to: make(map[kafka.BrokerID]*client), acks: -1}
+		p := &producer{d: d, id: outside + 1 + kafka.BrokerID(i), to: connections{}, acks: -1}
 		if i > 0 && i <= d.cfg.Hasty {
 			p.acks = 1
 		}
@@ -336,7 +336,7 @@ func (d *partitions) createTopic() {
 type producer struct {
 	d    *partitions
 	id   kafka.BrokerID
-	to   map[kafka.BrokerID]*client
+	to   connections
 	acks int16
 }
 
@@ -386,15 +386,8 @@ func (p *producer) produce() {
 	op := p.d.recorder.send(p.d.recorder.client(), 0, partition, id)
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = p.acks, 2000
-	t := kmsg.NewProduceRequestTopic()
-	t.Topic = topicName
-	t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: partition, Records: batch})
-	req.Topics = append(req.Topics, t)
-	k := p.to[n.id]
-	if k == nil {
-		k = &client{n: p.d.c.net, from: p.id, to: n.id, listener: brokerListener, inFlight: 5}
-		p.to[n.id] = k
-	}
+	req.Topics = toPartition(topicName, partition, batch)
+	k := p.to.get(p.d.c.net, p.id, n.id, 5)
 	k.send(&call{key: 0, min: 3, max: 12,
 		encode: func(v int16) []byte {
 			req.Version = v

@@ -85,14 +85,7 @@ func onSites(run func(siteScript)) simulation {
 			Partitions: data.Partitions, MinISR: 1 + r.IntN(2), Producers: 2, ProduceEvery: 200 * time.Millisecond, RecordSize: 10, PartitionBytes: 10_000,
 			SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
 		})
-		defer c.w.endTasks()
-		defer func() {
-			if p := recover(); w.Failed() != nil {
-				err = w.Failed()
-			} else if p != nil {
-				panic(p)
-			}
-		}()
+		defer w.endScript(&err)
 		c.net.Heal()
 		for _, n := range c.nodes {
 			n.start()

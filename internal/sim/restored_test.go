@@ -28,13 +28,8 @@ func runRestore(w *World) (c *RaftCluster, err error) {
 		Voters: voters, Observers: 4 - voters, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: 3 * time.Millisecond},
 	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1000, AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence})
-	defer func() {
-		if w.Failed() != nil {
-			_, err = recover(), w.Failed()
-		}
-	}()
-	defer c.w.endTasks()
-	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}}
+	defer w.endScript(&err)
+	d := &disaster{script: script{c, r}, clients: connections{}}
 	for _, n := range c.nodes {
 		n.start()
 	}
@@ -45,8 +40,7 @@ func runRestore(w *World) (c *RaftCluster, err error) {
 	copies, hasLate := d.copyInTurn()
 
 	c = c.restoredFrom(copies)
-	defer c.w.endTasks()
-	d = &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, records: d.records}
+	d = &disaster{script: script{c, r}, clients: connections{}, records: d.records}
 	d.checkFloor()
 	for _, n := range c.nodes {
 		n.startAfter(upTo(r, 10*time.Second))

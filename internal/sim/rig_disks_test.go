@@ -3,16 +3,18 @@ package sim
 // This file has the faults of a rig's disks. The scripts decide which copy they can spare.
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/sim/diskfault"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // diskFaults gives a rig's brokers a frequent scrub and a reserve of space.
@@ -73,40 +75,52 @@ func (n *raftNode) dateFiles() {
 	}
 }
 
-func (n *raftNode) segmentsOf(l *storage.Log) []diskfault.Segment {
-	all, err := diskfault.Segments(n.disk, l.Path())
-	must(logfile.UnlessNotExist(err))
-	return all
-}
+func (n *raftNode) segmentsOf(l *storage.Log) []file { return n.c.data.segmentsOf(n, l.Path()) }
+
+func (f file) intact() []record.Batch { return slices.Collect(f.intactBatches()) }
+
+func (f file) damaged() bool { return len(slices.Concat(f.intact()...)) < len(f.data) }
 
 // committedSegments returns a replica's intact segments that have only committed records.
-func (n *raftNode) committedSegments(r *replica.Replica) []diskfault.Segment {
-	return slices.DeleteFunc(n.segmentsOf(r.Log()), func(s diskfault.Segment) bool {
-		return s.Damaged || s.Batches == nil || min(s.End, r.Log().EndOffset()) > r.HighWatermark()
+func (n *raftNode) committedSegments(r *replica.Replica) []file {
+	return slices.DeleteFunc(n.segmentsOf(r.Log()), func(s file) bool {
+		batches := s.intact()
+		return s.damaged() || batches[len(batches)-1].NextOffset() > r.HighWatermark()
 	})
 }
 
 // pickSegment prepares the damage of one of a broker's segments.
-func (g *rig) pickSegment(n *raftNode, from []diskfault.Segment) (_ diskfault.Segment, ok bool) {
+func (g *rig) pickSegment(n *raftNode, from []file) (_ file, ok bool) {
 	if len(from) == 0 {
-		return diskfault.Segment{}, false
+		return file{}, false
 	}
 	n.prepareDamage()
 	return from[g.rand.IntN(len(from))], true
 }
 
-func (g *rig) rotBatch(n *raftNode, s diskfault.Segment, i int) {
-	g.Log("n%d: FILE FAULT: offset %d rots in %s", n.id, s.Batches[i].BaseOffset(), s.Name)
+// rotBatch flips a bit of batch i that its checksum covers.
+func (g *rig) rotBatch(n *raftNode, s file, i int) {
+	b := s.intact()[i]
+	g.Log("n%d: FILE FAULT: offset %d rots in %s", n.id, b.BaseOffset(), s.name)
 	g.c.Stats["segments rotted"]++
-	must(s.Rot(g.rand, i))
+	body, _ := b.Checksummed()
+	must(n.disk.FlipBit(s.name, 8*int64(bytes.Index(s.data, b)+body)+g.rand.Int64N(8*int64(len(b)-body))))
 }
 
 // lose kills a broker, and removes or truncates one of its segments.
-func (g *rig) lose(n *raftNode, s diskfault.Segment) {
-	what, err := s.Lose(g.rand)
-	must(err)
-	g.Log("n%d: FILE FAULT: %s", n.id, what)
+func (g *rig) lose(n *raftNode, s file) {
 	g.c.Stats["files lost"]++
+	if batches := s.intact(); g.oneIn(2) {
+		size := bytes.Index(s.data, batches[g.rand.IntN(len(batches))]) + g.rand.IntN(2)*g.rand.IntN(record.HeaderSize)
+		g.Log("n%d: FILE FAULT: %d bytes remain of %s", n.id, size, s.name)
+		must(truncateFile(n.disk, s.name, size))
+	} else {
+		suffixes := []string{".log", ".index", ".timeindex", ".txnindex", ".snapshot"}[:[]int{1, 4, 5}[g.rand.IntN(3)]]
+		g.Log("n%d: FILE FAULT: %s loses %v", n.id, s.name, suffixes)
+		for _, suffix := range suffixes {
+			must(logfile.UnlessNotExist(n.disk.Remove(strings.TrimSuffix(s.name, ".log") + suffix)))
+		}
+	}
 	g.halt(n)
 }
 
@@ -122,7 +136,7 @@ func (g *rig) damage() string {
 		for _, r := range n.broker.all() {
 			l, p := r.Log(), g.stateOf(r.Partition().Topic, r.Partition().Partition)
 			mayLead := p.InISR(n.id) && g.image().Broker(n.id).HasDirectory(p.Directory(n.id))
-			rotten := slices.ContainsFunc(n.segmentsOf(l), func(s diskfault.Segment) bool { return s.Damaged })
+			rotten := slices.ContainsFunc(n.segmentsOf(l), file.damaged)
 			if !mayLead || rotten || l.Damage() != nil || l.Incomplete() {
 				return fmt.Sprintf("%v is damaged on n%d: %+v, %+v", r.Partition(), n.id, r.Findings(), p)
 			}

@@ -54,18 +54,14 @@ type director struct {
 }
 
 // play runs a script up to its end or to the first violation.
-func (d director) play(script func()) error {
+func (d director) play(script func()) (err error) {
 	defer d.endTasks()
 	finished := false
 	d.begin(func() {
 		script()
 		finished = true
 	})
-	return d.runUntil(func() bool { return finished })
-}
-
-func (d director) runUntil(done func() bool) (err error) {
-	for err == nil && !d.abandoned && !done() {
+	for err == nil && !d.abandoned && !finished {
 		err = d.Run(d.Now.Add(10 * time.Millisecond))
 	}
 	return err
@@ -468,16 +464,6 @@ func (g *rig) leaderOf(topic string, id int32) *replica.Replica {
 func (g *rig) awaitLeader(topic string, id int32) *replica.Replica {
 	g.await("a leader", func() string { return unless(g.leaderOf(topic, id) != nil, g.stateOf(topic, id)) })
 	return g.leaderOf(topic, id)
-}
-
-func batchOf(o record.BatchOptions, at time.Time, key string, values ...[]byte) record.Batch {
-	b := record.NewBuilder(o)
-	for _, value := range values {
-		b.Append(at.UnixMilli(), []byte(key), value)
-	}
-	batch, err := b.Build()
-	must(err)
-	return batch
 }
 
 // appendTo appends a copy of a batch without a request. With an ack, it uses acks=all.

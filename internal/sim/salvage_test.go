@@ -50,15 +50,15 @@ func (s *scenario) loseQuorum() {
 	s.begin()
 	chaos := upTo(s.rand, 8*time.Second)
 	s.faults(s.w.Now.Add(chaos))
-	s.run(chaos)
+	s.pass(chaos)
 	first := s.nodes[s.rand.IntN(3)]
 	wiped := []*raftNode{first, s.voterAfter(first)}
 	survivors := slices.DeleteFunc(slices.Clone(s.nodes), func(n *raftNode) bool { return slices.Contains(wiped, n) })
 	s.kill(wiped)
-	s.run(upTo(s.rand, 3*time.Second))
+	s.pass(upTo(s.rand, 3*time.Second))
 	s.kill(survivors)
 	s.net.Heal()
-	s.run(time.Minute) // the operator is slower than any packet
+	s.pass(time.Minute) // the operator is slower than any packet
 
 	copies := s.readCopies()
 	s.checkClaims(copies)
@@ -106,7 +106,7 @@ func (s *scenario) kill(nodes []*raftNode) {
 func (s *scenario) must(err error) {
 	if err != nil {
 		s.w.Fail("R1", "%v", err)
-		s.run(0)
+		s.pass(0)
 	}
 }
 

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"math/rand/v2"
 	"path"
 	"slices"
 	"testing"
@@ -123,7 +122,7 @@ func (s *scenario) removeLeader() {
 		n.crash()
 	}
 	s.removeVoter(l, l.key(), func(int16) {})
-	s.run(3 * checkQuorum)
+	s.pass(3 * checkQuorum)
 	s.startAll()
 	s.progress(s.everyone())
 }
@@ -150,10 +149,7 @@ func (s *scenario) damageLeader() {
 }
 
 // scenario is a quorum whose faults come from a script.
-type scenario struct {
-	*RaftCluster
-	rand *rand.Rand
-}
+type scenario struct{ script }
 
 // scripted simulates up to five voters and five observers in a network without random faults.
 func scripted(leastVoters int, script func(*scenario)) simulation {
@@ -170,30 +166,15 @@ func scripted(leastVoters int, script func(*scenario)) simulation {
 }
 
 // play runs a script up to its end or to the first violation.
-func play(c *RaftCluster, script func(*scenario)) (err error) {
-	defer func() {
-		switch v := recover().(type) {
-		case nil:
-		case *Violation:
-			err = v
-		default:
-			panic(v)
-		}
-	}()
-	script(&scenario{c, c.w.Rand("scenario")})
+func play(c *RaftCluster, steps func(*scenario)) (err error) {
+	defer c.w.endScript(&err)
+	steps(&scenario{script{c, c.w.Rand("scenario")}})
 	return c.w.Run(c.w.Now)
-}
-
-// run lets time pass. After a violation, it ends the script.
-func (s *scenario) run(d time.Duration) {
-	if err := s.w.Run(s.w.Now.Add(d)); err != nil {
-		panic(err)
-	}
 }
 
 // await runs until done is true.
 func (s *scenario) await(what string, done func() bool) {
-	for began := s.w.Now; !done(); s.run(time.Millisecond) {
+	for began := s.w.Now; !done(); s.pass(time.Millisecond) {
 		if s.w.Now.Sub(began) > 2*settled {
 			s.w.Fail("K11", "waited %v for %s", 2*settled, what)
 		}
@@ -230,7 +211,7 @@ func (s *scenario) successor(n *raftNode) *raftNode {
 // stable checks that l goes on committing, and that no node begins another epoch.
 func (s *scenario) stable(l *raftNode) {
 	epoch := l.role.Epoch
-	s.run(longestFault)
+	s.pass(longestFault)
 	s.progress(l.bit())
 	for _, n := range s.nodes {
 		if n.role.Epoch > epoch {

@@ -12,6 +12,17 @@ type script struct {
 	rand *rand.Rand
 }
 
+// endScript must be deferred by a script. It sets err to the first violation.
+func (w *World) endScript(err *error) {
+	if p := recover(); p != nil {
+		w.failWith(p)
+	}
+	if v := w.Failed(); v != nil {
+		*err = v
+	}
+	w.endTasks()
+}
+
 // must ends the script unless ok is set.
 func (s script) must(ok bool, invariant, format string, args ...any) {
 	if !ok {

@@ -29,15 +29,11 @@ func (s *trial) slowness() time.Duration {
 
 // keepWriting sends a broker one record after the other for a topic, whatever it answers.
 func (s *trial) keepWriting(n *raftNode, topic string) {
-	b := record.NewBuilder(record.DefaultBatchOptions(0))
-	b.Append(s.w.Now.UnixMilli(), nil, []byte("load"))
-	batch, err := b.Build()
-	s.must(err == nil, "X1", "build batch: %v", err)
+	batch := batchOf(record.DefaultBatchOptions(0), s.w.Now, nil, []byte("load"))
 	k := &client{n: s.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
 	var write func()
 	write = func() {
-		req := &kmsg.ProduceRequest{Acks: 1, TimeoutMillis: 1000,
-			Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+		req := &kmsg.ProduceRequest{Acks: 1, TimeoutMillis: 1000, Topics: toPartition(topic, 0, batch)}
 		k.request(atMost{req, 12}, 0, time.Minute, func(kmsg.Response, error) { s.w.After(10*time.Millisecond, write) })
 	}
 	write()

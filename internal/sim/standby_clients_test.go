@@ -99,7 +99,7 @@ func (m *pairing) produce(partition int32) {
 		if serving {
 			newest = epoch
 		}
-		a, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence), m.Now, value, []byte(value)), record.Client)
+		a, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence), m.Now, []byte(value), []byte(value)), record.Client)
 		if errors.Is(err, kerr.OutOfOrderSequenceNumber) {
 			require(unclean != m.unclean, "producer %d can't go on: %v", id, err)
 			id, value = kafka.NoProducerID, m.newValue()
@@ -110,7 +110,7 @@ func (m *pairing) produce(partition int32) {
 		m.Log("broker %d acknowledges %s at %d/%d, duplicate %v", p.id, value, partition, a.FirstOffset, a.Duplicate)
 		m.acknowledged = append(m.acknowledged, value)
 		if _, now := r.Leads(); !a.Duplicate && now == epoch && p.replicaOf(stream, partition) == r && m.oneIn(10) {
-			_, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence+2), m.Now, "gap", nil), record.Client)
+			_, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence+2), m.Now, []byte("gap"), nil), record.Client)
 			require(err != nil, "producer %d has left a gap", id)
 		}
 		if sequence, value = sequence+1, m.newValue(); m.oneIn(20) {
@@ -124,7 +124,7 @@ func (m *pairing) produce(partition int32) {
 func (m *pairing) pipeline(a *side) (resume func(*side)) {
 	id := m.producerID(a)
 	batch := func(sequence int32) []byte {
-		return batchOf(recordtest.Sequenced(id, sequence), m.Now, fmt.Sprint("pipelined", id), []byte("x"))
+		return batchOf(recordtest.Sequenced(id, sequence), m.Now, []byte(fmt.Sprint("pipelined", id)), []byte("x"))
 	}
 	if !m.oneIn(3) { // or the copy doesn't know the producer
 		m.put(a, table, 0, batch(0))
@@ -159,12 +159,12 @@ func (m *pairing) put(s *side, topic string, n int32, batch []byte) {
 }
 
 func (m *pairing) set(s *side, key string, value []byte) {
-	m.put(s, table, 0, batchOf(recordtest.Plain(), m.Now, key, value))
+	m.put(s, table, 0, batchOf(recordtest.Plain(), m.Now, []byte(key), value))
 }
 
 func (m *pairing) putValue(s *side, topic string, n int32) {
 	value := m.newValue()
-	m.put(s, topic, n, batchOf(recordtest.Plain(), m.Now, value, []byte(value)))
+	m.put(s, topic, n, batchOf(recordtest.Plain(), m.Now, []byte(value), []byte(value)))
 	m.acknowledged = append(m.acknowledged, value)
 }
 

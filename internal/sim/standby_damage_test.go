@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"cmp"
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +11,6 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/sim/diskfault"
 )
 
 // TestStandbyDamage adds damage, full disks, empty disks and racks to a switch and a promotion.
@@ -54,8 +53,8 @@ func (s *side) spares(n *raftNode) bool {
 }
 
 // victim returns one of the newest segments, because the other cluster may lack those.
-func (s *side) victim(n *raftNode) (_ diskfault.Segment, ok bool) {
-	var newest []diskfault.Segment
+func (s *side) victim(n *raftNode) (_ file, ok bool) {
+	var newest []file
 	if s.spares(n) {
 		for _, r := range n.broker.all() {
 			all := n.committedSegments(r)
@@ -67,7 +66,7 @@ func (s *side) victim(n *raftNode) (_ diskfault.Segment, ok bool) {
 
 func (s *side) rot(n *raftNode) {
 	if segment, ok := s.victim(n); ok {
-		count := len(segment.Batches)
+		count := len(segment.intact())
 		s.rotBatch(n, segment, count-1-s.rand.IntN(1+s.rand.IntN(count)))
 	}
 }
@@ -116,7 +115,7 @@ func (s *side) records(l *storage.Log) string {
 	var all []byte
 	for _, p := range s.brokers {
 		for _, segment := range p.segmentsOf(l) {
-			for _, b := range segment.Batches {
+			for _, b := range segment.intact() {
 				if epoch, _ := l.EpochAt(b.LastOffset()); epoch == b.PartitionLeaderEpoch() && b.LastOffset() >= l.LogStartOffset() && b.LastOffset() < l.EndOffset() {
 					all = append(all, b...)
 				}
@@ -126,15 +125,13 @@ func (s *side) records(l *storage.Log) string {
 	return string(all)
 }
 
-// rotValue damages a value in a partition of the stream.
+// rotValue damages a value in a partition of the stream, and its key.
 func (n *raftNode) rotValue(id int32, value string) {
 	n.prepareDamage()
 	for _, s := range n.segmentsOf(n.logIn(stream, id)) {
-		for i, b := range s.Batches {
-			if at := strings.Index(string(b), value); at >= 0 {
-				start := len(slices.Concat(s.Batches[:i]...))
-				must(cmp.Or(n.disk.FlipBit(s.Name, 8*int64(start+at)), n.disk.FlipBit(s.Name, 8*int64(start+strings.LastIndex(string(b), value)))))
-			}
+		if key := bytes.Index(s.data, []byte(value)); key >= 0 {
+			must(n.disk.FlipBit(s.name, 8*int64(key)))
+			must(n.disk.FlipBit(s.name, 8*int64(bytes.LastIndex(s.data, []byte(value)))))
 		}
 	}
 }
@@ -235,7 +232,7 @@ func (m *pairing) giveUpOldest() {
 		p.prepareDamage()
 		oldest := p.segmentsOf(p.logIn(stream, 0))[0]
 		a.halt(p)
-		must(p.disk.Remove(oldest.Name))
+		must(p.disk.Remove(oldest.name))
 	}
 	a.boot(a.brokers...)
 	m.await("the primary to give up", a.damage)

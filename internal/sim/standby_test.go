@@ -257,7 +257,7 @@ func (m *pairing) transact() (end func(open bool)) {
 	id := m.producerID(a)
 	o := recordtest.Sequenced(id, 0)
 	o.Transactional = true
-	m.put(a, stream, 0, batchOf(o, m.Now, "", nil))
+	m.put(a, stream, 0, batchOf(o, m.Now, []byte{}, nil))
 	return func(open bool) {
 		a, _ := m.roles()
 		l := a.leaderOf(stream, 0).Log()

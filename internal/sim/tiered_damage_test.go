@@ -3,8 +3,6 @@ package sim
 import (
 	"testing"
 	"time"
-
-	"github.com/highwater/highwater/internal/sim/diskfault"
 )
 
 // TestTieredDamage adds damage, full disks and racks to the faults of TestTiered.
@@ -34,16 +32,16 @@ func (m *tiering) stormWithDamage() {
 }
 
 // victim returns a segment that the partition can spare.
-func (m *tiering) victim(n *raftNode) (_ diskfault.Segment, ok bool) {
+func (m *tiering) victim(n *raftNode) (_ file, ok bool) {
 	if !m.spares(n) || n.failing || n.tiered() == nil || n.tiered().Log().Err() != nil {
-		return diskfault.Segment{}, false
+		return file{}, false
 	}
 	return m.pickSegment(n, n.committedSegments(n.tiered()))
 }
 
 func (m *tiering) rot(n *raftNode) {
 	if s, ok := m.victim(n); ok {
-		m.rotBatch(n, s, m.rand.IntN(len(s.Batches)))
+		m.rotBatch(n, s, m.rand.IntN(len(s.intact())))
 	}
 }
 
@@ -61,14 +59,14 @@ func (m *tiering) damageAllCopies() {
 	first := m.leader().tiered().Log().EndOffset()
 	log := m.producePlain(12)
 	m.until("the upload", func() bool { return log.Tier().Uploaded() > first && log.HighWatermark() == log.EndOffset() })
-	oldest := func(n *raftNode) diskfault.Segment { return n.segmentsOf(n.tiered().Log())[0] }
+	oldest := func(n *raftNode) file { return n.segmentsOf(n.tiered().Log())[0] }
 	for _, n := range m.brokers {
 		n.prepareDamage()
 		m.rotBatch(n, oldest(n), 0)
 	}
 	m.await("the repair from the store", m.damage)
 	for _, n := range m.brokers {
-		require(m.known(oldest(n).Batches[0]).BaseOffset() == first, "T5: n%d has given up offset %d", n.id, first)
+		require(m.known(oldest(n).intact()[0]).BaseOffset() == first, "T5: n%d has given up offset %d", n.id, first)
 	}
 	m.c.Stats["repairs from the store"]++
 }

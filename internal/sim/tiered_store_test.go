@@ -153,12 +153,7 @@ func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload)
 	if n, err := u.Log.ReadAt(o.log, 0); n < len(o.log) {
 		return nil, err
 	}
-	intact := 0
-	for _, b := range (file{data: o.log}).batches() {
-		k.uploads[id] = append(k.uploads[id], b)
-		intact += len(b)
-	}
-	o.damaged = intact < len(o.log)
+	k.uploads[id], o.damaged = file{data: o.log}.intact(), file{data: o.log}.damaged()
 	return nil, k.call(func() {
 		listed := k.listed.Segment(p, id)
 		o.late = listed == nil || listed.State != tiered.CopyStarted

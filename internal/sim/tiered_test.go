@@ -174,7 +174,7 @@ func (m *tiering) produce(n *raftNode, id kafka.ProducerID, ends bool) {
 		at = at.Add(m.upTo(mostAhead))
 	}
 	values := [][]byte{fmt.Append(nil, m.rand.Uint64()), {'b'}, {'c'}}[:1+m.rand.IntN(3)]
-	b := &linkedBatch{Batch: batchOf(o, at, "", values...), before: m.last(log)}
+	b := &linkedBatch{Batch: batchOf(o, at, []byte{}, values...), before: m.last(log)}
 	if b.before == nil && log.EndOffset() > log.LogStartOffset() { // its epochs aren't restored yet
 		return
 	}

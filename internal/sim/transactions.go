@@ -3,7 +3,6 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -67,7 +66,7 @@ type transaction struct {
 type txnProducer struct {
 	d    *partitions
 	id   kafka.BrokerID // of its machine
-	to   map[kafka.BrokerID]*client
+	to   connections
 	node kafka.BrokerID // the coordinator
 
 	name     string
@@ -96,7 +95,7 @@ func (d *partitions) startTransactions() {
 		d.c.w.After(2*time.Second, d.lowerTxnVersion)
 	}
 	for i := range d.cfg.TxnProducers {
-		p := &txnProducer{d: d, id: outside + 30 + kafka.BrokerID(i), to: map[kafka.BrokerID]*client{}, name: fmt.Sprint("x", i)}
+		p := &txnProducer{d: d, id: outside + 30 + kafka.BrokerID(i), to: connections{}, name: fmt.Sprint("x", i)}
 		d.c.w.After(3*time.Second, p.start)
 	}
 }
@@ -114,7 +113,7 @@ func (p *txnProducer) start() {
 // later marker can make up for a lost one.
 func (p *txnProducer) vanish() {
 	p.d.c.Stats["producers that vanished"]++
-	n := &txnProducer{d: p.d, id: p.id, to: map[kafka.BrokerID]*client{}, name: p.name + "x"}
+	n := &txnProducer{d: p.d, id: p.id, to: connections{}, name: p.name + "x"}
 	n.start()
 }
 
@@ -205,11 +204,7 @@ func (p *txnProducer) take(id kafka.ProducerID, epoch kafka.ProducerEpoch) {
 }
 
 func (p *txnProducer) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := p.to[to]
-	if k == nil {
-		k = &client{n: p.d.c.net, from: p.id, to: to, listener: brokerListener, inFlight: 5}
-		p.to[to] = k
-	}
+	k := p.to.get(p.d.c.net, p.id, to, 5)
 	k.request(req, 0, timeout, done)
 }
 
@@ -412,16 +407,10 @@ func (p *txnProducer) produce(to kafka.BrokerID, partition int32, id uint64) {
 	w := p.d.c.w
 	o := record.DefaultBatchOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = p.producer, p.epoch, p.sequence[partition], true
-	b := record.NewBuilder(o)
-	b.Append(w.Now.Add(-p.d.cfg.Age).UnixMilli(), p.d.uniqueKey(id), binary.BigEndian.AppendUint64(nil, id))
-	batch, err := b.Build()
-	if err != nil {
-		w.Fail("X1", "build batch: %v", err)
-		return
-	}
+	batch := batchOf(o, w.Now.Add(-p.d.cfg.Age), p.d.uniqueKey(id), binary.BigEndian.AppendUint64(nil, id))
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis, req.TransactionID = -1, 2000, &p.name
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topicName, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}}}
+	req.Topics = toPartition(topicName, partition, batch)
 	version := int16(11)
 	if p.modern {
 		version = 12
@@ -578,7 +567,6 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 		coordinator int32
 	}
 	states := map[kafka.ProducerID]state{}
-	open := map[kafka.ProducerID][]uint64{}
 	for batch := range d.batches(b, r, 0, r.Log().EndOffset()) {
 		who := batch.ProducerID()
 		if who == kafka.NoProducerID {
@@ -586,29 +574,10 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 		}
 		before, now := states[who], state{epoch: batch.ProducerEpoch()}
 		now.coordinator = before.coordinator
-		switch {
-		case batch.Control():
-			for rec, err := range batch.All() {
-				if err != nil {
-					fail("S5", "marker at %d: %v", batch.BaseOffset(), err)
-					return
-				}
+		if batch.Control() {
+			for rec := range batch.All() {
 				m, _ := record.ParseMarker(rec.Key, rec.Value)
 				now.coordinator = m.CoordinatorEpoch
-				if m.Type == record.Commit && visible != nil {
-					for _, x := range open[who] {
-						visible[x] = true
-					}
-				}
-			}
-			delete(open, who)
-		case batch.Transactional():
-			for rec, err := range batch.All() {
-				if err == nil && visible != nil {
-					open[who] = append(open[who], binary.BigEndian.Uint64(rec.Value))
-				} else if err == nil {
-					open[who] = append(open[who], 0)
-				}
 			}
 		}
 		if now.epoch < before.epoch || now.coordinator < before.coordinator {
@@ -616,7 +585,11 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 		}
 		states[who] = now
 	}
-	for _, who := range slices.Sorted(maps.Keys(open)) {
-		fail("T3", "open transaction of producer %d", who)
+	for _, rec := range d.fates(b, r) {
+		if rec.fate == "open" {
+			fail("T3", "open transaction of producer %d", rec.producer)
+		} else if rec.fate == "commit" && visible != nil {
+			visible[rec.id()] = true
+		}
 	}
 }

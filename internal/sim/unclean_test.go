@@ -38,7 +38,7 @@ func TestUncleanElections(t *testing.T) {
 // nodes have the partition. Its topic isn't topicName, whose checks allow no loss.
 type disaster struct {
 	script
-	clients   map[kafka.BrokerID]*client
+	clients   connections
 	producers []*scriptedProducer
 	records   uint64
 	committed map[uint64]bool // by record
@@ -60,25 +60,15 @@ func runDisaster(w *World) (c *RaftCluster, err error) {
 		Voters: 1, Observers: 3 + r.IntN(2), SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
 	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: int32(300 + r.IntN(3000)), AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence})
-	defer func() {
-		if w.Failed() != nil {
-			_, err = recover(), w.Failed()
-		}
-	}()
-	defer c.w.endTasks()
-	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, committed: map[uint64]bool{}}
+	defer w.endScript(&err)
+	d := &disaster{script: script{c, r}, clients: connections{}, committed: map[uint64]bool{}}
 	d.setUp()
 	d.decay()
 	d.strike()
 	return c, nil
 }
 
-func (d *disaster) to(id kafka.BrokerID) *client {
-	if d.clients[id] == nil {
-		d.clients[id] = &client{n: d.net, from: outside, to: id, listener: brokerListener, inFlight: 5}
-	}
-	return d.clients[id]
-}
+func (d *disaster) to(id kafka.BrokerID) *client { return d.clients.get(d.net, outside, id, 5) }
 
 // insist repeats a request until the error code in its response is 0.
 func insist[R kmsg.Response](d *disaster, to kafka.BrokerID, req kmsg.Request, code func(R) int16) (resp R) {
@@ -151,11 +141,8 @@ func (d *disaster) write(p *scriptedProducer, acks int16) {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional, req.TransactionID = p.id, p.epoch, p.sequence, true, &p.name
 		p.sequence, p.open = p.sequence+1, append(p.open, d.records)
 	}
-	b := record.NewBuilder(o)
-	b.Append(d.rand.Int64N(1e12), nil, binary.BigEndian.AppendUint64(nil, d.records))
-	batch, err := b.Build()
-	d.must(err == nil, "X1", "build batch: %v", err)
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: stricken.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+	batch := batchOf(o, time.UnixMilli(d.rand.Int64N(1e12)), nil, binary.BigEndian.AppendUint64(nil, d.records))
+	req.Topics = toPartition(stricken.Topic, 0, batch)
 	insist(d, d.state().Leader, atMost{req, 12}, func(r *kmsg.ProduceResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 }
 
@@ -335,17 +322,11 @@ func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, first
 // have no marker.
 func outcomes(log []record.Batch) (visible map[uint64]bool, open map[kafka.ProducerID][]uint64) {
 	visible, open = map[uint64]bool{}, map[kafka.ProducerID][]uint64{}
-	for _, b := range log {
-		for rec := range b.All() {
-			if b.Control() {
-				m, _ := record.ParseMarker(rec.Key, rec.Value)
-				for _, id := range open[b.ProducerID()] {
-					visible[id] = m.Type == record.Commit
-				}
-				delete(open, b.ProducerID())
-			} else if b.Transactional() {
-				open[b.ProducerID()] = append(open[b.ProducerID()], binary.BigEndian.Uint64(rec.Value))
-			}
+	for _, r := range fatesOf(log) {
+		if r.fate == "open" {
+			open[r.producer] = append(open[r.producer], r.id())
+		} else if r.fate != "" {
+			visible[r.id()] = r.visible()
 		}
 	}
 	return visible, open

@@ -49,7 +49,7 @@ func (m *undeletion) use() {
 
 func (m *undeletion) produce(o record.BatchOptions) string {
 	value := fmt.Sprint(m.rand.Uint64())
-	_, err := m.appendTo(m.leader(), batchOf(o, m.Now, "", []byte(value)), record.Client, nil)
+	_, err := m.appendTo(m.leader(), batchOf(o, m.Now, []byte{}, []byte(value)), record.Client, nil)
 	must(err)
 	return value
 }
@@ -117,37 +117,8 @@ func (m *undeletion) rejoin(n *raftNode) {
 	}
 }
 
-// fatedRecord is a record, with the marker that has ended its transaction.
-type fatedRecord struct {
-	offset      kafka.Offset
-	value, fate string
-}
-
-func fatesIn(l *storage.Log) (all []fatedRecord) {
-	open := map[kafka.ProducerID][]int{}
-	for _, b := range batchesOf(l, 0) {
-		for r, err := range b.All() {
-			must(err)
-			switch id := b.ProducerID(); {
-			case r.Offset < l.LogStartOffset():
-			case b.Control():
-				fate := "abort"
-				if kind, _ := record.ParseControlKey(r.Key); kind == record.Commit {
-					fate = "commit"
-				}
-				for _, i := range open[id] {
-					all[i].fate = fate
-				}
-				delete(open, id)
-			case b.Transactional():
-				open[id] = append(open[id], len(all))
-				all = append(all, fatedRecord{r.Offset, string(r.Value), "open"})
-			default:
-				all = append(all, fatedRecord{r.Offset, string(r.Value), ""})
-			}
-		}
-	}
-	return all
+func fatesIn(l *storage.Log) []fatedRecord {
+	return slices.DeleteFunc(fatesOf(batchesOf(l, 0)), func(r fatedRecord) bool { return r.offset < l.LogStartOffset() })
 }
 
 // informGroups brings the coordinator up to date. It may be started again instead.
