@@ -21,7 +21,6 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("lost-files", "a copy that has lost files is not used", logs, "size != about.Bytes", "size < 0")
 	f("restart", "kept logs survive a start", "partition/storage/dir.go", "!d.kept.find(p)", "true")
 	f("missed", "a broker that has missed the deletion keeps its log", set, "s.keepFound(d)", "")
-	f("renamed", "a broker may miss a deletion and a new name together", set, "s.removeRenamed(changes)", "")
 	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1)", "s.LastEpoch + 1")
 	f("stale", "only the source is in the ISR", control, "[]kafka.BrokerID{s.Broker}", "append([]kafka.BrokerID{s.Broker}, without(replicas, s.Broker)...)")
 	f("empty-source", "a source never leads with an empty log", set, "!source.Missing && s.lacksKept", "false && !source.Missing && s.lacksKept")
@@ -46,6 +45,9 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("hold", "recovered metadata erases nothing", control, " && !HoldsDeletions(img)", "")
 	f("erase", "logs go with their entry", replicas, "s.opts.Removed(d.Dir, l.Name, 0)", "")
 	f("oldest", "a full disk gives up the oldest topic first", logs, "logs[0].Deleted < oldest[0].Deleted", "logs[0].Deleted > oldest[0].Deleted")
+
+	f = caughtBy(undeleteScripts["renamed"])
+	f("renamed", "a broker may miss a deletion and a new name together", set, "s.removeRenamed(changes)", "")
 
 	f = caughtBy(undeleteScripts["hidden"])
 	f("hidden", "a stale log keeps no unchecked records below its start", "partition/replica/follow.go", "&& !hidden", "&& (!hidden || true)")

@@ -15,6 +15,7 @@ var undeleteScripts = map[string]simulation{
 	"epoch-first": onKeptTopic((*undeletion).restoreShorterCopy),
 	"earlier-txn": onKeptTopic((*undeletion).restoreEarlierTransaction),
 	"unplanned":   onKeptTopic((*undeletion).restoreUnseenCopy),
+	"renamed":     onKeptTopic((*undeletion).renameUnnoticed),
 	"hidden":      onKeptTopic((*undeletion).hideStaleRecord),
 }
 
@@ -61,12 +62,14 @@ func (m *undeletion) restoreUnseenCopy() {
 	m.restore(command)
 }
 
-// hideStaleRecord gives a follower a record below its log start, where the restored partition gets
-// another one. A crash could bring it back.
+// hideStaleRecord gives a follower a record below its log start, where the restored partition has
+// one of an older epoch. A crash could bring it back.
 func (m *undeletion) hideStaleRecord() {
-	stale, source := m.roles()
+	source, stale := m.roles()
 	m.produce(recordtest.Plain())
 	m.replicate()
+	m.produce(recordtest.Plain())
+	m.produce(recordtest.Plain())
 	m.stop(source)
 	hidden := m.produce(recordtest.Plain())
 	m.replicate()
@@ -76,9 +79,20 @@ func (m *undeletion) hideStaleRecord() {
 	m.update(stale)
 	m.command(m.plan(source).Request())
 	m.awaitRecovery()
-	m.produce(recordtest.Plain())
 	m.rejoin(stale)
 	for _, s := range m.c.data.segmentsOf(stale, stale.logIn(m.name, 0).Path()) {
 		require(!bytes.Contains(s.data, []byte(hidden)), "%s has a record that the leader never had", s.name)
 	}
+}
+
+// renameUnnoticed lets a broker see the deletion and the new name in one image.
+func (m *undeletion) renameUnnoticed() {
+	source, late := m.roles()
+	m.deleteUnnoticed()
+	command := m.plan(source)
+	m.name, command.Name = "renamed", "renamed"
+	m.command(command.Request())
+	m.update(late)
+	m.awaitRecovery()
+	m.rejoin(late)
 }
