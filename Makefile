@@ -63,7 +63,7 @@ nightly: ## all campaigns below; takes most of a day on two cores, and needs roo
 ## Campaigns:
 # Each campaign gets a new seed, unless SEED names one. The tiers above use fixed ones, so that they repeat.
 SEED := $(or $(SEED),$(shell date +%s))
-long := go test -tags integration,system -count=1 -timeout 3h -v
+long := HIGHWATER_SEEDS=all go test -tags integration,system -count=1 -timeout 3h -v
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
 	$(long) -p 1 ./test/chaos ./test/takeover -seed $(SEED)

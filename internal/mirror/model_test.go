@@ -12,10 +12,11 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 var (
-	modelSeeds = flag.Uint64("seeds", 500, "how many seeds TestModel runs")
+	modelSeeds = flag.Uint64("seeds", effort.Seeds[uint64](500), "how many seeds TestModel runs")
 	modelSeed  = flag.Uint64("seed", 0, "run only this seed of TestModel, and print its steps")
 )
 

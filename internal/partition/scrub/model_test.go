@@ -14,12 +14,13 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-var seedsFlag = flag.Uint64("seeds", 40, "how many seeds each model runs")
+var seedsFlag = flag.Uint64("seeds", effort.Seeds[uint64](40), "how many seeds each model runs")
 
 // models are random histories in which every record keeps a good copy. Each returns its failure.
 var models = map[string]func(testing.TB, uint64) error{

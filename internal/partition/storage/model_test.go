@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -621,7 +622,7 @@ func seeds(all, least int) int {
 	if *allSeeds {
 		return all
 	}
-	return few(max(all/4, least), least)
+	return effort.Seeds(few(max(all/4, least), least))
 }
 
 // TestPowerCutsFlushEveryMessage runs random operations on hundreds of logs, with several power

@@ -11,11 +11,12 @@ import (
 
 	"github.com/highwater/highwater/internal/sim"
 	"github.com/highwater/highwater/internal/sim/shrink"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 var (
 	seedFlag      = flag.Uint64("seed", 0, "run this seed only, with its trace")
-	seedsFlag     = flag.Uint64("seeds", usualSeeds, "how many seeds to run")
+	seedsFlag     = flag.Uint64("seeds", effort.Seeds[uint64](usualSeeds), "how many seeds to run")
 	firstFlag     = flag.Uint64("first", 1, "first seed")
 	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
 	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail")
