@@ -271,6 +271,10 @@ func (d *partitions) hadFault(broker kafka.BrokerID, tp kafka.TopicPartition) bo
 
 // finding checks that a fault explains what a broker says of a replica.
 func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
+	if b.n.lostEnds && b.assembled.RecoveryConfig(b.image, tp).OnlyReplica {
+		b.n.c.Stats["gaps in only replicas"]++ // such a log keeps its segments after an unsynced one
+		return
+	}
 	if !b.n.c.data.hadFault(b.n.id, tp) && !b.n.powerless {
 		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
 	}

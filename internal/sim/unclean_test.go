@@ -110,7 +110,7 @@ func (d *disaster) replica(id kafka.BrokerID) *replica.Replica {
 
 func (d *disaster) logOf(id kafka.BrokerID) []record.Batch {
 	r := d.replica(id)
-	return slices.Collect(d.data.batches(d.node(id).broker, r, 0, r.Log().EndOffset()))
+	return slices.Collect(d.data.batches(d.node(id).broker, r, r.Log().LogStartOffset(), r.Log().EndOffset()))
 }
 
 func (d *disaster) setUp() {
