@@ -49,16 +49,17 @@ func (s *records) Release() {
 
 // fetchCall is a pooled Fetch request.
 type fetchCall struct {
-	broker  *Broker
-	req     *wire.FetchRequest
-	resp    *wire.FetchResponse
-	session *FetchContext
-	reader  replica.Reader
-	causes  causes
-	version int16
-	maxSize int // maximum size of the response in bytes
-	minSize int
-	quota   account // consumer_byte_rate
+	broker       *Broker
+	req          *wire.FetchRequest
+	resp         *wire.FetchResponse
+	session      *FetchContext
+	reader       replica.Reader
+	causes       causes
+	version      int16
+	maxSize      int // maximum size of the response in bytes
+	minSize      int
+	quota        account // consumer_byte_rate
+	sparesEpochs bool    // see hints.go
 	// near is set if the consumer may be directed to a replica in its rack. It reports whether a
 	// broker is in that rack and reachable for the consumer.
 	near func(kafka.BrokerID) bool
@@ -122,6 +123,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	}
 	c.maxSize = min(int(req.MaxBytes), b.Limits.FetchMaxBytes)
 	c.findQuota(r)
+	c.sparesEpochs = req.ReplicaID == kafka.NoBroker && b.sparesEpochs(r)
 	c.minSize = min(int(req.MinBytes), c.maxSize)
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
@@ -151,7 +153,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	c.forget()
-	return c.wait(r.Received.Add(c.throttled.shorten(time.Duration(req.MaxWaitMs)*time.Millisecond)), quiet)
+	return c.wait(r.Received.Add(c.throttled.shorten(c.maxWait(r))), quiet)
 }
 
 // nearby returns the function that finds brokers in a consumer's rack. It returns nil if the
@@ -243,6 +245,9 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		return 0, false
 	}
 	epoch := max(p.CurrentLeaderEpoch, kafka.NoLeaderEpoch) // any negative epoch means none
+	if c.sparesEpochs {
+		epoch = rep.RenewedEpoch(epoch)
+	}
 	var out replica.Read
 	if c.near != nil {
 		var id kafka.BrokerID
@@ -434,6 +439,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 			}
 		}
 	}
+	c.resp.NodeEndpoints = c.broker.withoutSilent(r, c.resp.NodeEndpoints)
 	if withAliases {
 		c.resp.NodeEndpoints = c.broker.addAliases(r, c.resp.NodeEndpoints)
 	}

@@ -125,15 +125,22 @@ func aliases(r *rpc.Request, v *hints.Verdict) (nodes []wire.NodeEndpoint) {
 	return nodes
 }
 
+// withoutSilent removes the true addresses of the silent brokers, which would take an alias back.
+func (b *Broker) withoutSilent(r *rpc.Request, nodes []wire.NodeEndpoint) []wire.NodeEndpoint {
+	if c := hinted(r); len(nodes) == 0 || c == nil || c.Library == hints.Java {
+		return nodes
+	}
+	v := b.verdict()
+	return slices.DeleteFunc(nodes, func(n wire.NodeEndpoint) bool { return v.IsSilent(n.NodeID) })
+}
+
 // addAliases adds the aliases to the endpoints of a response.
 func (b *Broker) addAliases(r *rpc.Request, nodes []wire.NodeEndpoint) []wire.NodeEndpoint {
-	v := b.verdict()
-	added := aliases(r, v)
+	added := aliases(r, b.verdict())
 	if added == nil {
 		return nodes
 	}
 	b.gave(hinted(r), hints.Alias)
-	nodes = slices.DeleteFunc(nodes, func(n wire.NodeEndpoint) bool { return v.IsSilent(n.NodeID) })
 	return append(nodes, added...)
 }
 
@@ -189,6 +196,7 @@ func (c *produceCall) addAlias(r *rpc.Request) {
 	if conn == nil || len(c.parts) == 0 {
 		return
 	}
+	c.NodeEndpoints = b.withoutSilent(r, c.NodeEndpoints)
 	switch first := &c.parts[0]; conn.Library {
 	case hints.FranzGo:
 		if slices.ContainsFunc(c.parts, func(p producePart) bool { return p.err == errCarriesAlias }) {
@@ -200,6 +208,20 @@ func (c *produceCall) addAlias(r *rpc.Request) {
 			c.NodeEndpoints = b.addAliases(r, b.addEndpoint(c.NodeEndpoints, r.Conn.Listener, first.LeaderID))
 		}
 	}
+}
+
+// sparesEpochs reports whether a consumer may go on in an older epoch of the same leader.
+func (b *Broker) sparesEpochs(r *rpc.Request) bool {
+	return b.Hints != nil && hinted(r) == nil && b.verdict().SparesEpochs(r.Conn.Software, r.Version)
+}
+
+// maxWait returns how long a fetch may wait for records.
+func (c *fetchCall) maxWait(r *rpc.Request) time.Duration {
+	asked := time.Duration(c.req.MaxWaitMs) * time.Millisecond
+	if conn := hinted(r); conn != nil {
+		return conn.FetchWait(c.broker.verdict(), asked)
+	}
+	return asked
 }
 
 // dueHints returns the hints for a fetch. Only consumers get any.
@@ -318,14 +340,11 @@ func (b *Broker) listSilent(r *rpc.Request, req *kmsg.MetadataRequest, resp *kms
 	}
 	for _, alias := range aliases(r, v) {
 		id := int32(alias.NodeID)
-		if namesLeader(resp, id) {
-			continue
-		}
 		resp.Brokers = slices.DeleteFunc(resp.Brokers, func(n kmsg.MetadataResponseBroker) bool { return n.NodeID == id })
 		if resp.ControllerID == id {
 			resp.ControllerID = int32(b.ID)
 		}
-		if listing == hints.Aliased {
+		if listing == hints.Aliased && !namesLeader(resp, id) { // the substitute would refuse those writes
 			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: alias.Host, Port: alias.Port, Rack: alias.Rack})
 		}
 	}

@@ -68,12 +68,13 @@ type application struct {
 	s               *trial
 	k               *client
 	transactionalID *string
+	waitMs          int32 // of its fetches
 }
 
 // answer is a response without its records.
 type answer struct {
 	err   error
-	alias string // the host named for a, if that isn't a's own
+	alias string // the host named for a
 }
 
 func (s *trial) connect(sw software, to *raftNode) application {
@@ -113,7 +114,7 @@ func (app application) hostOfA(topics ...string) string {
 func (app application) answerOf(code int16, hosts map[int32]string) (got answer) {
 	got.err = kerr.ForCode(code)
 	for id, host := range hosts {
-		if n := app.s.node(kafka.BrokerID(id)); host != n.endpoint().Host {
+		if n := app.s.node(kafka.BrokerID(id)); n == app.s.a || host != n.endpoint().Host {
 			app.s.must(n == app.s.a, "A2", "broker %d has the alias %s", id, host)
 			got.alias = host
 		}
@@ -124,6 +125,7 @@ func (app application) answerOf(code int16, hosts map[int32]string) (got answer)
 // fetch reads in a leader epoch, or in any with -1.
 func (app application) fetch(topic string, epoch int32) answer {
 	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	req.MinBytes, req.MaxWaitMillis = 1, app.waitMs
 	p.CurrentLeaderEpoch, p.PartitionMaxBytes = epoch, 1000
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: app.s.data.newest.Topic(topic).ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, hosts := app.ask(req).(*kmsg.FetchResponse), map[int32]string{}
@@ -163,7 +165,7 @@ func (s *trial) substitute(got answer) string {
 func (s *trial) hintsForConsumers() {
 	s.beginWithHints()
 	rd, rdAtC, franz, jvm := s.connect(librdkafka, s.b), s.connect(librdkafka, s.c), s.connect(franzGo, s.b), s.connect(java, s.b)
-	others := []application{s.connect(untested, s.b), s.connect(software{}, s.b)}
+	others := []application{s.connect(untested, s.b), s.connect(software{}, s.b), s.connect(untested, s.c)}
 	s.hush(s.a)
 	s.announced()
 
@@ -172,17 +174,20 @@ func (s *trial) hintsForConsumers() {
 	s.expect("A2", "franz-go's alias", franz.fetch(trailed, 0), answer{kerr.NotLeaderOrFollower, alias})
 	s.expect("A2", "Java's refresh", jvm.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 	s.expect("A2", "a consumer's Metadata", rdAtC.hostOfA(second), "")
-	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(twoCopies), s.a.endpoint().Host)
+	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(twoCopies), "")
 	s.pass(time.Second)
 	s.expect("A2", "librdkafka's refresh", rd.fetch(trailed, -1), answer{err: kerr.NotLeaderOrFollower})
 	s.expect("A2", "franz-go's refresh", franz.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 
+	franz.waitMs = 5000 // longer than the request's timeout
+	s.expect("A2", "franz-go's idle fetch", franz.fetch(trailed, -1), answer{})
 	s.expect("A4", "a consumer that has asked for metadata", rdAtC.fetch(second, -1), answer{})
 	for _, app := range []application{rd, franz, jvm, s.connect(librdkafka, s.b), s.connect(java, s.b)} {
 		s.expect("A4", fmt.Sprint("a further hint for ", app.k.software), app.fetch(trailed, -1), answer{})
 	}
 	for _, app := range others {
-		s.expect("A1", fmt.Sprint("a hint for ", app.k.software), app.fetch(trailed, 0), answer{err: kerr.FencedLeaderEpoch})
+		s.expect("A1", fmt.Sprint("a hint for ", app.k.software), app.fetch(trailed, 0), answer{})
+		s.expect("A1", "the epoch of another leader", app.fetch(led, 0), answer{err: kerr.FencedLeaderEpoch})
 	}
 
 	s.until("the fencing", func() bool { return s.fenced(s.a) })
@@ -203,6 +208,7 @@ func (s *trial) hintsForProducers() {
 	alias := s.substitute(rd.produce(trailed, plain, 0))
 	s.expect("A4", "librdkafka's next batch", rd.produce(trailed, plain, 0), answer{})
 	s.expect("A2", "a producer's Metadata", rd.hostOfA(trailed), alias)
+	s.expect("A2", "the same with a topic that a still leads", rd.hostOfA(trailed, twoCopies), "")
 	s.expect("A1", "the list of brokers", rd.hostOfA(), "")
 	s.expect("A1", "an admin client's Metadata", s.connect(librdkafka, s.b).hostOfA(trailed), "")
 
@@ -258,10 +264,10 @@ func (s *trial) hintsStandIn() {
 	for _, req := range []kmsg.Request{kmsg.NewPtrDescribeLogDirsRequest(), kmsg.NewPtrAlterReplicaLogDirsRequest(), kmsg.NewPtrListGroupsRequest()} {
 		s.must(aliased().try(req) == nil, "A5", "b answers request %d for a", req.Key())
 	}
+	s.expect("A5", "a batch for a's partition", aliased().produce(twoCopies, kafka.NoProducerID, 0), answer{err: kerr.NotLeaderOrFollower})
 	s.data.setSafeguard(s.leader(), hints.Key, "false") // clients still have the alias
 	s.within(2*prompt, "the end of the hints", func() bool { return !s.hasNote() })
 	app := aliased()
-	s.expect("A5", "a batch for a's partition", app.produce(twoCopies, kafka.NoProducerID, 0), answer{err: kerr.NotLeaderOrFollower})
 
 	s.until("a's return", func() bool { return s.partition(kafka.TransactionStateTopic).Leader == s.a.id })
 	s.pass(prompt)

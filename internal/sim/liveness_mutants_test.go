@@ -31,6 +31,9 @@ var livenessMutants = []struct {
 	{"HintsForNewConnections", "only a connection that is older than the round gets hints", []mutant.Edit{
 		{"cluster/hints/connection.go", `, round: v.Round}`, `}`},
 	}, tried((*trial).hintsForConsumers)},
+	{"FencesBystanders", "a new epoch doesn't interrupt consumers without hints", []mutant.Edit{
+		{"api/01_fetch.go", `if c.sparesEpochs {`, `if false {`},
+	}, tried((*trial).hintsForConsumers)},
 	{"ActsAsSilentBroker", "a substitute doesn't act as the silent broker", []mutant.Edit{
 		{"api/hints.go", `slices.Contains(aboutThisBroker, key) || `, `key < 0 || `},
 	}, tried((*trial).hintsStandIn)},

@@ -39,9 +39,12 @@ const (
 
 func (k Kind) String() string { return [...]string{"alias", "refresh"}[k] }
 
-// aliasTime is how long a refresh waits for the alias, which may come from another broker. It is
-// the default fetch wait of most clients.
-const aliasTime = 500 * time.Millisecond
+const (
+	// usualFetchWait is the default of Java and librdkafka.
+	usualFetchWait = 500 * time.Millisecond
+	// aliasTime is how long a refresh waits for the alias, which may come from another broker.
+	aliasTime = usualFetchWait
+)
 
 // The first versions that can carry a hint.
 const (
@@ -87,6 +90,15 @@ func (c *Connection) Fetches(now time.Time, v *Verdict, version int16) (alias, r
 	return c.aliasDue && version >= fetchWithEndpoints, refresh
 }
 
+// FetchWait returns how long a fetch may wait for records. franz-go takes partitions with a new
+// epoch out of its fetches for a moment. If the others are idle, it would then read none for 5 s.
+func (c *Connection) FetchWait(v *Verdict, asked time.Duration) time.Duration {
+	if c.Library == FranzGo && len(v.Silent) > 0 {
+		return min(asked, usualFetchWait)
+	}
+	return asked
+}
+
 // Gave notes that a response has carried a hint. After a refresh, the client needs no alias.
 func (c *Connection) Gave(k Kind) {
 	c.aliasDue = false
@@ -95,8 +107,8 @@ func (c *Connection) Gave(k Kind) {
 	}
 }
 
-// Listing says how a Metadata response shows a silent broker that leads none of its partitions.
-// One that still leads is listed as usual, because it may yet answer.
+// Listing says how a Metadata response shows a silent broker. That holds even while it leads
+// partitions that wait for its fencing: with its address, the client would wait for it again.
 type Listing int8
 
 const (

@@ -26,10 +26,12 @@ var tested = [Libraries][]string{
 	FranzGo:    {"v1.22"},
 }
 
+const javaSoftware = "apache-kafka-java"
+
 // Recognize returns the library behind an ApiVersions request, and whether it gets hints.
 func Recognize(software, version string, requestVersion int16) (Library, bool) {
 	switch software {
-	case "apache-kafka-java":
+	case javaSoftware:
 		return Java, Java.isTested(version)
 	case "kgo":
 		// franz-go can send any request to an alias. From version 5, it says whom it means.

@@ -58,6 +58,15 @@ func GetsNewEpoch(topic string, p *metadata.Partition, silent []kafka.BrokerID) 
 	return goesOn && slices.ContainsFunc(silent, p.HasReplica) && !kafka.IsInternalTopic(topic)
 }
 
+// SparesEpochs reports whether a consumer that gets no hints may go on fetching in an older epoch
+// of the same leader. FENCED_LEADER_EPOCH would make it ask for metadata, perhaps the silent
+// broker, and leave a healthy partition unread meanwhile. Java takes the new epoch from that error,
+// and needs it for its commits.
+func (v *Verdict) SparesEpochs(software string, fetchVersion int16) bool {
+	learnsEpoch := software == javaSoftware && fetchVersion >= fetchWithEndpoints
+	return v.On && !learnsEpoch
+}
+
 // Substitute returns the address that stands in for the silent brokers. client is the same text on
 // all brokers, and they must all choose the same address: each change aborts the client's requests.
 // So the survivor with the highest hash wins. That also spreads the clients, and moves few of them

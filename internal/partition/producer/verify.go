@@ -113,8 +113,8 @@ func (vs *Verifications) Check(ps *State, tp kafka.TopicPartition, b *record.Fac
 		return kerr.OutOfOrderSequenceNumber.With("Invalid sequence number for producer %d at offset %d in partition %s: %d (incoming seq. number). Expected sequence 0 for transactions v2 idempotent producer with no existing state.",
 			b.ProducerID, b.FirstOffset, tp, b.BaseSequence)
 	}
-	// The producer's very next batch overtakes nothing. A lower number is then from a late copy of a
-	// batch that the log already has.
+	// The producer's very next batch overtakes nothing. A lower number is then from a late copy of
+	// a batch that the log already has.
 	isNext := p != nil && p.Epoch == b.ProducerEpoch && b.BaseSequence-1 == p.LastSequence()
 	if b.BaseSequence > v.lowest && !isNext {
 		return kerr.OutOfOrderSequenceNumber.With("Out of order sequence number for producer %d at offset %d in partition %s: %d (incoming seq. number), %d (earliest seen sequence)",

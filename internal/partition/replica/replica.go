@@ -78,6 +78,8 @@ type role struct {
 	leader     kafka.BrokerID // -1 if there is none
 	epoch      kafka.LeaderEpoch
 	epochStart kafka.Offset // log end offset when this broker became leader
+	// sameLeader is how many epochs before this one a follower has had the same leader.
+	sameLeader kafka.LeaderEpoch
 	// since is the epoch in which this broker became leader, if it has led continuously since. It
 	// is smaller than epoch if the controller has confirmed the leader in newer epochs.
 	since   kafka.LeaderEpoch
@@ -124,6 +126,20 @@ func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
 func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
 	ro := r.role.Load()
 	return ro.leads && ro.mode == open && r.deposed.Load() == nil, ro.since
+}
+
+// RenewedEpoch returns the current leader epoch if the partition has kept its leader since an older
+// one. No record can have been truncated in between. Otherwise it returns its argument.
+func (r *Replica) RenewedEpoch(older kafka.LeaderEpoch) kafka.LeaderEpoch {
+	ro := r.role.Load()
+	first := ro.epoch - ro.sameLeader
+	if ro.leads {
+		first = ro.since
+	}
+	if older >= max(first, 0) && older < ro.epoch {
+		return ro.epoch
+	}
+	return older
 }
 
 // LeaderAndEpoch returns the partition's leader, as known to this broker. Clients that sent a
@@ -245,7 +261,11 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 // Follow makes this broker a follower of p.Leader, which is -1 if there is no leader.
 func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
-		r.followLocked(a, &role{leader: p.Leader, epoch: p.LeaderEpoch})
+		old, next := r.role.Load(), &role{leader: p.Leader, epoch: p.LeaderEpoch}
+		if next.leader == old.leader && next.leader != kafka.NoBroker && next.epoch == old.epoch+1 {
+			next.sameLeader = old.sameLeader + 1
+		}
+		r.followLocked(a, next)
 		return nil
 	})
 	r.following()
