@@ -81,7 +81,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("displaced", "a truncation below the cleaned offset copies everything again", copies, "cleaned || forked", "cleaned && forked && false")
 	f("epoch-step", "a promotion's epochs are above those of the old primary", orders, "kafka.LeaderEpoch(promotionStep)", "kafka.LeaderEpoch(1)")
 	f("producer-ids", "each term has its own producer IDs", control, "s.FirstProducer > max(img.NextProducerID(), 0)", "false")
-	f("abort", "a promotion aborts open transactions", leader, "err = r.abortInheritedLocked(now, ro, p)", "")
+	f("abort", "a promotion aborts open transactions", leader, "p.Promotion.Producer, &ro", "p.Promotion.Producer, nil")
 	f("gap", "a producer goes on after lost batches", "partition/replica/append.go", "Fork: ro.fork", "Fork: 0")
 	f("one-gap", "but only once", "partition/producer/promotion.go", "p.batches[p.n-1].LastOffset >= fork", "fork == 0")
 	f("oldest-first", "and only with its oldest batch", "partition/producer/promotion.go", "return errRepeat", "return nil")
@@ -123,8 +123,8 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("reassigning", "rejoin refuses during a reassignment", orders, "p.placement(r).Reassigning()", "false")
 	f("damaged-tail", "a damaged tail is repaired before it is truncated", copies, "c.saveIntact(from)", "c.Log().SaveTail(from)")
 	f("lost-tail", "unless no replica has it", copies, "f.Lost &&", "false &&")
-	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.resumeAbortsLocked(a, now)", "nil")
-	f("abort-first", "and before any write", "partition/replica/append.go", "r.resumeAbortsLocked(s, now)", "nil")
+	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.retryInherited(now)", "")
+	f("abort-first", "and before any write", "partition/replica/append.go", "r.endInheritedLocked(s, now)", "nil")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
 }
 

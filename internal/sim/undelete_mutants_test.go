@@ -35,7 +35,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("name-taken", "transactions are aborted if the name was taken", control, "t.Untracked = true", "")
 	f("other-name", "transactions are aborted under another name", control, "name != t.Name || ", "")
 	f("too-old", "transactions are aborted after the longest timeout", control, " || k.mayLackOutcomes(x.Now, t)", "")
-	f("sync-markers", "the markers are synced", replicas, "err = log.Flush(log.EndOffset())", "")
+	f("sync-markers", "the markers are synced", "partition/replica/inherited.go", "err = log.Flush(log.EndOffset())", "")
 	f("entry-stays", "the entry stays until the source has led", control, " && !recovers(img.TopicByID(t.ID))", "")
 	f("save-offsets", "offsets are saved from a new topic of the name", offsets, "m.write(&m.saves, saved, n, &o)", "")
 	f("new-topic", "a new topic doesn't inherit offsets", offsets, "if named == nil {", "if true {")
@@ -53,7 +53,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("hidden", "a stale log keeps no unchecked records below its start", "partition/replica/follow.go", "&& !hidden", "&& (!hidden || true)")
 
 	f = caughtBy(undeleteScripts["unplanned"])
-	f("unplanned", "transactions are aborted in a copy that the plan has not seen", replicas, "began >= from.Epoch", "began >= 0")
+	f("unplanned", "transactions are aborted in a copy that the plan has not seen", "partition/replica/inherited.go", "began >= from.Epoch", "began >= 0")
 
 	f = caughtBy(undeleteScripts["earlier-txn"])
 	f("earlier-txn", "outcomes don't apply to an incomplete copy", txns, "!s.Complete", "false")

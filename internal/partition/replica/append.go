@@ -36,7 +36,7 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 	}
 	rolled := false
 	err = r.appendStep(o.Wakeups, func(s *after) error {
-		if err = r.resumeAbortsLocked(s, now); err != nil {
+		if err = r.endInheritedLocked(s, now); err != nil {
 			return err
 		}
 		if rolled, err = r.abortOrphanLocked(s, now, v, o); err != nil {

@@ -5,20 +5,17 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"iter"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/record"
 )
 
 var errNoKeptLog = errors.New("the topic was restored from this broker's kept log, which is gone; delete the topic and run highwater undelete again to use another copy")
@@ -199,128 +196,4 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 		report.Topics = append(report.Topics, f)
 	}
 	return report
-}
-
-// missedMarkers describes the markers that the first leader of a restored log has yet to write.
-//
-// Damage or a full disk may prevent that for a while. The replica leads all the same, so that it
-// serves reads and is repaired like any leader. But it takes no appends, because a producer could
-// continue a transaction that has ended. And it doesn't report that it has recovered, because the
-// controller then erases the outcomes.
-type missedMarkers struct {
-	from   kept.Restoration
-	source kept.Source // zero if an unclean election has taken this copy
-}
-
-var errMissedMarkers = kerr.KafkaStorageError.With("The restored partition must first end the transactions that were open when its topic was deleted.")
-
-// CheckRestored returns KAFKA_STORAGE_ERROR while a leader has yet to write the markers that its
-// kept log has missed. It needs no lock.
-func (r *Replica) CheckRestored() error {
-	if r.missed.Load() != nil {
-		return errMissedMarkers
-	}
-	return nil
-}
-
-// endKeptTransactions writes the missed markers, or leaves them to Tick. Call it before Lead.
-func (r *Replica) endKeptTransactions(now time.Time, from kept.Restoration, p *metadata.Partition) {
-	if ro := r.role.Load(); ro.leads || ro.offline != nil {
-		return
-	}
-	r.missed.Store(nil)
-	if !from.Restoring || p.Recovery != metadata.Recovering {
-		return
-	}
-	m := &missedMarkers{from: from}
-	if source, ok := from.Awaits(r.set.opts.ID, r.partition.Partition, p); ok {
-		m.source = source
-	}
-	if latest, _ := r.Log().LatestEpoch(); latest < p.LeaderEpoch {
-		r.markedIn.Store(int32(p.LeaderEpoch))
-	}
-	if err := r.writeMissed(now, m, p.LeaderEpoch); err != nil && r.role.Load().offline == nil {
-		r.missed.Store(m)
-		r.set.opts.Note("restored partition takes no writes until it can end its open transactions", r.partition, err)
-	}
-}
-
-// retryMissed writes the markers that endKeptTransactions has left. It takes Set.changing.
-func (r *Replica) retryMissed(now time.Time) {
-	if r.missed.Load() == nil || !r.set.changing.TryLock() { // the other replicas' ticks must not wait
-		return
-	}
-	defer r.set.changing.Unlock()
-	m, ro := r.missed.Load(), r.role.Load()
-	if m == nil || !ro.leads || ro.mode == closed {
-		return
-	}
-	// A standby gets its markers from the other cluster.
-	if ro.mode != copying && r.writeMissed(now, m, ro.epoch) != nil {
-		return
-	}
-	_ = r.step(func(a *after) error {
-		if r.missed.Store(nil); r.leader != nil {
-			r.leader.FinishRecovery()
-			a.markFollowers = true
-		}
-		return nil
-	})
-}
-
-// writeMissed appends the markers and syncs them. An error takes the replica offline, unless a
-// repair or free space would help.
-func (r *Replica) writeMissed(now time.Time, m *missedMarkers, epoch kafka.LeaderEpoch) error {
-	log := r.Log()
-	err := r.step(func(a *after) error {
-		err := r.appendMissedLocked(now, m.from, m.source, epoch)
-		if r.leader != nil {
-			r.grownLocked(a, now)
-		}
-		return err
-	})
-	if err == nil && log.EndOffset() > m.source.End {
-		err = log.Flush(log.EndOffset())
-	}
-	if err != nil && (log.Err() != nil || !errors.Is(err, kerr.KafkaStorageError)) {
-		r.Fail(fmt.Errorf("end the transactions of a restored log: %w", err))
-	}
-	return err
-}
-
-func (r *Replica) appendMissedLocked(now time.Time, from kept.Restoration, source kept.Source, epoch kafka.LeaderEpoch) error {
-	log := r.Log()
-	if err := log.Health().ResumeProducers(now); err != nil { // Producers would return none
-		return err
-	}
-	for _, p := range log.Producers() {
-		began, _ := log.EpochAt(p.CurrentTxnFirstOffset) // a copy may turn up after the plan
-		if p.CurrentTxnFirstOffset < 0 || p.CurrentTxnFirstOffset >= source.End && began >= from.Epoch {
-			continue
-		}
-		open := kept.Outcome{Producer: p.ProducerID, Epoch: p.ProducerEpoch, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
-		if o, ok := from.Marker(r.set.Image(), source, open); ok {
-			if err := r.appendOutcomeLocked(now, o, epoch); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (r *Replica) appendOutcomeLocked(now time.Time, o kept.Outcome, epoch kafka.LeaderEpoch) error {
-	m, did := record.Marker{Type: record.Abort, CoordinatorEpoch: o.CoordinatorEpoch}, "aborted"
-	if o.Committed {
-		m.Type, did = record.Commit, "committed"
-	}
-	check := r.Log().Config().Validation(r.partition, record.Coordinator, now)
-	v, err := record.Validate(record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), o.Producer, o.Epoch, m), &check)
-	if err != nil {
-		return err
-	}
-	defer v.Release()
-	if _, err = r.Log().AppendAsLeader(v, storage.LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Coordinator}); err == nil {
-		r.set.opts.Note(did+" a transaction that was open when its topic was deleted", r.partition, nil)
-	}
-	return err
 }

@@ -38,9 +38,9 @@ type Replica struct {
 	resigned      atomic.Bool                  // see resign
 	starved       atomic.Bool                  // a broker below the log end got no records; see trailing_gap.go
 	newerBatches  atomic.Pointer[newerBatches] // usually nil
-	// missed is usually nil, and only counts in a leader. Changing it needs Set.changing.
-	missed atomic.Pointer[missedMarkers]
-	// markedIn is the leader epoch that this process has begun with such markers, before it led.
+	// inherited is usually nil, and only counts in a leader; see inherited.go.
+	inherited atomic.Pointer[inheritance]
+	// markedIn is the leader epoch that this process has begun with its markers, before it led.
 	markedIn atomic.Int32
 
 	leaderThrottled, followerThrottled atomic.Bool
@@ -60,7 +60,6 @@ type Replica struct {
 	// cancelled are earlier moves whose copies still exist. Changing it also needs Set.changing.
 	cancelled []*cancelledMove
 	minISR    int
-	abortsDue bool  // damage has hidden the transactions of a promotion; see resumeAbortsLocked
 	after     after // state of the step that holds the lock; a field to avoid an allocation
 
 	fetchedIn *role       // the role during the last fetch that a leader has accepted
@@ -248,7 +247,7 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 	r.leader = replication.NewLeader(replication.LeaderOptions{
 		ID: r.set.opts.ID, MinISR: minISR, LagMax: r.set.opts.LagMax, Cluster: r.set.broker,
 	}, p, end, hw, now)
-	if r.missed.Load() != nil {
+	if r.restoring() != nil {
 		r.leader.DelayRecovery()
 	}
 	if r.Log().MustFlush() {
@@ -332,13 +331,13 @@ func (r *Replica) Tick(now time.Time) {
 }
 
 func (r *Replica) tickLeader(now time.Time) {
-	r.retryMissed(now)
+	r.retryInherited(now)
 	r.closeTrailingGap(now)
 	_ = r.step(func(a *after) error {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))
 		}
-		return r.resumeAbortsLocked(a, now)
+		return nil
 	})
 }
 

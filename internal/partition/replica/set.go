@@ -427,7 +427,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 				c := s.opts.Config(image, t.Name)
 				config = &c
 			}
-			r.endKeptTransactions(now, restoration, &p)
+			r.inheritFromKept(now, restoration, &p)
 			r.giveUpIfOff(config.Log.Tier.Mode)
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {

@@ -98,57 +98,23 @@ func (s *Set) setPairing(now time.Time, p *pairing) {
 func (r *Replica) beginLocked(now time.Time, ro role) error {
 	p, log := r.set.pairing.Load(), r.Log()
 	err := log.Err()
-	r.abortsDue = false
-	if ro.mode = p.mode; ro.mode == open || ro.mode == promoting {
-		if err = log.AssignEpoch(ro.epoch, log.EndOffset()); err == nil && p.Promotion.Epoch > 0 {
+	var promoted *role
+	ro.mode = p.mode
+	if ro.mode == open || ro.mode == promoting {
+		err = log.AssignEpoch(ro.epoch, log.EndOffset())
+		if p.Promotion.Epoch > 0 {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
-			ro.inherited = p.Promotion.Producer
-			err = r.abortInheritedLocked(now, ro, p)
+			ro.inherited, promoted = p.Promotion.Producer, &ro
 		}
+	}
+	if err == nil {
+		err = r.inheritFromSourceLocked(now, promoted)
 	}
 	if err != nil {
 		r.failLocked(err)
 		return err
 	}
 	r.role.Store(&ro)
-	return nil
-}
-
-// abortInheritedLocked aborts the transactions that were open at a promotion. None is committed,
-// because the copy may lack some of its records. Each new leader looks, since the promotion doesn't
-// wait for partitions that are offline.
-func (r *Replica) abortInheritedLocked(now time.Time, ro role, of *pairing) error {
-	log := r.Log()
-	r.abortsDue = log.Health().AwaitsRepair()
-	if end := log.EndOffset(); r.abortsDue || log.LastStableOffset(end) == end {
-		return nil
-	}
-	for _, p := range log.Producers() {
-		if p.CurrentTxnFirstOffset < 0 || p.CurrentTxnFirstOffset >= ro.fork || ro.mode == open && p.ProducerID >= of.Promotion.Producer {
-			continue
-		}
-		abort := record.Marker{Type: record.Abort, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
-		if err := r.appendOwnLocked(now, ro.epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), p.ProducerID, p.ProducerEpoch, abort)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// resumeAbortsLocked aborts the inherited transactions that a repair has brought to light. Until
-// then it returns an error, because no other marker may come first.
-func (r *Replica) resumeAbortsLocked(a *after, now time.Time) error {
-	if !r.abortsDue || r.leader == nil {
-		return nil
-	}
-	if err := r.Log().Health().ResumeProducers(now); err != nil {
-		return r.logErrorLocked(err)
-	}
-	err := r.abortInheritedLocked(now, *r.role.Load(), r.set.pairing.Load())
-	if r.grownLocked(a, now); err != nil {
-		r.abortsDue = true
-		return r.logErrorLocked(err)
-	}
 	return nil
 }
 

@@ -108,7 +108,8 @@ func TestLateAbortKeepsISRChange(t *testing.T) {
 		c.Leader, c.Replicas, c.ISR, c.Directories = 1, []int32{1, 2}, []int32{1, 2}, []kafka.UUID{m.dirs[0].ID, {1}}
 	}))
 	ro := *r.role.Load()
-	ro.mode, ro.fork, r.abortsDue = promoting, 1, true
+	ro.mode, ro.fork = promoting, 1
+	r.inherited.Store(&inheritance{promoted: &ro})
 	r.role.Store(&ro)
 	m.set.opts.Alter = func(*Replica, *replication.ISRChange) { sent++ }
 	if r.Tick(t0.Add(time.Hour)); r.Log().EndOffset() != 2 || sent != 1 {
