@@ -65,7 +65,7 @@ func playTiered(faults OperationsConfig, script func(*tiering)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		data := DataConfig{PartitionBytes: 400, WithoutELR: true, Operations: faults, Files: FilesConfig{Disk: diskRepaired}, Properties: tieredProperties()}
 		maps.Copy(data.Properties, map[string]string{
-			"log.index.interval.bytes": "100", "log.segment.delete.delay.ms": "0", "log.retention.ms": "-1", "log.local.retention.ms": "-1",
+			"log.index.interval.bytes": "100", "log.segment.delete.delay.ms": "0", "log.local.retention.ms": "-1",
 		})
 		g := newRig(director{w, w.Rand("tiered")}, 0, 4, data)
 		m := &tiering{rig: g, tier: addRemoteTier(g.c), sweeper: g.brokers[3], unclean: g.oneIn(2), tierOracle: newTierOracle()}
