@@ -82,6 +82,8 @@ func TestRareTogether(t *testing.T) {
 	run := together("undelete", "tiering", "standby")
 	checkSeed(t, run, 1798700433) // an eligible replica truncates into a missing segment
 	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared
+
+	checkSeed(t, together(), 82) // two followers copy the partition again at the same time
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

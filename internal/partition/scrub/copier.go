@@ -183,6 +183,10 @@ func (c *copier) advance(k *copying) error {
 		if err := k.checkTombstones(others, c.o.Now()); err != nil {
 			return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
 		}
+		// Another replica may have left during the read, for a copy of its own. Both would give up.
+		if !c.o.Replicas.Membership(k.Partition).OthersMeetMinISR {
+			return c.stall(k, errors.New("the partition needs this replica"))
+		}
 		k.job.replica.Fail(damage[0].Err())
 		k.job = nil
 		delete(c.due, k.Partition) // the old log may be needed at once
