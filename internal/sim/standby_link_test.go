@@ -151,6 +151,7 @@ type agent struct {
 	side      *side
 	b         *broker
 	idle      map[*raftNode][]*client
+	behind    bool      // the last fetch has brought records
 	copiesAt  time.Time // until then, it fetches nothing from the source
 	watchesAt time.Time // until then, it doesn't ask for the state of its peer
 }
@@ -186,6 +187,11 @@ func (a *agent) copyFrom(source kafka.BrokerID) {
 	c := a.NewCopier(source, a.fetch)
 	a.b.begin(a.side.forever(600*time.Millisecond, func() {
 		if a.side.Now.After(a.copiesAt) {
+			c.Step()
+		}
+		// A script wants a slow copy. The logs of other runs are too long for that.
+		for a.behind && !a.side.c.data.cfg.Scripted {
+			a.behind = false
 			c.Step()
 		}
 	}))
@@ -227,6 +233,7 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 			q.done = func(_ int16, answer []byte, failure error) {
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
+				a.behind = hasRecords(answer, version)
 				wake()
 			}
 			k.send(q, 5*time.Second)
