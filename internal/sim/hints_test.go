@@ -165,7 +165,7 @@ func (s *trial) substitute(got answer) string {
 func (s *trial) hintsForConsumers() {
 	s.beginWithHints()
 	rd, rdAtC, franz, jvm := s.connect(librdkafka, s.b), s.connect(librdkafka, s.c), s.connect(franzGo, s.b), s.connect(java, s.b)
-	others := []application{s.connect(untested, s.b), s.connect(software{}, s.b), s.connect(untested, s.c)}
+	others := []application{s.connect(untested, s.b), s.connect(untested, s.c)}
 	s.hush(s.a)
 	s.announced()
 
@@ -185,6 +185,7 @@ func (s *trial) hintsForConsumers() {
 	for _, app := range []application{rd, franz, jvm, s.connect(librdkafka, s.b), s.connect(java, s.b)} {
 		s.expect("A4", fmt.Sprint("a further hint for ", app.k.software), app.fetch(trailed, -1), answer{})
 	}
+	s.expect("A1", "our own client", s.connect(software{}, s.b).fetch(trailed, 0), answer{err: kerr.FencedLeaderEpoch})
 	for _, app := range others {
 		s.expect("A1", fmt.Sprint("a hint for ", app.k.software), app.fetch(trailed, 0), answer{})
 		s.expect("A1", "the epoch of another leader", app.fetch(led, 0), answer{err: kerr.FencedLeaderEpoch})

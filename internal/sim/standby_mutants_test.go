@@ -123,7 +123,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("reassigning", "rejoin refuses during a reassignment", orders, "p.placement(r).Reassigning()", "false")
 	f("damaged-tail", "a damaged tail is repaired before it is truncated", copies, "c.saveIntact(from)", "c.Log().SaveTail(from)")
 	f("lost-tail", "unless no replica has it", copies, "f.Lost &&", "false &&")
-	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.retryInherited(now)", "")
+	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.endInheritedLocked(a, now)", "nil")
 	f("abort-first", "and before any write", "partition/replica/append.go", "r.endInheritedLocked(s, now)", "nil")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
 }

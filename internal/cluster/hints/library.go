@@ -26,7 +26,10 @@ var tested = [Libraries][]string{
 	FranzGo:    {"v1.22"},
 }
 
-const javaSoftware = "apache-kafka-java"
+const (
+	javaSoftware = "apache-kafka-java"
+	ownSoftware  = "highwater"
+)
 
 // Recognize returns the library behind an ApiVersions request, and whether it gets hints.
 func Recognize(software, version string, requestVersion int16) (Library, bool) {

@@ -61,10 +61,10 @@ func GetsNewEpoch(topic string, p *metadata.Partition, silent []kafka.BrokerID) 
 // SparesEpochs reports whether a consumer that gets no hints may go on fetching in an older epoch
 // of the same leader. FENCED_LEADER_EPOCH would make it ask for metadata, perhaps the silent
 // broker, and leave a healthy partition unread meanwhile. Java takes the new epoch from that error,
-// and needs it for its commits.
+// and needs it for its commits. Our own clients get the truth: a standby relies on it.
 func (v *Verdict) SparesEpochs(software string, fetchVersion int16) bool {
 	learnsEpoch := software == javaSoftware && fetchVersion >= fetchWithEndpoints
-	return v.On && !learnsEpoch
+	return v.On && !learnsEpoch && software != ownSoftware
 }
 
 // Substitute returns the address that stands in for the silent brokers. client is the same text on

@@ -95,7 +95,7 @@ func (r *Replica) CheckRestored() error {
 	return nil
 }
 
-// endInheritedLocked applies rule 3 before an append. It leaves a restored log to CheckRestored.
+// endInheritedLocked tries again to write the markers that need no sync.
 func (r *Replica) endInheritedLocked(a *after, now time.Time) error {
 	in := r.inherited.Load()
 	if in == nil || in.restored != nil || r.leader == nil {
@@ -110,14 +110,14 @@ func (r *Replica) endInheritedLocked(a *after, now time.Time) error {
 	return nil
 }
 
-// retryInherited applies rule 3 in a tick. It takes Set.changing.
-func (r *Replica) retryInherited(now time.Time) {
-	if r.inherited.Load() == nil || !r.set.changing.TryLock() { // other replicas' ticks must not wait
+// finishRestore tries again to write the markers of a restored log. It takes Set.changing.
+func (r *Replica) finishRestore(now time.Time) {
+	if r.restoring() == nil || !r.set.changing.TryLock() { // other replicas' ticks must not wait
 		return
 	}
 	defer r.set.changing.Unlock()
 	in, ro := r.inherited.Load(), r.role.Load()
-	if in == nil || !ro.leads || ro.mode == closed {
+	if in == nil || in.restored == nil || !ro.leads || ro.mode == closed {
 		return
 	}
 	// A standby gets its markers from the other cluster.
@@ -126,7 +126,7 @@ func (r *Replica) retryInherited(now time.Time) {
 	}
 	_ = r.step(func(a *after) error {
 		done := r.inherited.CompareAndSwap(in, nil)
-		if done && in.restored != nil && r.leader != nil {
+		if done && r.leader != nil {
 			r.leader.FinishRecovery()
 			a.markFollowers = true
 		}
@@ -134,20 +134,17 @@ func (r *Replica) retryInherited(now time.Time) {
 	})
 }
 
-// writeMarkers appends the markers, and syncs those of a restored log.
+// writeMarkers appends the markers of a restored log, and syncs them.
 func (r *Replica) writeMarkers(now time.Time, in *inheritance, epoch kafka.LeaderEpoch) error {
 	log := r.Log()
 	err := r.step(func(a *after) error {
-		if ro := r.role.Load(); in.promoted != nil && (r.leader == nil || ro.epoch != epoch) {
-			return kerr.KafkaStorageError // the next leader looks again
-		}
 		err := r.appendMarkersLocked(now, in, epoch)
 		if r.leader != nil {
 			r.grownLocked(a, now)
 		}
 		return err
 	})
-	if err == nil && in.restored != nil && log.EndOffset() > in.restored.source.End {
+	if err == nil && log.EndOffset() > in.restored.source.End {
 		err = log.Flush(log.EndOffset())
 	}
 	if err != nil && !r.mayPass(err) {
@@ -166,8 +163,8 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 	if err := log.Health().ResumeProducers(now); err != nil { // Producers would return none
 		return err
 	}
-	if end := log.EndOffset(); log.LastStableOffset(end) == end {
-		return nil
+	if end := log.EndOffset(); in.restored == nil && log.LastStableOffset(end) == end {
+		return nil // every leader of a promoted cluster comes here
 	}
 	for _, p := range log.Producers() {
 		o, since := r.outcome(in, p)

@@ -261,7 +261,8 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
 		old, next := r.role.Load(), &role{leader: p.Leader, epoch: p.LeaderEpoch}
-		if next.leader == old.leader && next.leader != kafka.NoBroker && next.epoch == old.epoch+1 {
+		confirmed := next.leader == old.leader && next.leader != kafka.NoBroker && next.epoch == old.epoch+1
+		if confirmed && r.set.Serving() { // a standby's leader can truncate its log
 			next.sameLeader = old.sameLeader + 1
 		}
 		r.followLocked(a, next)
@@ -331,13 +332,13 @@ func (r *Replica) Tick(now time.Time) {
 }
 
 func (r *Replica) tickLeader(now time.Time) {
-	r.retryInherited(now)
+	r.finishRestore(now)
 	r.closeTrailingGap(now)
 	_ = r.step(func(a *after) error {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))
 		}
-		return nil
+		return r.endInheritedLocked(a, now)
 	})
 }
 
