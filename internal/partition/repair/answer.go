@@ -20,6 +20,9 @@ type Answer struct {
 	// Resume, if it is above the requested offset, is where the damage ends or the log starts. It
 	// is NoEnd beyond the end of the log.
 	Resume kafka.Offset
+	// GapEnd, if it is above the requested offset, is the log end of a follower that has no batch
+	// from that offset on. Kafka and Highwater 0.3.0 give an empty answer there instead.
+	GapEnd kafka.Offset
 }
 
 // Batch is a batch with the right checksum.

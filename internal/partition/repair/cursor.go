@@ -17,6 +17,8 @@ type Cursor struct {
 	floor  kafka.Offset // no batch may begin below it
 	begun  kafka.Offset // the offset of a batch that the last answer has cut off, if it is above 0
 	digest uint64       // of the batches so far
+
+	afterBatch bool // the last answer ended with a whole batch
 }
 
 // ErrEnd says that a Cursor has reached the replica's high watermark.
@@ -25,7 +27,12 @@ var ErrEnd = errors.New("no further batch is committed")
 // Read passes the batches of the next fetch that begin below end to add.
 func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
 	a := r.fetchBatch(c.From, c.Next)
+	endsWithGap := c.afterBatch && a.Resume == NoEnd && a.GapEnd > c.Next
+	if endsWithGap && r.Leads {
+		return c.passTrailingGap(r, min(a.GapEnd, end))
+	}
 	batches, err := r.usable(c.From, &a, c.Next)
+	c.afterBatch = len(batches) > 0 && a.Next <= 0
 	if c.HighWatermark = a.HighWatermark; len(batches) == 0 {
 		if a.Err == nil && c.Next >= a.HighWatermark && end == NoEnd {
 			return ErrEnd
@@ -52,6 +59,27 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 	if c.begun = a.Next; c.Next < end {
 		return err
 	}
+	return nil
+}
+
+// passTrailingGap moves over the gap at the end of a follower's log, up to end. A damaged leader
+// can then hand over, and the next leader closes its gap with an empty batch. The gap may stand for
+// lost records, so it must not hide that another replica has them.
+func (c *Cursor) passTrailingGap(r *Replicas, end kafka.Offset) error {
+	if !r.Compacted && !r.readable { // only a loss may drop these offsets
+		return lacks(c.From, "doesn't have offset %d", c.Next)
+	}
+	for _, id := range r.Others {
+		if id == c.From {
+			continue
+		}
+		if held, err := r.holdsAny(id, Span{c.Next, end}); err != nil {
+			return err
+		} else if held {
+			return lacks(c.From, "lacks records from offset %d on that broker %d has", c.Next, id)
+		}
+	}
+	c.Next, c.floor, c.afterBatch = end, end, false
 	return nil
 }
 

@@ -37,14 +37,14 @@ const (
 	Keep                  // take a readable range as it is
 	Patch                 // replace the range with Plan.Fill
 	GiveUp                // like Patch, but Plan.Fill lacks Plan.Lost
-	Copy                  // copy the partition again from Plan.Source
+	Copy                  // copy the partition again; see CommonSources
 )
 
 // Plan is the result of asking the other replicas about a Range.
 type Plan struct {
 	Verdict Verdict
 	Holders []kafka.BrokerID // those that can serve the range
-	Source  kafka.BrokerID
+	Source  kafka.BrokerID   // the best one for this range
 	Lost    []Span
 	Why     error // the replicas' answers, and the way out
 	Fill    Fill
@@ -53,6 +53,9 @@ type Plan struct {
 	Start kafka.Offset
 	// Transactional is set if other replicas have sent records or markers of transactions.
 	Transactional bool
+
+	d       Range
+	sources []kafka.BrokerID // of a Copy by row 7, the best first
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
@@ -100,7 +103,7 @@ func (r *Replicas) Plan(d Range) Plan {
 	if max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
-	r.missing = d.Missing
+	r.missing, r.readable = d.Missing, d.MayBeIntact
 	q := &inquiry{Replicas: r, d: d}
 	p, err := q.decide()
 	if err != nil {
@@ -109,6 +112,7 @@ func (r *Replicas) Plan(d Range) Plan {
 			p.Start = r.commonStart(d)
 		}
 	}
+	p.d = d
 	p.Transactional = p.Verdict != Patch && q.all.transactional
 	return p
 }
@@ -154,7 +158,7 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	if lost && loss.within(q.d.Skip) { // row 5
 		return q.planLoss(GiveUp, loss), nil
 	}
-	source, err := q.findSource()
+	sources, err := q.findSources()
 	if err != nil {
 		return Plan{}, err
 	}
@@ -164,9 +168,9 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	switch {
 	case lost && q.d.Missing && q.lossIsHarmless(): // row 6
 		return q.planLoss(GiveUp, loss), nil
-	case source != kafka.NoBroker && needsCopy: // row 7
+	case sources != nil && needsCopy: // row 7
 		why := errors.New("no replica provably has the same batches; " + CopyAgain)
-		return Plan{Verdict: Copy, Holders: q.held.holders, Source: source, Why: why}, nil
+		return Plan{Verdict: Copy, Holders: q.held.holders, Source: sources[0], sources: sources, Why: why}, nil
 	case q.isBestCopy(): // row 8
 		return Plan{Verdict: Keep}, q.held.unknown
 	case lost && !hasHolder: // row 9
@@ -174,7 +178,7 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	case lost && !q.compaction: // row 9
 		loss.why = fmt.Errorf("%w; %s", loss.why, skipOrMove)
 		return q.planLoss(Lost, loss), nil
-	case hasHolder && source == kafka.NoBroker:
+	case hasHolder && sources == nil:
 		return Plan{}, cmp.Or(q.held.unknown, q.whyNoSource())
 	}
 	return Plan{}, notLost

@@ -31,17 +31,26 @@ type Replicas struct {
 	HasGaps func(from kafka.Offset) (bool, error)
 	// OwnBatch returns the log's first intact batch with records from an offset on, or nil.
 	OwnBatch func(kafka.Offset) (*Batch, error)
-	Memory   *Memory
+	// Keys returns the keys of a batch's records. A marker has none.
+	Keys   func(batch []byte) []Key
+	Memory *Memory
 
 	missing    bool // Range.Missing of the current plan
+	readable   bool // its Range.MayBeIntact
 	sawPartial bool // a replica has sent a batch that lacks records, which only a cleaner makes
+}
+
+// Key stands for a record with a key.
+type Key struct {
+	Hash      uint64
+	Tombstone bool
 }
 
 // Memory has the answers for which a whole log was read. The caller resets it when the damage
 // changes, or a copy fails.
 type Memory struct {
 	hasGaps map[kafka.Offset]bool
-	source  *comparison // with the source of the last Copy
+	sources map[kafka.BrokerID]comparison
 }
 
 // Range is a damaged range of the log.

@@ -258,6 +258,8 @@ type Membership struct {
 	OthersMeetMinISR bool
 	// OutOfSync is set if another broker leads, and this one is outside the ISR and the ELR.
 	OutOfSync bool
+	// Eligible is set if another broker leads, and this one is in the ELR.
+	Eligible bool
 }
 
 // Membership returns what the newest metadata says about a replica, which need not be online.
@@ -281,6 +283,7 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)) &&
 			(!p.InISR(id) || s.spans(&p, s.others(p.ISR))) && !slices.Contains(p.ELR, id),
 		OutOfSync: s.replaceable(&p) && !slices.Contains(p.ELR, id),
+		Eligible:  s.replaceable(&p) && slices.Contains(p.ELR, id),
 	}
 }
 

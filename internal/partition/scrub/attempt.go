@@ -22,9 +22,9 @@ type attempt struct {
 	*job
 	others        *repair.Replicas
 	standing      replica.Membership
-	skip          repair.Span // an operator has given these offsets up, if they are lost
-	needsCopy     bool        // of any plan
-	transactional bool        // of any plan
+	skip          repair.Span   // an operator has given these offsets up, if they are lost
+	remaining     []repair.Plan // for the ranges that are still damaged
+	transactional bool          // of any plan
 }
 
 func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
@@ -45,7 +45,7 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 			others.Start = start
 		}
 	}
-	others.Memory = &j.memory
+	others.Memory, others.Keys = &j.memory, keysOf
 	others.HasGaps = func(from kafka.Offset) (bool, error) { return l.Health().HasGaps(from, r.unpaced) }
 	others.OwnBatch = func(from kafka.Offset) (*repair.Batch, error) { return intactBatch(l, from) }
 	return a, nil
@@ -65,11 +65,8 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		}
 		a.transactional = a.transactional || p.Transactional
 		a.stepDown(d, p)
-		if p.Verdict == repair.Copy {
-			a.needsCopy, a.source = true, p.Source
-			if a.copyFailed != nil {
-				p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
-			}
+		if p.Verdict == repair.Copy && a.copyFailed != nil {
+			p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
 		}
 		if p.Verdict != repair.Patch && p.Verdict != repair.GiveUp {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
@@ -84,7 +81,21 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	if a.skip != (repair.Span{}) && lostIn(plans) != nil {
 		a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
 	}
+	a.remaining = append(a.remaining, plans...)
 	return findingsOf(damage, plans, err)
+}
+
+// chooseSource reports whether the log is to be copied again. If another range forbids that, the
+// findings that announce the copy get the reason instead.
+func (a *attempt) chooseSource(findings []repair.Finding) bool {
+	defer a.pauseAfter(a.o.Now())
+	var err error
+	if a.sources, err = a.others.CommonSources(a.remaining); err != nil {
+		for i, f := range findings {
+			findings[i].Why = strings.Replace(f.Why, repair.CopyAgain, err.Error(), 1)
+		}
+	}
+	return len(a.sources) > 0
 }
 
 func (a *attempt) plan(d segment.Damage) repair.Plan {

@@ -423,7 +423,9 @@ func TestStaleSegmentIsNotKept(t *testing.T) {
 				w.settle()
 				w.settle()
 				n.allowCopy()
-				n.wantAdvice("reassign the replica") // it could also be a restored last copy
+				if k := n.keys(); slices.Contains(k, "b") {
+					w.failf("%v damage %v", k, n.log().Damage())
+				}
 			})
 		})
 	}

@@ -27,6 +27,9 @@ import (
 //  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
 //
 // If the partition needs the replica before step 3 is done, the old log is opened again.
+//
+// A replica is stranded if it is outside the ISR, and can't append before its repair. The ISR may
+// never suffice without it, so its copy doesn't wait for that. It leaves the ELR after step 1.
 
 // copier opens the logs that damage has taken offline, and makes one copy at a time.
 type copier struct {
@@ -39,7 +42,9 @@ type copier struct {
 // copying is a copy in steps 1 to 3.
 type copying struct {
 	*restore.Copy
-	tiered bool // it has yet to skip the uploaded records
+	tiered       bool // it has yet to skip the uploaded records
+	cannotAppend bool // when the log was last online
+	leavesELR    bool // the controller has been asked
 
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
@@ -93,13 +98,21 @@ func (c *copier) step(jobs []*job) {
 	}
 	for _, j := range jobs {
 		p := j.log.Partition()
-		needsCopy := j.stuck >= stuckAttempts && j.source != c.o.ID
-		if needsCopy && c.current == nil && c.o.Replicas.Membership(p).OthersMeetMinISR && c.take(p) {
+		needsCopy := j.stuck >= stuckAttempts && len(j.sources) > 0 && j.sources[0] != c.o.ID
+		if needsCopy && c.current == nil && canSpare(c.o.Replicas.Membership(p), j.cannotAppend()) && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
 		}
 	}
 	c.done = slices.DeleteFunc(c.done, c.prune)
 }
+
+// canSpare reports whether the partition can do without the replica while its copy takes over.
+func canSpare(m replica.Membership, cannotAppend bool) bool {
+	stranded := cannotAppend && (m.OutOfSync || m.Eligible)
+	return m.OthersMeetMinISR || stranded
+}
+
+func (j *job) cannotAppend() bool { return j != nil && j.log.Health().AwaitsRepair() }
 
 // failed reports a copy that was dropped. j is nil if the log is offline.
 func (c *copier) failed(p kafka.TopicPartition, j *job, err error) {
@@ -136,12 +149,12 @@ func (c *copier) reopen(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID
 // begin begins a copy if the partition can spare the replica, and reports whether it did.
 func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, j *job) bool {
 	standing := c.o.Replicas.Membership(p)
-	if c.current != nil || !standing.OthersMeetMinISR {
+	if c.current != nil || !canSpare(standing, j.cannotAppend()) {
 		return false
 	}
 	source := standing.Leader
 	if j != nil {
-		source = j.source
+		source = j.sources[0]
 	}
 	to, err := restore.NewCopy(d, p, id, config, c.o.Now())
 	if err != nil {
@@ -163,28 +176,34 @@ func (c *copier) advance(k *copying) error {
 	others, err := c.o.replicasOf(k.Partition, k.TopicID)
 	var damage []segment.Damage
 	if k.job != nil {
-		damage = k.job.log.Damage()
+		damage, k.cannotAppend = k.job.log.Damage(), k.job.cannotAppend()
 	}
 	needless := k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || damage == nil)
+	spared := canSpare(standing, k.cannotAppend)
 	switch {
 	case err != nil, k.Dir.Err() != nil, needless:
 		return storage.ErrChanged
 	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
 		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
-	case !standing.OthersMeetMinISR && k.job == nil:
+	case k.job == nil && (!spared || standing.Eligible):
 		return errors.New("the partition needs this replica")
-	case !standing.OthersMeetMinISR: // a preferred election must not undo hours of work
+	case !spared: // a preferred election must not undo hours of work
 		return c.stall(k, errors.New("the partition needs this replica"))
+	case k.job != nil && !slices.Contains(k.job.sources, k.cursor.From): // after new damage, or new answers
+		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
 	}
 	if whole, err := c.read(k, others); !whole {
 		return err
 	}
 	if k.job != nil {
+		if standing.Eligible {
+			return c.leaveELR(k)
+		}
 		if err := k.checkTombstones(others, c.o.Now()); err != nil {
 			return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
 		}
 		// Another replica may have left during the read, for a copy of its own. Both would give up.
-		if !c.o.Replicas.Membership(k.Partition).OthersMeetMinISR {
+		if !canSpare(c.o.Replicas.Membership(k.Partition), k.cannotAppend) {
 			return c.stall(k, errors.New("the partition needs this replica"))
 		}
 		k.job.replica.Fail(damage[0].Err())
@@ -198,13 +217,22 @@ func (c *copier) advance(k *copying) error {
 	return c.takeOver(k)
 }
 
+// leaveELR holds a whole copy back until the controller no longer counts on the old log.
+func (c *copier) leaveELR(k *copying) error {
+	if !k.leavesELR {
+		k.leavesELR = true
+		k.job.replica.LeaveELR()
+	}
+	return c.stall(k, errors.New("the controller keeps this replica in the ELR; lower min.insync.replicas until the copy is done"))
+}
+
 // takeOver puts a whole copy in the place of the offline log.
 func (c *copier) takeOver(k *copying) error {
 	if err := k.Finish(c.o.Now()); err != nil {
 		return err
 	}
 	err := c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
-		if now := c.o.Replicas.Membership(k.Partition); !now.OutOfSync || !now.OthersMeetMinISR {
+		if now := c.o.Replicas.Membership(k.Partition); !now.OutOfSync || !canSpare(now, k.cannotAppend) {
 			return storage.ErrChanged
 		}
 		return k.TakeOver(c.o.Now())

@@ -3,6 +3,7 @@ package scrub
 import (
 	"encoding/binary"
 	"errors"
+	"hash/fnv"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -107,6 +108,8 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 	a := repair.Answer{Err: kerr.ForCode(p.ErrorCode), HighWatermark: p.HighWatermark, Next: kafka.NoOffset}
 	if errors.Is(a.Err, kerr.CorruptMessage) {
 		a.Resume = p.LastStableOffset
+	} else if errors.Is(a.Err, kerr.OffsetOutOfRange) {
+		a.GapEnd = p.LastStableOffset
 	}
 	for rest := p.RecordBatches; len(rest) > 0; {
 		b, after, err := record.Next(rest)
@@ -137,6 +140,24 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 	return a
 }
 
+// keysOf implements repair.Replicas.Keys. It leaves out records that can't be decoded.
+func keysOf(batch []byte) (keys []repair.Key) {
+	b := record.Batch(batch)
+	if b.Check() != nil || b.Control() {
+		return nil
+	}
+	r := record.NewReader(b)
+	defer r.Close()
+	for r.Next() {
+		if rec := r.Record(); rec.Key != nil {
+			h := fnv.New64a()
+			h.Write(rec.Key)
+			keys = append(keys, repair.Key{Hash: h.Sum64(), Tombstone: rec.Value == nil})
+		}
+	}
+	return keys
+}
+
 // intactBatch implements repair.Replicas.OwnBatch.
 func intactBatch(l *storage.Log, from kafka.Offset) (*repair.Batch, error) {
 	for from < l.EndOffset() {
@@ -156,7 +177,7 @@ func intactBatch(l *storage.Log, from kafka.Offset) (*repair.Batch, error) {
 			return nil, err
 		}
 		if b.Count() != 0 { // -1 for an old message
-			return &repair.Batch{First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count()}, nil
+			return &repair.Batch{First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count(), Bytes: b}, nil
 		}
 		from = max(b.NextOffset(), from+1)
 	}

@@ -39,8 +39,8 @@ type job struct {
 	cleared     time.Time
 	// stuck counts the attempts in a row after which only a new copy of the partition can help.
 	stuck      int
-	source     kafka.BrokerID // for that copy
-	copyFailed error          // why the last one was dropped
+	sources    []kafka.BrokerID // for that copy, the best first
+	copyFailed error            // why the last one was dropped
 	memory     repair.Memory
 }
 
@@ -195,10 +195,11 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		return
 	}
 	findings := a.repairSegments()
+	needsCopy := a.chooseSource(findings)
 	if r.o.Sleep(0) != nil {
 		return
 	}
-	if j.stuck++; !a.needsCopy {
+	if j.stuck++; !needsCopy {
 		j.stuck = 0
 	}
 	lost, reread := 0, r.o.Now().Sub(j.reread).Abs() >= rereadPause
@@ -212,7 +213,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		r.report(j, f)
 	}
 	if lost == len(findings) {
-		j.pause = lostPause
+		j.pause = max(j.pause, lostPause)
 	}
 	a.waiveWithLeader()
 	allLost := lost > 0 && lost == len(findings)
@@ -221,6 +222,9 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	}
 	j.replica.SetFindings(findings, lost > 0)
 	left := j.log.Damage()
+	if len(left) < len(j.known) { // a source must be compared with the patched records too
+		j.memory, j.sources = repair.Memory{}, nil
+	}
 	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d segment.Damage) bool { return !slices.Contains(left, d) })
 	if len(left) == 0 && r.o.Repaired != nil {
 		r.o.Repaired(j.log)

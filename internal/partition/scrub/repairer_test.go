@@ -484,11 +484,12 @@ func TestFailedAfterCleanStart(t *testing.T) {
 }
 
 // TestSourceHidesBatch has sources that pass over a batch without an error, as Kafka does if the
-// length of a segment's first batch is damaged. A copy should keep that batch aside.
+// length of a segment's first batch is damaged. The log should keep what only that batch says. If
+// no source has it, an .aside file does.
 func TestSourceHidesBatch(t *testing.T) {
 	// The batch at offset 2 is damaged. The words are keys; "-" makes a tombstone.
 	const history = "early deleted a txn b late -deleted abort a b"
-	f := func(name string, hidden kafka.Offset) {
+	f := func(name string, hidden kafka.Offset, sources int, want string) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 1, true)
 			w.run(func() {
@@ -497,7 +498,7 @@ func TestSourceHidesBatch(t *testing.T) {
 					b := w.batchOf(key, nil)
 					w.history = append(w.history, b)
 					for i, n := range w.nodes {
-						if i == 0 || b.BaseOffset() != 2 && b.BaseOffset() != hidden {
+						if i == 0 || b.BaseOffset() != 2 && (i > sources || b.BaseOffset() != hidden) {
 							n.append(b)
 						}
 					}
@@ -507,14 +508,28 @@ func TestSourceHidesBatch(t *testing.T) {
 				n.flip(n.batches()[2], 40, 0)
 				n.check()
 				n.allowCopy()
-				if !slices.ContainsFunc(slices.Collect(maps.Values(n.files(isAside))), func(b []byte) bool { return bytes.Contains(b, w.history[hidden]) }) {
-					w.failf("the batch is in no .aside file")
+				got := "repaired"
+				if len(n.log().Damage()) > 0 {
+					got = "refused"
+				} else if want == "aside" && slices.ContainsFunc(slices.Collect(maps.Values(n.files(isAside))), func(b []byte) bool { return bytes.Contains(b, w.history[hidden]) }) {
+					got = "aside"
+				} else {
+					n.verify()
+				}
+				if got != want {
+					w.failf("%s, want %s", got, want)
 				}
 			})
 		})
 	}
-	f("record", 5)
-	f("tombstone", 6)
-	f("marker", 7)
-	f("before the damage", 0)
+	f("superseded", 4, 2, "repaired")
+	f("aborted", 3, 2, "repaired")
+	f("record", 5, 2, "aside")
+	f("tombstone", 6, 2, "aside")
+	f("marker", 7, 2, "aside")
+	f("tombstone, and a good source", 6, 1, "repaired")
+	f("marker, and a good source", 7, 1, "repaired")
+	f("record, and a good source", 5, 1, "repaired")
+	f("before the damage", 0, 2, "aside")
+	f("before the damage, and a good source", 0, 1, "repaired")
 }

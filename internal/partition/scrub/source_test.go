@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -108,20 +110,107 @@ var sources = map[string]func(w *world, n *node){
 		n.steps(2)
 		n.wantKeys("a b c")
 	},
-	// An operator has restored the only copy of b, but not deleted the list.
-	"a restored file": func(w *world, n *node) {
-		w.script("a b x c | x", "b", "b x", "b x")
-		name := path.Base(n.segments()[0])
-		n.whileStopped(func() { w.must(vfs.WriteFileAtomic(n.disk, logPath, name, slices.Concat(w.history[:4]...))) })
-		for _, o := range w.nodes[1:] {
-			o.append(w.history[4])
-		}
+	"another range waits for a stopped replica": func(w *world, n *node) {
+		w.script("a -a z | b | c", "", "a -a b", "a -a")
+		n.purge(false, 1)
+		n.zero(n.batches()[1], 0, 50)
+		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 3] }
+		n.check()
 		n.allowCopy()
-		n.wantAdvice(wrongList)
+		w.asked = nil
+		n.allowCopy()
+		n.wantKeys("z b c")
+	},
+	"only one source fits both ranges": func(w *world, n *node) {
+		w.script("z | x b | y a -a x+w | c", "", "x b a -a", "x a -a")
+		n.purge(false, 1)
+		n.zero(n.batches()[3], 0, 50)
+		n.check()
+		n.allowCopy()
+		n.wantKeys("z b y w c")
+	},
+	"the better source is compacted further": func(w *world, n *node) {
+		w.script("a -a z | k k k live -k | c", "", "a -a live", "a -a k")
+		n.zero(n.batches()[1], 0, 50)
+		n.check()
+		n.allowCopy()
+		n.wantKeys("z live -k c")
+	},
+	// An operator has restored a file, but not deleted the list. It looks like a stale one.
+	"a restored file": func(w *world, n *node) {
+		n.restoreOnlyCopy()
+		n.allowCopy()
+		if n.wantKeys("a c d"); !n.hasFileWith(logPath, "only") {
+			w.failf("the file wasn't kept aside")
+		}
+	},
+	"a restored file without the list": func(w *world, n *node) {
+		n.restoreOnlyCopy()
 		n.whileStopped(n.removeList)
 		w.settle()
-		n.wantKeys("a b x c x")
+		n.wantKeys("a only x c d")
 	},
+	"a restored file in a log without a cleaner": func(w *world, n *node) {
+		n.config.Compact = false
+		n.restart()
+		n.restoreOnlyCopy()
+		n.allowCopy()
+		n.wantKeys("a only x c d")
+	},
+	"writes wait for a follower that can't append": func(w *world, n *node) {
+		n.strand()
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		n.wantKeys("b c")
+		n.append(w.batchOf("d", nil))
+	},
+	"that follower is in the ELR": func(w *world, n *node) {
+		n.strand()
+		w.elr, n.reported = []int32{1}, nil
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		if n.log() == nil || n.log().Damage() == nil || !slices.Equal(n.reported, []kafka.DirectoryID{kafka.DirLost}) {
+			w.failf("node 1 must keep its log, and ask to leave the ELR; it reported %v", n.reported)
+		}
+		w.elr = nil
+		w.setISR(2)
+		n.steps(4)
+		n.wantKeys("b c")
+	},
+}
+
+func (n *node) restoreOnlyCopy() {
+	n.script("a only x c | d", "only", "only x", "only x")
+	name := path.Base(n.segments()[0])
+	n.whileStopped(func() { n.must(vfs.WriteFileAtomic(n.disk, logPath, name, slices.Concat(n.history[:4]...))) })
+	n.check()
+}
+
+// strand restarts the node with damage that hides its producers. The others have compacted it away.
+func (n *node) strand() {
+	n.script("a -a b | c", "", "a -a", "a -a")
+	n.whileStopped(func() {
+		n.zero(n.batches()[1], 0, 50)
+		for name := range n.files(func(name string) bool { return strings.HasSuffix(name, ".snapshot") }) {
+			n.must(n.disk.Remove(name))
+		}
+	})
+	if n.check(); !n.log().Health().AwaitsRepair() {
+		n.failf("node %d can append", n.id)
+	}
+}
+
+func TestLossKeepsLongPause(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c | d", "", "a b", "a b")
+		n.zero(n.batches()[1], 0, 50)
+		n.check()
+		w.asked = func(*node) error { w.now = w.now.Add(time.Minute); return nil }
+		n.steps(1)
+		if pause := n.repairer.jobs[n.log()].pause; !n.replica().Findings()[0].Lost || pause <= lostPause {
+			w.failf("the pause is %v after %+v", pause, n.replica().Findings())
+		}
+	})
 }
 
 func sourceCase(name string) func(testing.TB, uint64) error {

@@ -67,6 +67,7 @@ type node struct {
 	options  *Options
 	checker  *Checker
 	repairer *Repairer
+	reported []kafka.DirectoryID // to the controller
 }
 
 func newWorld(t testing.TB, seed uint64, compact bool) *world {
@@ -152,7 +153,8 @@ func (n *node) start() {
 		return replica.TopicConfig{Log: n.config, MinISR: 2}
 	}
 	o.Note = func(msg string, _ kafka.TopicPartition, err error) { fmt.Fprintln(&n.output, "node", n.id, msg, err) }
-	o.Assigned = func(_ kafka.TopicIDPartition, _ kafka.DirectoryID, accepted func()) {
+	o.Assigned = func(_ kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
+		n.reported = append(n.reported, dir)
 		if accepted != nil {
 			accepted()
 		}
