@@ -396,14 +396,13 @@ func (m *undeletion) checkRecords(s kept.Source) {
 
 func (m *undeletion) checkComplete(source kafka.BrokerID, want []fatedRecord) {
 	got, log := m.acknowledged, m.leader().Log()
-	start := m.starts[source]
-	if m.state().Leader == source {
+	// After the source's crash, the controller may elect a longer copy, with its own log start.
+	leader := m.state().Leader
+	start := max(m.starts[source], m.starts[leader])
+	if leader == source {
 		require(log.LogStartOffset() == start, "the log starts at %d, not %d", log.LogStartOffset(), start)
 	} else {
-		// After the source's crash, the controller has elected a longer copy. That has its own
-		// log start, and aborts the open transaction.
 		m.c.Stats["sources replaced"]++
-		start, m.untracked = max(start, log.LogStartOffset()), true
 	}
 	deleted := func(e fatedRecord) bool { return e.offset < start }
 	got = slices.DeleteFunc(slices.Clone(got), deleted)

@@ -109,6 +109,20 @@ func (r Restoration) Awaits(id kafka.BrokerID, partition int32, p *metadata.Part
 	return s, s.Broker == id && p.Recovery == metadata.Recovering && (p.Leader == id || p.Leader == kafka.NoBroker)
 }
 
+// SourceWithin returns a partition's source if another copy has all of its records, and otherwise
+// the zero value. The controller elects such a copy if the source crashes. It has the source's last
+// offset in the same leader epoch, so it is as complete as the source.
+func (r Restoration) SourceWithin(partition int32, end kafka.Offset, epochAt func(kafka.Offset) (kafka.LeaderEpoch, bool)) Source {
+	if int(partition) >= len(r.sources) {
+		return Source{}
+	}
+	s := r.sources[partition]
+	if epoch, known := epochAt(s.End - 1); known && epoch == s.LastEpoch && end >= s.End {
+		return s
+	}
+	return Source{}
+}
+
 // MayUse reports whether a kept log may become the replica of its broker. Unless it is the source,
 // it must begin outside the ISR and the ELR. It then has to match the leader's log like any other.
 func (r Restoration) MayUse(c Copy, p *metadata.Partition) bool {

@@ -38,7 +38,7 @@ type inheritance struct {
 // restoredLog describes the kept log that a restored partition began with.
 type restoredLog struct {
 	from   kept.Restoration
-	source kept.Source // zero if an unclean election has taken this copy
+	source kept.Source // zero if an unclean election has taken a copy that lacks its records
 }
 
 var errMissedMarkers = kerr.KafkaStorageError.With("The restored partition must first end the transactions that were open when its topic was deleted.")
@@ -52,10 +52,11 @@ func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metad
 	if !from.Restoring || p.Recovery != metadata.Recovering {
 		return
 	}
-	in := &inheritance{restored: &restoredLog{from: from}}
-	if source, ok := from.Awaits(r.set.opts.ID, r.partition.Partition, p); ok {
-		in.restored.source = source
+	source, planned := from.Awaits(r.set.opts.ID, r.partition.Partition, p)
+	if !planned {
+		source = from.SourceWithin(r.partition.Partition, r.Log().EndOffset(), r.Log().EpochAt)
 	}
+	in := &inheritance{restored: &restoredLog{from, source}}
 	if latest, _ := r.Log().LatestEpoch(); latest < p.LeaderEpoch {
 		r.markedIn.Store(int32(p.LeaderEpoch))
 	}

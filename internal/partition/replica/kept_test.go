@@ -135,6 +135,7 @@ func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
 
 // missedCommit is a kept topic with two records. Their transaction has committed since.
 type missedCommit struct {
+	lacks kafka.Offset // how many more records the source has
 	*world
 	entry kept.Topic
 	path  string // of the kept log
@@ -167,7 +168,7 @@ func (w *missedCommit) must(err error) {
 // undelete restores the topic from the copy of source. This broker leads in any case.
 func (w *missedCommit) undelete(source kafka.BrokerID) *Replica {
 	w.entry.Restoring = true
-	for _, r := range w.entry.Write(kept.Layout{Sources: []kept.Source{{Broker: source, End: 2, Complete: true}}}) {
+	for _, r := range w.entry.Write(kept.Layout{Sources: []kept.Source{{Broker: source, End: 2 + w.lacks, Complete: true}}}) {
 		w.replay(r)
 	}
 	p := partitionRecord(1, 0, self, 2)
@@ -248,7 +249,11 @@ func TestKeptOutcomesAwaitTheirMarkers(t *testing.T) {
 	}
 	f("damage", (*missedCommit).damage, self, "committed")
 	f("full disk", (*missedCommit).fill, self, "committed")
-	f("damage in another copy", (*missedCommit).damage, 2, "aborted")
+	f("damage in another copy", (*missedCommit).damage, 2, "committed")
+	f("damage in a shorter copy", func(w *missedCommit) func() {
+		w.lacks = 1
+		return w.damage()
+	}, 2, "aborted")
 }
 
 func TestKeptOutcomesAwaitOfflineLog(t *testing.T) {
