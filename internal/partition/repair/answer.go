@@ -74,7 +74,7 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 	case errors.Is(a.Err, kerr.OffsetOutOfRange):
 		return nil, lacks(id, "doesn't have offset %d", offset)
 	case a.Err != nil:
-		return nil, fmt.Errorf("broker %d: %w", id, a.Err)
+		return nil, &failedFetch{id, a.Err}
 	case len(a.Batches) == 0:
 		// A follower that could never copy the damaged batch ends right before it.
 		if errors.Is(r.Fetch(id, offset+1).Err, kerr.OffsetOutOfRange) {
@@ -121,6 +121,15 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 type final struct{ error }
 
 func (f final) Unwrap() error { return f.error }
+
+// failedFetch is an error that says nothing about a replica's records, such as a timeout.
+type failedFetch struct {
+	id  kafka.BrokerID
+	err error
+}
+
+func (e *failedFetch) Error() string { return fmt.Sprintf("broker %d: %v", e.id, e.err) }
+func (e *failedFetch) Unwrap() error { return e.err }
 
 // otherEpoch is the answer of a replica whose batch contradicts this log's leader epochs.
 type otherEpoch struct {

@@ -294,6 +294,9 @@ func TestSmallerHolderBesideGaps(t *testing.T) {
 		r := replicas(nil)
 		r.Others, r.Leader, r.Lagging = []kafka.BrokerID{2, 3}, 2, c.lagging
 		r.HasGaps = func(kafka.Offset) (bool, error) { return true, nil }
+		if c.down {
+			r.ISR = []kafka.BrokerID{2}
+		}
 		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, nil }
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if from == 3 && c.down {

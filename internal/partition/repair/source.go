@@ -35,8 +35,8 @@ type comparison struct {
 // maxKeys limits the memory of a comparison to about 40 MB. Further records count as lacking.
 const maxKeys = 1 << 20
 
-// findSources returns the holders that are sources, the best first. If there is none, it returns an
-// error if that depends on a replica that doesn't answer.
+// findSources returns the holders that are sources, the best first. It returns an error instead if
+// a replica that doesn't answer may be the only source, or the best one.
 func (q *inquiry) findSources() (sources []kafka.BrokerID, unknown error) {
 	if q.held.holders == nil {
 		return nil, nil
@@ -45,6 +45,7 @@ func (q *inquiry) findSources() (sources []kafka.BrokerID, unknown error) {
 		q.Memory.sources = map[kafka.BrokerID]comparison{}
 	}
 	q.compaction, unknown = q.anyCompacted()
+	failures := slices.Clone(q.held.refusals)
 	for _, id := range q.held.holders {
 		if sources != nil && q.mayHaveLostSameFile(id) && !q.mayHaveLostSameFile(sources[0]) {
 			continue
@@ -58,16 +59,24 @@ func (q *inquiry) findSources() (sources []kafka.BrokerID, unknown error) {
 			q.Memory.sources[id] = c
 			sources = append(sources, id)
 		} else if c.err != nil && !IsFinal(c.err) {
-			unknown = c.err
+			unknown, failures = c.err, append(failures, c.err)
 		}
 	}
 	if sources == nil {
 		return nil, unknown
 	}
+	if i := slices.IndexFunc(failures, q.isSilenceInISR); i >= 0 {
+		return nil, fmt.Errorf("a replica in the ISR may be a better source for a copy: %w; if this lasts, stop that broker", failures[i])
+	}
 	slices.SortStableFunc(sources, func(a, b kafka.BrokerID) int {
 		return cmp.Compare(q.Memory.sources[a].lacking, q.Memory.sources[b].lacking)
 	})
 	return sources, nil
+}
+
+func (q *inquiry) isSilenceInISR(err error) bool {
+	e, ok := errors.AsType[*failedFetch](err)
+	return ok && e.id != q.Self && slices.Contains(q.ISR, e.id)
 }
 
 func (q *inquiry) mayHaveLostSameFile(id kafka.BrokerID) bool {

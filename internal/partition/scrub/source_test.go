@@ -105,6 +105,8 @@ var sources = map[string]func(w *world, n *node){
 		w.script("a | b | c", "", "b", "")
 		n.purge(false, 1)
 		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 3] }
+		n.steps(2)
+		n.wantAdvice("timeout") // also while node 3 is outside the ISR
 		n.allowCopy()
 		w.asked = nil
 		n.steps(2)
@@ -116,6 +118,8 @@ var sources = map[string]func(w *world, n *node){
 		n.zero(n.batches()[1], 0, 50)
 		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 3] }
 		n.check()
+		n.steps(2)
+		n.wantAdvice("could lose records") // also while node 3 is outside the ISR
 		n.allowCopy()
 		w.asked = nil
 		n.allowCopy()
@@ -177,6 +181,13 @@ var sources = map[string]func(w *world, n *node){
 		n.steps(4)
 		n.wantKeys("b c")
 	},
+	"a silent replica leaves the ISR": func(w *world, n *node) {
+		n.silenceBestSource(0)
+		n.wantAdvice("stop that broker")
+		w.setISR(2, 1)
+		n.steps(2)
+		n.wantAdvice(repair.CopyAgain)
+	},
 }
 
 func (n *node) restoreOnlyCopy() {
@@ -197,6 +208,36 @@ func (n *node) strand() {
 	})
 	if n.check(); !n.log().Health().AwaitsRepair() {
 		n.failf("node %d can append", n.id)
+	}
+}
+
+// silenceBestSource allows a copy while node 3 answers only the first requests of each step.
+func (n *node) silenceBestSource(answers int) {
+	n.script("a -a z | live | c", "", "a -a live", "a -a")
+	n.zero(n.batches()[1], 0, 50)
+	n.check()
+	requests := map[time.Time]int{}
+	n.asked = func(o *node) error {
+		if o.id == 3 && n.repairer.copier.current == nil {
+			if requests[n.now]++; requests[n.now] > answers {
+				return errors.New("timeout")
+			}
+		}
+		return nil
+	}
+	n.allowCopy()
+}
+
+func TestTimeoutSelectsNoWorseSource(t *testing.T) {
+	for answers := range 16 {
+		t.Run(fmt.Sprint(answers), func(t *testing.T) {
+			inWorld(t, true, func(w *world, n *node) {
+				n.silenceBestSource(answers)
+				w.asked = nil
+				n.allowCopy()
+				n.wantKeys("z live c")
+			})
+		})
 	}
 }
 
