@@ -32,6 +32,8 @@ type Batch struct {
 	Records       int32
 	Full          bool // it has a record for each of its offsets
 	Transactional bool
+	Marker        bool
+	Producer      kafka.ProducerID
 	Digest        uint64 // see record.Batch.Digest
 	Bytes         []byte
 	Body          int // the position after the checksum, from which that covers the batch

@@ -30,6 +30,8 @@ type comparison struct {
 	// record with their key explains.
 	lacking int
 	keys    map[uint64]bool // of those records, while the holder is read
+	// open has the producers whose records in the holder still need a marker.
+	open map[kafka.ProducerID]bool
 }
 
 // maxKeys limits the memory of a comparison to about 40 MB. Further records count as lacking.
@@ -180,7 +182,7 @@ func (q *inquiry) compare(id kafka.BrokerID) comparison {
 	if known, ok := q.Memory.sources[id]; ok {
 		return known
 	}
-	c := comparison{id: id, end: q.Start, lacks: NoEnd, keys: map[uint64]bool{}}
+	c := comparison{id: id, end: q.Start, lacks: NoEnd, keys: map[uint64]bool{}, open: map[kafka.ProducerID]bool{}}
 	cursor, end := Cursor{From: id, Next: q.Start}, max(q.HighWatermark, q.d.End)
 	for c.end < end && c.err == nil {
 		c.err = cursor.Read(q.Replicas, NoEnd, func(b Batch) error { return c.add(b, q.Replicas) })
@@ -188,7 +190,7 @@ func (q *inquiry) compare(id kafka.BrokerID) comparison {
 			c.err = c.passGap(cursor.Next, q.Replicas)
 		}
 	}
-	c.keys = nil
+	c.keys, c.open = nil, nil
 	if c.end >= end {
 		c.err = nil
 	} else if errors.Is(c.err, ErrEnd) {
@@ -211,6 +213,11 @@ func (c *comparison) add(b Batch, r *Replicas) error {
 			c.lacks = own.First
 		}
 	}
+	if b.Marker {
+		delete(c.open, b.Producer)
+	} else if b.Transactional && b.Records > 0 {
+		c.open[b.Producer] = true
+	}
 	if len(c.keys) > 0 {
 		for _, key := range r.Keys(b.Bytes) {
 			c.explain(key)
@@ -231,6 +238,9 @@ func (c *comparison) passGap(end kafka.Offset, r *Replicas) error {
 			break
 		}
 		c.lacks, next = min(c.lacks, own.First), max(own.Last, next)+1
+		if expired := own.Marker && !c.open[own.Producer]; expired {
+			continue
+		}
 		keys := r.Keys(own.Bytes)
 		if keys == nil { // such as a marker
 			c.lacking++

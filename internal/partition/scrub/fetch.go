@@ -134,6 +134,7 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		a.Batches = append(a.Batches, repair.Batch{
 			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Records: b.Count(), Bytes: b, Body: body,
 			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1, Transactional: b.Transactional(), Digest: b.Digest(),
+			Marker: b.Control(), Producer: b.ProducerID(),
 		})
 		rest = after
 	}
@@ -177,7 +178,10 @@ func intactBatch(l *storage.Log, from kafka.Offset) (*repair.Batch, error) {
 			return nil, err
 		}
 		if b.Count() != 0 { // -1 for an old message
-			return &repair.Batch{First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count(), Bytes: b}, nil
+			return &repair.Batch{
+				First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count(), Bytes: b,
+				Marker: b.Control(), Producer: b.ProducerID(),
+			}, nil
 		}
 		from = max(b.NextOffset(), from+1)
 	}

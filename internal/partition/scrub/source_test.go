@@ -188,6 +188,13 @@ var sources = map[string]func(w *world, n *node){
 		n.steps(2)
 		n.wantAdvice(repair.CopyAgain)
 	},
+	"the better source has dropped expired markers": func(w *world, n *node) {
+		w.script("a -a z | txn abort live | c", "txn", "a -a txn live", "a -a txn abort")
+		n.zero(n.batches()[1], 0, 50)
+		n.check()
+		n.allowCopy()
+		n.wantKeys("z live c")
+	},
 }
 
 func (n *node) restoreOnlyCopy() {
