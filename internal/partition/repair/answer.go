@@ -39,6 +39,9 @@ type Batch struct {
 	Body          int // the position after the checksum, from which that covers the batch
 }
 
+// ErrUncommitted says that a replica's next batch can't be used before it is committed.
+var ErrUncommitted = errors.New("has not committed")
+
 // read returns the usable batches of a replica from offset on, and why the one after them is not.
 // Without batches there is always an error.
 func (r *Replicas) read(id kafka.BrokerID, offset kafka.Offset) ([]Batch, error) {
@@ -82,7 +85,7 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 		if errors.Is(r.Fetch(id, offset+1).Err, kerr.OffsetOutOfRange) {
 			return nil, lacks(id, "ends before offset %d", offset)
 		}
-		return nil, fmt.Errorf("broker %d has not committed offset %d", id, offset)
+		return nil, fmt.Errorf("broker %d %w offset %d", id, ErrUncommitted, offset)
 	}
 	for i := range a.Batches {
 		if err := r.refuse(id, a, i, offset); err != nil {
@@ -111,7 +114,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	}
 	own, ok := r.EpochAt(b.Last)
 	if same := r.Leads && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
-		return fmt.Errorf("broker %d has not committed offset %d", id, b.Last)
+		return fmt.Errorf("broker %d %w offset %d", id, ErrUncommitted, b.Last)
 	}
 	if ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
 		return final{&otherEpoch{id, b, own}}

@@ -18,7 +18,8 @@ type Replicas struct {
 
 	Start, HighWatermark kafka.Offset
 	// Leads is set for the leader. Followers may stand at its damage, where they learn no high
-	// watermark. So it also takes uncommitted batches of its own epochs.
+	// watermark. So it also takes uncommitted batches of its own epochs. So does the end of a copy
+	// that the ISR is waiting for.
 	Leads bool
 	// Lagging is set if the rest of the log will come from Leader, which may have dropped the
 	// tombstones for another replica's records.

@@ -66,7 +66,7 @@ func (c *Copy) StartAfter(p *storage.Prefix, now time.Time) error {
 	return c.log.Tier().StartAfter(p, now)
 }
 
-// Append adds a committed batch of the source.
+// Append adds a batch of the source.
 func (c *Copy) Append(b record.Batch, now time.Time) error {
 	if space := c.Dir.Space(); space.Full() || !space.CanSpare(len(b)) {
 		return space.ErrReserved()

@@ -49,6 +49,7 @@ type copying struct {
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
 	cursor     repair.Cursor
+	tail       *repair.Cursor // replaces cursor once readTail has begun
 	began      time.Time
 	start      kafka.Offset // where the cursor began
 	// The rate is limited below the offset backlog. Above it, the copy might never catch up.
@@ -192,10 +193,17 @@ func (c *copier) advance(k *copying) error {
 	case k.job != nil && !slices.Contains(k.job.sources, k.cursor.From): // after new damage, or new answers
 		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
 	}
-	if whole, err := c.read(k, others); !whole {
-		return err
+	if k.tail == nil {
+		if whole, err := c.read(k, others); !whole {
+			return err
+		}
 	}
 	if k.job != nil {
+		if !standing.OthersMeetMinISR && !k.leavesELR {
+			if err := c.readTail(k); err != nil {
+				return c.stall(k, err)
+			}
+		}
 		if standing.Eligible {
 			return c.leaveELR(k)
 		}
@@ -303,6 +311,27 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 		}
 	}
 	return false, nil
+}
+
+// readTail copies the batches above the source's high watermark that the old log has too. An
+// earlier leader may have acknowledged them, and too few other replicas have them. The source may
+// still truncate them, so the copy must take nothing else afterwards.
+func (c *copier) readTail(k *copying) error {
+	others, err := c.o.replicasOf(k.Partition, k.TopicID)
+	if err != nil {
+		return err
+	}
+	others.Leads, others.EpochAt = true, k.job.log.EpochAt
+	if k.tail == nil {
+		k.tail = new(k.cursor)
+	}
+	for err == nil && k.tail.Next < k.job.log.EndOffset() {
+		err = k.tail.Read(others, repair.NoEnd, func(b repair.Batch) error { return k.Append(b.Bytes, c.o.Now()) })
+	}
+	if errors.Is(err, repair.ErrEnd) || errors.Is(err, repair.ErrUncommitted) {
+		return nil // the source has no more of them
+	}
+	return err
 }
 
 // skipUploaded lets a copy begin after the records in remote storage. They may not fit on the disk.

@@ -195,6 +195,34 @@ var sources = map[string]func(w *world, n *node){
 		n.allowCopy()
 		n.wantKeys("z live c")
 	},
+	// The last leader may have acknowledged d and e.
+	"that follower has records above the high watermark": func(w *world, n *node) {
+		n.strand("d", "e")
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		if n.wantKeys("b c d e"); n.log().HighWatermark() > 4 || n.log().Incomplete() {
+			w.failf("the copy is incomplete, or has committed too much: %d", n.log().HighWatermark())
+		}
+	},
+	"the leader lacks one of those records": func(w *world, n *node) {
+		n.strand("d", "e")
+		w.must(w.nodes[1].log().TruncateTo(5, w.now))
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		n.wantKeys("b c d")
+	},
+	"the leader has replaced one of those records": func(w *world, n *node) {
+		n.strand("d", "e")
+		leader, other := w.nodes[1], w.batchOf("other", nil)
+		other.SetBaseOffset(5)
+		other.SetPartitionLeaderEpoch(1)
+		w.must(leader.log().TruncateTo(5, w.now))
+		leader.append(other)
+		leader.log().SetHighWatermark(4)
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		n.wantKeys("b c d")
+	},
 }
 
 func (n *node) restoreOnlyCopy() {
@@ -205,8 +233,12 @@ func (n *node) restoreOnlyCopy() {
 }
 
 // strand restarts the node with damage that hides its producers. The others have compacted it away.
-func (n *node) strand() {
-	n.script("a -a b | c", "", "a -a", "a -a")
+func (n *node) strand(uncommitted ...string) {
+	n.script("a -a b | c "+strings.Join(uncommitted, " "), "", "a -a", "a -a")
+	for _, o := range n.nodes {
+		o.log().SetHighWatermark(4)
+		o.sync()
+	}
 	n.whileStopped(func() {
 		n.zero(n.batches()[1], 0, 50)
 		for name := range n.files(func(name string) bool { return strings.HasSuffix(name, ".snapshot") }) {
