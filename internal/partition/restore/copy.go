@@ -93,6 +93,9 @@ func (c *Copy) Discard() {
 	_, _ = c.log.Dir().Abandon(), c.Dir.FS().RemoveAll(c.log.Dir().Path())
 }
 
+// Sync writes the copy's batches to the disk.
+func (c *Copy) Sync() error { return c.log.Flush(c.log.EndOffset()) }
+
 // Finish syncs and closes the copy. The old log must be closed. If that was longer, the copy counts
 // as incomplete, because its leader may still believe that this replica has those records.
 func (c *Copy) Finish(now time.Time) error {

@@ -204,11 +204,13 @@ func (c *copier) advance(k *copying) error {
 				return c.stall(k, err)
 			}
 		}
+		if !k.leavesELR { // otherwise the copy was checked, and hasn't changed since
+			if err := k.checkTombstones(others, c.o.Now()); err != nil {
+				return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
+			}
+		}
 		if standing.Eligible {
 			return c.leaveELR(k)
-		}
-		if err := k.checkTombstones(others, c.o.Now()); err != nil {
-			return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
 		}
 		// Another replica may have left during the read, for a copy of its own. Both would give up.
 		if !canSpare(c.o.Replicas.Membership(k.Partition), k.cannotAppend) {
@@ -228,7 +230,14 @@ func (c *copier) advance(k *copying) error {
 // leaveELR holds a whole copy back until the controller no longer counts on the old log.
 func (c *copier) leaveELR(k *copying) error {
 	if !k.leavesELR {
-		k.leavesELR = true
+		if err := k.Sync(); err != nil {
+			return err
+		}
+		// The check and the sync take time, in which the source may have failed.
+		if now := c.o.Replicas.Membership(k.Partition); !now.Eligible || !slices.Contains(now.ISR, k.cursor.From) {
+			return nil
+		}
+		k.leavesELR, k.stalled = true, time.Time{}
 		k.job.replica.LeaveELR()
 	}
 	return c.stall(k, errors.New("the controller keeps this replica in the ELR; lower min.insync.replicas until the copy is done"))

@@ -223,6 +223,25 @@ var sources = map[string]func(w *world, n *node){
 		n.steps(4 * stuckAttempts)
 		n.wantKeys("b c d")
 	},
+	"a copy that fails its check costs no place in the ELR": func(w *world, n *node) {
+		n.strand()
+		w.elr, n.reported = []int32{1}, nil
+		w.setISR(2)
+		w.asked = func(source *node) error {
+			if k := n.repairer.copier.current; k != nil && k.cursor.Next == w.end() {
+				w.asked, w.now = nil, w.now.Add(n.config.DeleteRetention)
+				w.must(source.log().TruncateTo(0, w.now))
+				source.append(w.history[3])
+			}
+			return nil
+		}
+		for i := 0; i < 4*stuckAttempts && w.asked != nil; i++ {
+			n.steps(1)
+		}
+		if n.reported != nil || !strings.Contains(w.output.String(), "raise delete.retention.ms") {
+			w.failf("node 1 must drop its copy, and stay in the ELR; it reported %v", n.reported)
+		}
+	},
 }
 
 func (n *node) restoreOnlyCopy() {
