@@ -73,6 +73,8 @@ const (
 	copyPatience  = 2 * time.Minute // without a batch
 )
 
+var errKeptInELR = errors.New("the controller keeps this replica in the ELR; lower min.insync.replicas until the copy is done")
+
 func (c *copier) step(jobs []*job) {
 	maps.DeleteFunc(c.due, func(_ kafka.TopicPartition, b *backoff) bool {
 		return c.o.Now().Sub(b.tried).Abs() > 2*b.pause+maxPause
@@ -99,6 +101,12 @@ func (c *copier) step(jobs []*job) {
 	}
 	for _, j := range jobs {
 		p := j.log.Partition()
+		if errors.Is(j.copyFailed, errKeptInELR) {
+			if c.o.Replicas.Membership(p).Eligible {
+				continue // another copy would end in the same way
+			}
+			j.copyFailed = nil
+		}
 		needsCopy := j.stuck >= stuckAttempts && len(j.sources) > 0 && j.sources[0] != c.o.ID
 		if needsCopy && c.current == nil && canSpare(c.o.Replicas.Membership(p), j.cannotAppend()) && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
@@ -240,7 +248,7 @@ func (c *copier) leaveELR(k *copying) error {
 		k.leavesELR, k.stalled = true, time.Time{}
 		k.job.replica.LeaveELR()
 	}
-	return c.stall(k, errors.New("the controller keeps this replica in the ELR; lower min.insync.replicas until the copy is done"))
+	return c.stall(k, errKeptInELR)
 }
 
 // takeOver puts a whole copy in the place of the offline log.

@@ -242,6 +242,20 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("node 1 must drop its copy, and stay in the ELR; it reported %v", n.reported)
 		}
 	},
+	"the controller keeps that follower in the ELR": func(w *world, n *node) {
+		n.strand()
+		w.elr = []int32{1}
+		w.setISR(2)
+		n.steps(int(3 * copyPatience / maxPause))
+		if copies := strings.Count(w.output.String(), "copying the partition again"); copies != 1 {
+			w.failf("node 1 began %d copies", copies)
+		}
+		n.wantAdvice("lower min.insync.replicas")
+		w.elr = nil
+		w.setISR(2)
+		n.steps(4 * stuckAttempts)
+		n.wantKeys("b c")
+	},
 }
 
 func (n *node) restoreOnlyCopy() {
