@@ -193,8 +193,8 @@ func TestTopicFieldsAreRead(t *testing.T) {
 		for _, field := range ts.Type.(*ast.StructType).Fields.List {
 			for _, name := range field.Names {
 				n++
-				if anyFileHas(t, filepath.Join("..", "node"), "t."+name.Name) == unread[name.Name] {
-					t.Errorf("Topic.%s: read by package node: %v", name.Name, !unread[name.Name])
+				if anyFileHas(t, filepath.Join("..", "node", "assembly"), "t."+name.Name) == unread[name.Name] {
+					t.Errorf("Topic.%s: read by package assembly: %v", name.Name, !unread[name.Name])
 				}
 			}
 		}

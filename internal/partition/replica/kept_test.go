@@ -110,8 +110,17 @@ func TestCleanStopHidesNoCrash(t *testing.T) {
 	}
 }
 
-// The source is lost before it has led, and an unclean election takes another copy.
+// The source is lost before it has led, and an unclean election takes another copy. If that has all
+// of the source's records, it leaves a live transaction to its coordinator, as the source would.
 func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
+	otherFirstLeader(t, kept.Source{End: 2}, false)
+	otherFirstLeader(t, kept.Source{End: 1, LastEpoch: 1}, false)
+	otherFirstLeader(t, kept.Source{End: 1}, true)
+}
+
+func otherFirstLeader(t *testing.T, source kept.Source, wantOpen bool) {
+	t.Helper()
+	source.Broker, source.Complete = self+1, true
 	m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
 	m.must(m.open())
 	o := record.DefaultBatchOptions(0)
@@ -122,14 +131,14 @@ func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
 	m.must(errors.Join(err, appendTo(t, m.replica(0), 1, raw).err))
 	m.commit(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	entry.Restoring = true
-	for _, r := range entry.Write(kept.Layout{Sources: []kept.Source{{Broker: self + 1, End: 1, Complete: true}}}) {
+	for _, r := range entry.Write(kept.Layout{Sources: []kept.Source{source}}) {
 		m.replay(r)
 	}
 	p := m.partition(0, "/a").(*schema.PartitionRecord)
 	p.LeaderEpoch, p.LeaderRecoveryState = int32(entry.Epoch)+1, int8(metadata.Recovering)
 	m.commit(metadatatest.Topic(1, "t"), p)
-	if producer := m.replica(0).Log().Producers()[0]; producer.CurrentTxnFirstOffset >= 0 {
-		t.Errorf("the transaction is still open: %+v", producer)
+	if producer := m.replica(0).Log().Producers()[0]; (producer.CurrentTxnFirstOffset >= 0) != wantOpen {
+		t.Errorf("the producer is %+v; want an open transaction: %v", producer, wantOpen)
 	}
 }
 
