@@ -198,7 +198,10 @@ func (s *Set) refuse(r *Replica) {
 	// Recovery may truncate what isn't synced, and no new broker epoch would tell the controller.
 	p, _ := r.state()
 	safe := len(p.Replicas) <= 1 || l.RecoveryPoint() >= l.EndOffset()
-	if s.Membership(r.partition).OutOfSync {
+	switch m := s.Membership(r.partition); {
+	case m.OutOfSync:
+		safe = r.fenceFetches(&p)
+	case m.Eligible && safe && l.Health().AwaitsRepair(): // a copy may take its place
 		safe = r.fenceFetches(&p)
 	}
 	if !safe {
@@ -247,6 +250,7 @@ type Membership struct {
 	Leader     kafka.BrokerID
 	ISR        []kafka.BrokerID
 	CleanSince kafka.LeaderEpoch // of the last unclean election
+	Position   int               // of this broker among the replicas
 	Alone      bool              // it leads, and no other replica is in sync
 	// Whole has the other replicas that are online, and not known to lack records.
 	Whole []kafka.BrokerID
@@ -260,6 +264,9 @@ type Membership struct {
 	OutOfSync bool
 	// Eligible is set if another broker leads, and this one is in the ELR.
 	Eligible bool
+	// Unelectable is set if it is OutOfSync, or Eligible but reported as lost or incomplete. Kafka's
+	// controller keeps such a replica in the ELR, and doesn't elect it.
+	Unelectable bool
 }
 
 // Membership returns what the newest metadata says about a replica, which need not be online.
@@ -278,12 +285,23 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		b := image.Broker(other)
 		return other == id || b == nil || b.Fenced || !b.HasDirectory(p.Directory(other))
 	})
+	follows := p.Leader != kafka.NoBroker && p.Leader != id
+	enoughReplicas := others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas))
+	enoughRacks := !p.InISR(id) || s.spans(&p, s.others(p.ISR))
+	inELR := slices.Contains(p.ELR, id)
+	barred := p.Directory(id) == kafka.DirLost || p.Incomplete(id)
 	return Membership{
-		Whole: whole, Leader: p.Leader, LeaderIncomplete: p.Incomplete(p.Leader), ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
-		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)) &&
-			(!p.InISR(id) || s.spans(&p, s.others(p.ISR))) && !slices.Contains(p.ELR, id),
-		OutOfSync: s.replaceable(&p) && !slices.Contains(p.ELR, id),
-		Eligible:  s.replaceable(&p) && slices.Contains(p.ELR, id),
+		Leader:           p.Leader,
+		ISR:              p.ISR,
+		CleanSince:       p.CleanSince,
+		Position:         slices.Index(p.Replicas, id),
+		Alone:            p.Leader == id && others == 0,
+		Whole:            whole,
+		LeaderIncomplete: p.Incomplete(p.Leader),
+		OthersMeetMinISR: follows && enoughReplicas && enoughRacks && !inELR,
+		OutOfSync:        s.replaceable(&p) && !inELR,
+		Eligible:         s.replaceable(&p) && inELR,
+		Unelectable:      s.replaceable(&p) && (!inELR || barred),
 	}
 }
 

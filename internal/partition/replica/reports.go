@@ -164,19 +164,10 @@ func (r *Replica) HandOver() {
 }
 
 // resign is HandOver for a leader whose log stays in service. It loses no record, so it may stay in
-// the ELR. Only LeaveELR ends the mark: a log that is reopened or copied gets a new Replica.
+// the ELR. Nothing ends the mark: a log that is reopened or copied gets a new Replica.
 func (r *Replica) resign() {
 	r.resigned.Store(true)
 	r.HandOver()
-}
-
-// LeaveELR reports a follower as lost, because its log is to be replaced. Set.assign then reports
-// it as stored, which takes it out of the ELR if the partition still has a leader.
-func (r *Replica) LeaveELR() {
-	if r.set.canReport() {
-		r.resigned.Store(false)
-		r.set.report().lost(r.key(), nil)
-	}
 }
 
 // handOverAbsent lets other replicas take over from one whose log couldn't be opened or created.

@@ -15,7 +15,6 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/restore"
-	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -23,13 +22,13 @@ import (
 //
 //  1. It reads its source's log through, into a second log. The old one stays in service.
 //  2. It goes offline, and so leaves the ISR.
-//  3. Once it is outside the ISR and the ELR, it reads the rest, and the copy takes over.
+//  3. Once no controller would elect it, it reads the rest, and the copy takes over.
 //  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
 //
 // If the partition needs the replica before step 3 is done, the old log is opened again.
 //
 // A replica is stranded if it is outside the ISR, and can't append before its repair. The ISR may
-// never suffice without it, so its copy doesn't wait for that. It leaves the ELR after step 1.
+// never suffice without it, so its copy doesn't wait for that.
 
 // copier opens the logs that damage has taken offline, and makes one copy at a time.
 type copier struct {
@@ -37,6 +36,7 @@ type copier struct {
 	due     map[kafka.TopicPartition]*backoff
 	current *copying
 	done    []*restore.Copy // in step 4
+	delay   int             // further attempts before the next copy; see yield
 }
 
 // copying is a copy in steps 1 to 3.
@@ -44,7 +44,6 @@ type copying struct {
 	*restore.Copy
 	tiered       bool // it has yet to skip the uploaded records
 	cannotAppend bool // when the log was last online
-	leavesELR    bool // the controller has been asked
 
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
@@ -73,7 +72,7 @@ const (
 	copyPatience  = 2 * time.Minute // without a batch
 )
 
-var errKeptInELR = errors.New("the controller keeps this replica in the ELR; lower min.insync.replicas until the copy is done")
+var errNeeded = errors.New("the partition needs this replica")
 
 func (c *copier) step(jobs []*job) {
 	maps.DeleteFunc(c.due, func(_ kafka.TopicPartition, b *backoff) bool {
@@ -101,13 +100,7 @@ func (c *copier) step(jobs []*job) {
 	}
 	for _, j := range jobs {
 		p := j.log.Partition()
-		if errors.Is(j.copyFailed, errKeptInELR) {
-			if c.o.Replicas.Membership(p).Eligible {
-				continue // another copy would end in the same way
-			}
-			j.copyFailed = nil
-		}
-		needsCopy := j.stuck >= stuckAttempts && len(j.sources) > 0 && j.sources[0] != c.o.ID
+		needsCopy := j.stuck >= stuckAttempts+c.delay && len(j.sources) > 0 && j.sources[0] != c.o.ID
 		if needsCopy && c.current == nil && canSpare(c.o.Replicas.Membership(p), j.cannotAppend()) && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
 		}
@@ -171,7 +164,7 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 		return false
 	}
 	c.current = &copying{Copy: to, job: j, tiered: config.Tier.Mode == storage.TierOn, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: source}}
-	c.current.began = c.o.Now()
+	c.current.began, c.delay = c.o.Now(), 0
 	if config.Compact {
 		c.current.hurry = c.o.Now().Add(config.DeleteRetention / 4)
 	}
@@ -183,81 +176,84 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 func (c *copier) advance(k *copying) error {
 	standing := c.o.Replicas.Membership(k.Partition)
 	others, err := c.o.replicasOf(k.Partition, k.TopicID)
-	var damage []segment.Damage
-	if k.job != nil {
-		damage, k.cannotAppend = k.job.log.Damage(), k.job.cannotAppend()
-	}
-	needless := k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || damage == nil)
-	spared := canSpare(standing, k.cannotAppend)
+	needless := k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || k.job.log.Damage() == nil)
 	switch {
 	case err != nil, k.Dir.Err() != nil, needless:
 		return storage.ErrChanged
 	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
 		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
-	case k.job == nil && (!spared || standing.Eligible):
-		return errors.New("the partition needs this replica")
-	case !spared: // a preferred election must not undo hours of work
-		return c.stall(k, errors.New("the partition needs this replica"))
-	case k.job != nil && !slices.Contains(k.job.sources, k.cursor.From): // after new damage, or new answers
+	case k.job != nil:
+		return c.prepare(k, standing, others)
+	}
+	return c.takeOver(k, standing, others)
+}
+
+// prepare does steps 1 and 2.
+func (c *copier) prepare(k *copying, standing replica.Membership, others *repair.Replicas) error {
+	k.cannotAppend = k.job.cannotAppend()
+	if !canSpare(standing, k.cannotAppend) { // a preferred election must not undo hours of work
+		return c.stall(k, errNeeded)
+	}
+	if !slices.Contains(k.job.sources, k.cursor.From) { // after new damage, or new answers
 		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
 	}
-	if k.tail == nil {
-		if whole, err := c.read(k, others); !whole {
-			return err
+	if whole, err := c.read(k, others); !whole {
+		return err
+	}
+	if !standing.OthersMeetMinISR {
+		if err := c.readTail(k); err != nil {
+			return c.stall(k, err)
 		}
 	}
-	if k.job != nil {
-		if !standing.OthersMeetMinISR && !k.leavesELR {
-			if err := c.readTail(k); err != nil {
-				return c.stall(k, err)
-			}
-		}
-		if !k.leavesELR { // otherwise the copy was checked, and hasn't changed since
-			if err := k.checkTombstones(others, c.o.Now()); err != nil {
-				return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
-			}
-		}
-		if standing.Eligible {
-			return c.leaveELR(k)
-		}
-		// Another replica may have left during the read, for a copy of its own. Both would give up.
-		if !canSpare(c.o.Replicas.Membership(k.Partition), k.cannotAppend) {
-			return c.stall(k, errors.New("the partition needs this replica"))
-		}
-		k.job.replica.Fail(damage[0].Err())
-		k.job = nil
-		delete(c.due, k.Partition) // the old log may be needed at once
-		return nil
+	if err := k.checkTombstones(others, c.o.Now()); err != nil {
+		return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
 	}
-	if !standing.OutOfSync || k.Dir.Log(k.Partition) != nil {
-		return nil
+	if err := k.Sync(); err != nil {
+		return err
 	}
-	return c.takeOver(k)
+	// All that takes time, in which the source or another replica may have left the ISR.
+	now, damage := c.o.Replicas.Membership(k.Partition), k.job.log.Damage()
+	if damage == nil || !canSpare(now, k.cannotAppend) || !slices.Contains(now.ISR, k.cursor.From) {
+		return c.stall(k, errNeeded)
+	}
+	k.job.replica.Fail(damage[0].Err())
+	k.job, k.stalled = nil, time.Time{}
+	delete(c.due, k.Partition) // the old log may be needed at once
+	return nil
 }
 
-// leaveELR holds a whole copy back until the controller no longer counts on the old log.
-func (c *copier) leaveELR(k *copying) error {
-	if !k.leavesELR {
-		if err := k.Sync(); err != nil {
-			return err
-		}
-		// The check and the sync take time, in which the source may have failed.
-		if now := c.o.Replicas.Membership(k.Partition); !now.Eligible || !slices.Contains(now.ISR, k.cursor.From) {
-			return nil
-		}
-		k.leavesELR, k.stalled = true, time.Time{}
-		k.job.replica.LeaveELR()
-	}
-	return c.stall(k, errKeptInELR)
+// mayReplace reports whether the partition can do without the old log, which is offline.
+func (k *copying) mayReplace(m replica.Membership) bool {
+	lacksTail := m.Eligible && k.tail == nil
+	return canSpare(m, k.cannotAppend) && !lacksTail
 }
 
-// takeOver puts a whole copy in the place of the offline log.
-func (c *copier) takeOver(k *copying) error {
+// yield delays the next copy. Two replicas that go offline together both give up, so each waits
+// for a time of its own.
+func (c *copier) yield(m replica.Membership) error {
+	c.delay = m.Position
+	return errNeeded
+}
+
+// takeOver does step 3.
+func (c *copier) takeOver(k *copying, standing replica.Membership, others *repair.Replicas) error {
+	if !k.mayReplace(standing) {
+		return c.yield(standing)
+	}
+	if whole, err := c.read(k, others); !whole {
+		return err
+	}
+	if standing.Eligible && !standing.Unelectable {
+		return c.stall(k, errors.New("the controller may still elect this replica"))
+	}
+	if !standing.Unelectable || k.Dir.Log(k.Partition) != nil {
+		return nil
+	}
 	if err := k.Finish(c.o.Now()); err != nil {
 		return err
 	}
 	err := c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
-		if now := c.o.Replicas.Membership(k.Partition); !now.OutOfSync || !canSpare(now, k.cannotAppend) {
+		if now := c.o.Replicas.Membership(k.Partition); !now.Unelectable || !k.mayReplace(now) {
 			return storage.ErrChanged
 		}
 		return k.TakeOver(c.o.Now())
@@ -290,6 +286,9 @@ func (c *copier) stall(k *copying, why error) error {
 
 // read copies for at most a Tick, and reports whether it has reached the source's high watermark.
 func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
+	if k.tail != nil {
+		return true, nil
+	}
 	if k.tiered {
 		if why := c.skipUploaded(k, others); why != nil {
 			return false, c.stall(k, why)
@@ -394,7 +393,9 @@ func (c *copier) prune(k *restore.Copy) bool {
 	if l == nil || l.TopicID() != k.TopicID {
 		return true
 	}
-	for began := c.o.Now(); !c.o.Replicas.Membership(k.Partition).OutOfSync && c.o.Now().Sub(began).Abs() < Tick; {
+	m := c.o.Replicas.Membership(k.Partition)
+	catchingUp := m.OutOfSync || m.Eligible
+	for began := c.o.Now(); !catchingUp && c.o.Now().Sub(began).Abs() < Tick; {
 		if kept, done := k.Prune(l); done {
 			c.o.Log.Warn("copied the partition again; check the disk", "partition", k.Partition, "oldSegmentsKept", len(kept), "files", strings.Join(kept[:min(len(kept), 3)], ","))
 			return true

@@ -175,3 +175,37 @@ func TestEligibleReplicaStaysOnline(t *testing.T) {
 		}
 	})
 }
+
+// Two replicas that have gone offline together must not do so again.
+func TestCopiesTakeTurns(t *testing.T) {
+	inWorld(t, true, func(w *world, _ *node) {
+		w.script("a -a b | c", "a -a", "", "")
+		w.setISR(1, 2, 3)
+		damaged := w.nodes[1:]
+		for _, n := range damaged {
+			n.zero(n.batches()[1], 0, 50)
+			n.check()
+		}
+		nextOffline := func() (offline int) {
+			for i := 0; i < 100 && offline == 0; i++ {
+				w.now = w.now.Add(Tick)
+				for _, n := range damaged {
+					if n.repairer.Step(); n.log() == nil {
+						offline++
+					}
+				}
+			}
+			return offline
+		}
+		first := nextOffline()
+		w.setISR(1)
+		for _, n := range damaged {
+			n.repairer.Step()
+			n.check()
+		}
+		w.setISR(1, 2, 3)
+		if second := nextOffline(); first != 2 || second != 1 {
+			w.failf("%d replicas went offline together, and then %d; want 2 and 1", first, second)
+		}
+	})
+}

@@ -173,8 +173,8 @@ var sources = map[string]func(w *world, n *node){
 		w.elr, n.reported = []int32{1}, nil
 		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		if n.log() == nil || n.log().Damage() == nil || !slices.Equal(n.reported, []kafka.DirectoryID{kafka.DirLost}) {
-			w.failf("node 1 must keep its log, and ask to leave the ELR; it reported %v", n.reported)
+		if len(n.files(isAside)) > 0 || !slices.Equal(n.reported, []kafka.DirectoryID{kafka.DirLost}) {
+			w.failf("node 1 must keep its log, and report it as lost; it reported %v", n.reported)
 		}
 		w.elr = nil
 		w.setISR(2)
@@ -242,20 +242,42 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("node 1 must drop its copy, and stay in the ELR; it reported %v", n.reported)
 		}
 	},
-	"the controller keeps that follower in the ELR": func(w *world, n *node) {
+	"Kafka's controller keeps that follower in the ELR": func(w *world, n *node) {
+		n.strand("d", "e")
+		n.copyInELR()
+		if n.wantKeys("b c d e"); n.log().Incomplete() {
+			w.failf("the copy has all records, but is incomplete")
+		}
+	},
+	"a shorter copy in the ELR isn't reported as whole": func(w *world, n *node) {
+		n.strand("d", "e")
+		w.must(w.nodes[1].log().TruncateTo(5, w.now))
+		n.copyInELR()
+		if n.wantKeys("b c d"); !n.log().Incomplete() {
+			w.failf("the copy lacks a record, and may be elected; it reported %v", n.reported)
+		}
+	},
+	"the source fails while that follower is offline": func(w *world, n *node) {
 		n.strand()
 		w.elr = []int32{1}
 		w.setISR(2)
-		n.steps(int(3 * copyPatience / maxPause))
-		if copies := strings.Count(w.output.String(), "copying the partition again"); copies != 1 {
-			w.failf("node 1 began %d copies", copies)
-		}
-		n.wantAdvice("lower min.insync.replicas")
-		w.elr = nil
-		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		n.wantKeys("b c")
+		w.elr = []int32{1, 2}
+		w.setISR()
+		if n.steps(2); n.log() == nil || len(n.files(isAside)) > 0 {
+			w.failf("the old log isn't back")
+		}
 	},
+}
+
+// copyInELR lets a stranded node copy under a controller that only notes its directory as lost.
+func (n *node) copyInELR() {
+	n.elr = []int32{1}
+	n.setISR(2)
+	n.steps(4 * stuckAttempts)
+	n.dirs = []kafka.DirectoryID{kafka.DirLost, kafka.DirUnassigned, kafka.DirUnassigned}
+	n.setISR(2)
+	n.steps(2)
 }
 
 func (n *node) restoreOnlyCopy() {
