@@ -260,7 +260,7 @@ var raftMutants = []quorumMutant{
 		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
-		{"partition/storage/recover.go", `&c) && !below && next >= l.recoveryPoint`, `&c) && !below`},
+		{"partition/storage/recover.go", `:= !below && next >= l.recoveryPoint`, `:= !below`},
 		{"node/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 

@@ -47,7 +47,7 @@ var replicationMutants = []struct {
 		{"partition/replica/replica.go", `case asked == kafka.NoLeaderEpoch || asked == ro.epoch:`, `case true:`},
 	}, stalling},
 	{"AlterWithOldBrokerEpoch", "the controller compares the broker epoch of each proposed member", []mutant.Edit{
-		{"cluster/controller/isr.go", `|| m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch {`, `{`},
+		{"cluster/controller/isr.go", `|| restarted {`, `|| restarted && false {`},
 	}, rejoining},
 	{"AlterWithOldPartitionEpoch", "the controller refuses an ISR change that is based on an older state", []mutant.Edit{
 		{"cluster/controller/isr.go", `case partitionEpoch < p.PartitionEpoch:`, `case false:`},

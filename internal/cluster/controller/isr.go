@@ -192,12 +192,14 @@ func (c *Controller) checkAlterPartition(req *kmsg.AlterPartitionRequest, q *kms
 		}
 	}
 	recovering := metadata.RecoveryState(q.LeaderRecoveryState) == metadata.Recovering
-	if !leads || recovering && (len(isr) > 1 || p.Recovery == metadata.Recovered) {
+	mayRecover := len(isr) <= 1 && p.Recovery != metadata.Recovered
+	if !leads || (recovering && !mayRecover) {
 		return kerr.InvalidRequest
 	}
 	for _, m := range isr {
 		b := c.registration(kafka.BrokerID(m.BrokerID))
-		if b == nil || !b.Active() || m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch {
+		restarted := b != nil && m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch
+		if b == nil || !b.Active() || restarted {
 			if req.Version > 1 {
 				return kerr.IneligibleReplica
 			}

@@ -36,7 +36,9 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
 		// The first changes keep a topic for good. After the hold it would be kept only for a day.
 		forGood := source == nil && c.Recovered && s.Synced == 0
-		if (gone || forGood) && !Local(t.Name) || source != nil && source.Name != t.Name {
+		obsolete := (gone || forGood) && !Local(t.Name)
+		renamed := source != nil && source.Name != t.Name
+		if obsolete || renamed {
 			d.Remove = append(d.Remove, t)
 		}
 	}
@@ -45,7 +47,10 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	}
 	copied := map[string]bool{}
 	for _, t := range c.Topics {
-		if own := img.Topic(t.Name); !t.Tiered && (own == nil && !keptForGood(img, t.ID) || own != nil && own.ID == t.ID) {
+		own := img.Topic(t.Name)
+		isNew := own == nil && !keptForGood(img, t.ID)
+		isCopy := own != nil && own.ID == t.ID
+		if !t.Tiered && (isNew || isCopy) {
 			copied[t.Name] = true
 			d.topic(own, t)
 		}

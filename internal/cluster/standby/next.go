@@ -303,5 +303,7 @@ func noteBrokers(v *View) *Command {
 // Withheld reports whether a primary's broker must not serve clients. registered is its broker
 // epoch. vouched is the term that the peer or a serving broker has confirmed since its start.
 func Withheld(s *pair.State, registered kafka.BrokerEpoch, vouched, seen int64) bool {
-	return s.Role == pair.Primary && (seen > s.Term || vouched != s.Term && kafka.Offset(registered) >= s.Released)
+	replaced := seen > s.Term
+	unconfirmed := vouched != s.Term && kafka.Offset(registered) >= s.Released
+	return s.Role == pair.Primary && (replaced || unconfirmed)
 }

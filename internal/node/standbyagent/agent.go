@@ -126,7 +126,8 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	if s.Role != k.state.Role || s.Switch != k.state.Switch {
 		k.since, a.arrived = a.o.Now(), map[[sha256.Size]byte]bool{}
 	}
-	if a.progress == nil || s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term) {
+	beginsToCopy := s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term)
+	if a.progress == nil || beginsToCopy {
 		a.progress, k.last = map[kafka.TopicIDPartition]progress{}, nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
@@ -199,7 +200,9 @@ func (a *Agent) Withheld(s *pair.State) bool {
 func (a *Agent) Urgent() bool {
 	k := a.snapshot()
 	s := &k.state
-	return s.Role == pair.Frozen || s.Role == pair.Promoting || s.Role == pair.Standby && s.Switch != 0 || !s.Kafka && a.o.Now().Sub(k.since) < quick
+	takingOver := s.Role == pair.Standby && s.Switch != 0
+	justChanged := !s.Kafka && a.o.Now().Sub(k.since) < quick
+	return s.Role == pair.Frozen || s.Role == pair.Promoting || takingOver || justChanged
 }
 
 // Primary returns the address of a broker that can answer for a signpost, or "". In that case,
@@ -229,7 +232,8 @@ func (a *Agent) Drive() {
 	a.rewind()
 	k := a.snapshot()
 	var err error
-	if first(k.image) == a.o.ID || k.seen > k.state.Term || k.peer != nil && k.peer.Course == standby.Forked {
+	forked := k.peer != nil && k.peer.Course == standby.Forked
+	if first(k.image) == a.o.ID || k.seen > k.state.Term || forked {
 		if c := a.next(&k); c != nil {
 			_, err = a.command(c)
 		}
@@ -254,7 +258,10 @@ func first(image *metadata.Image) kafka.BrokerID {
 
 func (a *Agent) next(k *known) *standby.Command {
 	v := a.view(k)
-	if c := standby.Next(v); c != nil && c.Catalog == nil || k.state.Role != pair.Standby && k.state.Role != pair.Promoting {
+	c := standby.Next(v)
+	changesState := c != nil && c.Catalog == nil
+	hasCopies := k.state.Role == pair.Standby || k.state.Role == pair.Promoting
+	if changesState || !hasCopies {
 		return c
 	}
 	if v.AwaitsEnds() {

@@ -345,7 +345,7 @@ func (c *Copier) restart(k *known, as kafka.BrokerID, p *part) error {
 	switch {
 	case q.ErrorCode != 0:
 		return fmt.Errorf("ask for the source's log start: %w", kerr.ForCode(q.ErrorCode))
-	case q.Offset < 0 || q.Offset == p.at.Offset || q.Offset < p.at.Offset && !empty:
+	case q.Offset < 0, q.Offset == p.at.Offset, q.Offset < p.at.Offset && !empty:
 		return errMoving
 	case q.Offset > p.at.Offset && p.at.Offset > 0:
 		c.a.o.Log.Warn("the source has deleted records before they were copied", "partition", tp.String(), "first", p.at.Offset, "last", q.Offset-1)

@@ -151,7 +151,8 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 // at the log start.
 func forkInLog(s replica.Standing, first kafka.LeaderEpoch) *pair.Fork {
 	epoch, end := s.Log().EndOffsetForEpoch(first - 1)
-	if end != 0 && end <= s.Log().LogStartOffset() || end > s.HighWatermark() {
+	deleted := end != 0 && end <= s.Log().LogStartOffset()
+	if deleted || end > s.HighWatermark() {
 		return nil
 	}
 	return &pair.Fork{TopicIDPartition: idOf(s.Replica), End: end, LastEpoch: epoch}

@@ -120,7 +120,9 @@ func (a *Agent) choose(k *known, addresses []string) (best contact) {
 	})
 	best.unreached = errors.New("it has no address")
 	for _, c := range all {
-		if c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest) || best.peer == nil && !standby.MayRun(best.unreached) {
+		newer := c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest)
+		noSignOfLife := best.peer == nil && !standby.MayRun(best.unreached)
+		if newer || noSignOfLife {
 			best = c
 		}
 	}

@@ -18,7 +18,11 @@ import (
 
 // skips reports whether a response makes the follower turn to remote storage.
 func (c *Copier) skips(p *partition, q *wire.FetchPartitionResponse) bool {
-	return q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code || q.HighWatermark > p.asked.Offset && len(q.Records) > 0 && c.skipsUploaded(p)
+	if q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code {
+		return true
+	}
+	behind := q.HighWatermark > p.asked.Offset && len(q.Records) > 0
+	return behind && c.skipsUploaded(p)
 }
 
 func (c *Copier) skipsUploaded(p *partition) bool {

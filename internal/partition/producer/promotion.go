@@ -52,5 +52,6 @@ func (ps *State) leavesGap(b *record.Facts, fork kafka.Offset) bool {
 	if p == nil || p.n == 0 || b.Transactional || p.TxnFirstOffset >= 0 || p.batches[p.n-1].LastOffset >= fork {
 		return false
 	}
-	return b.ProducerEpoch > p.Epoch || b.ProducerEpoch == p.Epoch && ahead(b.BaseSequence, p.LastSequence())
+	skipsSequences := b.ProducerEpoch == p.Epoch && ahead(b.BaseSequence, p.LastSequence())
+	return b.ProducerEpoch > p.Epoch || skipsSequences
 }

@@ -59,7 +59,10 @@ func (ps *State) Rewind(writers TailWriters, end kafka.Offset, replay func() (re
 		}
 		left = slices.DeleteFunc(left, func(p *Producer) bool {
 			w := writers[p.ID]
-			return p.adopt(recent.byID[p.ID], w) || !w.marker && p.dropBatches(end)
+			if p.adopt(recent.byID[p.ID], w) {
+				return true
+			}
+			return !w.marker && p.dropBatches(end)
 		})
 		if len(left) > 0 && !more {
 			return false, nil
@@ -84,7 +87,8 @@ func (ps *State) Rewind(writers TailWriters, end kafka.Offset, replay func() (re
 // had five, and at most five are in flight, so all older batches were acknowledged.
 func (p *Producer) dropBatches(end kafka.Offset) bool {
 	inOlderTransaction := p.TxnFirstOffset >= 0 && p.TxnFirstOffset < end
-	if p.n < MaxDuplicates || p.batches[0].LastOffset >= end || p.transactional() && !inOlderTransaction {
+	transactionMayChange := p.transactional() && !inOlderTransaction
+	if p.n < MaxDuplicates || p.batches[0].LastOffset >= end || transactionMayChange {
 		return false
 	}
 	for p.batches[p.n-1].LastOffset >= end {
@@ -104,8 +108,13 @@ func (p *Producer) adopt(recent *Producer, w tailWriter) bool {
 		return false
 	}
 	// Only a marker shows that the next transactional batch was the first of its transaction.
-	transactionKnown := recent.CoordinatorEpoch >= 0 || !p.transactional() && !w.marker
-	batchesKnown := recent.n == MaxDuplicates || recent.n > 0 && recent.batches[0].FirstSequence() == 0 || recent.n == 0 && w.begins == recent.Epoch
+	sawMarker := recent.CoordinatorEpoch >= 0
+	withoutTransactions := !p.transactional() && !w.marker
+	transactionKnown := sawMarker || withoutTransactions
+
+	sawFirstBatch := recent.n > 0 && recent.batches[0].FirstSequence() == 0
+	epochHadNoBatch := recent.n == 0 && w.begins == recent.Epoch
+	batchesKnown := recent.n == MaxDuplicates || sawFirstBatch || epochHadNoBatch
 	if transactionKnown && batchesKnown {
 		recent.since = p.since
 		*p = *recent

@@ -57,7 +57,7 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 		next.mode = copying
 	case next.Role == pair.Promoting:
 		next.mode = promoting
-	case !next.Role.Serves() || s.opts.Withheld != nil && s.opts.Withheld(&next.State):
+	case !next.Role.Serves(), s.opts.Withheld != nil && s.opts.Withheld(&next.State):
 		next.mode = closed
 	default:
 		next.mode = open

@@ -460,7 +460,7 @@ func TestMutants(t *testing.T) {
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.health.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
-	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() ||`, `true ||`)
+	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
 	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/scan.go", `v.thinned || !b.Full`, `v.thinned || false`)
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/patch.go", `w.Aborted = r.Aborted`, `_ = r`)

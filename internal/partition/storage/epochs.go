@@ -120,7 +120,8 @@ func (h *EpochHistory) truncateStart(start kafka.Offset) {
 	for n < len(h.entries) && h.entries[n].Start <= start {
 		n++
 	}
-	if n == 0 || n == 1 && h.entries[0].Start == start {
+	startsThere := n == 1 && h.entries[0].Start == start
+	if n == 0 || startsThere {
 		return
 	}
 	h.entries = slices.Clone(h.entries[n-1:])

@@ -17,19 +17,55 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
+// listing has the names in a log's directory, by what a start does with them.
+type listing struct {
+	regular []string
+	useless []string // .deleted and .tmp
+	cleaned []string
+	swaps   []string
+}
+
 // cleanUp removes temporary files left behind by a crashed process and returns the names of the
 // remaining files.
 func (l *opening) cleanUp() ([]string, error) {
+	files, err := l.sortFiles()
+	if err != nil {
+		return nil, err
+	}
+	complete, incomplete := files.splitSwaps()
+	low, high, err := l.checkSwaps(complete)
+	if damage, ok := errors.AsType[*logfile.CorruptError](err); ok {
+		complete, incomplete = nil, files.swaps
+		err = l.undoSwaps(&files, low, damage)
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, err := l.removeIndexesOfDeleted(files.regular, files.useless)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.removeLeftovers(files.useless, incomplete, files.cleaned); err != nil {
+		return nil, err
+	}
+	if len(files.cleaned)+len(files.swaps) == 0 {
+		return names, nil
+	}
+	if len(complete) == 0 {
+		return names, l.fs.SyncDir(l.path)
+	}
+	return l.finishSwaps(names, complete, low, high)
+}
+
+// sortFiles lists the directory. It removes only an unfinished copy of the partition.
+func (l *opening) sortFiles() (files listing, err error) {
 	entries := l.entries
 	if entries == nil {
-		var err error
 		if entries, err = l.fs.List(l.path); err != nil {
-			return nil, fmt.Errorf("list %s: %w", l.path, err)
+			return files, fmt.Errorf("list %s: %w", l.path, err)
 		}
 	}
-	names := make([]string, 0, len(entries))
-	var useless, cleaned, swaps []string
-	minCleaned := kafka.Offset(math.MaxInt64)
+	files.regular = make([]string, 0, len(entries))
 	for _, e := range entries {
 		name := e.Name()
 		if e.Type()&fs.ModeSymlink != 0 {
@@ -42,72 +78,63 @@ func (l *opening) cleanUp() ([]string, error) {
 		switch {
 		case name == logfile.CopyDir:
 			if err := l.fs.RemoveAll(l.path + "/" + name); err != nil {
-				return nil, fmt.Errorf("remove leftover: %w", err)
+				return files, fmt.Errorf("remove leftover: %w", err)
 			}
 		case e.IsDir():
 		case IsMissingMark(name), name == logfile.SegmentListFile, name == logfile.ResumeFile:
-			names = append(names, name)
+			files.regular = append(files.regular, name)
 		case strings.HasSuffix(name, logfile.DeletedSuffix), strings.HasSuffix(name, ".tmp"):
 			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
 				l.found.mark = &m
 			} else {
-				useless = append(useless, name)
+				files.useless = append(files.useless, name)
 			}
 		case strings.HasSuffix(name, logfile.CleanedSuffix):
-			cleaned = append(cleaned, name)
-			if ok {
-				minCleaned = min(minCleaned, base)
-			}
+			files.cleaned = append(files.cleaned, name)
 		case strings.HasSuffix(name, logfile.SwapSuffix):
-			swaps = append(swaps, name)
+			files.swaps = append(files.swaps, name)
 		default:
-			names = append(names, name)
+			files.regular = append(files.regular, name)
 		}
 	}
-	// A split writes several .swap files. If one of them is still named .cleaned, the .swap files
-	// at or above it are incomplete as well.
-	var complete, incomplete []string
-	for _, name := range swaps {
+	return files, nil
+}
+
+// splitSwaps says which .swap files are complete. The split of a segment writes several. If one of
+// them is still named .cleaned, the .swap files at or above it are incomplete as well.
+func (files *listing) splitSwaps() (complete, incomplete []string) {
+	minCleaned := kafka.Offset(math.MaxInt64)
+	for _, name := range files.cleaned {
+		if base, _, ok := logfile.ParseSegmentName(name); ok {
+			minCleaned = min(minCleaned, base)
+		}
+	}
+	for _, name := range files.swaps {
 		if base, _, ok := logfile.ParseSegmentName(name); !ok || base >= minCleaned {
 			incomplete = append(incomplete, name)
 		} else {
 			complete = append(complete, name)
 		}
 	}
-	low, high, err := l.checkSwaps(complete)
-	if bad, ok := errors.AsType[*logfile.CorruptError](err); ok {
-		if !originalsRemain(low, names, useless) {
-			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
-				"Restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied from its leader. "+
-				"Otherwise back that directory up, and %s",
-				bad, logfile.DeletedSuffix, l.path, damagedSwapAdvice(low, names, useless))
-		}
-		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
-		// With this name, the file marks the others as incomplete, also after another crash.
-		first := logfile.SegmentName(low, logfile.LogSuffix)
-		if err := l.fs.Rename(l.path+"/"+first+logfile.SwapSuffix, l.path+"/"+first+logfile.CleanedSuffix); err != nil {
-			return nil, fmt.Errorf("undo the cleaner's swap: %w", err)
-		}
-		if err := l.fs.SyncDir(l.path); err != nil {
-			return nil, err
-		}
-		cleaned, incomplete, complete = append(cleaned, first+logfile.CleanedSuffix), swaps, nil
-	} else if err != nil {
-		return nil, err
+	return complete, incomplete
+}
+
+// undoSwaps gives up the damaged result of a compaction from low on, if its originals remain.
+func (l *opening) undoSwaps(files *listing, low kafka.Offset, damage error) error {
+	if !originalsRemain(low, files.regular, files.useless) {
+		return fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
+			"Restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied from its leader. "+
+			"Otherwise back that directory up, and %s",
+			damage, logfile.DeletedSuffix, l.path, damagedSwapAdvice(low, files.regular, files.useless))
 	}
-	if names, err = l.removeIndexesOfDeleted(names, useless); err != nil {
-		return nil, err
+	l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", damage)
+	// With this name, the file marks the others as incomplete, also after another crash.
+	first := logfile.SegmentName(low, logfile.LogSuffix)
+	if err := l.fs.Rename(l.path+"/"+first+logfile.SwapSuffix, l.path+"/"+first+logfile.CleanedSuffix); err != nil {
+		return fmt.Errorf("undo the cleaner's swap: %w", err)
 	}
-	if err := l.removeLeftovers(useless, incomplete, cleaned); err != nil {
-		return nil, err
-	}
-	if len(cleaned)+len(swaps) == 0 {
-		return names, nil
-	}
-	if len(complete) == 0 {
-		return names, l.fs.SyncDir(l.path)
-	}
-	return l.finishSwaps(names, complete, low, high)
+	files.cleaned = append(files.cleaned, first+logfile.CleanedSuffix)
+	return l.fs.SyncDir(l.path)
 }
 
 // removeIndexesOfDeleted removes the indexes that an interrupted deletion has left, and returns the

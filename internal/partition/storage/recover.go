@@ -597,6 +597,11 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	return tailBytes, zeros, l.snapshots.takeLocked(l.producers)
 }
 
+// mayBeTorn reports whether a segment may end inside a synced batch, and be truncated there.
+func (l *opening) mayBeTorn(s *segment.Segment) bool {
+	return l.isReplica() && s == l.segments[len(l.segments)-1]
+}
+
 // recoverFrom implements recoverSegment, starting at from.
 func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (tailBytes int64, zeros bool, err error) {
 	f, err := s.File.Use()
@@ -623,9 +628,10 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		if err == nil {
 			facts, err = l.checkInPlace(s, f, b, pos, next, epoch)
 		}
-		var c *logfile.CorruptError
-		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
-		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
+		c, corrupt := errors.AsType[*logfile.CorruptError](err)
+		unsynced := !below && next >= l.recoveryPoint
+		ends := corrupt && unsynced
+		if corrupt && !unsynced && l.mayBeTorn(s) {
 			var failed error
 			if ends, failed = s.EndsInsideBatch(f, next, good, size); failed != nil {
 				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), failed)
@@ -640,7 +646,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			}
 			break
 		}
-		if errors.As(err, &c) {
+		if corrupt {
 			c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", next, l.recoveryPoint, c.Reason)
 		}
 		if err != nil {

@@ -209,32 +209,63 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 	if b.First < v.s.Base || b.Next <= b.First || b.Next > v.end || !v.s.Fits(b.Next-1) {
 		return fmt.Sprintf("the batch begins at offset %d, but the segment has the offsets %d to %d", b.First, v.s.Base, v.end-1)
 	}
-	if b.First < v.next {
-		fault = fmt.Sprintf("the batch begins at offset %d, but the one before it ends at %d", b.First, v.next-1)
-		p := v.last
-		if p == nil || !p.AfterGap() || b.First < p.Before+p.Next-p.First {
-			return fault
-		}
-		v.dropLast(fmt.Sprintf("the batch ends at offset %d, but the next one begins at %d", p.Next-1, b.First))
-		if b.First != p.Before+p.Next-p.First {
-			return fault // either of the two may have moved
-		}
+	if fault := v.checkOverlap(b); fault != "" {
+		return fault
 	}
-	if b.First > v.next && !b.Legacy && !v.compacted {
-		if synced := v.l.recovery.Load(); v.next+b.Next-b.First == synced && b.Next > synced && (v.last != nil || v.found == nil) {
-			return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
-		}
-		if o, ok := v.indexed(b.Pos); ok && o < b.First && o+1-(b.Next-b.First) >= v.next {
-			return fmt.Sprintf("the batch begins at offset %d after a gap, but the index has offset %d for it", b.First, o)
-		}
-		if v.last != nil && v.last.AfterDamage {
-			v.rejectLast()
-		}
+	if fault := v.checkGap(b); fault != "" {
+		return fault
 	}
 	if fault := v.checkEpoch(b); fault != "" {
 		return fault
 	}
+	v.accept(b)
+	return ""
+}
 
+// checkOverlap decides which of two overlapping batches has a wrong offset. It is the earlier one
+// if that fits exactly into the gap before it. If it fits with offsets to spare, it may be either.
+func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
+	if b.First >= v.next {
+		return ""
+	}
+	fault = fmt.Sprintf("the batch begins at offset %d, but the one before it ends at %d", b.First, v.next-1)
+	p := v.last
+	if p == nil || !p.AfterGap() {
+		return fault
+	}
+	endWithoutGap := p.Before + p.Next - p.First
+	if b.First >= endWithoutGap {
+		v.dropLast(fmt.Sprintf("the batch ends at offset %d, but the next one begins at %d", p.Next-1, b.First))
+	}
+	if b.First == endWithoutGap {
+		return ""
+	}
+	return fault
+}
+
+// checkGap looks for evidence that the gap before a batch comes from a wrong offset.
+func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
+	if b.First <= v.next || b.Legacy || v.compacted {
+		return ""
+	}
+	offsets, synced := b.Next-b.First, v.l.recovery.Load()
+	followsDamage := v.last == nil && v.found != nil
+	if v.next+offsets == synced && b.Next > synced && !followsDamage {
+		return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
+	}
+	last, indexed := v.indexed(b.Pos)
+	fitsIntoGap := last < b.First && last+1-offsets >= v.next
+	if indexed && fitsIntoGap {
+		return fmt.Sprintf("the batch begins at offset %d after a gap, but the index has offset %d for it", b.First, last)
+	}
+	if v.last != nil && v.last.AfterDamage {
+		v.rejectLast()
+	}
+	return ""
+}
+
+// accept counts a batch as intact. That ends the damaged range before it.
+func (v *scanner) accept(b *segment.IntactBatch) {
 	b.Before = v.next
 	if b.AfterDamage = v.last == nil && len(v.found) > 0; b.AfterDamage {
 		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
@@ -245,7 +276,6 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
 	v.thinned = v.thinned || !b.Full || followsGap
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
-	return ""
 }
 
 // checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history

@@ -67,7 +67,9 @@ func (t *Tier) Backlog(from kafka.Offset, now time.Time) (b Backlog) {
 	b.Bytes = later + bytesFrom(s, from)
 	if b.ClosedSegments > 0 && c.Copies() {
 		b.Stable = v.segments[i+1].Base <= l.LastStableOffset(l.hw.Load())
-		b.Due = c.LagTime == 0 || c.LagBytes >= 0 && later >= c.LagBytes || c.LagTime > 0 && age(s, now) >= c.LagTime || l.dir.space.Full()
+		pastBytes := c.LagBytes >= 0 && later >= c.LagBytes
+		pastTime := c.LagTime > 0 && age(s, now) >= c.LagTime
+		b.Due = c.LagTime == 0 || pastBytes || pastTime || l.dir.space.Full()
 	}
 	return b
 }

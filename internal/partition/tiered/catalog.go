@@ -152,7 +152,9 @@ func (c *Catalog) Forget(p Partition) {
 func (l *Listing) Holding(at kafka.OffsetAndEpoch) (best *Segment, epoch kafka.LeaderEpoch) {
 	for _, s := range l.Segments {
 		e, ok := s.history().At(at.Offset)
-		if ok && s.State == CopyFinished && s.Start <= at.Offset && e <= at.Epoch && (best == nil || e > epoch || e == epoch && s.Last < best.Last) {
+		holds := ok && s.State == CopyFinished && s.Start <= at.Offset && e <= at.Epoch
+		endsEarlier := best != nil && e == epoch && s.Last < best.Last
+		if holds && (best == nil || e > epoch || endsEarlier) {
 			best, epoch = s, e
 		}
 	}
