@@ -19,7 +19,7 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("gap", "uploads count only up to a gap", view, "if p.From > offset {", "if false {")
 	f("lineage", "another leader's records cover nothing", view, "h.commonEnd(s.history())", "min(s.Last+1, h.End)")
 	f("diverged", "a segment counts only as far as the log has it", history, "return end", "return min(o.End, h.End)")
-	f("order", "local records don't expire before remote ones", "partition/storage/retention.go", "if l.tier.HasRemoteOnly() {", "if false {")
+	f("order", "local records don't expire before remote ones", "partition/storage/retention.go", "if l.Tier().HasRemoteOnly() {", "if false {")
 	f("time", "a segment expires with its newest record", retention, "p.MaxTimestamp < now-r.Millis", "p.EventTime < now-r.Millis")
 	f("overlap", "each remote byte counts once", retention, "end, n = p.Start, ", "end, n = p.End-1, ")
 	f("pending", "uploaded bytes don't count as local too", "partition/remote/round.go", "epoch, backlog.Bytes", "epoch, k.log.Size()")
@@ -31,7 +31,7 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("failed", "a failed upload doesn't finish", upload, "cmp.Or(u.unchanged(), err)", "u.unchanged()")
 	f("new-topic", "a sweep waits for current metadata", sweep, "m.o.AwaitMetadata(ctx)", "ctx.Err()")
 	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
-	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.tier.HasRemoteOnly() {", "if false {")
+	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.Tier().HasRemoteOnly() {", "if false {")
 	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
 	f("follower-off", "only a leader gives up the remote records", tier, "!leads && t.HasRemoteOnly()", "false")
 

@@ -458,7 +458,7 @@ func TestMutants(t *testing.T) {
 	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
-	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.health.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
+	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.Health().resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
@@ -477,10 +477,10 @@ func TestMutants(t *testing.T) {
 	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
 	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/truncate_damaged.go", `d == nil || !d.Kind.Gone() {`, `d == nil || true {`)
 	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "storage/aborted.go", `begun[0].FirstOffset < to {`, `false {`)
-	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "storage/recover.go", `l.health.repairable(err) &&`, `false &&`)
+	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "storage/recover.go", `l.Health().repairable(err) &&`, `false &&`)
 	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
 	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.scanRemoved(v)`, ``)
-	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
+	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.Health().noteRemoved(err)`, ``)
 	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
 	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)

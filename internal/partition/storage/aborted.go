@@ -119,7 +119,7 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 	missing := l.health.firstStandIn(v, from)
 	unlessUndecided := func(err error) error {
 		if len(begun) > 0 && begun[0].FirstOffset < to {
-			return l.health.awaitMarker(err, missing)
+			return l.Health().awaitMarker(err, missing)
 		}
 		return err
 	}
@@ -184,7 +184,7 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 // awaitMarker converts the error that has ended the search for a marker. missing is a later segment
 // that is missing, or nil. The marker's index entry may be gone too, so readers wait for the
 // repair. If that can't succeed, the *CorruptError stays, and the index must do.
-func (h *Health) awaitMarker(err error, missing *segment.Damage) error {
+func (h Health) awaitMarker(err error, missing *segment.Damage) error {
 	switch {
 	case missing != nil && logfile.UnlessCorrupt(err) == nil:
 		err = missing.Err()
@@ -247,7 +247,7 @@ func (l *Log) repairAborted(wrong map[*segment.Segment]bool) error {
 	for _, name := range changed {
 		l.dir.note("rebuilt transaction index, because it did not match the log", "partition", l.partition, "file", name)
 	}
-	l.health.suspectFile(err)
+	l.Health().suspectFile(err)
 	return err
 }
 

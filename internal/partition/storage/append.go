@@ -146,7 +146,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.activateLocked(); err != nil {
 		return Appended{}, err
 	}
-	if err := l.health.resumeProducersLocked(a.Now); err != nil {
+	if err := l.Health().resumeProducersLocked(a.Now); err != nil {
 		return Appended{}, err
 	}
 	if err := l.admitLocked(v, a); err != nil {

@@ -59,7 +59,7 @@ func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := b.Check(); err != nil && !r.log.health.beyondRepair() {
+		if err := b.Check(); err != nil && !r.log.Health().beyondRepair() {
 			return nil, logfile.CorruptAt(r.File(), r.pos, "%v", err)
 		}
 	}

@@ -67,7 +67,7 @@ func (c *Checkpoints) read(fsys vfs.FS, dir string, note func(text string, args 
 		recoveryPoints: {name: logfile.RecoveryPointsFile, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
 		startOffsets: {name: logfile.StartOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {
 			start := l.start.Load()
-			return start, start > l.view.Load().segments[0].Base || l.tier.On() || l.tier.marked.Load()
+			return start, start > l.view.Load().segments[0].Base || l.Tier().On() || l.tier.marked.Load()
 		}},
 		highWatermarks: {name: logfile.HighWatermarksFile, offset: func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true }},
 		cleanedOffsets: {name: logfile.CleanerOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {

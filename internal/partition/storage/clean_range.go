@@ -55,7 +55,7 @@ func (l *Log) raiseCleaned(old kafka.Offset) {
 // headers.
 func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 	r, err := l.cleanRange(now)
-	l.health.suspectFile(err)
+	l.Health().suspectFile(err)
 	return r, l.readFailed(err)
 }
 

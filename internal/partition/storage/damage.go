@@ -23,9 +23,15 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// Health is what a log knows about its damage and its missing records.
+// Health has the operations that check a log and deal with its damage. Like a Rewrite, it works on
+// the log from above, and takes its locks. It has no state of its own.
 type Health struct {
 	log *Log
+	*healthState
+}
+
+// healthState is what a log knows about its damage and its missing records.
+type healthState struct {
 	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
 	// missingEnd and missingTail are the ends of the synced and the unsynced records that the log
@@ -45,8 +51,8 @@ type Health struct {
 	suspendedAt  uint64 // the log's generation when its producers last couldn't be loaded
 }
 
-// Health returns the part of the log that deals with damage.
-func (l *Log) Health() *Health { return &l.health }
+// Health returns the operations for the log's damage.
+func (l *Log) Health() Health { return Health{l, &l.health} }
 
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []segment.Damage { return l.view.Load().damage() }
@@ -63,7 +69,7 @@ func (v *view) damage() []segment.Damage {
 func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Load() >= 0 }
 
 // suspectFile marks a segment as suspect if err says that it is corrupt.
-func (h *Health) suspectFile(err error) {
+func (h Health) suspectFile(err error) {
 	err = h.noteRemoved(err)
 	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && h.log.view.Load() != nil {
 		base, _, _ := logfile.ParseSegmentName(path.Base(c.File))
@@ -73,7 +79,7 @@ func (h *Health) suspectFile(err error) {
 
 // noteRemoved converts the error for a missing file of a segment into a *CorruptError, and suspects
 // that segment. Somebody has removed the file, which is no reason to give up the disk.
-func (h *Health) noteRemoved(err error) error {
+func (h Health) noteRemoved(err error) error {
 	l := h.log
 	p, ok := errors.AsType[*fs.PathError](err)
 	if !ok || !logfile.IsNotExist(p) || !l.hasCheckpoints() || l.view.Load() == nil {
@@ -88,14 +94,14 @@ func (h *Health) noteRemoved(err error) error {
 }
 
 // Suspect makes CheckSuspects check the segment that contains offset.
-func (h *Health) Suspect(offset kafka.Offset) {
+func (h Health) Suspect(offset kafka.Offset) {
 	l := h.log
 	v := l.view.Load()
 	l.dir.repairQueue.add(l, v.segments[v.floor(offset)].Base)
 }
 
 // suspects returns the base offsets of the suspected segments. The caller must not modify them.
-func (h *Health) suspects() []kafka.Offset {
+func (h Health) suspects() []kafka.Offset {
 	l := h.log
 	l.dir.mu.Lock()
 	defer l.dir.mu.Unlock()
@@ -104,7 +110,7 @@ func (h *Health) suspects() []kafka.Offset {
 
 // CheckSuspects scans the suspected segments, and returns their number. See CheckSegment for
 // pace.
-func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
+func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	l := h.log
 	suspects := h.suspects()
 	for _, base := range suspects {
@@ -132,7 +138,7 @@ func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 
 // NoteRefetch notes that a reader has asked for the records at offset again, as it does if it finds
 // them damaged. Usually there is another reason, so only these records will be checked.
-func (h *Health) NoteRefetch(offsets ...kafka.Offset) {
+func (h Health) NoteRefetch(offsets ...kafka.Offset) {
 	l := h.log
 	if h.reread.Swap(&offsets) == nil {
 		l.dir.mu.Lock()
@@ -142,7 +148,7 @@ func (h *Health) NoteRefetch(offsets ...kafka.Offset) {
 }
 
 // RereadPending reports whether an earlier call of NoteRefetch still waits for its check.
-func (h *Health) RereadPending() bool { return h.reread.Load() != nil }
+func (h *healthState) RereadPending() bool { return h.reread.Load() != nil }
 
 // liveFor is how long after its last write a segment counts as being in the page cache.
 const liveFor = time.Minute
@@ -153,7 +159,7 @@ const liveFor = time.Minute
 //
 // pace is called with the number of bytes after each read. It may block to limit the rate, and
 // return an error to end the check.
-func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
+func (h Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
 	s, next, uncached := h.segmentFrom(from, now)
 	if s != nil {
 		err = h.check(s, uncached, pace)
@@ -165,7 +171,7 @@ func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes 
 }
 
 // InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
-func (h *Health) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
+func (h Health) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
 	s, next, uncached := h.segmentFrom(from, now)
 	if s != nil {
 		err = h.scanStable(s, uncached, func(int) error { return nil }, func(v *scanner) { found = v.found })
@@ -174,7 +180,7 @@ func (h *Health) InspectSegment(from kafka.Offset, now time.Time) (found []segme
 }
 
 // segmentFrom returns the segment to check, or nil, and the offset for the next call.
-func (h *Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
+func (h Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
 	v := h.log.view.Load()
 	i := v.floor(from)
 	if v.segments[i].Base < from {
@@ -197,7 +203,7 @@ var ErrChanged = errors.New("the log changed in the meantime")
 
 // check scans a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
 // notes the digest of a closed segment that is whole.
-func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
+func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
 	err := h.scanStable(s, uncached, pace, func(v *scanner) {
@@ -219,7 +225,7 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 
 // HasGaps reads the log from the segment with an offset on. It reports whether that lacks records
 // above the log start, apart from its damage and one gap. See CheckSegment for pace.
-func (h *Health) HasGaps(from kafka.Offset, pace func(int) error) (thinned bool, err error) {
+func (h Health) HasGaps(from kafka.Offset, pace func(int) error) (thinned bool, err error) {
 	gaps, all := 0, h.log.view.Load()
 	for _, s := range all.segments[all.floor(from):] {
 		err = h.scanStable(s, s != all.active(), pace, func(v *scanner) {
@@ -237,7 +243,7 @@ func (h *Health) HasGaps(from kafka.Offset, pace func(int) error) (thinned bool,
 
 // scanStable scans a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
-func (h *Health) scanStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*scanner)) error {
+func (h Health) scanStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*scanner)) error {
 	l := h.log
 	l.mu.Lock() // waits for a running truncation
 	v, generation, err := h.newScanner(s), l.generation.Load(), l.closed
@@ -263,7 +269,7 @@ func (h *Health) scanStable(s *segment.Segment, uncached bool, pace func(int) er
 
 // scanRemoved scans a segment whose file has lost its name. Unless the file is still open, an
 // empty one takes its place.
-func (h *Health) scanRemoved(v *scanner) error {
+func (h Health) scanRemoved(v *scanner) error {
 	l := h.log
 	l.flushing.Lock() // waits for running renames
 	name := v.s.File.Path()
@@ -292,7 +298,7 @@ func (h *Health) scanRemoved(v *scanner) error {
 // saveRemovedLocked writes the segments again that somebody has removed while they were open. The
 // log is about to close, and the descriptors may have the only copy. If that fails, the next start
 // finds them missing.
-func (h *Health) saveRemovedLocked() {
+func (h Health) saveRemovedLocked() {
 	l := h.log
 	for _, s := range l.view.Load().segments {
 		if name := s.File.Path(); l.isReplica() && s.File.IsOpen() {
@@ -303,7 +309,7 @@ func (h *Health) saveRemovedLocked() {
 	}
 }
 
-func (h *Health) saveRemoved(s *segment.Segment) error {
+func (h Health) saveRemoved(s *segment.Segment) error {
 	f, err := s.File.Use()
 	if err != nil {
 		return err

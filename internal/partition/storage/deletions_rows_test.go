@@ -430,8 +430,8 @@ func startRows() map[string]deletion {
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
-				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.health.MissingEnd() != 30 {
-					t.Errorf("the log has %v, and misses the end %d", got, l.health.MissingEnd())
+				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.Health().MissingEnd() != 30 {
+					t.Errorf("the log has %v, and misses the end %d", got, l.Health().MissingEnd())
 				}
 			},
 			without: func(t *testing.T) {

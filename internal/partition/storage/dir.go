@@ -385,7 +385,7 @@ func (l *Log) reportCorruption(err error) {
 	if !errors.As(err, &c) || c.Known {
 		return
 	}
-	l.health.suspectFile(err)
+	l.Health().suspectFile(err)
 	d := l.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -398,7 +398,6 @@ func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 	l := &Log{dir: d, folder: folder{fs: d.o.FS, path: path}, files: d.o.Files, partition: p}
 	l.snapshots.folder = &l.folder
 	l.list = segmentList{folder: &l.folder, view: &l.view, epochs: &l.epochs, wanted: l.hasCheckpoints()}
-	l.health.log, l.tier.log = l, l
 	l.config.Store(d.settings.shared(&c))
 	l.unstable.Store(-1)
 	l.cleaned.Store(-1)
@@ -583,7 +582,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	}
 	had := d.missing.end(l.partition)
 	if had > 0 && l.isReplica() {
-		if err := l.health.MarkEndMissing(had); err != nil {
+		if err := l.Health().MarkEndMissing(had); err != nil {
 			return nil, err
 		}
 	}

@@ -43,7 +43,7 @@ func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
 }
 
 // CheckTail scans the segments from the one with an offset on. Log.Damage has the result.
-func (h *Health) CheckTail(offset kafka.Offset) error {
+func (h Health) CheckTail(offset kafka.Offset) error {
 	v := h.log.view.Load()
 	for _, s := range v.segments[v.floor(offset):] {
 		if err := h.check(s, false, func(int) error { return nil }); err != nil {

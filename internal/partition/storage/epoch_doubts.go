@@ -75,20 +75,20 @@ func (e *epochDoubts) isWrong(d EpochDoubt) bool {
 }
 
 // EpochDoubts returns the doubts that wait for EndDoubt.
-func (h *Health) EpochDoubts() []EpochDoubt {
+func (h *healthState) EpochDoubts() []EpochDoubt {
 	h.doubts.mu.Lock()
 	defer h.doubts.mu.Unlock()
 	return slices.Clone(h.doubts.open)
 }
 
 // RefuteEpoch makes CheckSuspects find a doubted batch damaged. End the doubt after that.
-func (h *Health) RefuteEpoch(d EpochDoubt) {
+func (h Health) RefuteEpoch(d EpochDoubt) {
 	h.doubts.refute(d)
 	h.Suspect(d.LastOffset)
 }
 
 // EndDoubt forgets a doubt.
-func (h *Health) EndDoubt(d EpochDoubt) {
+func (h *healthState) EndDoubt(d EpochDoubt) {
 	e := &h.doubts
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -99,7 +99,7 @@ func (h *Health) EndDoubt(d EpochDoubt) {
 }
 
 // ReleaseDoubted lets other replicas copy doubted batches, until all doubts have ended.
-func (h *Health) ReleaseDoubted() { h.doubts.holding.Store(false) }
+func (h *healthState) ReleaseDoubted() { h.doubts.holding.Store(false) }
 
 // ReadUndoubted is ReadToCopy, but ends before a doubted batch. If that is the first one, it
 // returns KAFKA_STORAGE_ERROR.
@@ -121,7 +121,7 @@ func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool,
 }
 
 // doubt puts the log into the repair queue with these doubts, if there are any.
-func (h *Health) doubt(doubts ...EpochDoubt) {
+func (h Health) doubt(doubts ...EpochDoubt) {
 	for _, d := range doubts {
 		h.doubts.add(d)
 		h.log.dir.repairQueue.add(h.log)
@@ -129,7 +129,7 @@ func (h *Health) doubt(doubts ...EpochDoubt) {
 }
 
 // doubtFirstBatch compares the first batch of a slice with the history.
-func (h *Health) doubtFirstBatch(s *Slice) {
+func (h Health) doubtFirstBatch(s *Slice) {
 	b, ok := s.firstHeader()
 	if !ok {
 		return

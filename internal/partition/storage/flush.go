@@ -202,7 +202,7 @@ func (l *Log) closeBy(finish func() error) error {
 	if l.closed != nil {
 		return nil
 	}
-	l.health.saveRemovedLocked()
+	l.Health().saveRemovedLocked()
 	err := l.Err()
 	if err == nil {
 		if err = finish(); err != nil {

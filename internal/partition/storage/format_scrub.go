@@ -105,7 +105,7 @@ func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 	}
 	for _, p := range s.Damaged {
 		if l := d.Log(p.Partition); l != nil {
-			l.health.Suspect(p.Offset)
+			l.Health().Suspect(p.Offset)
 		}
 	}
 	return s.ScrubProgress, nil
@@ -122,7 +122,7 @@ func (t *RepairQueue) SaveScrub(progress *ScrubProgress) error {
 	}
 	s := scrub{ScrubProgress: t.scrub.progress}
 	for _, l := range t.Logs() {
-		bases := slices.Clone(l.health.suspects())
+		bases := slices.Clone(l.Health().suspects())
 		for _, damage := range l.Damage() {
 			bases = append(bases, damage.Segment)
 		}

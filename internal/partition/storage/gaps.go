@@ -29,7 +29,7 @@ type Gap struct {
 
 // Adopt lists the segments that the log was opened with. It returns the gaps after those that no
 // list has had, and suspects these segments. In a log that is or was compacted, gaps are normal.
-func (h *Health) Adopt() (gaps []Gap, _ error) {
+func (h Health) Adopt() (gaps []Gap, _ error) {
 	l := h.log
 	segments := l.view.Load().segments
 	for i, s := range segments[:len(segments)-1] {

@@ -54,7 +54,7 @@ func TestWrongIndexEntry(t *testing.T) {
 			d, l, _ = reopen(t, fsys, c)
 			search(l)
 			clear(d.repairQueue.logs)
-			_, err := l.health.CheckSegment(base, now, func(int) error { return nil })
+			_, err := l.Health().CheckSegment(base, now, func(int) error { return nil })
 			must(t, err)
 			if search(l); len(d.RepairQueue().Logs()) > 0 {
 				t.Fatalf("bit %d of %s: the survey has left a wrong entry", bit, name)

@@ -142,7 +142,7 @@ func (l *Log) updateList() error {
 
 // LearnTimestamps adds the largest timestamps that the list lacks, because Kafka or an older
 // release has written the segments. It ends early if stopping returns true.
-func (h *Health) LearnTimestamps(stopping func() bool) error {
+func (h Health) LearnTimestamps(stopping func() bool) error {
 	segments := h.log.view.Load().segments
 	for _, s := range segments {
 		if stopping() {

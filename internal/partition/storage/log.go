@@ -60,8 +60,8 @@ type Log struct {
 	generation atomic.Uint64
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
-	health    Health
-	tier      Tier
+	health    healthState
+	tier      tierState
 	list      segmentList
 
 	epochs EpochHistory
@@ -230,7 +230,7 @@ func (l *Log) Err() error {
 // fail makes the log reject all further appends and returns err wrapped. Unless the error is a
 // corruption, it also takes the directory offline.
 func (l *Log) fail(err error) error {
-	err = l.health.noteRemoved(err)
+	err = l.Health().noteRemoved(err)
 	wrapped := fmt.Errorf("%w: %w", ErrFailed, err)
 	l.failure.CompareAndSwap(nil, &wrapped)
 	var c *logfile.CorruptError
@@ -340,7 +340,7 @@ func (l *Log) CountProducers(wait bool) (n, oldestTransaction int64) {
 func (l *Log) ExpireProducers(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_ = l.health.resumeProducersLocked(now) // retention may have removed the damage
+	_ = l.Health().resumeProducersLocked(now) // retention may have removed the damage
 	if l.producers.Len() > 0 {
 		l.producers.Expire(now, l.dir.settings.producerExpiration())
 	}

@@ -46,11 +46,11 @@ func IsMissingMark(name string) bool {
 func (l *Log) Incomplete() bool {
 	l.mu.Lock() // a truncation can turn a missing segment into a missing end
 	defer l.mu.Unlock()
-	return l.health.MissingEnd() > 0 || len(l.health.MissingSegments()) > 0
+	return l.Health().MissingEnd() > 0 || len(l.Health().MissingSegments()) > 0
 }
 
 // MissingEnd returns the end offset that the log once had, or 0 if it has reached that.
-func (h *Health) MissingEnd() kafka.Offset {
+func (h Health) MissingEnd() kafka.Offset {
 	if end := max(h.missingEnd.Load(), h.missingTail.Load()); end > h.log.EndOffset() {
 		return end
 	}
@@ -59,17 +59,17 @@ func (h *Health) MissingEnd() kafka.Offset {
 
 // LacksSyncedEnd reports whether the missing end includes records that had been synced. A power
 // failure can't have caused that.
-func (h *Health) LacksSyncedEnd() bool { return h.missingEnd.Load() > h.log.EndOffset() }
+func (h Health) LacksSyncedEnd() bool { return h.missingEnd.Load() > h.log.EndOffset() }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
-func (h *Health) MissingSegments() []segment.Damage {
+func (h Health) MissingSegments() []segment.Damage {
 	return slices.DeleteFunc(h.log.Damage(), func(d segment.Damage) bool { return d.Kind != segment.Absent || d.End <= h.log.start.Load() })
 }
 
 // Waive records that the partition has gone on without a missing segment. The segment stays
 // missing, and can be repaired. The mark has its end offset, so it doesn't cover a later loss of
 // the next segment.
-func (h *Health) Waive(d segment.Damage) error {
+func (h Health) Waive(d segment.Damage) error {
 	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,12 +87,12 @@ func (h *Health) Waive(d segment.Damage) error {
 }
 
 // Waived reports whether Waive was called for a missing segment.
-func (h *Health) Waived(d segment.Damage) bool {
+func (h *healthState) Waived(d segment.Damage) bool {
 	ends := h.waived.Load()
 	return ends != nil && slices.Contains(*ends, d.End)
 }
 
-func (h *Health) waivedEnds() []kafka.Offset {
+func (h *healthState) waivedEnds() []kafka.Offset {
 	if ends := h.waived.Load(); ends != nil {
 		return slices.Clone(*ends)
 	}
@@ -101,7 +101,7 @@ func (h *Health) waivedEnds() []kafka.Offset {
 
 // MarkEndMissing records that the log had synced the records below end, unless it knows of such an
 // end already.
-func (h *Health) MarkEndMissing(end kafka.Offset) error {
+func (h Health) MarkEndMissing(end kafka.Offset) error {
 	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +116,7 @@ func (h *Health) MarkEndMissing(end kafka.Offset) error {
 
 // markMissingBelow prepares a truncation into a missing segment. The log will end before that
 // segment, and so lack the records up to offset.
-func (h *Health) markMissingBelow(offset kafka.Offset) error {
+func (h Health) markMissingBelow(offset kafka.Offset) error {
 	inside := func(d segment.Damage) bool { return d.First < offset && offset < d.End }
 	if h.LacksSyncedEnd() || !slices.ContainsFunc(h.MissingSegments(), inside) {
 		return nil
@@ -128,11 +128,11 @@ func (h *Health) markMissingBelow(offset kafka.Offset) error {
 }
 
 // AcceptEnd forgets that the log once had a higher end offset.
-func (h *Health) AcceptEnd() error {
+func (h Health) AcceptEnd() error {
 	return errors.Join(h.forgetEnd(&h.missingEnd, missingEndSuffix), h.forgetEnd(&h.missingTail, missingTailSuffix))
 }
 
-func (h *Health) forgetEnd(known *atomic.Int64, suffix string) error {
+func (h Health) forgetEnd(known *atomic.Int64, suffix string) error {
 	l := h.log
 	end := known.Swap(0)
 	if end == 0 {
@@ -152,12 +152,12 @@ func (h *Health) forgetEnd(known *atomic.Int64, suffix string) error {
 
 // SkipMissing sets whether consumers pass the missing segments, instead of getting an error. It
 // reports whether that is a change. The segments stay missing, and can be repaired.
-func (h *Health) SkipMissing(skip bool) bool { return h.skipMissing.Swap(skip) != skip }
+func (h *healthState) SkipMissing(skip bool) bool { return h.skipMissing.Swap(skip) != skip }
 
 // Accept takes a segment as it is, if d is its only damage and has no damaged bytes. Readers then
 // skip the missing offsets. If those are the first ones, the log starts after them, unless that
 // would delete records elsewhere.
-func (h *Health) Accept(d segment.Damage, now time.Time) error {
+func (h Health) Accept(d segment.Damage, now time.Time) error {
 	l := h.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -176,7 +176,7 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
 	var gone []*segment.Segment
-	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.tier.HasRemoteOnly() && !l.Config().HasStandby {
+	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.Tier().HasRemoteOnly() && !l.Config().HasStandby {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
 		gone = v.segments[:1]
@@ -195,7 +195,7 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 }
 
 // firstStandIn returns the first missing segment after offset that readers must not skip, or nil.
-func (h *Health) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
+func (h *healthState) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
 	for _, s := range v.segments[v.floor(offset):] {
 		if ds := s.Damages(); ds != nil && s.Size() == 0 && !(s.Absent() && h.skipMissing.Load()) {
 			return &ds[0]
@@ -205,7 +205,7 @@ func (h *Health) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
 }
 
 // endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
-func (h *Health) endAbsenceLocked(s *segment.Segment) {
+func (h Health) endAbsenceLocked(s *segment.Segment) {
 	if s.Absent() {
 		if d := s.Damages()[0]; h.Waived(d) {
 			h.waived.Store(new(slices.DeleteFunc(h.waivedEnds(), func(end kafka.Offset) bool { return end == d.End })))
@@ -216,7 +216,7 @@ func (h *Health) endAbsenceLocked(s *segment.Segment) {
 	}
 }
 
-func (h *Health) mark(offset kafka.Offset, suffix string) error {
+func (h Health) mark(offset kafka.Offset, suffix string) error {
 	l := h.log
 	_, err := segment.SizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
 	if err == nil {
@@ -228,7 +228,7 @@ func (h *Health) mark(offset kafka.Offset, suffix string) error {
 	return nil
 }
 
-func (h *Health) unmark(offset kafka.Offset, suffix string) error {
+func (h Health) unmark(offset kafka.Offset, suffix string) error {
 	l := h.log
 	l.namesDirty.Store(true)
 	return logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + logfile.SegmentName(offset, suffix)))
@@ -276,14 +276,14 @@ func (l *opening) markEnd(known *atomic.Int64, suffix string, names []string, ha
 	marks := namedOffsets(names, suffix)
 	had = slices.Max(append([]kafka.Offset{had}, marks...))
 	if had > end && l.isReplica() {
-		if err := l.health.mark(had, suffix); err != nil {
+		if err := l.Health().mark(had, suffix); err != nil {
 			return err
 		}
 		known.Store(had)
 	}
 	for _, o := range marks {
 		if o != known.Load() {
-			if err := l.health.unmark(o, suffix); err != nil {
+			if err := l.Health().unmark(o, suffix); err != nil {
 				return err
 			}
 		}
@@ -329,7 +329,7 @@ func (l *opening) findMissingSegments(names []string) error {
 	}
 	for _, base := range marks {
 		if !slices.ContainsFunc(l.segments, func(s *segment.Segment) bool { return s.Base == base && s.Absent() }) {
-			if err := l.health.unmark(base, missingSegmentSuffix); err != nil {
+			if err := l.Health().unmark(base, missingSegmentSuffix); err != nil {
 				return err
 			}
 		}
@@ -346,7 +346,7 @@ func (l *opening) loadWaivers(ends, marked []kafka.Offset) error {
 		}
 		if slices.ContainsFunc(l.segments, same) {
 			l.health.waived.Store(new(append(l.health.waivedEnds(), end)))
-		} else if err := l.health.unmark(end, waivedSuffix); err != nil {
+		} else if err := l.Health().unmark(end, waivedSuffix); err != nil {
 			return err
 		}
 	}
@@ -443,7 +443,7 @@ func (l *opening) createStandIn(name string, base kafka.Offset, next *segment.Se
 	// Retention takes the age of an empty segment from its file.
 	modified, err := next.LastWritten()
 	if err == nil && proven {
-		err = l.health.mark(base, missingSegmentSuffix)
+		err = l.Health().mark(base, missingSegmentSuffix)
 	}
 	if err == nil {
 		_, err = segment.SizeOrCreate(l.owner(), name)

@@ -166,12 +166,12 @@ func (l *Log) FailCopy(why error) error { return l.fail(why) }
 // have all their batches below offset. Those batches won't be copied, so StartCopyAt copies the
 // state of these producers and writes it to a snapshot.
 func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
-	if from.tier.HasRemoteOnly() {
-		p, err := from.tier.prefix()
+	if from.Tier().HasRemoteOnly() {
+		p, err := from.Tier().prefix()
 		if err != nil {
 			return err
 		}
-		return l.tier.StartAfter(p, now)
+		return l.Tier().StartAfter(p, now)
 	}
 	if err := l.TruncateFullyAndStartAt(offset, offset, now); err != nil {
 		return err

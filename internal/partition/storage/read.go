@@ -149,7 +149,7 @@ func (l *Log) readCurrent(by disk.Reader, offset kafka.Offset, maxBytes int, min
 			continue // a truncation can look like damage
 		}
 		if err != nil && err != ErrRemote {
-			err = l.health.noteRemoved(err)
+			err = l.Health().noteRemoved(err)
 			l.reportCorruption(err)
 			err = l.readFailed(err)
 		}
@@ -166,7 +166,7 @@ func (l *Log) StableRevision() uint64 {
 }
 
 func (l *Log) read(by disk.Reader, v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
-	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.tier.On() {
+	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.Tier().On() {
 		return l.readBelowLocalStart(offset)
 	}
 	if next := v.active().Next(); offset > next {
@@ -345,7 +345,7 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t segment.T
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.health.suspectFile(err)
+			l.Health().suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}
@@ -383,7 +383,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error)
 		v := l.view.Load()
 		t, ok, err = v.offsetOfMaxTimestamp()
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.health.suspectFile(err)
+			l.Health().suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}

@@ -146,7 +146,7 @@ func (l *opening) open() error {
 	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
 		return err
 	}
-	if err := l.health.suspendProducersLocked(l.loadProducers(end), l.now); err != nil {
+	if err := l.Health().suspendProducersLocked(l.loadProducers(end), l.now); err != nil {
 		return err
 	}
 	if !l.clean {
@@ -573,7 +573,7 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	}
 	known := from.ps.End
 	tailBytes, zeros, err = l.recoverFrom(s, from, below)
-	if l.health.repairable(err) && l.scanned != s {
+	if l.Health().repairable(err) && l.scanned != s {
 		if err = l.scanAtStart(s); err == nil {
 			return l.recoverSegment(i, below)
 		}

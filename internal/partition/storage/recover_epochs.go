@@ -156,7 +156,7 @@ func (l *opening) isDoubted(b *record.Facts) bool {
 // finishEpochs passes the doubts on. After a fall it writes the history, because the next recovery
 // may not find the same snapshots.
 func (l *opening) finishEpochs() error {
-	l.health.doubt(l.doubts...)
+	l.Health().doubt(l.doubts...)
 	if !l.epochFell {
 		return nil
 	}

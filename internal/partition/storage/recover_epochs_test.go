@@ -182,9 +182,9 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 			t.Errorf("with epoch %d in batch %d, the log ends at %d and has the epochs %v, want %d and %v", wrong, batch, l.EndOffset(), got, end, want)
 		}
 		for _, d := range l.health.EpochDoubts() {
-			l.health.RefuteEpoch(d) // as another replica would show
+			l.Health().RefuteEpoch(d) // as another replica would show
 		}
-		_, err = l.health.CheckSuspects(func(int) error { return nil })
+		_, err = l.Health().CheckSuspects(func(int) error { return nil })
 		if found := l.Damage(); err != nil || len(found) != 1 || found[0].First != int64(3*batch) || found[0].End != int64(3*batch+3) {
 			t.Errorf("with epoch %d in batch %d, the check finds %v (%v)", wrong, batch, found, err)
 		}

@@ -70,9 +70,9 @@ func (t *RepairQueue) CheckRereads(n int) {
 		for _, offset := range *l.health.reread.Swap(nil) {
 			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
 			if s.Len() > 0 && !s.intact() {
-				l.health.Suspect(s.seg.Base)
+				l.Health().Suspect(s.seg.Base)
 			}
-			l.health.doubtFirstBatch(&s)
+			l.Health().doubtFirstBatch(&s)
 			s.Release()
 		}
 	}

@@ -45,7 +45,7 @@ func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	s := l.segments[i]
 	ps, err := l.producersAtLocked(l.segments[:i], s.Base, l.now, false, &l.found)
 	damagedItself := err == nil && s.Damages() != nil
-	if l.health.repairable(err) || damagedItself {
+	if l.Health().repairable(err) || damagedItself {
 		return l.startDamaged(s, below)
 	} else if err != nil {
 		return recoveryStart{}, err

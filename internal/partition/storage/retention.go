@@ -37,7 +37,7 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 		return nil, err
 	}
 	// If the history were lost, an older start would make these records seem remote.
-	if l.tier.On() || l.tier.marked.Load() {
+	if l.Tier().On() || l.tier.marked.Load() {
 		err = cmp.Or(err, l.dir.checkpoints.WriteStartOffsets())
 	}
 	return deleted, cmp.Or(l.deleteFiles(old, now), err)
@@ -112,7 +112,7 @@ func (l *Log) expiredSegments(now time.Time) (expiredSegments, error) {
 func (l *Log) newestTimestamp(s *segment.Segment) (int64, error) {
 	t, err := s.LargestTimestamp()
 	var damaged *logfile.CorruptError
-	if l.health.suspectFile(err); errors.As(err, &damaged) {
+	if l.Health().suspectFile(err); errors.As(err, &damaged) {
 		// An unreadable segment must not keep all later ones on disk forever.
 		t, err = s.LastWritten()
 	}
@@ -130,7 +130,7 @@ func (l *Log) detachOldSegments(now time.Time, expired expiredSegments) (old []*
 	if err := l.writableLocked(); err != nil {
 		return nil, nil, err
 	}
-	if l.tier.HasRemoteOnly() { // the older records must expire first, which the leader decides
+	if l.Tier().HasRemoteOnly() { // the older records must expire first, which the leader decides
 		return nil, nil, nil
 	}
 	c := l.config.Load()
@@ -251,7 +251,7 @@ func (l *Log) renameSegments(segments []*segment.Segment, now time.Time, newestF
 // forgetSegmentsLocked updates the log's state after renameSegments.
 func (l *Log) forgetSegmentsLocked(segments []*segment.Segment, removals []segment.Removal) {
 	for _, s := range segments {
-		l.health.endAbsenceLocked(s)
+		l.Health().endAbsenceLocked(s)
 	}
 	l.setRemovalsLocked(append(l.removals.files, removals...))
 	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {

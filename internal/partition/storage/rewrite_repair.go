@@ -17,7 +17,7 @@ import (
 // This file has what a repair needs of a log and a Rewrite, beyond new segments.
 
 // DamagedBytes returns n bytes of a damaged range, from its position off on, or nil.
-func (h *Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
+func (h Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 	f, err := h.log.fs.Open(d.File, vfs.ReadOnly)
 	if err != nil {
 		return nil
@@ -30,7 +30,7 @@ func (h *Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 }
 
 // Recheck closes the segment that begins at base, and scans it as its readers see it.
-func (h *Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) (err error) {
+func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) (err error) {
 	if base == h.log.view.Load().active().Base {
 		_, err = h.log.Seal(now)
 	}
@@ -75,16 +75,16 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 	defer l.mu.Unlock()
 	for _, s := range old {
 		if s.Absent() { // its readers must go on getting the error
-			_ = l.health.unmark(s.Base, missingSegmentSuffix)
+			_ = l.Health().unmark(s.Base, missingSegmentSuffix)
 		}
 	}
-	_ = l.health.resumeProducersLocked(now) // appends get the error
+	_ = l.Health().resumeProducersLocked(now) // appends get the error
 	return nil
 }
 
 // KeepDamaged copies each range of the current segments to an .aside file, and returns the names. A
 // name follows from the range and its bytes, so attempts that fail later don't add up.
-func (h *Health) KeepDamaged(ds []segment.Damage) (names []string, _ error) {
+func (h Health) KeepDamaged(ds []segment.Damage) (names []string, _ error) {
 	l := h.log
 	dir, v := l.Path(), l.view.Load()
 	for _, d := range ds {

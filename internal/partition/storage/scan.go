@@ -56,7 +56,7 @@ type scanResult struct {
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
-func (h *Health) newScanner(s *segment.Segment) *scanner {
+func (h Health) newScanner(s *segment.Segment) *scanner {
 	l := h.log
 	v := &scanner{l: l, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
 	if v.sealed = v.end < math.MaxInt64; !v.sealed {
@@ -72,7 +72,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.view.Store(&view{l.segments})
 	l.recovery.Store(l.recoveryPoint)
 	l.scanned = s
-	v := l.health.newScanner(s)
+	v := l.Health().newScanner(s)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}

@@ -49,9 +49,14 @@ const (
 	TierUnknown          // the metadata may be too old, so remote records stay until they expire
 )
 
-// Tier is the part of a log that deals with remote storage.
+// Tier has the operations that remote storage needs. Like Health, it has no state of its own.
 type Tier struct {
 	log *Log
+	*tierState
+}
+
+// tierState is what a log knows about its remote records.
+type tierState struct {
 	// marked is set if the directory has a logfile.TieredFile. Only then may the log start below
 	// its first segment.
 	marked   atomic.Bool
@@ -62,27 +67,27 @@ type Tier struct {
 	carried      atomic.Pointer[carriedCheck] // the last one that has passed, or nil
 }
 
-// Tier returns the part of the log that deals with remote storage.
-func (l *Log) Tier() *Tier { return &l.tier }
+// Tier returns the operations for the log's remote records.
+func (l *Log) Tier() Tier { return Tier{l, &l.tier} }
 
 // ErrRemote is the answer to a read between the log start and the local start.
 var ErrRemote = errors.New("the offset is only in remote storage")
 
 // On reports whether the log is tiered. If the metadata may have forgotten that, the log's remote
 // records say so.
-func (t *Tier) On() bool {
+func (t Tier) On() bool {
 	mode := t.log.config.Load().Tier.Mode
 	return mode == TierOn || mode == TierUnknown && t.log.view.Load() != nil && t.HasRemoteOnly()
 }
 
 // HasRemoteOnly reports whether the log starts with records that aren't on this disk.
-func (t *Tier) HasRemoteOnly() bool {
+func (t Tier) HasRemoteOnly() bool {
 	return t.marked.Load() && t.log.view.Load().segments[0].Base > t.log.start.Load()
 }
 
 // mark must be called before the log comes to start below its first segment. The caller holds mu
 // or flushing.
-func (t *Tier) mark() error {
+func (t Tier) mark() error {
 	if t.marked.Load() {
 		return nil
 	}
@@ -91,14 +96,14 @@ func (t *Tier) mark() error {
 	return err
 }
 
-func (t *Tier) unmark() error {
+func (t Tier) unmark() error {
 	if !t.marked.Swap(false) {
 		return nil
 	}
 	return errors.Join(t.remove(logfile.LostEpochsFile), t.remove(logfile.TieredFile))
 }
 
-func (t *Tier) create(name string) error {
+func (t Tier) create(name string) error {
 	l := t.log
 	if _, err := segment.SizeOrCreate(l.owner(), l.path+"/"+name); err != nil {
 		return fmt.Errorf("create %s/%s: %w", l.path, name, err)
@@ -106,14 +111,14 @@ func (t *Tier) create(name string) error {
 	return l.fs.SyncDir(l.path)
 }
 
-func (t *Tier) remove(name string) error {
+func (t Tier) remove(name string) error {
 	l := t.log
 	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.path+"/"+name)), l.fs.SyncDir(l.path))
 }
 
 // GiveUpIfOff lets a leader start at its first segment if tiering is off. A follower waits for its
 // leader's log start: that may have kept more, and upload it again. An error fails the log.
-func (t *Tier) GiveUpIfOff(mode TierMode, leads bool) {
+func (t Tier) GiveUpIfOff(mode TierMode, leads bool) {
 	if l := t.log; t.marked.Load() && (mode == TierOff || mode == TierDeleted) {
 		l.flushing.Lock()
 		defer l.flushing.Unlock()
@@ -151,16 +156,16 @@ func (l *opening) findStart(names []string) (kafka.Offset, error) {
 	lost := len(history) == 0 && (l.tier.marked.Load() || startIsCheckpointed)
 	switch {
 	case lost || slices.Contains(names, logfile.LostEpochsFile):
-		return l.startOffset, errors.Join(l.tier.mark(), l.tier.create(logfile.LostEpochsFile))
+		return l.startOffset, errors.Join(l.Tier().mark(), l.Tier().create(logfile.LostEpochsFile))
 	case len(history) == 0 || history[0].Start >= first:
 		return first, nil
 	}
-	return max(l.startOffset, history[0].Start), l.tier.mark()
+	return max(l.startOffset, history[0].Start), l.Tier().mark()
 }
 
 // RestoreEpochs extends a history that doesn't reach back to the log start offset, unless the log
 // has changed since it had a revision. older must end where the history begins.
-func (t *Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error {
+func (t Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error {
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -179,7 +184,7 @@ func (t *Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error 
 }
 
 // LacksProducers reports whether the producer snapshot that stands for the remote records is lost.
-func (t *Tier) LacksProducers() (bool, error) {
+func (t Tier) LacksProducers() (bool, error) {
 	if t.hasProducers.Load() || !t.HasRemoteOnly() {
 		return false, nil
 	}
@@ -196,14 +201,14 @@ func (t *Tier) LacksProducers() (bool, error) {
 
 // RestoreProducers writes the snapshot of the first segment, unless the log has changed since it
 // had a revision. It corrects the state and the files that were made without it.
-func (t *Tier) RestoreProducers(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
+func (t Tier) RestoreProducers(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
 	if err := t.replaceSnapshots(base, entries, revision, now); err != nil {
 		return err
 	}
 	return t.checkCarried(base)
 }
 
-func (t *Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
+func (t Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEntry, revision uint64, now time.Time) error {
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -226,7 +231,7 @@ func (t *Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEnt
 	return l.loadProducersLocked(l.EndOffset(), now, false, new(Recovery))
 }
 
-func (t *Tier) unchangedLocked(revision uint64) error {
+func (t Tier) unchangedLocked(revision uint64) error {
 	if t.log.generation.Load() != revision || !t.On() {
 		return ErrChanged
 	}
@@ -244,7 +249,7 @@ type Prefix struct {
 
 // StartAfter empties the log, and lets it continue a prefix. A crash leaves that, or a part of the
 // old log.
-func (t *Tier) StartAfter(p *Prefix, now time.Time) error {
+func (t Tier) StartAfter(p *Prefix, now time.Time) error {
 	l := t.log
 	return l.truncate(p.End, func() error {
 		if err := l.restartLocked(p, true, now); err != nil {
@@ -256,7 +261,7 @@ func (t *Tier) StartAfter(p *Prefix, now time.Time) error {
 }
 
 // storeLocked writes a prefix into a directory without segments, where a start would ignore it.
-func (t *Tier) storeLocked(p *Prefix) error {
+func (t Tier) storeLocked(p *Prefix) error {
 	l := t.log
 	l.epochs.inherit(slices.Clone(p.Epochs))
 	l.epochs.truncateStart(p.Start)
@@ -271,12 +276,12 @@ func (t *Tier) storeLocked(p *Prefix) error {
 	return err
 }
 
-func (t *Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) error {
+func (t Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) error {
 	return vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentName(at, logfile.SnapshotSuffix), logfile.EncodeSnapshot(entries))
 }
 
 // prefix describes the records below the first segment.
-func (t *Tier) prefix() (p *Prefix, err error) {
+func (t Tier) prefix() (p *Prefix, err error) {
 	lacks, err := t.LacksProducers()
 	if err != nil {
 		return nil, err
@@ -292,7 +297,7 @@ func (t *Tier) prefix() (p *Prefix, err error) {
 
 // producersAt returns the producers at the base offset of segment i. If its snapshot is missing or
 // damaged, it reads the log from an earlier one. The caller holds flushing.
-func (t *Tier) producersAt(v *view, i int) ([]logfile.SnapshotEntry, error) {
+func (t Tier) producersAt(v *view, i int) ([]logfile.SnapshotEntry, error) {
 	for from := i; ; from-- {
 		base := v.segments[from].Base
 		entries, err := t.log.snapshots.read(base)

@@ -24,7 +24,7 @@ func (s *Slice) Remote() bool { return s.remote != nil }
 
 // EachAborted passes the aborted transactions whose markers lie at or after an offset to f, until
 // that returns false. The error is ErrRemote if the offset isn't local.
-func (t *Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool) error {
+func (t Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool) error {
 	v := t.log.view.Load()
 	if from < v.segments[0].Base {
 		return ErrRemote
@@ -53,7 +53,7 @@ func (t *Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool)
 
 // checkOutcomes makes sure that the transaction indexes, from the segment at base on, list every
 // aborted transaction that has begun below end.
-func (t *Tier) checkOutcomes(base, end kafka.Offset) error {
+func (t Tier) checkOutcomes(base, end kafka.Offset) error {
 	if lacks, err := t.LacksProducers(); err != nil {
 		return err
 	} else if lacks { // until RestoreProducers
@@ -74,15 +74,15 @@ type carriedCheck struct {
 
 // checkCarried is like checkAborted, for the transactions that are open where a segment begins.
 // Their batches may be only remote, so the producer snapshot names them.
-func (t *Tier) checkCarried(base kafka.Offset) error {
+func (t Tier) checkCarried(base kafka.Offset) error {
 	if c := t.carried.Load(); c != nil && *c == (carriedCheck{weak.Make(t.log.view.Load()), base}) {
 		return nil
 	}
 	l, wrong := t.log, map[*segment.Segment]bool{}
 	v, open, err := t.openAt(base)
-	switch err = l.health.awaitMarker(err, nil); {
+	switch err = l.Health().awaitMarker(err, nil); {
 	case err == nil: // behind a lost header only the index is left
-		err = logfile.UnlessCorrupt(l.health.awaitMarker(t.compareCarried(v, base, open, wrong), nil))
+		err = logfile.UnlessCorrupt(l.Health().awaitMarker(t.compareCarried(v, base, open, wrong), nil))
 	case logfile.UnlessCorrupt(err) == nil && base > v.segments[0].Base:
 		// A lost batch hides which transactions are open, so all earlier ones are checked.
 		err = t.checkOutcomes(v.segments[0].Base, base)
@@ -100,7 +100,7 @@ func (t *Tier) checkCarried(base kafka.Offset) error {
 }
 
 // openAt returns the first offset of each transaction that is open where a segment begins.
-func (t *Tier) openAt(base kafka.Offset) (*view, map[kafka.ProducerID]kafka.Offset, error) {
+func (t Tier) openAt(base kafka.Offset) (*view, map[kafka.ProducerID]kafka.Offset, error) {
 	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -119,7 +119,7 @@ func (t *Tier) openAt(base kafka.Offset) (*view, map[kafka.ProducerID]kafka.Offs
 
 // compareCarried reads up to the markers of the open transactions, and adds the segments whose
 // index contradicts them to wrong.
-func (t *Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.ProducerID]kafka.Offset, wrong map[*segment.Segment]bool) error {
+func (t Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.ProducerID]kafka.Offset, wrong map[*segment.Segment]bool) error {
 	r := t.log.batchesIn(v, base)
 	defer r.Close()
 	for len(open) > 0 {

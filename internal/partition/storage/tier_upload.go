@@ -15,19 +15,19 @@ import (
 )
 
 // SetUploaded notes where the next upload begins. Nothing is deleted because of it.
-func (t *Tier) SetUploaded(end kafka.Offset) {
+func (t *tierState) SetUploaded(end kafka.Offset) {
 	t.uploaded.Store(end)
 	t.known.Store(true)
 }
 
 // MayBeUploaded reports whether remote storage may have a local record. Until the catalogue is
 // read, it may have any.
-func (t *Tier) MayBeUploaded(offset kafka.Offset) bool {
+func (t Tier) MayBeUploaded(offset kafka.Offset) bool {
 	return t.On() && (!t.known.Load() || offset < t.uploaded.Load())
 }
 
 // Uploaded returns the last value of SetUploaded, or 0 if the log isn't tiered.
-func (t *Tier) Uploaded() kafka.Offset {
+func (t Tier) Uploaded() kafka.Offset {
 	if !t.On() {
 		return 0
 	}
@@ -36,7 +36,7 @@ func (t *Tier) Uploaded() kafka.Offset {
 
 // PendingUploadBytes returns the size of the segments with records that aren't in remote storage.
 func (l *Log) PendingUploadBytes() (n int64) {
-	v, uploaded := l.view.Load(), l.tier.Uploaded()
+	v, uploaded := l.view.Load(), l.Tier().Uploaded()
 	for _, s := range v.segments[v.floor(uploaded):] {
 		if s.Next() > uploaded {
 			n += s.Size()
@@ -55,7 +55,7 @@ type Backlog struct {
 }
 
 // Backlog describes the records from an offset on.
-func (t *Tier) Backlog(from kafka.Offset, now time.Time) (b Backlog) {
+func (t Tier) Backlog(from kafka.Offset, now time.Time) (b Backlog) {
 	l := t.log
 	v, c := l.view.Load(), l.config.Load().Tier
 	i := v.nextUpload(from)
@@ -136,7 +136,7 @@ func (c *Closed) ReadAt(p []byte, off int64) (int, error) {
 
 // Check reads the first closed segment of a Backlog. Damage is left to a repair. The result is
 // valid while the log keeps the revision that it had before. See Health.CheckSegment for pace.
-func (t *Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
+func (t Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
 	l := t.log
 	v := l.view.Load()
 	i := v.nextUpload(from)
@@ -166,9 +166,9 @@ func (t *Tier) Check(from kafka.Offset, pace func(int) error) (*Closed, error) {
 }
 
 // CheckBatches scans a segment, and returns an error if it is damaged.
-func (t *Tier) CheckBatches(c *Closed, pace func(int) error) (err error) {
+func (t Tier) CheckBatches(c *Closed, pace func(int) error) (err error) {
 	if c.seg.AllDamages() == nil {
-		err = t.log.health.check(c.seg, false, pace)
+		err = t.log.Health().check(c.seg, false, pace)
 	}
 	if ds := c.seg.AllDamages(); ds != nil {
 		return ds[0].Err()
@@ -202,7 +202,7 @@ func (c *Closed) readIndexes() (err error) {
 // keepProducers makes sure that a segment has a durable producer snapshot, and returns it. Once
 // the segments before it are gone, nothing else knows their open transactions. The caller holds
 // flushing.
-func (t *Tier) keepProducers(base kafka.Offset) ([]logfile.SnapshotEntry, error) {
+func (t Tier) keepProducers(base kafka.Offset) ([]logfile.SnapshotEntry, error) {
 	l := t.log
 	v := l.view.Load()
 	if v.segments[v.floor(base)].Base != base || l.isClosed() {
@@ -226,7 +226,7 @@ func (t *Tier) keepProducers(base kafka.Offset) ([]logfile.SnapshotEntry, error)
 // DeleteUploaded applies local retention. Remote storage must have all local records below
 // uploaded, as they were when the log had a revision. An active segment that is due is rolled, so
 // that it can be uploaded.
-func (t *Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.Time) ([]DeletedSegment, error) {
+func (t Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.Time) ([]DeletedSegment, error) {
 	l := t.log
 	due, end, roll := t.pastLocalRetention(min(uploaded, l.hw.Load()), now)
 	if roll {
@@ -256,7 +256,7 @@ func (t *Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.T
 
 // pastLocalRetention returns the closed segments below limit that may go, and where they end. A
 // full disk gives up the older half of them early.
-func (t *Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []DeletedSegment, end kafka.Offset, roll bool) {
+func (t Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []DeletedSegment, end kafka.Offset, roll bool) {
 	l := t.log
 	v, c, size := l.view.Load(), l.config.Load().Tier, l.Size()
 	for i, s := range v.segments {
@@ -283,7 +283,7 @@ func (t *Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []Dele
 	return due, end, false
 }
 
-func (t *Tier) detachBelow(end kafka.Offset, revision uint64) ([]*segment.Segment, error) {
+func (t Tier) detachBelow(end kafka.Offset, revision uint64) ([]*segment.Segment, error) {
 	l := t.log
 	l.mu.Lock()
 	defer l.mu.Unlock()

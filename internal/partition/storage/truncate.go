@@ -18,10 +18,10 @@ import (
 // a gap there. If the log already ends at or before offset, TruncateTo removes only epochs without
 // records.
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
-	if err := l.health.checkTruncation(offset); err != nil {
+	if err := l.Health().checkTruncation(offset); err != nil {
 		return err
 	}
-	if err := l.health.markMissingBelow(offset); err != nil {
+	if err := l.Health().markMissingBelow(offset); err != nil {
 		return err
 	}
 	return l.truncate(offset, func() error {
@@ -116,10 +116,10 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	}
 	if offset < v.segments[0].Base {
 		start := min(offset, l.start.Load())
-		if l.tier.HasRemoteOnly() { // the producers at offset are unknown, so it begins like a new replica
+		if l.Tier().HasRemoteOnly() { // the producers at offset are unknown, so it begins like a new replica
 			offset = start
 		}
-		return l.restartLocked(&Prefix{Start: start, End: offset}, l.tier.On(), now)
+		return l.restartLocked(&Prefix{Start: start, End: offset}, l.Tier().On(), now)
 	}
 	writers, err := l.tailWritersLocked(offset)
 	if err != nil {
@@ -134,7 +134,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.truncateSegmentsLocked(gone, now); err != nil {
 		return err
 	}
-	l.health.endAbsenceLocked(s)
+	l.Health().endAbsenceLocked(s)
 	// If the next segment was compacted, this one may end before the next one's base offset.
 	// Truncate determines the actual end.
 	if err := s.Truncate(offset); err != nil {
@@ -152,7 +152,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return err
 	}
-	if err := l.health.truncatedLocked(s, now); err != nil {
+	if err := l.Health().truncatedLocked(s, now); err != nil {
 		return err
 	}
 	return l.fs.SyncDir(l.path)
@@ -181,7 +181,7 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 		logStart = offset
 	}
 	return l.truncate(offset, func() error {
-		if err := l.restartLocked(&Prefix{Start: logStart, End: offset}, l.tier.On(), now); err != nil {
+		if err := l.restartLocked(&Prefix{Start: logStart, End: offset}, l.Tier().On(), now); err != nil {
 			return fmt.Errorf("truncate %v fully: %w", l.partition, err)
 		}
 		return nil
@@ -195,7 +195,7 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
 	// The one that stands for remote records goes with its segment.
-	if first, remote := l.LocalStartOffset(), l.tier.HasRemoteOnly(); len(l.snapshots.offsets) > 0 {
+	if first, remote := l.LocalStartOffset(), l.Tier().HasRemoteOnly(); len(l.snapshots.offsets) > 0 {
 		if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o != first || !remote }); err != nil {
 			return err
 		}
@@ -215,11 +215,11 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	}
 	ps := producer.NewState(offset)
 	if logStart < offset && uploaded {
-		if err := l.tier.storeLocked(p); err != nil {
+		if err := l.Tier().storeLocked(p); err != nil {
 			return err
 		}
 		ps = producer.FromSnapshot(p.Producers, offset)
-	} else if err := l.tier.unmark(); err != nil {
+	} else if err := l.Tier().unmark(); err != nil {
 		return err
 	}
 	s, err := l.newSegmentLocked(offset, now)

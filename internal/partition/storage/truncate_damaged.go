@@ -19,14 +19,14 @@ import (
 )
 
 // repairable reports whether err is about damage that a repair can remove.
-func (h *Health) repairable(err error) bool {
+func (h Health) repairable(err error) bool {
 	c, ok := errors.AsType[*logfile.CorruptError](err)
 	return ok && path.Ext(c.File) == logfile.LogSuffix && h.log.isReplica()
 }
 
 // checkTruncation returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't
 // known yet. It leaves all other errors to the truncation.
-func (h *Health) checkTruncation(offset kafka.Offset) error {
+func (h Health) checkTruncation(offset kafka.Offset) error {
 	v := h.log.view.Load()
 	s := v.segments[v.floor(offset)]
 	if offset < s.Base || offset >= v.active().Next() {
@@ -47,7 +47,7 @@ func (h *Health) checkTruncation(offset kafka.Offset) error {
 // suspendProducersLocked handles an error from loading the producer state. If damage is the reason,
 // the log goes on without that state: it takes no appends, writes no snapshot, and counts no record
 // from the damage on as stable.
-func (h *Health) suspendProducersLocked(err error, now time.Time) error {
+func (h Health) suspendProducersLocked(err error, now time.Time) error {
 	l := h.log
 	if !h.repairable(err) {
 		return err
@@ -68,7 +68,7 @@ func (h *Health) suspendProducersLocked(err error, now time.Time) error {
 
 // resumeProducersLocked loads the producer state if it is missing and the damage has changed. It
 // returns KAFKA_STORAGE_ERROR while it is still missing.
-func (h *Health) resumeProducersLocked(now time.Time) error {
+func (h Health) resumeProducersLocked(now time.Time) error {
 	l := h.log
 	if l.noProducers != nil && l.writableLocked() == nil && (h.suspendedAt != l.generation.Load() || len(l.Damage())+len(h.suspects()) == 0) {
 		if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, false, nil), now); err != nil {
@@ -83,14 +83,14 @@ func (h *Health) resumeProducersLocked(now time.Time) error {
 
 // ResumeProducers returns KAFKA_STORAGE_ERROR while the log awaits a repair. Like an append, it
 // first tries to load the producers.
-func (h *Health) ResumeProducers(now time.Time) error {
+func (h Health) ResumeProducers(now time.Time) error {
 	h.log.mu.Lock()
 	defer h.log.mu.Unlock()
 	return h.resumeProducersLocked(now)
 }
 
 // AwaitsRepair reports whether the log takes no appends, because damage hides its producers.
-func (h *Health) AwaitsRepair() bool {
+func (h Health) AwaitsRepair() bool {
 	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,7 +100,7 @@ func (h *Health) AwaitsRepair() bool {
 // GoOnWithoutRepair loads the producers from the intact batches, if the log awaits a repair. It
 // doesn't if a transaction is open at the damage, because that may have its marker. Readers
 // no longer wait for damaged markers, unless another replica may still have them.
-func (h *Health) GoOnWithoutRepair(now time.Time, markersElsewhere bool) {
+func (h Health) GoOnWithoutRepair(now time.Time, markersElsewhere bool) {
 	h.awaitsMarkers.Store(markersElsewhere)
 	h.givenUp.Store(new(h.log.Damage()))
 	h.log.mu.Lock()
@@ -111,14 +111,14 @@ func (h *Health) GoOnWithoutRepair(now time.Time, markersElsewhere bool) {
 }
 
 // beyondRepair reports whether the log has damage, and goes on without a repair of it.
-func (h *Health) beyondRepair() bool {
+func (h Health) beyondRepair() bool {
 	ds := h.givenUp.Load()
 	return ds != nil && len(*ds) > 0 && slices.Equal(*ds, h.log.Damage())
 }
 
 // truncatedLocked updates the list after a truncation has made s the active segment. If its last
 // offsets are missing, it closes s, because only the list can remember them.
-func (h *Health) truncatedLocked(s *segment.Segment, now time.Time) error {
+func (h Health) truncatedLocked(s *segment.Segment, now time.Time) error {
 	l := h.log
 	l.list.synced = min(l.list.synced, s.Base)
 	if d := s.Damages().Last(s.Size()); d == nil || !d.Kind.Gone() {
