@@ -40,7 +40,7 @@ func doctorCommand(m *maintenance) error {
 	x, err := clusterview.Reader{Links: m.Links}.Diagnose(interval, true)
 	if x != nil && x.NoQuorum != nil {
 		m.Env.Printf("No active controller answers, so leaders and ISRs may be outdated (%v).\n", x.NoQuorum)
-		m.Env.Println("Start a majority of the controllers. One that has lost metadata doesn't vote until the others have a leader. If no majority has its metadata, see highwater help quorum-recover.")
+		m.Env.Println("Start a majority of the controllers. A controller that has lost metadata doesn't vote until the others have elected a leader. If too few controllers still have their metadata to form a majority, see highwater help quorum-recover.")
 	}
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis, more ...clustervi
 		m.printList(f.Lines)
 	}
 	if x.Incomplete != nil && (!found || client.Denied(x.Incomplete)) { // other reasons repeat a finding
-		m.Env.Printf("The picture is incomplete: %v.\n", x.Incomplete)
+		m.Env.Printf("Not everything could be examined: %v.\n", x.Incomplete)
 	}
 	return found || x.Incomplete != nil
 }

@@ -98,7 +98,7 @@ func TestDoctorMentionsHiddenTopics(t *testing.T) {
 	x.Voters = []safety.Voter{{ID: 3}}
 	m.printDiagnosis(x)
 	m.Env.Flush()
-	if got := out.String(); !strings.Contains(got, "Controller 3 is not in sync") || !strings.Contains(got, "The picture is incomplete") {
+	if got := out.String(); !strings.Contains(got, "Controller 3 is not in sync") || !strings.Contains(got, "Not everything could be examined") {
 		t.Error(got)
 	}
 }

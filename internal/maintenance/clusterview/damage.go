@@ -53,18 +53,18 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 		subject := fmt.Sprintf("The offsets %s of %v", d.Offsets(), d.Partition)
 		switch {
 		case d.Lost:
-			lines = append(lines, fmt.Sprintf("%s are lost: its copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
+			lines = append(lines, fmt.Sprintf("%s are lost: this broker's copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
 				subject, d.Why, d.SkipCommand(d.Partition)))
 		case d.Missing:
-			lines = append(lines, subject+" are missing here. "+x.wayOut(d))
+			lines = append(lines, subject+" are missing on this broker. "+x.wayOut(d))
 		case d.Skipped:
-			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: "+
-				"when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node.", subject, d.Why))
+			lines = append(lines, fmt.Sprintf("%s have a gap on this broker, which readers skip. Another replica has records in the gap, but they can't be copied: %s. "+
+				"To get them, wait until a replica without a gap is the leader. Then stop this node, move the partition's directory out of its log directory, and start the node.", subject, d.Why))
 		case d.Why == "":
-			lines = append(lines, subject+" are damaged here, and are being repaired.")
+			lines = append(lines, subject+" are damaged on this broker, and are being repaired.")
 		default:
 			p, _ := x.Partition(d.Partition)
-			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s are damaged here, and not repaired yet: %s. %s", subject, d.Why, x.retireAdvice(d, p))))
+			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s are damaged on this broker, and not repaired yet: %s. %s", subject, d.Why, x.retireAdvice(d, p))))
 		}
 	}
 	return lines
@@ -75,7 +75,7 @@ func (x *Diagnosis) repairAdvice(d Damage, p safety.Partition) string {
 	retire := x.retireAdvice(d, p)
 	switch {
 	case strings.Contains(d.Why, "no space left"), strings.Contains(d.Why, "quota exceeded"):
-		return "To copy them: enlarge the disk, or move replicas away from it."
+		return "The repair needs free space. Enlarge the disk, or move replicas away from it."
 	case retire != "":
 		return retire
 	}
@@ -93,7 +93,7 @@ func (x *Diagnosis) retireAdvice(d Damage, p safety.Partition) string {
 	if commands == nil || !strings.Contains(d.Why, repair.ErrNotRunning.Error()) {
 		return ""
 	}
-	return "To go on: start all brokers of the partition. If one is lost for good, give up the records that only it has, in all partitions, with " +
+	return "Start all brokers of the partition. If one of them will never return, unregister it. That gives up the records that only it has, in all partitions: " +
 		strings.Join(commands, " or ") + ". Then reassign its replicas."
 }
 

@@ -21,8 +21,8 @@ func TestAdviceFitsReason(t *testing.T) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
-	f("no space left on device", true, "enlarge the disk")
-	f("no space left on device", false, "enlarge the disk")
-	f("broker 2: it is not running", false, "start all brokers")
+	f("no space left on device", true, "Enlarge the disk")
+	f("no space left on device", false, "Enlarge the disk")
+	f("broker 2: it is not running", false, "Start all brokers")
 	f("broker 2 has not committed offset 7", true, "keeps trying")
 }

@@ -19,9 +19,9 @@ import (
 )
 
 // OfflineAdvice says what to do about a partition without a leader.
-const OfflineAdvice = `An offline partition waits for a replica that is known to have all committed records; kafka-topics.sh --describe lists them as Isr, Elr or LastKnownElr.
-If its broker runs but its log is offline, revive the log directory, or restart that broker.
-If none of them can return with its log, highwater leader-election --election-type unclean elects another one, which may lose records.`
+const OfflineAdvice = `An offline partition waits for a replica that is known to have all committed records; kafka-topics.sh --describe lists such replicas as Isr, Elr or LastKnownElr.
+Start the brokers of those replicas. If such a broker runs but its log is offline, revive the log directory, or restart the broker.
+If none of those replicas can return with its log, highwater leader-election --election-type unclean makes another replica the leader, which may lose records.`
 
 // Diagnosis is the evidence about a cluster.
 type Diagnosis struct {

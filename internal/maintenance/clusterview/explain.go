@@ -115,7 +115,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", Many(leaderless, "partition")))
 	}
 	if len(missing) > 0 {
-		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more, and names the step. After a lack of space, restart the broker.", list(missing)))
+		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory may be missing or offline. The broker's server log has the cause and the fix. If the cause was a full disk, free some space and restart the broker.", list(missing)))
 		lines = append(lines, x.awaitsOldDisk(id, list)...)
 	}
 	if moving > 0 {
@@ -138,15 +138,15 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 func (x *Diagnosis) absence(id kafka.BrokerID) string {
 	b, registered := x.Broker(id)
 	if !registered {
-		return fmt.Sprintf("The cluster doesn't list it. Start it, or replace its replicas with `highwater drain %d`.", id)
+		return fmt.Sprintf("The cluster doesn't list this broker. Start it, or move its replicas to other brokers with `highwater drain %d`.", id)
 	}
 	state, p, addr := "It is fenced, and ", x.probes[id], x.Reports[id].Addr
 	if b.Live {
-		state = "The controller counts on it, but "
+		state = "The controller has not fenced it, but "
 	}
 	switch {
 	case errors.Is(p.dial, syscall.ECONNREFUSED):
-		return state + "nothing listens at " + addr + "."
+		return state + "nothing listens at " + addr + ". Start the broker if it is stopped."
 	case p.dial != nil:
 		return fmt.Sprintf("%sit can't be reached from here: %v.", state, p.dial)
 	case errors.Is(p.answer, context.DeadlineExceeded) || errors.Is(p.answer, os.ErrDeadlineExceeded):
@@ -183,8 +183,8 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 		}
 		if liveness.MarkedImpaired(&d) {
 			lines = append(lines, fmt.Sprintf("%s has a log directory that is slow or full, or was a short while ago: %s. "+
-				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence. "+
-				"If it says that this broker finishes no writes or no reads, the disk may be healthy: restart the broker if that lasts. "+
+				"Until the directory recovers, its replicas stay out of each ISR that has enough other members. For the cause, search the server log for highwater.liveness. "+
+				"If the log says that this broker finishes no writes or no reads, the disk may be healthy: restart the broker if that lasts. "+
 				"If the disk doesn't answer at all, stop this broker, because it may serve old metadata.", subject, d.Dir))
 		}
 	}
@@ -192,7 +192,7 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 		lines = append(lines, overloaded(subject, o))
 	}
 	if d := x.probes[id].slowest; d > time.Second {
-		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request: the process or the network pauses.", subject, d.Round(100*time.Millisecond)))
+		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request, so the process or the network pauses.", subject, d.Round(100*time.Millisecond)))
 	}
 	return lines
 }

@@ -22,21 +22,21 @@ func electionCommand(p kafka.TopicPartition) string {
 func (v *View) ElectionAdvice() string {
 	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.State(p) != Offline })
 	if len(offline) == 1 {
-		return fmt.Sprintf("That is `%s`.", electionCommand(KeyOf(offline[0].ID)))
+		return fmt.Sprintf("The command for that election is `%s`.", electionCommand(KeyOf(offline[0].ID)))
 	}
-	return "Only if that holds for each of them, run `" + uncleanElection + " --all-topic-partitions`. " +
-		"A partition without a running copy may then start empty. Otherwise choose with --topic and --partition."
+	return "Only if every offline partition needs an unclean election, run `" + uncleanElection + " --all-topic-partitions`. " +
+		"A partition without a running copy may then start empty. Otherwise name one partition with --topic and --partition."
 }
 
 // awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.
 func awaitsBetterCopy(d Damage) string {
-	why := "So this replica isn't elected while another one may have them."
+	why := "This replica isn't elected while another replica may have those records."
 	if d.Unsynced {
 		why = "They were never synced, as after a power failure. The partition waits for the brokers in its Isr or Elr. " +
-			"When those are back, it waits for a better copy only for highwater.election.wait.ms."
+			"When those are back, it waits at most highwater.election.wait.ms for its other brokers, which may have more records."
 	}
 	return fmt.Sprintf("%s Start all brokers of the partition. "+
-		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: `%s`.", why, electionCommand(d.Partition))
+		"If it still has no leader, or a broker can't return, elect the best of the remaining copies, which may lose records: `%s`.", why, electionCommand(d.Partition))
 }
 
 // awaitsOldDisk explains the leaderless partitions of which a broker has no log, although none of
@@ -58,8 +58,8 @@ func (x *Diagnosis) awaitsOldDisk(id kafka.BrokerID, list func([]string) string)
 			othersOffline = true
 		}
 	}
-	const advice = "If it has a new disk, the old one may have the records of %s. Mount that again and restart the broker, and start all other brokers. " +
-		"If the disk is lost, elect the best of the remaining copies. A partition without one starts empty: `%s`."
+	const advice = "If this broker has a new disk, the old disk may have the records of %s. Mount the old disk again, restart the broker, and start all other brokers. " +
+		"If the old disk is lost, elect the best of the remaining copies. A partition without any copy starts empty: `%s`."
 	if len(waiting) > 1 && !othersOffline {
 		return []string{fmt.Sprintf(advice, list(names), uncleanElection+" --all-topic-partitions")}
 	}

@@ -24,7 +24,7 @@ func overloaded(subject string, o admission.Overload) string {
 		what = "writes wait for the disk of " + o.Dir
 	case admission.DiskReads:
 		what = "reads of old records wait for the disk of " + o.Dir
-		advice = "Writes come first. If the readers are too slow, raise the volume's limits."
+		advice = "The broker serves writes before these reads. If the readers are too slow, raise the volume's limits."
 	}
 	if o.Waiting > 0 {
 		what += fmt.Sprintf(" (%d now, the oldest for %v)", o.Waiting, time.Duration(o.OldestMs)*time.Millisecond)

@@ -16,7 +16,7 @@ func (v *View) QuorumNotices() []Notice {
 	}
 	var all notices
 	all.add(names, "Controllers that the active controller can't reach",
-		"They fetch from it, but the next election may fail. Correct the controller's address in their advertised.listeners or in controller.quorum.voters, "+
+		"They still copy the metadata, but the next election may fail. Correct the controller's address in their advertised.listeners or in controller.quorum.voters, "+
 			"or open the firewall. Restart them one at a time, and keep the active controller running until then.")
 	return all
 }

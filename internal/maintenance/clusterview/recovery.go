@@ -42,7 +42,7 @@ func (s Reader) Recovery() (lines []string) {
 	default:
 		lines = []string{
 			fmt.Sprintf("The recovered quorum waits for the logs of these brokers: %s. Start them; the active controller's log has the reasons.", waiting),
-			"Don't hold an unclean election. If the data of one is lost, put its id in place of ID:",
+			"Don't hold an unclean election. If one of these brokers has lost its data, run this command with its id in place of ID:",
 			fmt.Sprintf("  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config 'highwater.recovery.lost.brokers=[%s]'",
 				strings.TrimPrefix(state["lost.brokers"]+",ID", ",")),
 		}

@@ -121,9 +121,9 @@ func (v *View) noticeRacks(all *notices) {
 		}
 	}
 	rule := fmt.Sprintf("%s=%d", safeguard.MinRacksKey, v.Racks.Min)
-	all.add(stopped, "In sync in too few racks for "+rule, fmt.Sprintf("Bring the other rack back. Or go on without its copies: "+
+	all.add(stopped, "In sync in too few racks for "+rule, fmt.Sprintf("Start the brokers of the missing rack. Or let writes go on without a copy in that rack: "+
 		"kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config %s=%d", safeguard.MinRacksKey, max(inSync, 1)))
-	all.add(narrow, "Replicas in fewer racks than "+rule, "They take writes with the racks that they have. Give them replicas in more racks with kafka-reassign-partitions.sh.")
+	all.add(narrow, "Replicas in fewer racks than "+rule, "These partitions accept writes, but the setting doesn't protect them. Give them replicas in more racks with kafka-reassign-partitions.sh.")
 	all.add(rackless, "Brokers without broker.rack", "They don't count for "+rule+". Set it, and restart them.")
 }
 
