@@ -135,7 +135,7 @@ func TestTiers(t *testing.T) {
 			continue
 		}
 		if !slices.ContainsFunc([]string{"integration", "system"}, func(tier string) bool {
-			return tags.Eval(func(tag string) bool { return tag == tier }) && strings.Contains(ci, "suite "+tier+" "+path.Base(path.Dir(f)))
+			return tags.Eval(func(tag string) bool { return tag == tier }) && strings.Contains(ci, "suite "+tier+" "+strings.TrimPrefix(path.Dir(f), "test/"))
 		}) {
 			t.Errorf("%s: no section of .ci/run runs it", f)
 		}

@@ -13,6 +13,7 @@ func TestRunbooks(t *testing.T) {
 	repository := "https://" + strings.Fields(read(t, "go.mod"))[1] + "/blob/main/"
 	url := regexp.MustCompile(`(?m)^ +runbook_url: ` + regexp.QuoteMeta(repository) + `(docs/runbooks/\S+)$`)
 	parts := []string{"symptom", "command", "fix", "check"}
+	subheading := regexp.MustCompile(`(?m)^###.*`) // a part may have several cases
 	all, linked := pages(t), map[string]bool{}
 	for _, f := range files(t) {
 		if !strings.HasPrefix(f, "deploy/") {
@@ -37,7 +38,7 @@ func TestRunbooks(t *testing.T) {
 		if !linked[name] {
 			t.Errorf("no alert links to %s", name)
 		}
-		if got := anchors(text); len(got) == 0 || !slices.Equal(got[1:], parts) {
+		if got := anchors(subheading.ReplaceAllString(text, "")); len(got) == 0 || !slices.Equal(got[1:], parts) {
 			t.Errorf("%s has the headings %q; want a title and %q", name, got, parts)
 		}
 		if !strings.Contains(all["docs/operations/troubleshooting.md"], "runbooks/"+path.Base(name)) {

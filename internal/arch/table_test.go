@@ -207,6 +207,7 @@ var packages = []row{
 	{"test/drills", tool, "test/peer"},
 	{"test/lesson", tool, "test/peer"},
 	{"test/manual", tool, "test/peer internal/testkit/tree internal/testkit/wait"},
+	{"test/manual/operations", tool, "test/manual test/rig"},
 	{"test/extremes", tool, "test/peer internal/schema"},
 	{"test/replay", tool, "test/peer"},
 	{"test/chaos", tool, "test/peer internal/testkit/fixture internal/testkit/history"},

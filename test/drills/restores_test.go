@@ -61,7 +61,7 @@ func snapshotsSecondsApart(c *cluster) {
 }
 
 // A topic is created between the controller's snapshot and the broker's. Kafka drops it in silence.
-// Highwater's operator follows the guide's section "Go on without the changes".
+// Highwater's operator follows "Go on without the changes" in docs/reference/restored-nodes.md.
 func snapshotWithNewerTopic(c *cluster) {
 	c.create("orders", "1").write(10)
 	c.awaitMetadata(1)
@@ -91,7 +91,7 @@ func (c *cluster) checkRestore() {
 		c.t.Fatalf("%s has no commands that check the result", restoreGuide)
 	}
 	for _, command := range commands {
-		words := strings.Fields(strings.ReplaceAll(command[1], "HOST:9092", c.bootstrap()))
+		words := strings.Fields(strings.ReplaceAll(command[1], "$CONNECT", "--bootstrap-server "+c.bootstrap()))
 		wait.For(c.t, command[0], func() error { return peer.Tool(peer.Highwater, words[0], words[1:]...).Run() })
 	}
 }

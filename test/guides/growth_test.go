@@ -125,7 +125,7 @@ func TestDevGrows(t *testing.T) {
 	})
 }
 
-// grow follows docs/operations/growing.md under load. Then the first node dies, to show that
+// grow follows docs/operations/one-to-three.md under load. Then the first node dies, to show that
 // nothing depends on it any more.
 func grow(c *cluster, static bool) {
 	c.expect("elr", fmt.Sprint(c.elr))

@@ -10,7 +10,7 @@ import (
 
 // The tool and its page must both put the election before the start of empty brokers.
 func TestStepsAfterQuorumRecover(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/quorum-loss.md")
+	page, err := os.ReadFile("../../../docs/reference/quorum-recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}
