@@ -101,8 +101,8 @@ func (t *quorumRecover) run() error {
 	}
 	best, compared := t.report(copies)
 	if !compared.Complete {
-		t.Env.Println("Logs that the copy doesn't know are kept as strays. Its configs may be outdated, so Highwater's brokers apply neither retention nor compaction until you confirm them.")
-		t.Env.Println("Brokers of Apache Kafka don't wait for that: if retention was raised since, repeat that before they start.")
+		t.Env.Println("Partitions that the copy doesn't know are renamed to -stray, and aren't served. The copy's configs may be outdated, so Highwater's brokers apply neither retention nor compaction until you confirm them.")
+		t.Env.Println("Brokers of Apache Kafka don't wait for your confirmation. If a retention was raised after the copy's last record, raise it again before they start.")
 		if best.Image, err = controller.HoldDeletions(best.Image); err != nil {
 			return err
 		}
