@@ -55,7 +55,7 @@ func TestPausedBroker(t *testing.T) {
 	c.on(1)
 	c.page("operations/slow-requests").Await("grep", shows("waitedFor=replicas"), vary(`=\d+|:\d{5}`))
 	c.on(firstController)
-	c.page("runbooks/node-unreliable").Await("grep", shows("broker_silent"), vary(`witnesses="?\[[\d ]+\]"?`))
+	c.page("runbooks/node-unreliable").Await("grep", shows("broker_silent"), vary(`brokerEpoch=\d+|witnesses=\[[\d ]+\]`))
 }
 
 func TestPowerFailure(t *testing.T) {
