@@ -145,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Replace it; that needs no restart. See docs/operations/authentication.md."
+          action: "Replace it; that needs no restart. See docs/operations/replace-certificate.md."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/certificate-expiring.md
 
   - name: highwater-clients

@@ -5,6 +5,8 @@ package containers
 import (
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/test/manual"
 )
 
 // TestFamilies writes a record with the tools under each family's names. It then replaces the
@@ -60,6 +62,11 @@ func TestAlone(t *testing.T) {
 		for link in /usr/bin/*; do
 			if [ "$(readlink "$link")" = busybox ]; then busybox --list | grep -Fqx "${link##*/}"; fi
 		done`)
+	sh := &manual.Shell{Dir: t.TempDir()}
+	sh.Map("exec highwater", "exec "+id)
+	page := sh.Open(t, "docs/containers.md")
+	page.Once("docker exec")
+	page.Done()
 	run(t, "docker", "exec", id, "kafka-server-stop.sh") // it only sees this container's processes
 	if status := run(t, "docker", "wait", id); status != "0" {
 		t.Errorf("the node stopped with status %s", status)

@@ -16,40 +16,43 @@ import (
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
+	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )
 
-// TestProduction runs each block of commands in docs/operations/production.md. testdata/hosts.sh
-// stands in for ssh, the package and systemd.
+const productionGuide = "docs/operations/production.md"
+
+// TestProduction runs each command of the production guide, and compares the output that the guide
+// shows. testdata/hosts.sh stands in for ssh, the package and systemd.
 func TestProduction(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	// The blocks that check something, by a part of their text. They are repeated until they print
-	// what the page promises.
-	checks := map[string]string{
-		"describe --replication": `Leader(.*Follower){2}(.*Observer){3}.*All replicas and controllers are in sync`,
-		"console-consumer":       `Hello\n`,
-		"curl":                   `(highwater_ready 1\n){6}`,
-		"promtool":               `SUCCESS: \d\d rules found`,
-	}
 	for _, block := range s.blocks[1:] {
-		want := ""
-		for part, pattern := range checks {
-			if strings.Contains(block, part) {
-				want = pattern
-				delete(checks, part)
-			}
-		}
-		if want != "" {
-			s.await(block, want)
-		} else if out, err := s.run(block); err != nil {
+		if out, err := s.run(block); err != nil {
 			t.Fatalf("%s\n%v\n%s", block, err, out)
 		}
 		s.startNodes()
 	}
-	if len(checks) > 0 {
-		t.Errorf("the page lacks these checks: %v", checks)
-	}
+
+	sh := &manual.Shell{Exec: func(command string) (string, int) {
+		out, err := s.run(s.local.Replace(command))
+		if err != nil {
+			return out, 1
+		}
+		return out, 0
+	}}
+	page := sh.Open(t, productionGuide, manual.Vary(`\b10[123]\b`)) // any controller may be active
+	page.Await("describe --replication", manual.Shows(`(?s)Leader(.*Follower){2}(.*Observer){3}`), manual.VaryColumns("NodeId", "LogEndOffset", "Lag"))
+	page.Await("doctor", manual.Shows("All replicas and controllers are in sync"))
+	page.Once("--create")
+	page.Once("--alter")
+	page.Once("acls")
+	page.Await("console-producer")
+	page.Await("console-consumer", manual.Shows("Hello\n"))
+	page.Await("curl", manual.Shows(`(highwater_ready 1\n){6}`))
+	page.Once("promtool", manual.Shows(`SUCCESS: \d\d rules found`), manual.Vary(`\d\d rules`))
+	page.Done()
+
 	s.await("highwater topics $CONNECT --describe --topic orders", `ReplicationFactor: 3.*min.insync.replicas=2`)
 	s.await("! highwater topics ${CONNECT/admin/shop} --create --topic other", `Authorization failed`)
 	s.await(`sed 's/password="/&x/' admin.properties > wrong.properties
@@ -62,8 +65,9 @@ type site struct {
 	nodes  *peer.Cluster
 	dir    string
 	binary string
-	hosts  []string // loopback addresses, controllers first
-	blocks []string // the page's commands; the first block sets the variables
+	hosts  []string          // loopback addresses, controllers first
+	blocks []string          // the page's scripts; the first one sets the variables
+	local  *strings.Replacer // turns the page's hosts, ports and paths into the test's
 }
 
 func newSite(t *testing.T) *site {
@@ -93,10 +97,11 @@ func newSite(t *testing.T) *site {
 	for i, port := range []string{":9092", ":9093", ":9094", ":9404"} {
 		changes = append(changes, port, fmt.Sprint(":", ports[i]))
 	}
-	page, err := os.ReadFile(tree.Path("docs/operations/production.md"))
+	s.local = strings.NewReplacer(changes...)
+	page, err := os.ReadFile(tree.Path(productionGuide))
 	must(err)
-	for _, m := range regexp.MustCompile("(?s)```\\w*\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		s.blocks = append(s.blocks, strings.NewReplacer(changes...).Replace(m[1]))
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+		s.blocks = append(s.blocks, s.local.Replace(m[1]))
 	}
 	return s
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/highwater/highwater/test/manual"
 )
 
 // TestMigration goes the whole way, from a secured ZooKeeper until no JVM is left.
@@ -22,19 +24,26 @@ func TestMigration(t *testing.T) {
 
 	b.configureController(b.controllers[0], migrating)
 	b.must(b.highwater("migrate", "check", file).is(0, "format", b.zk.clusterID()))
+	guide := b.page("migration.md")
+	anyCount := manual.Vary(`\d+ (topics|partitions|configs)`)
+	guide.Await("migrate check", anyCount)
 	b.must(b.zk.lacks("/migration"))
 
 	b.must(b.highwater("safe", "stop", "1", "--bootstrap-server", first.main).is(2, "ZooKeeper mode"))
 	b.must(b.highwater("storage", "format", "-t", b.zk.clusterID(), "--release-version", "4.0", "-c", file).is(1, "3.6 to 3.9"))
 
 	b.provision()
+	guide.Await("migrate status", manual.Status(1), manual.Shows("waiting"))
 	b.roll(migrating, first)
 	b.awaitStatus("waiting", func(s status) bool { return s.waitsFor(last.id, "") && !s.waitsFor(first.id, "") })
+	b.page("migration-problems.md").Await("migrate status", manual.Status(1))
 	b.zk.awaitHolder(b.brokers)
 
 	b.roll(migrating, last)
 	b.must(b.highwater("migrate", "status", "--bootstrap-controller", b.controllers[1].main, "--until", "dual-write", "--timeout", "3m").is(0))
 	b.verify()
+	guide.Await("migrate status", manual.Shows("dual-write"))
+	guide.Await("migrate verify", anyCount)
 	b.works()
 	b.hasPassword("first")
 
@@ -59,6 +68,8 @@ func TestMigration(t *testing.T) {
 	b.works()
 
 	b.finalise()
+	guide.Await("migrate status", manual.Shows("done"))
+	guide.Done()
 	b.roll(replaced, b.brokers...)
 	b.works()
 	b.createTopic("free", 2)

@@ -23,6 +23,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/test/manual"
 )
 
 // patience limits how long a command may take on a busy machine.
@@ -138,14 +140,12 @@ func TestDebianPackage(t *testing.T) {
 	}
 	as := append([]string{"--reuid=" + user, "--regid=" + user, "--clear-groups"}, strings.Fields(command)...)
 	stop := m.start("setpriv", as...)
-	for line := range strings.Lines(installCommands(t)) {
-		if strings.HasPrefix(line, "sudo apt install ") {
-			continue // done above
-		}
-		if got := m.run("", "sh", "-c", line); strings.Contains(line, "consumer") && got != "Hello\n" {
-			t.Errorf("install.md: %sprints %q", line, got)
-		}
-	}
+	sh := &manual.Shell{Exec: func(command string) (string, int) { return m.run("", "sh", "-c", command+" 2>&1"), 0 }}
+	page := sh.Open(t, "docs/install.md")
+	page.Once("--create")
+	page.Once("producer")
+	page.Once("consumer", manual.Shows("(?m)^Hello$"))
+	page.Done()
 	stop()
 	if b, err := os.ReadFile(filepath.Join(m.root, "var/log/highwater/server.log")); !strings.Contains(string(b), "shut down completed") {
 		t.Errorf("server.log has no end: %v\n%s", err, b)
@@ -263,20 +263,6 @@ func TestImage(t *testing.T) {
 			t.Errorf("the image has no certificate authorities: %v", err)
 		}
 	})
-}
-
-// installCommands returns the first commands in docs/install.md.
-func installCommands(t *testing.T) string {
-	t.Helper()
-	b, err := os.ReadFile("../../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	parts := strings.SplitN(string(b), "```\n", 3)
-	if len(parts) < 3 || strings.Count(parts[1], "\n") != 3 {
-		t.Fatal("install.md does not begin with three commands")
-	}
-	return parts[1]
 }
 
 // theOnly returns the only file in made matching a pattern.

@@ -105,7 +105,7 @@ func TestCheck(t *testing.T) {
 	f("a policy", onBroker("create.topic.policy.class.name", "my.Policy"), 0, "cannot load it")
 	f("generated id", onBroker("broker.id", "-1"), 0, "broker.id=2")
 
-	guide := string(fixture.Read(t, "../docs/operations/migration.md"))
+	guide := string(fixture.Read(t, "../docs/reference/migration-settings.md"))
 	keys := append(slices.Clone(controllerKeys), everyoneKey)
 	for _, lost := range lostKeys {
 		keys = append(keys, lost.key)
