@@ -47,6 +47,50 @@ func TestRunbooks(t *testing.T) {
 	}
 }
 
+// withoutOutput has the patterns of the pages among the guides and runbooks that show no output.
+var withoutOutput = []string{
+	// Overviews and references have no main command.
+	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md",
+	// The standby and tiered storage are previews.
+	"standby*.md", "tiered-storage*.md", "remote-storage.md",
+	// These guides still lack output, which only a real Kubernetes can give.
+	"kubernetes-scale.md", "kubernetes-upgrade.md", "strimzi.md", "strimzi-oauth.md",
+}
+
+// TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package
+// test/manual compares such output with the real one.
+func TestGuidesShowOutput(t *testing.T) {
+	for _, f := range files(t) {
+		isGuide := path.Dir(f) == "docs/operations" || path.Dir(f) == "docs/runbooks"
+		exempt := slices.ContainsFunc(withoutOutput, func(pattern string) bool {
+			matches, _ := path.Match(pattern, path.Base(f))
+			return matches
+		})
+		if isGuide && path.Ext(f) == ".md" && !exempt && !showsOutput(read(t, f)) {
+			t.Errorf("%s has no console block with output; see test/manual/doc.go, or move it to docs/reference", f)
+		}
+	}
+	for block, want := range map[string]bool{
+		"console\n  $ a\n  b":    true,
+		"sh\n$ a\nb":             false,
+		"console\n$ a\n$ b\n...": false,
+		"console\n$ a \\\n  b":   false,
+	} {
+		if showsOutput("```"+block+"\n```") != want {
+			t.Errorf("%q: want %v", block, want)
+		}
+	}
+}
+
+var notOutput = regexp.MustCompile("(?m)^ *(```.*|\\$ .*|\\.\\.\\.)$")
+
+func showsOutput(page string) bool {
+	return slices.ContainsFunc(fenced.FindAllString(page, -1), func(block string) bool {
+		output := notOutput.ReplaceAllString(strings.ReplaceAll(block, "\\\n", ""), "")
+		return strings.HasPrefix(block, "```console\n") && strings.TrimSpace(output) != ""
+	})
+}
+
 // TestNoCommitNames tests that pages call releases by their numbers. Only releasing.md says which
 // commits those are.
 func TestNoCommitNames(t *testing.T) {
