@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"path"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -196,12 +197,20 @@ func (m *Mem) op(kind OpKind, name string) error {
 	return nil
 }
 
+// clean returns the shortest form of a name, without a leading slash. That of the root is "".
+func clean(name string) string {
+	name = path.Clean(name)
+	if strings.HasPrefix(name, ".") {
+		name = path.Clean("/" + name)
+	}
+	return strings.TrimPrefix(name, "/")
+}
+
 func split(name string) []string {
-	name = path.Clean("/" + name)
-	if name == "/" {
+	if name = clean(name); name == "" {
 		return nil
 	}
-	return strings.Split(name[1:], "/")
+	return strings.Split(name, "/")
 }
 
 func pathError(op OpKind, name string, err error) error {
@@ -209,9 +218,13 @@ func pathError(op OpKind, name string, err error) error {
 }
 
 // find returns the node with the given name.
-func (m *Mem) find(name string) (*node, error) {
-	n := m.root
-	for _, part := range split(name) {
+func (m *Mem) find(name string) (*node, error) { return m.root.descend(clean(name)) }
+
+// descend follows a clean name, which may end with a slash.
+func (n *node) descend(name string) (*node, error) {
+	for name != "" {
+		var part string
+		part, name, _ = strings.Cut(name, "/")
 		if !n.dir {
 			return nil, syscall.ENOTDIR
 		}
@@ -224,15 +237,15 @@ func (m *Mem) find(name string) (*node, error) {
 
 // parent returns the directory containing name, and the last element of name.
 func (m *Mem) parent(name string) (dir *node, base string, err error) {
-	parts := split(name)
-	if len(parts) == 0 {
+	above, base := path.Split(clean(name))
+	if base == "" {
 		return nil, "", fs.ErrInvalid
 	}
-	dir, err = m.find(strings.Join(parts[:len(parts)-1], "/"))
+	dir, err = m.root.descend(above)
 	if err == nil && !dir.dir {
 		err = syscall.ENOTDIR
 	}
-	return dir, parts[len(parts)-1], err
+	return dir, base, err
 }
 
 func (d *node) note(c *nameChange) {
@@ -316,11 +329,13 @@ func (m *Mem) List(dir string) ([]fs.DirEntry, error) {
 	if err != nil {
 		return nil, pathError(OpList, dir, err)
 	}
-	var out []fs.DirEntry
-	for name, c := range n.names {
-		out = append(out, memInfo{name: name, size: int64(len(c.data)), dir: c.dir, mod: c.mod})
+	infos := make([]memInfo, len(n.names))
+	out := slices.Grow([]fs.DirEntry(nil), len(infos))
+	for i, name := range sortedKeys(n.names) {
+		c := n.names[name]
+		infos[i] = memInfo{name: name, size: int64(len(c.data)), dir: c.dir, mod: c.mod}
+		out = append(out, &infos[i])
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i].Name() < out[j].Name() })
 	return out, nil
 }
 

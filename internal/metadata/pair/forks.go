@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -61,6 +62,9 @@ func (l List) key(generation int64, piece int) string {
 
 // Read decodes the list. Don't call it for each partition.
 func (l List) Read(img *metadata.Image) (forks []Fork) {
+	if !strings.Contains(Text(img), string(l)) {
+		return nil // most lists are empty, and then the state needn't be decoded
+	}
 	var b []byte
 	pieces := Of(img).Lists[l]
 	for i := range pieces.Count {

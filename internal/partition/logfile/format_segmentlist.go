@@ -30,15 +30,19 @@ type ListedSegment struct {
 
 // EncodeSegmentList returns the content of SegmentListFile.
 func EncodeSegmentList(list []ListedSegment) []byte {
-	b := []byte("0\n")
+	const usualLine = 64
+	b := append(make([]byte, 0, usualLine*(len(list)+1)), "0\n"...)
 	for _, s := range list {
-		origin := "own"
+		origin := " own"
 		if s.Adopted {
-			origin = "adopted"
+			origin = " adopted"
 		}
-		b = fmt.Appendf(b, "%d %d %d %x %s", s.Base, s.End, s.Size, s.Digest, origin)
+		for _, n := range []int64{s.Base, s.End, s.Size} {
+			b = append(strconv.AppendInt(b, n, 10), ' ')
+		}
+		b = append(strconv.AppendUint(b, s.Digest, 16), origin...)
 		if s.MaxTimestamp > 0 {
-			b = fmt.Appendf(b, " %d", s.MaxTimestamp)
+			b = strconv.AppendInt(append(b, ' '), s.MaxTimestamp, 10)
 		}
 		b = append(b, '\n')
 	}
