@@ -98,6 +98,7 @@ type broker struct {
 	judging   bool                           // the replicas are handling verdicts on their followers
 	fetchedIn map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
 	assigning []assignment                   // the first one is on its way to the controller
+	gaps      map[kafka.TopicPartition]bool  // the only replicas that it has opened with a gap
 	failedLog string                         // the directory of the log that had an I/O error
 }
 
@@ -130,8 +131,10 @@ func newBroker(n *raftNode) (*broker, error) {
 		fetchers: make(map[fetcherID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
 	}
 	b.contacts = make(map[kafka.BrokerID]*contact)
+	b.gaps = make(map[kafka.TopicPartition]bool)
 	b.incarnation = n.c.w.UUID("incarnations")
 	n.incarnation = b.incarnation
+	n.disk.SetClock(func() time.Time { return n.clock().Add(n.c.data.cfg.FilesAhead) })
 	if err := b.openDirs(); err != nil {
 		return nil, err
 	}
@@ -580,10 +583,11 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", p.Name, err)
 		}
+		b.gaps[p.Partition] = config.OnlyReplica && b.n.lostEnds && b.n.hasGap(l)
 		if l.Damage() != nil {
 			b.n.c.Stats["damaged logs opened"]++
 		}
-		if missing := l.Health().MissingSegments(); len(missing) > 0 && !b.n.damaged && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
+		if missing := l.Health().MissingSegments(); len(missing) > 0 && !b.n.lostFile(p.Partition) {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.LogStartOffset(), l.EndOffset(), l.HighWatermark())

@@ -264,18 +264,53 @@ func (d *partitions) faulty(broker kafka.BrokerID, id int32) bool {
 	return d.struck[rotPlace{broker, id}] || d.rotBelow[rotPlace{broker, id}] > 0
 }
 
+// harm is the worst that a script has done to a log.
+type harm int
+
+const (
+	batchRotted harm = iota + 1
+	fileLost         // or truncated
+)
+
 // hadFault is like faulty, for any topic.
-func (d *partitions) hadFault(broker kafka.BrokerID, tp kafka.TopicPartition) bool {
-	return d.c.node(broker).damaged || (tp.Topic == topicName && d.faulty(broker, tp.Partition))
+func (n *raftNode) hadFault(tp kafka.TopicPartition) bool {
+	if tp.Topic == topicName {
+		return n.c.data.faulty(n.id, tp.Partition)
+	}
+	return len(n.damaged) > 0 && n.damaged[tp.String()] != 0
+}
+
+// lostFile reports whether the simulator has removed or truncated a segment of a replica.
+func (n *raftNode) lostFile(tp kafka.TopicPartition) bool {
+	if tp.Topic == topicName {
+		return n.c.data.struck[rotPlace{n.id, tp.Partition}]
+	}
+	return n.damaged[tp.String()] == fileLost
+}
+
+// hasGap reports whether a log's files lack offsets before an intact batch.
+func (n *raftNode) hasGap(l *storage.Log) bool {
+	next := l.LogStartOffset()
+	for _, s := range n.c.data.segmentsOf(n, l.Path()) {
+		for b := range s.intactBatches() {
+			if b.BaseOffset() > next {
+				return true
+			}
+			next = b.NextOffset()
+		}
+	}
+	return false
 }
 
 // finding checks that a fault explains what a broker says of a replica.
 func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
-	if b.n.lostEnds && b.assembled.RecoveryConfig(b.image, tp).OnlyReplica {
-		b.n.c.Stats["gaps in only replicas"]++ // such a log keeps its segments after an unsynced one
-		return
-	}
-	if !b.n.c.data.hadFault(b.n.id, tp) && !b.n.powerless {
+	switch {
+	case b.n.hadFault(tp):
+	case b.n.powerless: // a real process would have ended before it said anything
+		b.n.c.Stats["findings without power"]++
+	case b.gaps[tp]:
+		b.n.c.w.excuse = "an only replica has gone on after a gap in its unsynced records"
+	default:
 		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
 	}
 }
@@ -284,7 +319,7 @@ func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
 func (b *broker) checkFindings() {
 	for _, r := range b.all() {
 		l := r.Log()
-		if l.Dir().Err() != nil {
+		if l.Dir().Err() != nil || b.n.hadFault(r.Partition()) {
 			continue
 		}
 		for _, f := range b.replicas.Findings(r.Partition()) {

@@ -102,7 +102,13 @@ func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []wr
 // checkOwnEpoch checks that a leader's log is in the leader's epoch (D20). Otherwise the leader
 // can't tell others where that epoch begins or ends. In a pair, it begins the epoch when it serves.
 func (k *partitionCheck) checkOwnEpoch(b *broker, r *replica.Replica, leads kafka.LeaderEpoch) {
-	if latest, _ := r.Log().LatestEpoch(); latest != leads && online(r) && b.replicas.Serving() {
+	latest, _ := r.Log().LatestEpoch()
+	if latest == leads || !online(r) {
+		return
+	}
+	if takesWrites, _ := r.LeadsSince(); b.standby != nil && !b.replicas.Serving() && !takesWrites && latest < leads {
+		k.c.Stats["steps of leaders that await their peer"]++
+	} else {
 		k.c.w.Fail("D20", "node %d leads %v in epoch %d, but its log is in epoch %d", b.n.id, r.Partition(), leads, latest)
 	}
 }

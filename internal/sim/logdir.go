@@ -112,7 +112,8 @@ func (b *broker) startReplicas() {
 	opened := b.dir().Logs()
 	b.assembled.Start(b.image)
 	for _, l := range opened {
-		if kept.Has(b.image, l.TopicID()) && !strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) {
+		if b.dir().Log(l.Partition()) != l && b.keptForUndelete(l) {
+			b.n.c.Stats["logs kept at a start"]++
 			continue // a kept log has the name of a deleted one
 		}
 		// A stray copy must count, or it would make up for a log that was deleted.
@@ -124,6 +125,20 @@ func (b *broker) startReplicas() {
 	if lost := aside + len(b.dir().Logs()) - b.keptLogs(); lost > 0 {
 		b.n.c.w.Fail("D25", "node %d deletes %d logs that its metadata doesn't name", b.n.id, lost)
 	}
+}
+
+// keptForUndelete reports whether a log of a deleted topic is now kept, or restored under another
+// name. A full disk may give it up instead.
+func (b *broker) keptForUndelete(l *storage.Log) bool {
+	id, index := l.TopicID(), l.Partition().Partition
+	if !kept.Has(b.image, id) || strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) {
+		return false
+	}
+	if r, err := b.replicas.LookupID(id, index); err == nil {
+		return r.Log().EndOffset() == l.EndOffset()
+	}
+	isCopy := func(k storage.KeptLog) bool { return k.Partition == index && k.End == l.EndOffset() }
+	return slices.ContainsFunc(b.dir().Kept().Of(id), isCopy) || b.dir().Space().Full()
 }
 
 // hasOtherCopy reports whether another directory has a log of the same partition with all offsets
@@ -247,7 +262,7 @@ type rotPlace struct {
 // rotten reports whether a fault of the files explains an error.
 func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error) bool {
 	damagedOrRemoved := errors.As(err, new(*logfile.CorruptError)) || logfile.IsNotExist(err)
-	return damagedOrRemoved && d.hadFault(id, p)
+	return damagedOrRemoved && d.c.node(id).hadFault(p)
 }
 
 // unlessRotten drops the error of a log that has failed because of an injected fault. A node only
@@ -339,11 +354,11 @@ func (d *partitions) rot(r *rand.Rand) {
 	}
 }
 
-// holds reports whether a node has a good, synced copy of a segment's offsets from start on, and
-// can be started with it.
+// holds reports whether a node has a good copy of a segment's offsets from start on, and can be
+// started with it. It syncs that copy, because no repair survives the loss of the last one.
 func (d *partitions) holds(n *raftNode, id int32, s storedSegment, start kafka.Offset) bool {
 	l, segments := d.stored(n, id)
-	if l == nil || min(l.HighWatermark(), l.RecoveryPoint()) < s.end || l.LocalStartOffset() > max(start, s.base) {
+	if l == nil || l.HighWatermark() < s.end || l.LocalStartOffset() > max(start, s.base) {
 		return false
 	}
 	for i, o := range segments {
@@ -351,7 +366,18 @@ func (d *partitions) holds(n *raftNode, id int32, s storedSegment, start kafka.O
 			return false
 		}
 	}
-	return true
+	if l.RecoveryPoint() < s.end {
+		d.c.Stats["copies synced before rot"]++
+		n.syncLog(l)
+	}
+	return l.RecoveryPoint() >= s.end
+}
+
+// syncLog makes a log and its recovery point durable.
+func (n *raftNode) syncLog(l *storage.Log) {
+	n.c.inspect(func() error {
+		return errors.Join(n.broker.unlessRotten(l, l.Flush(l.EndOffset())), l.Dir().Checkpoints().WriteRecoveryPoints())
+	})
 }
 
 func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedSegment) {
@@ -375,8 +401,7 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	d.c.w.Log("n%d: %s at byte %d of %s", n.id, stat, at, s.name)
 	d.c.Stats[stat]++
 	d.c.inspect(func() error {
-		// Retention takes the age of a damaged segment from its file, which vfs.Mem doesn't date.
-		errs := []error{n.disk.SetModTime(s.name, n.clock())}
+		var errs []error
 		for bit := 8 * at; bit < 8*min(at+512, len(changed)); bit++ {
 			if (changed[bit/8]^s.data[bit/8])>>(bit%8)&1 != 0 {
 				errs = append(errs, n.disk.FlipBit(s.name, int64(bit)))

@@ -64,6 +64,9 @@ type DataConfig struct {
 	Reader bool
 	// Age is the age of the timestamps that transactional producers assign to their records.
 	Age time.Duration
+	// FilesAhead is added to the times of files. Retention takes the age of a damaged segment from
+	// its file, so it would delete records with later timestamps too early.
+	FilesAhead time.Duration
 	// BusyEvery is the average time between long operations of the active controller, during which
 	// it handles nothing else. 0 means never.
 	BusyEvery time.Duration

@@ -45,8 +45,8 @@ type raftNode struct {
 	slow    slowness
 	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
 	lostEnds bool
-	// damaged is set once a script has damaged any of its logs.
-	damaged bool
+	// damaged has the logs that a script has damaged, by the names of their directories.
+	damaged map[string]harm
 	// cutOpenFile is set if a segment was cut while the present process ran.
 	cutOpenFile bool
 	// beforeStart changes the disk before the next process starts. It may be nil.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +38,7 @@ func (n *raftNode) emptyLogDirs() {
 	n.c.w.Log("n%d gets empty disks", n.id)
 	n.c.Stats["disks wiped"]++
 	n.lostEnds = true
+	clear(n.damaged)
 	for _, dir := range []string{"logs", "logs2"} {
 		entries, _ := n.disk.List(dir) // it may have only one
 		for _, e := range entries {
@@ -47,6 +49,7 @@ func (n *raftNode) emptyLogDirs() {
 	}
 }
 
+// syncLogs precedes damage, which in an unsynced end would look like a power failure.
 func (n *raftNode) syncLogs() {
 	for _, dir := range n.broker.dirs {
 		for _, l := range dir.Logs() {
@@ -56,23 +59,13 @@ func (n *raftNode) syncLogs() {
 	}
 }
 
-// prepareDamage syncs the logs, because damage in an unsynced end looks like a power failure.
-func (n *raftNode) prepareDamage() {
-	n.syncLogs()
-	n.damaged = true
-	n.dateFiles()
-}
-
-// dateFiles gives the files a time, now and before each start. Retention takes the age of a damaged
-// segment from it, and vfs.Mem sets none.
-func (n *raftNode) dateFiles() {
-	n.beforeStart = n.dateFiles
-	for _, dir := range []string{"logs", "logs2"} {
-		files, _ := readTree(n.disk, dir) // it may have only one
-		for _, f := range files {
-			must(n.disk.SetModTime(f.name, n.c.w.Now.Add(mostAhead)))
-		}
+// noteHarm excuses the findings in a segment's log.
+func (n *raftNode) noteHarm(s file, h harm) {
+	if n.damaged == nil {
+		n.damaged = map[string]harm{}
 	}
+	dir := path.Base(path.Dir(s.name))
+	n.damaged[dir] = max(n.damaged[dir], h)
 }
 
 func (n *raftNode) segmentsOf(l *storage.Log) []file { return n.c.data.segmentsOf(n, l.Path()) }
@@ -94,7 +87,7 @@ func (g *rig) pickSegment(n *raftNode, from []file) (_ file, ok bool) {
 	if len(from) == 0 {
 		return file{}, false
 	}
-	n.prepareDamage()
+	n.syncLogs()
 	return from[g.rand.IntN(len(from))], true
 }
 
@@ -103,6 +96,7 @@ func (g *rig) rotBatch(n *raftNode, s file, i int) {
 	b := s.intact()[i]
 	g.Log("n%d: FILE FAULT: offset %d rots in %s", n.id, b.BaseOffset(), s.name)
 	g.c.Stats["segments rotted"]++
+	n.noteHarm(s, batchRotted)
 	body, _ := b.Checksummed()
 	must(n.disk.FlipBit(s.name, 8*int64(bytes.Index(s.data, b)+body)+g.rand.Int64N(8*int64(len(b)-body))))
 }
@@ -110,6 +104,7 @@ func (g *rig) rotBatch(n *raftNode, s file, i int) {
 // lose kills a broker, and removes or truncates one of its segments.
 func (g *rig) lose(n *raftNode, s file) {
 	g.c.Stats["files lost"]++
+	n.noteHarm(s, fileLost)
 	if batches := s.intact(); g.oneIn(2) {
 		size := bytes.Index(s.data, batches[g.rand.IntN(len(batches))]) + g.rand.IntN(2)*g.rand.IntN(record.HeaderSize)
 		g.Log("n%d: FILE FAULT: %d bytes remain of %s", n.id, size, s.name)
@@ -130,7 +125,7 @@ func (g *rig) damage() string {
 		if !n.serves() {
 			return fmt.Sprintf("n%d is down", n.id)
 		}
-		if !n.damaged {
+		if n.damaged == nil {
 			continue
 		}
 		for _, r := range n.broker.all() {

@@ -191,9 +191,14 @@ func (m *pairing) checkHandover() {
 	for n, p := range next.image().Topic(stream).Partitions() {
 		var copies []*storage.Log
 		for _, id := range p.ISR {
-			if r := next.c.node(id).replicaOf(stream, n); r != nil {
-				copies = append(copies, r.Log())
+			member := next.c.node(id)
+			if member.broker == nil || member.broker.replicas == nil {
+				next.c.Stats["stopped members at a handover"]++ // settle checks them later
+				continue
 			}
+			r, err := member.broker.replicas.Lookup(stream, n)
+			must(err)
+			copies = append(copies, r.Log())
 		}
 		if copies == nil {
 			return

@@ -127,9 +127,10 @@ func (s *side) records(l *storage.Log) string {
 
 // rotValue damages a value in a partition of the stream, and its key.
 func (n *raftNode) rotValue(id int32, value string) {
-	n.prepareDamage()
+	n.syncLogs()
 	for _, s := range n.segmentsOf(n.logIn(stream, id)) {
 		if key := bytes.Index(s.data, []byte(value)); key >= 0 {
+			n.noteHarm(s, batchRotted)
 			must(n.disk.FlipBit(s.name, 8*int64(key)))
 			must(n.disk.FlipBit(s.name, 8*int64(bytes.LastIndex(s.data, []byte(value)))))
 		}
@@ -229,9 +230,10 @@ func (m *pairing) giveUpOldest() {
 	m.await("equal clusters", m.difference)
 	before := contentOf(b.leaderOf(stream, 0).Log(), 0)
 	for _, p := range a.brokers {
-		p.prepareDamage()
+		p.syncLogs()
 		oldest := p.segmentsOf(p.logIn(stream, 0))[0]
 		a.halt(p)
+		p.noteHarm(oldest, fileLost)
 		must(p.disk.Remove(oldest.name))
 	}
 	a.boot(a.brokers...)

@@ -22,7 +22,7 @@ import (
 // TestStandby takes a pair of clusters through a switch, a promotion and one of otherRounds, in any
 // order and under faults. Then it detaches them.
 func TestStandby(t *testing.T) {
-	sweep(t, len(otherRounds), onPair((*pairing).rounds), "failed controllers")
+	sweep(t, 12, onPair((*pairing).rounds), "failed controllers")
 }
 
 // pairing is the script of a pair, with what it expects.

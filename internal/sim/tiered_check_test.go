@@ -125,7 +125,7 @@ func (m *tiering) check(n *raftNode) {
 	}
 	log, was := r.Log(), m.seen[n]
 	now := logMarks{log, log.Revision(), log.LogStartOffset(), log.LocalStartOffset(), m.last(log)}
-	require(n.damaged || log.Damage() == nil, "T6: a broker without a fault finds damage")
+	require(log.Damage() == nil || n.hadFault(log.Partition()), "T6: a broker without a fault finds damage")
 	if now.start > m.expired {
 		m.expired = max(m.expired, m.retained(was.last.from(m.expired), log.Config()))
 		require(now.start <= m.expired, "T3: the log start of n%d is %d, but only %d is allowed", n.id, now.start, m.expired)
@@ -210,11 +210,11 @@ func (m *tiering) read(n *raftNode, offset kafka.Offset, committed int8) kafka.O
 	require(p.ErrorCode != kerr.OffsetOutOfRange.Code || offset < m.expired || offset > log.EndOffset(), "T5: offset %d of n%d is out of range", offset, n.id)
 	want, aborted := m.last(log).from(offset), p.AbortedTransactions
 	for got, rest, _ := record.Next(p.RecordBatches); got != nil; got, rest, _ = record.Next(rest) {
-		if n.damaged && got.Check() != nil { // the consumer notices that
+		if n.hadFault(log.Partition()) && got.Check() != nil { // the consumer notices that
 			break
 		}
 		own := m.known(got)
-		for n.damaged && len(want) > 0 && want[0].NextOffset() <= min(m.expired, got.BaseOffset()) {
+		for n.hadFault(log.Partition()) && len(want) > 0 && want[0].NextOffset() <= min(m.expired, got.BaseOffset()) {
 			want = want[1:] // no repair can get records that the leader has deleted
 		}
 		if len(want) == 0 || want[0].before == nil && want[0].BaseOffset() > offset { // the oracle lacks the link

@@ -7,7 +7,7 @@ import (
 
 // TestTieredDamage adds damage, full disks and racks to the faults of TestTiered.
 func TestTieredDamage(t *testing.T) {
-	sweep(t, 6, playTiered(diskFaults, (*tiering).stormWithDamage), "segments rotted", "files lost", repairedNote, "repairs from the store",
+	sweep(t, 10, playTiered(diskFaults, (*tiering).stormWithDamage), "segments rotted", "files lost", repairedNote, "repairs from the store",
 		"directories resumed after refusals", earlyDeletion, "two racks required", "skipped records that are in remote storage")
 }
 
@@ -61,7 +61,7 @@ func (m *tiering) damageAllCopies() {
 	m.until("the upload", func() bool { return log.Tier().Uploaded() > first && log.HighWatermark() == log.EndOffset() })
 	oldest := func(n *raftNode) file { return n.segmentsOf(n.tiered().Log())[0] }
 	for _, n := range m.brokers {
-		n.prepareDamage()
+		n.syncLogs()
 		m.rotBatch(n, oldest(n), 0)
 	}
 	m.await("the repair from the store", m.damage)

@@ -46,7 +46,7 @@ type object struct {
 }
 
 func tieredProperties() map[string]string {
-	return map[string]string{"remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": "500", "log.retention.ms": "-1"}
+	return map[string]string{"remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": "500"}
 }
 
 // addRemoteTier gives tiered storage to all brokers that start from now on.

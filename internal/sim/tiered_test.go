@@ -24,7 +24,7 @@ import (
 // TestTiered runs a tiered partition through faults, unclean elections and changes of its configs.
 // Then it heals the cluster, and plays one of tieredEndings.
 func TestTiered(t *testing.T) {
-	sweep(t, 16, runTiered(tieredEndings...), "remote batches read", "remote records have expired", "skipped records that are in remote storage",
+	sweep(t, 40, runTiered(tieredEndings...), "remote batches read", "remote records have expired", "skipped records that are in remote storage",
 		"truncated log to match leader", "restored leader epochs from remote storage", "skipping an invalid record of the catalogue",
 		"replica moved to another log directory", "restored producer snapshot from remote storage", "failed controllers")
 }
@@ -64,8 +64,9 @@ func tieredEnding(ending func(*tiering)) simulation {
 func playTiered(faults OperationsConfig, script func(*tiering)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		data := DataConfig{PartitionBytes: 400, WithoutELR: true, Operations: faults, Files: FilesConfig{Disk: diskRepaired}, Properties: tieredProperties()}
+		data.FilesAhead = mostAhead
 		maps.Copy(data.Properties, map[string]string{
-			"log.index.interval.bytes": "100", "log.segment.delete.delay.ms": "0", "log.local.retention.ms": "-1",
+			"log.index.interval.bytes": "100", "log.segment.delete.delay.ms": "0", "log.retention.ms": "-1", "log.local.retention.ms": "-1",
 		})
 		g := newRig(director{w, w.Rand("tiered")}, 0, 4, data)
 		m := &tiering{rig: g, tier: addRemoteTier(g.c), sweeper: g.brokers[3], unclean: g.oneIn(2), tierOracle: newTierOracle()}

@@ -75,8 +75,7 @@ func (g *rig) hasSoundCopies() bool {
 	})
 }
 
-// tryRestore acts like highwater undelete, and returns "" once the topic is back. It leaves out the
-// damaged copies, because nothing checks the files of a kept log.
+// tryRestore acts like highwater undelete, and returns "" once the topic is back.
 func (g *rig) tryRestore(id kafka.TopicID) string {
 	var reports []kept.Report
 	for _, n := range g.brokers {
@@ -86,10 +85,14 @@ func (g *rig) tryRestore(id kafka.TopicID) string {
 		reports = append(reports, n.broker.replicas.Kept(kept.Query{Name: topicName}))
 	}
 	found := kept.Merge(reports).Topics[0]
-	found.Copies = slices.DeleteFunc(found.Copies, func(c kept.Copy) bool { return g.c.data.faulty(c.Broker, c.Partition) })
 	sources, _ := found.Plan()
 	if slices.ContainsFunc(sources, func(s kept.Source) bool { return !s.Complete }) {
-		g.Abandon("no undamaged copy of a deleted topic is known to be complete")
+		g.Abandon("no copy of a deleted topic is known to be complete")
+	}
+	for index, s := range sources {
+		if g.c.data.faulty(s.Broker, int32(index)) {
+			g.c.Stats["sources that had a fault"]++
+		}
 	}
 	resp := g.decide(kept.Command{Deletion: found.Deletion(), Name: topicName, Sources: sources}.Request())
 	return unless(g.image().TopicByID(id) != nil, schema.ErrorCode(resp))
@@ -111,7 +114,8 @@ func tierTopic(c *RaftCluster, end time.Time) {
 	g.At(end, tier.heal)
 	g.begin(func() {
 		g.alter(kmsg.ConfigResourceTypeTopic, "remote.storage.enable", "true")
-		g.alter(kmsg.ConfigResourceTypeTopic, "local.retention.bytes", fmt.Sprint(2000+g.rand.IntN(3000)))
+		limit := []string{"local.retention.bytes", "local.retention.ms"}[g.Rand("local retention").IntN(2)]
+		g.alter(kmsg.ConfigResourceTypeTopic, limit, fmt.Sprint(2000+g.rand.IntN(3000)))
 	})
 	for _, n := range c.nodes {
 		n.skipsUploaded = g.oneIn(2)

@@ -22,7 +22,7 @@ import (
 // TestUndelete deletes and restores a topic three times, while brokers lag, lose power and give up
 // their copies, and controllers fail. Then it erases the topic.
 func TestUndelete(t *testing.T) {
-	sweep(t, 10, onKeptTopic((*undeletion).rounds), "complete restorations", "incomplete restorations", "failed controllers", "power failures within a step")
+	sweep(t, 60, onKeptTopic((*undeletion).rounds), "complete restorations", "incomplete restorations", "failed controllers", "power failures within a step")
 }
 
 // undeletion knows what must survive of one topic with one partition. Its followers fetch only when

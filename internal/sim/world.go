@@ -28,7 +28,7 @@ type World struct {
 	Events    int
 	failed    *Violation
 	abandoned bool
-	excuse    string            // why the run was abandoned
+	excuse    string            // why the run was abandoned, or held to less than all invariants
 	running   *task             // nil outside of tasks
 	tasks     []func()          // each ends one
 	Trace     func(line string) // called with every logged event; see Log

@@ -31,7 +31,7 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	c.keepData = [...]float64{0, 1, 0.5, 0.9, -1}[rng.IntN(5)]
 	m.crashed = true
 	out := NewMem()
-	out.capacity = m.capacity
+	out.capacity, out.now = m.capacity, m.now
 	out.root = c.dir(m.root)
 	out.used = out.root.size()
 	return out

@@ -33,6 +33,7 @@ type Mem struct {
 	used     int64
 	locks    map[*node]bool
 	crashed  bool
+	now      func() time.Time // may be nil
 }
 
 // OpKind is a kind of operation.
@@ -131,6 +132,20 @@ func (m *Mem) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
+}
+
+// SetClock gives a modification time to each file that is created or changed from now on. Without a
+// clock, only SetModTime does.
+func (m *Mem) SetClock(now func() time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.now = now
+}
+
+func (m *Mem) touch(n *node) {
+	if m.now != nil {
+		n.mod = m.now().Round(0) // a file has no monotonic time
+	}
 }
 
 // Ops returns the number of operations so far.
@@ -291,6 +306,7 @@ func (m *Mem) Create(name string) (File, error) {
 		return nil, pathError(OpCreate, name, err)
 	}
 	n := &node{handles: 1}
+	m.touch(n)
 	dir.link(base, n)
 	return &memFile{m: m, n: n, name: name, mode: ReadWrite}, nil
 }
@@ -785,10 +801,11 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), short
 }
 
-// setSize changes the current size. New bytes are zero.
+// setSize changes the current size and the modification time. New bytes are zero.
 func (f *memFile) setSize(size int64) {
 	f.m.used += size - int64(len(f.n.data))
 	f.n.data = resize(f.n.data, size)
+	f.m.touch(f.n)
 }
 
 func resize(b []byte, size int64) []byte {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/vfstest"
@@ -304,4 +305,23 @@ func TestSyncAll(t *testing.T) {
 			t.Errorf("after %v: %v", fault, got)
 		}
 	}
+}
+
+func TestClock(t *testing.T) {
+	m, now := vfs.NewMem(), time.Unix(1000, 0)
+	m.SetClock(func() time.Time { return now })
+	m = m.Crash(rng(1))
+	file, err := m.Create("a")
+	f := func(err error, want int64) {
+		t.Helper()
+		if info, _ := m.Stat("a"); err != nil || info.ModTime().Unix() != want {
+			t.Fatalf("got %+v (%v), want the time %d", info, err, want)
+		}
+		now = now.Add(time.Second)
+	}
+	f(err, 1000)
+	_, err = file.WriteAt([]byte("abc"), 0)
+	f(err, 1001)
+	f(file.Sync(), 1001)
+	f(file.Truncate(1), 1003)
 }
