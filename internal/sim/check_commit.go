@@ -56,7 +56,7 @@ func (k *commitCheck) applied(n *raftNode, offset kafka.Offset, epoch kafka.Lead
 	k.of[offset] = is
 }
 
-func (k *commitCheck) observe(n *raftNode, s raft.Status) {
+func (k *commitCheck) observe(n *raftNode, s *raft.Status) {
 	if s.HighWatermark < n.hw {
 		k.c.w.Fail("K5", "the high watermark of node %d fell from %d to %d", n.id, n.hw, s.HighWatermark)
 	}
@@ -151,7 +151,7 @@ func (k *snapshotCheck) loaded(n *raftNode, s *raftloop.SnapshotReader) {
 	}
 }
 
-func (k *snapshotCheck) observe(n *raftNode, s raft.Status) {
+func (k *snapshotCheck) observe(n *raftNode, s *raft.Status) {
 	if s.LogStart == k.starts[n.id] {
 		return
 	}

@@ -32,7 +32,7 @@ func newElectionCheck(c *RaftCluster) *electionCheck {
 	return &electionCheck{c: c, leaders: make(map[kafka.LeaderEpoch]kafka.BrokerID), lives: make(map[kafka.LeaderEpoch]int), epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), votes: make(map[ballot]kafka.BrokerID)}
 }
 
-func (k *electionCheck) observe(n *raftNode, s raft.Status) {
+func (k *electionCheck) observe(n *raftNode, s *raft.Status) {
 	if was := &n.role; s.Role == was.Role && s.Epoch == was.Epoch && s.Leader == was.Leader && s.Voted == was.Voted {
 		return // all of this was checked after the previous step
 	}
@@ -59,7 +59,7 @@ func (k *electionCheck) observe(n *raftNode, s raft.Status) {
 }
 
 // elected checks that a majority voted for a new leader.
-func (k *electionCheck) elected(id kafka.BrokerID, s raft.Status) {
+func (k *electionCheck) elected(id kafka.BrokerID, s *raft.Status) {
 	votes := 0
 	for _, v := range s.Voters.Voters() {
 		key := k.c.node(v.Key.ID).key()
@@ -128,7 +128,7 @@ func (k *quorumCheck) received(from, to kafka.BrokerID, req kmsg.Request) {
 	}
 }
 
-func (k *quorumCheck) observe(n *raftNode, s raft.Status) {
+func (k *quorumCheck) observe(n *raftNode, s *raft.Status) {
 	if s.Role != raft.Leader {
 		return
 	}

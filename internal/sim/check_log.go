@@ -49,7 +49,7 @@ func (k *logCheck) appended(n *raftNode, e entry, before kafka.LeaderEpoch) {
 	}
 }
 
-func (k *logCheck) observe(n *raftNode, s raft.Status) {
+func (k *logCheck) observe(n *raftNode, s *raft.Status) {
 	if s.Role != raft.Leader || n.role.Role == raft.Leader && n.role.Epoch == s.Epoch {
 		return
 	}

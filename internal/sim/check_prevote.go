@@ -94,7 +94,7 @@ func (k *preVoteCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp k
 	}
 }
 
-func (k *preVoteCheck) observe(n *raftNode, s raft.Status) {
+func (k *preVoteCheck) observe(n *raftNode, s *raft.Status) {
 	if s.Role != raft.Follower || n.role.Role != raft.Follower || s.Epoch != n.role.Epoch {
 		k.hears[n.id], k.follows[n.id] = false, k.c.w.Now
 	}

@@ -40,9 +40,9 @@ func (k *progressCheck) claimed(n *raftNode, epoch kafka.LeaderEpoch) {
 	k.c.Stats["claims"]++
 }
 
-func (k *progressCheck) observe(n *raftNode, s raft.Status) {
+func (k *progressCheck) observe(n *raftNode, s *raft.Status) {
 	if s.Role == raft.Leader && (n.role.Role != raft.Leader || n.role.Epoch != s.Epoch) && k.c.calm &&
-		k.c.w.Now.Sub(start) > k.c.cfg.Chaos+settled && k.c.w.Now.Sub(k.c.operated) > settled {
+		k.c.w.elapsed > k.c.cfg.Chaos+settled && k.c.w.Now.Sub(k.c.operated) > settled {
 		k.c.w.Fail("K11", "node %d is elected in epoch %d, long after all faults ended", n.id, s.Epoch)
 	}
 }

@@ -38,7 +38,7 @@ func newVotersCheck(c *RaftCluster) *votersCheck {
 	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool), removed: make(map[removal]bool)}
 }
 
-func (k *votersCheck) observe(n *raftNode, s raft.Status) {
+func (k *votersCheck) observe(n *raftNode, s *raft.Status) {
 	if all := n.log.voters; len(all) > 0 && !all[len(all)-1].set.Equal(s.Voters) {
 		k.c.w.Fail("K8", "node %d uses the voters %v, its log has %v at %d", n.id, s.Voters, all[len(all)-1].set, all[len(all)-1].offset)
 	} else if s.VotersOffset >= s.LogEnd {
@@ -103,7 +103,7 @@ func (k *votersCheck) sending(n *raftNode, req kmsg.Request) {
 }
 
 // added checks a voter that the leader n has added.
-func (k *votersCheck) added(n *raftNode, s raft.Status, key raft.ReplicaKey) {
+func (k *votersCheck) added(n *raftNode, s *raft.Status, key raft.ReplicaKey) {
 	if !k.asked[key] && !k.c.cfg.AutoJoin {
 		k.c.w.Fail("K8", "leader %d adds voter %v, and nobody asked for that", n.id, key)
 	}

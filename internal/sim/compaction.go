@@ -34,7 +34,7 @@ const policyKey = "cleanup.policy"
 const compactedFor = 10 * time.Second
 
 func (d *partitions) changePolicy(r *rand.Rand) {
-	if d.c.w.Now.Sub(start) < compactedFor {
+	if d.c.w.elapsed < compactedFor {
 		return
 	}
 	value := "delete"

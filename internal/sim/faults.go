@@ -241,7 +241,7 @@ func (c *RaftCluster) restartProxy(r *rand.Rand, nodes []*raftNode, listeners []
 
 // clock returns what time.Now would return on the node. Steps move only the wall clock.
 func (n *raftNode) clock() time.Time {
-	running := n.measure(n.c.w.Now.Sub(start))
+	running := n.measure(n.c.w.elapsed)
 	return clocktest.At(start.Add(n.offset+n.stepped+running), running)
 }
 
@@ -253,7 +253,7 @@ func (n *raftNode) when(t time.Time) time.Time {
 	if t.IsZero() {
 		return t
 	}
-	running := n.measure(n.c.w.Now.Sub(start)) + t.Sub(n.clock())
+	running := n.measure(n.c.w.elapsed) + t.Sub(n.clock())
 	if n.drift == 0 {
 		return start.Add(running)
 	}

@@ -57,7 +57,7 @@ type RaftCluster struct {
 // happen.
 type raftCheck interface {
 	// observe is called after every step of n.
-	observe(n *raftNode, s raft.Status)
+	observe(n *raftNode, s *raft.Status)
 	// applied is called when a record has reached n's state machine.
 	applied(n *raftNode, offset kafka.Offset, epoch kafka.LeaderEpoch, value []byte)
 	// loaded is called when a snapshot has reached n's state machine.
@@ -78,7 +78,7 @@ type raftCheck interface {
 // noCheck is embedded by checks that need only some of the methods.
 type noCheck struct{}
 
-func (noCheck) observe(*raftNode, raft.Status)                                             {}
+func (noCheck) observe(*raftNode, *raft.Status)                                            {}
 func (noCheck) applied(*raftNode, kafka.Offset, kafka.LeaderEpoch, []byte)                 {}
 func (noCheck) loaded(*raftNode, *raftloop.SnapshotReader)                                 {}
 func (noCheck) truncated(*raftNode, kafka.Offset)                                          {}
@@ -242,7 +242,8 @@ func (c *RaftCluster) repeat(n *raftNode, to kafka.BrokerID, s raft.Send) {
 }
 
 func (c *RaftCluster) observe(n *raftNode) {
-	s := n.replica.Status()
+	n.observed = n.replica.Status()
+	s := &n.observed
 	if s.Role != n.role.Role || s.Epoch != n.role.Epoch || s.Leader != n.role.Leader {
 		c.w.Log("n%d is %v in epoch %d, leader %d, log %d..%d, hw %d", n.id, s.Role, s.Epoch, s.Leader, s.LogStart, s.LogEnd, s.HighWatermark)
 		if s.Role == raft.Leader && n.role.Role != raft.Leader {
@@ -262,7 +263,7 @@ func (c *RaftCluster) observe(n *raftNode) {
 	for _, k := range c.checks {
 		k.observe(n, s)
 	}
-	n.role, n.known = s, s.Voters
+	n.role, n.known = *s, s.Voters
 }
 
 func (c *RaftCluster) applied(n *raftNode, offset kafka.Offset, epoch kafka.LeaderEpoch, value []byte) {

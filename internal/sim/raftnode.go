@@ -92,6 +92,7 @@ type raftNode struct {
 	active   bool              // its controller leads
 	activeIn kafka.LeaderEpoch // the epoch that it leads
 	role     raft.Status
+	observed raft.Status   // the next role, while the checks compare the two
 	known    raft.VoterSet // the voters when the process last did something
 	hw       kafka.Offset
 }
@@ -654,7 +655,7 @@ func (n *raftNode) crash() {
 // to eight seconds. By the time the fetch arrives, a new process with the same id may be running.
 func (n *raftNode) lastFetch(k *conn) {
 	w := n.c.w
-	if n.c.calm && w.Now.Sub(start) > n.c.cfg.Chaos+settled/2 {
+	if n.c.calm && w.elapsed > n.c.cfg.Chaos+settled/2 {
 		n.doomed = false // it has led all its partitions since the fault, and now it is too late
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"hash"
 	"hash/fnv"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -20,6 +21,7 @@ type World struct {
 	Seed uint64
 	Now  time.Time
 
+	elapsed   time.Duration // from start to Now
 	queue     eventQueue
 	seq       uint64
 	rands     map[string]*rand.Rand
@@ -89,16 +91,13 @@ func (w *World) Fault(name string) bool {
 
 // At schedules f for time t, after everything already scheduled for t. If t has passed, f runs at
 // the current time.
-func (w *World) At(t time.Time, f func()) {
-	if t.Before(w.Now) {
-		t = w.Now
-	}
-	w.seq++
-	w.queue.push(event{int64(t.Sub(start)), w.seq, f})
-}
+func (w *World) At(t time.Time, f func()) { w.After(t.Sub(w.Now), f) }
 
 // After schedules f to run after d.
-func (w *World) After(d time.Duration, f func()) { w.At(w.Now.Add(d), f) }
+func (w *World) After(d time.Duration, f func()) {
+	w.seq++
+	w.queue.push(event{w.elapsed + min(max(d, 0), math.MaxInt64-w.elapsed), w.seq, f})
+}
 
 // Run executes the scheduled events up to and including end, or until an invariant is violated.
 func (w *World) Run(end time.Time) (err error) {
@@ -108,17 +107,17 @@ func (w *World) Run(end time.Time) (err error) {
 			err = w.Run(end) // returns at once
 		}
 	}()
-	last := int64(end.Sub(start))
+	last := end.Sub(start)
 	for w.failed == nil && !w.abandoned && len(w.queue) > 0 && w.queue[0].at <= last {
 		e := w.queue.pop()
-		w.Now = start.Add(time.Duration(e.at))
+		w.Now, w.elapsed = start.Add(e.at), e.at
 		w.Events++
 		e.f()
 	}
 	if w.failed != nil {
 		return w.failed
 	}
-	w.Now = end
+	w.Now, w.elapsed = end, last
 	return nil
 }
 
@@ -128,7 +127,7 @@ func (w *World) Log(format string, args ...any) {
 	if w.Trace == nil {
 		return
 	}
-	line := fmt.Sprintf("%9.3f ", w.Now.Sub(start).Seconds()) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%9.3f ", w.elapsed.Seconds()) + fmt.Sprintf(format, args...)
 	w.hash.Write([]byte(line))
 	if len(w.recent) >= 2*recentEvents {
 		w.recent = append(w.recent[:0], w.recent[recentEvents:]...)
@@ -257,9 +256,9 @@ func (w *World) resumeAfter(t *task, d time.Duration) {
 	}
 }
 
-// event is a scheduled event. Its time is in nanoseconds since start.
+// event is a scheduled event. Its time counts from start.
 type event struct {
-	at  int64
+	at  time.Duration
 	seq uint64
 	f   func()
 }
