@@ -258,6 +258,11 @@ func (b *broker) in(d time.Duration, f func() error) {
 	b.n.c.w.After(d, func() { b.n.do(b.life, f) })
 }
 
+// later is like in, for work that can't fail.
+func (b *broker) later(d time.Duration, f func()) {
+	b.n.c.w.After(d, func() { b.n.perform(b.life, f) })
+}
+
 // metadataLog gives the controller access to the quorum.
 type metadataLog struct{ b *broker }
 
@@ -340,10 +345,9 @@ func (b *broker) leader(l raftloop.LeaderChange) {
 		b.soon(func() error { return b.lead(to) })
 	}
 	if l.Leader != kafka.NoBroker {
-		b.soon(func() error {
+		b.later(0, func() {
 			b.lifecycle.ControllerFound(b.n.clock())
 			b.leaveOldController()
-			return nil
 		})
 	}
 }
@@ -435,11 +439,10 @@ func (b *broker) live() error {
 	req, due := b.lifecycle.Next(b.n.clock())
 	if err := b.lifecycle.Err(); err != nil {
 		b.n.c.w.Log("n%d ends: %v", b.n.id, err)
-		b.soon(func() error {
+		b.later(0, func() {
 			b.n.c.data.crashed[b.n.id] = crashed{epoch: b.lifecycle.Epoch(), lossy: b.n.c.data.crashed[b.n.id].lossy}
 			b.n.crashWith(true, true)
 			b.n.startAfter(time.Second)
-			return nil
 		})
 		return nil
 	}
@@ -465,10 +468,7 @@ func (b *broker) ready() {
 		b.lifecycle.Ready(b.n.clock())
 		return
 	}
-	b.in(20*time.Millisecond, func() error {
-		b.ready()
-		return nil
-	})
+	b.later(20*time.Millisecond, b.ready)
 }
 
 // tell sends a registration or a heartbeat, as package uplink does.
@@ -519,10 +519,7 @@ var errNoController = errors.New("the active controller is not known")
 func (b *broker) askOnce(req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	leader := b.n.replica.Status().Leader
 	if leader == kafka.NoBroker {
-		b.soon(func() error {
-			done(nil, errNoController)
-			return nil
-		})
+		b.later(0, func() { done(nil, errNoController) })
 		return
 	}
 	b.n.client(leader, purposeOf(req), controllerListener).request(req, 0, timeout, done)
@@ -536,16 +533,12 @@ func (b *broker) Ask(req kmsg.Request, deadline time.Time, done func(kmsg.Respon
 		return
 	}
 	b.askOnce(req, min(left, 2*time.Second), func(m kmsg.Response, err error) {
-		b.n.do(b.life, func() error {
+		b.n.perform(b.life, func() {
 			if err == nil && schema.ErrorCode(m) != kerr.NotController.Code {
 				done(m, nil)
-				return nil
+				return
 			}
-			b.in(50*time.Millisecond, func() error {
-				b.Ask(req, deadline, done)
-				return nil
-			})
-			return nil
+			b.later(50*time.Millisecond, func() { b.Ask(req, deadline, done) })
 		})
 	})
 }
@@ -824,12 +817,11 @@ func (b *broker) Sync(leaders []*replica.Replica) {
 	for _, r := range leaders {
 		b.syncing[r] = r.Log().RecoveryPoint()
 	}
-	b.in(syncTime+b.stall(), func() error {
+	b.later(syncTime+b.stall(), func() {
 		for _, r := range leaders {
 			delete(b.syncing, r)
 		}
 		replica.SyncLeaders(b.n.clock, leaders)
-		return nil
 	})
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"io/fs"
 	"math"
 	"slices"
@@ -116,12 +117,7 @@ func (k *commitCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp km
 }
 
 func entryAt(entries []entry, offset kafka.Offset) (entry, bool) {
-	i, _ := slices.BinarySearchFunc(entries, offset, func(e entry, o kafka.Offset) int {
-		if e.last < o {
-			return -1
-		}
-		return 1
-	})
+	i, _ := slices.BinarySearchFunc(entries, offset, func(e entry, o kafka.Offset) int { return cmp.Compare(e.last, o) })
 	if i < len(entries) && entries[i].base <= offset {
 		return entries[i], true
 	}
@@ -145,7 +141,7 @@ func (k *snapshotCheck) loaded(n *raftNode, s *raftloop.SnapshotReader) {
 	if n.active {
 		k.c.w.Fail("K7", "the active controller %d loads snapshot %v", n.id, s.ID)
 	}
-	c, ok := k.c.commits().of[s.ID.Offset-1]
+	c, ok := k.c.commit.of[s.ID.Offset-1]
 	if !ok || c.epoch != s.ID.Epoch || c.sum != n.state.sum || n.state.next != s.ID.Offset {
 		k.c.w.Fail("K7", "node %d loads snapshot %v, which is not what was committed (%v: epoch %d)", n.id, s.ID, ok, c.epoch)
 	}

@@ -59,7 +59,7 @@ func (k *logCheck) observe(n *raftNode, s *raft.Status) {
 	}
 	end := n.log.EndOffset()
 	for o := at; ; o++ {
-		c, ok := k.c.commits().of[o]
+		c, ok := k.c.commit.of[o]
 		if !ok {
 			return
 		}
@@ -96,7 +96,7 @@ func (k *logCheck) truncated(n *raftNode, end kafka.Offset) {
 	if end < n.hw {
 		k.c.w.Fail("K5", "node %d truncates to %d, below its high watermark %d", n.id, end, n.hw)
 	}
-	committed := k.c.commits().of
+	committed := k.c.commit.of
 	for _, e := range n.log.entries {
 		if e.last < end {
 			continue

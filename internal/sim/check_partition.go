@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
@@ -285,16 +286,8 @@ func writtenOf(batch record.Batch) written {
 }
 
 func find(c []written, base kafka.Offset) int {
-	lo, hi := 0, len(c)
-	for lo < hi {
-		if m := (lo + hi) / 2; c[m].base < base {
-			lo = m + 1
-		} else {
-			hi = m
-		}
-	}
-	if lo < len(c) && c[lo].base == base {
-		return lo
+	if i, ok := slices.BinarySearchFunc(c, base, func(w written, o kafka.Offset) int { return cmp.Compare(w.base, o) }); ok {
+		return i
 	}
 	return -1
 }
@@ -355,12 +348,7 @@ func (d *partitions) remoteBatches(l *storage.Log, from kafka.Offset) []record.B
 // controller may elect any of them.
 func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 	for _, m := range slices.Concat(state.ISR, state.ELR) {
-		n := k.c.node(m)
-		if !n.up || n.broker == nil || n.broker.replicas == nil {
-			continue
-		}
-		r, err := n.broker.replicas.Lookup(topicName, id)
-		if err == nil && r.Log().EndOffset() < k.end(id) && !k.barred(r, m, state) {
+		if r := k.c.node(m).replicaOf(topicName, id); r != nil && r.Log().EndOffset() < k.end(id) && !k.barred(r, m, state) {
 			k.c.w.Fail("I2", "partition %d is committed up to %d, the log of node %d ends at %d, and it may be elected: ISR %v, ELR %v", id, k.end(id), m, r.Log().EndOffset(), state.ISR, state.ELR)
 		}
 	}
@@ -409,10 +397,8 @@ func (k *partitionCheck) acked(partition int32, offset kafka.Offset, id uint64) 
 func (k *partitionCheck) logEnds(id int32, replicas []kafka.BrokerID) (ends []kafka.Offset) {
 	for _, m := range replicas {
 		end := kafka.NoOffset
-		if b := k.c.node(m).broker; b != nil && b.replicas != nil {
-			if r, err := b.replicas.Lookup(topicName, id); err == nil {
-				end = r.Log().EndOffset()
-			}
+		if r := k.c.node(m).replicaOf(topicName, id); r != nil {
+			end = r.Log().EndOffset()
 		}
 		ends = append(ends, end)
 	}

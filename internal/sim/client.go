@@ -10,7 +10,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -257,6 +256,23 @@ func (c *client) leave() {
 	}
 }
 
+// visitor returns a client outside of the cluster, with its own connection to the node's broker.
+func (n *raftNode) visitor() *client {
+	return &client{n: n.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
+}
+
+// findCoordinator calls found with the coordinator of a key, or else failed.
+func (c *client) findCoordinator(kind int8, key string, found func(kafka.BrokerID), failed func()) {
+	req := &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}
+	c.request(req, 0, 2*time.Second, func(m kmsg.Response, _ error) {
+		if resp, ok := m.(*kmsg.FindCoordinatorResponse); ok && len(resp.Coordinators) == 1 && resp.Coordinators[0].ErrorCode == 0 {
+			found(kafka.BrokerID(resp.Coordinators[0].NodeID))
+		} else {
+			failed()
+		}
+	})
+}
+
 // connections has one application's clients, by broker.
 type connections map[kafka.BrokerID]*client
 
@@ -266,23 +282,6 @@ func (all connections) get(n *Net, from, to kafka.BrokerID, inFlight int) *clien
 		all[to] = &client{n: n, from: from, to: to, listener: brokerListener, inFlight: inFlight}
 	}
 	return all[to]
-}
-
-// batchOf returns a batch whose records all have the same key.
-func batchOf(o record.BatchOptions, at time.Time, key []byte, values ...[]byte) record.Batch {
-	b := record.NewBuilder(o)
-	for _, value := range values {
-		b.Append(at.UnixMilli(), key, value)
-	}
-	batch, err := b.Build()
-	if err != nil {
-		panic(err)
-	}
-	return batch
-}
-
-func toPartition(topic string, id int32, batch []byte) []kmsg.ProduceRequestTopic {
-	return []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: id, Records: batch}}}}
 }
 
 // conn is the client's side of a connection.
@@ -407,14 +406,17 @@ func (k *conn) write(q *call, version int16) {
 			k.up.send(func() { server.receive(f) })
 		}
 		k.up.send(server.end)
-		n.w.After(n.cfg.MinDelay, func() {
-			if !k.broken {
-				k.client.lost(k, errDisconnected)
-			}
-		})
+		n.w.After(n.cfg.MinDelay, k.reset)
 		return
 	}
 	k.up.send(func() { server.receive(f) })
+}
+
+// reset tells the client that the other side has closed the connection.
+func (k *conn) reset() {
+	if !k.broken {
+		k.client.lost(k, errDisconnected)
+	}
 }
 
 // hangUp closes the connection from the client's side. Data sent before that still arrives.

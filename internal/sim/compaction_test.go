@@ -23,12 +23,9 @@ func compacted(w *World) (*RaftCluster, error) {
 		return c, err
 	}
 	for _, n := range c.nodes {
-		if n.broker == nil {
-			continue
-		}
 		for id := range int32(coordinatorPartitions) {
-			r, err := n.broker.replicas.Lookup(kafka.ConsumerOffsetsTopic, id)
-			if err != nil {
+			r := n.replicaOf(kafka.ConsumerOffsetsTopic, id)
+			if r == nil {
 				continue // the broker has no such replica
 			}
 			if err := c.data.compact(n.broker, r); err != nil {

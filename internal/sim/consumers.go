@@ -52,12 +52,7 @@ func (d *partitions) startConsumers() {
 
 // begin assigns the consumer a new member id, as after a restart of its process.
 func (c *consumer) begin() {
-	var id kafka.UUID
-	r := c.d.c.w.Rand("consumers")
-	for i := range id {
-		id[i] = byte(r.IntN(256))
-	}
-	c.member = id.String()
+	c.member = c.d.c.w.UUID("consumers").String()
 	c.give()
 }
 

@@ -2,7 +2,7 @@ package sim
 
 import (
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -79,15 +79,12 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 					b.n.c.data.late(b.n.id, kafka.BrokerID(to.Port), req)
 				}
 				b.n.client(kafka.BrokerID(to.Port), p, brokerListener).request(req, versions.Min, timeout, func(m kmsg.Response, err error) {
-					take := func() error {
-						done(m, err)
-						return nil
-					}
+					take := func() { done(m, err) }
 					if r := b.n.c.w.Rand("late"); p == forVerification && r.Float64() < b.n.c.data.cfg.Late {
-						b.in(time.Duration(r.IntN(200))*time.Millisecond, take) // the thread is busy
+						b.later(time.Duration(r.IntN(200))*time.Millisecond, take) // the thread is busy
 						return
 					}
-					b.n.do(b.life, take)
+					b.n.perform(b.life, take)
 				})
 			},
 		}
@@ -157,14 +154,7 @@ func (s *shards[S]) Partition(name string) int32 {
 }
 
 // Led returns the partitions whose shard is in this process.
-func (s *shards[S]) Led() []int32 {
-	var ids []int32
-	for id := range s.running {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
-}
+func (s *shards[S]) Led() []int32 { return slices.Sorted(maps.Keys(s.running)) }
 
 // Do runs op on a partition's shard.
 func (s *shards[S]) Do(partition int32, op func(S, time.Time, coordinator.Call) coordinator.Result, done func(kmsg.Response, error)) {
@@ -191,24 +181,23 @@ func (s *shards[S]) metadataChanged(image *metadata.Image, changes *metadata.Cha
 
 // load reads the log in parts, to allow other events to happen in between.
 func (x *shard[S]) load() {
-	x.of.b.soon(func() error {
+	x.of.b.later(0, func() {
 		if x.ended {
-			return nil
+			return
 		}
 		done, err := x.run.Load(x.of.b.n.clock())
 		if !x.handle(err) {
-			return nil
+			return
 		}
 		if !done {
 			x.load()
-			return nil
+			return
 		}
 		x.loaded = true
 		x.of.b.n.c.Stats["coordinators loaded"]++
 		if x.handle(x.run.Start(x.of.b.n.clock(), x.of.b.image)) {
 			x.turn()
 		}
-		return nil
 	})
 }
 
@@ -217,10 +206,9 @@ func (x *shard[S]) turnSoon() {
 		return
 	}
 	x.turns = true
-	x.of.b.soon(func() error {
+	x.of.b.later(0, func() {
 		x.turns = false
 		x.turn()
-		return nil
 	})
 }
 
@@ -233,12 +221,11 @@ func (x *shard[S]) turn() {
 		return
 	}
 	x.due = at
-	x.of.b.in(at.Sub(x.of.b.n.clock()), func() error {
+	x.of.b.later(at.Sub(x.of.b.n.clock()), func() {
 		if x.due.Equal(at) {
 			x.due = time.Time{}
 			x.turn()
 		}
-		return nil
 	})
 }
 
@@ -275,30 +262,14 @@ func (x *shard[S]) end() {
 
 // createInternal creates the topic of a coordinator.
 func (d *partitions) createInternal(name string) {
-	if d.newest.Topic(name) != nil {
-		return
-	}
-	w := d.c.w
-	w.After(time.Second, func() { d.createInternal(name) })
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 5000
-	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, coordinatorPartitions, int16(d.cfg.Replicas)
-	minISR := fmt.Sprint(d.cfg.MinISR)
-	t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "min.insync.replicas", Value: &minISR})
-	req.Topics = append(req.Topics, t)
-	n := d.c.nodes[w.Rand("topic").IntN(len(d.c.nodes))]
-	k := &client{n: d.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
-	k.request(req, 0, 10*time.Second, func(kmsg.Response, error) {})
+	d.create(placedTopic(name, d.cfg.MinISR, coordinatorPartitions, d.cfg.Replicas))
 }
 
 // committedOffset returns the offset that a group has committed for partition 0, or -1. It is
 // intended for the end of a run, when nothing else happens.
 func (d *partitions) committedOffset(name string) (offset int64) {
 	id := kafka.CoordinatorPartition(name, coordinatorPartitions)
-	t := d.newest.Topic(kafka.ConsumerOffsetsTopic)
-	p, _ := t.Partition(id)
-	n := d.c.node(p.Leader)
+	n := d.c.node(d.c.stateOf(kafka.ConsumerOffsetsTopic, id).Leader)
 	x := n.broker.groups.running[id]
 	offset = -2
 	if x == nil || !x.loaded {
@@ -307,9 +278,7 @@ func (d *partitions) committedOffset(name string) (offset int64) {
 	}
 	n.guard(func() error {
 		err := x.run.Do(n.clock(), func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-			return s.OffsetFetch(call, &kmsg.OffsetFetchRequestGroup{
-				Group: name, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topicName, Partitions: []int32{0}}},
-			}, true)
+			return s.OffsetFetch(call, &offsetsRequest(name, 0).Groups[0], true)
 		}, func(m kmsg.Response, err error) {
 			if err == nil {
 				offset = m.(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0].Offset
@@ -337,15 +306,8 @@ func (d *partitions) move() {
 	}
 	p, _ := t.Partition(id)
 	k := &client{n: d.c.net, from: outside, to: d.c.nodes[r.IntN(len(d.c.nodes))].id, listener: brokerListener, inFlight: 2}
-	assign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	assign := assignRequest(topic, id, kafka.Int32s(slices.Concat(p.Replicas[1:], p.Replicas[:1]))...)
 	assign.TimeoutMillis = 1000
-	var replicas []int32
-	for _, id := range append(slices.Clone(p.Replicas[1:]), p.Replicas[0]) {
-		replicas = append(replicas, int32(id))
-	}
-	assign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{
-		{Partition: id, Replicas: replicas},
-	}}}
 	k.request(assign, 0, 2*time.Second, func(_ kmsg.Response, err error) {
 		if err != nil {
 			k.leave()

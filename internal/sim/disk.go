@@ -85,9 +85,7 @@ func (c *RaftCluster) forget(n *raftNode) {
 // removeLog removes a node's metadata log and quorum-state, as an operator does when they are
 // damaged. The node keeps its directory id, so it is still the same voter.
 func (c *RaftCluster) removeLog(n *raftNode) {
-	if n.up {
-		n.crashWith(true, true)
-	}
+	n.kill()
 	c.w.Log("n%d loses its metadata log", n.id)
 	c.excuse(n)
 	n.disk, n.log, n.emptied, n.rotten = vfs.NewMem(), nil, true, false

@@ -31,7 +31,7 @@ type fetcher struct {
 // Following moves a replica to the fetcher of its current leader, or away from all fetchers if it
 // has none.
 func (b *broker) Following(r *replica.Replica) {
-	b.in(b.stall(), func() error {
+	b.later(b.stall(), func() {
 		before := b.of[r]
 		p, ok := r.Position()
 		if !ok || b.n.c.data.held[placement{b.n.id, r.Partition().Topic}] {
@@ -40,7 +40,7 @@ func (b *broker) Following(r *replica.Replica) {
 				before.copier.Update(b.n.clock(), r, false)
 				before.step()
 			}
-			return nil
+			return
 		}
 		f := b.fetcher(fetcherID{p.Leader, fetchloop.LaneOf(r)})
 		if before != nil && before != f {
@@ -50,7 +50,6 @@ func (b *broker) Following(r *replica.Replica) {
 		b.of[r] = f
 		f.copier.Update(b.n.clock(), r, true)
 		f.step()
-		return nil
 	})
 }
 
@@ -86,7 +85,7 @@ func (b *broker) fetcher(id fetcherID) *fetcher {
 // while it waits for remote storage.
 func (f *fetcher) background(work func(), done func(time.Time)) {
 	b := f.b
-	b.in(b.stall(), func() error {
+	b.later(b.stall(), func() {
 		if before := b.n.c.data.beforeTruncation; before != nil {
 			before(b.n)
 		}
@@ -96,7 +95,6 @@ func (f *fetcher) background(work func(), done func(time.Time)) {
 			done(b.n.clock())
 			f.step()
 		})
-		return nil
 	})
 }
 
@@ -125,10 +123,9 @@ func (f *fetcher) again(d time.Duration) {
 		return
 	}
 	f.planned = true
-	f.b.in(d, func() error {
+	f.b.later(d, func() {
 		f.planned = false
 		f.step()
-		return nil
 	})
 }
 
@@ -141,9 +138,9 @@ func (f *fetcher) send(req *wire.FetchRequest) {
 	// Encode the request now because the copier reuses its memory.
 	body := req.AppendTo(nil, version)
 	conn.send(&call{key: int16(kmsg.Fetch), min: version, max: version, encode: func(int16) []byte { return body }, done: func(_ int16, body []byte, err error) {
-		f.b.n.do(f.b.life, func() error {
+		f.b.n.perform(f.b.life, func() {
 			if f.conn != conn {
-				return nil
+				return
 			}
 			if conn.attempts == 0 { // it was connected
 				f.b.answered(liveness.LeaderAnswered, f.leader, time.Time{}, err)
@@ -156,7 +153,6 @@ func (f *fetcher) send(req *wire.FetchRequest) {
 			if len(f.unwritten) == 1 && !(f.b.n.c.w.Now.Before(f.b.n.slow.until) && hasRecords(body, version) && f.b.afterDisk(f.written)) {
 				f.written()
 			}
-			return nil
 		})
 	}}, f.b.options.Timeout+f.b.options.MaxWait)
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -70,18 +71,25 @@ func (d *partitions) keeper(id int32) *raftNode {
 	return d.keepers[id]
 }
 
+// serves reports whether a broker has finished its start.
+func (n *raftNode) serves() bool { return n.up && n.broker != nil && n.broker.table != nil }
+
+// replicaOf returns a broker's replica, or nil.
+func (n *raftNode) replicaOf(topic string, id int32) (r *replica.Replica) {
+	if n.broker != nil && n.broker.replicas != nil {
+		r, _ = n.broker.replicas.Lookup(topic, id)
+	}
+	return r
+}
+
 // logOf returns a node's log of a partition, or nil unless it is online.
 func (n *raftNode) logOf(id int32) *storage.Log { return n.logIn(topicName, id) }
 
 func (n *raftNode) logIn(topic string, id int32) *storage.Log {
-	if n.broker == nil || n.broker.replicas == nil {
-		return nil
+	if r := n.replicaOf(topic, id); r != nil && online(r) {
+		return r.Log()
 	}
-	r, err := n.broker.replicas.Lookup(topic, id)
-	if err != nil || !online(r) {
-		return nil
-	}
-	return r.Log()
+	return nil
 }
 
 // mayLose reports whether a partition has to survive the loss of a file on n.
@@ -109,9 +117,7 @@ func (d *partitions) loseFile(r *rand.Rand) {
 	}
 	// An end that no checkpoint covers is lost without proof, as in a power failure.
 	if f.Segment == newestSegment || f.Segment == everySegment || r.IntN(2) == 0 {
-		d.c.inspect(func() error {
-			return errors.Join(n.broker.unlessRotten(l, l.Flush(l.EndOffset())), l.Dir().Checkpoints().WriteRecoveryPoints())
-		})
+		n.syncLog(l)
 	}
 	switch f.Broker {
 	case brokerRunning:
@@ -219,23 +225,25 @@ func (d *partitions) strike(r *rand.Rand, n *raftNode, l *storage.Log, f FileFau
 	d.c.Stats["files lost"]++
 	d.struck[rotPlace{n.id, l.Partition().Partition}] = true
 	d.c.inspect(func() error {
-		if f.Segment == everySegment {
+		switch {
+		case f.Segment == everySegment:
 			return errors.Join(n.disk.RemoveAll(l.Path()), n.disk.SyncDir(l.Dir().Path()))
-		}
-		switch f.Loss {
-		case allRemoved:
-			for _, suffix := range []string{".index", ".timeindex", ".txnindex"} {
-				if err := n.disk.Remove(strings.TrimSuffix(s.name, ".log") + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return err
-				}
-			}
-			fallthrough
-		case logRemoved:
-			return errors.Join(n.disk.Remove(s.name), n.disk.SyncDir(l.Path()))
+		case f.Loss == allRemoved:
+			return n.removeSegment(s, ".index", ".timeindex", ".txnindex")
+		case f.Loss == logRemoved:
+			return n.removeSegment(s)
 		}
 		n.cutOpenFile = n.up
 		return truncateFile(n.disk, s.name, size)
 	})
+}
+
+// removeSegment removes a .log file, and the segment's files with some other suffixes.
+func (n *raftNode) removeSegment(s file, others ...string) (err error) {
+	for _, suffix := range others {
+		err = errors.Join(err, logfile.UnlessNotExist(n.disk.Remove(strings.TrimSuffix(s.name, ".log")+suffix)))
+	}
+	return errors.Join(err, n.disk.Remove(s.name), n.disk.SyncDir(path.Dir(s.name)))
 }
 
 func truncateFile(disk vfs.FS, name string, size int) error {

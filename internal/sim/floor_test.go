@@ -139,7 +139,7 @@ func (b *blackout) removeSyncedRecords(n *raftNode) {
 	b.Stats["synced records lost"]++
 	b.w.Log("n%d loses its newest segment", n.id)
 	l := b.replica(n.id).Log()
-	b.inspect(func() error { return errors.Join(l.Flush(l.EndOffset()), l.Dir().Checkpoints().WriteRecoveryPoints()) })
+	n.syncLog(l)
 	b.lostSynced[n.id], n.lostEnds = len(b.replicas) > 1, true // an only replica has nothing to wait for
 	n.crashWith(true, false)
 	newest := b.data.newestSegments(n, l.Path(), 1)[0]
@@ -245,7 +245,7 @@ func (b *blackout) checkSurvivors(survived []record.Batch) {
 }
 
 // floorMutants break the rules of elections after a failure.
-var floorMutants = []lossMutant{
+var floorMutants = []smallMutant{
 	{"WaitForEver", "the wait for an unsynced tail ends", mutant.Edit{waitFile, `f.Loss == UnsyncedTail && f.TailWait >= 0`, `false`}, runBlackouts},
 	{"WaitForEverUnderKafka", "a ranked replica is reported as whole to Kafka's controllers", mutant.Edit{waitFile, `return f.rankedLimit()`, ``}, runBlackouts},
 	{"NoWaitForTail", "a partition waits for a better copy", mutant.Edit{waitFile, `return f.TailWait, f.runs`, `return 0, f.runs`}, runBlackouts},

@@ -162,10 +162,8 @@ func (p *idempotent) send(n *raftNode, s *sequenced) {
 			// leader or by one that has loaded its producers from a snapshot, which contains only
 			// the last batch of each.
 			leads, epoch := false, kafka.LeaderEpoch(0)
-			if n.up && n.broker != nil && n.broker.replicas != nil {
-				if r, err := n.broker.replicas.Lookup(topicName, p.partition); err == nil {
-					leads, epoch = r.Leads()
-				}
+			if r := n.replicaOf(topicName, p.partition); r != nil {
+				leads, epoch = r.Leads()
 			}
 			if leads && n.id == s.leader && epoch == s.epoch && p.d.leadsNewest(n, topicName, p.partition) {
 				p.d.c.w.Fail("E2", "node %d refuses record %d of producer %d as out of order", n.id, s.id, p.producer)

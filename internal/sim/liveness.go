@@ -185,10 +185,9 @@ func (b *broker) afterDisk(f func()) bool {
 	}
 	b.waiting++
 	b.n.c.Stats["slow calls"]++
-	b.in(d, func() error {
+	b.later(d, func() {
 		b.waiting--
 		f()
-		return nil
 	})
 	return true
 }
@@ -223,11 +222,9 @@ func (b *broker) clients() (c liveness.Clients) {
 func (w *watching) probe(name string) {
 	b := w.b
 	b.n.c.Stats["probes"]++
-	b.in(b.n.diskDelay(), func() error {
-		b.in(b.n.diskDelay()+time.Millisecond, func() error {
+	b.later(b.n.diskDelay(), func() {
+		b.later(b.n.diskDelay()+time.Millisecond, func() {
 			w.machine.Probed(b.n.clock(), name, b.dir().Space().Probe() == nil)
-			return nil
 		})
-		return nil
 	})
 }

@@ -7,11 +7,7 @@ import (
 )
 
 // livenessMutants break rules of the failure detection.
-var livenessMutants = []struct {
-	name, rule string
-	edits      []mutant.Edit
-	run        simulation
-}{
+var livenessMutants = []mutantOf[simulation]{
 	// Signs of life.
 	{"MetadataFetchIsNoSign", "a metadata fetch is a sign of life", []mutant.Edit{
 		{"api/liveness.go", `if cluster == nil || *cluster == c.ClusterID {`, `if false {`},

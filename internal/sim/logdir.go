@@ -667,10 +667,7 @@ func (d *partitions) failDir(r *rand.Rand) {
 		for _, l := range logs {
 			errs = append(errs, d.dropUnsynced(n, l))
 		}
-		b.in(upTo(r, 1+upTo(r, longestFault)), func() error {
-			b.spawn(func(t *task) { b.revive(r, t) })
-			return nil
-		})
+		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })
 		return errors.Join(errs...)
 	})
 }

@@ -6,14 +6,15 @@ import (
 	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
-// lossMutant breaks a rule of the packages metalog and logdirs.
-type lossMutant struct {
+// smallMutant is a mutant with one edit.
+type smallMutant struct {
 	name, rule string
 	edit       mutant.Edit
 	run        simulation
 }
 
-func lossMutants() []lossMutant {
+// lossMutants break rules of the packages metalog and logdirs.
+func lossMutants() []smallMutant {
 	const (
 		opening, refetch = "node/metalog/start.go", "node/metalog/refetch.go"
 		trust, revival   = "node/logdirs/trust.go", "node/logdirs/revival.go"
@@ -26,7 +27,7 @@ func lossMutants() []lossMutant {
 	short := losing("plain/stopped/newest/cut-between", eligible)
 	revived := losing("plain/disk", eligible)
 	restarted := losing("plain/disk", func(c *RaftConfig, d *DataConfig) { eligible(c, d); c.StopEvery = 2 * time.Second })
-	return []lossMutant{
+	return []smallMutant{
 		{"EmptyMetadataVotes", "a metadata log without the format's checkpoint is lost", mutant.Edit{opening, `records || formatted ||`, `true || formatted ||`}, m["Wiped"]},
 		{"ShortMetadataVotes", "a metadata log below its recovery point lacks records", mutant.Edit{opening, `if end >= synced {`, `if true {`}, m["Short"]},
 		{"OpenRemovedMetadata", "a lost metadata log is noticed before a new one is created", mutant.Edit{opening, `case synced > 0:`, `case false:`}, m["OnlyCopyRemoved"]},

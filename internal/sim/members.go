@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -104,26 +105,14 @@ func (m *member) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration,
 
 // find looks for the coordinator.
 func (m *member) find() {
-	nodes := m.d.c.nodes
-	n := nodes[m.d.c.w.Rand("group").IntN(len(nodes))]
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorKey, req.CoordinatorKeys = groupName, []string{groupName}
-	m.ask(n.id, req, 2*time.Second, func(r kmsg.Response, err error) {
-		if err == nil {
-			resp := r.(*kmsg.FindCoordinatorResponse)
-			if len(resp.Coordinators) == 1 && resp.Coordinators[0].ErrorCode == 0 {
-				m.node = kafka.BrokerID(resp.Coordinators[0].NodeID)
-				m.begin()
-				return
-			}
-		}
-		m.again(m.find)
-	})
+	n := m.d.c.anyNode(m.d.c.w.Rand("group"))
+	m.to.get(m.d.c.net, m.id, n.id, 5).findCoordinator(0, groupName, m.begin, func() { m.again(m.find) })
 }
 
 // begin commits the group's first offset and joins. Without an offset, the coordinator would delete
 // the group whenever it is empty, and the next one would reuse the same generations.
-func (m *member) begin() {
+func (m *member) begin(coordinator kafka.BrokerID) {
+	m.node = coordinator
 	if m.d.groups.begun {
 		m.join()
 		return
@@ -181,11 +170,7 @@ func (m *member) join() {
 			m.join()
 			return
 		}
-		if resp == nil {
-			m.failed(err, 0)
-			return
-		}
-		if m.failed(err, resp.ErrorCode) {
+		if m.failed(err, 0) || m.failed(nil, resp.ErrorCode) {
 			return
 		}
 		m.name, m.generation = resp.MemberID, resp.Generation
@@ -212,11 +197,7 @@ func (m *member) sync(joined *kmsg.JoinGroupResponse) {
 	}
 	m.ask(m.node, req, 10*time.Second, func(r kmsg.Response, err error) {
 		resp, _ := r.(*kmsg.SyncGroupResponse)
-		if resp == nil {
-			m.failed(err, 0)
-			return
-		}
-		if m.failed(err, resp.ErrorCode) {
+		if m.failed(err, 0) || m.failed(nil, resp.ErrorCode) {
 			return
 		}
 		check := m.d.groups
@@ -255,12 +236,7 @@ func (m *member) start(partitions []byte) {
 		ids[i] = int32(p)
 		before[int32(p)] = m.d.groups.committed[int32(p)]
 	}
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group, req.Topics, req.RequireStable = groupName, []kmsg.OffsetFetchRequestTopic{{Topic: topicName, Partitions: ids}}, true
-	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.Topics, g.MemberEpoch = groupName, []kmsg.OffsetFetchRequestGroupTopic{{Topic: topicName, Partitions: ids}}, -1
-	req.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	m.ask(m.node, atMost{req, 9}, 5*time.Second, func(r kmsg.Response, err error) {
+	m.ask(m.node, atMost{offsetsRequest(groupName, ids...), 9}, 5*time.Second, func(r kmsg.Response, err error) {
 		resp, _ := r.(*kmsg.OffsetFetchResponse)
 		if resp == nil || len(resp.Groups) != 1 {
 			m.failed(err, kerr.NotCoordinator.Code)
@@ -300,11 +276,7 @@ func (m *member) work() {
 		req.Group, req.MemberID, req.Generation, req.InstanceID = groupName, m.name, m.generation, m.instance
 		m.ask(m.node, req, 3*time.Second, func(r kmsg.Response, err error) {
 			resp, _ := r.(*kmsg.HeartbeatResponse)
-			if resp == nil {
-				m.failed(err, 0)
-				return
-			}
-			if !m.failed(err, resp.ErrorCode) {
+			if !m.failed(err, 0) && !m.failed(nil, resp.ErrorCode) {
 				m.again(m.work)
 			}
 		})
@@ -315,12 +287,7 @@ func (m *member) work() {
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topicName
 	sent := map[int32]int64{}
-	var ids []int32
-	for p := range m.positions {
-		ids = append(ids, p)
-	}
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range slices.Sorted(maps.Keys(m.positions)) {
 		m.positions[id] += int64(1 + r.IntN(10))
 		sent[id] = m.positions[id]
 		p := kmsg.NewOffsetCommitRequestTopicPartition()

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,24 +31,21 @@ func TestMutants(t *testing.T) {
 	standbyMutants(t, of("standby"))
 	checkStandbyDeletions(t, runs)
 	for _, m := range raftMutants {
-		add(m.name, m.rule, m.edits, quorum(m.change))
+		add(m.name, m.rule, m.edits, quorum(m.runs))
 	}
 	for _, m := range dataMutants {
-		add(m.name, m.rule, m.edits, cluster(m.change))
+		add(m.name, m.rule, m.edits, cluster(m.runs))
 	}
 	for _, m := range replicationMutants {
-		add(m.name, m.rule, m.edits, operated(m.change))
+		add(m.name, m.rule, m.edits, operated(m.runs))
 	}
 	for _, m := range livenessMutants {
-		add(m.name, m.rule, m.edits, m.run)
+		add(m.name, m.rule, m.edits, m.runs)
 	}
 	for _, m := range salvageMutants {
-		add(m.name, m.rule, m.edits, lostQuorum(m.change))
+		add(m.name, m.rule, m.edits, lostQuorum(m.runs))
 	}
-	for _, m := range append(lossMutants(), floorMutants...) {
-		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
-	}
-	for _, m := range rackMutants {
+	for _, m := range slices.Concat(lossMutants(), floorMutants, rackMutants) {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
 	}
 	for _, m := range rotMutants {
@@ -92,15 +90,16 @@ func forgetful(c *RaftConfig) {
 	c.Voters, c.ReconfigureEvery, c.ReplaceEvery, c.ForgetEvery = 3, 0, 0, time.Second
 }
 
-type quorumMutant struct {
+// mutantOf is a mutant and the runs that notice it. These are a simulation, or a change of the
+// configuration that makes situations more frequent in which the rule matters. That may be nil.
+type mutantOf[Runs any] struct {
 	name, rule string
 	edits      []mutant.Edit
-	// change makes situations more frequent in which the rule matters. It may be nil.
-	change func(*RaftConfig)
+	runs       Runs
 }
 
 // raftMutants break rules of the metadata quorum. TestRaft's runs notice them.
-var raftMutants = []quorumMutant{
+var raftMutants = []mutantOf[func(*RaftConfig)]{
 	{"VoteNotPersisted", "a vote is written before it is answered", []mutant.Edit{
 		{"quorum/raft/raft.go", `r.ready.Persist.Election = &e`, `if e.Voted.ID == kafka.NoBroker { r.ready.Persist.Election = &e }`},
 	}, nil},
@@ -315,7 +314,7 @@ var raftMutants = []quorumMutant{
 }
 
 // salvageMutants break rules of the recovery from a lost quorum. TestSalvage's runs notice them.
-var salvageMutants = []quorumMutant{
+var salvageMutants = []mutantOf[func(*RaftConfig)]{
 	{"AnyLength", "within an epoch, the longest copy is the best", []mutant.Edit{
 		{"quorum/salvage/best.go", `cmp.Compare(a.End, b.End)`, `0`},
 		{"quorum/salvage/best.go", `return voters > 0 &&`, `return false &&`}, // R3 would notice, but R2 must
@@ -330,11 +329,7 @@ var salvageMutants = []quorumMutant{
 
 // dataMutants break rules of controllers, brokers and coordinators. TestPartitions' runs notice
 // them.
-var dataMutants = []struct {
-	name, rule string
-	edits      []mutant.Edit
-	change     func(*DataConfig) // as in quorumMutant
-}{
+var dataMutants = []mutantOf[func(*DataConfig)]{
 	{"OneConnection", "a broker's requests to the controller don't share the connection of the quorum", []mutant.Edit{
 		// A request that waits for a commit would hold up the Fetch that brings the commit about.
 		{"sim/broker.go", `purposeOf(req)`, `forQuorum`},

@@ -120,7 +120,7 @@ func (d *partitions) operate(end time.Time) {
 
 // administer sends a request to a broker once. It calls answered if there is a response.
 func (d *partitions) administer(to *raftNode, req kmsg.Request, answered func(kmsg.Response)) {
-	k := &client{n: d.c.net, from: outside, to: to.id, listener: brokerListener, inFlight: 1}
+	k := to.visitor()
 	k.request(req, 0, 2*time.Second, func(m kmsg.Response, err error) {
 		if err == nil {
 			answered(m)
@@ -149,9 +149,7 @@ func (d *partitions) reassign(r *rand.Rand) {
 		}
 	}
 	d.c.w.Log("reassign partition %d to %v", p.Partition, p.Replicas)
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topicName, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
-	d.administer(d.c.anyNode(r), req, func(m kmsg.Response) {
+	d.administer(d.c.anyNode(r), assignRequest(topicName, p.Partition, p.Replicas...), func(m kmsg.Response) {
 		if t := m.(*kmsg.AlterPartitionAssignmentsResponse).Topics; len(t) == 1 && t[0].Partitions[0].ErrorCode == 0 {
 			d.c.Stats[stat]++
 		}
@@ -204,15 +202,6 @@ func (d *partitions) lowerMinISR() {
 func (d *partitions) configRequest(key, value string) kmsg.Request {
 	d.c.w.Log("set %s=%s", key, value)
 	return topicConfigRequest(topicName, key, value)
-}
-
-func topicConfigRequest(topic, key, value string) *kmsg.IncrementalAlterConfigsRequest {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
-	}}
-	return req
 }
 
 func (d *partitions) countChange(key string, m kmsg.Response) {

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -229,13 +230,7 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c.data.held = map[placement]bool{}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
-		err := n.disk.Mkdir("logs")
-		if err == nil {
-			err = n.disk.SyncDir("")
-		}
-		if err != nil {
-			w.Fail("S", "format node %d: %v", n.id, err)
-		}
+		c.inspect(func() error { return errors.Join(n.disk.Mkdir("logs"), n.disk.SyncDir("")) })
 	}
 	return c
 }
@@ -301,38 +296,30 @@ func (d *partitions) workload(until time.Time) {
 	d.operate(d.c.w.Now.Add(d.c.cfg.Chaos))
 }
 
-// createTopic sends the request to a random broker, which forwards it to the active controller. It
-// retries every second until the topic exists.
+// createTopic creates the run's own topic.
 func (d *partitions) createTopic() {
-	if d.newest.Topic(topicName) != nil || d.undeleting {
-		return
-	}
-	w := d.c.w
-	w.After(time.Second, d.createTopic)
-	n := d.c.nodes[w.Rand("topic").IntN(len(d.c.nodes))]
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 5000
-	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topicName, int32(d.cfg.Partitions), int16(d.cfg.Replicas)
-	for i, replicas := range d.cfg.Assignment {
-		t.NumPartitions, t.ReplicationFactor = -1, -1
-		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
-	}
-	minISR := fmt.Sprint(d.cfg.MinISR)
+	minISR := d.cfg.MinISR
 	if d.cfg.Operations.MinISR {
-		minISR = "3"
+		minISR = 3
 	}
-	t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "min.insync.replicas", Value: &minISR})
+	t := placedTopic(topicName, minISR, d.cfg.Partitions, d.cfg.Replicas)
+	if d.cfg.Assignment != nil {
+		t = newTopic(topicName, minISR, d.cfg.Assignment...)
+	}
 	if d.cfg.Files.Policy != "" {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: policyKey, Value: new("compact")})
 	}
-	req.Topics = append(req.Topics, t)
-	k := &client{n: d.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
-	k.request(req, 0, 10*time.Second, func(m kmsg.Response, err error) {
-		if err == nil {
-			w.Log("topic created through n%d: %d", n.id, m.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
-		}
-	})
+	d.create(t)
+}
+
+// create sends the request to a random broker, which forwards it to the active controller. It
+// retries every second until the topic exists.
+func (d *partitions) create(t kmsg.CreateTopicsRequestTopic) {
+	if d.newest.Topic(t.Topic) != nil || (d.undeleting && t.Topic == topicName) {
+		return
+	}
+	d.c.w.After(time.Second, func() { d.create(t) })
+	d.c.anyNode(d.c.w.Rand("topic")).visitor().request(createRequest(t), 0, 10*time.Second, func(kmsg.Response, error) {})
 }
 
 // producer writes one record at a time.
@@ -391,33 +378,21 @@ func (p *producer) produce() {
 	req.Acks, req.TimeoutMillis = p.acks, 2000
 	req.Topics = toPartition(topicName, partition, batch)
 	k := p.to.get(p.d.c.net, p.id, n.id, 5)
-	k.send(&call{key: 0, min: 3, max: 12,
-		encode: func(v int16) []byte {
-			req.Version = v
-			return req.AppendTo(nil)
-		},
-		done: func(v int16, body []byte, err error) {
-			next()
-			if err != nil {
-				return
-			}
-			resp := kmsg.NewPtrProduceResponse()
-			resp.Version = v
-			if err := resp.ReadFrom(body); err != nil || len(resp.Topics) != 1 {
-				w.Fail("X1", "answer to Produce: %v", err)
-				return
-			}
-			switch q := &resp.Topics[0].Partitions[0]; {
-			case q.ErrorCode != 0:
-				p.d.c.Stats[fmt.Sprintf("produce error %d", q.ErrorCode)]++
-			case p.acks == 1: // the record may still be lost, so its result stays unknown
-				p.d.c.Stats["acks=1"]++
-			default:
-				p.d.acked(partition, q.BaseOffset, id)
-				p.d.recorder.sent(op, q.BaseOffset)
-			}
-		},
-	}, 5*time.Second)
+	k.request(atMost{req, 12}, 3, 5*time.Second, func(m kmsg.Response, err error) {
+		next()
+		if err != nil {
+			return
+		}
+		switch q := &m.(*kmsg.ProduceResponse).Topics[0].Partitions[0]; {
+		case q.ErrorCode != 0:
+			p.d.c.Stats[fmt.Sprintf("produce error %d", q.ErrorCode)]++
+		case p.acks == 1: // the record may still be lost, so its result stays unknown
+			p.d.c.Stats["acks=1"]++
+		default:
+			p.d.acked(partition, q.BaseOffset, id)
+			p.d.recorder.sent(op, q.BaseOffset)
+		}
+	})
 }
 
 // leader returns a broker that believes it leads a partition of the topic, or nil.
@@ -427,10 +402,7 @@ func (d *partitions) leader(partition int32) *raftNode { return d.leaderOf(topic
 func (d *partitions) leaderOf(topic string, partition int32) *raftNode {
 	var found []*raftNode
 	for _, n := range d.c.nodes {
-		if !n.up || n.broker == nil || n.broker.table == nil {
-			continue
-		}
-		if r, err := n.broker.replicas.Lookup(topic, partition); err == nil {
+		if r := n.replicaOf(topic, partition); r != nil && n.serves() {
 			if leads, _ := r.Leads(); leads {
 				found = append(found, n)
 			}
@@ -445,11 +417,16 @@ func (d *partitions) leaderOf(topic string, partition int32) *raftNode {
 // leadsNewest reports whether a broker leads a partition according to the newest metadata. A former
 // leader that hasn't heard of its successor yet may return outdated offsets.
 func (d *partitions) leadsNewest(n *raftNode, topic string, partition int32) bool {
-	if t := d.newest.Topic(topic); t != nil {
-		p, ok := t.Partition(partition)
-		return ok && p.Leader == n.id
+	return d.c.stateOf(topic, partition).Leader == n.id
+}
+
+// stateOf returns a partition. If it doesn't exist, it has no leader and no replicas.
+func (c *RaftCluster) stateOf(topic string, id int32) metadata.Partition {
+	if t := c.data.newest.Topic(topic); t != nil && t.Has(id) {
+		p, _ := t.Partition(id)
+		return p
 	}
-	return false
+	return metadata.Partition{Leader: kafka.NoBroker}
 }
 
 // partition returns the newest committed state of a partition and whether the partition exists.

@@ -194,9 +194,7 @@ var raisedUnnoticed = onSites(func(s siteScript) {
 // loweredWithoutLeader lowers the setting while both replicas of a partition are away. One of them
 // returns long before the other.
 var loweredWithoutLeader = onSites(func(s siteScript) {
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topicName, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{4, 5}}}}}
-	s.data.administer(s.node(3), req, func(kmsg.Response) {})
+	s.data.administer(s.node(3), assignRequest(topicName, 0, 4, 5), func(kmsg.Response) {})
 	s.pass(time.Second)
 	s.node(4).isolate(20 * time.Second)
 	s.node(5).isolate(40 * time.Second)
@@ -213,11 +211,7 @@ func lateMetadata(c *RaftConfig, d *DataConfig) {
 	d.Timeouts, d.Operations.Stall, d.Operations.MinISR, d.MinISR = shortTimeouts, 4*time.Second, false, 1
 }
 
-var rackMutants = []struct {
-	name, rule string
-	edit       mutant.Edit
-	run        simulation
-}{
+var rackMutants = []smallMutant{
 	{"CommitInOneRack", "the high watermark waits for the racks", mutant.Edit{"partition/replication/leader.go", `l.lacksRack = !l.spans(p.ISR)`, ``}, lostSite},
 	{"ForgetOtherSite", "the last member in a needed rack stays eligible", mutant.Edit{"cluster/controller/change.go", `&& b.racks.Met(b.replicas, b.adding, b.isr) {`, `{`}, lostSite},
 	{"KeepOldRackRule", "leaders follow the setting", mutant.Edit{"partition/replica/set.go", `defer s.applyRacks(now)`, ``}, lostSite},

@@ -181,10 +181,6 @@ func (c *RaftCluster) String() string {
 	return fmt.Sprintf("%v, data %+v", c.cfg, c.data.cfg)
 }
 
-// commits returns the check that tracks which records are committed, based on the records applied
-// by nodes.
-func (c *RaftCluster) commits() *commitCheck { return c.commit }
-
 func (c *RaftCluster) node(id kafka.BrokerID) *raftNode {
 	id -= c.cfg.IDOffset
 	if id < 1 || int(id) > len(c.nodes) {
@@ -364,11 +360,7 @@ func (c *RaftCluster) heal() {
 		if !n.up {
 			n.start()
 		} else {
-			todo := n.inbox
-			n.inbox = nil
-			for _, f := range todo {
-				f()
-			}
+			n.drainInbox()
 		}
 	}
 }

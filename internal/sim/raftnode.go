@@ -622,13 +622,25 @@ func (n *raftNode) pause(d time.Duration) {
 		if n.life != life || w.Now.Before(n.paused) {
 			return
 		}
-		todo := n.inbox
-		n.inbox = nil
-		for _, f := range todo {
-			f()
-		}
+		n.drainInbox()
 		n.do(life, func() error { return n.replica.Step(n.clock(), raft.Tick{}) })
 	})
+}
+
+// drainInbox runs the events that came during a pause.
+func (n *raftNode) drainInbox() {
+	todo := n.inbox
+	n.inbox = nil
+	for _, f := range todo {
+		f()
+	}
+}
+
+// kill ends the process, if it runs. The disk loses nothing.
+func (n *raftNode) kill() {
+	if n.up {
+		n.crashWith(true, true)
+	}
 }
 
 // crash terminates the process without warning, with or without a power failure. Unsynced data may
@@ -717,10 +729,9 @@ func (n *raftNode) stop() {
 	}
 	if b := n.broker; b != nil && b.lifecycle.State() < lifecycle.ShuttingDown {
 		if b.lifecycle.State() != lifecycle.PendingControlledShutdown {
-			n.do(life, func() error {
+			n.perform(life, func() {
 				w.Log("n%d hands over its partitions", n.id)
 				b.lifecycle.Stop(n.clock())
-				return nil
 			})
 		}
 		w.After(20*time.Millisecond, func() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -80,33 +81,26 @@ func (c *RaftCluster) addVoter(l, n *raftNode, ack bool, done func(code int16)) 
 	m.Listeners = append(m.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Listener, Host: e.Host, Port: e.Port})
 	c.w.Log("n%d is asked to add %v", l.id, n.key())
 	c.voters.asked[n.key()] = true
-	c.administrator(l.id).request(m, m.Version, 30*time.Second, func(resp kmsg.Response, err error) {
-		if err != nil {
-			done(kerr.RequestTimedOut.Code)
-			return
-		}
-		code := resp.(*kmsg.AddRaftVoterResponse).ErrorCode
-		c.w.Log("n%d answers about the addition of n%d: %v", l.id, n.id, kerr.ForCode(code))
-		if code == 0 {
-			c.Stats["voters added"]++
-		}
-		done(code)
-	})
+	c.changeVoters(l, m, "voters added", done)
 }
 
 func (c *RaftCluster) removeVoter(l *raftNode, key raft.ReplicaKey, done func(code int16)) {
 	m := kmsg.NewPtrRemoveRaftVoterRequest()
 	m.ClusterID, m.VoterID, m.VoterDirectoryID = kmsg.StringPtr(clusterID), int32(key.ID), key.Directory
 	c.w.Log("n%d is asked to remove %v", l.id, key)
-	c.administrator(l.id).request(m, m.Version, 30*time.Second, func(resp kmsg.Response, err error) {
+	c.changeVoters(l, m, "voters removed", done)
+}
+
+func (c *RaftCluster) changeVoters(l *raftNode, req kmsg.Request, stat string, done func(code int16)) {
+	c.administrator(l.id).request(req, req.GetVersion(), 30*time.Second, func(resp kmsg.Response, err error) {
 		if err != nil {
 			done(kerr.RequestTimedOut.Code)
 			return
 		}
-		code := resp.(*kmsg.RemoveRaftVoterResponse).ErrorCode
-		c.w.Log("n%d answers about the removal of n%d: %v", l.id, key.ID, kerr.ForCode(code))
+		code := schema.ErrorCode(resp)
+		c.w.Log("n%d answers about %s: %v", l.id, stat, kerr.ForCode(code))
 		if code == 0 {
-			c.Stats["voters removed"]++
+			c.Stats[stat]++
 		}
 		done(code)
 	})
@@ -131,9 +125,7 @@ func (c *RaftCluster) replaceDisk(n *raftNode) {
 			return
 		}
 	}
-	if n.up {
-		n.crashWith(true, true)
-	}
+	n.kill()
 	c.w.Log("n%d loses its disk", n.id)
 	c.Stats["disks replaced"]++
 	c.commit.lost[n.key()] = n.durable

@@ -8,11 +8,7 @@ import (
 
 // replicationMutants break rules of partition leaders, followers and their elections.
 // TestOperations' runs notice them.
-var replicationMutants = []struct {
-	name, rule string
-	edits      []mutant.Edit
-	change     func(*RaftConfig, *DataConfig) // as in quorumMutant
-}{
+var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 	// The ISR (KIP-903, KIP-966).
 	{"AnyIncarnation", "a new process doesn't inherit the registration of the previous one", []mutant.Edit{
 		{"cluster/controller/brokers.go", `old != nil && old.Incarnation == kafka.UUID(req.IncarnationID)`, `old != nil`},

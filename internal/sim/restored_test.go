@@ -117,9 +117,7 @@ func (n *raftNode) copyVolumes() volumes { return volumes{n.backUp("data"), n.ba
 // checks begin again, because a restore takes back what was committed.
 func (c *RaftCluster) restoredFrom(copies []volumes) *RaftCluster {
 	for _, n := range c.nodes {
-		if n.up {
-			n.crashWith(true, true)
-		}
+		n.kill()
 	}
 	next := NewDataCluster(c.w, c.cfg, c.data.cfg)
 	next.logger = c.logger

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -110,11 +108,9 @@ func (g *rig) lose(n *raftNode, s file) {
 		g.Log("n%d: FILE FAULT: %d bytes remain of %s", n.id, size, s.name)
 		must(truncateFile(n.disk, s.name, size))
 	} else {
-		suffixes := []string{".log", ".index", ".timeindex", ".txnindex", ".snapshot"}[:[]int{1, 4, 5}[g.rand.IntN(3)]]
-		g.Log("n%d: FILE FAULT: %s loses %v", n.id, s.name, suffixes)
-		for _, suffix := range suffixes {
-			must(logfile.UnlessNotExist(n.disk.Remove(strings.TrimSuffix(s.name, ".log") + suffix)))
-		}
+		others := []string{".index", ".timeindex", ".txnindex", ".snapshot"}[:[]int{0, 3, 4}[g.rand.IntN(3)]]
+		g.Log("n%d: FILE FAULT: %s is removed, with %v", n.id, s.name, others)
+		must(n.removeSegment(s, others...))
 	}
 	g.halt(n)
 }
@@ -129,7 +125,7 @@ func (g *rig) damage() string {
 			continue
 		}
 		for _, r := range n.broker.all() {
-			l, p := r.Log(), g.stateOf(r.Partition().Topic, r.Partition().Partition)
+			l, p := r.Log(), g.c.stateOf(r.Partition().Topic, r.Partition().Partition)
 			mayLead := p.InISR(n.id) && g.image().Broker(n.id).HasDirectory(p.Directory(n.id))
 			rotten := slices.ContainsFunc(n.segmentsOf(l), file.damaged)
 			if !mayLead || rotten || l.Damage() != nil || l.Incomplete() {

@@ -74,10 +74,7 @@ func (d director) begin(f func()) {
 
 // begin starts a task that ends with the process.
 func (b *broker) begin(f func()) {
-	b.soon(func() error {
-		b.spawn(func(*task) { f() })
-		return nil
-	})
+	b.later(0, func() { b.spawn(func(*task) { f() }) })
 }
 
 // forever returns a task that calls f with random pauses.
@@ -195,9 +192,6 @@ func (g *rig) image() *metadata.Image { return g.c.data.newest }
 
 func (g *rig) anyBroker() *raftNode { return g.brokers[g.rand.IntN(len(g.brokers))] }
 
-// serves reports whether a broker has finished its start.
-func (n *raftNode) serves() bool { return n.up && n.broker != nil && n.broker.table != nil }
-
 // boot starts the nodes that are down, and waits until each serves or has ended again.
 func (g *rig) boot(nodes ...*raftNode) {
 	for _, n := range nodes {
@@ -216,9 +210,7 @@ func (g *rig) boot(nodes ...*raftNode) {
 // halt kills processes. Their disks lose nothing.
 func (g *rig) halt(nodes ...*raftNode) {
 	for _, n := range nodes {
-		if n.up {
-			n.crashWith(true, true)
-		}
+		n.kill()
 	}
 	for _, n := range nodes {
 		g.fenceEnded(n)
@@ -397,15 +389,13 @@ const holdKey = "highwater.recovery.hold.deletions"
 // create creates a topic with a replica of each partition on each of the nodes. It returns nil if
 // there is no such topic afterwards.
 func (g *rig) create(name string, partitions int32, nodes ...*raftNode) *metadata.Topic {
-	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
-	for id := range partitions {
-		a := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: id}
+	assignment := make([][]int32, partitions)
+	for id := range assignment {
 		for _, i := range g.rand.Perm(len(nodes)) {
-			a.Replicas = append(a.Replicas, int32(nodes[i].id))
+			assignment[id] = append(assignment[id], int32(nodes[i].id))
 		}
-		t.ReplicaAssignment = append(t.ReplicaAssignment, a)
 	}
-	g.decide(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{t}})
+	g.decide(createRequest(newTopic(name, 0, assignment...)))
 	return g.image().Topic(name)
 }
 
@@ -415,41 +405,18 @@ func (g *rig) delete(id kafka.TopicID) int16 {
 	return g.decide(req).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode
 }
 
-// stateOf returns a partition. If it doesn't exist, it has no leader and no replicas.
-func (g *rig) stateOf(topic string, id int32) metadata.Partition {
-	if t := g.image().Topic(topic); t != nil && t.Has(id) {
-		p, _ := t.Partition(id)
-		return p
-	}
-	return metadata.Partition{Leader: kafka.NoBroker}
-}
-
 // prefer asks for the election of a replica of partition 0.
 func (g *rig) prefer(topic string, n *raftNode) {
-	replicas := kafka.Int32s(g.stateOf(topic, 0).Replicas)
+	replicas := kafka.Int32s(g.c.stateOf(topic, 0).Replicas)
 	i := slices.Index(replicas, int32(n.id))
 	replicas[0], replicas[i] = replicas[i], replicas[0]
-	g.assign(topic, replicas...)
+	g.decide(assignRequest(topic, 0, replicas...))
 	g.decide(&kmsg.ElectLeadersRequest{Topics: []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{0}}}})
-}
-
-func (g *rig) assign(topic string, replicas ...int32) {
-	g.decide(&kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
-		Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}},
-	}}})
-}
-
-// replicaOf returns a broker's replica, or nil.
-func (n *raftNode) replicaOf(topic string, id int32) (r *replica.Replica) {
-	if n.broker != nil && n.broker.replicas != nil {
-		r, _ = n.broker.replicas.Lookup(topic, id)
-	}
-	return r
 }
 
 // leaderOf returns nil unless the partition's leader runs and knows that it leads.
 func (g *rig) leaderOf(topic string, id int32) *replica.Replica {
-	p := g.stateOf(topic, id)
+	p := g.c.stateOf(topic, id)
 	if p.Leader == kafka.NoBroker {
 		return nil
 	}
@@ -462,7 +429,7 @@ func (g *rig) leaderOf(topic string, id int32) *replica.Replica {
 }
 
 func (g *rig) awaitLeader(topic string, id int32) *replica.Replica {
-	g.await("a leader", func() string { return unless(g.leaderOf(topic, id) != nil, g.stateOf(topic, id)) })
+	g.await("a leader", func() string { return unless(g.leaderOf(topic, id) != nil, g.c.stateOf(topic, id)) })
 	return g.leaderOf(topic, id)
 }
 

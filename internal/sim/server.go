@@ -63,11 +63,7 @@ func address(id kafka.BrokerID) netip.AddrPort {
 func (s *serverConn) receive(f frame) {
 	if s.h.process() != s.process || s.h.listener(s.k.client.listener) == nil {
 		if s.h.power() { // the machine doesn't know this connection, so it resets it
-			s.k.down.send(func() {
-				if !s.k.broken {
-					s.k.client.lost(s.k, errDisconnected)
-				}
-			})
+			s.k.down.send(s.k.reset)
 		}
 		return
 	}
@@ -222,11 +218,7 @@ func (s *serverConn) answer() {
 // hangUp closes the connection from the server's side. Data sent before that still arrives.
 func (s *serverConn) hangUp() {
 	s.end()
-	s.k.down.send(func() {
-		if !s.k.broken {
-			s.k.client.lost(s.k, errDisconnected)
-		}
-	})
+	s.k.down.send(s.k.reset)
 }
 
 // content returns the body of a response, including the parts that come from files.

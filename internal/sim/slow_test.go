@@ -30,7 +30,7 @@ func (s *trial) slowness() time.Duration {
 // keepWriting sends a broker one record after the other for a topic, whatever it answers.
 func (s *trial) keepWriting(n *raftNode, topic string) {
 	batch := batchOf(record.DefaultBatchOptions(0), s.w.Now, nil, []byte("load"))
-	k := &client{n: s.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
+	k := n.visitor()
 	var write func()
 	write = func() {
 		req := &kmsg.ProduceRequest{Acks: 1, TimeoutMillis: 1000, Topics: toPartition(topic, 0, batch)}

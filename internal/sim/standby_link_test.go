@@ -133,7 +133,7 @@ func (s *side) takeOver() {
 }
 
 func (s *side) query(n *raftNode, q standby.Query) (*standby.Answer, error) {
-	k := &client{n: s.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
+	k := n.visitor()
 	defer k.leave()
 	return standby.AnswerOf(s.request(k, q.Request(), 30*time.Second))
 }

@@ -169,7 +169,7 @@ func (m *pairing) rejoinWithoutReplica() {
 	m.sleep(10 * time.Second)
 	problems := a.problems()
 	require(strings.Contains(problems, "Broker 6 ") && strings.Contains(problems, table+"-0"), "the status doesn't say what the rejoin waits for: %s", problems)
-	a.assign(table, 4, 5)
+	a.decide(assignRequest(table, 0, 4, 5))
 	m.until("the advice to help", func() bool { return !a.state.Filling })
 }
 

@@ -304,7 +304,7 @@ func (m *pairing) missFreeze() {
 	a, b := m.roles()
 	m.calm()
 	m.settle(false)
-	n := a.c.node(a.stateOf(stream, 0).Leader)
+	n := a.c.node(a.c.stateOf(stream, 0).Leader)
 	m.quiet = true
 	n.stallMetadata(true)
 	b.insist(standby.Order{Verb: standby.Switch, Force: true})

@@ -108,7 +108,7 @@ func (m *tiering) pretendRecovery() {
 
 func (m *tiering) set(key string, value any) { m.configure(tieredTopic, key, value) }
 
-func (m *tiering) state() metadata.Partition { return m.stateOf(tieredTopic, 0) }
+func (m *tiering) state() metadata.Partition { return m.c.stateOf(tieredTopic, 0) }
 
 func (m *tiering) leader() *raftNode {
 	m.awaitLeader(tieredTopic, 0)

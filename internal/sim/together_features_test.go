@@ -64,7 +64,7 @@ func deleteAndRestore(c *RaftCluster, end time.Time) {
 // hasSoundCopies reports whether each partition is in sync, and no disk is full or has failed.
 func (g *rig) hasSoundCopies() bool {
 	for id := range int32(g.c.data.cfg.Partitions) {
-		p := g.stateOf(topicName, id)
+		p := g.c.stateOf(topicName, id)
 		undamaged := slices.ContainsFunc(p.ISR, func(m kafka.BrokerID) bool { return !g.c.data.faulty(m, id) })
 		if !undamaged || len(p.ISR) < len(p.Replicas) {
 			return false

@@ -170,9 +170,7 @@ func (d *partitions) lowerTxnVersion() {
 	f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
 	f.Feature, f.MaxVersionLevel, f.UpgradeType = metadata.TransactionVersionFeature, d.cfg.TxnVersion, 2
 	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{f}
-	n := d.c.nodes[w.Rand("topic").IntN(len(d.c.nodes))]
-	k := &client{n: d.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
-	k.request(req, 1, 5*time.Second, func(kmsg.Response, error) {})
+	d.c.anyNode(w.Rand("topic")).visitor().request(req, 1, 5*time.Second, func(kmsg.Response, error) {})
 }
 
 // again calls f after a short random time, until the workload ends. The last transaction is left
@@ -212,24 +210,12 @@ func (p *txnProducer) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Dura
 // transaction.
 func (p *txnProducer) find() {
 	p.txn = nil
-	nodes := p.d.c.nodes
-	n := nodes[p.d.c.w.Rand("txns").IntN(len(nodes))]
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorType, req.CoordinatorKey, req.CoordinatorKeys = 1, p.name, []string{p.name}
-	p.ask(n.id, req, 2*time.Second, func(r kmsg.Response, err error) {
-		if err == nil {
-			resp := r.(*kmsg.FindCoordinatorResponse)
-			if len(resp.Coordinators) == 1 && resp.Coordinators[0].ErrorCode == 0 {
-				p.node = kafka.BrokerID(resp.Coordinators[0].NodeID)
-				p.init()
-				return
-			}
-		}
-		p.again(p.find)
-	})
+	n := p.d.c.anyNode(p.d.c.w.Rand("txns"))
+	p.to.get(p.d.c.net, p.id, n.id, 5).findCoordinator(1, p.name, p.init, func() { p.again(p.find) })
 }
 
-func (p *txnProducer) init() {
+func (p *txnProducer) init(coordinator kafka.BrokerID) {
+	p.node = coordinator
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &p.name, 3000
 	req.ProducerID, req.ProducerEpoch = kafka.NoProducerID, kafka.NoProducerEpoch
@@ -322,12 +308,7 @@ func (p *txnProducer) look(then func()) {
 		return
 	}
 	least := p.d.txns.committed(p)
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.RequireStable = true
-	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.Topics, g.MemberEpoch = p.group(), []kmsg.OffsetFetchRequestGroupTopic{{Topic: topicName, Partitions: []int32{0}}}, -1
-	req.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	p.ask(n.id, atMost{req, 9}, 5*time.Second, func(m kmsg.Response, err error) {
+	p.ask(n.id, atMost{offsetsRequest(p.group(), 0), 9}, 5*time.Second, func(m kmsg.Response, err error) {
 		if resp, _ := m.(*kmsg.OffsetFetchResponse); err == nil && resp.Groups[0].ErrorCode == 0 {
 			if got := resp.Groups[0].Topics[0].Partitions[0]; got.ErrorCode == 0 && p.d.leadsNewest(n, kafka.ConsumerOffsetsTopic, id) {
 				p.d.txns.offset(p, got.Offset, least)

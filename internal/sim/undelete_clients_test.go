@@ -132,7 +132,7 @@ func (m *undeletion) informGroups() {
 
 func (m *undeletion) askGroups(req kmsg.Request) kmsg.Response {
 	m.informGroups()
-	k := &client{n: m.c.net, from: outside, to: m.groups.id, listener: brokerListener, inFlight: 1}
+	k := m.groups.visitor()
 	defer k.leave()
 	resp, err := m.request(k, atMost{req, 9}, patience)
 	must(err)

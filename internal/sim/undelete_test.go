@@ -95,7 +95,7 @@ func (m *undeletion) setUp() {
 	m.configure("", safeguard.ProtectedTopicsKey, "x")
 }
 
-func (m *undeletion) state() metadata.Partition { return m.stateOf(m.name, 0) }
+func (m *undeletion) state() metadata.Partition { return m.c.stateOf(m.name, 0) }
 
 func (m *undeletion) leader() *replica.Replica { return m.awaitLeader(m.name, 0) }
 
