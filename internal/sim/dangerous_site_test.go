@@ -28,25 +28,18 @@ func newSite(w *World) *site {
 	r := w.Rand("site")
 	nodes := 3 + r.IntN(4)
 	voters := min(nodes, []int{1, 2, 3, 3, 3, 4, 5, 5}[r.IntN(8)])
-	c := NewDataCluster(w, RaftConfig{
-		Voters: voters, Observers: nodes - voters, Dynamic: true, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
-		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence, WithoutELR: r.IntN(2) == 0})
-	return &site{script: script{c, r}}
+	cfg, data := calmQuorum(voters, nodes-voters, 1+r.IntN(5)), calmData(1<<16)
+	cfg.Dynamic, data.WithoutELR = true, r.IntN(2) == 0
+	c := NewDataCluster(w, cfg, data)
+	return &site{script: newScript(c, r)}
 }
 
 func (s *site) setUp() {
-	for _, n := range s.nodes {
-		n.start()
-	}
-	s.until("the brokers", s.serving)
-	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 5000}
+	s.boot()
 	for _, name := range siteTopics {
-		minISR := []string{"1", "1", "2", "2", "2", "3"}[s.rand.IntN(6)]
-		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: int16(s.factor()),
-			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: minISRKey, Value: &minISR}}})
+		minISR := []int{1, 1, 2, 2, 2, 3}[s.rand.IntN(6)]
+		s.askController(createRequest(placedTopic(name, minISR, 1, s.factor())))
 	}
-	s.askController(req)
 	s.rest()
 	s.must(slices.Min(s.probe()) == writable, "X1", "a new partition accepts no writes")
 }
@@ -75,7 +68,7 @@ func (s *site) damage() {
 			s.hold(id, topic, true)
 			s.until("a smaller ISR", func() bool {
 				s.write(topic, 1)
-				s.pass(shortTimeouts.Lag / 2)
+				s.sleep(shortTimeouts.Lag / 2)
 				return !s.partition(topic).InISR(id) || s.partition(topic).Leader == id
 			})
 		}
@@ -116,15 +109,12 @@ func (s *site) killAny() kafka.BrokerID {
 
 func (s *site) reassign(topic string, to []kafka.BrokerID) {
 	s.w.Log("reassign %s to %v", topic, to)
-	p := make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 1)
 	for _, id := range to {
-		p[0].Replicas = append(p[0].Replicas, int32(id))
 		if !s.partition(topic).HasReplica(id) {
 			s.hold(id, topic, true)
 		}
 	}
-	s.askController(&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 5000, AllowReplicationFactorChange: true,
-		Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: p}}})
+	s.askController(assignRequest(topic, 0, kafka.Int32s(to)...))
 }
 
 // finishMoves lets all new replicas catch up, and reports whether there are any.
@@ -143,9 +133,7 @@ func (s *site) finishMoves() (moving bool) {
 
 // configure reports whether the quorum has committed the change.
 func (s *site) configure(topic, key string, value int) bool {
-	req := s.data.configRequest(key, fmt.Sprint(value)).(*kmsg.IncrementalAlterConfigsRequest)
-	req.Resources[0].ResourceName = topic
-	resp, ok := s.askController(req).(*kmsg.IncrementalAlterConfigsResponse)
+	resp, ok := s.askController(topicConfigRequest(topic, key, fmt.Sprint(value))).(*kmsg.IncrementalAlterConfigsResponse)
 	return ok && resp.Resources[0].ErrorCode == 0
 }
 
@@ -153,7 +141,7 @@ func (s *site) configure(topic, key string, value int) bool {
 // commits nothing for longer than an election takes.
 func (s *site) settle() bool {
 	s.changes++
-	for end := s.w.Now.Add(8 * time.Second); !s.configure(siteTopics[0], retentionKey, 1<<30+s.changes); s.pass(100 * time.Millisecond) {
+	for end := s.w.Now.Add(8 * time.Second); !s.configure(siteTopics[0], retentionKey, 1<<30+s.changes); s.sleep(100 * time.Millisecond) {
 		if s.w.Now.After(end) {
 			return false
 		}
@@ -176,7 +164,7 @@ func (s *site) rest() {
 			return n.up == image.Broker(n.id).Fenced || n.up && n.broker.image.Provenance().Offset < image.Provenance().Offset
 		})
 		if !behind {
-			s.pass(600 * time.Millisecond)
+			s.sleep(600 * time.Millisecond)
 		}
 		return !behind && s.data.newest == image
 	})
@@ -185,7 +173,7 @@ func (s *site) rest() {
 // describe collects the facts as package monitor does, from the metadata and from DescribeQuorum.
 func (s *site) describe() *safety.Cluster {
 	if slices.ContainsFunc(s.nodes[:s.cfg.Voters], func(n *raftNode) bool { return !n.up }) {
-		s.pass(safety.VoterLag)
+		s.sleep(safety.VoterLag)
 	}
 	resp, ok := s.askController(&kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
 		{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
@@ -193,14 +181,18 @@ func (s *site) describe() *safety.Cluster {
 	s.must(ok && len(resp.Topics) == 1, "X1", "DescribeQuorum: %+v", resp)
 	var proof safety.Liveness
 	proof.Add(&resp.Topics[0].Partitions[0])
-	c := &safety.Cluster{Voters: proof.Voters(false)}
-	for b := range s.data.newest.Brokers() {
+	return describeSite(s.data.newest, proof.Voters(false), s.minISR)
+}
+
+func describeSite(image *metadata.Image, voters []safety.Voter, minISR func(topic string) int) *safety.Cluster {
+	c := &safety.Cluster{Voters: voters}
+	for b := range image.Brokers() {
 		c.Brokers = append(c.Brokers, safety.Broker{ID: b.ID, Live: b.Active()})
 	}
 	for _, name := range siteTopics {
-		p := s.partition(name)
+		p, _ := image.Topic(name).Partition(0)
 		c.Partitions = append(c.Partitions, safety.Partition{ID: kafka.TopicPartition{Topic: name}, Leader: p.Leader,
-			Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: s.minISR(name)})
+			Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: minISR(name)})
 	}
 	return c
 }
@@ -225,7 +217,7 @@ func (s *site) probe() []service {
 			case kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:
 				out[i] = refusing
 			default:
-				s.pass(50 * time.Millisecond)
+				s.sleep(50 * time.Millisecond)
 			}
 		}
 		s.w.Log("%s offers %d: %+v", topic, out[i], *s.partition(topic))
@@ -256,19 +248,15 @@ func (s *site) ask(n *raftNode, listener string, req kmsg.Request) (resp kmsg.Re
 	if n == nil {
 		return nil
 	}
-	k, done := &client{n: s.net, from: outside, to: n.id, listener: listener, inFlight: 1}, false
+	k := &client{n: s.net, from: outside, to: n.id, listener: listener, inFlight: 1}
 	defer k.leave()
-	k.request(req, 0, 2*time.Second, func(m kmsg.Response, _ error) { resp, done = m, true })
-	s.until("a response or a timeout", func() bool { return done })
+	resp, _ = s.request(k, req, 2*time.Second)
 	return resp
 }
 
 func (s *site) partition(topic string) *metadata.Partition {
-	t := s.data.newest.Topic(topic)
-	if t == nil {
-		s.must(false, "X1", "topic %s doesn't exist", topic)
-	}
-	p, _ := t.Partition(0)
+	p := s.stateOf(topic, 0)
+	s.must(p.Replicas != nil, "X1", "topic %s doesn't exist", topic)
 	return &p
 }
 

@@ -30,17 +30,19 @@ func TestDangerousSteps(t *testing.T) {
 	}
 }
 
-func runDangerousStep(w *World) (c *RaftCluster, err error) {
+func runDangerousStep(w *World) (*RaftCluster, error) {
 	s := newSite(w)
-	c = s.RaftCluster
-	defer w.endScript(&err)
+	return s.RaftCluster, s.play(s.takeStep)
+}
+
+func (s *site) takeStep() {
 	s.setUp()
 	for range s.rand.IntN(4) {
 		s.damage()
 	}
 	state, before := s.describe(), s.probe()
 	name, verdict, completed := s.step(state)
-	w.Log("%s in %+v: %+v", name, *state, verdict)
+	s.Log("%s in %+v: %+v", name, *state, verdict)
 	s.Stats[fmt.Sprint(name, " safe=", verdict.Safe)]++
 	if !verdict.Safe {
 		s.Stats["refusals"]++
@@ -48,7 +50,7 @@ func runDangerousStep(w *World) (c *RaftCluster, err error) {
 	if !s.settle() {
 		s.must(verdict.Has(safety.NoQuorum), "A1", "%s ends the quorum of %+v: %+v", name, *state, verdict)
 		s.killAny()
-		return c, nil
+		return
 	}
 	after := s.probe()
 	hurt := worse(before, after)
@@ -67,7 +69,6 @@ func runDangerousStep(w *World) (c *RaftCluster, err error) {
 		s.Stats["needless refusals of "+name]++
 	}
 	s.checkNextFailure(verdict, after)
-	return c, nil
 }
 
 // step asks about a random step and begins it. New replicas copy nothing until finishMoves.

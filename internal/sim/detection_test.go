@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // TestDetection lets one thing fail in a calm cluster. The answer should come in time, and nothing
@@ -67,15 +65,13 @@ func tried(run func(*trial)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		r := w.Rand("trial")
 		silence := []time.Duration{1000, 1250, 2000}[r.IntN(3)] * time.Millisecond
-		c := NewDataCluster(w, RaftConfig{
-			Voters: 3, Observers: 4, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20, Strict: r.IntN(1 << 7),
-			Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-		}, DataConfig{
-			MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: 30 * time.Second,
-			Timeouts: longTimeouts, Silences: slices.Repeat([]time.Duration{silence}, 7),
-		})
-		s := &trial{&site{script: script{c, r}}, c.node(4), c.node(5), c.node(6), c.node(7), silence}
-		return c, play(c, func(*scenario) { run(s) })
+		strict := r.IntN(1 << 7)
+		cfg, data := calmQuorum(3, 4, 1+r.IntN(5)), calmData(1<<16)
+		cfg.Strict = strict
+		data.AlterTimeout, data.Timeouts, data.Silences = 30*time.Second, longTimeouts, slices.Repeat([]time.Duration{silence}, 7)
+		c := NewDataCluster(w, cfg, data)
+		s := &trial{&site{script: newScript(c, r)}, c.node(4), c.node(5), c.node(6), c.node(7), silence}
+		return c, s.play(func() { run(s) })
 	}
 }
 
@@ -85,42 +81,37 @@ func (s *trial) begin() {
 	s.createAll()
 }
 
-func (s *trial) boot() {
-	for _, n := range s.nodes {
-		n.start()
-	}
-	s.until("the brokers", s.serving)
+// beginOnController is like begin, but a is the active controller.
+func (s *trial) beginOnController() {
+	s.boot()
+	s.a = s.leader()
+	s.createAll()
 }
 
 func (s *trial) createAll() {
-	s.create(led, "2", s.a, s.b, s.c)
-	s.create(trailed, "1", s.b, s.a, s.c)
-	s.create(twoCopies, "1", s.a, s.b)
-	s.create(paired, "1", s.b, s.a)
-	s.create(strict, "3", s.a, s.b, s.c)
-	s.create(demands, "3", s.b, s.a, s.c)
+	s.create(led, 2, s.a, s.b, s.c)
+	s.create(trailed, 1, s.b, s.a, s.c)
+	s.create(twoCopies, 1, s.a, s.b)
+	s.create(paired, 1, s.b, s.a)
+	s.create(strict, 3, s.a, s.b, s.c)
+	s.create(demands, 3, s.b, s.a, s.c)
 	s.idle()
 }
 
-func (s *trial) create(topic, minISR string, replicas ...*raftNode) {
-	var on kmsg.CreateTopicsRequestTopicReplicaAssignment
-	for _, n := range replicas {
-		on.Replicas = append(on.Replicas, int32(n.id))
+func (s *trial) create(topic string, minISR int, nodes ...*raftNode) {
+	var replicas []int32
+	for _, n := range nodes {
+		replicas = append(replicas, int32(n.id))
 	}
-	s.askController(&kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
-		Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{on},
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: minISRKey, Value: &minISR}},
-	}}})
+	s.askController(createRequest(newTopic(topic, minISR, replicas)))
 }
 
 // idle waits until a random point between two heartbeats.
-func (s *trial) idle() { s.pass(2*time.Second + upTo(s.rand, longTimeouts.Heartbeat)) }
+func (s *trial) idle() { s.sleep(2*time.Second + upTo(s.rand, longTimeouts.Heartbeat)) }
 
 // within demands that done becomes true in time.
 func (s *trial) within(d time.Duration, what string, done func() bool) {
-	for end := s.w.Now.Add(d); !done(); s.pass(5 * time.Millisecond) {
-		s.must(s.w.Now.Before(end), "L6", "%s takes more than %v", what, d)
-	}
+	s.inTime("L6", d, what, done)
 }
 
 // unchanged demands that some topics are as they were created.
@@ -165,17 +156,15 @@ func (s *trial) silentBroker() {
 	began := s.w.Now
 	s.hush(s.a)
 	s.within(s.silence+prompt, "the move", s.withoutA)
-	s.pass(prompt)
+	s.sleep(prompt)
 	s.must(s.writeTo(s.b, led, -1) == 0 && s.writeTo(s.b, trailed, -1) == 0, "L6", "acks=all doesn't continue")
-	s.pass(began.Add(beforeSessionEnd).Sub(s.w.Now))
+	s.sleep(began.Add(beforeSessionEnd).Sub(s.w.Now))
 	s.unchanged(twoCopies, paired, strict, demands)
 	s.within(longTimeouts.Session/2, "the fencing", func() bool { return s.fenced(s.a) })
 }
 
 func (s *trial) silentController() {
-	s.boot()
-	s.a = s.leader()
-	s.createAll()
+	s.beginOnController()
 	s.hush(s.a)
 	// The quorum's fetch timeout comes first, and the new controller has to miss the broker too.
 	s.within(2500*time.Millisecond+s.silence, "the move", s.withoutA)
@@ -186,7 +175,7 @@ func (s *trial) silentKafka() {
 	s.data.cfg.Silences[s.a.id-1] = 0
 	s.begin()
 	s.hush(s.a)
-	s.pass(beforeSessionEnd)
+	s.sleep(beforeSessionEnd)
 	s.allUnchanged()
 }
 
@@ -197,7 +186,7 @@ func (s *trial) endedProcess() {
 	s.begin()
 	s.a.crashWith(true, true)
 	s.within(prompt/2, "the move", s.withoutA)
-	s.pass(fullRefusal - prompt)
+	s.sleep(fullRefusal - prompt)
 	s.unchanged(twoCopies, paired, strict, demands)
 	s.within(3*prompt, "the fencing", func() bool { return s.fenced(s.a) })
 }
@@ -207,7 +196,7 @@ func (s *trial) returningFollower() {
 	s.begin()
 	s.c.pause(s.silence + time.Second)
 	s.within(s.silence+prompt, "the removal", func() bool { return !s.partition(led).InISR(s.c.id) })
-	s.pass(s.c.paused.Sub(s.w.Now))
+	s.sleep(s.c.paused.Sub(s.w.Now))
 	s.within(time.Second, "the return", func() bool { return s.partition(led).InISR(s.c.id) && s.partition(trailed).InISR(s.c.id) })
 }
 
@@ -217,7 +206,7 @@ func (s *trial) cutLink() {
 	i := s.rand.IntN(2)
 	s.separate(ends[i], ends[1-i], s.rand.IntN(2) == 0, time.Minute)
 	s.within(s.silence+prompt, "the removal", func() bool { return !s.partition(led).InISR(s.c.id) })
-	s.pass(longTimeouts.Session / 2)
+	s.sleep(longTimeouts.Session / 2)
 	s.must(s.partition(led).LeaderEpoch == 0 && s.writeTo(s.a, led, -1) == 0, "L6", "the leader doesn't go on")
 	s.unchanged(trailed, twoCopies, paired, strict, demands)
 }
@@ -231,10 +220,10 @@ func (s *trial) cutFromControllers() {
 
 func (s *trial) oneFollowerHears() {
 	s.boot()
-	s.create(led, "1", s.a, s.b, s.c, s.d)
+	s.create(led, 1, s.a, s.b, s.c, s.d)
 	s.idle()
 	s.separate(s.a.bit(), s.everyone()&^s.a.bit()&^s.d.bit(), false, time.Minute)
-	s.pass(beforeSessionEnd)
+	s.sleep(beforeSessionEnd)
 	s.unchanged(led)
 }
 
@@ -252,7 +241,7 @@ func (s *trial) controllersLost() {
 func (s *trial) acknowledges(d time.Duration) {
 	for _, held := range []bool{false, true} {
 		s.hold(s.c.id, led, held)
-		for end := s.w.Now.Add(d / 2); s.w.Now.Before(end); s.pass(50 * time.Millisecond) {
+		for end := s.w.Now.Add(d / 2); s.w.Now.Before(end); s.sleep(50 * time.Millisecond) {
 			began := s.w.Now
 			code := s.writeTo(s.a, led, 1)
 			s.must(code == 0 && s.w.Now.Sub(began) < prompt, "L6", "acks=1 gets error %d after %v", code, s.w.Now.Sub(began))
@@ -275,10 +264,10 @@ func (s *trial) pausedLeader() {
 	s.a.pause(s.silence + time.Second)
 	s.separate(s.a.bit(), s.controllers(), false, time.Minute)
 	s.within(s.silence+prompt, "the move", s.withoutA)
-	s.pass(s.a.paused.Sub(s.w.Now) + prompt)
+	s.sleep(s.a.paused.Sub(s.w.Now) + prompt)
 	for range 2 { // each write times out, so the second one comes much later
 		s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
-		s.pass(s.silence)
+		s.sleep(s.silence)
 	}
 }
 
@@ -288,7 +277,7 @@ func (s *trial) allPaused() {
 	for _, n := range s.nodes {
 		n.pause(s.silence + time.Second + upTo(s.rand, prompt))
 	}
-	s.pass(s.silence + 4*time.Second)
+	s.sleep(s.silence + 4*time.Second)
 	s.allUnchanged()
 }
 
@@ -297,7 +286,7 @@ func (s *trial) shortPauses() {
 	for range 10 {
 		// Idle nodes are heard every 500 ms.
 		s.anyNode(s.rand).pause(s.silence - 550*time.Millisecond)
-		s.pass(s.silence + upTo(s.rand, time.Second))
+		s.sleep(s.silence + upTo(s.rand, time.Second))
 	}
 	s.allUnchanged()
 }
@@ -311,7 +300,7 @@ func (s *trial) flapping() {
 		moved := s.w.Now
 		s.within(wait+interval+3*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id })
 		s.must(s.w.Now.Sub(moved) > wait-prompt, "L6", "the broker leads again after %v, not %v", s.w.Now.Sub(moved), wait)
-		s.pass(4 * time.Second) // its followers' first fetches
+		s.sleep(4 * time.Second) // its followers' first fetches
 	}
 }
 
@@ -320,7 +309,7 @@ func (s *trial) proxy() {
 	s.begin()
 	for _, behind := range [][]*raftNode{{s.a}, s.nodes[:s.cfg.Voters], s.nodes} {
 		s.restartProxy(s.rand, behind, listeners)
-		s.pass(3 * time.Second)
+		s.sleep(3 * time.Second)
 		s.unchanged(twoCopies, paired, strict, demands)
 	}
 }
@@ -328,11 +317,11 @@ func (s *trial) proxy() {
 // firewall rejects connections to a, which still reaches everybody. It hands over, and follows.
 func (s *trial) firewall() {
 	s.boot()
-	s.create(led, "2", s.a, s.b, s.c)
-	s.create(twoCopies, "1", s.a, s.b)
+	s.create(led, 2, s.a, s.b, s.c)
+	s.create(twoCopies, 1, s.a, s.b)
 	s.idle()
 	s.net.block(port{s.a.id, brokerListener}, time.Hour, true, errRefused)
-	s.pass(min(longTimeouts.Session, longTimeouts.Lag/2))
+	s.sleep(min(longTimeouts.Session, longTimeouts.Lag/2))
 	s.unchanged(led, twoCopies)
 	moved := func() bool {
 		l, p := s.partition(led), s.partition(twoCopies)
@@ -340,6 +329,6 @@ func (s *trial) firewall() {
 	}
 	s.within(longTimeouts.Lag/2, "the handover", moved)
 	s.must(s.writeTo(s.b, led, -1) == 0 && !s.fenced(s.a), "L6", "the partition doesn't go on")
-	s.pass(3 * time.Minute)
+	s.sleep(3 * time.Minute)
 	s.must(s.partition(led).LeaderEpoch <= 9, "L6", "the leader has changed %d times", s.partition(led).LeaderEpoch)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"path"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -35,47 +34,36 @@ type blackout struct {
 
 var bothDirs = [2]string{"logs", "logs2"}
 
-func runBlackouts(w *World) (c *RaftCluster, err error) {
+func runBlackouts(w *World) (*RaftCluster, error) {
 	r := w.Rand("blackout")
 	cfg := DataConfig{
 		MinISR: 1 + r.IntN(2), WithoutELR: r.IntN(3) == 0, Controllers: ControllerKind(r.IntN(4)), KeepLeaders: true, Files: FilesConfig{Disk: diskReplaced},
 		PartitionBytes: 1 << 16, SegmentBytes: int32(500 + r.IntN(3000)), AlterTimeout: time.Second, Timeouts: longTimeouts, Silences: defaultSilence,
 	}
-	c = NewDataCluster(w, RaftConfig{
-		Voters: 1, Observers: 3, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
-		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-	}, cfg)
-	defer w.endScript(&err)
+	d := newDisaster(NewDataCluster(w, calmQuorum(1, 3, 1+r.IntN(5)), cfg), r)
 	w.Log("min.insync.replicas %d, without ELR %v, controllers of kind %d", cfg.MinISR, cfg.WithoutELR, cfg.Controllers)
-	d := &disaster{script: script{c, r}, clients: connections{}}
 	b := &blackout{floorCheck: d.checkFloor(), minISR: cfg.MinISR, backups: map[kafka.BrokerID][2][]file{}}
 	b.compares = cfg.Controllers != likeKafka
-	b.createTopic()
-	for range 2 {
-		b.writeAndAge()
-		written := b.logOf(b.state().Leader)
-		epoch := b.state().LeaderEpoch
-		b.cutPower()
-		b.recoverPartition(epoch, b.survivors(written))
-	}
-	return c, nil
+	return d.RaftCluster, d.play(func() {
+		b.createTopic()
+		for range 2 {
+			b.writeAndAge()
+			written := b.logOf(b.state().Leader)
+			epoch := b.state().LeaderEpoch
+			b.cutPower()
+			b.recoverPartition(epoch, b.survivors(written))
+		}
+	})
 }
 
 func (b *blackout) createTopic() {
-	for _, n := range b.nodes {
-		n.start()
-	}
-	b.until("the brokers", b.serving)
+	b.boot()
 	hosts := b.nodes[b.rand.IntN(2):]
 	for _, i := range b.rand.Perm(len(hosts))[:[]int{1, 2, 2, 3, 3, 3}[b.rand.IntN(6)]] {
 		b.replicas = append(b.replicas, hosts[i].id)
 	}
-	insist(b.disaster, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
-		Topic: stricken.Topic, NumPartitions: -1, ReplicationFactor: -1,
-		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: kafka.Int32s(b.replicas)}},
-		Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: minISRKey, Value: new(strconv.Itoa(b.minISR))}},
-	}}}, func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
-	b.pass(2 * time.Second)
+	b.create(newTopic(stricken.Topic, b.minISR, kafka.Int32s(b.replicas)))
+	b.sleep(2 * time.Second)
 }
 
 // writeSome writes a few records, and lets the followers learn that they are committed.
@@ -83,7 +71,7 @@ func (b *blackout) writeSome() {
 	for range 1 + b.rand.IntN(10) {
 		b.write(nil, -1)
 	}
-	b.pass(600 * time.Millisecond)
+	b.sleep(600 * time.Millisecond)
 }
 
 // writeAndAge writes records. In between it copies the replicas, and stops some.
@@ -104,7 +92,7 @@ func (b *blackout) writeAndAge() {
 func (b *blackout) cutPower() {
 	spared := !slices.Contains(b.replicas, 1) && b.rand.IntN(4) > 0
 	if spared {
-		defer b.pass(longTimeouts.Session + 2*time.Second)
+		defer b.sleep(longTimeouts.Session + 2*time.Second)
 	}
 	for _, n := range b.nodes {
 		if !n.up || spared && n.id == 1 {
@@ -164,9 +152,9 @@ func (b *blackout) recoverPartition(epoch kafka.LeaderEpoch, survived []record.B
 		p := b.state()
 		return p.LeaderEpoch > epoch && p.Leader != kafka.NoBroker && b.node(p.Leader).up && b.serving()
 	}
-	b.pass(spread)
+	b.sleep(spread)
 	for end := b.w.Now.Add(2*longTimeouts.Session + floorDelay); !led() && b.w.Now.Before(end); {
-		b.pass(time.Second)
+		b.sleep(time.Second)
 	}
 	if !led() {
 		b.electByCommand()
@@ -179,7 +167,7 @@ func (b *blackout) recoverPartition(epoch kafka.LeaderEpoch, survived []record.B
 		p := b.state()
 		return b.serving() && len(p.ISR) == len(p.Replicas) && !slices.ContainsFunc(p.Replicas, p.Incomplete)
 	})
-	b.pass(time.Second)
+	b.sleep(time.Second)
 	clear(b.lostSynced)
 	// Without ELR, nothing shows a loss that the last leader itself has not noticed.
 	if noticed || !b.data.cfg.WithoutELR || b.sawIncompleteChoice {
@@ -204,7 +192,7 @@ func (b *blackout) electByCommand() {
 		n := b.node(id)
 		n.perform(n.life, func() { n.broker.replicas.AcceptLoss(n.clock(), stricken, p.LeaderEpoch) })
 	}
-	b.pass(2 * time.Second)
+	b.sleep(2 * time.Second)
 	req := &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000}
 	insist(b.disaster, 1, req, func(r *kmsg.ElectLeadersResponse) int16 { return r.ErrorCode })
 	b.must(b.state().Leader != kafka.NoBroker, "F6", "the unclean election has elected nobody: %+v", b.state())

@@ -48,14 +48,14 @@ const second = "second"
 func (s *trial) beginWithHints() {
 	s.data.cfg.Hints = true
 	s.boot()
-	s.create(second, "1", s.c, s.a, s.d)
+	s.create(second, 1, s.c, s.a, s.d)
 	s.createAll()
 }
 
 // announced waits for the first round of hints about a, which has just fallen silent.
 func (s *trial) announced() {
 	s.within(s.silence+2*prompt, "the note", s.hasNote)
-	s.pass(prompt)
+	s.sleep(prompt)
 }
 
 func (s *trial) hasNote() bool {
@@ -84,10 +84,8 @@ func (s *trial) connect(sw software, to *raftNode) application {
 }
 
 // try returns nil if the broker closes the connection.
-func (app application) try(req kmsg.Request) (resp kmsg.Response) {
-	done := false
-	app.k.request(req, 0, 2*time.Second, func(m kmsg.Response, _ error) { resp, done = m, true })
-	app.s.until("a response or a timeout", func() bool { return done })
+func (app application) try(req kmsg.Request) kmsg.Response {
+	resp, _ := app.s.request(app.k, req, 2*time.Second)
 	return resp
 }
 
@@ -175,7 +173,7 @@ func (s *trial) hintsForConsumers() {
 	s.expect("A2", "Java's refresh", jvm.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 	s.expect("A2", "a consumer's Metadata", rdAtC.hostOfA(second), "")
 	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(twoCopies), "")
-	s.pass(time.Second)
+	s.sleep(time.Second)
 	s.expect("A2", "librdkafka's refresh", rd.fetch(trailed, -1), answer{err: kerr.NotLeaderOrFollower})
 	s.expect("A2", "franz-go's refresh", franz.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 
@@ -192,7 +190,7 @@ func (s *trial) hintsForConsumers() {
 	}
 
 	s.until("the fencing", func() bool { return s.fenced(s.a) })
-	s.pass(2 * prompt)
+	s.sleep(2 * prompt)
 	s.expect("A2", "the round after the fencing", rd.fetch(trailed, -1), answer{alias: alias})
 }
 
@@ -250,7 +248,7 @@ func (app application) meanA() int16 {
 
 func (s *trial) hintsStandIn() {
 	s.beginWithHints()
-	s.create(kafka.TransactionStateTopic, "2", s.a, s.b, s.c)
+	s.create(kafka.TransactionStateTopic, 2, s.a, s.b, s.c)
 	s.idle()
 	s.a.pause(s.silence + 3*time.Second)
 	s.announced()
@@ -271,7 +269,7 @@ func (s *trial) hintsStandIn() {
 	app := aliased()
 
 	s.until("a's return", func() bool { return s.partition(kafka.TransactionStateTopic).Leader == s.a.id })
-	s.pass(prompt)
+	s.sleep(prompt)
 	s.must(app.try(kmsg.NewPtrEndTxnRequest()) == nil, "A6", "b still stands in for a coordinator")
 	s.expect("A6", "a new connection to the old alias", app.meanA(), kerr.RebootstrapRequired.Code)
 }
@@ -283,12 +281,12 @@ func (s *trial) hintsFlapping() {
 	s.a.pause(s.silence + time.Second)
 	s.announced()
 	s.within(time.Second+2*prompt, "the end of the hints", func() bool { return !s.hasNote() })
-	s.pass(prompt)
+	s.sleep(prompt)
 	s.expect("A6", "a fetch after the return", rd.fetch(trailed, -1), answer{})
 	for range 3 {
 		s.until("a's replica", func() bool { return slices.Contains(s.partition(trailed).ISR, s.a.id) })
 		s.a.pause(s.silence + time.Second)
-		s.pass(s.silence + 3*prompt)
+		s.sleep(s.silence + 3*prompt)
 		s.expect("A4", "a fetch while a is silent again", rd.fetch(trailed, 1), answer{})
 	}
 }

@@ -19,9 +19,7 @@ import (
 
 // TestLostMetadata takes parts of a node's metadata log, and checks what its start decides (K14).
 func TestLostMetadata(t *testing.T) {
-	for name, run := range metadataLosses {
-		t.Run(name, func(t *testing.T) { sweep(t, 3, run) })
-	}
+	sweepScripts(t, 3, metadataLosses)
 }
 
 var metadataLosses = map[string]simulation{
@@ -66,7 +64,7 @@ var metadataLosses = map[string]simulation{
 		s.refetches(err, false)
 	}),
 	"DamagedWithOtherHistory": bereaved(3, func(s *loss) {
-		s.others = &scenario{script{NewRaftCluster(NewWorld(^s.w.Seed), s.cfg, nil), s.rand}}
+		s.others = &scenario{newScript(NewRaftCluster(s.w, s.cfg, nil), s.rand)}
 		s.others.workload(start.Add(time.Hour))
 		s.others.begin()
 		s.refetches(s.damage(), false)
@@ -159,16 +157,14 @@ func (s *loss) refetches(opening error, want bool) {
 	r, o := &s.refetch, s.others
 	r.Now, r.Address = func() time.Time { return o.w.Now }, func(to raft.Node) string { return to.Host }
 	r.Sleep = func(d time.Duration) error {
-		o.pass(d)
+		o.sleep(d)
 		return nil
 	}
-	r.Ask = func(to raft.Node, req kmsg.Request, _ time.Time) (resp kmsg.Response, err error) {
+	r.Ask = func(to raft.Node, req kmsg.Request, _ time.Time) (kmsg.Response, error) {
 		i := slices.IndexFunc(o.nodes, func(n *raftNode) bool { return n.endpoint().Host == to.Host })
 		k := o.administrator(o.nodes[i].id)
 		defer k.leave()
-		k.request(req, 0, time.Second, func(m kmsg.Response, e error) { resp, err = m, e })
-		o.await("an answer", func() bool { return resp != nil || err != nil })
-		return resp, err
+		return o.request(k, req, time.Second)
 	}
 	if got := r.Allowed(opening); got != want || opening == nil {
 		s.w.Fail("K14", "node %d gives up its log: %v, after the error %v", s.n.id, got, opening)

@@ -78,26 +78,26 @@ func TestRacks(t *testing.T) {
 type siteScript struct{ script }
 
 func onSites(run func(siteScript)) simulation {
-	return func(w *World) (c *RaftCluster, err error) {
+	return func(w *World) (*RaftCluster, error) {
 		cfg, data := DrawData(w)
 		r := w.Rand("script")
-		c = newSites(w, cfg, DataConfig{
+		c := newSites(w, cfg, DataConfig{
 			Partitions: data.Partitions, MinISR: 1 + r.IntN(2), Producers: 2, ProduceEvery: 200 * time.Millisecond, RecordSize: 10, PartitionBytes: 10_000,
 			SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
 		})
-		defer w.endScript(&err)
 		c.net.Heal()
 		for _, n := range c.nodes {
 			n.start()
 		}
 		c.data.workload(w.Now.Add(time.Hour))
-		s := siteScript{script{c, r}}
-		s.until("whole ISRs", s.whole)
-		s.set(safeguard.MinRacksKey, "2")
-		run(s)
-		acks := c.data.acks
-		s.until("writes", func() bool { return c.data.acks > acks+10 })
-		return c, nil
+		s := siteScript{newScript(c, r)}
+		return c, s.play(func() {
+			s.until("whole ISRs", s.whole)
+			s.set(safeguard.MinRacksKey, "2")
+			run(s)
+			acks := c.data.acks
+			s.until("writes", func() bool { return c.data.acks > acks+10 })
+		})
 	}
 }
 
@@ -123,7 +123,7 @@ func (s siteScript) ledBy(site nodeSet) bool {
 func (s siteScript) set(key, value string) {
 	s.until(key, func() bool {
 		s.data.setSafeguard(s.node(3), key, value)
-		s.pass(time.Second)
+		s.sleep(time.Second)
 		now, _ := s.data.newest.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
 		return now == value
 	})
@@ -137,13 +137,13 @@ var lostSite = onSites(func(s siteScript) {
 	lost, left := sites[i], sites[1-i]
 	before := upTo(r, 20*time.Second) * time.Duration(min(r.IntN(4), 1))
 	s.separate(left, []nodeSet{lost, s.everyone() &^ left}[r.IntN(2)], false, before)
-	s.pass(before)
+	s.sleep(before)
 	for _, n := range s.nodes {
 		if lost&n.bit() != 0 {
 			n.crashWith(true, true)
 		}
 	}
-	s.pass(30 * time.Second)
+	s.sleep(30 * time.Second)
 	s.must(s.ledBy(left), "W2", "the site that is left wasn't elected cleanly")
 	s.set(safeguard.MinRacksKey, "1")
 	s.Stats["sites lost"]++
@@ -160,11 +160,11 @@ var lostBroker = onSites(func(s siteScript) {
 	}
 	before := epochs()
 	s.set(safeguard.ReplaceAfterKey, "2000")
-	s.pass(8 * time.Second)
+	s.sleep(8 * time.Second)
 	s.must(epochs() == before, "W3", "a partition has changed without a fault")
 	lost := s.node([]kafka.BrokerID{1, 2, 4, 5}[s.rand.IntN(4)])
 	lost.crashWith(true, true)
-	if s.pass(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {
+	if s.sleep(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {
 		n := s.leader()
 		n.stop()
 		s.until("the stop", func() bool { return !n.up })
@@ -184,10 +184,10 @@ func TestLostSite(t *testing.T) { sweep(t, 10, lostSite, "sites lost") }
 var raisedUnnoticed = onSites(func(s siteScript) {
 	s.set(safeguard.MinRacksKey, "1")
 	s.data.cfg.Operations.Stall = 20 * time.Second
-	s.pass(2 * time.Second)
+	s.sleep(2 * time.Second)
 	s.set(safeguard.MinRacksKey, "2")
 	s.separate(sites[0], sites[1], false, 10*time.Second)
-	s.pass(10 * time.Second)
+	s.sleep(10 * time.Second)
 	s.data.cfg.Operations.Stall = 0
 })
 
@@ -195,12 +195,12 @@ var raisedUnnoticed = onSites(func(s siteScript) {
 // returns long before the other.
 var loweredWithoutLeader = onSites(func(s siteScript) {
 	s.data.administer(s.node(3), assignRequest(topicName, 0, 4, 5), func(kmsg.Response) {})
-	s.pass(time.Second)
+	s.sleep(time.Second)
 	s.node(4).isolate(20 * time.Second)
 	s.node(5).isolate(40 * time.Second)
 	s.until("no leader", func() bool { p, _ := s.data.partition(0); return p.Leader == kafka.NoBroker })
 	s.set(safeguard.MinRacksKey, "1")
-	s.pass(30 * time.Second)
+	s.sleep(30 * time.Second)
 })
 
 func TestRacksRaisedUnnoticed(t *testing.T)      { sweep(t, 5, raisedUnnoticed) }

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -21,40 +19,27 @@ func TestRestoredNodes(t *testing.T) {
 // lateTopic is created between two copies in some runs.
 const lateTopic = "late"
 
-func runRestore(w *World) (c *RaftCluster, err error) {
+func runRestore(w *World) (*RaftCluster, error) {
 	r := w.Rand("restore")
 	voters := 1 + 2*r.IntN(2)
-	c = NewDataCluster(w, RaftConfig{
-		Voters: voters, Observers: 4 - voters, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
-		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: 3 * time.Millisecond},
-	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1000, AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence})
-	defer w.endScript(&err)
-	d := &disaster{script: script{c, r}, clients: connections{}}
-	for _, n := range c.nodes {
-		n.start()
-	}
-	d.until("the brokers", d.serving)
-	d.createWithReplicas(stricken.Topic, []int32{2, 4, 3}[:1+r.IntN(3)])
-	d.write(nil, -1)
-	oldest := d.logOf(2)
-	copies, hasLate := d.copyInTurn()
+	d := newDisaster(NewDataCluster(w, calmQuorum(voters, 4-voters, 3), calmData(1000)), r)
+	err := d.play(func() {
+		d.boot()
+		d.create(newTopic(stricken.Topic, 0, []int32{2, 4, 3}[:1+r.IntN(3)]))
+		d.write(nil, -1)
+		oldest := d.logOf(2)
+		copies, hasLate := d.copyInTurn()
 
-	c = c.restoredFrom(copies)
-	d = &disaster{script: script{c, r}, clients: connections{}, records: d.records}
-	d.checkFloor()
-	for _, n := range c.nodes {
-		n.startAfter(upTo(r, 10*time.Second))
-	}
-	d.pass(20 * time.Second)
-	d.followRefusals(hasLate)
-	d.checkRestored(oldest)
-	return c, nil
-}
-
-func (d *disaster) createWithReplicas(topic string, replicas []int32) {
-	insist(d, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
-		Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
-	}}}, func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
+		d.RaftCluster, d.clients = d.restoredFrom(copies), connections{}
+		d.checkFloor()
+		for _, n := range d.nodes {
+			n.startAfter(upTo(r, 10*time.Second))
+		}
+		d.sleep(20 * time.Second)
+		d.followRefusals(hasLate)
+		d.checkRestored(oldest)
+	})
+	return d.RaftCluster, err
 }
 
 // copyInTurn returns a copy of each node, and which of them have lateTopic.
@@ -62,12 +47,12 @@ func (d *disaster) copyInTurn() (copies []volumes, hasLate []bool) {
 	copies, hasLate = make([]volumes, len(d.nodes)), make([]bool, len(d.nodes))
 	created := false
 	for _, i := range d.rand.Perm(len(d.nodes)) {
-		d.pass(10 * time.Second) // the nodes save their high watermarks
+		d.sleep(10 * time.Second) // the nodes save their high watermarks
 		copies[i], hasLate[i] = d.nodes[i].copyVolumes(), created
 		d.write(nil, -1)
 		d.node(4).restart()
 		if !created && d.rand.IntN(6) == 0 {
-			d.createWithReplicas(lateTopic, []int32{1})
+			d.create(newTopic(lateTopic, 0, []int32{1}))
 			created = true
 		}
 	}
@@ -96,7 +81,7 @@ func (d *disaster) checkRestored(oldest []record.Batch) {
 		p := d.state()
 		return d.serving() && p.Leader != kafka.NoBroker && len(p.ISR) == len(p.Replicas)
 	})
-	d.pass(10 * time.Second) // the preferred leader returns
+	d.sleep(10 * time.Second) // the preferred leader returns
 	d.write(nil, -1)
 	want := slices.Concat(d.logOf(d.state().Leader)...)
 	d.must(bytes.HasPrefix(want, slices.Concat(oldest...)), "K15", "the leader lacks records that every copy has")

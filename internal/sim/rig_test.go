@@ -471,8 +471,8 @@ func batchesOf(l *storage.Log, from kafka.Offset) (all []record.Batch) {
 // mutantAdder returns a function that adds the mutants which a simulation must catch.
 type mutantAdder func(simulation) func(name, rule, file, from, to string, more ...mutant.Edit)
 
-func sweepScripts(t *testing.T, scripts map[string]simulation) {
+func sweepScripts(t *testing.T, seeds int, scripts map[string]simulation) {
 	for name, run := range scripts {
-		t.Run(name, func(t *testing.T) { sweep(t, 1, run) })
+		t.Run(name, func(t *testing.T) { sweep(t, seeds, run) })
 	}
 }

@@ -1,4 +1,4 @@
-package sim_test
+package sim
 
 import (
 	"flag"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/liveness"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata"
@@ -27,12 +26,7 @@ var dangerousSteps = flag.Uint64("dangerous-steps", 10_000, "the number of steps
 // disks, and the quorum is judged by counting its running voters.
 func TestSafety(t *testing.T) {
 	t.Parallel()
-	node, err := config.NewBroker(config.NewProperties(map[string]string{"process.roles": "controller", "node.id": "1", "log.dirs": "data",
-		"listeners": "CONTROLLER://a:1", "controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@a:1"}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	options, counts := controller.OptionsOf(node), map[string]int{}
+	options, counts := controller.OptionsOf(properties()), map[string]int{}
 	for seed := range *dangerousSteps {
 		s := newStage(t, options, seed)
 		before := s.describe()
@@ -101,16 +95,14 @@ type stage struct {
 	voters  []kafka.BrokerID
 	down    map[kafka.BrokerID]bool
 	minISR  map[string]int
-	service map[string]int  // by topic, when watch was called
-	hurt    map[string]bool // the partitions that have offered less at some moment since then
+	service map[string]service // by topic, when watch was called
+	hurt    map[string]bool    // the partitions that have offered less at some moment since then
 }
-
-var stageTopics = []string{"a", "b", "c"}
 
 func newStage(t *testing.T, o controller.Options, seed uint64) *stage {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := &stage{t: t, rand: r, now: time.Unix(1e9, 0), brokers: 3 + r.IntN(4), down: map[kafka.BrokerID]bool{}, minISR: map[string]int{}}
-	o.ClusterID, o.Rand = "stage", r
+	o.ClusterID, o.Rand, o.SessionTimeout, o.LeaderImbalanceCheckInterval = "stage", r, longTimeouts.Session, 5*time.Minute
 	s.c = controller.New(o, metadata.Empty(), 1, 0, s.now)
 	var boot []controller.Record
 	elr := metadata.FeatureSetting{Name: metadata.EligibleLeaderReplicasVersionFeature, Level: int16(r.IntN(2))}
@@ -135,12 +127,12 @@ func newStage(t *testing.T, o controller.Options, seed uint64) *stage {
 	for i := range []int{1, 2, 3, 3, 3, 4, 5, 5}[r.IntN(8)] {
 		s.voters = append(s.voters, kafka.BrokerID(first+i))
 	}
-	for _, name := range stageTopics {
-		s.ask(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: int16(s.factor())}}})
+	for _, name := range siteTopics {
+		s.ask(createRequest(placedTopic(name, 0, 1, s.factor())))
 		s.setMinISR(name, []int{1, 1, 2, 2, 2, 3}[r.IntN(6)])
 	}
 	for range r.IntN(5) {
-		topic, id := stageTopics[r.IntN(3)], s.some(1)[0]
+		topic, id := siteTopics[r.IntN(3)], s.some(1)[0]
 		switch r.IntN(5) {
 		case 0, 1: // a node dies, and may return without catching up
 			if s.kill(id); !s.majority() || r.IntN(2) == 0 {
@@ -162,7 +154,7 @@ func newStage(t *testing.T, o controller.Options, seed uint64) *stage {
 }
 
 func (s *stage) step(c *safety.Cluster) (name string, v safety.Verdict, completed bool) {
-	topic, nodes := stageTopics[s.rand.IntN(3)], s.some(1+s.rand.IntN(4)/3)
+	topic, nodes := siteTopics[s.rand.IntN(3)], s.some(1+s.rand.IntN(4)/3)
 	var moves []safety.Move
 	switch s.rand.IntN(9) {
 	case 0, 1, 2:
@@ -194,7 +186,7 @@ func (s *stage) step(c *safety.Cluster) (name string, v safety.Verdict, complete
 		s.reassign(m)
 	}
 	completed = name != "remove-controller" || len(s.voters) < len(c.Voters)
-	for _, topic := range stageTopics {
+	for _, topic := range siteTopics {
 		for _, id := range s.partition(topic).Adding {
 			s.catchUp(topic, id)
 		}
@@ -208,38 +200,30 @@ func (s *stage) step(c *safety.Cluster) (name string, v safety.Verdict, complete
 }
 
 func (s *stage) describe() *safety.Cluster {
-	c := &safety.Cluster{}
-	for b := range s.c.Image().Brokers() {
-		c.Brokers = append(c.Brokers, safety.Broker{ID: b.ID, Live: b.Active()})
-	}
+	var voters []safety.Voter
 	for _, id := range s.voters {
-		c.Voters = append(c.Voters, safety.Voter{ID: id, Live: !s.down[id]})
+		voters = append(voters, safety.Voter{ID: id, Live: !s.down[id]})
 	}
-	for _, name := range stageTopics {
-		p := s.partition(name)
-		c.Partitions = append(c.Partitions, safety.Partition{ID: kafka.TopicPartition{Topic: name}, Leader: p.Leader,
-			Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: s.minISR[name]})
-	}
-	return c
+	return describeSite(s.c.Image(), voters, func(topic string) int { return s.minISR[topic] })
 }
 
 func (s *stage) watch() {
-	s.service, s.hurt = map[string]int{}, map[string]bool{}
-	for _, name := range stageTopics {
+	s.service, s.hurt = map[string]service{}, map[string]bool{}
+	for _, name := range siteTopics {
 		s.service[name] = s.probe(name)
 	}
 }
 
-// probe writes with acks=all. It returns 0 without a leader, 1 if the write fails, and else 2.
-func (s *stage) probe(topic string) int {
+// probe writes with acks=all.
+func (s *stage) probe(topic string) service {
 	l := s.leader(topic)
 	if l == nil {
-		return 0
+		return offline
 	}
 	if s.replicate(l, kafka.NoBroker); l.CheckAppend(-1) != nil || l.HighWatermark() == 0 {
-		return 1
+		return refusing
 	}
-	return 2
+	return writable
 }
 
 func (s *stage) leader(topic string) *replication.Leader {
@@ -293,17 +277,12 @@ func (s *stage) alter(topic string, e replication.Effects) {
 }
 
 func (s *stage) reassign(m safety.Move) {
-	p := make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 1)
-	for _, id := range m.Replicas {
-		p[0].Replicas = append(p[0].Replicas, int32(id))
-	}
-	s.ask(&kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: m.Partition.Topic, Partitions: p}}})
+	s.ask(assignRequest(m.Partition.Topic, 0, kafka.Int32s(m.Replicas)...))
 }
 
 func (s *stage) setMinISR(topic string, n int) {
 	s.minISR[topic] = n
-	s.ask(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "min.insync.replicas", Value: new(fmt.Sprint(n))}}}}})
+	s.ask(topicConfigRequest(topic, minISRKey, fmt.Sprint(n)))
 }
 
 func (s *stage) heartbeat(id kafka.BrokerID, shutdown bool) {

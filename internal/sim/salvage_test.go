@@ -50,15 +50,15 @@ func (s *scenario) loseQuorum() {
 	s.begin()
 	chaos := upTo(s.rand, 8*time.Second)
 	s.faults(s.w.Now.Add(chaos))
-	s.pass(chaos)
+	s.sleep(chaos)
 	first := s.nodes[s.rand.IntN(3)]
 	wiped := []*raftNode{first, s.voterAfter(first)}
 	survivors := slices.DeleteFunc(slices.Clone(s.nodes), func(n *raftNode) bool { return slices.Contains(wiped, n) })
 	s.kill(wiped)
-	s.pass(upTo(s.rand, 3*time.Second))
+	s.sleep(upTo(s.rand, 3*time.Second))
 	s.kill(survivors)
 	s.net.Heal()
-	s.pass(time.Minute) // the operator is slower than any packet
+	s.sleep(time.Minute) // the operator is slower than any packet
 
 	copies := s.readCopies()
 	s.checkClaims(copies)
@@ -102,21 +102,13 @@ func (s *scenario) kill(nodes []*raftNode) {
 	}
 }
 
-// must ends the script if there is an error.
-func (s *scenario) must(err error) {
-	if err != nil {
-		s.w.Fail("R1", "%v", err)
-		s.pass(0)
-	}
-}
-
 // readCopies reads the disks of all nodes that have metadata.
 func (s *scenario) readCopies() (copies []*salvage.Copy) {
 	for _, n := range s.nodes {
-		s.must(logfile.WriteMetaDated(n.disk, "data", logfile.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.dir}, s.w.Now))
+		must(logfile.WriteMetaDated(n.disk, "data", logfile.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.dir}, s.w.Now))
 		c, err := salvage.Read(n.disk, "data", n.clock())
 		if !errors.Is(err, salvage.ErrNone) {
-			s.must(err)
+			must(err)
 			copies = append(copies, c)
 		}
 	}
@@ -198,7 +190,7 @@ func (s *scenario) newQuorum(copies []*salvage.Copy) {
 		if s.cfg.Dynamic {
 			target.Voters = raft.VoterSet{}.With(n.voter())
 		}
-		s.must(salvage.Start(n.disk, best, epoch, target))
+		must(salvage.Start(n.disk, best, epoch, target))
 		n.disk = n.disk.Crash(s.rand) // the result must be durable
 	}
 	// For the checks, history continues at the end of the copy.

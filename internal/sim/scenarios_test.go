@@ -122,7 +122,7 @@ func (s *scenario) removeLeader() {
 		n.crash()
 	}
 	s.removeVoter(l, l.key(), func(int16) {})
-	s.pass(3 * checkQuorum)
+	s.sleep(3 * checkQuorum)
 	s.startAll()
 	s.progress(s.everyone())
 }
@@ -166,20 +166,12 @@ func scripted(leastVoters int, script func(*scenario)) simulation {
 }
 
 // play runs a script up to its end or to the first violation.
-func play(c *RaftCluster, steps func(*scenario)) (err error) {
-	defer c.w.endScript(&err)
-	steps(&scenario{script{c, c.w.Rand("scenario")}})
-	return c.w.Run(c.w.Now)
+func play(c *RaftCluster, steps func(*scenario)) error {
+	s := &scenario{newScript(c, c.w.Rand("scenario"))}
+	return s.play(func() { steps(s) })
 }
 
-// await runs until done is true.
-func (s *scenario) await(what string, done func() bool) {
-	for began := s.w.Now; !done(); s.pass(time.Millisecond) {
-		if s.w.Now.Sub(began) > 2*settled {
-			s.w.Fail("K11", "waited %v for %s", 2*settled, what)
-		}
-	}
-}
+func (s *scenario) await(what string, done func() bool) { s.inTime("K11", 2*settled, what, done) }
 
 func (s *scenario) startAll() {
 	for _, n := range s.nodes {
@@ -211,7 +203,7 @@ func (s *scenario) successor(n *raftNode) *raftNode {
 // stable checks that l goes on committing, and that no node begins another epoch.
 func (s *scenario) stable(l *raftNode) {
 	epoch := l.role.Epoch
-	s.pass(longestFault)
+	s.sleep(longestFault)
 	s.progress(l.bit())
 	for _, n := range s.nodes {
 		if n.role.Epoch > epoch {

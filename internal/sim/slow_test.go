@@ -41,7 +41,7 @@ func (s *trial) keepWriting(n *raftNode, topic string) {
 
 // quick demands that acks=all is answered promptly for some time, and that a stays out.
 func (s *trial) quick(d time.Duration) {
-	for end := s.w.Now.Add(d); s.w.Now.Before(end); s.pass(300 * time.Millisecond) {
+	for end := s.w.Now.Add(d); s.w.Now.Before(end); s.sleep(300 * time.Millisecond) {
 		began := s.w.Now
 		code := max(s.writeTo(s.b, led, -1), s.writeTo(s.b, trailed, -1))
 		s.must(code == 0 && s.w.Now.Sub(began) < prompt && s.withoutA(), "L6", "acks=all gets error %d after %v", code, s.w.Now.Sub(began))
@@ -54,7 +54,7 @@ func (s *trial) slowDisk() {
 	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(s.slowness(), 6*time.Second)
 	s.within(bypassTime, "the move", s.withoutA)
-	s.pass(time.Second) // a leader like Kafka's first answers the fetch that waits
+	s.sleep(time.Second) // a leader like Kafka's first answers the fetch that waits
 	s.quick(s.a.slow.until.Sub(s.w.Now) + 8*time.Second)
 	s.must(s.partition(led).LeaderEpoch == 1 && s.partition(trailed).PartitionEpoch == 1, "L6", "the replica came and went")
 	s.unchanged(twoCopies, paired, strict, demands)
@@ -69,7 +69,7 @@ func (s *trial) slowDiskNeeded() {
 	s.within(bypassTime, "the move", s.withoutA)
 	s.c.crashWith(true, true)
 	s.within(5*time.Second, "the return", func() bool { return s.partition(led).InISR(s.a.id) })
-	s.pass(8 * time.Second) // longer than the interval of preferred elections
+	s.sleep(8 * time.Second) // longer than the interval of preferred elections
 	s.must(s.partition(led).Leader == s.b.id && s.writeTo(s.b, led, -1) == 0, "L6", "the faster replica doesn't lead")
 }
 
@@ -80,15 +80,13 @@ func (s *trial) staleLeader() {
 	s.a.slowDown(200*time.Millisecond, time.Minute)
 	s.a.broker.applying = true // no image is applied from now on
 	s.within(bypassTime, "the move", s.withoutA)
-	s.pass(prompt)
+	s.sleep(prompt)
 	s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
 }
 
 // slowController is a broker too, like the other voters.
 func (s *trial) slowController() {
-	s.boot()
-	s.a = s.leader()
-	s.createAll()
+	s.beginOnController()
 	s.keepWriting(s.a, twoCopies)
 	s.a.slowDown(s.slowness(), time.Minute)
 	s.within(bypassTime, "the move", s.withoutA)
@@ -101,15 +99,13 @@ func (s *trial) slowController() {
 func (s *trial) allDisksSlow() {
 	// With a silence of 1 s, a follower that waits for its disk may ping too late.
 	s.data.cfg.Silences = defaultSilence
-	s.boot()
-	s.a = s.leader()
-	s.createAll()
+	s.beginOnController()
 	s.keepWriting(s.a, twoCopies)
 	delay := s.slowness()
 	for _, n := range s.nodes {
 		n.slowDown(delay, 5*time.Second)
 	}
-	s.pass(8 * time.Second)
+	s.sleep(8 * time.Second)
 	s.must(s.Stats["disk_slow"] > 0 && s.leader() == s.a, "L6", "%d disks were slow, and the controller has changed", s.Stats["disk_slow"])
 	s.allUnchanged()
 }
@@ -133,7 +129,7 @@ func (s *trial) fullDisk() {
 	s.begin()
 	s.a.leave(s.a.reserve() / 2)
 	s.within(bypassTime, "the move", func() bool { return s.withoutA() && s.partition(twoCopies).Leader == s.b.id })
-	s.pass(time.Second)
+	s.sleep(time.Second)
 	s.quick(3 * time.Second)
 	s.unchanged(paired, strict, demands)
 	s.a.disk.SetCapacity(0)
@@ -144,13 +140,11 @@ func (s *trial) fullDisk() {
 // busyDisk is saturated, and the other disks are idle. Then it hangs.
 func (s *trial) busyDisk() {
 	s.data.cfg.Silences = defaultSilence
-	s.boot()
-	s.a = s.leader()
-	s.createAll()
+	s.beginOnController()
 	s.keepWriting(s.a, twoCopies)
 	s.a.slow.saturated = true
 	s.a.slowDown(350*time.Millisecond, time.Minute)
-	s.pass(15 * time.Second)
+	s.sleep(15 * time.Second)
 	s.must(s.Stats["disk_busy"] == 1 && s.Stats["disk_slow"] == 0 && s.leader() == s.a, "L6", "load is taken for a fault")
 	s.allUnchanged()
 	s.a.slow.saturated = false
@@ -165,7 +159,7 @@ func (s *trial) stuckClients() {
 	s.keepWriting(s.a, twoCopies)
 	s.a.slow.inHandlers = true
 	s.a.slowDown(time.Hour, 40*time.Second)
-	s.pass(25 * time.Second)
+	s.sleep(25 * time.Second)
 	s.allUnchanged()
 	s.within(5*time.Second+bypassTime, "the move", s.withoutA)
 	s.within(40*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id })
@@ -180,7 +174,7 @@ func (s *trial) allClientsStuck() {
 		n.slow.inHandlers = true
 		n.slowDown(time.Hour, time.Minute)
 	}
-	s.pass(45 * time.Second)
+	s.sleep(45 * time.Second)
 	s.must(s.Stats["clients_stuck"] >= 3, "L6", "%d brokers are stuck", s.Stats["clients_stuck"])
 	s.allUnchanged()
 }

@@ -41,7 +41,7 @@ var standbyScripts = map[string]simulation{
 	"given-up-start":    onPairWith(diskFaults, (*pairing).giveUpOldest),
 }
 
-func TestStandbyScripts(t *testing.T) { sweepScripts(t, standbyScripts) }
+func TestStandbyScripts(t *testing.T) { sweepScripts(t, 1, standbyScripts) }
 
 func (m *pairing) switchWithSlowFollowers() {
 	a, b := m.roles()

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -12,8 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/controller"
-	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -54,53 +54,39 @@ type scriptedProducer struct {
 
 var stricken = kafka.TopicPartition{Topic: "stricken"}
 
-func runDisaster(w *World) (c *RaftCluster, err error) {
+func newDisaster(c *RaftCluster, r *rand.Rand) *disaster {
+	return &disaster{script: newScript(c, r), clients: connections{}, committed: map[uint64]bool{}}
+}
+
+func runDisaster(w *World) (*RaftCluster, error) {
 	r := w.Rand("disaster")
-	c = NewDataCluster(w, RaftConfig{
-		Voters: 1, Observers: 3 + r.IntN(2), SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
-		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: int32(300 + r.IntN(3000)), AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence})
-	defer w.endScript(&err)
-	d := &disaster{script: script{c, r}, clients: connections{}, committed: map[uint64]bool{}}
-	d.setUp()
-	d.decay()
-	d.strike()
-	return c, nil
+	cfg, data := calmQuorum(1, 3+r.IntN(2), 1+r.IntN(5)), calmData(300+r.IntN(3000))
+	data.KeepLeaders = true
+	d := newDisaster(NewDataCluster(w, cfg, data), r)
+	return d.RaftCluster, d.play(func() {
+		d.setUp()
+		d.decay()
+		d.strike()
+	})
 }
 
 func (d *disaster) to(id kafka.BrokerID) *client { return d.clients.get(d.net, outside, id, 5) }
 
 // insist repeats a request until the error code in its response is 0.
 func insist[R kmsg.Response](d *disaster, to kafka.BrokerID, req kmsg.Request, code func(R) int16) (resp R) {
-	waiting, done := false, false
 	d.until(kmsg.NameForKey(req.Key()), func() bool {
-		if !waiting && !done {
-			waiting = true
-			d.to(to).request(req, 0, 20*time.Second, func(m kmsg.Response, err error) {
-				resp, _ = m.(R)
-				waiting, done = false, err == nil && code(resp) == 0
-			})
-		}
-		return done
+		m, err := d.request(d.to(to), req, 20*time.Second)
+		resp, _ = m.(R)
+		return err == nil && code(resp) == 0
 	})
 	return resp
 }
 
-// startController starts node 1, with a controller that can ask brokers.
-func (d *disaster) startController() {
-	n := d.node(1)
-	n.start()
-	b, o := n.broker, controller.OptionsOf(properties())
-	o.ClusterID, o.Incarnation, o.Rand, o.LeaderImbalanceCheckInterval = clusterID, b.incarnation, d.rand, 0
-	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b}, Ask: b.askBroker})
+func (d *disaster) create(t kmsg.CreateTopicsRequestTopic) {
+	insist(d, 1, createRequest(t), func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
 }
 
-func (d *disaster) state() (p metadata.Partition) {
-	if t := d.data.newest.Topic(stricken.Topic); t != nil {
-		p, _ = t.Partition(0)
-	}
-	return p
-}
+func (d *disaster) state() metadata.Partition { return d.stateOf(stricken.Topic, 0) }
 
 func (d *disaster) replica(id kafka.BrokerID) *replica.Replica {
 	r, err := d.node(id).broker.replicas.Lookup(stricken.Topic, 0)
@@ -108,24 +94,16 @@ func (d *disaster) replica(id kafka.BrokerID) *replica.Replica {
 	return r
 }
 
-func (d *disaster) logOf(id kafka.BrokerID) []record.Batch {
-	r := d.replica(id)
-	return slices.Collect(d.data.batches(d.node(id).broker, r, r.Log().LogStartOffset(), r.Log().EndOffset()))
-}
+func (d *disaster) logOf(id kafka.BrokerID) []record.Batch { return batchesOf(d.replica(id).Log(), 0) }
 
 func (d *disaster) setUp() {
-	d.startController()
+	d.boot()
 	var replicas []int32
 	for _, i := range d.rand.Perm(len(d.nodes) - 1) {
-		d.nodes[i+1].start()
 		replicas = append(replicas, int32(i+2))
 	}
-	d.until("the brokers", d.serving)
-	type assignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment
-	insist(d, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
-		{Topic: stricken.Topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment{{Replicas: replicas}}},
-		{Topic: kafka.TransactionStateTopic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment{{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{1}}}},
-	}}, func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
+	d.create(newTopic(stricken.Topic, 0, replicas))
+	d.create(newTopic(kafka.TransactionStateTopic, 0, []int32{1}, []int32{1}))
 	for _, name := range []string{"a", "b"} {
 		req := &kmsg.InitProducerIDRequest{TransactionalID: &name, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1}
 		r := insist(d, 1, atMost{req, 5}, func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
@@ -208,21 +186,14 @@ func (d *disaster) decay() {
 
 // saved returns the content of a node's .diverged files, and checks their names.
 func (d *disaster) saved(id kafka.BrokerID) (all []byte) {
-	disk, dir := d.node(id).disk, "logs/"+stricken.String()
-	entries, err := disk.List(dir)
-	d.must(err == nil, "S", "%v", err)
-	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), storage.DivergedSuffix) {
-			b, err := disk.ReadFile(dir+"/"+e.Name(), 1<<20)
-			d.must(err == nil && len(b) > 0, "S", "%s: %v", e.Name(), err)
-			var last record.Batch
-			for rest := b; len(rest) > 0; {
-				last, rest, err = record.Next(rest)
-				d.must(last != nil, "U2", "%s: %v", e.Name(), err)
-			}
-			want := fmt.Sprintf("%020d.to-%d.epoch-%d.diverged", record.Batch(b).BaseOffset(), last.LastOffset(), last.PartitionLeaderEpoch())
-			d.must(e.Name() == want, "U2", "%s should be %s", e.Name(), want)
-			all = append(all, b...)
+	for _, f := range d.node(id).backUp("logs/" + stricken.String()) {
+		if strings.HasSuffix(f.name, storage.DivergedSuffix) {
+			batches := f.intact()
+			d.must(batches != nil && !f.damaged(), "U2", "%s is empty or damaged", f.name)
+			last := batches[len(batches)-1]
+			want := fmt.Sprintf("%020d.to-%d.epoch-%d.diverged", batches[0].BaseOffset(), last.LastOffset(), last.PartitionLeaderEpoch())
+			d.must(path.Base(f.name) == want, "U2", "%s should be %s", f.name, want)
+			all = append(all, f.data...)
 		}
 	}
 	return all
@@ -231,10 +202,8 @@ func (d *disaster) saved(id kafka.BrokerID) (all []byte) {
 func (d *disaster) strike() {
 	byConfig, old := d.rand.IntN(2) == 0, d.state().Leader
 	if byConfig {
-		insist(d, 1, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: stricken.Topic,
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "unclean.leader.election.enable", Value: new("true")}},
-		}}}, func(r *kmsg.IncrementalAlterConfigsResponse) int16 { return r.Resources[0].ErrorCode })
+		req := topicConfigRequest(stricken.Topic, "unclean.leader.election.enable", "true")
+		insist(d, 1, req, func(r *kmsg.IncrementalAlterConfigsResponse) int16 { return r.Resources[0].ErrorCode })
 	}
 	live := slices.DeleteFunc(slices.Clone(d.state().Replicas), func(id kafka.BrokerID) bool { return id == old })
 	best := d.best(live)
@@ -250,7 +219,7 @@ func (d *disaster) strike() {
 		if d.rand.IntN(5) == 0 {
 			d.Stats["controller restarts"]++
 			d.node(1).crashWith(true, true)
-			d.startController()
+			d.node(1).start()
 		}
 	} else {
 		d.Stats["by command"]++
@@ -349,8 +318,7 @@ func (d *disaster) transactions(kept []record.Batch, began time.Time) {
 			}
 		}
 	}
-	pause := d.w.Now.Add(time.Duration(d.rand.IntN(2)) * 500 * time.Millisecond)
-	d.until("the pause", func() bool { return !d.w.Now.Before(pause) })
+	d.sleep(time.Duration(d.rand.IntN(2)) * 500 * time.Millisecond)
 	for _, p := range d.producers {
 		if alive = append(alive, p.open...); len(p.open) > 0 {
 			d.end(p, true)

@@ -19,7 +19,7 @@ var undeleteScripts = map[string]simulation{
 	"hidden":      onKeptTopic((*undeletion).hideStaleRecord),
 }
 
-func TestUndeleteScripts(t *testing.T) { sweepScripts(t, undeleteScripts) }
+func TestUndeleteScripts(t *testing.T) { sweepScripts(t, 1, undeleteScripts) }
 
 func (m *undeletion) roles() (leader, follower *raftNode) {
 	replicas := m.state().Replicas
