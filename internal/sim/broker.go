@@ -119,9 +119,7 @@ func propertiesWith(more map[string]string) *config.Broker {
 	}
 	maps.Copy(all, more)
 	b, err := config.NewBroker(config.NewProperties(all))
-	if err != nil {
-		panic(err)
-	}
+	must(err)
 	return b
 }
 
@@ -160,20 +158,19 @@ func newBroker(n *raftNode) (*broker, error) {
 func (b *broker) register() {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), b.n.c.id(), b.incarnation, int64(b.found.PreviousEpoch())
-	l := kmsg.NewBrokerRegistrationRequestListener()
-	l.Name, l.Host, l.Port = brokerListener, b.n.endpoint().Host, 9092
-	req.Listeners = append(req.Listeners, l)
+	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: b.n.endpoint().Host, Port: 9092}}
+	support := func(name string, lo, hi int16) {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name, MinSupportedVersion: lo, MaxSupportedVersion: hi})
+	}
 	for _, name := range append([]string{metadata.MetadataVersionFeature}, metadata.FeatureNames()...) {
 		if lo, hi, ok := metadata.SupportedRange(name, false); ok {
-			f := kmsg.NewBrokerRegistrationRequestFeature()
-			f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, lo, hi
-			req.Features = append(req.Features, f)
+			support(name, lo, hi)
 		}
 	}
-	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: safeguard.Feature.Name, MaxSupportedVersion: safeguard.Feature.Max})
+	support(safeguard.Feature.Name, 0, safeguard.Feature.Max)
 	if b.n.c.data.cfg.Hints {
 		f := hints.Feature(true)
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MaxSupportedVersion: f.Max})
+		support(f.Name, 0, f.Max)
 	}
 	if b.n.rack != "" {
 		req.Rack = new(b.n.rack)
@@ -199,7 +196,7 @@ func (b *broker) control() {
 	if b.n.c.data.cfg.KeepLeaders {
 		o.LeaderImbalanceCheckInterval = 0
 	}
-	options := controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.log()}
+	options := controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.n.logger()}
 	if b.n.c.data.cfg.Controllers != likeKafka {
 		options.Ask = b.askBroker
 	}
@@ -236,19 +233,17 @@ func (b *broker) registerController() error {
 		if have.Name == safeguard.Feature.Name && b.n.c.data.cfg.Controllers == likeKafka {
 			continue
 		}
-		f := kmsg.NewControllerRegistrationRequestFeature()
-		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = have.Name, have.MinSupportedVersion, have.MaxSupportedVersion
-		req.Features = append(req.Features, f)
+		req.Features = append(req.Features, kmsg.ControllerRegistrationRequestFeature(have))
 	}
 	b.askOnce(req, time.Second, func(kmsg.Response, error) {})
 	return nil
 }
 
-func (b *broker) log() *slog.Logger {
-	if b.n.c.logger == nil {
+func (n *raftNode) logger() *slog.Logger {
+	if n.c.logger == nil {
 		return slog.New(slog.DiscardHandler)
 	}
-	return b.n.c.logger.With("node", int(b.n.id))
+	return n.c.logger.With("node", int(n.id))
 }
 
 // soon runs f in this process after the current step, replacing a second goroutine.

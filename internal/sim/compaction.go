@@ -111,16 +111,17 @@ func inOrder(logs []*storage.Log) []*storage.Log {
 	return slices.SortedFunc(slices.Values(logs), func(a, b *storage.Log) int { return cmp.Compare(a.Path(), b.Path()) })
 }
 
+func newCleaner() *compaction.Cleaner {
+	c, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+	must(err)
+	return c
+}
+
 func (b *broker) clean(l *storage.Log) error {
 	d, id, now := b.n.c.data, l.Partition().Partition, b.n.c.w.Now
 	dirty, err := l.CleanRange(now)
 	if err != nil || dirty.CleanableBytes == 0 {
 		return err
-	}
-	if d.cleaner == nil {
-		if d.cleaner, err = compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9}); err != nil {
-			return err
-		}
 	}
 	// As in Kafka, delete.retention.ms must be longer than any replica lags. So while one does, the
 	// cleaner's time stands still.
@@ -130,10 +131,10 @@ func (b *broker) clean(l *storage.Log) error {
 		d.expired[id] = max(d.expired[id], dirty.FirstUncleanable)
 	}
 	d.cleaned[id] = max(d.cleaned[id], dirty.FirstUncleanable)
-	stats, err := d.cleaner.Clean(l, dirty, now)
+	stats, err := d.cleaner().Clean(l, dirty, now)
 	d.c.w.Log("n%d compacts %v below %d, and keeps %d of %d records: %v", b.n.id, l.Partition(), dirty.FirstUncleanable, stats.RecordsKept, stats.RecordsRead, err)
 	if err != nil {
-		d.cleaner.Release() // or the next clean would write what this one has buffered
+		d.cleaner().Release() // or the next clean would write what this one has buffered
 		return err
 	}
 	d.c.Stats["records compacted"] += int(stats.RecordsRead - stats.RecordsKept)

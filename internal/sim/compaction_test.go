@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 
@@ -28,7 +27,7 @@ func compacted(w *World) (*RaftCluster, error) {
 			if r == nil {
 				continue // the broker has no such replica
 			}
-			if err := c.data.compact(n.broker, r); err != nil {
+			if err := c.data.compact(r); err != nil {
 				w.Fail("S7", "node %d, partition %d: %v", n.id, id, err)
 				return c, w.Failed()
 			}
@@ -38,25 +37,21 @@ func compacted(w *World) (*RaftCluster, error) {
 }
 
 // compact cleans a log three times, because markers go two cleans after their records.
-func (d *partitions) compact(b *broker, r *replica.Replica) error {
-	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9})
-	if err != nil {
-		return err
-	}
+func (d *partitions) compact(r *replica.Replica) error {
 	now := d.c.w.Now
 	dirty, err := r.Log().CleanRange(now)
 	if err != nil {
 		return err
 	}
-	before := d.committedValues(b, r, dirty.FirstUncleanable)
+	before := committedValues(r, dirty.FirstUncleanable)
 	for range 3 {
 		now = now.Add(r.Log().Config().DeleteRetention + time.Hour)
-		stats, err := cleaner.Clean(r.Log(), dirty, now)
+		stats, err := d.cleaner().Clean(r.Log(), dirty, now)
 		if err != nil {
 			return err
 		}
 		d.c.Stats["records compacted"] += int(stats.RecordsRead - stats.RecordsKept)
-		if after := d.committedValues(b, r, dirty.FirstUncleanable); !maps.Equal(before, after) {
+		if after := committedValues(r, dirty.FirstUncleanable); !maps.Equal(before, after) {
 			return fmt.Errorf("compaction changed the committed values from %q to %q", before, after)
 		}
 	}
@@ -64,9 +59,9 @@ func (d *partitions) compact(b *broker, r *replica.Replica) error {
 }
 
 // committedValues returns the newest committed value of each key below an offset.
-func (d *partitions) committedValues(b *broker, r *replica.Replica, end kafka.Offset) map[string]string {
+func committedValues(r *replica.Replica, end kafka.Offset) map[string]string {
 	values := map[string]string{}
-	for _, rec := range d.fates(b, r) {
+	for _, rec := range fatesIn(r.Log()) {
 		if rec.visible() && rec.offset < end {
 			values[rec.key] = rec.value
 		}

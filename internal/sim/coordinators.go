@@ -49,7 +49,7 @@ func newGroups(b *broker) *shards[*group.Shard] {
 		New: func(int32, kafka.LeaderEpoch) *group.Shard {
 			return group.New(group.Options{Config: b.n.c.data.config, NewID: func() kafka.UUID { return b.n.c.w.UUID("members") }})
 		},
-		Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup, WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
+		Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup, WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.n.logger(),
 	}}
 }
 
@@ -62,7 +62,7 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 			return txn.New(txn.Options{Config: properties, Epoch: epoch})
 		},
 		Topic: kafka.TransactionStateTopic, Records: schema.LogTransaction, BelowMinISR: coordloop.RefuseWrites, BaseSequence: kafka.NoSequence,
-		WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
+		WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.n.logger(),
 		AfterTurn: func(partition int32, s *txn.Shard) { markers.Turn(partition, s) },
 	}}
 	options := func(p purpose) txnloop.Options {

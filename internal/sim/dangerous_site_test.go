@@ -249,8 +249,7 @@ func (s *site) ask(n *raftNode, listener string, req kmsg.Request) (resp kmsg.Re
 		return nil
 	}
 	k := &client{n: s.net, from: outside, to: n.id, listener: listener, inFlight: 1}
-	defer k.leave()
-	resp, _ = s.request(k, req, 2*time.Second)
+	resp, _ = s.requestOnce(k, req, 2*time.Second)
 	return resp
 }
 

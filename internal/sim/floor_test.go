@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 	"github.com/highwater/highwater/internal/vfs"
@@ -218,11 +217,7 @@ func (b *blackout) checkSurvivors(survived []record.Batch) {
 	var saved []byte
 	for _, id := range b.replicas {
 		b.must(bytes.Equal(b.stored(id), log), "F7", "the log of node %d differs from the leader's", id)
-		for _, f := range b.node(id).backUp(b.replica(id).Log().Path()) {
-			if path.Ext(f.name) == storage.DivergedSuffix {
-				saved = append(saved, f.data...)
-			}
-		}
+		saved = append(saved, b.saved(id)...)
 	}
 	for _, batch := range survived {
 		if !bytes.Contains(log, batch) {

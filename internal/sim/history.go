@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/history"
 )
@@ -159,14 +158,7 @@ func (d *partitions) anomalies() {
 	}
 	last := d.recorder.begin(history.Op{Client: d.recorder.client(), Kind: history.Poll})
 	for id := range int32(d.cfg.Partitions) {
-		state, _ := d.partition(id)
-		b := d.c.node(state.Leader).broker
-		r, err := b.replicas.Lookup(topicName, id)
-		if err != nil {
-			d.c.w.Fail("H", "partition %d: %v", id, err)
-			return
-		}
-		for _, rec := range d.fates(b, r) {
+		for _, rec := range fatesOf(d.leaderLog("H", topicName, id)) {
 			if rec.visible() {
 				last.Records = append(last.Records, history.Record{
 					Partition: history.Partition{Topic: topicName, Partition: id}, Offset: rec.offset, Value: int64(rec.id()),
@@ -226,6 +218,13 @@ func fatesOf(log []record.Batch) (all []fatedRecord) {
 	return all
 }
 
-func (d *partitions) fates(b *broker, r *replica.Replica) []fatedRecord {
-	return fatesOf(slices.Collect(d.batches(b, r, 0, r.Log().EndOffset())))
+// leaderLog returns the batches of a partition's leader. Without one, an invariant is broken.
+func (d *partitions) leaderLog(invariant, topic string, id int32) []record.Batch {
+	if n := d.c.node(d.c.stateOf(topic, id).Leader); n != nil {
+		if r := n.replicaOf(topic, id); r != nil {
+			return slices.Collect(d.batches(n.broker, r, 0, r.Log().EndOffset()))
+		}
+	}
+	d.c.w.Fail(invariant, "partition %d of %s has no leader", id, topic)
+	return nil
 }

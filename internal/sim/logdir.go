@@ -344,9 +344,6 @@ func (d *partitions) rot(r *rand.Rand) {
 		return
 	}
 	d.c.Stats["segments rotted"]++
-	if d.rotBelow == nil {
-		d.rotBelow = map[rotPlace]kafka.Offset{}
-	}
 	d.rotBelow[rotPlace{n.id, id}] = max(d.rotBelow[rotPlace{n.id, id}], s.end)
 	d.damage(r, n, l, s)
 	if r.IntN(10) == 0 {

@@ -162,9 +162,7 @@ func (s *loss) refetches(opening error, want bool) {
 	}
 	r.Ask = func(to raft.Node, req kmsg.Request, _ time.Time) (kmsg.Response, error) {
 		i := slices.IndexFunc(o.nodes, func(n *raftNode) bool { return n.endpoint().Host == to.Host })
-		k := o.administrator(o.nodes[i].id)
-		defer k.leave()
-		return o.request(k, req, time.Second)
+		return o.requestOnce(o.administrator(o.nodes[i].id), req, time.Second)
 	}
 	if got := r.Allowed(opening); got != want || opening == nil {
 		s.w.Fail("K14", "node %d gives up its log: %v, after the error %v", s.n.id, got, opening)

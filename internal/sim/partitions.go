@@ -185,8 +185,8 @@ type partitions struct {
 	held map[placement]bool // the replicas that don't fetch
 	decay
 	filesCheck
-	keepers map[int32]*raftNode // see files.go
-	cleaner *compaction.Cleaner // shared by all brokers
+	keepers map[int32]*raftNode        // see files.go
+	cleaner func() *compaction.Cleaner // shared by all brokers
 
 	extras
 
@@ -227,6 +227,8 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
 	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
 	c.data.controllerConfig = sync.OnceValue(func() *config.Broker { return propertiesWith(data.Properties) })
+	c.data.cleaner = sync.OnceValue(newCleaner)
+	c.data.rotBelow = map[rotPlace]kafka.Offset{}
 	c.data.held = map[placement]bool{}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
@@ -367,10 +369,7 @@ func (p *producer) produce() {
 		b.Append(w.Now.UnixMilli(), p.d.recentKey(), append(binary.BigEndian.AppendUint64(nil, id), make([]byte, r.IntN(p.d.cfg.RecordSize))...))
 	}
 	batch, err := b.AppendTo(nil)
-	if err != nil {
-		w.Fail("X1", "build batch: %v", err)
-		return
-	}
+	must(err)
 	// Each record has a client of its own because a request that has timed out may still be
 	// executed after the next one.
 	op := p.d.recorder.send(p.d.recorder.client(), 0, partition, id)

@@ -37,6 +37,10 @@ func (d *partitions) setSafeguard(to *raftNode, key, value string) {
 	d.administer(to, req, func(m kmsg.Response) { d.countChange(key, m) })
 }
 
+func (c *RaftCluster) varySafeguard(kind string, period time.Duration, end time.Time, key string, values ...string) {
+	c.inject(kind, period, end, func(r *rand.Rand) { c.data.setSafeguard(c.anyNode(r), key, values[r.IntN(len(values))]) })
+}
+
 // racked adds cuts between sites to the faults of TestOperations. The number of racks changes at
 // any moment, and brokers move to other racks. Leaders are pinned, and absent brokers replaced.
 func racked(change func(*RaftConfig, *DataConfig)) simulation {
@@ -47,15 +51,9 @@ func racked(change func(*RaftConfig, *DataConfig)) simulation {
 			change(&cfg, &data)
 		}
 		c, end := newSites(w, cfg, data), w.Now.Add(cfg.Chaos)
-		c.inject("racks", 200*time.Millisecond+upTo(w.Rand("sites"), 3*time.Second), end, func(r *rand.Rand) {
-			c.data.setSafeguard(c.anyNode(r), safeguard.MinRacksKey, []string{"1", "1", "2", "2", "3"}[r.IntN(5)])
-		})
-		c.inject("leader-racks", rarely(w.Rand("leader racks")), end, func(r *rand.Rand) {
-			c.data.setSafeguard(c.anyNode(r), safeguard.LeaderRacksKey, []string{"", "a", "b,a", "c,b"}[r.IntN(4)])
-		})
-		c.inject("replacing", 3*time.Second, end, func(r *rand.Rand) {
-			c.data.setSafeguard(c.anyNode(r), safeguard.ReplaceAfterKey, []string{"-1", "1", "1000"}[r.IntN(3)])
-		})
+		c.varySafeguard("racks", 200*time.Millisecond+upTo(w.Rand("sites"), 3*time.Second), end, safeguard.MinRacksKey, "1", "1", "2", "2", "3")
+		c.varySafeguard("leader-racks", rarely(w.Rand("leader racks")), end, safeguard.LeaderRacksKey, "", "a", "b,a", "c,b")
+		c.varySafeguard("replacing", 3*time.Second, end, safeguard.ReplaceAfterKey, "-1", "1", "1000")
 		c.inject("site", 6*time.Second, end, func(r *rand.Rand) {
 			i := r.IntN(2)
 			c.Stats["sites cut off"]++
@@ -86,12 +84,10 @@ func onSites(run func(siteScript)) simulation {
 			SegmentBytes: data.SegmentBytes, AlterTimeout: data.AlterTimeout, Timeouts: data.Timeouts, Silences: data.Silences,
 		})
 		c.net.Heal()
-		for _, n := range c.nodes {
-			n.start()
-		}
 		c.data.workload(w.Now.Add(time.Hour))
 		s := siteScript{newScript(c, r)}
 		return c, s.play(func() {
+			s.boot()
 			s.until("whole ISRs", s.whole)
 			s.set(safeguard.MinRacksKey, "2")
 			run(s)

@@ -155,20 +155,13 @@ func (c *RaftCluster) received(s *serverConn, r *rpc.Request, made time.Time) fu
 // format prepares a disk as kafka-storage does. In a dynamic quorum, the bootstrap checkpoint
 // contains the voters.
 func (c *RaftCluster) format(n *raftNode) {
-	err := n.disk.MkdirAll(metadataDir)
-	if err == nil && c.cfg.Dynamic && c.static.Contains(n.key()) {
-		err = raftloop.FormatBootstrap(n.disk, metadataDir, start, c.static, 1)
-	} else if err == nil && c.cfg.Storage {
-		err = vfs.WriteFileAtomic(n.disk, "data", raftloop.BootstrapFile, nil) // only its name is read
+	must(n.disk.MkdirAll(metadataDir))
+	if c.cfg.Dynamic && c.static.Contains(n.key()) {
+		must(raftloop.FormatBootstrap(n.disk, metadataDir, start, c.static, 1))
+	} else if c.cfg.Storage {
+		must(vfs.WriteFileAtomic(n.disk, "data", raftloop.BootstrapFile, nil)) // only its name is read
 	}
-	for _, d := range []string{"", "data"} {
-		if err == nil {
-			err = n.disk.SyncDir(d)
-		}
-	}
-	if err != nil {
-		c.w.Fail("S", "format node %d: %v", n.id, err)
-	}
+	must(errors.Join(n.disk.SyncDir(""), n.disk.SyncDir("data")))
 }
 
 // id returns the ID by which brokers, controllers and clients know the cluster.
@@ -191,11 +184,8 @@ func (c *RaftCluster) node(id kafka.BrokerID) *raftNode {
 
 func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 	id, err := strconv.Atoi(strings.TrimPrefix(s.To.Host, "node"))
+	must(err)
 	to := kafka.BrokerID(id)
-	if err != nil {
-		c.w.Fail("X1", "node %d sends to %+v", n.id, s.To)
-		return
-	}
 	if c.w.Trace != nil {
 		c.w.Log("n%d>n%d %s", n.id, to, describe(s.Msg))
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -168,10 +167,7 @@ func (l *watchedLog) note(batches []byte) {
 
 func (l *watchedLog) noteVoters(b record.Batch) {
 	in, err := raftloop.InspectBatch(b)
-	if err != nil {
-		l.n.c.w.Fail("S", "node %d: %v", l.n.id, err)
-		return
-	}
+	must(err)
 	for _, c := range in.Control {
 		if v, ok := c.Record.(raft.Voters); ok {
 			l.voters = append(l.voters, votersAt{c.Offset, v.Set})
@@ -408,6 +404,7 @@ func (n *raftNode) start() {
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
 		CleanInterval: 5 * time.Second, ScrubInterval: n.c.cfg.ScrubEvery, ProposesWhenActive: n.c.data != nil,
 		Rand:   w.Rand(fmt.Sprintf("raft %d", n.id)),
+		Log:    n.logger(),
 		Rewind: n.takeRewind(),
 		Lost:   func() bool { return n.short || n.emptied && !n.c.cfg.Storage },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
@@ -417,11 +414,6 @@ func (n *raftNode) start() {
 			})
 			return nil
 		},
-	}
-	if n.c.logger != nil {
-		opt.Log = n.c.logger.With("node", int(n.id))
-	} else {
-		opt.Log = slog.New(slog.DiscardHandler)
 	}
 	if n.canVote {
 		opt.Endpoints = []raft.Endpoint{n.endpoint()}

@@ -18,9 +18,7 @@ func batchOf(o record.BatchOptions, at time.Time, key []byte, values ...[]byte) 
 		b.Append(at.UnixMilli(), key, value)
 	}
 	batch, err := b.Build()
-	if err != nil {
-		panic(err)
-	}
+	must(err)
 	return batch
 }
 

@@ -6,8 +6,6 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
-	"path"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -28,24 +26,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit/mutant"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
-
-// require ends the run unless ok is set. The place of the call names the invariant.
-func require(ok bool, format string, args ...any) {
-	if !ok {
-		panic(violationAtCaller(fmt.Sprintf(format, args...)))
-	}
-}
-
-func must(err error) {
-	if err != nil {
-		panic(violationAtCaller(err.Error()))
-	}
-}
-
-func violationAtCaller(text string) *Violation {
-	_, file, line, _ := runtime.Caller(2)
-	return &Violation{fmt.Sprintf("%s:%d", path.Base(file), line), text}
-}
 
 // director gives a script its time and its random numbers.
 type director struct {
@@ -125,6 +105,12 @@ func unless(ok bool, why ...any) string {
 // request sends a request and waits for its response.
 func (d director) request(k *client, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
 	return d.response(func(done func(kmsg.Response, error)) { k.request(req, 0, timeout, done) })
+}
+
+// requestOnce also closes the client.
+func (d director) requestOnce(k *client, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	defer k.leave()
+	return d.request(k, req, timeout)
 }
 
 func (d director) response(send func(done func(kmsg.Response, error))) (resp kmsg.Response, err error) {

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -134,17 +135,12 @@ func (m *pairing) saved() string {
 			}
 			dir.Space().SetFull(false)
 		}
-		dirs, err := p.disk.List("logs")
-		must(err)
-		for _, d := range dirs {
-			forGood := slices.ContainsFunc(kept.Named(p.c.data.newest, strings.Split(d.Name(), "-")[0]), func(t kept.Topic) bool { return t.AtLeast == kept.ForGood })
-			files, _ := p.disk.List("logs/" + d.Name()) // it may be a checkpoint
-			for _, f := range files {
-				if strings.HasSuffix(f.Name(), storage.DivergedSuffix) || forGood && strings.HasSuffix(f.Name(), logfile.LogSuffix) {
-					b, err := p.disk.ReadFile("logs/"+d.Name()+"/"+f.Name(), 1<<30)
-					must(err)
-					all = append(all, b...)
-				}
+		for _, f := range p.backUp("logs") {
+			topic, _, _ := strings.Cut(path.Base(path.Dir(f.name)), "-")
+			forGood := func(t kept.Topic) bool { return t.AtLeast == kept.ForGood }
+			isKept := path.Ext(f.name) == logfile.LogSuffix && slices.ContainsFunc(kept.Named(p.c.data.newest, topic), forGood)
+			if isKept || path.Ext(f.name) == storage.DivergedSuffix {
+				all = append(all, f.data...)
 			}
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -215,16 +214,13 @@ const deleteRetention = 3 * time.Second
 
 // clean compacts the table on all replicas.
 func (s *side) clean() {
-	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 14, LoadFactor: 0.9})
-	must(err)
 	for _, p := range s.brokers {
-		r, err := p.broker.replicas.Lookup(table, 0)
-		must(err)
-		_, err = r.Log().Seal(s.Now)
+		r := p.replicaOf(table, 0)
+		_, err := r.Log().Seal(s.Now)
 		must(err)
 		dirty, err := r.Log().CleanRange(s.Now)
 		if must(err); dirty.CleanableBytes > 0 {
-			_, err = cleaner.Clean(r.Log(), dirty, s.Now)
+			_, err = s.c.data.cleaner().Clean(r.Log(), dirty, s.Now)
 			must(cmp.Or(err, r.Log().Dir().Checkpoints().WriteCleanedOffsets()))
 		}
 	}

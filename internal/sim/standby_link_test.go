@@ -133,9 +133,7 @@ func (s *side) takeOver() {
 }
 
 func (s *side) query(n *raftNode, q standby.Query) (*standby.Answer, error) {
-	k := n.visitor()
-	defer k.leave()
-	return standby.AnswerOf(s.request(k, q.Request(), 30*time.Second))
+	return standby.AnswerOf(s.requestOnce(n.visitor(), q.Request(), 30*time.Second))
 }
 
 // problems returns the problems that highwater standby status shows.

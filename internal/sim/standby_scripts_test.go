@@ -188,8 +188,7 @@ func (m *pairing) truncateBeforeRewind() {
 	free := m.rejoinOnFullDisks(a)
 	leader, _ := a.leaderOf(table, 0).LeaderAndEpoch()
 	for _, p := range a.brokers {
-		r, err := p.broker.replicas.Lookup(table, 0)
-		must(err)
+		r := p.replicaOf(table, 0)
 		if at, follows := r.Position(); follows {
 			_, err := r.TruncateDiverging(m.Now, at, replication.EpochEnd{Epoch: at.LastEpoch, End: at.Offset - 1})
 			must(err)

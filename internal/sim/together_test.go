@@ -142,18 +142,14 @@ func changeRacks(c *RaftCluster, end time.Time) {
 	for i, n := range c.nodes {
 		n.rack = "abcab"[i : i+1]
 	}
-	c.inject("racks", 3*time.Second, end, func(r *rand.Rand) {
-		c.data.setSafeguard(c.anyNode(r), safeguard.MinRacksKey, []string{"1", "2", "2", "2", "3"}[r.IntN(5)])
-	})
+	c.varySafeguard("racks", 3*time.Second, end, safeguard.MinRacksKey, "1", "2", "2", "2", "3")
 	// A replica doesn't copy its partition again while its rack is needed.
 	c.w.At(end.Add(6*time.Second), func() {
 		for _, n := range c.nodes {
 			c.data.setSafeguard(n, safeguard.MinRacksKey, "1")
 		}
 	})
-	c.inject("leader-racks", 10*time.Second, end, func(r *rand.Rand) {
-		c.data.setSafeguard(c.anyNode(r), safeguard.LeaderRacksKey, []string{"", "a", "b,a", "c,b"}[r.IntN(4)])
-	})
+	c.varySafeguard("leader-racks", 10*time.Second, end, safeguard.LeaderRacksKey, "", "a", "b,a", "c,b")
 	c.inject("site", 15*time.Second, end, func(r *rand.Rand) { c.separate(sites[0], sites[1], false, upTo(r, longestFault)) })
 }
 

@@ -34,9 +34,7 @@ func (n *raftNode) createTopic(epoch kafka.LeaderEpoch) error {
 	var values [][]byte
 	for _, r := range records {
 		value, err := schema.AppendFrame(nil, r, 0)
-		if err != nil {
-			return err
-		}
+		must(err)
 		values = append(values, value)
 	}
 	last, err := n.replica.Propose(n.clock(), epoch, values)

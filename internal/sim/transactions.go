@@ -528,27 +528,16 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 	fail := func(invariant, format string, args ...any) {
 		d.c.w.Fail(invariant, "partition %d of %s: "+format, append([]any{id, topic}, args...)...)
 	}
-	t := d.newest.Topic(topic)
-	if t == nil {
+	if d.newest.Topic(topic) == nil {
 		return
 	}
-	p, _ := t.Partition(id)
-	if p.Leader == kafka.NoBroker {
-		fail("T3", "no leader")
-		return
-	}
-	b := d.c.node(p.Leader).broker
-	r, err := b.replicas.Lookup(topic, id)
-	if err != nil {
-		fail("T3", "%v", err)
-		return
-	}
+	log := d.leaderLog("T3", topic, id)
 	type state struct {
 		epoch       kafka.ProducerEpoch
 		coordinator int32
 	}
 	states := map[kafka.ProducerID]state{}
-	for batch := range d.batches(b, r, 0, r.Log().EndOffset()) {
+	for _, batch := range log {
 		who := batch.ProducerID()
 		if who == kafka.NoProducerID {
 			continue
@@ -566,7 +555,7 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 		}
 		states[who] = now
 	}
-	for _, rec := range d.fates(b, r) {
+	for _, rec := range fatesOf(log) {
 		if rec.fate == "open" {
 			fail("T3", "open transaction of producer %d", rec.producer)
 		} else if rec.fate == "commit" && visible != nil {

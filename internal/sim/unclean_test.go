@@ -186,7 +186,7 @@ func (d *disaster) decay() {
 
 // saved returns the content of a node's .diverged files, and checks their names.
 func (d *disaster) saved(id kafka.BrokerID) (all []byte) {
-	for _, f := range d.node(id).backUp("logs/" + stricken.String()) {
+	for _, f := range d.node(id).backUp(d.replica(id).Log().Path()) {
 		if strings.HasSuffix(f.name, storage.DivergedSuffix) {
 			batches := f.intact()
 			d.must(batches != nil && !f.damaged(), "U2", "%s is empty or damaged", f.name)

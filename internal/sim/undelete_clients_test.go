@@ -132,9 +132,7 @@ func (m *undeletion) informGroups() {
 
 func (m *undeletion) askGroups(req kmsg.Request) kmsg.Response {
 	m.informGroups()
-	k := m.groups.visitor()
-	defer k.leave()
-	resp, err := m.request(k, atMost{req, 9}, patience)
+	resp, err := m.requestOnce(m.groups.visitor(), atMost{req, 9}, patience)
 	must(err)
 	return resp
 }

@@ -8,6 +8,8 @@ import (
 	"iter"
 	"math"
 	"math/rand/v2"
+	"path"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -48,6 +50,24 @@ type Violation struct {
 }
 
 func (v *Violation) Error() string { return v.Invariant + ": " + v.Text }
+
+// require ends the run unless ok is set. The place of the call names the invariant.
+func require(ok bool, format string, args ...any) {
+	if !ok {
+		panic(violationAtCaller(fmt.Sprintf(format, args...)))
+	}
+}
+
+func must(err error) {
+	if err != nil {
+		panic(violationAtCaller(err.Error()))
+	}
+}
+
+func violationAtCaller(text string) *Violation {
+	_, file, line, _ := runtime.Caller(2)
+	return &Violation{fmt.Sprintf("%s:%d", path.Base(file), line), text}
+}
 
 // recentEvents is the number of events shown in a failure report.
 const recentEvents = 200
