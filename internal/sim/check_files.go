@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -206,6 +207,22 @@ func (d *partitions) lostLastLeader() (topics []string) {
 		}
 	}
 	return topics
+}
+
+// recovered reports whether all nodes run, all clients have made progress, and all logs are whole.
+func (d *partitions) recovered() bool {
+	ailing := func(n *raftNode) bool {
+		return !n.serves() || n.doomed || n.broker.offline != nil || n.state.next != n.role.LogEnd
+	}
+	return !slices.ContainsFunc(d.c.nodes, ailing) && !d.undeleting && d.calmAcks > 0 && d.unserved() == nil && d.unhealed() == nil
+}
+
+// atRest reports whether no replica has an uncommitted record or an open transaction.
+func (d *partitions) atRest() bool {
+	busy := func(r *replica.Replica) bool {
+		return r.Log().LastStableOffset(r.HighWatermark()) < r.Log().EndOffset()
+	}
+	return !slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool { return !n.serves() || slices.ContainsFunc(n.broker.all(), busy) })
 }
 
 func (d *partitions) unhealed() *Violation {

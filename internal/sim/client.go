@@ -23,7 +23,6 @@ const (
 	forRequests
 	forReplicas
 	forRegistration
-	forData
 	forPings
 	forMarkers
 	forVerification

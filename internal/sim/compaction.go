@@ -123,6 +123,9 @@ func (b *broker) clean(l *storage.Log) error {
 	if err != nil || dirty.CleanableBytes == 0 {
 		return err
 	}
+	if d.c.cfg.Brief && dirty.CleanableBytes < l.Size()/5 {
+		return nil // like min.cleanable.dirty.ratio
+	}
 	// As in Kafka, delete.retention.ms must be longer than any replica lags. So while one does, the
 	// cleaner's time stands still.
 	if d.lagsBelow(id, dirty.FirstUncleanable) {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -150,20 +151,21 @@ func (c *consumer) take(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	c.owned = now
 }
 
-// served checks that groups and transactions have made progress after healing.
-func (d *partitions) served() {
+// unserved returns nil if groups and transactions have made progress after healing.
+func (d *partitions) unserved() *Violation {
 	for id := range int32(d.cfg.Partitions) {
 		if d.cfg.Consumers > 0 && d.owners[id] == nil {
-			d.c.w.Fail("G6", "no consumer has partition %d after healing", id)
+			return &Violation{"G6", fmt.Sprintf("no consumer has partition %d after healing", id)}
 		}
 	}
 	if d.cfg.MoveEvery > 0 || !d.c.operated.IsZero() {
-		return // coordinators moved, or a partition had no leader, until the clients stopped
+		return nil // coordinators moved, or a partition had no leader, until the clients stopped
 	}
 	if d.cfg.Members > 0 && d.groups.calm == 0 {
-		d.c.w.Fail("G6", "no member has committed an offset after healing")
+		return &Violation{"G6", "no member has committed an offset after healing"}
 	}
 	if d.cfg.TxnProducers > 0 && d.txns.calm == 0 {
-		d.c.w.Fail("T7", "no transaction was committed after healing")
+		return &Violation{"T7", "no transaction was committed after healing"}
 	}
+	return nil
 }

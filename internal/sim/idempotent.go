@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -61,6 +62,15 @@ func (d *partitions) startIdempotent() {
 	}
 }
 
+// pace returns the time between two steps of a producer with an id.
+func (d *partitions) pace(r *rand.Rand) time.Duration {
+	pause := time.Duration(10+r.IntN(100)) * time.Millisecond
+	if d.c.cfg.Brief && d.c.calm && (d.txns == nil || d.txns.calm > 0) {
+		return 4 * pause
+	}
+	return pause
+}
+
 // step sends whatever is due and schedules the next step.
 func (p *idempotent) step() {
 	w := p.d.c.w
@@ -68,7 +78,7 @@ func (p *idempotent) step() {
 	if w.Now.After(p.d.until) {
 		return
 	}
-	w.After(time.Duration(10+r.IntN(100))*time.Millisecond, p.step)
+	w.After(p.d.pace(r), p.step)
 	n := p.d.leader(p.partition)
 	switch {
 	case n == nil || p.failed && p.waiting > 0:

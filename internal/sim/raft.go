@@ -314,7 +314,7 @@ func (c *RaftCluster) Run() error {
 	if c.cfg.ReconfigureEvery > 0 {
 		w.After(settled, c.lastChange)
 	}
-	if err := w.Run(end.Add(c.cfg.Heal)); err != nil || w.abandoned {
+	if err := c.runHealed(end.Add(c.cfg.Heal)); err != nil || w.abandoned {
 		return err
 	}
 	repaired := c.data != nil && c.data.repaired() // that may take longer, and change the metadata
@@ -323,7 +323,9 @@ func (c *RaftCluster) Run() error {
 	}
 	if repaired && w.failed == nil {
 		c.data.converged(c.data.cfg.Partitions)
-		c.data.served()
+		if v := c.data.unserved(); v != nil {
+			w.failWith(v)
+		}
 		c.data.once()
 		c.data.txns.whole(c.data)
 		c.data.anomalies()
@@ -335,6 +337,28 @@ func (c *RaftCluster) Run() error {
 		return c.epilogue()
 	}
 	return nil
+}
+
+// runHealed runs until end. In a brief run, the clients stop once the cluster has recovered, and
+// the run ends once it is at rest.
+func (c *RaftCluster) runHealed(end time.Time) error {
+	w, d := c.w, c.data
+	if !c.cfg.Brief {
+		return w.Run(end)
+	}
+	err := w.Run(w.Now.Add(longestFault))
+	for err == nil && !w.abandoned && w.Now.Before(end) {
+		before := d.newest
+		err = w.Run(w.Now.Add(time.Second))
+		switch {
+		case err != nil || w.abandoned || d.newest != before:
+		case w.Now.Before(d.until) && d.recovered():
+			d.until = w.Now
+		case w.Now.After(d.until) && d.atRest() && d.recovered():
+			return nil
+		}
+	}
+	return err
 }
 
 // heal ends all faults.

@@ -75,15 +75,15 @@ func TestTogether(t *testing.T) {
 	for _, f := range otherFeatures {
 		reach = append(reach, f.proof)
 	}
-	sweep(t, 14, together(), reach...)
+	sweep(t, 14, together, reach...)
 }
 
 func TestRareTogether(t *testing.T) {
-	run := together("undelete", "tiering", "standby")
+	run := togetherInFull("undelete", "tiering", "standby")
 	checkSeed(t, run, 1798700433) // an eligible replica truncates into a missing segment
 	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared
 
-	checkSeed(t, together(), 82) // two followers copy the partition again at the same time
+	checkSeed(t, togetherInFull(), 82) // two followers copy the partition again at the same time
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
@@ -97,17 +97,21 @@ func pairsOf(features []feature) (pairs []string) {
 	return pairs
 }
 
-// together has the mild faults and the checks of TestLostFiles. A pinned seed names the features
-// that it must do without.
-func together(without ...string) simulation {
-	return func(w *World) (*RaftCluster, error) { return runTogether(w, without) }
+// together is brief in nine runs of ten. The tenth shows that a healed cluster stays calm.
+func together(w *World) (*RaftCluster, error) { return runTogether(w, w.Seed%10 != 0, nil) }
+
+// togetherInFull is for pinned seeds, which name the features that they must do without.
+func togetherInFull(without ...string) simulation {
+	return func(w *World) (*RaftCluster, error) { return runTogether(w, false, without) }
 }
 
-func runTogether(w *World, without []string) (*RaftCluster, error) {
+// runTogether has the mild faults and the checks of TestLostFiles.
+func runTogether(w *World, brief bool, without []string) (*RaftCluster, error) {
 	cfg, data := DrawOperations(w)
 	r := w.Rand("together")
 	lossKind{files: FilesConfig{Overlap: r.IntN(2) == 0}}.configure(r, &cfg, &data)
 	data.MinISR, data.Operations.ReassignEvery = 2, 0
+	cfg.Brief = brief
 	var drawn []feature
 	var names []string
 	for i, f := range slices.Concat(mainFeatures, otherFeatures) {

@@ -178,7 +178,7 @@ func (d *partitions) lowerTxnVersion() {
 func (p *txnProducer) again(f func()) {
 	w := p.d.c.w
 	if !w.Now.After(p.d.until.Add(-5 * time.Second)) {
-		wait := time.Duration(10+w.Rand("txns").IntN(100)) * time.Millisecond
+		wait := p.d.pace(w.Rand("txns"))
 		// Sometimes exceed the transaction's timeout, but not after healing, when there is little
 		// time left to commit the transaction that served checks for.
 		if w.Rand("txns").IntN(p.d.cfg.StallOneIn) == 0 && !p.d.c.calm {
