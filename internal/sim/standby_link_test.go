@@ -26,6 +26,8 @@ type pairLink struct {
 	sides [2]*side
 	cut   bool
 	rough bool // the agents' requests may take seconds, get lost, or arrive twice
+	// fetched is called with each response to a fetch from the other cluster.
+	fetched func(source string, resp *wire.FetchResponse)
 }
 
 // side is one cluster of a pair.
@@ -40,7 +42,7 @@ type side struct {
 }
 
 func newPairLink(d director, east, west *rig) *pairLink {
-	l := &pairLink{director: d}
+	l := &pairLink{director: d, fetched: func(string, *wire.FetchResponse) {}}
 	west.c.name = "west-"
 	west.c.Stats = east.c.Stats
 	for i, g := range []*rig{east, west} {
@@ -232,6 +234,14 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
 				a.behind = hasRecords(answer, version)
+				for _, t := range resp.Topics {
+					for _, p := range t.Partitions {
+						if bs := (file{data: p.Records}).intact(); p.Partition == 1 && bs != nil && a.b.image.Topic("t") != nil && t.ID == a.b.image.Topic("t").ID {
+							a.side.Log("DBG copy n%d %s %d-%d", a.b.n.id, address, bs[0].BaseOffset(), bs[len(bs)-1].LastOffset())
+						}
+					}
+				}
+				a.side.link.fetched(address, resp)
 				wake()
 			}
 			k.send(q, 5*time.Second)
