@@ -164,10 +164,13 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 	})
 }
 
-// checkNewLeader ends the run if a replica may have copied a record from the old leader whose
-// tombstone or marker has expired on the new one. Kafka has that gap too.
+// checkNewLeader notes that a replica may have copied a record from the old leader whose
+// tombstone or marker has expired on the new one. Kafka has that gap too. The record may then
+// return, or share the outcome of its producer's next transaction.
 func (d *partitions) checkNewLeader(id int32) {
 	if d.lagsBelow(id, d.expired[id]) {
-		d.c.w.Abandon("the leader has changed while a replica copied expired tombstones")
+		for _, invariant := range []string{"R3", "T1", "T2", "T3"} {
+			d.c.w.waived[invariant] = "the leader has changed while a replica copied expired tombstones"
+		}
 	}
 }

@@ -33,6 +33,7 @@ type World struct {
 	failed    *Violation
 	abandoned bool
 	excuse    string            // why the run was abandoned, or held to less than all invariants
+	waived    map[string]string // why a violation of these invariants only abandons the run
 	running   *task             // nil outside of tasks
 	tasks     []func()          // each ends one
 	Trace     func(line string) // called with every logged event; see Log
@@ -75,7 +76,7 @@ const recentEvents = 200
 // NewWorld returns a world with a clock that starts at a fixed time. Everything else depends on the
 // seed.
 func NewWorld(seed uint64) *World {
-	return &World{Seed: seed, Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
+	return &World{Seed: seed, Now: start, waived: map[string]string{}, rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
 }
 
 // Rand returns the stream of random numbers with the given name.
@@ -160,6 +161,9 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Fail reports an invariant violation. The first one ends the run, and any others are ignored.
 func (w *World) Fail(invariant, format string, args ...any) {
+	if why := w.waived[invariant]; why != "" {
+		w.Abandon(why)
+	}
 	if w.failed == nil && !w.abandoned {
 		w.failed = &Violation{invariant, fmt.Sprintf(format, args...)}
 		w.Log("VIOLATION %s", w.failed)
