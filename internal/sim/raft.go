@@ -318,6 +318,10 @@ func (c *RaftCluster) Run() error {
 		return err
 	}
 	repaired := c.data != nil && c.data.repaired() // that may take longer, and change the metadata
+	inFlight := func(n *raftNode) bool { return c.leader() != nil && n.state.next < c.leader().role.LogEnd }
+	for i := 0; i < 2 && repaired && c.data.losesFiles() && slices.ContainsFunc(c.nodes, inFlight); i++ {
+		_ = w.Run(w.Now.Add(1500 * time.Millisecond)) // a late repair, or the election after it
+	}
 	for _, k := range c.checks {
 		k.end()
 	}
