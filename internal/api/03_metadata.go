@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -105,7 +105,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			err = kerr.TopicAuthorizationFailed
 		case kafka.CheckTopicName(name) != "":
 			err = kerr.InvalidTopicException
-		case creates && kept.Named(image, name) == nil:
+		case creates && !safeguard.HoldsName(image, name):
 			create = append(create, name)
 		}
 		rt := kmsg.NewMetadataResponseTopic()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator/streams"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -77,7 +77,7 @@ func (g *Groups) createInternalTopics(r *rpc.Request, clientID string, now time.
 		return
 	}
 	for _, t := range topics {
-		if kept.Named(g.Broker.Image(), t.Topic) != nil {
+		if safeguard.HoldsName(g.Broker.Image(), t.Topic) {
 			explain("Topic " + t.Topic + " was deleted and is kept: restore or purge it with highwater undelete")
 			return
 		}

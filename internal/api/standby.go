@@ -179,8 +179,12 @@ func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {
 	if !decode(r, req) {
 		return nil
 	}
-	// An idempotent producer would ask this broker again and again, without new metadata.
-	r.Response.Close = req.TransactionalID == nil
+	// An idempotent producer has no coordinator. After that error, Java's fails in its I/O thread,
+	// and others ask this broker again and again.
+	if req.TransactionalID == nil {
+		r.Response.None, r.Response.Close, r.Response.Reset = true, true, true
+		return nil
+	}
 	return refuse(r, req, kerr.NotCoordinator)
 }
 

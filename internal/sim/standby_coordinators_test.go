@@ -3,11 +3,13 @@ package sim
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/group"
@@ -36,6 +38,7 @@ func promotedShards(t *testing.T) simulation {
 			before, after := p.promoted()
 			p.checkGroups(before, after)
 			p.checkShares(before, after)
+			p.checkPatterns(before)
 			for range 10 {
 				p.checkTransactions(before, after)
 			}
@@ -98,12 +101,42 @@ func (w promotion) checkGroups(before, after *metadata.Image) {
 	}
 }
 
+// checkPatterns moves a pattern subscription to a cluster with a shorter metadata log.
+func (w promotion) checkPatterns(short *metadata.Image) {
+	with := func(records ...schema.Record) *metadata.Image {
+		d := metadata.NewDelta(short)
+		metadatatest.Replay(w.t, d, records...)
+		image, _ := d.Apply()
+		return image
+	}
+	long := with(slices.Repeat([]schema.Record{&schema.NoOpRecord{}}, 100)...)
+	patient := propertiesWith(map[string]string{"group.consumer.session.timeout.ms": "45000"})
+	r := coordinatortest.New(w.t, schema.LogGroup, long, func() *group.Shard {
+		return group.New(group.Options{Config: func() *config.Broker { return patient }})
+	})
+	var matched string
+	join := func() {
+		mayDescribe := func(topic string) bool { matched = topic; return true }
+		must(r.Do(func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.ConsumerGroupHeartbeat(now, call, group.Client{}, mayDescribe, &kmsg.ConsumerGroupHeartbeatRequest{
+				Version: 1, Group: "g", MemberID: "m", SubscribedTopicRegex: new("new.*"), Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+			})
+		}).Err)
+		r.Wait(11 * time.Second)
+	}
+	join()
+	reload(r, with(metadatatest.Topic(9, "newer"), metadatatest.Partition(9, 0, 1)))
+	join()
+	require(matched == "newer", "the pattern misses a new topic")
+}
+
 func (w promotion) checkShares(before, after *metadata.Image) {
 	r := coordinatortest.New(w.t, schema.LogShare, before, func() *share.Shard {
 		return share.New(share.Options{UpdatesPerSnapshot: 10, PruneInterval: time.Hour, ColdInterval: time.Hour})
 	})
+	name, groupEpoch := "g", int32(7)
 	ask := func(kind kmsg.Key, start kafka.Offset) kafka.Offset {
-		it := &share.Item{Key: share.Key{Group: "g", Topic: metadatatest.TopicID(1)}, State: share.State{StartOffset: start}}
+		it := &share.Item{Key: share.Key{Group: name, Topic: metadatatest.TopicID(1)}, State: share.State{StartOffset: start, StateEpoch: groupEpoch}}
 		r.Do(func(s *share.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 			return s.Handle(now, call, kind, it)
 		})
@@ -118,6 +151,12 @@ func (w promotion) checkShares(before, after *metadata.Image) {
 		require(got == want, "the share partition starts at %d, not %d", got, want)
 		ask(kmsg.WriteShareGroupState, 3*forkEnd)
 	}
+	groupEpoch = 1 // the group's log has lost more than this one
+	ask(kmsg.InitializeShareGroupState, start)
+
+	name = "lost"
+	require(ask(kmsg.ReadShareGroupState, 0) == kafka.NoOffset, "a lost state has a start offset")
+	ask(kmsg.WriteShareGroupState, forkEnd)
 }
 
 // transactor is a transactional producer. version is that of its EndTxn requests.

@@ -41,6 +41,9 @@ type consumerGroup struct {
 
 	// resolved maps each regular expression to the matching topics.
 	resolved map[string]*schema.ConsumerGroupRegularExpressionValue
+	// foreignSearch is set if resolved names offsets of another metadata log, as after a switch to a
+	// standby or the recovery of a quorum. They can't show which topics are newer.
+	foreignSearch bool
 
 	// The following fields are counters derived from members and resolved.
 	topics     map[string]int // number of members and regular expressions referring to a topic
@@ -391,6 +394,9 @@ func (g *consumerGroup) cancelTimers(s *Shard) {
 }
 
 func (g *consumerGroup) loaded(s *Shard, now time.Time, _ *coordinator.Result) {
+	for _, r := range g.resolved { // in any order
+		g.foreignSearch = g.foreignSearch || r.Version > s.image.Provenance().Offset
+	}
 	for _, id := range g.memberIDs() {
 		s.watchSession(now, g.id, id, s.timing(g.id, sessionTimeout))
 		if m := g.members[id]; m.State == memberRevoking {

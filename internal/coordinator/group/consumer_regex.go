@@ -73,7 +73,8 @@ func (c *consumerChange) setRegex(mayDescribe func(topic string) bool) (regexCha
 	if now != "" {
 		count(after, now, 1)
 	}
-	search = search || len(after) != len(g.resolved) || kafka.Offset(version) < c.s.consumers.newTopics ||
+	mayMissTopics := g.foreignSearch || kafka.Offset(version) < c.s.consumers.newTopics
+	search = search || len(after) != len(g.resolved) || mayMissTopics ||
 		last < 0 || age > c.s.opts.Config().GroupConsumerRegexRefreshInterval()
 	if search && len(after) > 0 {
 		c.s.timers.Set(key, c.now, func(now time.Time) coordinator.Result {
@@ -103,6 +104,7 @@ func (s *Shard) findTopics(now time.Time, group string, regexes []string, mayDes
 	if g == nil {
 		return coordinator.Result{}
 	}
+	g.foreignSearch = false
 	var out coordinator.Result
 	topics := maps.Clone(g.topics)
 	bump := false

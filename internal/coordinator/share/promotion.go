@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -24,6 +26,7 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 		}
 		end, next := forks.Of(k.Topic, k.Partition).End, *old
 		next.snapshotEpoch, next.StartOffset, next.Batches, next.Finished = old.snapshotEpoch+1, min(old.StartOffset, end), nil, min(old.Finished, 0)
+		next.StateEpoch = 0 // the group may have lost the epoch that this one came from
 		for _, b := range old.Batches {
 			if b.Last = min(b.Last, end-1); b.First > b.Last {
 				continue
@@ -35,4 +38,19 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 		out = append(out, snapshot(now, k, &next))
 	}
 	return out
+}
+
+// mayHaveLostStates reports whether a group may list a partition as initialized whose state a
+// promotion has lost. The group would never initialize it again.
+func (s *Shard) mayHaveLostStates() bool { return pair.Of(s.image).Promotion.Epoch > 0 }
+
+// readLost initializes a state for its reader. share.auto.offset.reset decides where it starts.
+func (s *Shard) readLost(now time.Time, call coordinator.Call, it *Item) coordinator.Result {
+	res := coordinator.Answer(call, nil)
+	next := stored{created: now.UnixMilli(), State: State{LeaderEpoch: it.LeaderEpoch, StartOffset: kafka.NoOffset, Finished: -1}}
+	*it = Item{Key: it.Key, Err: s.check(kmsg.ReadShareGroupState, it, &next)}
+	if it.Err == nil {
+		it.State, res.Records = next.State, []coordinator.Record{snapshot(now, it.Key, &next)}
+	}
+	return res
 }

@@ -70,6 +70,9 @@ func (s *Shard) summary(k Key) State {
 func (s *Shard) Handle(now time.Time, call coordinator.Call, kind kmsg.Key, it *Item) coordinator.Result {
 	res := coordinator.Answer(call, nil)
 	old, asked := s.stored[it.Key], it.State
+	if kind == kmsg.ReadShareGroupState && old == nil && s.mayHaveLostStates() {
+		return s.readLost(now, call, it)
+	}
 	*it = Item{Key: it.Key, Err: s.check(kind, it, old)}
 	res.AtOnce = kind == kmsg.ReadShareGroupStateSummary
 	if it.Err != nil {

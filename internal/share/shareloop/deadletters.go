@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/share/delivery"
 	"github.com/highwater/highwater/internal/share/sharing"
@@ -141,7 +141,7 @@ func (d *DeadLetters) queue(c *config.Broker, image *metadata.Image, group strin
 	switch {
 	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix):
 		return nil, fmt.Errorf("topic name %q must begin with %q, and not with two underscores", name, prefix)
-	case t == nil && c.ErrorsDeadletterqueueAutoCreateTopicsEnable() && kept.Named(image, name) == nil:
+	case t == nil && c.ErrorsDeadletterqueueAutoCreateTopicsEnable() && !safeguard.HoldsName(image, name):
 		return nil, cmp.Or[error](d.create(name), kerr.LeaderNotAvailable)
 	case t == nil:
 		return nil, fmt.Errorf("topic %s does not exist", name)
