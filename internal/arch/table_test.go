@@ -142,7 +142,7 @@ var packages = []row{
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
 	{"internal/node/standbyagent", deterministic, "internal/cluster/standby internal/partition/replica internal/partition/wire"},
 	{"internal/node/standbyloop", live, "internal/node/standbyagent internal/transport/peer internal/client/clientconf"},
-	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft"},
+	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft internal/partition/scrub"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
 	{"internal/node/addressee", pure, "internal/coordinator/share"},

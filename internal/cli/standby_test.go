@@ -11,7 +11,9 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -95,5 +97,20 @@ func TestHoldOutlastsTheRole(t *testing.T) {
 				wait.Equal(t, "", func() string { return defaultOf(east, key) })
 			}
 		})
+	}
+}
+
+func TestStatusNamesAQuota(t *testing.T) {
+	east, west := startPair(t)
+	prints(east, "Completed", admin.RunConfigs, "--alter --entity-type clients --entity-default --add-config consumer_byte_rate=10")
+	west.Await("A quota on the source throttles the copy of: orders-0", maintain.RunStandby, "status")
+}
+
+func TestStandbyHoldsNoDeletedName(t *testing.T) {
+	east, west := startPair(t)
+	prints(east, "", admin.RunTopics, "--delete --topic orders")
+	wait.Equal(t, 1, func() int { return len(kept.Named(west.Image(), "orders")) })
+	if safeguard.HoldsName(west.Image(), "orders") {
+		t.Error("after a switch, no producer could create the topic again")
 	}
 }

@@ -108,7 +108,8 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	n.dirs.release = func() error { return n.dirs.closeLogs(b) }
 	b.disks.Start()
 	b.disks.StartScrub(storageloop.ScrubOptions{
-		ID: n.id, Replicas: b.replicas, Interval: n.static.HighwaterScrubInterval(), BytesPerSecond: n.static.HighwaterScrubBytesPerSecond(), Send: n.askReplica,
+		ID: n.id, Replicas: b.replicas, Interval: n.static.HighwaterScrubInterval(), BytesPerSecond: n.static.HighwaterScrubBytesPerSecond(),
+		Send: n.askReplica, Primary: b.standby,
 	})
 	b.mover.Start()
 	n.monitor.SetBroker(monitor.Broker{

@@ -492,7 +492,7 @@ func (t *task) scrubOptions() *scrub.Options {
 	}
 	return &scrub.Options{
 		ID: b.n.id, Replicas: b.replicas, Log: findingsLog{b}, Stats: &d.stats, Interval: interval, BytesPerSecond: 20 << 20,
-		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask,
+		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask, Primary: b.standby,
 	}
 }
 

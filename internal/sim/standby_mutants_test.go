@@ -9,16 +9,17 @@ import (
 
 func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	const (
-		next    = "cluster/standby/next.go"
-		orders  = "cluster/standby/orders.go"
-		history = "cluster/standby/history.go"
-		control = "cluster/controller/standby.go"
-		leader  = "partition/replica/standby.go"
-		copies  = "partition/replica/standby_copy.go"
-		copier  = "node/standbyagent/copier.go"
-		reports = "node/standbyagent/reports.go"
-		groups  = "coordinator/group/offsets_promotion.go"
-		txns    = "coordinator/txn/promotion.go"
+		next     = "cluster/standby/next.go"
+		handover = "cluster/standby/handover.go"
+		orders   = "cluster/standby/orders.go"
+		history  = "cluster/standby/history.go"
+		control  = "cluster/controller/standby.go"
+		leader   = "partition/replica/standby.go"
+		copies   = "partition/replica/standby_copy.go"
+		copier   = "node/standbyagent/copier.go"
+		reports  = "node/standbyagent/reports.go"
+		groups   = "coordinator/group/offsets_promotion.go"
+		txns     = "coordinator/txn/promotion.go"
 	)
 	f := caughtBy(onPair((*pairing).rounds))
 	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
@@ -31,8 +32,8 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("topics", "only a primary changes topics, quotas and ACLs", control, "copied && !s.Role.Serves()", "false")
 	f("configs", "only a primary changes configs", control, " && !ownGroups", " && ownGroups")
 	f("ready", "the primary hands over only to a complete copy", next, "p.Ready && ", "")
-	f("ends", "the copy must reach the frozen ends", next, " && own.End == source.End", "")
-	f("handed-over", "the standby leads only after the primary has stopped for good", next, "p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0", "s.Ready")
+	f("ends", "the copy must reach the frozen ends", handover, " && own.End == source.End", "")
+	f("handed-over", "the standby leads only after the primary has stopped for good", next, "case HandedOver(p, s):", "case s.Ready:")
 
 	f = caughtBy(onPair((*pairing).takeBack))
 	f("old-ready", "a switch ends with its term", next, "if p.Term > s.Term {", "if false {")
@@ -46,7 +47,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f = caughtBy(onPair((*pairing).restore))
 	f("restored", "a source with older files is neither confirmed nor copied", history, "return Forked", "return Continues")
 	f("ask-first", "that is checked again before a truncation", copier, " || source.Course != standby.Continues", "")
-	f("one-handover", "a cluster with older files doesn't take over again", next, " && p.Synced == 0", "")
+	f("one-handover", "a cluster with older files doesn't take over again", handover, " && peer.Synced == 0", "")
 
 	f = caughtBy(onPair((*pairing).restart))
 	f("release-step", "a primary that doesn't wait takes new epochs", orders, "switchStep + kafka.LeaderEpoch(id[15])", "0")
@@ -98,6 +99,9 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
 	f("members", "a member of a lost group joins again", groups, "Promotion.Epoch > 0", "Promotion.Epoch < 0")
 	f("share-offsets", "a share partition is clamped", "coordinator/share/promotion.go", "min(old.StartOffset, end)", "old.StartOffset")
+	f("share-epoch", "a share group may have lost its epoch", "coordinator/share/promotion.go", "next.StateEpoch = 0", "")
+	f("share-state", "or a partition its state", "coordinator/share/promotion.go", "Promotion.Epoch > 0", "Promotion.Epoch < 0")
+	f("patterns", "another cluster's offset hides no new topic", "coordinator/group/consumer_regex.go", "g.foreignSearch || ", "")
 	f("no-commit", "an inherited transaction never commits", txns, "epoch >= t.value.ProducerEpoch", "epoch > t.value.ProducerEpoch")
 	f("repeated-commit", "a commit that the copy has may be repeated", txns, "t.state() == CompleteAbort && ", "")
 	f("zombie", "a fenced producer stays fenced", "coordinator/txn/init.go", "(!recovers || s.stranded(", "(s.stranded(")
@@ -106,8 +110,8 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 		caughtBy(standbyScripts[name])(name, rule, file, from, to)
 	}
 	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
-	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Outdated = false, false", "")
-	f("committed", "these ends must be settled", next, " && own.Settled && source.Settled", "")
+	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false", "")
+	f("committed", "these ends must be settled", handover, " && own.Settled", "")
 	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
 	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
 	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
@@ -125,6 +129,11 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("lost-tail", "unless no replica has it", copies, "f.Lost &&", "false &&")
 	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.endInheritedLocked(a, now)", "nil")
 	f("abort-first", "and before any write", "partition/replica/append.go", "r.endInheritedLocked(s, now)", "nil")
+	f("hole", "a standby asks its primary before it gives records up", "partition/scrub/attempt.go", "if a.primaryMayHave(d) {", "if false {")
+	f("hole-in-table", "or copies the whole partition again", next, "!rewinding && r.OnlySource", "false")
+	f("short-log", "a restarted standby compares the logs again", handover, "mayHaveLostEnds(v) && ", "false && ")
+	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
+	f("degraded", "a primary below min.insync.replicas can be left", handover, "source.Level && source.BelowMinISR", "false")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
 }
 

@@ -38,6 +38,11 @@ var standbyScripts = map[string]simulation{
 	"lost-tail":         onPairWith(diskFaults, (*pairing).rejoinWithLostRecord),
 	"late-abort":        onPairWith(diskFaults, promoteDamaged(false)),
 	"abort-first":       onPairWith(diskFaults, promoteDamaged(true)),
+	"hole":              onPairWith(diskFaults, (*pairing).loseOldestOfCopy),
+	"hole-in-table":     onPairWith(diskFaults, (*pairing).loseCompactedCopy),
+	"short-log":         onPairWith(diskFaults, failPowerInHandover(false)),
+	"short-source":      onPairWith(diskFaults, failPowerInHandover(true)),
+	"degraded":          onPair((*pairing).leaveDegraded),
 	"given-up-start":    onPairWith(diskFaults, (*pairing).giveUpOldest),
 }
 

@@ -105,9 +105,13 @@ type Report struct {
 	Epoch    kafka.LeaderEpoch // of the leader; -1 if none has reported
 	Start    kafka.Offset      `json:",omitempty"` // of the log
 	Producer kafka.ProducerID  `json:",omitempty"` // the highest in the log, during a promotion
-	// Settled means that the whole ISR has exactly the leader's log, and that it is committed. The
-	// leader had the state that the asking broker has.
+	// Level means that the whole ISR has exactly the leader's log, and that the leader had the
+	// state that the asking broker has. Settled means that the log is committed too, by enough
+	// replicas.
+	Level       bool   `json:",omitempty"`
 	Settled     bool   `json:",omitempty"`
+	BelowMinISR bool   `json:",omitempty"`
+	OnlySource  bool   `json:",omitempty"` // only a new copy from the source can repair it
 	Whole       bool   `json:",omitempty"` // all replicas are in the ISR
 	Compacted   bool   `json:",omitempty"` // so a replica that misses a rewind may lack keys
 	Resigned    bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
@@ -115,6 +119,7 @@ type Report struct {
 	Outdated    bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
 	StartsLater bool   `json:",omitempty"` // than the source's log
 	Shrunk      bool   `json:",omitempty"` // it ends below its entry in Reached
+	Throttled   bool   `json:",omitempty"` // by a quota of the source, in the last minute
 	Truncated   int64  `json:",omitempty"` // when it last followed a source that had lost records
 	Problem     string `json:",omitempty"`
 	// Forked is the fork of the last promotion, while the primary's log still shows it.

@@ -16,7 +16,8 @@ import (
 //  2. The primary freezes.
 //  3. The standby sets Ready, once its logs and its metadata equal the frozen ones.
 //  4. The primary becomes the standby of the next term. Until then a timeout thaws it.
-//  5. The standby becomes the primary, whether or not it still remembers the attempt.
+//  5. The standby becomes the primary, whether or not it still remembers the attempt. If one of
+//     its brokers has restarted since step 3, it compares the logs again first.
 
 // The times are guesses.
 const (
@@ -51,11 +52,13 @@ func firstProducer(s pair.State, term int64) kafka.ProducerID {
 
 // View is what a broker knows when it decides.
 type View struct {
-	Now     time.Time
-	Image   *metadata.Image
-	State   pair.State
-	Static  map[string]string // the broker's own file
-	Serving bool
+	Now        time.Time
+	Cluster    string
+	Image      *metadata.Image
+	State      pair.State
+	Static     map[string]string // the broker's own file
+	Serving    bool
+	Registered kafka.BrokerEpoch // of this broker, or -1
 	// Waited is for how long the broker has seen this role and this attempt at a switch.
 	Waited time.Duration
 	Seen   int64 // the highest term that it has heard of
@@ -75,7 +78,7 @@ func Feeds(peer *Answer, s pair.State) bool {
 	}
 	p := peer.State
 	leadsThisTerm := p.Pair == s.Pair && p.Term == s.Term && (p.Role == pair.Primary || p.Role == pair.Frozen)
-	return s.Kafka || leadsThisTerm
+	return s.Kafka || leadsThisTerm || HandedOver(p, s)
 }
 
 // partner returns the peer's state, or the zero value if it is unknown or about another pair.
@@ -147,18 +150,14 @@ func nextOfStandby(v *View) *Command {
 func followPeersRole(v *View) *Command {
 	s, p := v.State, v.partner()
 	forked := v.Peer != nil && v.Peer.Course == Forked
-	// If the peer has copied in that term, this cluster has led it, and has forgotten that.
-	handedOver := p.Role == pair.Standby && p.Term == s.Term+1 && p.Synced == 0
 	raisedEpochs := p.Term == s.Term && p.Epoch > s.Epoch
 	gaveUpSwitch := p.Role == pair.Primary && p.Term == s.Term && p.Switch >= s.Switch
 	switch {
 	case forked && !s.Halted:
 		s.Halted = true
 		return &Command{State: &s, Why: "the source was started from older metadata"}
-	case handedOver:
-		s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
-		s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
-		return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
+	case HandedOver(p, s):
+		return takeOver(v)
 	case p.Role == pair.Primary && (p.Term > s.Term || raisedEpochs):
 		if p.Term > s.Term { // Ready says nothing about the records of the new term
 			s.Switch, s.Ready, s.Doubted = 0, false, v.Now.UnixMilli()
@@ -176,7 +175,7 @@ func followPeersRole(v *View) *Command {
 // the last one reports that the copy is ready.
 func followCatalog(v *View) *Command {
 	s := v.State
-	if !Feeds(v.Peer, s) || v.Peer.Oldest < s.Synced {
+	if !Feeds(v.Peer, s) || HandedOver(v.partner(), s) || v.Peer.Oldest < s.Synced {
 		return nil
 	}
 	if defaults := v.Peer.Catalog.Defaults; len(defaults) > 0 && !maps.Equal(s.Defaults, defaults) {
@@ -187,25 +186,11 @@ func followCatalog(v *View) *Command {
 		s.Synced, s.Source = max(v.Peer.Newest, 1), v.Peer.Mark(s)
 		return &Command{State: &s, Catalog: v.Peer.Catalog}
 	}
-	if v.AwaitsEnds() && v.Peer.Reports != nil && sameLogs(v) {
-		s.Ready = true
+	if v.AwaitsEnds() && allCopies(v, equalsFrozen) {
+		s.Ready, s.ReadyAt = true, v.Image.Provenance().Offset
 		return &Command{State: &s, Why: "the copy equals the frozen primary"}
 	}
 	return noteBrokers(v)
-}
-
-// AwaitsEnds reports whether the next step needs the peer's reports.
-func (v *View) AwaitsEnds() bool {
-	s, p := v.State, v.partner()
-	return s.Role == pair.Standby && !s.Ready && p.Role == pair.Frozen && p.Switch == s.Switch
-}
-
-func sameLogs(v *View) bool {
-	return v.Reports != nil && v.State.Lists[pair.Rewinds].Count == 0 && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
-		// A log whose records were all deleted has no epoch.
-		sameEpoch := own.LastEpoch == source.LastEpoch || source.LastEpoch == kafka.NoLeaderEpoch
-		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && source.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
-	})
 }
 
 // tendCopies returns what the leaders of a standby need from the controller.
@@ -226,6 +211,10 @@ func tendCopies(v *View) *Command {
 		switch {
 		case rewinding && !finished:
 			c.Rewinds = append(c.Rewinds, f)
+		case !rewinding && r.OnlySource:
+			f := restart(r)
+			f.Damaged = true
+			c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"
 		case !rewinding && r.Outdated && r.Whole:
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
 		}
@@ -248,7 +237,7 @@ func tendCopies(v *View) *Command {
 }
 
 // needsAll reports whether a rewind also waits for the replicas outside the ISR.
-func needsAll(r Report, f pair.Fork) bool { return f == restart(r) || r.Compacted }
+func needsAll(r Report, f pair.Fork) bool { return f == restart(r) || f.Damaged || r.Compacted }
 
 func hasAllPartitions(v *View) bool {
 	if !Feeds(v.Peer, v.State) {

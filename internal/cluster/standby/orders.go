@@ -85,6 +85,7 @@ func Decide(v *View, o Order, id kafka.UUID) (*Plan, *Command) {
 	if c != nil && o.Confirmed && (o.Role != v.State.Role || o.Term != v.State.Term) {
 		p.refuse("The cluster's role has changed since the plan was shown.")
 	}
+	p.Notes = slices.DeleteFunc(p.Notes, func(note string) bool { return slices.Contains(p.Risks, note) })
 	needsForce := p.Risks != nil && !o.Force
 	if p.Obstacles != nil || needsForce {
 		c = nil
@@ -180,6 +181,9 @@ func (p *planner) checkFollow(s pair.State) {
 	if topics != nil {
 		p.refuse("A standby must begin empty, but this cluster has topics: %s.", few(topics))
 	}
+	if p.Cluster != "" && p.Cluster == s.Peer {
+		p.refuse("Both clusters have the cluster id %s, so the tools couldn't tell them apart. Check --source, or format this cluster again with another id.", s.Peer)
+	}
 	p.Obstacles = append(p.Obstacles, sharedIDs(p.Image, p.Peer)...)
 	if own, source := compared(p.View, p.Peer.Catalog); own.compacts() && source[policyKey] != "" && !source.compacts() {
 		p.refuse("%s is %q here, so this cluster would compact topics that the source doesn't.", policyKey, own[policyKey])
@@ -253,9 +257,7 @@ func (p *planner) switchOver() *Command {
 	if Feeds(p.Peer, s) {
 		p.Risks = openResources(p.View, p.Peer.Catalog)
 	}
-	if names := p.partitions(func(r Report) bool { return r.StartsLater }); names != nil {
-		add(&p.Risks, "This cluster has deleted old records that the primary still has, and a switch would delete them there too: %s. Wait until they expire.", few(names))
-	}
+	p.Risks = append(p.Risks, p.verdicts().sentences(risksSwitch)...)
 	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
 		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
 	}
@@ -329,15 +331,10 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
 		}
-		if names := p.shrunk(); names != nil {
-			s.Filling = true
-			add(&p.Risks, shrunkText, few(names))
-		}
 	}
-	if slices.ContainsFunc(p.Reports, func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch }) {
-		add(&p.Risks, "Some partitions of this cluster have no leader that answers. The receipt and the groups' offsets would leave them out.")
-	}
-	s.Filling = s.Filling || s.Role == pair.Fenced
+	verdicts := p.verdicts()
+	p.Risks = append(p.Risks, verdicts.sentences(risksPromotion)...)
+	s.Filling = s.Filling || s.Role == pair.Fenced || verdicts.lacksOldRecords()
 	if s.Role == pair.Fenced || s.Synced == 0 {
 		step *= 3 // the peer may have taken such a step unseen
 	}
@@ -412,6 +409,7 @@ func (p *planner) rewinds() []pair.Fork {
 			f = pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch}
 		}
 		f.Exceeded = r.End > f.End
+		f.Damaged = false // that was about the other cluster's log
 		if thinned[topics[r.TopicID].Name] {
 			f = restart(r)
 		}

@@ -35,7 +35,3 @@ func MarkShrunk(img *metadata.Image, reports []Report) {
 		}
 	}
 }
-
-const shrunkText = "This cluster lacks records that it had copied before: %s."
-
-func (v *View) shrunk() []string { return v.partitions(func(r Report) bool { return r.Shrunk }) }

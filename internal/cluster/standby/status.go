@@ -109,7 +109,7 @@ func Describe(v *View) *Status {
 	case out.PeerRole == pair.None:
 		add(&out.Problems, "The source has not become the primary. Repeat highwater standby follow.")
 	case out.PeerRole == pair.Standby && s.Role == pair.Standby:
-		add(&out.Problems, "Both clusters are standbys. If that lasts, run highwater standby promote on the one with the higher term.")
+		add(&out.Problems, "Both clusters are standbys. The one with the lower term takes over once it has compared all logs, so start the stopped brokers of both. If that isn't possible, run highwater standby promote on the one with the higher term.")
 	case out.PeerRole == pair.Fenced:
 		add(&out.Problems, "The peer copies nothing. Run highwater standby rejoin on it.")
 	case v.Peer.Unreached != "":
@@ -122,18 +122,17 @@ func Describe(v *View) *Status {
 }
 
 func (s *Status) describeCopy(v *View) {
-	s.Filling = v.State.Filling
-	if names := v.shrunk(); names != nil {
-		s.Filling = true
-		add(&s.Warnings, shrunkText, few(names))
-	}
+	verdicts := v.verdicts()
+	s.Filling = v.State.Filling || verdicts.lacksOldRecords()
+	s.Problems = append(s.Problems, verdicts.sentences(blocksSwitch)...)
+	s.Warnings, s.Notes = verdicts.sentences(needsLook), verdicts.sentences(isCalm)
 	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {
 		add(&s.Warnings, "The source has lost records in the last hour. This cluster has saved them to files, and truncated: %s.", few(names))
 	}
 	troubled := map[string][]string{}
 	for _, r := range v.Reports {
 		s.Lag, s.Behind = max(s.Lag, v.Now.UnixMilli()-r.Complete), s.Behind+Lost(r.Fork)
-		if r.Problem != "" {
+		if r.Problem != "" && r.Epoch != kafka.NoLeaderEpoch {
 			troubled[r.Problem] = append(troubled[r.Problem], Name(v.Image, r.TopicIDPartition))
 		}
 	}
@@ -143,12 +142,13 @@ func (s *Status) describeCopy(v *View) {
 	s.describeRewinds(v)
 	if !Feeds(v.Peer, v.State) {
 		if v.Last != nil {
-			s.Notes = notes(v, v.State, v.Last)
+			s.Notes = append(s.Notes, notes(v, v.State, v.Last)...)
 		}
 		return
 	}
 	c := v.Peer.Catalog
-	s.Problems, s.Notes = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c)), notes(v, v.State, c)
+	s.Problems = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c))
+	s.Notes = append(s.Notes, notes(v, v.State, c)...)
 	s.Warnings = append(s.Warnings, openResources(v, c)...)
 	var missing, offline []string
 	for _, t := range c.Topics {

@@ -41,8 +41,8 @@ type consumerGroup struct {
 
 	// resolved maps each regular expression to the matching topics.
 	resolved map[string]*schema.ConsumerGroupRegularExpressionValue
-	// foreignSearch is set if resolved names offsets of another metadata log, as after a switch to a
-	// standby or the recovery of a quorum. They can't show which topics are newer.
+	// foreignSearch is set if resolved names offsets of another metadata log, as after a switch to
+	// a standby or the recovery of a quorum. They can't show which topics are newer.
 	foreignSearch bool
 
 	// The following fields are counters derived from members and resolved.

@@ -27,6 +27,9 @@ type Fork struct {
 	// Exceeded is set in a rewind if the old primary may have had records beyond End. A compacted
 	// log must then be emptied, even one that no longer has them.
 	Exceeded bool `json:"Exceeded,omitempty"`
+	// Damaged means that the copy has damaged or missing records below End. In a rewind, it says
+	// that this is the reason, and that the source's log was found intact.
+	Damaged bool `json:"Damaged,omitempty"`
 }
 
 // Certain reports whether the promoted cluster has had all records below End.

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/scrub"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -61,6 +62,7 @@ type Network interface {
 // Standby is a broker's part in a pair of clusters; see package standbyagent.
 type Standby interface {
 	api.Pair
+	scrub.Primary
 	Apply(image *metadata.Image, changed bool)
 	Withheld(*pair.State) bool
 }

@@ -102,10 +102,11 @@ func (a *Agent) OwnStatus() *standby.Status {
 		for t := range k.image.Topics() {
 			for n, p := range t.Partitions() {
 				if r, err := a.o.Replicas().LookupID(t.ID, n); err == nil && p.Leader == a.o.ID && !standby.Local(t.Name) {
-					v.Reports = append(v.Reports, a.reportOf(&k, idOf(r), r.Log().EndOffset()))
+					v.Reports = append(v.Reports, a.reportOf(&k, r, r.Log().EndOffset()))
 				}
 			}
 		}
+		standby.MarkShrunk(k.image, v.Reports)
 	}
 	return standby.Describe(v)
 }

@@ -43,7 +43,8 @@ var (
 type Fetch func(address string, req *wire.FetchRequest) (*wire.FetchResponse, error)
 
 // Copier copies the partitions that this broker leads on the standby, and one broker on the source.
-// It reads like a consumer, so it gets only committed records, and the source never waits for it.
+// It reads like a consumer, so the source never waits for it. Only a switch makes it read records
+// that aren't committed.
 type Copier struct {
 	a      *Agent
 	source kafka.BrokerID
@@ -104,6 +105,9 @@ func (c *Copier) Step() bool {
 	if k.address = k.peer.Brokers[i].Address; !k.state.Kafka {
 		req.ReplicaID = extension.RepairReplicaID
 	}
+	if k.peer.State.Role == pair.Frozen || standby.HandedOver(k.peer.State, k.state) {
+		req.RackID = extension.UncommittedRack // a partition below min.insync.replicas commits nothing
+	}
 	resp, err := c.fetch(k.address, req)
 	if err != nil || resp.ErrorCode != 0 {
 		for _, p := range c.parts {
@@ -125,7 +129,11 @@ func (c *Copier) Step() bool {
 		}
 	}
 	for _, p := range c.parts {
-		if p.inSession && p.last.HighWatermark >= 0 && resp.ThrottleTimeMs == 0 {
+		switch {
+		case !p.inSession:
+		case resp.ThrottleTimeMs > 0:
+			c.a.track(idOf(p.Replica), func(x *progress) { x.throttled = sent })
+		case p.last.HighWatermark >= 0:
 			c.advance(p, sent.UnixMilli())
 		}
 	}
@@ -238,7 +246,11 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 	}
 	if q.DivergingEpoch >= 0 && q.DivergingEndOffset >= 0 {
 		// The source may have been restored since Watch has asked it.
-		if source, _ := c.a.askPeer(k, k.address, standby.AskState); source == nil || source.Course != standby.Continues {
+		source, _ := c.a.askPeer(k, k.address, standby.AskState)
+		if source == nil || source.Course != standby.Continues {
+			return errMoving
+		}
+		if standby.HandedOver(source.State, k.state) { // it has lost records, and will copy them back
 			return errMoving
 		}
 		err := p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))

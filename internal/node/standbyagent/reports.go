@@ -3,12 +3,16 @@ package standbyagent
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -18,6 +22,7 @@ type progress struct {
 	sourceEnd   kafka.Offset
 	startsLater bool
 	truncated   int64
+	throttled   time.Time // when the source last did that
 	// complete is a time at which the source had nothing that the copy lacks now. targetAt will be,
 	// once the copy reaches target.
 	complete, targetAt int64
@@ -68,14 +73,18 @@ func (a *Agent) trouble(r *replica.Replica, err error) {
 	}
 }
 
-func (a *Agent) reportOf(k *known, id kafka.TopicIDPartition, end kafka.Offset) standby.Report {
-	p := a.progressOf(id)
+// reportOf returns the part of a report that needs no lock of the replica.
+func (a *Agent) reportOf(k *known, r *replica.Replica, end kafka.Offset) standby.Report {
+	p := a.progressOf(idOf(r))
 	if !p.heard {
 		p.sourceEnd = kafka.NoOffset
 	}
-	return standby.Report{Outdated: p.outdated, StartsLater: p.startsLater, Truncated: p.truncated, Problem: p.problem, Fork: pair.Fork{
-		TopicIDPartition: id, End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete),
-	}}
+	out := standby.Report{Outdated: p.outdated, StartsLater: p.startsLater, Truncated: p.truncated, Problem: p.problem}
+	out.Fork = pair.Fork{TopicIDPartition: idOf(r), End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete)}
+	out.Throttled = a.o.Now().Sub(p.throttled) < time.Minute
+	out.Damaged = slices.ContainsFunc(r.Log().Damage(), func(d segment.Damage) bool { return d.End > r.Log().LogStartOffset() })
+	out.OnlySource = out.Damaged && slices.ContainsFunc(r.Findings(), func(f repair.Finding) bool { return f.OnlyPrimary })
+	return out
 }
 
 func shared(s replica.Standing, f pair.Fork) kafka.Offset {
@@ -113,8 +122,8 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		out.State.Version = -1
 	}
 	for _, s := range all {
-		r := a.reportOf(k, idOf(s.Replica), s.Offset)
-		r.Start = s.LogStart
+		r := a.reportOf(k, s.Replica, s.Offset)
+		r.Start, r.Level, r.BelowMinISR = s.LogStart, s.Level, s.BelowMinISR
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
 		r.Compacted = s.Log().Compacted()
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
@@ -176,7 +185,7 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 		out.Tails, out.Problems = append(out.Tails, b.Tails...), append(out.Problems, b.Problems...)
 		for _, r := range b.Reports {
 			if b.State.Version != k.state.Version {
-				r.Settled, r.Outdated = false, false
+				r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false
 			}
 			if r.Epoch >= newest[r.TopicIDPartition].Epoch {
 				newest[r.TopicIDPartition] = r

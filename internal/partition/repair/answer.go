@@ -85,7 +85,7 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 		if errors.Is(r.Fetch(id, offset+1).Err, kerr.OffsetOutOfRange) {
 			return nil, lacks(id, "ends before offset %d", offset)
 		}
-		return nil, fmt.Errorf("broker %d %w offset %d", id, ErrUncommitted, offset)
+		return nil, fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, offset)
 	}
 	for i := range a.Batches {
 		if err := r.refuse(id, a, i, offset); err != nil {
@@ -114,7 +114,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	}
 	own, ok := r.EpochAt(b.Last)
 	if same := r.Leads && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
-		return fmt.Errorf("broker %d %w offset %d", id, ErrUncommitted, b.Last)
+		return fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, b.Last)
 	}
 	if ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
 		return final{&otherEpoch{id, b, own}}
@@ -133,7 +133,7 @@ type failedFetch struct {
 	err error
 }
 
-func (e *failedFetch) Error() string { return fmt.Sprintf("broker %d: %v", e.id, e.err) }
+func (e *failedFetch) Error() string { return fmt.Sprintf("%s: %v", Name(e.id), e.err) }
 func (e *failedFetch) Unwrap() error { return e.err }
 
 // otherEpoch is the answer of a replica whose batch contradicts this log's leader epochs.
@@ -144,11 +144,11 @@ type otherEpoch struct {
 }
 
 func (e *otherEpoch) Error() string {
-	return fmt.Sprintf("broker %d has leader epoch %d at offset %d, not %d", e.id, e.batch.Epoch, e.batch.Last, e.own)
+	return fmt.Sprintf("%s has leader epoch %d at offset %d, not %d", Name(e.id), e.batch.Epoch, e.batch.Last, e.own)
 }
 
 func lacks(id kafka.BrokerID, format string, args ...any) error {
-	return final{fmt.Errorf("broker %d %s", id, fmt.Sprintf(format, args...))}
+	return final{fmt.Errorf("%s %s", Name(id), fmt.Sprintf(format, args...))}
 }
 
 // IsFinal reports whether an error shows that a replica has no good copy. After any other error,

@@ -40,7 +40,7 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 		return err
 	}
 	if c.begun > 0 && (c.begun < batches[0].First || c.begun > batches[0].Last) {
-		return fmt.Errorf("broker %d no longer has the batch at offset %d: %w", c.From, c.begun, ErrDiffers)
+		return fmt.Errorf("%s no longer has the batch at offset %d: %w", Name(c.From), c.begun, ErrDiffers)
 	}
 	for _, b := range batches {
 		if b.First >= end {
@@ -76,7 +76,7 @@ func (c *Cursor) passTrailingGap(r *Replicas, end kafka.Offset) error {
 		if held, err := r.holdsAny(id, Span{c.Next, end}); err != nil {
 			return err
 		} else if held {
-			return lacks(c.From, "lacks records from offset %d on that broker %d has", c.Next, id)
+			return lacks(c.From, "lacks records from offset %d on that %s has", c.Next, Name(id))
 		}
 	}
 	c.Next, c.floor, c.afterBatch = end, end, false

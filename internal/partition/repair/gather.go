@@ -88,7 +88,7 @@ func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.Bro
 				break
 			}
 			if !b.Full {
-				partial = fmt.Errorf("broker %d has compacted the batch at offset %d, and %w", id, b.First, errPartial)
+				partial = fmt.Errorf("%s has compacted the batch at offset %d, and %w", Name(id), b.First, errPartial)
 				break
 			}
 			next = b.Last + 1

@@ -24,7 +24,8 @@ type Finding struct {
 	// Missing is set if the files with these offsets are gone. The replica then isn't elected.
 	Missing bool `json:"missing,omitzero"`
 	// Unsynced is set for a missing end that had never been synced. The wait for it is limited.
-	Unsynced bool `json:"unsynced,omitzero"`
+	Unsynced    bool `json:"unsynced,omitzero"`
+	OnlyPrimary bool `json:"-"` // as in Plan
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`

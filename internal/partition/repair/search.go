@@ -23,7 +23,7 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 		try := low
 		if low-from >= singleSteps {
 			if r.missing {
-				return low, fmt.Errorf("broker %d doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", id, from)
+				return low, fmt.Errorf("%s doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", Name(id), from)
 			}
 			try += min((low-from)/stepShare, (high-low)/2)
 		}
@@ -82,7 +82,7 @@ func (r *Replicas) heldInPart(s Span) error {
 		if held, err := r.holdsAny(id, s); err != nil {
 			return err
 		} else if held {
-			return fmt.Errorf("the log has gaps, and broker %d has only some of these offsets; its copy must become whole first", id)
+			return fmt.Errorf("the log has gaps, and %s has only some of these offsets; its copy must become whole first", Name(id))
 		}
 	}
 	return nil

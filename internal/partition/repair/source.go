@@ -133,17 +133,17 @@ func (q *inquiry) whyUnfit(c comparison) error {
 	case c.err != nil:
 		return c.err
 	case c.id == q.Self || !slices.Contains(q.ISR, c.id):
-		return fmt.Errorf("broker %d is not in sync", c.id)
+		return fmt.Errorf("%s is not in sync", Name(c.id))
 	case q.mayHaveLostSameFile(c.id) && q.held.unknown != nil:
 		return q.held.unknown
 	case q.Compacted, q.compaction && !q.d.Suspected:
 		return nil
 	case c.lacks != NoEnd:
-		return fmt.Errorf("broker %d lacks records of the batch at offset %d", c.id, c.lacks)
+		return fmt.Errorf("%s lacks records of the batch at offset %d", Name(c.id), c.lacks)
 	case q.compaction, q.d.Size > 0 && size >= q.d.Size:
 		return nil
 	case size < q.all.size:
-		return fmt.Errorf("broker %d lacks records that another replica has", c.id)
+		return fmt.Errorf("%s lacks records that another replica has", Name(c.id))
 	}
 	return q.all.err
 }
@@ -168,7 +168,7 @@ func (r *Replicas) anyCompacted() (compacted bool, unknown error) {
 	}
 	for _, id := range r.Others {
 		if was, err := r.WasCompacted(id); err != nil {
-			unknown = fmt.Errorf("broker %d: %w", id, err)
+			unknown = fmt.Errorf("%s: %w", Name(id), err)
 		} else if was {
 			return true, nil
 		}

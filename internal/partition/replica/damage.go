@@ -264,8 +264,8 @@ type Membership struct {
 	OutOfSync bool
 	// Eligible is set if another broker leads, and this one is in the ELR.
 	Eligible bool
-	// Unelectable is set if it is OutOfSync, or Eligible but reported as lost or incomplete. Kafka's
-	// controller keeps such a replica in the ELR, and doesn't elect it.
+	// Unelectable is set if it is OutOfSync, or Eligible but reported as lost or incomplete.
+	// Kafka's controller keeps such a replica in the ELR, and doesn't elect it.
 	Unelectable bool
 }
 

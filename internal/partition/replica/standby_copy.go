@@ -27,9 +27,10 @@ type Copy struct{ *Replica }
 // Standing describes a leader's log.
 type Standing struct {
 	Copy
-	Position                       // during a promotion, without the markers
-	Aborted                  int64 // these markers
-	Settled, Whole, Resigned bool  // as in standby.Report
+	Position       // during a promotion, without the markers
+	Aborted  int64 // these markers
+	// These are as in standby.Report.
+	Settled, Level, BelowMinISR, Whole, Resigned bool
 }
 
 // Standings describes the logs that this broker leads, and returns the version of the pair's state
@@ -58,9 +59,11 @@ func (c Copy) standing() (Standing, bool) {
 		s.Position, s.Aborted = c.at(ro.fork), end-ro.fork
 	}
 	s.Whole = len(l.ISR()) == len(l.Partition().Replicas)
-	s.Settled = l.HighWatermark() == end && !l.UnderMinISR() && !slices.ContainsFunc(l.Followers(), func(f replication.Progress) bool {
+	s.BelowMinISR = l.UnderMinISR()
+	s.Level = !slices.ContainsFunc(l.Followers(), func(f replication.Progress) bool {
 		return f.EndOffset != end && slices.Contains(l.MaximalISR(), f.ID)
 	})
+	s.Settled = s.Level && l.HighWatermark() == end && !s.BelowMinISR
 	return s, true
 }
 
@@ -81,6 +84,13 @@ func (c Copy) Next() (p Position, ok bool) {
 	p = c.at(c.Log().EndOffset())
 	_, rewinds := c.set.pairing.Load().rewinds[c.key()]
 	return p, c.copiesAt(p) && !rewinds
+}
+
+// WillTruncate reports whether a pending rewind removes an offset.
+func (c Copy) WillTruncate(offset kafka.Offset) bool {
+	f, pending := c.set.pairing.Load().rewinds[c.key()]
+	empties := f.Exceeded && c.Log().Compacted()
+	return pending && (offset >= f.End || empties)
 }
 
 func (c Copy) copiesAt(p Position) bool {
@@ -181,6 +191,9 @@ func (c Copy) saveIntact(from kafka.Offset) (string, error) {
 // repairableFrom returns an error if the log has damage from an offset on that isn't known to be
 // lost on all replicas.
 func (c Copy) repairableFrom(from kafka.Offset) error {
+	if c.set.pairing.Load().rewinds[c.key()].Damaged { // the rewind is the repair
+		return nil
+	}
 	for _, d := range c.Log().Damage() {
 		lost := slices.ContainsFunc(c.Findings(), func(f repair.Finding) bool { return f.Lost && f.First <= max(d.First, from) && d.End <= f.Last+1 })
 		if d.End > from && !d.Kind.Readable() && !lost {

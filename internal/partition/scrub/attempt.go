@@ -101,7 +101,16 @@ func (a *attempt) chooseSource(findings []repair.Finding) bool {
 func (a *attempt) plan(d segment.Damage) repair.Plan {
 	defer a.pauseAfter(a.o.Now())
 	a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
+	if a.primaryMayHave(d) {
+		return a.others.PlanOnStandby(a.rangeOf(d))
+	}
 	return a.sourcesFor(d).Plan(a.rangeOf(d))
+}
+
+// primaryMayHave reports whether a standby must ask its primary before it gives a range up.
+func (a *attempt) primaryMayHave(d segment.Damage) bool {
+	id := kafka.TopicIDPartition{TopicID: a.log.TopicID(), Partition: a.log.Partition().Partition}
+	return a.o.Primary != nil && a.o.Primary.HasPartition(id) && !replica.Copy{Replica: a.replica}.WillTruncate(d.First)
 }
 
 // sourcesFor adds this broker to the replicas if the damaged records may be uploaded. It then
@@ -139,6 +148,10 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}
+		case p.OnlyPrimary:
+			f := findingOf(d, why)
+			f.OnlyPrimary = true
+			all = append(all, f)
 		case p.Verdict == repair.Wait && onlyListShowsIt:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:
@@ -241,7 +254,8 @@ func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside
 	}
 	a.o.Stats.Repaired.Add(int64(len(damage)))
 	slices.Sort(from)
-	a.o.Log.Warn("repaired damaged records; check the disk", "partition", a.log.Partition(), "offsets", text(spans...), "from", fmt.Sprint(slices.Compact(from)), "damagedBytesIn", strings.Join(aside, ","))
+	sources := strings.Replace(fmt.Sprint(slices.Compact(from)), fmt.Sprint(repair.Primary), "primary", 1)
+	a.o.Log.Warn("repaired damaged records; check the disk", "partition", a.log.Partition(), "offsets", text(spans...), "from", sources, "damagedBytesIn", strings.Join(aside, ","))
 }
 
 // stepDown hands the leadership over, if another replica serves the range better.

@@ -31,6 +31,15 @@ type Options struct {
 	Ask func(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
 	// Repaired is called when a log has become whole. It may be nil.
 	Repaired func(*storage.Log)
+	Primary  Primary // nil if the broker can't be in a pair
+}
+
+// Primary is the cluster that a standby copies.
+type Primary interface {
+	// HasPartition reports whether this cluster is a standby, and copies the partition.
+	HasPartition(kafka.TopicIDPartition) bool
+	// AskLeader sends a request to the partition's leader there, and waits for the response.
+	AskLeader(kafka.TopicIDPartition, kmsg.Request) (kmsg.Response, error)
 }
 
 // Logger has the methods of a *slog.Logger that this package uses.

@@ -36,10 +36,13 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 	}
 	silent := map[kafka.BrokerID]error{} // one timeout is enough for an attempt
 	ask := func(to kafka.BrokerID, req kmsg.Request) (resp kmsg.Response, _ error) {
-		if b := image.Broker(to); b == nil || b.Fenced {
+		switch b := image.Broker(to); {
+		case silent[to] != nil:
+		case to == repair.Primary:
+			resp, silent[to] = o.Primary.AskLeader(kafka.TopicIDPartition{TopicID: topic, Partition: tp.Partition}, req)
+		case b == nil || b.Fenced:
 			return nil, repair.ErrNotRunning
-		}
-		if silent[to] == nil {
+		default:
 			resp, silent[to] = o.Ask(to, req)
 		}
 		return resp, silent[to]

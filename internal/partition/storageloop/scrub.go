@@ -20,7 +20,8 @@ type ScrubOptions struct {
 	Interval       time.Duration // highwater.scrub.interval.ms
 	BytesPerSecond int64         // highwater.scrub.bytes.per.second
 	// Send sends a request to a broker, and calls done once. It must not block.
-	Send func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
+	Send    func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
+	Primary scrub.Primary
 }
 
 // scrubbing is the part of a Loop that StartScrub sets.
@@ -40,7 +41,7 @@ const repairTimeout = 10 * time.Second
 func (l *Loop) StartScrub(s ScrubOptions) {
 	o := &scrub.Options{
 		ID: s.ID, Replicas: s.Replicas, Log: l.o.Log, Stats: &l.scrub.stats, Interval: s.Interval, BytesPerSecond: s.BytesPerSecond,
-		Now: time.Now, Sleep: l.sleep, Repaired: l.repaired,
+		Now: time.Now, Sleep: l.sleep, Repaired: l.repaired, Primary: s.Primary,
 		Ask: func(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 			var resp kmsg.Response
 			answered := make(chan error, 1)

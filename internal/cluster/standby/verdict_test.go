@@ -1,0 +1,59 @@
+package standby
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// weightOf returns what a plan makes of the partition orders-0.
+func weightOf(v *View, verb string) weight {
+	switch p, _ := Decide(v, Order{Verb: verb}, kafka.UUID{}); {
+	case strings.Contains(fmt.Sprint(p.Obstacles), "orders-0"):
+		return blocking
+	case strings.Contains(fmt.Sprint(p.Risks), "orders-0"):
+		return risky
+	}
+	return harmless
+}
+
+func TestCommandsShareTheVerdict(t *testing.T) {
+	// The standby has three brokers.
+	f := func(r Report, replicas []int32, sourceFactor int, alerts bool, forSwitch, forPromotion weight) {
+		t.Helper()
+		d := metadatatest.NewDelta(t)
+		metadatatest.Replay(t, d, metadatatest.Topic(1, "orders"), metadatatest.Partition(1, 0, replicas...))
+		img, _ := d.Apply()
+		source := &Answer{Catalog: CatalogOf(img, nil), State: pair.State{Role: pair.Primary}}
+		source.Catalog.Topics[0].Factor, r.TopicID = sourceFactor, metadatatest.TopicID(1)
+		v := &View{Image: img, State: pair.State{Version: 1, Role: pair.Standby}, Peer: source, Reports: []Report{r}}
+		if findings := Describe(v).Findings(); strings.Contains(fmt.Sprint(findings), "orders-0") != alerts {
+			t.Errorf("the status has %q", findings)
+		}
+		if s, p := weightOf(v, Switch), weightOf(v, Promote); s != forSwitch || p != forPromotion {
+			t.Errorf("the weights are %d and %d; want %d and %d", s, p, forSwitch, forPromotion)
+		}
+	}
+	three := []int32{1, 2, 3}
+	f(Report{}, three, 3, false, harmless, harmless)
+	f(Report{Epoch: kafka.NoLeaderEpoch}, three, 3, true, blocking, risky)
+	f(Report{Fork: pair.Fork{Damaged: true}, Problem: "the source is gone"}, three, 3, true, blocking, risky)
+	f(Report{Shrunk: true}, three, 3, true, blocking, risky)
+	f(Report{Problem: "the disk is full"}, three, 3, true, blocking, harmless)
+	f(Report{BelowMinISR: true}, three, 3, true, blocking, harmless)
+	f(Report{StartsLater: true}, three, 3, false, risky, harmless)
+	f(Report{}, three[:1], 3, true, risky, harmless)
+	f(Report{}, three, 5, false, harmless, harmless)
+}
+
+func TestFollowRefusesTheSameClusterID(t *testing.T) {
+	v := &View{Cluster: "same", Image: metadata.Empty(), Peer: &Answer{Cluster: "same", Catalog: new(Catalog)}}
+	if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); c != nil || !strings.Contains(fmt.Sprint(p.Obstacles), "cluster id same") {
+		t.Errorf("plan %+v", p)
+	}
+}

@@ -1,0 +1,65 @@
+package standbyagent
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+var errNoFeed = errors.New("the standby doesn't copy it now; see highwater standby status")
+
+// HasPartition implements scrub.Primary. A source that doesn't answer may have any partition.
+func (a *Agent) HasPartition(id kafka.TopicIDPartition) bool {
+	k := a.snapshot()
+	t := k.image.TopicByID(id.TopicID)
+	if k.state.Role != pair.Standby || t == nil || standby.Local(t.Name) {
+		return false
+	}
+	if !standby.Feeds(k.peer, k.state) {
+		return true
+	}
+	_, listed := leaderOf(k.peer.Catalog, id)
+	return listed
+}
+
+// AskLeader implements scrub.Primary.
+func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Response, error) {
+	k := a.snapshot()
+	if !standby.Feeds(k.peer, k.state) {
+		return nil, cmp.Or(k.unreached, errNoFeed)
+	}
+	leader, _ := leaderOf(k.peer.Catalog, id)
+	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == leader })
+	if i < 0 {
+		return nil, errMoving
+	}
+	if k.state.Kafka {
+		asConsumer(req)
+	}
+	return a.o.Network.Peer(k.peer.Brokers[i].Address, req, slow)
+}
+
+func leaderOf(c *standby.Catalog, id kafka.TopicIDPartition) (_ kafka.BrokerID, listed bool) {
+	for _, t := range c.Topics {
+		if t.ID == id.TopicID && !t.Tiered && int(id.Partition) < len(t.Leaders) {
+			return t.Leaders[id.Partition].ID, true
+		}
+	}
+	return kafka.NoBroker, false
+}
+
+// asConsumer lets a repair's request need no other permission than the Copier's.
+func asConsumer(req kmsg.Request) {
+	switch q := req.(type) {
+	case *kmsg.FetchRequest:
+		q.ReplicaID, q.ReplicaState.ID, q.Rack = -1, -1, ""
+	case *kmsg.ListOffsetsRequest:
+		q.ReplicaID = -1
+	}
+}

@@ -1,0 +1,58 @@
+package repair
+
+// A standby has the batches of its primary, with the same offsets and leader epochs. So the primary
+// is one more replica. It is far away, and is only asked if the standby's own replicas can't help.
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// Primary stands for the partition's leader in the cluster that a standby copies.
+const Primary kafka.BrokerID = -2
+
+// Name returns what messages call a replica.
+func Name(id kafka.BrokerID) string {
+	if id == Primary {
+		return "the primary cluster"
+	}
+	return fmt.Sprint("broker ", id)
+}
+
+var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again")
+
+// PlanOnStandby is Plan for a log whose Fetch also reaches Primary.
+func (r *Replicas) PlanOnStandby(d Range) Plan {
+	if p := r.Plan(d); p.Verdict == Patch || p.Verdict == Copy {
+		return p
+	}
+	all := *r
+	all.Others, all.ISR = append(slices.Clone(r.Others), Primary), append(slices.Clone(r.ISR), Primary)
+	all.Fetch = r.fetchBelowFork
+	p := all.Plan(d)
+	if p.Verdict == Copy && p.Source == Primary { // a single replica can't do that
+		return Plan{Verdict: Wait, OnlyPrimary: true, Why: errOnlyPrimary, Transactional: p.Transactional, d: d}
+	}
+	return p
+}
+
+// fetchBelowFork lets the primary's log end where its leader epochs differ from this log's. Between
+// two clusters that is a fork, and no sign of damage.
+func (r *Replicas) fetchBelowFork(from kafka.BrokerID, offset kafka.Offset) Answer {
+	a := r.Fetch(from, offset)
+	fork := slices.IndexFunc(a.Batches, func(b Batch) bool {
+		own, known := r.EpochAt(b.Last)
+		return known && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch
+	})
+	switch {
+	case from != Primary || fork < 0:
+		return a
+	case fork == 0:
+		return Answer{Err: kerr.OffsetOutOfRange}
+	}
+	return Answer{HighWatermark: a.HighWatermark, Batches: a.Batches[:fork], Next: kafka.NoOffset}
+}

@@ -1,0 +1,140 @@
+package sim
+
+// These scripts take records away from all replicas of one cluster, while the other has them.
+
+import (
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+)
+
+// pause waits until both clusters have the same records, and no client writes.
+func (m *pairing) pause() {
+	m.quiet = true
+	m.sleep(3 * time.Second)
+	m.await("equal clusters", m.difference)
+}
+
+// seal begins a new segment on all replicas of a topic's first partition.
+func (s *side) seal(topic string) {
+	for _, n := range s.brokers {
+		_, err := n.logIn(topic, 0).Seal(s.Now)
+		must(err)
+	}
+}
+
+// loseOldest restarts all brokers without the first segment of that partition.
+func (s *side) loseOldest(topic string) {
+	for _, n := range s.brokers {
+		n.prepareDamage()
+		oldest := n.segmentsOf(n.logIn(topic, 0))[0]
+		s.halt(n)
+		must(n.disk.Remove(oldest.name))
+	}
+	s.boot(s.brokers...)
+}
+
+// loseOldestOfCopy damages the standby while it can't reach the primary.
+func (m *pairing) loseOldestOfCopy() {
+	a, b := m.roles()
+	m.putValue(a, stream, 0)
+	m.pause()
+	b.seal(stream)
+	m.putValue(a, stream, 0)
+	m.pause()
+	m.cut = true
+	b.loseOldest(stream)
+	m.sleep(40 * time.Second)
+	require(strings.Contains(b.problems(), "missing in this cluster: "+stream+"-0"), "the status hides the damage: %s", b.problems())
+	require(strings.Contains(b.order(standby.Order{Verb: standby.Promote}), "damaged or missing"), "promote ignores the damage")
+	m.cut = false
+	b.takeOver()
+	m.settle(false)
+}
+
+// loseCompactedCopy loses batches that the primary has compacted, so that no patch has proof.
+func (m *pairing) loseCompactedCopy() {
+	a, b := m.roles()
+	m.set(a, "replaced", []byte("old"))
+	m.set(a, "replaced", []byte("new"))
+	m.pause()
+	b.seal(table)
+	m.set(a, "later", []byte("x"))
+	m.pause()
+	a.clean()
+	b.loseOldest(table)
+	m.settle(false)
+}
+
+// failPowerInHandover stops both clusters just after the handover. The standby returns without its
+// last record, or the former primary does.
+func failPowerInHandover(ofSource bool) func(*pairing) {
+	return func(m *pairing) {
+		a, b := m.roles()
+		loser := b
+		if ofSource {
+			loser = a
+		}
+		m.putValue(a, stream, 0)
+		m.pause()
+		loser.seal(stream)
+		m.putValue(a, stream, 0)
+		m.pause()
+		b.insist(standby.Order{Verb: standby.Switch})
+		for a.state.Role != pair.Standby {
+			require(b.state.Switch != 0, "the switch was given up")
+			m.sleep(time.Millisecond)
+		}
+		m.cut = true
+		var newest []string
+		for _, n := range loser.brokers {
+			segments := n.segmentsOf(n.logIn(stream, 0))
+			newest = append(newest, segments[len(segments)-1].name)
+			n.damaged = true
+		}
+		a.halt(a.brokers...)
+		b.halt(b.brokers...)
+		for i, n := range loser.brokers {
+			must(truncateFile(n.disk, newest[i], 0))
+		}
+		a.boot(a.brokers...)
+		b.boot(b.brokers...)
+		m.until("both leaders", func() bool { return a.leaderOf(stream, 0) != nil && b.leaderOf(stream, 0) != nil })
+		m.cut, b.headless = false, ofSource // the copiers then run before the next step
+		for _, n := range b.brokers {
+			n.copyNothingUntil(m.Now.Add(5 * time.Second))
+		}
+		m.sleep(10 * time.Second)
+		m.settle(false)
+	}
+}
+
+// leaveDegraded switches while the primary can't commit its last record.
+func (m *pairing) leaveDegraded() {
+	a, b := m.roles()
+	a.configure(stream, "min.insync.replicas", 2)
+	m.pause()
+	leader, r := a.c.node(a.stateOf(stream, 0).Leader), a.leaderOf(stream, 0)
+	for _, n := range a.brokers {
+		n.holdFetches(stream, n != leader)
+	}
+	m.sleep(time.Second)
+	value := []byte(m.newValue())
+	_, _ = m.send(leader, r, batchOf(recordtest.Plain(), m.Now, value, value), record.Client)
+	for _, n := range a.brokers {
+		n.holdFetches(stream, false)
+		if n != leader {
+			a.halt(n)
+		}
+	}
+	m.until("the ISR to shrink", func() bool { return len(a.stateOf(stream, 0).ISR) == 1 })
+	m.sleep(time.Second)
+	require(r.HighWatermark() < r.Log().EndOffset(), "the record is committed")
+	m.acknowledged = append(m.acknowledged, string(value)) // as by an earlier leader
+	b.takeOver()
+	m.settle(false)
+}
