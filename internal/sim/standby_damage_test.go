@@ -219,24 +219,13 @@ func promoteDamaged(writes bool) func(*pairing) {
 // the only copy.
 func (m *pairing) giveUpOldest() {
 	a, b := m.roles()
-	m.quiet = true
 	m.putValue(a, stream, 0)
-	m.sleep(3 * time.Second)
-	for _, p := range a.brokers {
-		_, err := p.logIn(stream, 0).Seal(m.Now)
-		must(err)
-	}
+	m.pause()
+	a.seal(stream)
 	m.putValue(a, stream, 0)
-	m.await("equal clusters", m.difference)
+	m.pause()
 	before := contentOf(b.leaderOf(stream, 0).Log(), 0)
-	for _, p := range a.brokers {
-		p.syncLogs()
-		oldest := p.segmentsOf(p.logIn(stream, 0))[0]
-		a.halt(p)
-		p.noteHarm(oldest, fileLost)
-		must(p.disk.Remove(oldest.name))
-	}
-	a.boot(a.brokers...)
+	a.loseOldest(stream)
 	m.await("the primary to give up", a.damage)
 	m.putValue(a, stream, 0)
 	m.sleep(5 * time.Second)

@@ -30,9 +30,10 @@ func (s *side) seal(topic string) {
 // loseOldest restarts all brokers without the first segment of that partition.
 func (s *side) loseOldest(topic string) {
 	for _, n := range s.brokers {
-		n.prepareDamage()
+		n.syncLogs()
 		oldest := n.segmentsOf(n.logIn(topic, 0))[0]
 		s.halt(n)
+		n.noteHarm(oldest, fileLost)
 		must(n.disk.Remove(oldest.name))
 	}
 	s.boot(s.brokers...)
@@ -94,7 +95,7 @@ func failPowerInHandover(ofSource bool) func(*pairing) {
 		for _, n := range loser.brokers {
 			segments := n.segmentsOf(n.logIn(stream, 0))
 			newest = append(newest, segments[len(segments)-1].name)
-			n.damaged = true
+			n.noteHarm(segments[len(segments)-1], fileLost)
 		}
 		a.halt(a.brokers...)
 		b.halt(b.brokers...)
@@ -118,7 +119,7 @@ func (m *pairing) leaveDegraded() {
 	a, b := m.roles()
 	a.configure(stream, "min.insync.replicas", 2)
 	m.pause()
-	leader, r := a.c.node(a.stateOf(stream, 0).Leader), a.leaderOf(stream, 0)
+	leader, r := a.c.node(a.c.stateOf(stream, 0).Leader), a.leaderOf(stream, 0)
 	for _, n := range a.brokers {
 		n.holdFetches(stream, n != leader)
 	}
@@ -131,7 +132,7 @@ func (m *pairing) leaveDegraded() {
 			a.halt(n)
 		}
 	}
-	m.until("the ISR to shrink", func() bool { return len(a.stateOf(stream, 0).ISR) == 1 })
+	m.until("the ISR to shrink", func() bool { return len(a.c.stateOf(stream, 0).ISR) == 1 })
 	m.sleep(time.Second)
 	require(r.HighWatermark() < r.Log().EndOffset(), "the record is committed")
 	m.acknowledged = append(m.acknowledged, string(value)) // as by an earlier leader
