@@ -17,8 +17,11 @@ func TestTemplatesOfGuides(t *testing.T) {
 	if err != nil {
 		t.Fatalf("install helm: %v", err)
 	}
-	sh := &manual.Shell{Dir: tree.Path("."), Env: []string{"KUBECONFIG=/dev/null"}}
-	sh.Map("helm install", strings.TrimSpace(string(helm))+" install")
+	sh := &manual.Shell{Dir: t.TempDir(), Env: []string{"KUBECONFIG=/dev/null"}}
+	sh.Map("deploy/helm", tree.Path("deploy/helm"))
+	sh.Must(t, "ln -s "+strings.TrimSpace(string(helm))+" helm && echo 'image: {repository: highwater}' > current.yaml")
+	sh.Open(t, "docs/operations/kubernetes-upgrade.md").Once("helm lint")
+	sh.Open(t, "docs/operations/kubernetes-scale.md").Once("helm template")
 	sh.Open(t, "docs/operations/kubernetes.md").Once("--dry-run")
 	sh.Open(t, "docs/operations/kubernetes-security.md").Once("--dry-run")
 }

@@ -49,6 +49,8 @@ func TestTakeoverGuide(t *testing.T) {
 	page.Await("doctor")
 	page.Done()
 
+	s.sh.Open(t, "docs/operations/strimzi.md").Await("doctor") // the same check, without an operator
+
 	page = s.sh.Open(t, "docs/operations/takeover-back.md")
 	page.Await("doctor")
 	page.Await("safe stop")
