@@ -278,7 +278,7 @@ func (l metadataLog) step(ev raft.Event) {
 	l.b.soon(func() error { return l.b.n.replica.Step(l.b.n.clock(), ev) })
 }
 
-func replay(d *metadata.Delta, b raftloop.Batch) error {
+func replay(d *metadata.Delta, b raftloop.Batch) {
 	at := metadata.Provenance{Offset: b.LastOffset, Epoch: b.Epoch, Timestamp: b.Timestamp.UnixMilli()}
 	if b.Control {
 		d.Skip(at)
@@ -286,10 +286,9 @@ func replay(d *metadata.Delta, b raftloop.Batch) error {
 	for i, value := range b.Records {
 		at.Offset = b.BaseOffset + kafka.Offset(i)
 		if err := d.ReplayBytes(at, value); err != nil {
-			return err
+			panic(&Violation{"K4", fmt.Sprintf("metadata at %d: %v", at.Offset, err)})
 		}
 	}
-	return nil
 }
 
 // commit applies a committed batch of the metadata log.
@@ -300,10 +299,7 @@ func (b *broker) commit(batch raftloop.Batch) {
 			batch.Epoch += raft.RecoveryEpochStep
 		}
 	}
-	if err := replay(b.delta, batch); err != nil {
-		b.n.c.w.Fail("K4", "node %d: %v", b.n.id, err)
-		return
-	}
+	replay(b.delta, batch)
 	if b.controlling != nil {
 		b.soon(func() error {
 			return b.turn(func() error {

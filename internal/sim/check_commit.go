@@ -2,8 +2,8 @@ package sim
 
 import (
 	"cmp"
-	"io/fs"
 	"math"
+	"path"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -23,7 +23,6 @@ import (
 //     its voters, and at least one of them is of its own epoch (K6).
 type commitCheck struct {
 	noCheck
-	c  *RaftCluster
 	of map[kafka.Offset]committed
 	// lost has what was on the disks that were replaced, and in the logs that were lost.
 	lost map[raft.ReplicaKey][]entry
@@ -40,7 +39,7 @@ type committed struct {
 }
 
 func newCommitCheck(c *RaftCluster) *commitCheck {
-	return &commitCheck{c: c, of: make(map[kafka.Offset]committed), lost: make(map[raft.ReplicaKey][]entry)}
+	return &commitCheck{noCheck: noCheck{c}, of: make(map[kafka.Offset]committed), lost: make(map[raft.ReplicaKey][]entry)}
 }
 
 func (k *commitCheck) applied(n *raftNode, offset kafka.Offset, epoch kafka.LeaderEpoch, _ []byte) {
@@ -129,12 +128,11 @@ func entryAt(entries []entry, offset kafka.Offset) (entry, bool) {
 // the end offset of a snapshot. An active controller never loads a snapshot.
 type snapshotCheck struct {
 	noCheck
-	c      *RaftCluster
 	starts map[kafka.BrokerID]kafka.Offset
 }
 
 func newSnapshotCheck(c *RaftCluster) *snapshotCheck {
-	return &snapshotCheck{c: c, starts: make(map[kafka.BrokerID]kafka.Offset)}
+	return &snapshotCheck{noCheck: noCheck{c}, starts: make(map[kafka.BrokerID]kafka.Offset)}
 }
 
 func (k *snapshotCheck) loaded(n *raftNode, s *raftloop.SnapshotReader) {
@@ -156,13 +154,8 @@ func (k *snapshotCheck) observe(n *raftNode, s *raft.Status) {
 	if s.LogStart == 0 {
 		return
 	}
-	var entries []fs.DirEntry
-	k.c.inspect(func() (err error) {
-		entries, err = n.disk.List(metadataDir)
-		return err
-	})
-	for _, e := range entries {
-		if id, ok := raftloop.ParseSnapshotName(e.Name()); ok && id.Offset == s.LogStart {
+	for _, f := range n.backUp(metadataDir) {
+		if id, ok := raftloop.ParseSnapshotName(path.Base(f.name)); ok && id.Offset == s.LogStart {
 			return
 		}
 	}

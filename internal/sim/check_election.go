@@ -16,7 +16,6 @@ import (
 // twice in one epoch (K5).
 type electionCheck struct {
 	noCheck
-	c       *RaftCluster
 	leaders map[kafka.LeaderEpoch]kafka.BrokerID
 	lives   map[kafka.LeaderEpoch]int // the number of the leader's start in which it led
 	epochs  map[raft.ReplicaKey]kafka.LeaderEpoch
@@ -29,7 +28,7 @@ type ballot struct {
 }
 
 func newElectionCheck(c *RaftCluster) *electionCheck {
-	return &electionCheck{c: c, leaders: make(map[kafka.LeaderEpoch]kafka.BrokerID), lives: make(map[kafka.LeaderEpoch]int), epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), votes: make(map[ballot]kafka.BrokerID)}
+	return &electionCheck{noCheck: noCheck{c}, leaders: make(map[kafka.LeaderEpoch]kafka.BrokerID), lives: make(map[kafka.LeaderEpoch]int), epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), votes: make(map[ballot]kafka.BrokerID)}
 }
 
 func (k *electionCheck) observe(n *raftNode, s *raft.Status) {
@@ -105,14 +104,13 @@ func (k *electionCheck) message(_, to kafka.BrokerID, req kmsg.Request, resp kms
 // quorumCheck checks that a leader resigns if a majority of the voters doesn't contact it (K13).
 type quorumCheck struct {
 	noCheck
-	c *RaftCluster
 	// since is when each leader was elected, or when its voters last changed.
 	since map[kafka.BrokerID]time.Time
 	heard map[direction]time.Time
 }
 
 func newQuorumCheck(c *RaftCluster) *quorumCheck {
-	return &quorumCheck{c: c, since: make(map[kafka.BrokerID]time.Time), heard: make(map[direction]time.Time)}
+	return &quorumCheck{noCheck: noCheck{c}, since: make(map[kafka.BrokerID]time.Time), heard: make(map[direction]time.Time)}
 }
 
 // checkQuorum is how long a leader waits for a majority: one and a half times

@@ -56,9 +56,7 @@ func (k *partitionCheck) checkLeaderEpochs(b *broker, req *wire.FetchRequest, ve
 		return nil
 	}
 	return func(body []byte) {
-		var resp wire.FetchResponse
-		resp.Decode(body, version, nil)
-		for _, t := range resp.Topics {
+		for _, t := range decodeFetch(body, version).Topics {
 			for _, p := range t.Partitions {
 				if p.ErrorCode == 0 && slices.Contains(outdated, kafka.TopicIDPartition{TopicID: t.ID, Partition: p.Partition}) {
 					k.c.w.Fail("D21", "node %d answers a fetch of partition %d from an older leader epoch", b.n.id, p.Partition)

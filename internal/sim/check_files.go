@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -21,7 +23,6 @@ import (
 //   - No deleted or aborted record returns (R3).
 type filesCheck struct {
 	records map[int32][]ledgerRecord  // the committed ones, indexed by offset
-	struck  map[rotPlace]bool         // the replicas that have ever lost a file
 	copied  map[rotPlace]kafka.Offset // the last known end of each replica's committed records
 	// Below cleaned, some replica has compacted the partition. Below expired, one may also have
 	// removed tombstones and markers.
@@ -30,7 +31,7 @@ type filesCheck struct {
 
 func newFilesCheck() filesCheck {
 	return filesCheck{
-		records: map[int32][]ledgerRecord{}, struck: map[rotPlace]bool{}, copied: map[rotPlace]kafka.Offset{},
+		records: map[int32][]ledgerRecord{}, copied: map[rotPlace]kafka.Offset{},
 		cleaned: map[int32]kafka.Offset{}, expired: map[int32]kafka.Offset{},
 	}
 }
@@ -86,7 +87,7 @@ func (d *partitions) lostOnlyCompacted(node kafka.BrokerID, id int32, start kafk
 			return false
 		}
 	}
-	return d.struck[rotPlace{node, id}] && start <= d.cleaned[id]
+	return d.c.node(node).lostFile(ownPartition(id)) && start <= d.cleaned[id]
 }
 
 // checkFiles returns nil if a replica is online, and its files have all committed records.
@@ -278,10 +279,10 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 
 // faulty reports whether the simulator has ever damaged a broker's replica of the topic.
 func (d *partitions) faulty(broker kafka.BrokerID, id int32) bool {
-	return d.struck[rotPlace{broker, id}] || d.rotBelow[rotPlace{broker, id}] > 0
+	return d.c.node(broker).hadFault(ownPartition(id))
 }
 
-// harm is the worst that a script has done to a log.
+// harm is the worst that the simulator has done to a log.
 type harm int
 
 const (
@@ -289,21 +290,16 @@ const (
 	fileLost         // or truncated
 )
 
-// hadFault is like faulty, for any topic.
-func (n *raftNode) hadFault(tp kafka.TopicPartition) bool {
-	if tp.Topic == topicName {
-		return n.c.data.faulty(n.id, tp.Partition)
-	}
-	return len(n.damaged) > 0 && n.damaged[tp.String()] != 0
+// noteHarm excuses the findings in a segment's log.
+func (n *raftNode) noteHarm(s file, h harm) {
+	dir, _ := logfile.ParseDirName(path.Base(path.Dir(s.name)))
+	n.damaged[dir.Partition] = max(n.damaged[dir.Partition], h)
 }
 
-// lostFile reports whether the simulator has removed or truncated a segment of a replica.
-func (n *raftNode) lostFile(tp kafka.TopicPartition) bool {
-	if tp.Topic == topicName {
-		return n.c.data.struck[rotPlace{n.id, tp.Partition}]
-	}
-	return n.damaged[tp.String()] == fileLost
-}
+// hadFault is like faulty, for any topic.
+func (n *raftNode) hadFault(tp kafka.TopicPartition) bool { return n.damaged[tp] != 0 }
+
+func (n *raftNode) lostFile(tp kafka.TopicPartition) bool { return n.damaged[tp] == fileLost }
 
 // hasGap reports whether a log's files lack offsets before an intact batch.
 func (n *raftNode) hasGap(l *storage.Log) bool {

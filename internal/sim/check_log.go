@@ -14,7 +14,6 @@ import (
 // served (S5).
 type logCheck struct {
 	noCheck
-	c     *RaftCluster
 	known map[place]batchSeen
 }
 
@@ -33,7 +32,7 @@ type batchSeen struct {
 }
 
 func newLogCheck(c *RaftCluster) *logCheck {
-	return &logCheck{c: c, known: make(map[place]batchSeen)}
+	return &logCheck{noCheck: noCheck{c}, known: make(map[place]batchSeen)}
 }
 
 // appended is called for each batch added to a log.

@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"encoding/binary"
-	"iter"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -11,7 +10,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -100,10 +98,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	if b.BaseOffset <= k.delta.At().Offset {
 		return
 	}
-	if err := replay(k.delta, b); err != nil {
-		k.c.w.Fail("K4", "metadata at %d: %v", b.BaseOffset, err)
-		return
-	}
+	replay(k.delta, b)
 	old, before := k.newest, k.newest.Topic(topicName)
 	k.newest, _ = k.delta.Apply()
 	k.checkRegistrations(b)
@@ -240,7 +235,7 @@ func (k *partitionCheck) look(b *broker) {
 // batch below its high watermark defines what is committed, and the others must match it.
 func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.Offset) {
 	id := r.Partition().Partition
-	if k.c.data.struck[rotPlace{b.n.id, id}] {
+	if b.n.lostFile(r.Partition()) {
 		k.c.data.commitFromFiles(r.Log(), to)
 		return
 	}
@@ -250,7 +245,7 @@ func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.O
 			to--
 		}
 	}
-	for batch := range k.batches(b, r, from, to) {
+	for _, batch := range k.c.data.batches(r.Log(), from, to) {
 		if batch.BaseOffset() == k.end(id) {
 			k.commit(id, batch)
 			continue
@@ -292,48 +287,26 @@ func find(c []written, base kafka.Offset) int {
 	return -1
 }
 
-// read describes the batches of a log from one offset up to another.
-func (k *partitionCheck) read(b *broker, r *replica.Replica, from, to kafka.Offset) (out []written) {
-	for batch := range k.batches(b, r, from, to) {
-		out = append(out, writtenOf(batch))
-	}
-	return out
-}
-
-// batches iterates over the batches of a log from one offset up to another.
-func (k *partitionCheck) batches(b *broker, r *replica.Replica, from, to kafka.Offset) iter.Seq[record.Batch] {
-	return func(yield func(record.Batch) bool) {
-		for _, batch := range k.c.data.remoteBatches(r.Log(), from) {
-			if batch.BaseOffset() >= to || !yield(batch) {
-				return
-			}
-			from = batch.NextOffset()
-		}
-		for from < to {
-			s, err := r.Log().Read(from, 1<<20, true, to)
-			if err != nil || s.Len() == 0 {
-				k.c.w.Fail("S", "node %d cannot read %v at %d, its log is %d..%d: %v", b.n.id, r.Partition(), from, r.Log().LogStartOffset(), r.Log().EndOffset(), err)
-				return
-			}
-			buf := make([]byte, s.Len())
-			_, err = s.ReadAt(buf, 0)
-			s.Release()
-			for err == nil && len(buf) > 0 {
-				var batch record.Batch
-				if batch, buf, err = record.Next(buf); batch == nil {
-					break
-				}
-				from = batch.NextOffset()
-				if !yield(batch) {
-					return
-				}
-			}
-			if err != nil {
-				k.c.w.Fail("S5", "node %d has in %v at %d: %v", b.n.id, r.Partition(), from, err)
-				return
-			}
+// batches returns the batches of a log from one offset up to another, including remote ones.
+func (d *partitions) batches(l *storage.Log, from, to kafka.Offset) (all []record.Batch) {
+	for _, b := range d.remoteBatches(l, from) {
+		if b.BaseOffset() < to {
+			all, from = append(all, b), b.NextOffset()
 		}
 	}
+	for from < to {
+		s, err := l.Read(from, 1<<20, true, to)
+		must(err)
+		got := file{data: make([]byte, s.Len())}
+		_, err = s.ReadAt(got.data, 0)
+		s.Release()
+		before := from
+		for _, b := range got.batches() {
+			all, from = append(all, b), b.NextOffset()
+		}
+		require(err == nil && from > before, "S5: %v has no intact batch at %d (%v)", l.Partition(), from, err)
+	}
+	return all
 }
 
 // remoteBatches returns the batches from an offset on that a log has only in remote storage.
@@ -365,13 +338,8 @@ func (k *partitionCheck) barred(r *replica.Replica, id kafka.BrokerID, state *me
 // fetched checks the response to a fetch from an earlier process of a broker. The fetch must be
 // refused because the broker may have lost its log since (KIP-903).
 func (k *partitionCheck) fetched(r *rpc.Request, body []byte) {
-	var resp wire.FetchResponse
-	if !resp.Decode(body, r.Version, nil) {
-		k.c.w.Fail("X1", "the answer to Fetch version %d is malformed", r.Version)
-		return
-	}
 	k.c.Stats["fetches of earlier processes"]++
-	for _, t := range resp.Topics {
+	for _, t := range decodeFetch(body, r.Version).Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode == 0 && p.DivergingEndOffset < 0 {
 				k.c.w.Fail("D4", "a fetch from an earlier process of a broker is answered for partition %d", p.Partition)
@@ -429,15 +397,15 @@ func (k *partitionCheck) converged(partitions int) {
 				continue
 			}
 			start := max(r.Log().LogStartOffset(), k.c.data.cleaned[id]) // checkFiles has seen the rest
-			all := k.read(b, r, start, k.end(id))
+			all := k.c.data.batches(r.Log(), start, k.end(id))
 			kept := slices.DeleteFunc(slices.Clone(k.committed[id]), func(e written) bool { return e.last < start })
-			k.checkEpochs(b, r, all)
 			for i, e := range kept {
-				if i >= len(all) || all[i] != e {
+				if i >= len(all) || writtenOf(all[i]) != e {
 					k.c.w.Fail("D1", "node %d lost record %d at offset %d of partition %d", m, e.id, e.base, id)
 					break
 				}
 			}
+			k.checkEpochs(b, r, kept)
 		}
 	}
 }

@@ -16,13 +16,12 @@ import (
 // BeginQuorumEpoch without an address for the receiver's listener.
 type peerCheck struct {
 	noCheck
-	c *RaftCluster
 	// leaders contains the leader of each epoch, as named in any message.
 	leaders map[kafka.LeaderEpoch]kafka.BrokerID
 }
 
 func newPeerCheck(c *RaftCluster) *peerCheck {
-	return &peerCheck{c: c, leaders: make(map[kafka.LeaderEpoch]kafka.BrokerID)}
+	return &peerCheck{noCheck: noCheck{c}, leaders: make(map[kafka.LeaderEpoch]kafka.BrokerID)}
 }
 
 func (k *peerCheck) named(from, to kafka.BrokerID, epoch, leader int32) {

@@ -17,7 +17,6 @@ import (
 //   - Only voters become leaders, and nodes that don't know that their removal is committed.
 type preVoteCheck struct {
 	noCheck
-	c *RaftCluster
 	// epochs has the last epoch of each node.
 	epochs map[raft.ReplicaKey]kafka.LeaderEpoch
 	// granted has who granted a node a pre-vote in its present epoch.
@@ -29,7 +28,7 @@ type preVoteCheck struct {
 }
 
 func newPreVoteCheck(c *RaftCluster) *preVoteCheck {
-	return &preVoteCheck{c: c, epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), granted: make(map[kafka.BrokerID][]kafka.BrokerID),
+	return &preVoteCheck{noCheck: noCheck{c}, epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), granted: make(map[kafka.BrokerID][]kafka.BrokerID),
 		follows: make(map[kafka.BrokerID]time.Time), hears: make(map[kafka.BrokerID]bool)}
 }
 

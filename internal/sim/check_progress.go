@@ -13,11 +13,10 @@ import (
 // later one (K10).
 type progressCheck struct {
 	noCheck
-	c          *RaftCluster
 	calmCommit int
 }
 
-func newProgressCheck(c *RaftCluster) *progressCheck { return &progressCheck{c: c} }
+func newProgressCheck(c *RaftCluster) *progressCheck { return &progressCheck{noCheck: noCheck{c}} }
 
 // settled is how long after healing there may still be elections. It allows for several timeouts of
 // one to two seconds, and for fetching a snapshot.

@@ -19,7 +19,6 @@ import (
 //   - A leader that is no longer a voter resigns when that is committed.
 type votersCheck struct {
 	noCheck
-	c *RaftCluster
 	// asked has the replicas that an administrator wanted to add.
 	asked map[raft.ReplicaKey]bool
 	// joined has the replicas that have seen themselves in a committed voter set.
@@ -35,7 +34,7 @@ type removal struct {
 }
 
 func newVotersCheck(c *RaftCluster) *votersCheck {
-	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool), removed: make(map[removal]bool)}
+	return &votersCheck{noCheck: noCheck{c}, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool), removed: make(map[removal]bool)}
 }
 
 func (k *votersCheck) observe(n *raftNode, s *raft.Status) {

@@ -102,15 +102,16 @@ func (c *client) request(req kmsg.Request, lowest int16, timeout time.Duration, 
 				done(nil, err)
 				return
 			}
-			resp := req.ResponseKind()
-			resp.SetVersion(version)
-			if err := schema.ReadResponse(resp, body); err != nil {
-				c.n.w.Fail("X1", "response %d v%d from %d does not decode: %v", req.Key(), version, c.to, err)
-				return
-			}
-			done(resp, nil)
+			done(decodeResponse(req, version, body), nil)
 		},
 	}, timeout)
+}
+
+func decodeResponse(req kmsg.Request, version int16, body []byte) kmsg.Response {
+	resp := req.ResponseKind()
+	resp.SetVersion(version)
+	must(schema.ReadResponse(resp, body))
+	return resp
 }
 
 func (c *client) send(k *call, timeout time.Duration) {
@@ -272,15 +273,28 @@ func (c *client) findCoordinator(kind int8, key string, found func(kafka.BrokerI
 	})
 }
 
-// connections has one application's clients, by broker.
-type connections map[kafka.BrokerID]*client
+// app is a program outside of the cluster, with one client for each broker.
+type app struct {
+	d        *partitions
+	id       kafka.BrokerID // of its machine
+	inFlight int
+	clients  map[kafka.BrokerID]*client
+}
 
-// get returns the client for a broker, which may be new.
-func (all connections) get(n *Net, from, to kafka.BrokerID, inFlight int) *client {
-	if all[to] == nil {
-		all[to] = &client{n: n, from: from, to: to, listener: brokerListener, inFlight: inFlight}
+func (d *partitions) newApp(id kafka.BrokerID) app {
+	return app{d, id, inFlight, map[kafka.BrokerID]*client{}}
+}
+
+// to returns the client for a broker, which may be new.
+func (a *app) to(id kafka.BrokerID) *client {
+	if a.clients[id] == nil {
+		a.clients[id] = &client{n: a.d.c.net, from: a.id, to: id, listener: brokerListener, inFlight: a.inFlight}
 	}
-	return all[to]
+	return a.clients[id]
+}
+
+func (a *app) ask(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
+	a.to(id).request(req, 0, timeout, done)
 }
 
 // conn is the client's side of a connection.
@@ -342,11 +356,8 @@ func (k *conn) negotiate() {
 		if err != nil {
 			return
 		}
-		resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
-		if err := schema.ReadResponse(resp, body); err != nil || resp.ErrorCode != 0 {
-			k.client.n.w.Fail("X1", "node %d answers ApiVersions with %d (%v)", k.client.to, resp.ErrorCode, err)
-			return
-		}
+		resp := decodeResponse(req, req.Version, body).(*kmsg.ApiVersionsResponse)
+		must(kerr.ForCode(resp.ErrorCode))
 		k.versions = resp.ApiKeys
 		k.ready(nil)
 	}}

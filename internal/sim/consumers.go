@@ -24,10 +24,7 @@ const (
 //	    is over
 //	G6: when faults end, each partition gets an owner, and members of the other group commit offsets
 type consumer struct {
-	d    *partitions
-	id   kafka.BrokerID // of its machine
-	to   connections
-	node kafka.BrokerID // the coordinator, or -1
+	app
 
 	member string
 	epoch  int32
@@ -45,7 +42,7 @@ func (d *partitions) startConsumers() {
 		d.c.w.After(2*time.Second, func() { d.createInternal(kafka.ConsumerOffsetsTopic) })
 	}
 	for i := range d.cfg.Consumers {
-		c := &consumer{d: d, id: outside + 50 + kafka.BrokerID(i), to: connections{}, node: -1}
+		c := &consumer{app: d.newApp(outside + 50 + kafka.BrokerID(i))}
 		c.begin()
 		d.c.w.After(3*time.Second, c.step)
 	}
@@ -59,12 +56,8 @@ func (c *consumer) begin() {
 
 // give releases all partitions, after which the consumer must join again.
 func (c *consumer) give() {
-	for _, p := range c.owned {
-		if c.d.owners[p] == c {
-			delete(c.d.owners, p)
-		}
-	}
-	c.owned, c.epoch = nil, 0
+	c.take(new(kmsg.ConsumerGroupHeartbeatResponseAssignment))
+	c.epoch = 0
 }
 
 // step sends a heartbeat and schedules the next one.
@@ -96,8 +89,7 @@ func (c *consumer) step() {
 		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.ID, Partitions: slices.Clone(c.owned)})
 	}
 	sent, member := w.Now, c.member
-	k := c.to.get(c.d.c.net, c.id, n.id, 5)
-	k.request(req, 1, 2*time.Second, func(m kmsg.Response, err error) {
+	c.to(n.id).request(req, 1, 2*time.Second, func(m kmsg.Response, err error) {
 		next()
 		resp, _ := m.(*kmsg.ConsumerGroupHeartbeatResponse)
 		if err == nil {

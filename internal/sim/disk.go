@@ -218,7 +218,6 @@ type file struct {
 }
 
 func (n *raftNode) backUp(dir string) (backup []file) {
-	n.c.w.Log("n%d: backup of %s", n.id, dir)
 	n.c.inspect(func() (err error) {
 		backup, err = readTree(n.disk, dir)
 		return err

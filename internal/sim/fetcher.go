@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,24 +31,19 @@ type fetcher struct {
 // has none.
 func (b *broker) Following(r *replica.Replica) {
 	b.later(b.stall(), func() {
-		before := b.of[r]
-		p, ok := r.Position()
-		if !ok || b.n.c.data.held[placement{b.n.id, r.Partition().Topic}] {
-			delete(b.of, r)
-			if before != nil {
-				before.copier.Update(b.n.clock(), r, false)
-				before.step()
-			}
-			return
+		var f *fetcher
+		if p, ok := r.Position(); ok && !b.n.c.data.held[placement{b.n.id, r.Partition().Topic}] {
+			f = b.fetcher(fetcherID{p.Leader, fetchloop.LaneOf(r)})
 		}
-		f := b.fetcher(fetcherID{p.Leader, fetchloop.LaneOf(r)})
-		if before != nil && before != f {
+		if before := b.of[r]; before != nil && before != f {
 			before.copier.Update(b.n.clock(), r, false)
 			before.step()
 		}
 		b.of[r] = f
-		f.copier.Update(b.n.clock(), r, true)
-		f.step()
+		if f != nil {
+			f.copier.Update(b.n.clock(), r, true)
+			f.step()
+		}
 	})
 }
 
@@ -150,21 +144,24 @@ func (f *fetcher) send(req *wire.FetchRequest) {
 					f.answered(body, version, err)
 				}
 			})
-			if len(f.unwritten) == 1 && !(f.b.n.c.w.Now.Before(f.b.n.slow.until) && hasRecords(body, version) && f.b.afterDisk(f.written)) {
+			if len(f.unwritten) == 1 && !(f.b.n.c.w.Now.Before(f.b.n.slow.until) && err == nil && hasRecords(decodeFetch(body, version)) && f.b.afterDisk(f.written)) {
 				f.written()
 			}
 		})
 	}}, f.b.options.Timeout+f.b.options.MaxWait)
 }
 
-func hasRecords(body []byte, version int16) bool {
-	var resp wire.FetchResponse
-	if resp.Decode(body, version, nil) {
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if len(p.Records) > 0 {
-					return true
-				}
+func decodeFetch(body []byte, version int16) *wire.FetchResponse {
+	resp := new(wire.FetchResponse)
+	require(resp.Decode(body, version, nil), "X1: the response to Fetch is malformed")
+	return resp
+}
+
+func hasRecords(resp *wire.FetchResponse) bool {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if len(p.Records) > 0 {
+				return true
 			}
 		}
 	}
@@ -179,13 +176,9 @@ func (f *fetcher) written() {
 }
 
 func (f *fetcher) answered(body []byte, version int16, err error) {
-	var resp wire.FetchResponse
-	if err == nil && !resp.Decode(body, version, nil) {
-		err = errors.New("the response is malformed")
-	}
 	if err == nil {
 		f.failures = 0
-		err = f.copier.Answered(f.b.n.clock(), &resp, f.ask)
+		err = f.copier.Answered(f.b.n.clock(), decodeFetch(body, version), f.ask)
 	}
 	if err != nil {
 		f.b.n.c.w.Log("n%d cannot fetch from n%d: %v", f.b.n.id, f.leader, err)
@@ -200,10 +193,7 @@ func (f *fetcher) disconnect() {
 	conn := f.conn
 	f.conn = nil
 	if conn != nil {
-		conn.close()
-		if conn.conn != nil {
-			conn.conn.hangUp()
-		}
+		conn.leave()
 	}
 	f.copier.Disconnected()
 }
@@ -223,7 +213,5 @@ func (f *fetcher) ask(req kmsg.Request) (kmsg.Response, error) {
 	if a.Handle(r) != nil {
 		return nil, errTimeout
 	}
-	resp := req.ResponseKind()
-	resp.SetVersion(req.GetVersion())
-	return resp, schema.ReadResponse(resp, content(&r.Response))
+	return decodeResponse(req, r.Version, content(&r.Response)), nil
 }

@@ -64,16 +64,15 @@ func (r *recorder) done(op *history.Op) {
 // reader consumes all partitions with isolation.level=read_committed, from any broker that believes
 // it leads.
 type reader struct {
-	d      *partitions
-	id     kafka.BrokerID // of its machine
+	app
 	client int
-	to     connections
 	next   map[int32]kafka.Offset
 }
 
 func (d *partitions) startReader() {
 	d.recorder = &recorder{w: d.c.w}
-	r := &reader{d: d, id: outside + 60, client: d.recorder.client(), to: connections{}, next: map[int32]kafka.Offset{}}
+	r := &reader{app: d.newApp(outside + 60), client: d.recorder.client(), next: map[int32]kafka.Offset{}}
+	r.inFlight = 1
 	d.c.w.After(4*time.Second, r.poll)
 }
 
@@ -90,7 +89,7 @@ func (r *reader) poll() {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, r.next[partition], r.d.cfg.PartitionBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topicName, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	k := r.to.get(r.d.c.net, r.id, n.id, 1)
+	k := r.to(n.id)
 	op := r.d.recorder.begin(history.Op{Client: r.client, Kind: history.Poll})
 	k.request(atMost{req, 11}, 4, 2*time.Second, func(m kmsg.Response, err error) {
 		if err != nil || r.next[partition] != p.FetchOffset {
@@ -222,7 +221,7 @@ func fatesOf(log []record.Batch) (all []fatedRecord) {
 func (d *partitions) leaderLog(invariant, topic string, id int32) []record.Batch {
 	if n := d.c.node(d.c.stateOf(topic, id).Leader); n != nil {
 		if r := n.replicaOf(topic, id); r != nil {
-			return slices.Collect(d.batches(n.broker, r, 0, r.Log().EndOffset()))
+			return d.batches(r.Log(), 0, r.Log().EndOffset())
 		}
 	}
 	d.c.w.Fail(invariant, "partition %d of %s has no leader", id, topic)

@@ -24,9 +24,7 @@ const inFlight = 5
 //	E1: each of its records is in the log once and in order
 //	E2: a resent batch is recognized, and acknowledged with its original offset (D1)
 type idempotent struct {
-	d         *partitions
-	id        kafka.BrokerID // of its machine
-	to        connections
+	app
 	partition int32
 
 	producer kafka.ProducerID // -1 before it has one
@@ -57,7 +55,7 @@ type sequenced struct {
 func (d *partitions) startIdempotent() {
 	d.sent = map[uint64]kafka.ProducerID{}
 	for i := range d.cfg.Idempotent {
-		p := &idempotent{d: d, id: outside + 40 + kafka.BrokerID(i), to: connections{}, partition: int32(i % d.cfg.Partitions), producer: kafka.NoProducerID}
+		p := &idempotent{app: d.newApp(outside + 40 + kafka.BrokerID(i)), partition: int32(i % d.cfg.Partitions), producer: kafka.NoProducerID}
 		d.c.w.After(3*time.Second, p.step)
 	}
 }
@@ -99,7 +97,7 @@ func (p *idempotent) step() {
 }
 
 func (p *idempotent) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := p.to.get(p.d.c.net, p.id, to, inFlight)
+	k := p.to(to)
 	if p.d.cfg.Hints {
 		k.software = franzGo
 	}

@@ -286,18 +286,14 @@ func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []s
 	if l = n.logOf(id); l == nil {
 		return nil, nil
 	}
-	d.c.inspect(func() error {
-		files, err := readTree(n.disk, l.Path())
-		for _, f := range files {
-			if base, err := strconv.ParseInt(strings.TrimSuffix(path.Base(f.name), ".log"), 10, 64); err == nil {
-				if len(segments) > 0 {
-					segments[len(segments)-1].end = base
-				}
-				segments = append(segments, storedSegment{file: f, base: base, end: l.EndOffset()})
+	for _, f := range n.backUp(l.Path()) {
+		if base, err := strconv.ParseInt(strings.TrimSuffix(path.Base(f.name), ".log"), 10, 64); err == nil {
+			if len(segments) > 0 {
+				segments[len(segments)-1].end = base
 			}
+			segments = append(segments, storedSegment{file: f, base: base, end: l.EndOffset()})
 		}
-		return err
-	})
+	}
 	for i := range segments {
 		s := &segments[i]
 		next, end := s.base, min(s.end, l.HighWatermark())
@@ -344,6 +340,7 @@ func (d *partitions) rot(r *rand.Rand) {
 		return
 	}
 	d.c.Stats["segments rotted"]++
+	n.noteHarm(s.file, batchRotted)
 	d.rotBelow[rotPlace{n.id, id}] = max(d.rotBelow[rotPlace{n.id, id}], s.end)
 	d.damage(r, n, l, s)
 	if r.IntN(10) == 0 {
@@ -450,7 +447,7 @@ func (d *partitions) repaired() bool {
 
 func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
 	for _, m := range p.Replicas {
-		b, tp := d.c.node(m).broker, kafka.TopicPartition{Topic: topicName, Partition: id}
+		b, tp := d.c.node(m).broker, ownPartition(id)
 
 		// A crash has undone DeleteRecords on the leader, but not on its followers.
 		if p.Leader == m && slices.ContainsFunc(b.replicas.Findings(tp), func(f repair.Finding) bool { return f.Lost && f.Last < d.started[id] }) {

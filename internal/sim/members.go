@@ -42,9 +42,7 @@ type ownership struct {
 // member is a consumer using the classic protocol. Each of its commits is higher than the previous
 // one, and a new owner continues from the committed offset.
 type member struct {
-	d    *partitions
-	id   kafka.BrokerID // of its machine
-	to   connections
+	app
 	node kafka.BrokerID // the coordinator, or -1
 
 	// instance is the member's group.instance.id or nil. After a restart, it is replaced by another
@@ -73,7 +71,7 @@ func (m *member) who() string {
 // rejects it.
 func (m *member) restart() {
 	m.successor = true
-	n := &member{d: m.d, id: m.id, to: connections{}, node: -1, instance: m.instance, former: m}
+	n := &member{app: m.d.newApp(m.id), node: -1, instance: m.instance, former: m}
 	n.find()
 }
 
@@ -82,7 +80,7 @@ func (d *partitions) startMembers() {
 	d.groups = &groupCheck{committed: map[int32]int64{}, late: map[int32]lateCommit{}, owners: map[ownership]string{}}
 	d.c.w.After(2*time.Second, func() { d.createInternal(kafka.ConsumerOffsetsTopic) })
 	for i := range d.cfg.Members {
-		m := &member{d: d, id: outside + 20 + kafka.BrokerID(i), to: connections{}, node: -1}
+		m := &member{app: d.newApp(outside + 20 + kafka.BrokerID(i)), node: -1}
 		if i%2 == 1 {
 			m.instance = kmsg.StringPtr(strconv.Itoa(i))
 		}
@@ -98,15 +96,10 @@ func (m *member) again(f func()) {
 	}
 }
 
-func (m *member) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := m.to.get(m.d.c.net, m.id, to, 5)
-	k.request(req, 0, timeout, done)
-}
-
 // find looks for the coordinator.
 func (m *member) find() {
 	n := m.d.c.anyNode(m.d.c.w.Rand("group"))
-	m.to.get(m.d.c.net, m.id, n.id, 5).findCoordinator(0, groupName, m.begin, func() { m.again(m.find) })
+	m.to(n.id).findCoordinator(0, groupName, m.begin, func() { m.again(m.find) })
 }
 
 // begin commits the group's first offset and joins. Without an offset, the coordinator would delete

@@ -137,18 +137,14 @@ func (s *loss) open() error {
 
 func (s *loss) refuses() {
 	before := len(s.files(metadataDir + "/*.log"))
-	if err := s.open(); !errors.As(err, new(metalog.OnlyCopyError)) {
-		s.w.Fail("K14", "the only controller starts without its metadata (%v)", err)
-	}
-	if len(s.files(metadataDir+"/*.log")) != before {
-		s.w.Fail("K14", "a refused start has created a segment")
-	}
+	err := s.open()
+	s.must(errors.As(err, new(metalog.OnlyCopyError)), "K14", "the only controller starts without its metadata (%v)", err)
+	s.must(len(s.files(metadataDir+"/*.log")) == before, "K14", "a refused start has created a segment")
 }
 
 func (s *loss) catchesUp() {
-	if s.n.start(); !s.n.role.CatchingUp {
-		s.w.Fail("K14", "node %d has lost records, and may vote at once", s.n.id)
-	}
+	s.n.start()
+	s.must(s.n.role.CatchingUp, "K14", "node %d has lost records, and may vote at once", s.n.id)
 	s.progress(s.everyone())
 	s.await("the end of catching up", s.intact)
 }
@@ -164,7 +160,6 @@ func (s *loss) refetches(opening error, want bool) {
 		i := slices.IndexFunc(o.nodes, func(n *raftNode) bool { return n.endpoint().Host == to.Host })
 		return o.requestOnce(o.administrator(o.nodes[i].id), req, time.Second)
 	}
-	if got := r.Allowed(opening); got != want || opening == nil {
-		s.w.Fail("K14", "node %d gives up its log: %v, after the error %v", s.n.id, got, opening)
-	}
+	got := r.Allowed(opening)
+	s.must(got == want && opening != nil, "K14", "node %d gives up its log: %v, after the error %v", s.n.id, got, opening)
 }

@@ -39,7 +39,7 @@ func TestMutants(t *testing.T) {
 	for _, m := range replicationMutants {
 		add(m.name, m.rule, m.edits, operated(m.runs))
 	}
-	for _, m := range livenessMutants {
+	for _, m := range slices.Concat(livenessMutants, rotMutants) {
 		add(m.name, m.rule, m.edits, m.runs)
 	}
 	for _, m := range salvageMutants {
@@ -47,9 +47,6 @@ func TestMutants(t *testing.T) {
 	}
 	for _, m := range slices.Concat(lossMutants(), floorMutants, rackMutants) {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
-	}
-	for _, m := range rotMutants {
-		add(m.Name, m.Rule, m.Edits, rotted)
 	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
 		{"partition/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`},

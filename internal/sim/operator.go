@@ -23,7 +23,7 @@ func (d *partitions) callOperator() bool {
 			continue
 		}
 		for _, m := range slices.Concat(p.ISR, p.ELR, p.LastKnownELR) {
-			if n := d.c.node(m); d.struck[rotPlace{m, id}] && n.logOf(id) == nil && d.mayLackEnd(n, id) {
+			if n := d.c.node(m); n.lostFile(ownPartition(id)) && n.logOf(id) == nil && d.mayLackEnd(n, id) {
 				d.c.Stats["restarts for an offline log"]++
 				n.restart()
 				return true
@@ -45,7 +45,7 @@ func (d *partitions) mayLackEnd(n *raftNode, id int32) (short bool) {
 	if r, err := n.broker.replicas.Lookup(topicName, id); err == nil {
 		return r.Log().RecoveryPoint() < r.Log().EndOffset()
 	}
-	tp := kafka.TopicPartition{Topic: topicName, Partition: id}
+	tp := ownPartition(id)
 	d.c.inspect(func() error {
 		for _, dir := range n.broker.replicas.Dirs() {
 			early, _ := dir.EndsEarly(logfile.PartitionDir{Name: tp.String(), Partition: tp})
@@ -58,7 +58,7 @@ func (d *partitions) mayLackEnd(n *raftNode, id int32) (short bool) {
 
 // awaitsCopy reports whether a replica has no files, because its disk was replaced.
 func (d *partitions) awaitsCopy(n *raftNode, id int32) bool {
-	name := kafka.TopicPartition{Topic: topicName, Partition: id}.String()
+	name := ownPartition(id).String()
 	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && n.logOf(id) == nil &&
 		d.segmentsOf(n, "logs/"+name) == nil && d.segmentsOf(n, "logs2/"+name) == nil
 }
@@ -70,7 +70,7 @@ func (d *partitions) lostTail(id int32, p *metadata.Partition) bool {
 	if p.Leader == kafka.NoBroker || len(p.ISR) > 1 {
 		return false
 	}
-	findings := d.c.node(p.Leader).broker.replicas.Findings(kafka.TopicPartition{Topic: topicName, Partition: id})
+	findings := d.c.node(p.Leader).broker.replicas.Findings(ownPartition(id))
 	first := slices.IndexFunc(findings, func(f repair.Finding) bool { return f.Lost })
 	if first < 0 || findings[first].First < d.end(id) {
 		return false

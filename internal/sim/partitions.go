@@ -222,6 +222,10 @@ type placement struct {
 
 const topicName = "t"
 
+func ownPartition(id int32) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: topicName, Partition: id}
+}
+
 // NewDataCluster returns a quorum of nodes that are also brokers.
 func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
@@ -232,6 +236,7 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c.data.held = map[placement]bool{}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
+		n.damaged = map[kafka.TopicPartition]harm{}
 		c.inspect(func() error { return errors.Join(n.disk.Mkdir("logs"), n.disk.SyncDir("")) })
 	}
 	return c
@@ -267,7 +272,7 @@ func (d *partitions) workload(until time.Time) {
 	d.until = until
 	d.c.w.After(2*time.Second, d.createTopic)
 	for i := range d.cfg.Producers {
-		p := &producer{d: d, id: outside + 1 + kafka.BrokerID(i), to: connections{}, acks: -1}
+		p := &producer{app: d.newApp(outside + 1 + kafka.BrokerID(i)), acks: -1}
 		if i > 0 && i <= d.cfg.Hasty {
 			p.acks = 1
 		}
@@ -326,9 +331,7 @@ func (d *partitions) create(t kmsg.CreateTopicsRequestTopic) {
 
 // producer writes one record at a time.
 type producer struct {
-	d    *partitions
-	id   kafka.BrokerID
-	to   connections
+	app
 	acks int16
 }
 
@@ -376,8 +379,7 @@ func (p *producer) produce() {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = p.acks, 2000
 	req.Topics = toPartition(topicName, partition, batch)
-	k := p.to.get(p.d.c.net, p.id, n.id, 5)
-	k.request(atMost{req, 12}, 3, 5*time.Second, func(m kmsg.Response, err error) {
+	p.to(n.id).request(atMost{req, 12}, 3, 5*time.Second, func(m kmsg.Response, err error) {
 		next()
 		if err != nil {
 			return

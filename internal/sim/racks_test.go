@@ -32,9 +32,8 @@ func newSites(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 
 // setSafeguard sends the request once.
 func (d *partitions) setSafeguard(to *raftNode, key, value string) {
-	req := d.configRequest(key, value).(*kmsg.IncrementalAlterConfigsRequest)
-	req.Resources[0].ResourceType, req.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, ""
-	d.administer(to, req, func(m kmsg.Response) { d.countChange(key, m) })
+	d.c.w.Log("set %s=%s", key, value)
+	d.administer(to, topicConfigRequest("", key, value), func(m kmsg.Response) { d.countChange(key, m) })
 }
 
 func (c *RaftCluster) varySafeguard(kind string, period time.Duration, end time.Time, key string, values ...string) {

@@ -76,7 +76,7 @@ type raftCheck interface {
 }
 
 // noCheck is embedded by checks that need only some of the methods.
-type noCheck struct{}
+type noCheck struct{ c *RaftCluster }
 
 func (noCheck) observe(*raftNode, *raft.Status)                                            {}
 func (noCheck) applied(*raftNode, kafka.Offset, kafka.LeaderEpoch, []byte)                 {}

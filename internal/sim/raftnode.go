@@ -44,8 +44,8 @@ type raftNode struct {
 	slow    slowness
 	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
 	lostEnds bool
-	// damaged has the logs that a script has damaged, by the names of their directories.
-	damaged map[string]harm
+	// damaged has the logs that the simulator has damaged.
+	damaged map[kafka.TopicPartition]harm
 	// cutOpenFile is set if a segment was cut while the present process ran.
 	cutOpenFile bool
 	// beforeStart changes the disk before the next process starts. It may be nil.
@@ -110,14 +110,11 @@ type machine struct {
 }
 
 func (m machine) apply(offset kafka.Offset, epoch kafka.LeaderEpoch, value []byte) machine {
-	h := fnv.New64a()
 	var b [24]byte
 	binary.BigEndian.PutUint64(b[:], m.sum)
 	binary.BigEndian.PutUint64(b[8:], uint64(offset))
 	binary.BigEndian.PutUint64(b[16:], uint64(epoch))
-	h.Write(b[:])
-	h.Write(value)
-	return machine{offset + 1, h.Sum64()}
+	return machine{offset + 1, sumOf(append(b[:], value...))}
 }
 
 func sumOf(b []byte) uint64 {
@@ -776,9 +773,7 @@ func (n *raftNode) commit(b raftloop.Batch) {
 		n.c.w.Fail("K4", "node %d applies a batch up to %d, its high watermark is %d", n.id, b.LastOffset, hw)
 	}
 	if n.topics != nil {
-		if err := replay(n.topics, b); err != nil {
-			n.c.w.Fail("K4", "node %d: %v", n.id, err)
-		}
+		replay(n.topics, b)
 	}
 	if b.Control {
 		for o := b.BaseOffset; o <= b.LastOffset; o++ {

@@ -26,12 +26,16 @@ func toPartition(topic string, id int32, batch []byte) []kmsg.ProduceRequestTopi
 	return []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: id, Records: batch}}}}
 }
 
+// topicConfigRequest sets a config of a topic, or of the cluster if the topic is "".
 func topicConfigRequest(topic, key, value string) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 	}}
+	if topic == "" {
+		req.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
+	}
 	return req
 }
 

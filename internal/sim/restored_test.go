@@ -30,7 +30,8 @@ func runRestore(w *World) (*RaftCluster, error) {
 		oldest := d.logOf(2)
 		copies, hasLate := d.copyInTurn()
 
-		d.RaftCluster, d.clients = d.restoredFrom(copies), connections{}
+		d.RaftCluster = d.restoredFrom(copies)
+		d.clients = d.data.newApp(outside)
 		d.checkFloor()
 		for _, n := range d.nodes {
 			n.startAfter(upTo(r, 10*time.Second))

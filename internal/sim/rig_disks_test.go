@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"time"
 
@@ -55,15 +54,6 @@ func (n *raftNode) syncLogs() {
 		}
 		must(dir.Checkpoints().WriteRecoveryPoints())
 	}
-}
-
-// noteHarm excuses the findings in a segment's log.
-func (n *raftNode) noteHarm(s file, h harm) {
-	if n.damaged == nil {
-		n.damaged = map[string]harm{}
-	}
-	dir := path.Base(path.Dir(s.name))
-	n.damaged[dir] = max(n.damaged[dir], h)
 }
 
 func (n *raftNode) segmentsOf(l *storage.Log) []file { return n.c.data.segmentsOf(n, l.Path()) }
@@ -121,7 +111,7 @@ func (g *rig) damage() string {
 		if !n.serves() {
 			return fmt.Sprintf("n%d is down", n.id)
 		}
-		if n.damaged == nil {
+		if g.c.data.cfg.Operations.RotEvery == 0 {
 			continue
 		}
 		for _, r := range n.broker.all() {

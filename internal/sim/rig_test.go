@@ -135,9 +135,7 @@ func (d director) handle(n *raftNode, req kmsg.Request, version int16) kmsg.Resp
 			p = p.Resume(r, !done)
 		}
 	}
-	resp := req.ResponseKind()
-	must(schema.ReadResponse(resp, content(&r.Response)))
-	return resp
+	return decodeResponse(req, version, content(&r.Response))
 }
 
 // consume fetches a few batches.

@@ -61,14 +61,14 @@ func scrubbing(c *RaftConfig) {
 }
 
 // rotMutants break rules of the repair. Package scrub has those about which batches it takes.
-var rotMutants = []mutant.Mutant{
-	{Name: "CheckOnlyOnce", Rule: "the scrub repeats", Edits: []mutant.Edit{
+var rotMutants = []mutantOf[simulation]{
+	{"CheckOnlyOnce", "the scrub repeats", []mutant.Edit{
 		{"partition/scrub/checker.go", `age >= 0 && age < c.o.Interval {`, `!p.Began.IsZero() { return time.Hour } else if false {`},
-	}},
-	{Name: "AskOnlyOneReplica", Rule: "a repair asks all other replicas", Edits: []mutant.Edit{
+	}, rotted},
+	{"AskOnlyOneReplica", "a repair asks all other replicas", []mutant.Edit{
 		{"partition/scrub/fetch.go", `&& !slices.Contains(r.Others, id) {`, `&& r.Others == nil {`},
-	}},
-	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
+	}, rotted},
+	{"SkipWithoutOperator", "a range is only dropped if it is lost, and on request", []mutant.Edit{
 		{"partition/repair/plan.go", `p.Start = r.commonStart(d)`, `p = Plan{Verdict: Patch, Fill: nothing}`},
-	}},
+	}, rotted},
 }

@@ -79,15 +79,11 @@ func (s *scenario) loseQuorum() {
 	})
 	took := s.w.Now.Sub(began)
 	s.Stats[fmt.Sprintf("served within %d s", took/time.Second+1)]++
-	if took > 10*time.Second {
-		s.w.Fail("R1", "the new quorum took %v to serve", took)
-	}
+	s.must(took <= 10*time.Second, "R1", "the new quorum took %v to serve", took)
 	for _, n := range s.nodes {
 		image := n.image()
 		for _, t := range want {
-			if image.Topic(t.name) == nil {
-				s.w.Fail("R2", "node %d lacks topic %s from %v, which a survivor had", n.id, t.name, t.at)
-			}
+			s.must(image.Topic(t.name) != nil, "R2", "node %d lacks topic %s from %v, which a survivor had", n.id, t.name, t.at)
 		}
 	}
 }

@@ -206,9 +206,7 @@ func (s *scenario) stable(l *raftNode) {
 	s.sleep(longestFault)
 	s.progress(l.bit())
 	for _, n := range s.nodes {
-		if n.role.Epoch > epoch {
-			s.w.Fail("K9", "node %d is in epoch %d, although leader %d of epoch %d reaches a majority", n.id, n.role.Epoch, l.id, epoch)
-		}
+		s.must(n.role.Epoch <= epoch, "K9", "node %d is in epoch %d, although leader %d of epoch %d reaches a majority", n.id, n.role.Epoch, l.id, epoch)
 	}
 }
 

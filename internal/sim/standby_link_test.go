@@ -233,7 +233,7 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 			q.done = func(_ int16, answer []byte, failure error) {
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
-				a.behind = hasRecords(answer, version)
+				a.behind = hasRecords(resp)
 				for _, t := range resp.Topics {
 					for _, p := range t.Partitions {
 						if bs := (file{data: p.Records}).intact(); p.Partition == 1 && bs != nil && a.b.image.Topic("t") != nil && t.ID == a.b.image.Topic("t").ID {

@@ -26,13 +26,9 @@ func rigOf(c *RaftCluster, stream string) *rig {
 }
 
 // alter changes a config of the topic, or of the cluster, as an administrator would.
-func (g *rig) alter(of kmsg.ConfigResourceType, key, value string) {
-	req := topicConfigRequest(topicName, key, value)
-	if of == kmsg.ConfigResourceTypeBroker {
-		req.Resources[0].ResourceType, req.Resources[0].ResourceName = of, ""
-	}
+func (g *rig) alter(topic, key, value string) {
 	g.await("a change of "+key, func() string {
-		code := g.decide(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
+		code := g.decide(topicConfigRequest(topic, key, value)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
 		return unless(code == 0, code)
 	})
 }
@@ -43,7 +39,7 @@ func deleteAndRestore(c *RaftCluster, end time.Time) {
 	g, d := rigOf(c, "undelete"), c.data
 	g.begin(func() {
 		g.sleep(5 * time.Second)
-		g.alter(kmsg.ConfigResourceTypeBroker, safeguard.KeepDeletedKey, "86400000")
+		g.alter("", safeguard.KeepDeletedKey, "86400000")
 		g.sleep(g.upTo(15 * time.Second))
 		for g.activeController(); !g.hasSoundCopies(); g.activeController() {
 			g.sleep(200 * time.Millisecond)
@@ -114,9 +110,9 @@ func tierTopic(c *RaftCluster, end time.Time) {
 	}
 	g.At(end, tier.heal)
 	g.begin(func() {
-		g.alter(kmsg.ConfigResourceTypeTopic, "remote.storage.enable", "true")
+		g.alter(topicName, "remote.storage.enable", "true")
 		limit := []string{"local.retention.bytes", "local.retention.ms"}[g.Rand("local retention").IntN(2)]
-		g.alter(kmsg.ConfigResourceTypeTopic, limit, fmt.Sprint(2000+g.rand.IntN(3000)))
+		g.alter(topicName, limit, fmt.Sprint(2000+g.rand.IntN(3000)))
 	})
 	for _, n := range c.nodes {
 		n.skipsUploaded = g.oneIn(2)

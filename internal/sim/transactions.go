@@ -64,9 +64,7 @@ type transaction struct {
 // txnProducer is a transactional producer. It uses the protocol of transaction.version 2 if the
 // cluster has it.
 type txnProducer struct {
-	d    *partitions
-	id   kafka.BrokerID // of its machine
-	to   connections
+	app
 	node kafka.BrokerID // the coordinator
 
 	name     string
@@ -95,7 +93,7 @@ func (d *partitions) startTransactions() {
 		d.c.w.After(2*time.Second, d.lowerTxnVersion)
 	}
 	for i := range d.cfg.TxnProducers {
-		p := &txnProducer{d: d, id: outside + 30 + kafka.BrokerID(i), to: connections{}, name: fmt.Sprint("x", i)}
+		p := &txnProducer{app: d.newApp(outside + 30 + kafka.BrokerID(i)), name: fmt.Sprint("x", i)}
 		d.c.w.After(3*time.Second, p.start)
 	}
 }
@@ -113,7 +111,7 @@ func (p *txnProducer) start() {
 // later marker can make up for a lost one.
 func (p *txnProducer) vanish() {
 	p.d.c.Stats["producers that vanished"]++
-	n := &txnProducer{d: p.d, id: p.id, to: connections{}, name: p.name + "x"}
+	n := &txnProducer{app: p.d.newApp(p.id), name: p.name + "x"}
 	n.start()
 }
 
@@ -201,17 +199,12 @@ func (p *txnProducer) take(id kafka.ProducerID, epoch kafka.ProducerEpoch) {
 	p.producer, p.epoch, p.sequence = id, epoch, map[int32]int32{}
 }
 
-func (p *txnProducer) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
-	k := p.to.get(p.d.c.net, p.id, to, 5)
-	k.request(req, 0, timeout, done)
-}
-
 // find looks up the coordinator and then initializes the transactional id, which aborts any open
 // transaction.
 func (p *txnProducer) find() {
 	p.txn = nil
 	n := p.d.c.anyNode(p.d.c.w.Rand("txns"))
-	p.to.get(p.d.c.net, p.id, n.id, 5).findCoordinator(1, p.name, p.init, func() { p.again(p.find) })
+	p.to(n.id).findCoordinator(1, p.name, p.init, func() { p.again(p.find) })
 }
 
 func (p *txnProducer) init(coordinator kafka.BrokerID) {

@@ -38,7 +38,7 @@ func TestUncleanElections(t *testing.T) {
 // nodes have the partition. Its topic isn't topicName, whose checks allow no loss.
 type disaster struct {
 	script
-	clients   connections
+	clients   app
 	producers []*scriptedProducer
 	records   uint64
 	committed map[uint64]bool // by record
@@ -55,7 +55,7 @@ type scriptedProducer struct {
 var stricken = kafka.TopicPartition{Topic: "stricken"}
 
 func newDisaster(c *RaftCluster, r *rand.Rand) *disaster {
-	return &disaster{script: newScript(c, r), clients: connections{}, committed: map[uint64]bool{}}
+	return &disaster{script: newScript(c, r), clients: c.data.newApp(outside), committed: map[uint64]bool{}}
 }
 
 func runDisaster(w *World) (*RaftCluster, error) {
@@ -70,12 +70,10 @@ func runDisaster(w *World) (*RaftCluster, error) {
 	})
 }
 
-func (d *disaster) to(id kafka.BrokerID) *client { return d.clients.get(d.net, outside, id, 5) }
-
 // insist repeats a request until the error code in its response is 0.
 func insist[R kmsg.Response](d *disaster, to kafka.BrokerID, req kmsg.Request, code func(R) int16) (resp R) {
 	d.until(kmsg.NameForKey(req.Key()), func() bool {
-		m, err := d.request(d.to(to), req, 20*time.Second)
+		m, err := d.request(d.clients.to(to), req, 20*time.Second)
 		resp, _ = m.(R)
 		return err == nil && code(resp) == 0
 	})
@@ -265,7 +263,7 @@ func (d *disaster) survey(live []kafka.BrokerID) (*unclean.LogEndQuery, unclean.
 	s.Start(d.w.Now, unclean.Timeout)
 	d.until("the survey", func() bool {
 		for _, q := range s.Step(d.w.Now) {
-			d.to(q.To).request(q.Request, 0, unclean.Timeout, func(m kmsg.Response, err error) { q.Answer(d.w.Now, m, err) })
+			d.clients.to(q.To).request(q.Request, 0, unclean.Timeout, func(m kmsg.Response, err error) { q.Answer(d.w.Now, m, err) })
 		}
 		return s.Done()
 	})

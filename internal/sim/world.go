@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"encoding/binary"
 	"fmt"
 	"hash"
 	"hash/fnv"
@@ -195,9 +194,7 @@ func (w *World) Recent() []string {
 
 // Hash returns a hash of everything logged so far. Equal runs have equal hashes.
 func (w *World) Hash() string {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], w.hash.Sum64())
-	return fmt.Sprintf("%x-%d", b, w.Events)
+	return fmt.Sprintf("%016x-%d", w.hash.Sum64(), w.Events)
 }
 
 // task runs code that blocks, as a coroutine.
