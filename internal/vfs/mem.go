@@ -709,8 +709,9 @@ type memInfo struct {
 	mod  time.Time
 }
 
-func (i memInfo) Name() string { return i.name }
-func (i memInfo) Size() int64  { return i.size }
+func (i memInfo) Name() string   { return i.name }
+func (i memInfo) String() string { return i.name }
+func (i memInfo) Size() int64    { return i.size }
 func (i memInfo) Mode() fs.FileMode {
 	if i.dir {
 		return fs.ModeDir | 0o755
