@@ -14,12 +14,13 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // TestRandomCoordinatorRequests sends requests with random fields, many of them invalid. Each one
 // should get a response that a client can decode, and none should crash the process.
 func TestRandomCoordinatorRequests(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range effort.Seeds[uint64](20) {
 		b := newBank(t)
 		b.enableGroupProtocols()
 		b.world.ShareStates = newStartOffsets()

@@ -23,6 +23,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -153,7 +154,7 @@ func TestEveryDiskCallFails(t *testing.T) {
 	total := calls
 	t.Logf("%d calls of the disk", total)
 	rounds := 48
-	if testing.Short() {
+	if !effort.Full() {
 		rounds = 12
 	}
 	for i := range rounds {

@@ -445,6 +445,10 @@ func Answers(addr string) bool {
 // here returns the directory of this package's sources.
 func here() string { return tree.Path("test/peer") }
 
+// QuickBuild lets Binary reuse the packages that go test has compiled. The binary may then not be
+// static. Set it in TestMain.
+var QuickBuild bool
+
 // Binary returns the path of the Highwater binary. It is built from this tree once per process,
 // unless $HIGHWATER_BINARY points to an existing one.
 var Binary = sync.OnceValues(func() (string, error) {
@@ -453,9 +457,12 @@ var Binary = sync.OnceValues(func() (string, error) {
 	}
 	top := filepath.Join(here(), "..", "..")
 	bin := filepath.Join(top, "bin", "highwater")
+	env := append(os.Environ(), "CGO_ENABLED=0")
+	if QuickBuild {
+		bin, env = filepath.Join(top, "bin", "quick", "highwater"), nil
+	}
 	c := exec.Command("go", "build", "-o", bin, "./cmd/highwater")
-	c.Dir = top
-	c.Env = append(os.Environ(), "CGO_ENABLED=0")
+	c.Dir, c.Env = top, env
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	if err := c.Run(); err != nil {

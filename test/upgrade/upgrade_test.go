@@ -257,3 +257,8 @@ func (n *node) get(t *testing.T, route string) string {
 	}
 	return n.answers[route]
 }
+
+func TestMain(m *testing.M) {
+	peer.QuickBuild = true // a plain go test runs this package
+	m.Run()
+}

@@ -11,13 +11,14 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // TestClassicRandom sends random requests to one group, many of them with wrong ids and
 // generations. Consumers with either protocol participate, and commits are sometimes delayed. Every
 // request should get exactly one response, and the log should contain the whole state.
 func TestClassicRandom(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range effort.Seeds[uint64](200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := newClassicWorld(t, "group.consumer.migration.policy="+[]string{"bidirectional", "disabled"}[seed%2], "group.max.size=4", "group.initial.rebalance.delay.ms="+[]string{"0", "3000"}[seed/2%2])
 			f := &classicFuzz{classicWorld: c, r: rand.New(rand.NewPCG(seed, 11)), ids: []string{"", "nobody"}, instances: map[string]*string{}, longest: 2 + int(seed%30)}

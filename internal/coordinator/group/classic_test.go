@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 func TestClassicLife(t *testing.T) {
@@ -380,7 +381,7 @@ func TestRestartedCoordinator(t *testing.T) {
 // and all offsets.
 func TestRandomClassic(t *testing.T) {
 	seeds := 100
-	if testing.Short() {
+	if !effort.Full() {
 		seeds = 20
 	}
 	for seed := range seeds {

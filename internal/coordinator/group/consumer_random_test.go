@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // TestConsumerRandom makes clients with either protocol perform random operations. After each step,
 // the log should contain the whole state, and no partition should have two owners. At the end, the
 // clients only send heartbeats, after which each partition should have an owner.
 func TestConsumerRandom(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range effort.Seeds[uint64](30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 848))

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // txnCommit commits an offset of partition 0 of topic t in a producer's transaction.
@@ -327,7 +328,7 @@ func TestTopicDeletedBeforeLoading(t *testing.T) {
 // TestRandomOffsets randomly commits offsets, deletes them and ends transactions, and compares the
 // shard with one that has loaded the log.
 func TestRandomOffsets(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range effort.Seeds[uint64](60) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		w := newClassicWorld(t, "offsets.retention.minutes=10")
 		for range 100 {

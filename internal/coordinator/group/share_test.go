@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // shareBeat sends a heartbeat to group g, and returns the request for the share coordinators.
@@ -86,7 +87,7 @@ func TestShareInitialization(t *testing.T) {
 // TestRandomShareGroup checks that a partition is never initialized again once members read it,
 // which would reset their progress, and that in the end each partition has a reader.
 func TestRandomShareGroup(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range effort.Seeds[uint64](40) {
 		w, r := newTopicWorld(t), rand.New(rand.NewPCG(seed, 1))
 		topics, read := []string{"a", "b", "c"}, map[string]bool{}
 		beat := func(member string, topics []string, err error) (has []string) {

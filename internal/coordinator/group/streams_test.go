@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/streams"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // thread is a client's view of a member of the streams group g.
@@ -107,7 +108,7 @@ func TestStreamsTimers(t *testing.T) {
 // TestRandomStreamsGroup lets threads come, go and lose responses. No task may ever be active on
 // two members or be held twice in a process. In the end, all tasks must run.
 func TestRandomStreamsGroup(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range effort.Seeds[uint64](100) {
 		w, r := newTopicWorld(t, "group.streams.num.standby.replicas=1"), rand.New(rand.NewPCG(seed, 1))
 		w.grow("a", "b", "b", "b", "log", "log", "log")
 		threads := make([]*thread, 5)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // TestRandom makes producers with old and new clients perform random operations on three
@@ -22,7 +23,7 @@ import (
 //   - epochs never decrease or become negative, and
 //   - every transaction ends eventually.
 func TestRandom(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range effort.Seeds[uint64](300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		h := history{world: newWorld(t, int16(r.IntN(3))), r: r, outcome: map[outcome]bool{}, latest: map[string]producer{}}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -34,7 +35,7 @@ type deletion struct {
 
 func (d deletion) run(t *testing.T) {
 	outcomes := uint64(6)
-	if testing.Short() {
+	if !effort.Full() {
 		outcomes = 2
 	}
 	for cut := 0; ; cut++ {

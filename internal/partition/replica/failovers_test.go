@@ -8,13 +8,14 @@ import (
 
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // TestQuickFailovers lets two replicas lead in turns. Each writes alone, and the other rarely gets
 // to fetch, so their epochs interleave. One truncation is then not enough (KIP-279). Once the
 // follower has caught up, the logs must be identical.
 func TestQuickFailovers(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range effort.Seeds[uint64](100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			// In its own world, each is broker 1 and the other is broker 2.

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -804,7 +805,7 @@ const before37 = metadata.Version(12)
 
 func movePowerCuts(t *testing.T, version metadata.Version) {
 	outcomes := 4
-	if testing.Short() {
+	if !effort.Full() {
 		outcomes = 1
 	}
 	for cut := 0; ; cut++ {

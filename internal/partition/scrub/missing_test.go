@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/effort"
 )
 
 // removedModel removes segments of a compacted log, also the oldest one, after a stop or a crash.
@@ -48,7 +49,7 @@ func removedModel(t testing.TB, seed uint64) error {
 }
 
 func TestRemovedFromCompactedLog(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range effort.Seeds[uint64](40) {
 		if err := removedModel(t, seed); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}

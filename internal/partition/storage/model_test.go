@@ -600,9 +600,9 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 }
 
 // few returns the number of repetitions for a test, which is smaller under the race detector and
-// with -short.
+// in a plain go test.
 func few(many, underPressure int) int {
-	if underRace || testing.Short() {
+	if underRace || !effort.Full() {
 		return underPressure
 	}
 	return many
@@ -622,7 +622,7 @@ func seeds(all, least int) int {
 	if *allSeeds {
 		return all
 	}
-	return effort.Seeds(few(max(all/4, least), least))
+	return min(effort.Seeds(max(all/4, least)), few(max(all, least), least))
 }
 
 // TestPowerCutsFlushEveryMessage runs random operations on hundreds of logs, with several power

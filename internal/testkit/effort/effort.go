@@ -2,7 +2,10 @@
 // that it is quick. With HIGHWATER_SEEDS=all, which .ci/run and the campaigns set, it runs all.
 package effort
 
-import "os"
+import (
+	"os"
+	"testing"
+)
 
 // Seeds returns how many of its seeds a test should run: all, or a tenth of them.
 func Seeds[N int | uint64](all N) N {
@@ -11,3 +14,6 @@ func Seeds[N int | uint64](all N) N {
 	}
 	return (all + 9) / 10
 }
+
+// Full reports whether a test should try all its rounds and outcomes, and not just a sample.
+func Full() bool { return os.Getenv("HIGHWATER_SEEDS") == "all" && !testing.Short() }
