@@ -318,7 +318,7 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	t := image.Topic(p.Topic)
 	state, _ := t.Partition(p.Partition)
 	// A log that has lost its end must not be elected. After a restart, the controller knows that.
-	electable := len(state.Replicas) > 1 && !s.Membership(p).OutOfSync
+	electable := len(state.Replicas) > 1 && !s.Membership(p).Unelectable
 	if short, _ := d.EndsEarly(logfile.PartitionDir{Name: p.String(), Partition: p}); short && electable {
 		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits until the other replicas can do without it; or restart this node")
 	}

@@ -134,7 +134,8 @@ func (c *Copy) TakeOver(now time.Time) error {
 		}
 	}
 	if err = cmp.Or(err, fsys.SyncDir(to)); err != nil {
-		return fmt.Errorf("replace %s with its copy: %w", from, err)
+		// The replica may have no log now. After a clean stop, Kafka would keep it in the ELR.
+		return c.Dir.Fail(fmt.Errorf("replace %s with its copy: %w", from, err))
 	}
 	return errors.Join(fsys.RemoveAll(from), fsys.SyncDir(c.Dir.Path()))
 }

@@ -257,6 +257,25 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("the copy lacks a record, and may be elected; it reported %v", n.reported)
 		}
 	},
+	"that follower's damage hides the end of its log": func(w *world, n *node) {
+		n.strand("d", "e")
+		n.zero(n.batches()[len(n.batches())-2], 0, 50)
+		n.check()
+		n.copyInELR()
+		n.wantKeys("b c d e")
+	},
+	"a failed exchange allows no clean stop": func(w *world, n *node) {
+		n.strand()
+		n.disk.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRename && strings.Contains(op.Name, "-stray/") {
+				return errors.New("broken")
+			}
+			return nil
+		})
+		if n.copyInELR(); n.dir.Err() == nil {
+			w.failf("the directory is online without the log")
+		}
+	},
 	"the source fails while that follower is offline": func(w *world, n *node) {
 		n.strand()
 		w.elr = []int32{1}

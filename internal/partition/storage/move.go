@@ -118,6 +118,10 @@ func (d *Dir) OfflineTopicID(p kafka.TopicPartition) (id kafka.TopicID, exists b
 	return id, true
 }
 
+// Fail takes the directory offline, because a change of its files has been left half done. The
+// next start then counts as one after a crash.
+func (d *Dir) Fail(why error) error { return d.fail(why) }
+
 // MarkStrayOffline renames the directory of a partition without an open log to …-stray and returns
 // the new name, or "" if there is no such directory.
 func (d *Dir) MarkStrayOffline(p kafka.TopicPartition, unique [16]byte) (name string, err error) {

@@ -68,8 +68,8 @@ func (t Tier) Backlog(from kafka.Offset, now time.Time) (b Backlog) {
 	if b.ClosedSegments > 0 && c.Copies() {
 		b.Stable = v.segments[i+1].Base <= l.LastStableOffset(l.hw.Load())
 		pastBytes := c.LagBytes >= 0 && later >= c.LagBytes
-		pastTime := c.LagTime > 0 && age(s, now) >= c.LagTime
-		b.Due = c.LagTime == 0 || pastBytes || pastTime || l.dir.space.Full()
+		atOnce := c.LagTime == 0 || pastBytes || l.dir.space.Full()
+		b.Due = atOnce || (c.LagTime > 0 && age(s, now) >= c.LagTime)
 	}
 	return b
 }
