@@ -39,6 +39,7 @@ var standbyScripts = map[string]simulation{
 	"late-abort":        onPairWith(diskFaults, promoteDamaged(false)),
 	"abort-first":       onPairWith(diskFaults, promoteDamaged(true)),
 	"hole":              onPairWith(diskFaults, (*pairing).loseOldestOfCopy),
+	"hole-in-only-copy": onPairWith(diskFaults, (*pairing).loseOnlyCopy),
 	"hole-in-table":     onPairWith(diskFaults, (*pairing).loseCompactedCopy),
 	"short-log":         onPairWith(diskFaults, failPowerInHandover(false)),
 	"short-source":      onPairWith(diskFaults, failPowerInHandover(true)),

@@ -30,6 +30,9 @@ func (s *side) seal(topic string) {
 // loseOldest restarts all brokers without the first segment of that partition.
 func (s *side) loseOldest(topic string) {
 	for _, n := range s.brokers {
+		if n.logIn(topic, 0) == nil {
+			continue
+		}
 		n.syncLogs()
 		oldest := n.segmentsOf(n.logIn(topic, 0))[0]
 		s.halt(n)
@@ -54,6 +57,21 @@ func (m *pairing) loseOldestOfCopy() {
 	require(strings.Contains(b.order(standby.Order{Verb: standby.Promote}), "damaged or missing"), "promote ignores the damage")
 	m.cut = false
 	b.takeOver()
+	m.settle(false)
+}
+
+// loseOnlyCopy does the same to a partition that has one replica on the standby.
+func (m *pairing) loseOnlyCopy() {
+	a, b := m.roles()
+	m.putValue(a, stream, 0)
+	m.pause()
+	b.seal(stream)
+	m.putValue(a, stream, 0)
+	m.pause()
+	b.decide(assignRequest(stream, 0, 14))
+	m.sleep(3 * time.Second)
+	b.loseOldest(stream)
+	b.decide(assignRequest(stream, 0, 14, 15, 16))
 	m.settle(false)
 }
 

@@ -23,13 +23,13 @@ func HandedOver(peer, s pair.State) bool {
 	return bothStandbys && peer.Term == s.Term+1 && peer.Synced == 0
 }
 
-// allCopies reports whether each copy is whole and settled, and matches its source's report.
+// allCopies reports whether each copy is whole, and matches its source's report.
 func allCopies(v *View, match func(own, source Report) bool) bool {
 	if v.Reports == nil || v.Peer.Reports == nil || v.State.Lists[pair.Rewinds].Count > 0 {
 		return false
 	}
 	return !v.verdicts().lacksOldRecords() && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
-		return own.TopicIDPartition == source.TopicIDPartition && own.Settled && match(own, source)
+		return own.TopicIDPartition == source.TopicIDPartition && match(own, source)
 	})
 }
 
@@ -40,14 +40,15 @@ func equalsFrozen(own, source Report) bool {
 	final := source.Settled || (source.Level && source.BelowMinISR)
 	// A log whose records were all deleted has no epoch.
 	sameEpoch := own.LastEpoch == source.LastEpoch || source.LastEpoch == kafka.NoLeaderEpoch
-	return final && own.End == source.End && own.Start >= source.Start && sameEpoch
+	return final && own.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
 }
 
-// mayHaveLostEnds reports whether a broker has restarted or a partition has lost its leader since
-// the standby was ready.
+// mayHaveLostEnds reports whether a broker has restarted, a partition has lost its leader, or a log
+// was truncated since the standby was ready.
 func mayHaveLostEnds(v *View) bool {
 	since := kafka.BrokerEpoch(v.State.ReadyAt)
-	if v.Registered < 0 || v.Registered > since { // the image may not show that yet
+	justStarted := v.Registered < 0 || v.Registered > since // the image may not show that yet
+	if justStarted || v.State.Filling {
 		return true
 	}
 	for b := range v.Image.Brokers() {
@@ -65,11 +66,23 @@ func mayHaveLostEnds(v *View) bool {
 	return false
 }
 
+// hasAll reports whether a copy lacks nothing of a source that has handed over. If that has no
+// leader, a copy is trusted whose own leader has been running since the standby was ready.
+func (v *View) hasAll(own, source Report) bool {
+	if !own.Level && !own.Settled { // brokers of 0.4.0 report only the latter
+		return false
+	}
+	if source.End != pair.UnknownEnd {
+		return own.End >= source.End
+	}
+	leader := v.Image.Broker(v.placement(own).Leader)
+	return !v.State.Filling && leader != nil && kafka.Offset(leader.Epoch) <= v.State.ReadyAt
+}
+
 // takeOver is step 5. If the logs may have lost their ends, it returns nil until they are copied
 // again. The former primary still has them, and would truncate them as soon as this cluster leads.
 func takeOver(v *View) *Command {
-	hasAll := func(own, source Report) bool { return own.End >= source.End }
-	if mayHaveLostEnds(v) && !allCopies(v, hasAll) {
+	if mayHaveLostEnds(v) && !allCopies(v, v.hasAll) {
 		return nil
 	}
 	s, p := v.State, v.partner()

@@ -211,7 +211,7 @@ func tendCopies(v *View) *Command {
 		switch {
 		case rewinding && !finished:
 			c.Rewinds = append(c.Rewinds, f)
-		case !rewinding && r.OnlySource:
+		case !rewinding && r.OnlySource && r.Whole:
 			f := restart(r)
 			f.Damaged = true
 			c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"

@@ -109,7 +109,7 @@ func Describe(v *View) *Status {
 	case out.PeerRole == pair.None:
 		add(&out.Problems, "The source has not become the primary. Repeat highwater standby follow.")
 	case out.PeerRole == pair.Standby && s.Role == pair.Standby:
-		add(&out.Problems, "Both clusters are standbys. The one with the lower term takes over once it has compared all logs, so start the stopped brokers of both. If that isn't possible, run highwater standby promote on the one with the higher term.")
+		add(&out.Problems, "Both clusters are standbys. The one with the lower term takes over once it has compared all logs, so start the stopped brokers of both. If that isn't possible, run highwater standby promote on the one whose status shows no partitions without a leader. If neither shows any, take the one with the higher term.")
 	case out.PeerRole == pair.Fenced:
 		add(&out.Problems, "The peer copies nothing. Run highwater standby rejoin on it.")
 	case v.Peer.Unreached != "":

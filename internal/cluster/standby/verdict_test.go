@@ -57,3 +57,26 @@ func TestFollowRefusesTheSameClusterID(t *testing.T) {
 		t.Errorf("plan %+v", p)
 	}
 }
+
+func TestTakeOver(t *testing.T) {
+	d := metadatatest.NewDelta(t)
+	metadatatest.Replay(t, d, metadatatest.Topic(1, "orders"), metadatatest.Partition(1, 0, 1))
+	img, _ := d.Apply()
+	const ownEnd = 10
+	f := func(s pair.State, sourceEnd kafka.Offset, want bool) {
+		t.Helper()
+		id := kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}
+		own, source := Report{Level: true}, Report{}
+		own.TopicIDPartition, own.End, source.TopicIDPartition, source.End = id, ownEnd, id, sourceEnd
+		v := &View{Image: img, State: s, Reports: []Report{own}, Peer: &Answer{Reports: []Report{source}}}
+		if got := takeOver(v) != nil; got != want {
+			t.Errorf("it takes over: %v", got)
+		}
+	}
+	leaderRegistered := kafka.Offset(img.Broker(1).Epoch) // the other brokers came later
+	f(pair.State{ReadyAt: leaderRegistered - 1}, ownEnd, true)
+	f(pair.State{ReadyAt: leaderRegistered - 1}, ownEnd+1, false)
+	f(pair.State{ReadyAt: leaderRegistered - 1}, pair.UnknownEnd, false)
+	f(pair.State{ReadyAt: leaderRegistered}, pair.UnknownEnd, true)
+	f(pair.State{ReadyAt: 1 << 40, Filling: true}, ownEnd+1, false)
+}

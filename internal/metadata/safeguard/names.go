@@ -8,7 +8,11 @@ import (
 )
 
 // HoldsName reports whether a kept topic keeps its name from being created automatically. One that
-// a standby has kept although undelete is off does not, because applications don't expect that.
+// a standby has kept for a day although undelete is off does not. Applications don't expect that.
 func HoldsName(img *metadata.Image, name string) bool {
-	return slices.ContainsFunc(kept.Named(img, name), func(t kept.Topic) bool { return t.AtLeast == 0 || Of(img).KeepDeleted > 0 })
+	return slices.ContainsFunc(kept.Named(img, name), func(t kept.Topic) bool {
+		byUndelete := t.AtLeast == 0 || Of(img).KeepDeleted > 0
+		onlyCopy := t.AtLeast == kept.ForGood
+		return byUndelete || onlyCopy
+	})
 }

@@ -25,7 +25,7 @@ type Finding struct {
 	Missing bool `json:"missing,omitzero"`
 	// Unsynced is set for a missing end that had never been synced. The wait for it is limited.
 	Unsynced    bool `json:"unsynced,omitzero"`
-	OnlyPrimary bool `json:"-"` // as in Plan
+	OnlyPrimary bool `json:"-"` // see Replicas.NeedsPrimary
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`

@@ -53,11 +53,10 @@ type Plan struct {
 	Start kafka.Offset
 	// Transactional is set if other replicas have sent records or markers of transactions.
 	Transactional bool
-	// OnlyPrimary is set if a standby must copy the whole partition from its primary again.
-	OnlyPrimary bool
 
-	d       Range
-	sources []kafka.BrokerID // of a Copy by row 7, the best first
+	d           Range
+	sources     []kafka.BrokerID // of a Copy by row 7, the best first
+	onlyPrimary bool             // see NeedsPrimary
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must

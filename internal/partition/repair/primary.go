@@ -23,21 +23,37 @@ func Name(id kafka.BrokerID) string {
 	return fmt.Sprint("broker ", id)
 }
 
-var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again")
+var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again once all its replicas are in sync")
 
 // PlanOnStandby is Plan for a log whose Fetch also reaches Primary.
 func (r *Replicas) PlanOnStandby(d Range) Plan {
 	if p := r.Plan(d); p.Verdict == Patch || p.Verdict == Copy {
 		return p
 	}
+	p := r.withPrimary().Plan(d)
+	if p.Verdict == Copy && p.Source == Primary { // a single replica can't do that
+		return Plan{Verdict: Wait, onlyPrimary: true, Why: errOnlyPrimary, Transactional: p.Transactional, d: d}
+	}
+	return p
+}
+
+// NeedsPrimary takes the plans for all ranges that remain damaged. It reports whether only a copy
+// from the primary can help, and the primary is a source for each of them.
+func (r *Replicas) NeedsPrimary(plans []Plan) bool {
+	if !slices.ContainsFunc(plans, func(p Plan) bool { return p.onlyPrimary }) {
+		return false
+	}
+	return !slices.ContainsFunc(plans, func(p Plan) bool {
+		sources, _ := r.withPrimary().sourcesOf(Plan{d: p.d})
+		return !slices.Contains(sources, Primary)
+	})
+}
+
+func (r *Replicas) withPrimary() *Replicas {
 	all := *r
 	all.Others, all.ISR = append(slices.Clone(r.Others), Primary), append(slices.Clone(r.ISR), Primary)
 	all.Fetch = r.fetchBelowFork
-	p := all.Plan(d)
-	if p.Verdict == Copy && p.Source == Primary { // a single replica can't do that
-		return Plan{Verdict: Wait, OnlyPrimary: true, Why: errOnlyPrimary, Transactional: p.Transactional, d: d}
-	}
-	return p
+	return &all
 }
 
 // fetchBelowFork lets the primary's log end where its leader epochs differ from this log's. Between

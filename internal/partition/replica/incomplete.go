@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -77,15 +78,16 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		s.stepIncomplete(now, r, p)
 		return
 	}
-	// The missing segments of a tiered log may be uploaded. A repair fetches them or gives them up.
-	tiered := log.Tier().On()
-	if log.EndOffset() > 0 && (!tiered || log.Health().MissingEnd() > 0) { // noteMissing has the others
+	// The missing segments of a tiered log may be uploaded, and a standby's are on its primary. A
+	// repair fetches them or gives them up.
+	elsewhere := log.Tier().On() || s.pairing.Load().Role == pair.Standby
+	if log.EndOffset() > 0 && (!elsewhere || log.Health().MissingEnd() > 0) { // noteMissing has the others
 		s.opts.Note("the only replica lacks records, and goes on without them", r.partition,
 			errors.New("to get them back, stop the node and restore the files from a backup; a missing end can only be restored before the next write"))
 	}
 	_ = log.Health().AcceptEnd() // errors take the directory offline
 	for _, d := range log.Health().MissingSegments() {
-		if !tiered {
+		if !elsewhere {
 			_ = log.Health().Accept(d, now)
 		}
 	}

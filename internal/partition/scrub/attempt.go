@@ -95,6 +95,9 @@ func (a *attempt) chooseSource(findings []repair.Finding) bool {
 			findings[i].Why = strings.Replace(f.Why, repair.CopyAgain, err.Error(), 1)
 		}
 	}
+	if len(findings) > 0 && a.others.NeedsPrimary(a.remaining) {
+		findings[0].OnlyPrimary = true
+	}
 	return len(a.sources) > 0
 }
 
@@ -148,10 +151,6 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}
-		case p.OnlyPrimary:
-			f := findingOf(d, why)
-			f.OnlyPrimary = true
-			all = append(all, f)
 		case p.Verdict == repair.Wait && onlyListShowsIt:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:

@@ -259,7 +259,8 @@ var sources = map[string]func(w *world, n *node){
 	},
 	"that follower's damage hides the end of its log": func(w *world, n *node) {
 		n.strand("d", "e")
-		n.zero(n.batches()[len(n.batches())-2], 0, 50)
+		const magicByte = 16
+		w.must(n.disk.FlipBit(n.segments()[1], 8*int64(len(w.history[3])+magicByte)+6))
 		n.check()
 		n.copyInELR()
 		n.wantKeys("b c d e")

@@ -622,7 +622,7 @@ func seeds(all, least int) int {
 	if *allSeeds {
 		return all
 	}
-	return min(effort.Seeds(max(all/4, least)), few(max(all, least), least))
+	return effort.Seeds(few(max(all/4, least), least))
 }
 
 // TestPowerCutsFlushEveryMessage runs random operations on hundreds of logs, with several power
