@@ -55,7 +55,7 @@ If it is a broker too, they hold its records: move only __cluster_metadata-0 out
 
 // afterLost replaces afterQuorumRecover if the new quorum elects the leaders itself.
 const afterLost = `
-Start all nodes, in any order. Format those with empty disks first, with --cluster-id %s.
+Format the nodes that have empty disks, with --cluster-id %s. Then start all nodes, in any order.
 Each partition gets a leader when its replicas have reported their logs. highwater doctor shows which brokers are missing.
 `
 
@@ -199,7 +199,7 @@ func (t *quorumRecover) report(copies []*salvage.Copy) (*salvage.Copy, salvage.C
 	}
 	t.Env.Printf("Cluster %s\n", best.Meta.ClusterID)
 	tool.PrintTable(t.Env, []string{"Node", "Role", "LogEnd", "Epoch", "LastRecord", "", "Directory"}, rows)
-	t.Env.Printf("\nThe best copy has %d topics with %d partitions.\n", best.Image.NumTopics(), best.Image.NumPartitions())
+	t.Env.Printf("\nThe best copy has %s with %s.\n", tool.Many(best.Image.NumTopics(), "topic"), tool.Many(best.Image.NumPartitions(), "partition"))
 	var ids []string
 	for _, v := range s.Voters {
 		ids = append(ids, strconv.Itoa(int(v.ID)))
@@ -253,7 +253,11 @@ func (t *quorumRecover) plan(best *salvage.Copy) (*controller.Recovered, error) 
 	if err != nil {
 		return nil, fmt.Errorf("--lost: %w", err)
 	}
-	t.Env.Printf("\nThe new quorum will wait for the logs of brokers %v, and go on without %v.\n", plan.Awaited, lost)
+	t.Env.Printf("\nThe new quorum will wait for the logs of brokers %v", plan.Awaited)
+	if len(lost) > 0 {
+		t.Env.Printf(", and go on without %v", lost)
+	}
+	t.Env.Println(".")
 	if n := len(plan.Orphans); n > 0 {
 		t.Env.Printf("All replicas of %s are lost, so they will have no leader. The first: %v\n", tool.Many(n, "partition"), plan.Orphans[:min(n, 10)])
 	}

@@ -62,7 +62,7 @@ func (p Protection) Match(topic string) string {
 }
 
 // UnmatchedAdvice follows the result of Unmatched.
-const UnmatchedAdvice = "A pattern must match a whole name, in the same letter case. For a prefix, write PREFIX.* instead."
+const UnmatchedAdvice = "A pattern must match a whole name, in the same letter case. A pattern for a prefix ends with .* (a dot and a star)."
 
 // Unmatched returns the patterns that match none of the topics, including invalid ones.
 func Unmatched(patterns, topics []string) (unmatched []string) {
