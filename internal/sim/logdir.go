@@ -287,7 +287,8 @@ func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []s
 		return nil, nil
 	}
 	for _, f := range n.backUp(l.Path()) {
-		if base, err := strconv.ParseInt(strings.TrimSuffix(path.Base(f.name), ".log"), 10, 64); err == nil {
+		name := strings.TrimPrefix(f.name, l.Path()+"/") // a copy in a subdirectory doesn't count
+		if base, err := strconv.ParseInt(strings.TrimSuffix(name, ".log"), 10, 64); err == nil {
 			if len(segments) > 0 {
 				segments[len(segments)-1].end = base
 			}

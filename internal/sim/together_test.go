@@ -84,6 +84,8 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared
 
 	checkSeed(t, togetherInFull(), 82) // two followers copy the partition again at the same time
+
+	checkSeed(t, together, 1799100020) // a segment rots while its log is copied again
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
