@@ -181,7 +181,7 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {
 			lines = append(lines, fmt.Sprintf("%s has only %s of %s free in %s.", subject, SizeText(d.UsableBytes), SizeText(d.TotalBytes), d.Dir))
 		}
-		if liveness.MarkedImpaired(&d) {
+		if liveness.MarkedImpaired(&d) && fullDir(subject, &d) == "" {
 			lines = append(lines, fmt.Sprintf("%s has a log directory that is slow or full, or was a short while ago: %s. "+
 				"Until the directory recovers, its replicas stay out of each ISR that has enough other members. For the cause, search the server log for highwater.liveness. "+
 				"If the log says that this broker finishes no writes or no reads, the disk may be healthy: restart the broker if that lasts. "+
