@@ -76,8 +76,8 @@ type RaftConfig struct {
 
 	Chaos time.Duration // how long faults happen
 	Heal  time.Duration // how long the healed cluster has to make progress
-	// Brief skips the idle part of Heal, slows producers down during the rest, and compacts long logs
-	// less often. It needs a FilesConfig.
+	// Brief skips the idle part of Heal, slows producers down during the rest, and compacts long
+	// logs less often. It needs a FilesConfig.
 	Brief bool
 }
 
