@@ -90,6 +90,19 @@ func (d *partitions) lostOnlyCompacted(node kafka.BrokerID, id int32, start kafk
 	return d.c.node(node).lostFile(ownPartition(id)) && start <= d.cleaned[id]
 }
 
+// divergedInGap reports whether a record is a former leader's, and was replaced by one that
+// compaction may have removed. As in Kafka, a new replica takes the next epoch to begin after that
+// gap. If it leads, the former leader truncates too little.
+func (d *partitions) divergedInGap(id int32, r ledgerRecord) bool {
+	want := d.records[id]
+	if r.offset < 0 || r.offset >= min(d.cleaned[id], d.end(id)) || r.epoch >= want[r.offset].epoch {
+		return false
+	}
+	live, _ := liveValues(want)
+	at, isLive := live[want[r.offset].key]
+	return !isLive || at != r.offset
+}
+
 // checkFiles returns nil if a replica is online, and its files have all committed records.
 func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	fail := func(invariant, format string, args ...any) *Violation {
@@ -121,6 +134,10 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	}
 	has := make([]bool, len(want))
 	for i, r := range got {
+		if d.divergedInGap(id, r) {
+			d.c.w.Abandon("compaction has hidden where a former leader's log diverges")
+			return nil
+		}
 		if r.offset < 0 || r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
 			return fail("D2", "has a wrong record at offset %d", r.offset)
 		}

@@ -135,17 +135,6 @@ func (b *broker) clean(l *storage.Log) error {
 	}
 	d.cleaned[id] = max(d.cleaned[id], dirty.FirstUncleanable)
 	stats, err := d.cleaner().Clean(l, dirty, now)
-	if id == 1 {
-		for _, s := range d.segmentsOf(b.n, l.Path()) {
-			for x := range s.intactBatches() {
-				for _, r := range appendRecords(nil, x) {
-					if o := d.records[1]; len(o) > 18 && (r.key == o[18].key || r.marker && r.producer == o[18].producer && r.offset < 70) {
-						d.c.w.Log("DBG n%d now=%v %d tomb=%v marker=%v", b.n.id, now.Sub(start), r.offset, r.tombstone, r.marker)
-					}
-				}
-			}
-		}
-	}
 	d.c.w.Log("n%d compacts %v below %d, and keeps %d of %d records: %v", b.n.id, l.Partition(), dirty.FirstUncleanable, stats.RecordsKept, stats.RecordsRead, err)
 	if err != nil {
 		d.cleaner().Release() // or the next clean would write what this one has buffered

@@ -234,13 +234,6 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
 				a.behind = hasRecords(resp)
-				for _, t := range resp.Topics {
-					for _, p := range t.Partitions {
-						if bs := (file{data: p.Records}).intact(); p.Partition == 1 && bs != nil && a.b.image.Topic("t") != nil && t.ID == a.b.image.Topic("t").ID {
-							a.side.Log("DBG copy n%d %s %d-%d", a.b.n.id, address, bs[0].BaseOffset(), bs[len(bs)-1].LastOffset())
-						}
-					}
-				}
 				a.side.link.fetched(address, resp)
 				wake()
 			}

@@ -88,6 +88,8 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	_ = log.Health().AcceptEnd() // errors take the directory offline
 	for _, d := range log.Health().MissingSegments() {
 		if !elsewhere {
+			log.SetHighWatermark(max(log.HighWatermark(), d.End)) // so that the log can start there
+			r.highWatermark.Store(log.HighWatermark())
 			_ = log.Health().Accept(d, now)
 		}
 	}

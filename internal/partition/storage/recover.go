@@ -135,9 +135,6 @@ func (l *opening) open() error {
 	if err := l.settleList(); err != nil {
 		return err
 	}
-	for i := 0; l.segments[i].Absent(); i++ { // the log may come to start after it
-		l.hw.Store(max(l.hw.Load(), l.segments[i+1].Base))
-	}
 	if l.clean {
 		l.recovery.Store(end)
 	} else {

@@ -118,7 +118,13 @@ const newLogBytes = 16 << 10
 
 // admitLog returns an error if the directory has no free space for a new log.
 func (d *Dir) admitLog(l *Log) error {
-	if d.space.Spend(newLogBytes) && (l.future || !kafka.IsInternalTopic(l.partition.Topic) && !d.space.CanSpare(newLogBytes)) {
+	if !d.space.Spend(newLogBytes) {
+		return nil
+	}
+	// Only the new log's mark keeps a replica that has lost its directory from being trusted.
+	marksLoss := d.missing.end(l.partition) > 0
+	urgent := marksLoss || kafka.IsInternalTopic(l.partition.Topic)
+	if l.future || (!urgent && !d.space.CanSpare(newLogBytes)) {
 		return fmt.Errorf("create log %s: %w", l.path, errFull)
 	}
 	return nil
