@@ -399,7 +399,11 @@ func (c *fetchCall) authorize(r *rpc.Request, p *SessionPartition) error {
 
 func (c *fetchCall) fail(p *SessionPartition, q *wire.FetchPartitionResponse, err error) {
 	c.urgent = true
-	c.causes.logPartition(p.Topic, p.Partition, err)
+	topic := p.Topic // empty if the request names topics by id
+	if t := c.broker.Image().TopicByID(p.TopicID); topic == "" && t != nil {
+		topic = t.Name
+	}
+	c.causes.logPartition(topic, p.Partition, err)
 	q.ErrorCode = kerr.Code(err)
 	if c.version <= 5 && q.ErrorCode == kerr.KafkaStorageError.Code {
 		q.ErrorCode = kerr.NotLeaderOrFollower.Code // old clients treat the other error as fatal

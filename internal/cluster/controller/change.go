@@ -275,7 +275,7 @@ func (b *change) cleanLeader() kafka.BrokerID {
 	if b.valid(b.now.Leader) {
 		return b.now.Leader
 	}
-	order := b.leaders.Order(b.replicas)
+	order := b.successors()
 	for _, fits := range []func(kafka.BrokerID) bool{present, b.valid} {
 		if i := slices.IndexFunc(order, fits); i >= 0 {
 			return order[i]
@@ -285,6 +285,16 @@ func (b *change) cleanLeader() kafka.BrokerID {
 		return b.now.Leader // until a whole replica is in sync
 	}
 	return kafka.NoBroker
+}
+
+// successors returns the replicas in the order in which they are elected. If the leader has handed
+// over, those after it come first. Otherwise two damaged replicas would only elect each other.
+func (b *change) successors() []kafka.BrokerID {
+	order := b.leaders.Order(b.replicas)
+	if i := slices.Index(order, b.now.Leader); i > 0 && b.now.Directory(b.now.Leader) == kafka.DirLost {
+		return slices.Concat(order[i:], order[:i])
+	}
+	return order
 }
 
 // uncleanLeader returns the replica that leads although it may lack records, or NoBroker. That is

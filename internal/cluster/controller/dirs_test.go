@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 // twoReplicas returns a cluster in which broker 1 leads t-0, broker 2 follows, and both are needed
@@ -195,4 +196,17 @@ func TestResignedLeaderStaysEligible(t *testing.T) {
 	f(kafka.DirLost, " elr=[1]", extension.SameLog)
 	f(kafka.DirLost, "")
 	f(extension.IncompleteDir(0), "", extension.SameLog)
+}
+
+// Two damaged replicas must not only elect each other.
+func TestHandoverGoesOnInTheList(t *testing.T) {
+	p := &metadata.Partition{Leader: 2, Replicas: []kafka.BrokerID{1, 2, 3}, Directories: []kafka.DirectoryID{dir(1, 0), kafka.DirLost, dir(3, 0)}}
+	b := &change{now: p, replicas: p.Replicas, isr: []kafka.BrokerID{1, 3}, acceptable: func(kafka.BrokerID) bool { return true }}
+	if got := b.cleanLeader(); got != 3 {
+		t.Errorf("broker %d leads after a handover", got)
+	}
+	p.Directories[1] = dir(2, 0)
+	if got := b.cleanLeader(); got != 1 {
+		t.Errorf("broker %d leads after a failure", got)
+	}
 }

@@ -251,6 +251,7 @@ type Membership struct {
 	ISR        []kafka.BrokerID
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Position   int               // of this broker among the replicas
+	Follows    bool              // another broker leads
 	Alone      bool              // it leads, and no other replica is in sync
 	// Whole has the other replicas that are online, and not known to lack records.
 	Whole []kafka.BrokerID
@@ -295,6 +296,7 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		ISR:              p.ISR,
 		CleanSince:       p.CleanSince,
 		Position:         slices.Index(p.Replicas, id),
+		Follows:          follows,
 		Alone:            p.Leader == id && others == 0,
 		Whole:            whole,
 		LeaderIncomplete: p.Incomplete(p.Leader),

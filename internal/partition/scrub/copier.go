@@ -27,8 +27,9 @@ import (
 //
 // If the partition needs the replica before step 3 is done, the old log is opened again.
 //
-// A replica is stranded if it is outside the ISR, and can't append before its repair. The ISR may
-// never suffice without it, so its copy doesn't wait for that.
+// A follower is stranded if it can't append before its repair. No write can be acknowledged with
+// its help, even if it is in the ISR. So its copy doesn't wait for the others to suffice, and isn't
+// throttled while they don't.
 
 // copier opens the logs that damage has taken offline, and makes one copy at a time.
 type copier struct {
@@ -110,7 +111,7 @@ func (c *copier) step(jobs []*job) {
 
 // canSpare reports whether the partition can do without the replica while its copy takes over.
 func canSpare(m replica.Membership, cannotAppend bool) bool {
-	stranded := cannotAppend && (m.OutOfSync || m.Eligible)
+	stranded := cannotAppend && m.Follows
 	return m.OthersMeetMinISR || stranded
 }
 
@@ -196,6 +197,9 @@ func (c *copier) prepare(k *copying, standing replica.Membership, others *repair
 	}
 	if !slices.Contains(k.job.sources, k.cursor.From) { // after new damage, or new answers
 		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
+	}
+	if !standing.OthersMeetMinISR { // writes are waiting
+		k.hurry, k.next = k.began, time.Time{}
 	}
 	if whole, err := c.read(k, others); !whole {
 		return err

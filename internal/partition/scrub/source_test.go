@@ -168,6 +168,16 @@ var sources = map[string]func(w *world, n *node){
 		n.wantKeys("b c")
 		n.append(w.batchOf("d", nil))
 	},
+	// It fetches at the leader's end, so the leader keeps taking it in.
+	"that follower is in the ISR": func(w *world, n *node) {
+		n.strand()
+		w.setISR(2, 1)
+		if n.steps(4 * stuckAttempts); n.log() != nil || len(n.files(isAside)) > 0 {
+			w.failf("node 1 must go offline, and keep its log while it may be elected")
+		}
+		n.copyInELR()
+		n.wantKeys("b c")
+	},
 	"that follower is in the ELR": func(w *world, n *node) {
 		n.strand()
 		w.elr, n.reported = []int32{1}, nil
