@@ -111,7 +111,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	}
 	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
 	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false", "")
-	f("committed", "these ends must be settled", handover, " && own.Settled", "")
+	f("committed", "these ends must be settled", "partition/replica/standby_copy.go", "s.Level && l.HighWatermark() == end && !s.BelowMinISR", "true")
 	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
 	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
 	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
@@ -132,7 +132,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("hole", "a standby asks its primary before it gives records up", "partition/scrub/attempt.go", "if a.primaryMayHave(d) {", "if false {")
 	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby", "Role == pair.Unknown")
 	f("hole-in-table", "or copies the whole partition again", next, "!rewinding && r.OnlySource", "false")
-	f("short-log", "a restarted standby compares the logs again", handover, "mayHaveLostEnds(v) && ", "false && ")
+	f("short-log", "a restarted standby compares the logs again", handover, "v.State.ReadyEnds == 0", "true")
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
 	f("degraded", "a primary below min.insync.replicas can be left", handover, "source.Level && source.BelowMinISR", "false")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")

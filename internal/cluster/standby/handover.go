@@ -13,7 +13,8 @@ import (
 func (v *View) AwaitsEnds() bool {
 	s, p := v.State, v.partner()
 	frozenForUs := s.Role == pair.Standby && !s.Ready && p.Role == pair.Frozen && p.Switch == s.Switch
-	return frozenForUs || HandedOver(p, s)
+	lateTakeover := HandedOver(p, s) && v.Waited >= FreezeLimit
+	return frozenForUs || lateTakeover
 }
 
 // HandedOver reports whether the peer waits for this standby to take over. If the peer has copied
@@ -23,12 +24,18 @@ func HandedOver(peer, s pair.State) bool {
 	return bothStandbys && peer.Term == s.Term+1 && peer.Synced == 0
 }
 
-// allCopies reports whether each copy is whole, and matches its source's report.
-func allCopies(v *View, match func(own, source Report) bool) bool {
-	if v.Reports == nil || v.Peer.Reports == nil || v.State.Lists[pair.Rewinds].Count > 0 {
+// allWhole reports whether each copy is whole, and its whole ISR has it.
+func allWhole(v *View) bool {
+	uneven := func(r Report) bool { return !r.Level && !r.Settled } // 0.4.0 reports only the latter
+	if v.Reports == nil || v.State.Lists[pair.Rewinds].Count > 0 || slices.ContainsFunc(v.Reports, uneven) {
 		return false
 	}
-	return !v.verdicts().lacksOldRecords() && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
+	return !v.verdicts().lacksOldRecords()
+}
+
+// allMatch reports whether each copy matches its source's report.
+func allMatch(v *View, match func(own, source Report) bool) bool {
+	return v.Peer.Reports != nil && slices.EqualFunc(v.Reports, v.Peer.Reports, func(own, source Report) bool {
 		return own.TopicIDPartition == source.TopicIDPartition && match(own, source)
 	})
 }
@@ -43,50 +50,26 @@ func equalsFrozen(own, source Report) bool {
 	return final && own.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
 }
 
-// mayHaveLostEnds reports whether a broker has restarted, a partition has lost its leader, or a log
-// was truncated since the standby was ready.
-func mayHaveLostEnds(v *View) bool {
-	since := kafka.BrokerEpoch(v.State.ReadyAt)
-	justStarted := v.Registered < 0 || v.Registered > since // the image may not show that yet
-	if justStarted || v.State.Filling {
-		return true
+// sumOfEnds stands for all ends in the state. No copy can grow beyond a frozen log, so the sum
+// stays the same only if each end does.
+func sumOfEnds(reports []Report) (sum int64) {
+	for _, r := range reports {
+		sum += r.End
 	}
-	for b := range v.Image.Brokers() {
-		if b.Epoch > since {
-			return true
-		}
-	}
-	for t := range v.Image.Topics() {
-		for _, p := range t.Partitions() {
-			if p.Leader == kafka.NoBroker && !Local(t.Name) {
-				return true
-			}
-		}
-	}
-	return false
+	return sum
 }
 
-// hasAll reports whether a copy lacks nothing of a source that has handed over. If that has no
-// leader, a copy is trusted whose own leader has been running since the standby was ready.
-func (v *View) hasAll(own, source Report) bool {
-	if !own.Level && !own.Settled { // brokers of 0.4.0 report only the latter
-		return false
-	}
-	if source.End != pair.UnknownEnd {
-		return own.End >= source.End
-	}
-	leader := v.Image.Broker(v.placement(own).Leader)
-	return !v.State.Filling && leader != nil && kafka.Offset(leader.Epoch) <= v.State.ReadyAt
-}
-
-// takeOver is step 5. If the logs may have lost their ends, it returns nil until they are copied
-// again. The former primary still has them, and would truncate them as soon as this cluster leads.
+// takeOver is step 5. If logs have lost their ends since step 3, it returns nil until they are
+// copied again. The former primary would truncate them as soon as this cluster leads.
 func takeOver(v *View) *Command {
-	if mayHaveLostEnds(v) && !allCopies(v, v.hasAll) {
+	unchanged := v.State.ReadyEnds == 0 || v.State.ReadyEnds == sumOfEnds(v.Reports)
+	sourceHasNoMore := allMatch(v, func(own, source Report) bool { return own.End >= source.End })
+	hasAll := unchanged || sourceHasNoMore
+	if !allWhole(v) || !hasAll {
 		return nil
 	}
 	s, p := v.State, v.partner()
 	s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
-	s.FirstProducer, s.Promotion = firstProducer(s, s.Term), p.Promotion
+	s.FirstProducer, s.Promotion, s.ReadyEnds = firstProducer(s, s.Term), p.Promotion, 0
 	return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
 }

@@ -16,8 +16,8 @@ import (
 //  2. The primary freezes.
 //  3. The standby sets Ready, once its logs and its metadata equal the frozen ones.
 //  4. The primary becomes the standby of the next term. Until then a timeout thaws it.
-//  5. The standby becomes the primary, whether or not it still remembers the attempt. If one of
-//     its brokers has restarted since step 3, it compares the logs again first.
+//  5. The standby becomes the primary, whether or not it still remembers the attempt. It first
+//     checks that it still has what it had in step 3.
 
 // The times are guesses.
 const (
@@ -52,13 +52,12 @@ func firstProducer(s pair.State, term int64) kafka.ProducerID {
 
 // View is what a broker knows when it decides.
 type View struct {
-	Now        time.Time
-	Cluster    string
-	Image      *metadata.Image
-	State      pair.State
-	Static     map[string]string // the broker's own file
-	Serving    bool
-	Registered kafka.BrokerEpoch // of this broker, or -1
+	Now     time.Time
+	Cluster string
+	Image   *metadata.Image
+	State   pair.State
+	Static  map[string]string // the broker's own file
+	Serving bool
 	// Waited is for how long the broker has seen this role and this attempt at a switch.
 	Waited time.Duration
 	Seen   int64 // the highest term that it has heard of
@@ -186,8 +185,8 @@ func followCatalog(v *View) *Command {
 		s.Synced, s.Source = max(v.Peer.Newest, 1), v.Peer.Mark(s)
 		return &Command{State: &s, Catalog: v.Peer.Catalog}
 	}
-	if v.AwaitsEnds() && allCopies(v, equalsFrozen) {
-		s.Ready, s.ReadyAt = true, v.Image.Provenance().Offset
+	if v.AwaitsEnds() && allWhole(v) && allMatch(v, equalsFrozen) {
+		s.Ready, s.ReadyEnds = true, sumOfEnds(v.Reports)
 		return &Command{State: &s, Why: "the copy equals the frozen primary"}
 	}
 	return noteBrokers(v)
@@ -211,7 +210,7 @@ func tendCopies(v *View) *Command {
 		switch {
 		case rewinding && !finished:
 			c.Rewinds = append(c.Rewinds, f)
-		case !rewinding && r.OnlySource && r.Whole:
+		case !rewinding && r.OnlySource && v.allBrokersRun(r):
 			f := restart(r)
 			f.Damaged = true
 			c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"
@@ -234,6 +233,14 @@ func tendCopies(v *View) *Command {
 		return nil
 	}
 	return c
+}
+
+// allBrokersRun reports whether a rewind can reach all replicas. Damage may keep some out of sync.
+func (v *View) allBrokersRun(r Report) bool {
+	return !slices.ContainsFunc(v.placement(r).Replicas, func(id kafka.BrokerID) bool {
+		b := v.Image.Broker(id)
+		return b == nil || b.Fenced
+	})
 }
 
 // needsAll reports whether a rewind also waits for the replicas outside the ISR.

@@ -73,10 +73,8 @@ func TestTakeOver(t *testing.T) {
 			t.Errorf("it takes over: %v", got)
 		}
 	}
-	leaderRegistered := kafka.Offset(img.Broker(1).Epoch) // the other brokers came later
-	f(pair.State{ReadyAt: leaderRegistered - 1}, ownEnd, true)
-	f(pair.State{ReadyAt: leaderRegistered - 1}, ownEnd+1, false)
-	f(pair.State{ReadyAt: leaderRegistered - 1}, pair.UnknownEnd, false)
-	f(pair.State{ReadyAt: leaderRegistered}, pair.UnknownEnd, true)
-	f(pair.State{ReadyAt: 1 << 40, Filling: true}, ownEnd+1, false)
+	f(pair.State{ReadyEnds: ownEnd}, pair.UnknownEnd, true)
+	f(pair.State{ReadyEnds: ownEnd + 1}, ownEnd+1, false)
+	f(pair.State{ReadyEnds: ownEnd + 1}, pair.UnknownEnd, false)
+	f(pair.State{ReadyEnds: ownEnd + 1}, ownEnd, true) // both have lost it
 }

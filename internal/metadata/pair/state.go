@@ -59,8 +59,8 @@ type State struct {
 	Switch    int64 `json:"Switch"`
 	Ready     bool  `json:"Ready"`     // the standby has everything that the frozen primary has
 	Detaching bool  `json:"Detaching"` // the promotion ends in an ordinary cluster
-	// ReadyAt is the metadata offset at which Ready was last decided, or 0 if that is unknown.
-	ReadyAt kafka.Offset `json:"ReadyAt,omitempty"`
+	// ReadyEnds is the sum of the logs' ends when Ready was last set, or 0 if 0.4.0 has set it.
+	ReadyEnds int64 `json:"ReadyEnds,omitempty"`
 
 	// Synced is the source's metadata offset at the last change that was copied, or 0 before the
 	// first. Older metadata is ignored.

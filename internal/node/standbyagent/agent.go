@@ -218,7 +218,7 @@ func (a *Agent) view(k *known) *standby.View {
 	now := a.o.Now()
 	return &standby.View{
 		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
-		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last, Cluster: a.o.Cluster, Registered: a.o.Registered(),
+		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last, Cluster: a.o.Cluster,
 	}
 }
 

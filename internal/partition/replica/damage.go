@@ -252,7 +252,8 @@ type Membership struct {
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Position   int               // of this broker among the replicas
 	Follows    bool              // another broker leads
-	Alone      bool              // it leads, and no other replica is in sync
+	// AwaitsFollowers is set if it leads, and the ISR has no other member, or too few to commit.
+	AwaitsFollowers bool
 	// Whole has the other replicas that are online, and not known to lack records.
 	Whole []kafka.BrokerID
 	// LeaderIncomplete is set if the leader was elected although it lacks records.
@@ -287,7 +288,9 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		return other == id || b == nil || b.Fenced || !b.HasDirectory(p.Directory(other))
 	})
 	follows := p.Leader != kafka.NoBroker && p.Leader != id
-	enoughReplicas := others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas))
+	minISR := min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas))
+	commits := len(p.ISR) >= minISR && s.spans(&p, p.ISR)
+	enoughReplicas := others >= minISR
 	enoughRacks := !p.InISR(id) || s.spans(&p, s.others(p.ISR))
 	inELR := slices.Contains(p.ELR, id)
 	barred := p.Directory(id) == kafka.DirLost || p.Incomplete(id)
@@ -297,7 +300,7 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		CleanSince:       p.CleanSince,
 		Position:         slices.Index(p.Replicas, id),
 		Follows:          follows,
-		Alone:            p.Leader == id && others == 0,
+		AwaitsFollowers:  p.Leader == id && (others == 0 || !commits),
 		Whole:            whole,
 		LeaderIncomplete: p.Incomplete(p.Leader),
 		OthersMeetMinISR: follows && enoughReplicas && enoughRacks && !inELR,

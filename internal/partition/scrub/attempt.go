@@ -36,10 +36,10 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
-	if a.standing.Alone { // no follower gets past the damage to commit it
+	if a.standing.AwaitsFollowers { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}
-	if a.standing.OutOfSync && l.Health().AwaitsRepair() {
+	if a.standing.Follows && l.Health().AwaitsRepair() {
 		// The first append will make it this log's start too.
 		if start, err := others.StartOf(a.standing.Leader); err == nil {
 			others.Start = start

@@ -102,8 +102,16 @@ func (c *copier) step(jobs []*job) {
 	for _, j := range jobs {
 		p := j.log.Partition()
 		needsCopy := j.stuck >= stuckAttempts+c.delay && len(j.sources) > 0 && j.sources[0] != c.o.ID
-		if needsCopy && c.current == nil && canSpare(c.o.Replicas.Membership(p), j.cannotAppend()) && c.take(p) {
+		if !needsCopy {
+			continue
+		}
+		standing := c.o.Replicas.Membership(p)
+		if c.current == nil && canSpare(standing, j.cannotAppend()) && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
+		}
+		writesWait := j.cannotAppend() && !standing.OthersMeetMinISR
+		if k := c.current; k != nil && writesWait { // also if it is another partition's copy
+			k.hurry, k.next = k.began, time.Time{}
 		}
 	}
 	c.done = slices.DeleteFunc(c.done, c.prune)
@@ -197,9 +205,6 @@ func (c *copier) prepare(k *copying, standing replica.Membership, others *repair
 	}
 	if !slices.Contains(k.job.sources, k.cursor.From) { // after new damage, or new answers
 		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
-	}
-	if !standing.OthersMeetMinISR { // writes are waiting
-		k.hurry, k.next = k.began, time.Time{}
 	}
 	if whole, err := c.read(k, others); !whole {
 		return err

@@ -496,7 +496,7 @@ func TestMutants(t *testing.T) {
 	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!tookLong ||`, `!tookLong || true ||`)
 	add("StartAfterCompacted", "a cleaner's gap moves no log start", sourceCase("the oldest file is compacted elsewhere"), "repair/loss.go", `q.compaction && q.d.First`, `false && q.d.First`)
 	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `s.replaceable(&p) && (!inELR || barred)`, `!inELR || barred`)
-	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
+	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= minISR`, `others+9 >= minISR`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
 	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)

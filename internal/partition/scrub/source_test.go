@@ -178,6 +178,14 @@ var sources = map[string]func(w *world, n *node){
 		n.copyInELR()
 		n.wantKeys("b c")
 	},
+	"that follower ignores the rate, and the leader's log starts later": func(w *world, n *node) {
+		n.strand()
+		n.options.BytesPerSecond = 1
+		_, err := w.nodes[1].log().AdvanceStartOffset(1)
+		w.must(err)
+		n.copyInELR()
+		n.wantKeys("b c")
+	},
 	"that follower is in the ELR": func(w *world, n *node) {
 		n.strand()
 		w.elr, n.reported = []int32{1}, nil
