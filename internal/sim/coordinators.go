@@ -33,15 +33,16 @@ type shards[S coordinator.Shard] struct {
 }
 
 type shard[S coordinator.Shard] struct {
-	of     *shards[S]
-	run    *coordloop.Runner[S]
-	at     *replica.Replica
-	since  kafka.LeaderEpoch
-	watch  replica.Watch
-	loaded bool
-	ended  bool
-	turns  bool      // a turn is planned
-	due    time.Time // when the next timer fires; zero if none is planned
+	of       *shards[S]
+	run      *coordloop.Runner[S]
+	at       *replica.Replica
+	since    kafka.LeaderEpoch
+	watch    replica.Watch
+	loaded   bool
+	ended    bool
+	turns    bool      // a turn is planned
+	due      time.Time // when the next timer fires; zero if none is planned
+	reloaded time.Time
 }
 
 func newGroups(b *broker) *shards[*group.Shard] {
@@ -239,7 +240,12 @@ func (x *shard[S]) handle(err error) bool {
 		x.loaded = false
 		x.run.End(kerr.NotCoordinator)
 		x.run.Reset()
-		x.load()
+		if now := x.of.b.n.clock(); now.Equal(x.reloaded) { // package coordloop pauses too
+			x.of.b.later(time.Second, x.load)
+		} else {
+			x.reloaded = now
+			x.load()
+		}
 	case errors.Is(err, coordloop.ErrEnded):
 		x.end()
 	default:

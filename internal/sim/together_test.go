@@ -85,8 +85,9 @@ func TestRareTogether(t *testing.T) {
 
 	checkSeed(t, togetherInFull(), 82) // two followers copy the partition again at the same time
 
-	checkSeed(t, together, 1799100020)   // a segment rots while its log is copied again
+	checkSeed(t, together, 1799100020) // a segment rots while its log is copied again
 	checkSeed(t, together, 1799100224) // a missing first segment has uncommitted records
+	checkSeed(t, together, 1799200239) // a coordinator can't write while it loads
 	checkSeed(t, together, 1799100283) // the last leader loses its directory, on a full disk
 }
 

@@ -127,9 +127,13 @@ func (w *World) Run(end time.Time) (err error) {
 			err = w.Run(end) // returns at once
 		}
 	}()
-	last := end.Sub(start)
+	last, advanced := end.Sub(start), w.Events
 	for w.failed == nil && !w.abandoned && len(w.queue) > 0 && w.queue[0].at <= last {
 		e := w.queue.pop()
+		if e.at > w.elapsed {
+			advanced = w.Events
+		}
+		require(w.Events-advanced < 100_000, "time stands still")
 		w.Now, w.elapsed = start.Add(e.at), e.at
 		w.Events++
 		e.f()
