@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -107,6 +108,10 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 		k.watch(old)
 	}
 	if t := k.newest.Topic(topicName); t != nil {
+		if before == nil && k.c.data.undeleting && !kept.Has(old, t.ID) {
+			k.c.w.Abandon("a late request has created the deleted topic again")
+			return
+		}
 		for id, p := range t.Partitions() {
 			var was metadata.Partition
 			known := false
@@ -327,12 +332,18 @@ func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 	}
 }
 
-// barred reports whether a member of the ELR has been truncated into a missing segment, and can't
-// be elected for now. The check applies again if its broker is unfenced without a report.
+// barred reports whether a member of the ELR knows that it lacks records, and can't be elected for
+// now. It has lost files, or has been truncated into a missing segment. The check applies again if
+// its broker is unfenced without a report.
 func (k *partitionCheck) barred(r *replica.Replica, id kafka.BrokerID, state *metadata.Partition) bool {
+	if state.InISR(id) || !r.Log().Incomplete() {
+		return false
+	}
 	b, p := k.newest.Broker(id), k.replicas[r]
-	truncated := p != nil && p.longest >= k.end(r.Partition().Partition)
-	return truncated && !state.InISR(id) && r.Log().Incomplete() && (state.Incomplete(id) || b != nil && b.Fenced)
+	if truncated := p != nil && p.longest >= k.end(r.Partition().Partition); truncated {
+		return state.Incomplete(id) || (b != nil && b.Fenced)
+	}
+	return k.c.node(id).hadFault(r.Partition()) && (state.Barred(id) || state.Directory(id) == kafka.DirLost)
 }
 
 // fetched checks the response to a fetch from an earlier process of a broker. The fetch must be

@@ -178,9 +178,9 @@ func addStandby(c *RaftCluster, end time.Time) {
 		return l.play(func() {
 			west.takeOver()
 			for id := range int32(data.Partitions) {
-				for _, n := range other.nodes {
+				for _, m := range other.stateOf(topicName, id).Replicas {
 					l.await("a whole copy", func() string {
-						v := c.data.checkFiles(n, id)
+						v := c.data.checkFiles(other.node(m), id)
 						if v != nil && v.Invariant == "R3" && mixed[id] {
 							l.Abandon("the leader has changed while a standby copied expired tombstones")
 						}
