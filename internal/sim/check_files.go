@@ -286,7 +286,10 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 			}
 		}
 	}
-	if d.end(id) < to {
+	gaveUp := d.c.Stats["no replica has these missing records; readers skip them"] > 0
+	if d.end(id) < to && gaveUp { // the ledger can't have a gap
+		d.c.w.Abandon("the only copy of uncommitted records is damaged")
+	} else if d.end(id) < to {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but no file has offset %d", id, to, d.end(id))
 	}
 }
