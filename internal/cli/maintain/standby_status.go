@@ -42,23 +42,28 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	}
 	var rows [][]string
 	var lost, aborted int64
+	var damaged []string
 	oldest := a.State.Promotion.Time
 	for _, l := range a.Status.Receipt {
 		n := standby.Lost(l.Fork)
 		lost, aborted, oldest = lost+n, aborted+l.Aborted, min(oldest, l.Complete)
-		if t.Has(t.verbose) || n > 0 || l.Aborted > 0 || l.SourceEnd < 0 {
+		loss := fmt.Sprint(n)
+		if l.Damaged {
+			damaged, loss = append(damaged, l.Name), "unknown"
+		}
+		if t.Has(t.verbose) || l.Damaged || n > 0 || l.Aborted > 0 || l.SourceEnd < 0 {
 			complete := moment(l.Complete)
 			if a.State.Filling {
 				complete = "unknown"
 			}
-			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), fmt.Sprint(n), fmt.Sprint(l.Aborted), complete})
+			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), loss, fmt.Sprint(l.Aborted), complete})
 		}
 	}
 	t.Env.Printf("Receipt of the promotion at %s, for %s (--verbose lists all):\n", moment(a.State.Promotion.Time), tool.Many(len(a.Status.Receipt), "partition"))
 	if rows != nil {
 		tool.PrintTable(t.Env, []string{"PARTITION", "FORK", "SOURCE-END", "LOST", "ABORTED", "LAST-COMPLETE"}, rows)
 	}
-	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", tool.Many(int(lost), "record"))
+	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, damaged))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
 	if a.State.Filling {
 		t.Env.Println("The copy was not complete. Records of any age may be missing, and their transactions torn.")
@@ -66,6 +71,19 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
 	t.Env.Println("Don't reset groups to that time. A group that was behind would move forward, and skip records.")
+}
+
+// knownLoss describes the records that the logs lack at their ends, and in damaged partitions.
+func (t *standbyTool) knownLoss(atEnds int64, damaged []string) string {
+	count := tool.Many(int(atEnds), "record")
+	if damaged == nil {
+		return count
+	}
+	inside := "the damaged or missing records of " + t.someOf(damaged) + ", which highwater doctor lists"
+	if atEnds == 0 {
+		return inside
+	}
+	return count + ", and " + inside
 }
 
 // printTails lists the shortest file for each end, because several replicas may have saved it.

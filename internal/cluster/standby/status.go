@@ -24,7 +24,9 @@ type Status struct {
 	// counts the offsets that they are known to lack.
 	Lag, Behind int64
 	Rewinding   int  // partitions
-	Filling     bool // as in pair.State
+	Filling     bool // as in pair.State, or Damaged
+	// Damaged means that the copy has lost records that it had.
+	Damaged bool `json:",omitempty"`
 	// Problems stand in the way of a switch. Notes name what isn't copied.
 	Problems, Notes []string
 	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
@@ -64,6 +66,9 @@ func (s *Status) ToolWarning() string {
 
 // Loss says what a promotion would lose.
 func (s *Status) Loss() string {
+	if s.Damaged {
+		return "The copy has damaged or missing records. A promotion may lose records of any age."
+	}
 	if s.Filling {
 		return fmt.Sprintf("The copy is still being filled. A promotion would lose at least %d records, and may lose records of any age.", s.Behind)
 	}
@@ -123,7 +128,8 @@ func Describe(v *View) *Status {
 
 func (s *Status) describeCopy(v *View) {
 	verdicts := v.verdicts()
-	s.Filling = v.State.Filling || verdicts.lacksOldRecords()
+	s.Damaged = verdicts.lacksOldRecords()
+	s.Filling = v.State.Filling || s.Damaged
 	s.Problems = append(s.Problems, verdicts.sentences(blocksSwitch)...)
 	s.Warnings, s.Notes = verdicts.sentences(needsLook), verdicts.sentences(isCalm)
 	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {

@@ -78,3 +78,10 @@ func TestTakeOver(t *testing.T) {
 	f(pair.State{ReadyEnds: ownEnd + 1}, pair.UnknownEnd, false)
 	f(pair.State{ReadyEnds: ownEnd + 1}, ownEnd, true) // both have lost it
 }
+
+func TestDamagedCopyIsNotCalledFilling(t *testing.T) {
+	v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby}, Reports: []Report{{Fork: pair.Fork{Damaged: true}}}}
+	if loss := Describe(v).Loss(); !strings.Contains(loss, "damaged") {
+		t.Error(loss)
+	}
+}
