@@ -213,8 +213,13 @@ func (m *pairing) administer() {
 const deleteRetention = 3 * time.Second
 
 // clean compacts the table on all replicas.
-func (s *side) clean() {
+func (s *side) clean() { s.cleanExcept(nil) }
+
+func (s *side) cleanExcept(spared *raftNode) {
 	for _, p := range s.brokers {
+		if p == spared {
+			continue
+		}
 		r := p.replicaOf(table, 0)
 		_, err := r.Log().Seal(s.Now)
 		must(err)

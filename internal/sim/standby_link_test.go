@@ -26,8 +26,6 @@ type pairLink struct {
 	sides [2]*side
 	cut   bool
 	rough bool // the agents' requests may take seconds, get lost, or arrive twice
-	// fetched is called with each response to a fetch from the other cluster.
-	fetched func(source string, resp *wire.FetchResponse)
 }
 
 // side is one cluster of a pair.
@@ -42,7 +40,7 @@ type side struct {
 }
 
 func newPairLink(d director, east, west *rig) *pairLink {
-	l := &pairLink{director: d, fetched: func(string, *wire.FetchResponse) {}}
+	l := &pairLink{director: d}
 	west.c.name = "west-"
 	west.c.Stats = east.c.Stats
 	for i, g := range []*rig{east, west} {
@@ -234,7 +232,6 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
 				a.behind = hasRecords(resp)
-				a.side.link.fetched(address, resp)
 				wake()
 			}
 			k.send(q, 5*time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 )
@@ -154,6 +155,75 @@ func (m *pairing) leaveDegraded() {
 	m.sleep(time.Second)
 	require(r.HighWatermark() < r.Log().EndOffset(), "the record is committed")
 	m.acknowledged = append(m.acknowledged, string(value)) // as by an earlier leader
+	b.takeOver()
+	m.settle(false)
+}
+
+// changeSourceOfFirstCopy copies a key from a replica that was never compacted. The copy goes on
+// from one that has removed the key and its tombstone.
+func (m *pairing) changeSourceOfFirstCopy() {
+	a, b := m.roles()
+	m.calm()
+	m.pause()
+	m.cut = true
+	require(a.delete(a.image().Topic(table).ID) == 0 && a.createTopic(table, 1), "no new table")
+	a.configure(table, policyKey, "compact")
+	m.set(a, "doomed", []byte("x"))
+	for _, key := range []string{"a", "b", "c", "d", "e", "f"} { // more than one fetch takes
+		m.set(a, key, make([]byte, 3000))
+	}
+	leader := a.c.node(a.c.stateOf(table, 0).Leader)
+	m.set(a, "doomed", nil)
+	for range 2 {
+		m.set(a, "other", []byte("x"))
+		m.sleep(deleteRetention + time.Second)
+		a.cleanExcept(leader)
+	}
+	a.configure(table, "delete.retention.ms", 3600000)
+	m.sleep(2 * time.Minute) // the former value no longer counts
+	m.cut = false
+	hasBegun := func() bool {
+		r := b.leaderOf(table, 0)
+		return r != nil && r.TopicID() == a.image().Topic(table).ID && r.Log().EndOffset() > 0
+	}
+	for !hasBegun() {
+		m.sleep(time.Millisecond)
+	}
+	a.halt(leader)
+	m.sleep(20 * time.Second)
+	m.settle(false)
+}
+
+// returnWithGap makes a primary give a segment up, and then become the standby.
+func (m *pairing) returnWithGap() {
+	m.giveUpOldest()
+	_, b := m.roles()
+	b.takeOver()
+	m.settle(false)
+}
+
+// returnWithSkippedRecord does the same with a batch in the middle of a segment.
+func (m *pairing) returnWithSkippedRecord() {
+	a, b := m.roles()
+	m.calm()
+	m.pause()
+	a.seal(stream)
+	offset := a.leaderOf(stream, 0).Log().EndOffset() + 1
+	for range 3 {
+		m.putValue(a, stream, 0)
+	}
+	m.pause()
+	for _, n := range a.brokers {
+		n.rotValue(0, m.acknowledged[len(m.acknowledged)-2])
+		n.logIn(stream, 0).Health().Suspect(offset)
+	}
+	skip := repair.Skip{Topic: stream, First: offset, Last: offset}
+	m.await("the primary to skip the record", func() string {
+		for _, n := range a.brokers {
+			_, _ = a.requestOnce(n.visitor(), skip.Request(), time.Second) // refused until it is lost
+		}
+		return a.damage()
+	})
 	b.takeOver()
 	m.settle(false)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
-	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -167,7 +166,6 @@ func addStandby(c *RaftCluster, end time.Time) {
 	}
 	other.faults(end)
 	l.rough = true
-	mixed := l.watchSources(c.data)
 	l.At(end, func() {
 		l.rough = false
 		other.heal()
@@ -181,9 +179,6 @@ func addStandby(c *RaftCluster, end time.Time) {
 				for _, m := range other.stateOf(topicName, id).Replicas {
 					l.await("a whole copy", func() string {
 						v := c.data.checkFiles(other.node(m), id)
-						if v != nil && v.Invariant == "R3" && mixed[id] {
-							l.Abandon("the leader has changed while a standby copied expired tombstones")
-						}
 						return unless(v == nil, v)
 					})
 				}
@@ -191,25 +186,4 @@ func addStandby(c *RaftCluster, end time.Time) {
 			c.Stats["switches to the standby"]++
 		})
 	}
-}
-
-// watchSources collects the partitions whose copy has gone on from another broker, at an offset
-// where tombstones may have expired. A standby has the same gap as a replica; see checkNewLeader.
-func (l *pairLink) watchSources(d *partitions) map[int32]bool {
-	mixed, last := map[int32]bool{}, map[int32]string{}
-	l.fetched = func(source string, resp *wire.FetchResponse) {
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if own := d.newest.Topic(topicName); own == nil || own.ID != t.ID || len(p.Records) < record.HeaderSize {
-					continue
-				}
-				changed := last[p.Partition] != "" && last[p.Partition] != source
-				if changed && record.Batch(p.Records).BaseOffset() < d.expired[p.Partition] {
-					mixed[p.Partition] = true
-				}
-				last[p.Partition] = source
-			}
-		}
-	}
-	return mixed
 }

@@ -38,8 +38,7 @@ The user needs Describe on the cluster. The exit status is 1 for a problem, and 
 		about: `Swaps the roles of two running clusters. The primary refuses writes until the standby has everything. Run it on the standby.
 
   highwater standby switch --bootstrap-server west:9092
-
-It doesn't notice a gap inside a log of the standby, so run highwater doctor there first.` + standbyChange,
+` + standbyChange,
 		force: "Switch although the standby is far behind, has deleted old records that the primary still has, or allows more access. " +
 			"Writes may then stop for ten seconds in vain, those old records are deleted on both clusters, and users get in whom the primary denied.",
 	},

@@ -7,10 +7,71 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
+
+// A gap in a compacted source may have held the tombstone or the marker for a record that the copy
+// already has. The source keeps those for delete.retention.ms, so a gap is harmless for that long
+// after one of these moments:
+//
+//  1. The source's high watermark was at or below the gap. Everything in the gap was committed
+//     later, so this holds for all replicas of the source.
+//  2. The copy was empty, and has been read from one replica since. That replica still had each
+//     copied record then, so the time of its tombstone had not begun. Another replica may have
+//     removed both long before.
+//  3. All copies were complete, and this log is older than that. This is rule 1 for a broker that
+//     has just started or become the leader.
+//
+// The source could instead report up to which offset it has removed tombstones. But Kafka doesn't,
+// and on a busy topic that offset would overtake each first copy.
+
+// Leaders has the leader epochs of a partition in both clusters.
+type Leaders struct{ Source, Own kafka.LeaderEpoch }
+
+// GapEvidence has the moments of rules 1 and 2 for one partition. Times are in milliseconds.
+type GapEvidence struct {
+	highWatermark   kafka.Offset
+	highWatermarkAt int64
+	emptyAt         int64
+	emptyUnder      Leaders
+}
+
+// NoteReached records that the copy has reached the high watermark that the source had at a time.
+func (e *GapEvidence) NoteReached(highWatermark kafka.Offset, at int64) {
+	if at >= e.highWatermarkAt {
+		e.highWatermark, e.highWatermarkAt = highWatermark, at
+	}
+}
+
+// NoteEmpty records that the copy was empty when a fetch was sent.
+func (e *GapEvidence) NoteEmpty(under Leaders, at int64) { e.emptyUnder, e.emptyAt = under, at }
+
+// Gap describes a fetch whose response lacks offsets.
+type Gap struct {
+	Offset      kafka.Offset // the end of the copy
+	Leaders     Leaders
+	AllComplete int64 // pair.State.Complete
+	OldestWrite int64 // the log has not been emptied since then
+}
+
+// Since returns the latest moment that the rules allow for a gap, or 0 if none applies.
+func (e *GapEvidence) Since(g Gap) (since int64) {
+	shrunk := g.Offset < e.highWatermark
+	if !shrunk {
+		since = e.highWatermarkAt
+	}
+	if g.Leaders == e.emptyUnder {
+		since = max(since, e.emptyAt)
+	}
+	predates := g.OldestWrite < g.AllComplete-clockMargin.Milliseconds()
+	if predates && !shrunk {
+		since = max(since, g.AllComplete)
+	}
+	return since
+}
 
 // A standby must know for how long its source has kept tombstones while the copy was behind. It may
 // never see a value that was set and taken back in that time, so the primary writes it down.

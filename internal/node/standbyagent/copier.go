@@ -36,7 +36,7 @@ const (
 var (
 	errMoving    = errors.New("the source's leader is changing")
 	errUnreached = errors.New("the source's leader doesn't answer")
-	errOutdated  = errors.New("the copy was behind for longer than delete.retention.ms, and starts again once all its replicas are in sync; if this lasts, raise that config on the source")
+	errOutdated  = errors.New("the copy may have missed tombstones, because it was behind for longer than delete.retention.ms or a leader has changed meanwhile; it starts again once all its replicas are in sync; if this lasts, raise that config on the source")
 )
 
 // Fetch sends a request to an address. The response is valid until the next call.
@@ -283,17 +283,26 @@ func (c *Copier) refresh(k *known) bool {
 	return k.peer != nil
 }
 
-// mayLackTombstones reports whether a copy must stop, and start again. The source keeps a tombstone
-// or a marker for retention after it has removed the records that it ends. So a gap is harmless
-// only for that long after the copy was empty or complete.
+// mayLackTombstones reports whether a copy must stop, and start again. standby.GapEvidence has the
+// rules.
 func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64) (stops bool) {
 	now := c.a.o.Now().UnixMilli()
+	g := standby.Gap{Offset: p.at.Offset, Leaders: standby.Leaders{Source: p.sourceEpoch, Own: p.at.LeaderEpoch}}
+	if gap {
+		if written, err := p.Log().Health().OldestWrite(); err == nil {
+			g.AllComplete, g.OldestWrite = k.state.Complete, written
+		}
+	}
 	c.a.track(idOf(p.Replica), func(x *progress) {
-		switch age := now - max(x.empty, x.complete, k.state.Complete); {
+		since := x.evidence.Since(g)
+		switch age := now - since; {
 		case p.at.Offset == p.at.LogStart:
-			x.empty, x.stop = c.sent.UnixMilli(), nil
+			x.evidence.NoteEmpty(g.Leaders, c.sent.UnixMilli())
+			x.stop = nil
 		case x.stop != nil && x.stop.offset == p.at.Offset: // a higher retention brings nothing back
-		case gap && age > min(retention, k.peer.Catalog.KeptTombstones(p.Partition().Topic, now-age)):
+		case gap && since == 0: // the copy wasn't too slow, so the next one needs no pause
+			x.stop = &stop{p.at.Offset, retention, now}
+		case gap && age > min(retention, k.peer.Catalog.KeptTombstones(p.Partition().Topic, since)):
 			x.stop = &stop{p.at.Offset, retention, now + age*(1<<min(x.attempts, 16)-1)}
 			x.attempts++
 		default:
@@ -332,8 +341,10 @@ func (c *Copier) advance(p *part, sent int64) {
 		}
 		x.heard, x.sourceEnd, x.startsLater = true, p.last.HighWatermark, log.LogStartOffset() > p.last.LogStart
 		if end := log.EndOffset(); end >= x.sourceEnd {
+			x.evidence.NoteReached(x.sourceEnd, sent)
 			x.complete, x.attempts = sent, 0
 		} else if end >= x.target {
+			x.evidence.NoteReached(x.target, x.targetAt)
 			x.complete, x.target, x.targetAt = max(x.complete, x.targetAt), x.sourceEnd, sent
 		}
 	})

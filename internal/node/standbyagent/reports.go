@@ -27,7 +27,7 @@ type progress struct {
 	// once the copy reaches target.
 	complete, targetAt int64
 	target             kafka.Offset
-	empty              int64 // when the copy was last known to be empty
+	evidence           standby.GapEvidence
 	stop               *stop // nil unless it may lack tombstones
 	attempts           int   // that have stopped since it was complete
 	outdated           bool  // it should start again now

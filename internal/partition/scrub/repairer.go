@@ -20,6 +20,7 @@ type Repairer struct {
 	o       *Options
 	jobs    map[*storage.Log]*job
 	copier  copier
+	gaps    gapSearch
 	unsaved map[*storage.Dir]bool // the last SaveScrub has failed
 }
 
@@ -70,6 +71,7 @@ func NewRepairer(o *Options) *Repairer {
 // attempts that are due.
 func (r *Repairer) Step() {
 	r.o.Replicas.RefuseFailed()
+	r.searchGaps()
 	var jobs []*job
 	for _, d := range r.o.Replicas.Dirs() {
 		if d.Err() != nil {

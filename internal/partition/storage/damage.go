@@ -45,6 +45,7 @@ type healthState struct {
 	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
 	givenUp atomic.Pointer[[]segment.Damage]
 	doubts  epochDoubts
+	gaps    acceptedGaps
 
 	// The log's lock guards these.
 	passesDamage bool   // see GoOnWithoutRepair
@@ -213,6 +214,7 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 			l.dir.repairQueue.add(l)
 		}
 		h.doubt(v.doubts...)
+		h.gaps.note(v.gaps)
 		if v.sealed && v.found == nil && v.doubts == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}

@@ -53,6 +53,7 @@ type scanResult struct {
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
 	doubts     []EpochDoubt
+	gaps       []kafka.Offset // where accepted gaps begin
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
@@ -147,7 +148,9 @@ func (v *scanner) compareWithList(onDisk int64) {
 	}
 	last := v.found.Last(v.size)
 	endsWithGap := early && last == nil && v.end > v.l.start.Load()
-	v.thinned = v.thinned || endsWithGap
+	if endsWithGap && v.passGap(v.end, v.size) {
+		v.thinned = true
+	}
 	v.describeRanges(onDisk)
 }
 
@@ -274,7 +277,8 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 		v.last = new(segment.IntactBatch)
 	}
 	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
-	v.thinned = v.thinned || !b.Full || followsGap
+	acceptedGap := followsGap && v.passGap(b.First, b.Pos)
+	v.thinned = v.thinned || !b.Full || acceptedGap
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
 }
 

@@ -1,0 +1,107 @@
+package scrub
+
+import (
+	"errors"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// gapSearch finds the records that a standby has given up without asking its primary: under release
+// 0.4.0, or while it was the primary itself. Reading all logs would take days. So it looks once at
+// the likely places, and later at the gaps that the Checkers have passed.
+type gapSearch struct {
+	term  int64
+	began time.Time                       // of the round
+	queue []*storage.Log                  // the rest of the round
+	open  map[*storage.Log][]kafka.Offset // has an entry once the likely places were listed
+}
+
+// These values are guesses.
+const (
+	gapRoundEvery = 10 * time.Second
+	probesPerTick = 50
+)
+
+// searchGaps goes on with the round through all logs.
+func (r *Repairer) searchGaps() {
+	s := &r.gaps
+	state := pair.Of(r.o.Replicas.Image())
+	if state.Role != pair.Standby || state.Term != s.term || r.o.Primary == nil {
+		*s = gapSearch{term: state.Term}
+		return
+	}
+	began := r.o.Now()
+	if len(s.queue) == 0 && began.Sub(s.began).Abs() >= gapRoundEvery {
+		r.beginGapRound()
+	}
+	for n := 0; n < probesPerTick && len(s.queue) > 0 && r.o.Now().Sub(began) < Tick; n++ {
+		l := s.queue[0]
+		switch offsets, listed := s.open[l]; {
+		case !listed:
+			s.open[l] = l.Health().LikelyGaps()
+		case len(offsets) > 0 && r.probeGap(l, offsets[0]):
+			s.open[l] = offsets[1:]
+		default:
+			s.queue = s.queue[1:]
+		}
+	}
+}
+
+func (r *Repairer) beginGapRound() {
+	s, before := &r.gaps, r.gaps.open
+	s.began, s.open = r.o.Now(), map[*storage.Log][]kafka.Offset{}
+	for _, replica := range r.o.Replicas.All() {
+		l := replica.Log()
+		if l == nil || l.Compacted() { // each cleaner leaves other gaps
+			continue
+		}
+		offsets, listed := before[l]
+		if listed {
+			if len(offsets) == 0 {
+				offsets = l.Health().TakeScannedGaps()
+			}
+			s.open[l] = offsets
+		}
+		if !listed || len(offsets) > 0 {
+			s.queue = append(s.queue, l)
+		}
+	}
+}
+
+// probeGap marks an offset as missing if the log has a gap there, and the primary has records in
+// that gap. It reports whether it has found that out.
+func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) {
+	if offset < l.LocalStartOffset() || offset >= l.EndOffset() {
+		return true
+	}
+	own, err := intactBatch(l, offset)
+	if err != nil {
+		return false
+	}
+	end := l.EndOffset()
+	if own != nil {
+		end = own.First
+	}
+	id := kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: l.Partition().Partition}
+	if end <= offset || !r.o.Primary.HasPartition(id) {
+		return true
+	}
+	others, err := r.o.replicasOf(l.Partition(), l.TopicID())
+	if err != nil {
+		return false
+	}
+	a := others.Fetch(repair.Primary, offset)
+	if len(a.Batches) == 0 {
+		return errors.Is(a.Err, kerr.OffsetOutOfRange)
+	}
+	first := a.Batches[0]
+	if epoch, known := l.EpochAt(first.Last); first.Last >= end || known && epoch != first.Epoch {
+		return true
+	}
+	return l.Health().RefuteGap(first.Last, r.unpaced) == nil
+}
