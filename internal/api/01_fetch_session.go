@@ -272,6 +272,9 @@ func (s *fetchSession) update(req *wire.FetchRequest) (left []func()) {
 				p = &SessionPartition{Topic: t.Name, TopicID: t.ID, session: s, highWatermark: -1, logStartOffset: -1}
 				s.enter(p, q.Partition)
 			}
+			if req.ReplicaID >= 0 && p.CurrentLeaderEpoch != q.CurrentLeaderEpoch {
+				p.highWatermark = -1 // a follower drops the response that it gets while its epoch changes
+			}
 			p.FetchPartition = *q
 			s.active.append(p)
 		}
