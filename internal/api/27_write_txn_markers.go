@@ -4,6 +4,7 @@ package api
 // leaders of the partitions that a transaction has written to.
 
 import (
+	"cmp"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
@@ -25,6 +27,16 @@ type markerWrite struct {
 	partition kafka.TopicPartition
 	ack       *replica.Ack
 	code      atomic.Int32
+}
+
+// decisionTime returns the timestamp that the coordinator wants for the marker, or 0.
+func (w *markerWrite) decisionTime() int64 {
+	if !extension.DecisionTime.IsSet(&w.marker.UnknownTags) {
+		return 0 // without an allocation
+	}
+	var ms int64
+	extension.DecisionTime.GetJSON(&w.marker.UnknownTags, &ms)
+	return max(ms, 0)
 }
 
 // WriteTxnMarkers handles API 27.
@@ -89,8 +101,9 @@ func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 	if w.marker.Committed {
 		m.Type = record.Commit
 	}
-	check := rep.Log().Config().Validation(w.partition, record.Coordinator, now)
-	v, err := record.Validate(record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), w.marker.ProducerID, w.marker.ProducerEpoch, m), &check)
+	stamp := cmp.Or(w.decisionTime(), now.UnixMilli())
+	check := rep.Log().Config().Validation(w.partition, record.Coordinator, time.UnixMilli(stamp))
+	v, err := record.Validate(record.MarkerBatch(0, kafka.NoLeaderEpoch, stamp, w.marker.ProducerID, w.marker.ProducerEpoch, m), &check)
 	if err != nil {
 		return err
 	}
@@ -107,7 +120,7 @@ func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 func (t *Transactions) endInGroups(w *markerWrite, done func()) {
 	m := coordinator.Marker{
 		Producer: w.marker.ProducerID, Epoch: w.marker.ProducerEpoch, Committed: w.marker.Committed,
-		CoordinatorEpoch: w.marker.CoordinatorEpoch, Version: int16(w.marker.TransactionVersion),
+		CoordinatorEpoch: w.marker.CoordinatorEpoch, Version: int16(w.marker.TransactionVersion), Time: w.decisionTime(),
 	}
 	t.Groups.Do(w.partition.Partition, func(_ *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
 		return coordinator.Result{Write: m, Replies: []coordinator.Reply{{To: call}}}

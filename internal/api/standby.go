@@ -29,7 +29,11 @@ type Pair interface {
 }
 
 // maxQuery limits the bytes of a standby.Query, which may contain a client's Metadata request.
-const maxQuery = 4 << 20
+// maxLogsQuery is for a broker's question about a cut, which describes all logs.
+const (
+	maxQuery     = 4 << 20
+	maxLogsQuery = 96 << 20
+)
 
 // standbyQuery answers the query in a DescribeCluster request.
 func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
@@ -42,7 +46,11 @@ func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
 	done := func(a *standby.Answer) { answer = a; p.Complete() }
 	var head struct{ Kind standby.Kind }
 	var q standby.Query
-	valid, op := len(query) <= maxQuery && json.Unmarshal(query, &head) == nil, kmsg.ACLOperationClusterAction
+	limit := maxQuery
+	if len(query) > limit && b.Authorize.quietly(r, kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster, clusterName) {
+		limit = maxLogsQuery
+	}
+	valid, op := len(query) <= limit && json.Unmarshal(query, &head) == nil, kmsg.ACLOperationClusterAction
 	may := b.Authorize.may
 	switch head.Kind {
 	case standby.AskStatus:

@@ -116,6 +116,7 @@ type Marker struct {
 	Committed        bool
 	CoordinatorEpoch int32
 	Version          int16 // transaction.version
+	Time             int64 // its timestamp, or 0 for the current time
 }
 
 // Apply passes a write to the shard. records are all Records of the Result, or a part of them after

@@ -76,6 +76,10 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 				return peer.Endpoint{Port: uint16(id)}, b.image.Broker(id) != nil
 			},
 			Send: func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error)) {
+				if p == forMarkers && b.n.c.data.dropsMarkers {
+					b.later(timeout, func() { done(nil, errTimeout) })
+					return
+				}
 				if m, ok := req.(*kmsg.WriteTxnMarkersRequest); ok && !slices.ContainsFunc(m.Markers, func(m kmsg.WriteTxnMarkersRequestMarker) bool { return m.TransactionVersion < 2 }) {
 					b.n.c.data.late(b.n.id, kafka.BrokerID(to.Port), req)
 				}

@@ -182,7 +182,8 @@ type partitions struct {
 	owners map[int32]*consumer         // which consumer owns a partition, as far as the consumers know
 	sent   map[uint64]kafka.ProducerID // the producers of idempotent records
 	*recorder
-	held map[placement]bool // the replicas that don't fetch
+	held         map[placement]bool // the replicas that don't fetch
+	dropsMarkers bool               // no marker reaches its partition
 	decay
 	filesCheck
 	keepers map[int32]*raftNode        // see files.go

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/node/assembly"
@@ -25,7 +26,8 @@ type pairLink struct {
 	director
 	sides [2]*side
 	cut   bool
-	rough bool // the agents' requests may take seconds, get lost, or arrive twice
+	rough bool                            // the agents' requests may take seconds, get lost, or arrive twice
+	stuck map[kafka.TopicIDPartition]bool // the source refuses to send these
 }
 
 // side is one cluster of a pair.
@@ -40,7 +42,7 @@ type side struct {
 }
 
 func newPairLink(d director, east, west *rig) *pairLink {
-	l := &pairLink{director: d}
+	l := &pairLink{director: d, stuck: map[kafka.TopicIDPartition]bool{}}
 	west.c.name = "west-"
 	west.c.Stats = east.c.Stats
 	for i, g := range []*rig{east, west} {
@@ -167,6 +169,7 @@ func (s *side) newAgent(b *broker) assembly.Standby {
 	})
 	copiers := map[kafka.BrokerID]bool{}
 	b.begin(s.forever(time.Second, a.Drive))
+	b.begin(s.forever(time.Second, a.ReadClocks))
 	b.begin(s.forever(time.Second, func() {
 		if s.Now.After(a.watchesAt) {
 			a.Watch()
@@ -231,6 +234,7 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 			q.done = func(_ int16, answer []byte, failure error) {
 				err = failure
 				require(err != nil || resp.Decode(answer, version, nil), "the response to Fetch is malformed")
+				a.side.link.refuseStuck(resp)
 				a.behind = hasRecords(resp)
 				wake()
 			}
@@ -238,6 +242,16 @@ func (a *agent) fetch(address string, req *wire.FetchRequest) (*wire.FetchRespon
 		})
 		return err
 	})
+}
+
+func (l *pairLink) refuseStuck(resp *wire.FetchResponse) {
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; l.stuck[kafka.TopicIDPartition{TopicID: t.ID, Partition: p.Partition}] {
+				p.ErrorCode = kerr.KafkaStorageError.Code
+			}
+		}
+	}
 }
 
 // exchange calls f with an idle connection to a broker of either cluster.

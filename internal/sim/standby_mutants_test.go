@@ -23,7 +23,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	)
 	f := caughtBy(onPair((*pairing).rounds))
 	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
-	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.Write(img, lists)...)", "append(appendConfigs(nil, s.Write(img, lists)...), res.Records...)")
+	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.WriteValues(img, command.Lists())...)", "append(appendConfigs(nil, s.WriteValues(img, command.Lists())...), res.Records...)")
 	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.Raise = append(d.Raise, r)", "")
 
 	f = caughtBy(onPair((*pairing).switchOver))
@@ -94,6 +94,27 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
 	f("filling-disk", "or becomes full", "partition/replica/kept.go", "t.Deleted = storage.NeverGivenUp", "")
 
+	const (
+		find    = "record/cut/find.go"
+		review  = "record/cut/review.go"
+		rewrite = "partition/replica/standby_cut.go"
+		claims  = "node/standbyagent/claims.go"
+	)
+	f = caughtBy(cutPair)
+	f("cut-whole", "X1: a commit stays only if all its partitions have it", review, "case !hasRecords && !l.LeftOut:", "case false:")
+	f("cut-markers", "X1: a commit that stays gets its missing markers", review, "case hasRecords && open:", "case hasRecords && open && false:")
+	f("cut-stamps", "X1: an old client's markers have the time of their decision", "coordinator/txn/markers.go", "v.ClientTransactionVersion < 2 &&", "false &&")
+	f("cut-order", "X2: nothing stays after a decision that may be lost", find, "q.Limit = q.decisionsKnown()", "")
+	f("cut-needless", "X3: a partition holds back only from its own transactions on", find, "q.Limit = q.decisionsKnown()", "q.Limit = q.oldest(anyTopic)")
+	f("cut-old-decision", "X3: a decision may be older than the window", find, "case !q.Deep && (", "case false && (")
+	f("cut-groups", "X4: a group goes back before the oldest copy", find, "c.Groups = q.oldest(mayHaveOutput)", "c.Groups = c.Transactions")
+	f("cut-clocks", "X4: times are those of the source", claims, "x.complete + c.lead.Least, ", "x.complete, ")
+	f("cut-rest", "X5: a leader appends what it has only saved", rewrite, `if rest != "" {`, "if false {")
+	f("cut-saved", "X6: the file has whole transactions", rewrite, " || edit.Aborts(b)", "")
+	f("cut-cleaner", "X7: the cleaner stays behind the cut", "partition/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
+	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")
+	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(p.LeaderEpoch)", "")
+
 	f = caughtBy(promotedShards(t))
 	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
 	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
@@ -145,6 +166,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
+		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).": "cut-rest",
 		"A standby's leader truncates its log.":                                "save",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")

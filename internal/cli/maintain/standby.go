@@ -49,6 +49,8 @@ func standbyCommand(m *maintenance) error {
 	source := m.Value("source", "host:port,…", "For follow and rejoin: brokers of the other cluster, as this one's brokers reach them.")
 	address := m.Value("address", "host:port,…", "For follow: this cluster's brokers, as the source reaches them. The default is the listener with the name of the source's.")
 	polls := m.Flag("poll-offsets", "For follow: copy only the groups' offsets, because Kafka hides its internal topics.")
+	leaveOut := m.Value("leave-out", "TOPIC[-N],…", "For promote and detach: topics or partitions that must not hold the cut back. Their transactions may then be torn.")
+	cuts := m.Command() == standby.Promote || m.Command() == standby.Detach
 	help, isCommand := standbyHelps[m.Command()]
 	m.addChangeOptions(cmp.Or(help.force, "Override some refusals, which can lose records. highwater help standby COMMAND names them."))
 	if isCommand && m.Command() != standby.Follow {
@@ -57,6 +59,9 @@ func standbyCommand(m *maintenance) error {
 		if m.Command() != standby.Rejoin {
 			source.Hide()
 		}
+	}
+	if isCommand && !cuts {
+		leaveOut.Hide()
 	}
 	if m.Command() == "status" {
 		m.yes.Hide()
@@ -72,10 +77,14 @@ func standbyCommand(m *maintenance) error {
 	}
 	t := &standbyTool{maintenance: m, order: standby.Order{Verb: m.Rest[0], Polls: m.Has(polls), Force: m.Has(m.force)}}
 	o := &t.order
-	err := cmp.Or(t.addresses(source, "--source", &o.Source), t.addresses(address, "--address", &o.Address))
+	names, err := t.Get(leaveOut)
+	o.LeaveOut = strings.Fields(strings.ReplaceAll(names, ",", " "))
+	err = cmp.Or(err, t.addresses(source, "--source", &o.Source), t.addresses(address, "--address", &o.Address))
 	switch {
 	case err != nil:
 		return err
+	case t.Has(leaveOut) && o.Verb != standby.Promote && o.Verb != standby.Detach:
+		return errors.New("--leave-out is only for promote and detach")
 	case o.Verb == standby.Follow && o.Source == nil:
 		return errors.New("name the cluster to copy with --source")
 	case o.Verb != standby.Follow && (o.Polls || o.Address != nil || o.Source != nil && o.Verb != standby.Rejoin):
@@ -172,6 +181,7 @@ func (t *standbyTool) change() error {
 	if err != nil {
 		return err
 	}
+	promoted := a.State.Promotion.Time
 	if a.Plan.Steps == nil {
 		if t.Env.Println("The cluster has that role already, or is on its way there."); t.Has(t.dryRun) {
 			return t.confirm()
@@ -198,7 +208,8 @@ func (t *standbyTool) change() error {
 			t.section("Still waiting:", a.Status.Problems)
 		}
 		fills := a.Status.Filling && waited < fillPatience
-		return done && !fills || givenUp || waited > standbyPatience, nil
+		tooLong := waited > standbyPatience && !a.State.Cutting() // that takes as long as the logs need
+		return done && !fills || givenUp || tooLong, nil
 	})
 	if err != nil {
 		return err
@@ -217,8 +228,12 @@ func (t *standbyTool) change() error {
 	switch t.order.Verb {
 	case standby.Promote:
 		t.printReceipt(a)
+	case standby.Detach:
+		if a.State.Promotion.Time != promoted {
+			t.printCut(a)
+		}
 	case standby.Rejoin:
-		t.printTails(a.Tails)
+		t.printTails(a)
 	}
 	return nil
 }

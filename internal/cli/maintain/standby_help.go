@@ -43,8 +43,9 @@ The user needs Describe on the cluster. The exit status is 1 for a problem, and 
 			"Writes may then stop for ten seconds in vain, those old records are deleted on both clusters, and users get in whom the primary denied.",
 	},
 	standby.Promote: {
-		about: `Makes the standby the primary when the primary is lost. Records that were not copied yet are missing afterwards, and open
-transactions are aborted. A receipt names the known loss. If both clusters run, use switch instead.
+		about: `Makes the standby the primary when the primary is lost. Records that were not copied yet are missing afterwards. A cut
+aborts the transactions that may be incomplete and all later ones, and takes groups back to offsets whose output was copied.
+A receipt names the known loss. If both clusters run, use switch instead.
 
   highwater standby promote --bootstrap-server west:9092
 ` + standbyChange,

@@ -23,7 +23,7 @@ func (t *standbyTool) status() error {
 	}
 	t.section("Notes:", s.Notes)
 	t.printReceipt(a)
-	t.printTails(a.Tails)
+	t.printTails(a)
 	if t.section("Problems:", s.Findings()); len(s.Findings()) > 0 {
 		return tool.Exit(1)
 	}
@@ -65,8 +65,13 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	}
 	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, damaged))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
+	t.printCut(a)
 	if a.State.Filling {
 		t.Env.Println("The copy was not complete. Records of any age may be missing, and their transactions torn.")
+		return
+	}
+	if a.Status.Cut != nil && a.Status.Doubts == nil {
+		t.Env.Printf("The copy was last complete at %s.\n", moment(oldest))
 		return
 	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
@@ -87,7 +92,9 @@ func (t *standbyTool) knownLoss(atEnds int64, damaged []string) string {
 }
 
 // printTails lists the shortest file for each end, because several replicas may have saved it.
-func (t *standbyTool) printTails(tails []standby.Tail) {
+func (t *standbyTool) printTails(a *standby.Answer) {
+	inReceipt := func(x standby.Tail) bool { return x.Cut && a.Status.Receipt != nil }
+	tails := slices.DeleteFunc(slices.Clone(a.Tails), inReceipt)
 	key := func(x standby.Tail) string { return x.Partition + x.Path[strings.LastIndex(x.Path, ".to-")+1:] }
 	slices.SortStableFunc(tails, func(a, b standby.Tail) int { return cmp.Or(cmp.Compare(key(a), key(b)), cmp.Compare(b.First, a.First)) })
 	var lines []string
@@ -97,4 +104,22 @@ func (t *standbyTool) printTails(tails []standby.Tail) {
 		lines = append(lines, fmt.Sprintf("%s, offsets %d to %d: broker %d, %s", x.Partition, x.First, x.Last, x.Broker, x.Path))
 	}
 	t.section(fmt.Sprintf("Saved before a truncation: %s. This is not the loss: the files may overlap, be from earlier truncations, or have records that the peer had too. Read them with highwater dump-log, and remove them yourself:", tool.Many(int(n), "offset")), lines)
+}
+
+// printCut describes the cut of the last promotion. It names the longest file of each partition,
+// because a follower saves only what it truncates.
+func (t *standbyTool) printCut(a *standby.Answer) {
+	for _, sentence := range a.Status.Cut {
+		t.Env.Println(sentence)
+	}
+	t.section("The cut is not proven:", a.Status.Doubts)
+	files := slices.DeleteFunc(slices.Clone(a.Tails), func(x standby.Tail) bool { return !x.Cut })
+	slices.SortStableFunc(files, func(a, b standby.Tail) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.First, b.First), cmp.Compare(b.Last, a.Last))
+	})
+	var lines []string
+	for _, x := range slices.CompactFunc(files, func(a, b standby.Tail) bool { return a.Partition == b.Partition }) {
+		lines = append(lines, fmt.Sprintf("%s: broker %d, %s", x.Partition, x.Broker, x.Path))
+	}
+	t.section("What the cut has taken back is in these files:", lines)
 }

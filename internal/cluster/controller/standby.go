@@ -162,8 +162,7 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.FirstProducer > max(img.NextProducerID(), 0) {
 		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducer}, 0})
 	}
-	lists := map[pair.List][]pair.Fork{pair.Receipt: command.Receipt, pair.Rewinds: command.Rewinds, standby.Reached: command.Reached}
-	res.Records = appendConfigs(res.Records, s.Write(img, lists)...)
+	res.Records = appendConfigs(res.Records, s.WriteValues(img, command.Lists())...)
 	if command.Why != "" {
 		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Why}})
 	}

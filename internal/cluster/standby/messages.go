@@ -3,12 +3,14 @@ package standby
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // The JSON forms of the types in this file are part of the protocol. Times are in milliseconds.
@@ -29,6 +31,7 @@ const (
 	AskPair     Kind = "pair"     // become the sender's primary
 	AskReach    Kind = "reach"    // only try the sender's addresses
 	AskSignpost Kind = "signpost" // answer a client's request
+	AskLogs     Kind = "logs"     // read this broker's logs for a cut
 )
 
 // Query is a question to a broker. It travels in a DescribeCluster request.
@@ -41,6 +44,29 @@ type Query struct {
 	Details bool           `json:",omitempty"` // list the saved tails and the receipt too
 	Order   Order          `json:",omitzero"`
 	Client  *ClientRequest `json:",omitempty"`
+	Logs    *ReadLogs      `json:",omitempty"`
+}
+
+// ReadLogs asks a leader for one of the two methods of cut.Copy.
+type ReadLogs struct {
+	Review   bool
+	Question cut.Question // without Review, only its window
+	Of       []LogToRead
+	Limit    time.Duration
+}
+
+// LogToRead names a log, which must still have a leader epoch.
+type LogToRead struct {
+	kafka.TopicIDPartition
+	Epoch kafka.LeaderEpoch
+	Index int // in the question
+}
+
+// LogReading is the answer about one LogToRead.
+type LogReading struct {
+	Ends    cut.Ends    `json:",omitzero"`
+	Verdict cut.Verdict `json:",omitzero"`
+	Error   string      `json:",omitempty"`
 }
 
 // ClientRequest is a question about leaders or coordinators that a signpost passes on.
@@ -60,6 +86,7 @@ type Answer struct {
 	State   pair.State
 	Serving bool  // this broker serves clients
 	Seen    int64 // the highest term that it has heard of
+	Now     int64 `json:",omitempty"` // its clock; 0.4.0 leaves it out
 	// Listener is the one that the query came in by, and Brokers have their addresses on it.
 	Listener string
 	Brokers  []Broker
@@ -82,6 +109,11 @@ type Answer struct {
 	Status   *Status     `json:",omitempty"`
 	Plan     *Plan       `json:",omitempty"`
 	Response []byte      `json:",omitempty"` // to a ClientRequest
+
+	Readings []LogReading `json:",omitempty"`
+	// These are as in a View.
+	Listed     int64 `json:",omitempty"`
+	OldBrokers bool  `json:"-"`
 }
 
 // Broker is a broker's address on one listener.
@@ -108,20 +140,23 @@ type Report struct {
 	// Level means that the whole ISR has exactly the leader's log, and that the leader had the
 	// state that the asking broker has. Settled means that the log is committed too, by enough
 	// replicas.
-	Level       bool   `json:",omitempty"`
-	Settled     bool   `json:",omitempty"`
-	BelowMinISR bool   `json:",omitempty"`
-	OnlySource  bool   `json:",omitempty"` // only a new copy from the source can repair it
-	Whole       bool   `json:",omitempty"` // all replicas are in the ISR
-	Compacted   bool   `json:",omitempty"` // so a replica that misses a rewind may lack keys
-	Resigned    bool   `json:",omitempty"` // it has truncated its log, and needs a new epoch
-	Rewound     bool   `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
-	Outdated    bool   `json:",omitempty"` // the source may have removed tombstones that it lacks
-	StartsLater bool   `json:",omitempty"` // than the source's log
-	Shrunk      bool   `json:",omitempty"` // it ends below its entry in Reached
-	Throttled   bool   `json:",omitempty"` // by a quota of the source, in the last minute
-	Truncated   int64  `json:",omitempty"` // when it last followed a source that had lost records
-	Problem     string `json:",omitempty"`
+	Level       bool           `json:",omitempty"`
+	Settled     bool           `json:",omitempty"`
+	BelowMinISR bool           `json:",omitempty"`
+	OnlySource  bool           `json:",omitempty"` // only a new copy from the source can repair it
+	Whole       bool           `json:",omitempty"` // all replicas are in the ISR
+	Compacted   bool           `json:",omitempty"` // so a replica that misses a rewind may lack keys
+	Resigned    bool           `json:",omitempty"` // it has truncated its log, and needs a new epoch
+	Rewound     bool           `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
+	Outdated    bool           `json:",omitempty"` // the source may have removed tombstones that it lacks
+	StartsLater bool           `json:",omitempty"` // than the source's log
+	Shrunk      bool           `json:",omitempty"` // it ends below its entry in Reached
+	Throttled   bool           `json:",omitempty"` // by a quota of the source, in the last minute
+	Truncated   int64          `json:",omitempty"` // when it last followed a source that had lost records
+	Problem     string         `json:",omitempty"`
+	Claim       Claim          `json:",omitzero"`
+	Cut         bool           `json:",omitempty"` // the log obeys the promotion's cut
+	Leader      kafka.BrokerID `json:"-"`          // set by the broker that receives this
 	// Forked is the fork of the last promotion, while the primary's log still shows it.
 	Forked *pair.Fork `json:",omitempty"`
 }
@@ -132,6 +167,7 @@ type Tail struct {
 	Partition   string
 	First, Last kafka.Offset
 	Path        string
+	Cut         bool `json:",omitempty"` // the last promotion's cut has saved it
 }
 
 // Command is a change for the active controller. It travels in an AlterPartition request.
@@ -149,6 +185,18 @@ type Command struct {
 	// These replace their lists, unless they are nil.
 	Receipt, Rewinds, Reached []pair.Fork
 	Catalog                   *Catalog // to be copied
+	Cut                       *Cutting `json:",omitempty"`
+}
+
+// Lists returns the argument of pair.State.WriteValues.
+func (c *Command) Lists() map[pair.List]any {
+	lists := pair.Values(map[pair.List][]pair.Fork{pair.Receipt: c.Receipt, pair.Rewinds: c.Rewinds, Reached: c.Reached})
+	if c.Cut != nil {
+		lists[pair.Cut] = c.Cut
+	} else if c.State.Role == pair.Standby {
+		lists[pair.Cut] = nil
+	}
+	return lists
 }
 
 // ErrUnsupported indicates that a node has ignored a Query or a Command.

@@ -68,6 +68,16 @@ type View struct {
 	Last *Catalog
 	// Reports has an entry for each partition, if it isn't nil.
 	Reports []Report
+	// OldBrokers is set if a broker of 0.4.0 has reported.
+	OldBrokers bool
+
+	// Unchanged is for how long the broker has seen this version of the state, and ThroughAge the
+	// same for its Through.
+	Unchanged, ThroughAge time.Duration
+	Clocks                Clocks // of the source
+	// Listed is a time of the source at which it had no partition that this cluster lacks, or 0.
+	Listed int64
+	Logs   Logs // those of the Reports
 }
 
 // Feeds reports whether a standby may copy from the cluster that gave an answer.
@@ -100,7 +110,7 @@ func Next(v *View) *Command {
 		s.Role, s.Term, s.Epoch = pair.Fenced, max(seen, s.Term), max(s.Epoch, p.Epoch)
 		return &Command{State: &s, Why: "the peer was promoted"}
 	case s.Role == pair.Promoting:
-		return finishPromotion(v)
+		return nextOfPromotion(v)
 	case s.Role != pair.Primary && s.Role != pair.Frozen:
 		return nil
 	}
@@ -112,7 +122,9 @@ func nextOfPrimary(v *View) *Command {
 	follows := p.Role == pair.Standby && p.Term == s.Term
 	switch frozen := s.Role == pair.Frozen; {
 	case frozen && follows && p.Ready && p.Switch == s.Switch:
-		return demote(s, s.Term+1, v.Now.UnixMilli(), "the standby has everything, and takes over")
+		c := demote(s, s.Term+1, v.Now.UnixMilli(), "the standby has everything, and takes over")
+		c.State.Through.All = v.Now.UnixMilli()
+		return c
 	case frozen && v.Waited >= FreezeLimit:
 		s.Role = pair.Primary
 		return &Command{State: &s, Renew: true, Why: "the switch took too long"}
@@ -130,7 +142,7 @@ func nextOfPrimary(v *View) *Command {
 
 func demote(s pair.State, term, complete int64, why string) *Command {
 	s.Role, s.Term, s.Switch, s.Ready, s.Complete, s.Filling = pair.Standby, term, 0, false, complete, false
-	s.Doubted = 0
+	s.Doubted, s.Through = 0, pair.Through{Tracked: true}
 	forgetSource(&s)
 	return &Command{State: &s, Renew: true, Receipt: []pair.Fork{}, Rewinds: []pair.Fork{}, Why: why}
 }
@@ -140,6 +152,9 @@ func nextOfStandby(v *View) *Command {
 		return c
 	}
 	if c := tendCopies(v); c != nil {
+		return c
+	}
+	if c := storeThrough(v); c != nil {
 		return c
 	}
 	return followCatalog(v)
@@ -226,7 +241,7 @@ func tendCopies(v *View) *Command {
 	case len(c.Rewinds) != len(rewinds):
 	case due && rewinds == nil && hasAllPartitions(v):
 		c.Rewinds, s.Complete, s.Filling, s.Source = nil, complete, false, v.Peer.Mark(s)
-		c.Reached = reached(v)
+		c.Reached, s.Through = reached(v), v.through()
 	case c.Resigned != nil:
 		c.Rewinds = nil
 	default:
@@ -258,32 +273,6 @@ func hasAllPartitions(v *View) bool {
 // shows that an old copy differs.
 func restart(r Report) pair.Fork {
 	return pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch, SourceEnd: pair.UnknownEnd}
-}
-
-func finishPromotion(v *View) *Command {
-	if v.Reports == nil {
-		return nil
-	}
-	s := v.State
-	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Reached: []pair.Fork{}, Why: "the promotion is complete"}
-	for _, r := range v.Reports {
-		if !r.Settled && v.Waited < settleLimit {
-			return nil
-		}
-		if r.End == pair.UnknownEnd {
-			r.LastEpoch = s.Epoch - 1
-		}
-		r.Unsettled = !r.Settled
-		c.Receipt = append(c.Receipt, r.Fork)
-		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.
-		if s.Kafka && r.Producer >= s.ProducerBase && r.Producer < 1<<62 {
-			s.FirstProducer = max(s.FirstProducer, baseAbove(r.Producer))
-		}
-	}
-	if s.Role, s.Promotion.Producer = pair.Primary, s.FirstProducer; s.Detaching {
-		s.Role, s.Detaching = pair.None, false
-	}
-	return c
 }
 
 // noteBrokers stores the peer's addresses, so that the link outlives those that the operator gave.

@@ -20,6 +20,8 @@ type Order struct {
 	Address []string // those under which the source reaches this cluster
 	Polls   bool
 	Force   bool
+	// LeaveOut has topics and partitions that must not hold a promotion's cut back.
+	LeaveOut []string `json:",omitempty"`
 	// Confirmed carries the plan out, if Role and Term are still those that it was shown for.
 	Confirmed bool
 	Role      pair.Role
@@ -117,6 +119,7 @@ func (p *planner) follow(id kafka.UUID) *Command {
 		Pair: id, Peer: source.Cluster, Addresses: p.order.Source, Kafka: c.Kafka, Polls: c.Hidden,
 		ProducerBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
 	}}
+	s.Through.Tracked = true
 	for a := range p.Image.ACLs() {
 		if !slices.Contains(c.ACLs, rule(a)) {
 			s.OwnACLs = append(s.OwnACLs, a.ID)
@@ -288,7 +291,7 @@ func (p *planner) promote(id kafka.UUID) *Command {
 		return p.wrongRole("the standby")
 	}
 	p.warnOfSource()
-	add(&p.Steps, "Stop copying, abort the open transactions, and serve clients.")
+	add(&p.Steps, "Stop copying, abort the open transactions and those after the cut, and serve clients.")
 	return p.beginPromotion(s.Kafka)
 }
 
@@ -344,7 +347,7 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		s.Term++
 	}
 	s.Promotion = pair.Promotion{Term: s.Term, Time: p.Now.UnixMilli()}
-	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}}
+	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s)}
 }
 
 func (p *planner) rejoin() *Command {
@@ -437,7 +440,7 @@ func (p *planner) detach() *Command {
 		s.Role = pair.None
 		return &Command{State: &s}
 	case pair.Standby, pair.Fenced:
-		add(&p.Steps, "Stop copying, abort the open transactions, and make this an ordinary cluster. It can't rejoin.")
+		add(&p.Steps, "Stop copying, abort the open transactions and those after the cut, and make this an ordinary cluster. It can't rejoin.")
 		return p.beginPromotion(true)
 	}
 	return p.wrongRole("it when that has ended")

@@ -195,7 +195,7 @@ func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
 }
 
 func TestUnsettledForkIsUncertain(t *testing.T) {
-	c := finishPromotion(&View{Waited: settleLimit, Reports: []Report{{Settled: true}, {}}})
+	c := finishPromotion(&View{Image: imageOf(t), Unchanged: settleLimit, Reports: []Report{{Settled: true}, {}}}, nil)
 	if !c.Receipt[0].Certain() || c.Receipt[1].Certain() {
 		t.Errorf("got %+v", c.Receipt)
 	}

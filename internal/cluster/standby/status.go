@@ -31,6 +31,8 @@ type Status struct {
 	Problems, Notes []string
 	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
 	Receipt         []Line   `json:",omitempty"`
+	// Cut describes the cut of that promotion, and Doubts what it may have torn.
+	Cut, Doubts []string `json:",omitempty"`
 }
 
 // Line is a line of a receipt.
@@ -120,6 +122,9 @@ func Describe(v *View) *Status {
 	case v.Peer.Unreached != "":
 		add(&out.Problems, "The peer can't reach this cluster: %s.", v.Peer.Unreached)
 	}
+	if s.Cutting() {
+		out.Problems = append(out.Problems, describeCutting(v)...)
+	}
 	if s.Role == pair.Standby {
 		out.describeCopy(v)
 	}
@@ -155,7 +160,7 @@ func (s *Status) describeCopy(v *View) {
 	c := v.Peer.Catalog
 	s.Problems = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c))
 	s.Notes = append(s.Notes, notes(v, v.State, c)...)
-	s.Warnings = append(s.Warnings, openResources(v, c)...)
+	s.Warnings = slices.Concat(s.Warnings, openResources(v, c), v.clockWarning())
 	var missing, offline []string
 	for _, t := range c.Topics {
 		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
@@ -217,13 +222,7 @@ func (v *View) partitions(match func(Report) bool) (names []string) {
 func Lost(f pair.Fork) int64 { return max(max(f.SourceEnd, 0)-f.End, 0) }
 
 // Name returns a partition's name for people.
-func Name(img *metadata.Image, p kafka.TopicIDPartition) string {
-	name := p.TopicID.String()
-	if t := img.TopicByID(p.TopicID); t != nil {
-		name = t.Name
-	}
-	return fmt.Sprintf("%s-%d", name, p.Partition)
-}
+func Name(img *metadata.Image, p kafka.TopicIDPartition) string { return NameOf(img, p).String() }
 
 const tieredRefused = "Topics with remote.storage.enable=true can't be copied: %s."
 

@@ -135,7 +135,7 @@ func (r *Runner[S]) writeMarker(now time.Time, m coordinator.Marker) error {
 	if m.Committed {
 		kind = record.Commit
 	}
-	batch := record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), m.Producer, m.Epoch, record.Marker{Type: kind, CoordinatorEpoch: m.CoordinatorEpoch})
+	batch := record.MarkerBatch(0, kafka.NoLeaderEpoch, cmp.Or(m.Time, now.UnixMilli()), m.Producer, m.Epoch, record.Marker{Type: kind, CoordinatorEpoch: m.CoordinatorEpoch})
 	// A marker that can't be committed must not wait, because the markers of other transactions
 	// come over the same connection.
 	if _, err := r.append(now, batch, replica.AppendOptions{Acks: -1, TransactionVersion: m.Version}); err != nil {
@@ -177,7 +177,11 @@ func (r *Runner[S]) flush(now time.Time) error {
 // append appends one batch. After ErrEnded, the batch may or may not be in the log; after any other
 // error, it isn't.
 func (r *Runner[S]) append(now time.Time, batch []byte, o replica.AppendOptions) (storage.Appended, error) {
-	check := r.at.Log().Config().Validation(r.at.Partition(), record.Coordinator, now)
+	stamped := now
+	if b := record.Batch(batch); b.Control() { // a marker may have the time of an old decision
+		stamped = time.UnixMilli(b.MaxTimestamp())
+	}
+	check := r.at.Log().Config().Validation(r.at.Partition(), record.Coordinator, stamped)
 	v, err := record.Validate(batch, &check)
 	if err != nil {
 		return storage.Appended{}, err

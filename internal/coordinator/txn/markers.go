@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -19,6 +20,8 @@ type Markers struct {
 	CoordinatorEpoch int32
 	Version          int16 // transaction.version of the request that ended the transaction
 	Partitions       []kafka.TopicPartition
+	// Time is the timestamp that all these markers must have, or 0; see stampsMarkers.
+	Time int64
 	// decision is the record that decided the transaction.
 	decision *schema.TransactionLogValue
 }
@@ -66,11 +69,29 @@ func partitionsOf(v *schema.TransactionLogValue) (all []kafka.TopicPartition) {
 	return all
 }
 
+// stampsMarkers reports whether a transaction's markers get the time of its decision. An old
+// client's transactions share an epoch, so a standby's cut can only tell them apart by their times.
+func (s *Shard) stampsMarkers(v *schema.TransactionLogValue) bool {
+	return v.ClientTransactionVersion < 2 && pair.Text(s.image) != ""
+}
+
+// decisionTime returns a time after the producer's previous decision, unless a clock was far ahead.
+func (s *Shard) decisionTime(now time.Time, t *transaction, next *schema.TransactionLogValue) int64 {
+	if s.stampsMarkers(next) && t.decided < now.Add(time.Minute).UnixMilli() {
+		return max(now.UnixMilli(), t.decided+1)
+	}
+	return now.UnixMilli()
+}
+
 func (s *Shard) send(t *transaction, partitions []kafka.TopicPartition) {
+	var stamp int64
+	if s.stampsMarkers(t.value) {
+		stamp = t.value.TransactionLastUpdateTimestampMs
+	}
 	s.markers = append(s.markers, Markers{
 		TransactionalID: t.id, Producer: t.value.ProducerID, Epoch: t.value.ProducerEpoch, Committed: t.state() == PrepareCommit,
 		CoordinatorEpoch: int32(s.opts.Epoch), Version: t.value.ClientTransactionVersion, Partitions: partitions,
-		decision: t.value,
+		Time: stamp, decision: t.value,
 	})
 }
 

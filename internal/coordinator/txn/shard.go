@@ -105,6 +105,9 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	old := t.value
 	t.value, t.previous, t.lastEpoch = v, v.PreviousProducerID, kafka.NoProducerEpoch
 	t.unmarked, t.failed, t.epochExhausted = nil, nil, false
+	if t.preparing() {
+		t.decided = v.TransactionLastUpdateTimestampMs
+	}
 	if s.image == nil {
 		t.loadedEnd = from.Offset + 1
 		return

@@ -54,6 +54,8 @@ type transaction struct {
 	// response, and otherwise -1. No record contains it, so such a retry fails after the shard has
 	// been reloaded, as in Kafka.
 	lastEpoch kafka.ProducerEpoch
+	// decided is the time in the last Prepare… record.
+	decided int64
 	// loadedEnd is the offset after the last record that the shard found when it loaded the log.
 	loadedEnd kafka.Offset
 	// unmarked contains the partitions that still need a marker. It is nil unless the state is

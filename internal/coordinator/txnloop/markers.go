@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -153,6 +154,9 @@ func (m *Markers) send(to kafka.BrokerID, markers []marker) {
 		r := kmsg.NewWriteTxnMarkersRequestMarker()
 		r.ProducerID, r.ProducerEpoch, r.Committed = t.Producer, t.Epoch, t.Committed
 		r.CoordinatorEpoch, r.TransactionVersion = t.CoordinatorEpoch, int8(t.Version)
+		if t.Time != 0 {
+			extension.DecisionTime.SetJSON(&r.UnknownTags, t.Time)
+		}
 		for _, p := range t.Partitions {
 			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != p.Topic {
 				rt := kmsg.NewWriteTxnMarkersRequestMarkerTopic()

@@ -41,6 +41,7 @@ var (
 	StandbyQuery    = field("DescribeCluster", 18610)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
+	DecisionTime    = field("WriteTxnMarkers, marker", 18610)
 )
 
 // Names with a special meaning in Kafka's own fields.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -30,6 +31,18 @@ type Fork struct {
 	// Damaged means that the copy has damaged or missing records below End. In a rewind, it says
 	// that this is the reason, and that the source's log was found intact.
 	Damaged bool `json:"Damaged,omitempty"`
+	// Rewritten counts the offsets before End that the cut has appended again. SharedEpoch is then
+	// the epoch of the record before them.
+	Rewritten   int64             `json:"Rewritten,omitempty"`
+	SharedEpoch kafka.LeaderEpoch `json:"SharedEpoch,omitempty"`
+}
+
+// Shared returns the fork as the old primary must see it: where the two logs begin to differ.
+func (f Fork) Shared() Fork {
+	if f.Rewritten > 0 {
+		f.End, f.LastEpoch, f.Rewritten, f.SharedEpoch = f.End-f.Rewritten, f.SharedEpoch, 0, 0
+	}
+	return f
 }
 
 // Certain reports whether the promoted cluster has had all records below End.
@@ -38,7 +51,7 @@ func (f Fork) Certain() bool { return f.End != UnknownEnd && !f.Unsettled }
 // UnknownEnd is above every offset, so only the epochs decide what belongs to the copy.
 const UnknownEnd = math.MaxInt64
 
-// List is a list of forks in the metadata.
+// List is a value in the metadata that may be large. Most are lists of forks.
 type List string
 
 const (
@@ -46,6 +59,8 @@ const (
 	Receipt List = "receipt"
 	// Rewinds has the partitions that a standby must truncate to a fork before it copies them.
 	Rewinds List = "rewinds"
+	// Cut has a standby.Cutting from the order of a promotion on, for as long as the Receipt lasts.
+	Cut List = "cut"
 )
 
 // pieceBytes is below the 32,767 bytes that a config's value may have.
@@ -63,10 +78,18 @@ func (l List) key(generation int64, piece int) string {
 	return fmt.Sprintf("%s%s/%d/%d", piecePrefix, l, generation, piece)
 }
 
-// Read decodes the list. Don't call it for each partition.
+// Read decodes a list of forks. Don't call it for each partition.
 func (l List) Read(img *metadata.Image) (forks []Fork) {
+	if !l.Decode(img, &forks) {
+		return nil
+	}
+	return forks
+}
+
+// Decode decodes the list's JSON into v. It returns false if there is none, or if it is malformed.
+func (l List) Decode(img *metadata.Image, v any) bool {
 	if !strings.Contains(Text(img), string(l)) {
-		return nil // most lists are empty, and then the state needn't be decoded
+		return false // most lists are empty, and then the state needn't be decoded
 	}
 	var b []byte
 	pieces := Of(img).Lists[l]
@@ -74,10 +97,7 @@ func (l List) Read(img *metadata.Image) (forks []Fork) {
 		text, _ := img.ConfigValue(Resource, l.key(pieces.Generation, i))
 		b = append(b, text...)
 	}
-	if b == nil || json.Unmarshal(b, &forks) != nil {
-		return nil
-	}
-	return forks
+	return b != nil && json.Unmarshal(b, v) == nil
 }
 
 // Write returns the records that store the state and replace the lists that are not nil. It sets
@@ -86,21 +106,44 @@ func (l List) Read(img *metadata.Image) (forks []Fork) {
 // A list may be larger than a batch, and the controller may fail after any batch. So new pieces get
 // keys that the old state doesn't name, and the state's record switches all lists at once. Unused
 // pieces are deleted after it, including those that a failed controller has left.
-func (s *State) Write(img *metadata.Image, lists map[List][]Fork) (out []*schema.ConfigRecord) {
+func (s *State) Write(img *metadata.Image, lists map[List][]Fork) []*schema.ConfigRecord {
+	return s.WriteValues(img, Values(lists))
+}
+
+// Values converts the argument of Write to that of WriteValues.
+func Values(lists map[List][]Fork) map[List]any {
+	values := map[List]any{}
+	for l, forks := range lists { // in any order
+		if len(forks) > 0 {
+			values[l] = forks
+		} else if forks != nil {
+			values[l] = nil
+		}
+	}
+	return values
+}
+
+// WriteValues is Write for any plain values. nil deletes a list.
+func (s *State) WriteValues(img *metadata.Image, values map[List]any) (out []*schema.ConfigRecord) {
 	s.Lists = map[List]Pieces{}
 	maps.Copy(s.Lists, Of(img).Lists)
-	for _, l := range slices.Sorted(maps.Keys(lists)) {
-		if forks := lists[l]; len(forks) > 0 {
-			pieces := Pieces{Generation: s.Lists[l].Generation + 1}
-			b, _ := json.Marshal(forks) // never fails for plain values, and is ASCII
-			for piece := range slices.Chunk(b, pieceBytes) {
-				out = append(out, set(l.key(pieces.Generation, pieces.Count), new(string(piece))))
-				pieces.Count++
-			}
-			s.Lists[l] = pieces
-		} else if forks != nil {
+	for _, l := range slices.Sorted(maps.Keys(values)) {
+		if values[l] == nil {
 			delete(s.Lists, l)
+			continue
 		}
+		pieces := Pieces{Generation: s.Lists[l].Generation + 1}
+		b, _ := json.Marshal(values[l]) // never fails for plain values
+		for len(b) > 0 {
+			n := min(len(b), pieceBytes)
+			for n < len(b) && !utf8.RuneStart(b[n]) {
+				n--
+			}
+			out = append(out, set(l.key(pieces.Generation, pieces.Count), new(string(b[:n]))))
+			b = b[n:]
+			pieces.Count++
+		}
+		s.Lists[l] = pieces
 	}
 	return append(append(out, s.Record()), s.unusedPieces(img)...)
 }

@@ -27,7 +27,7 @@ const (
 	Primary   Role = "primary"
 	Frozen    Role = "frozen" // a primary that takes no writes, during a planned switch
 	Standby   Role = "standby"
-	Promoting Role = "promoting" // it has stopped copying, and aborts open transactions
+	Promoting Role = "promoting" // it has stopped copying, and ends the source's transactions
 	Fenced    Role = "fenced"    // a former primary, which may have records that the new one lacks
 	Unknown   Role = "unknown"   // this release can't read the state, so it serves nobody
 )
@@ -78,12 +78,29 @@ type State struct {
 	Doubted int64 `json:"Doubted,omitempty"`
 	// Filling means that the copy has not been complete since it began, or since a part of it was
 	// truncated. It may then lack records of any age.
-	Filling bool `json:"Filling,omitempty"`
+	Filling bool    `json:"Filling,omitempty"`
+	Through Through `json:"Through,omitzero"`
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
 	OwnACLs []kafka.UUID `json:"OwnACLs,omitempty"`
 
 	// Lists locates the lists that are not empty. Only Write sets it.
 	Lists map[List]Pieces `json:"Lists,omitempty"`
+}
+
+// Cutting reports whether a promotion has yet to apply its cut. Until then no leader appends.
+func (s *State) Cutting() bool { return s.Role == Promoting && s.Promotion.Cutting }
+
+// Through has times up to which a standby's copies are complete and committed, by the source's
+// clocks. It is zero under a controller of 0.4.0.
+type Through struct {
+	Tracked   bool  `json:"Tracked"`
+	All       int64 `json:"All"`
+	Decisions int64 `json:"Decisions"` // for __transaction_state
+	// Kept is the earliest time of a cut. The standby may have deleted or compacted what an
+	// earlier one would need.
+	Kept int64 `json:"Kept"`
+	// Own is set in the promotion of a former primary that has copied nothing since.
+	Own bool `json:"Own,omitempty"`
 }
 
 // Mark is a point in the history of a cluster's metadata.
@@ -114,6 +131,10 @@ type Promotion struct {
 	// Records with a lower leader epoch, and producers with a lower ID, are from before it.
 	Epoch    kafka.LeaderEpoch `json:"Epoch"`
 	Producer kafka.ProducerID  `json:"Producer"`
+	// Cutting is set until the logs obey the cut. The batches that it has rewritten have leader
+	// epochs from CutEpoch on, and below Epoch.
+	Cutting  bool              `json:"Cutting,omitempty"`
+	CutEpoch kafka.LeaderEpoch `json:"CutEpoch,omitempty"`
 }
 
 // Text returns the encoded state, which is a cheap way to notice a change.

@@ -59,8 +59,10 @@ type Options struct {
 
 // Agent is safe for concurrent use, but each job may only run once at a time.
 type Agent struct {
-	o      Options
-	polled map[kafka.TopicIDPartition]*polled // belongs to PollOffsets
+	o          Options
+	polled     map[kafka.TopicIDPartition]*polled // belongs to PollOffsets
+	clocksRead time.Time                          // belongs to ReadClocks
+	stable     stableOffsets                      // belongs to Drive
 
 	mu       sync.Mutex
 	known    known
@@ -75,6 +77,8 @@ type known struct {
 	since   time.Time                         // of the role, and of the attempt at a switch
 	catalog func() (*standby.Catalog, string) // of image, with its digest
 	failure error                             // of the last command
+	// changed is when the state has last changed, and throughChanged the same for its Through.
+	changed, throughChanged time.Time
 	contact
 }
 
@@ -85,6 +89,8 @@ type contact struct {
 	unreached     error
 	last          *standby.Catalog // outlasts peer
 	mark          pair.Mark        // of last
+	listing       listing          // of last
+	clocks        standby.Clocks   // nil until they were asked for
 	address       string           // that peer came from
 	chosen        time.Time        // when that was chosen, or last had newer metadata
 }
@@ -126,9 +132,15 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	if s.Role != k.state.Role || s.Switch != k.state.Switch {
 		k.since, a.arrived = a.o.Now(), map[[sha256.Size]byte]bool{}
 	}
+	if s.Version != k.state.Version {
+		k.changed = a.o.Now()
+	}
+	if s.Through != k.state.Through {
+		k.throughChanged = a.o.Now()
+	}
 	beginsToCopy := s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term)
 	if a.progress == nil || beginsToCopy {
-		a.progress, k.last = map[kafka.TopicIDPartition]progress{}, nil
+		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]progress{}, nil, nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
 	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
@@ -219,6 +231,7 @@ func (a *Agent) view(k *known) *standby.View {
 	return &standby.View{
 		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
 		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last, Cluster: a.o.Cluster,
+		Unchanged: now.Sub(k.changed), ThroughAge: now.Sub(k.throughChanged), Clocks: k.clocks,
 	}
 }
 
@@ -226,11 +239,13 @@ func (k *known) query(kind standby.Kind) standby.Query {
 	return standby.Query{Kind: kind, Pair: k.state.Pair, Term: k.state.Term}
 }
 
-// Drive carries out this broker's rewinds. On the first active broker, and on any that has heard of
-// a later term or of a fork, it then takes the cluster's next step.
+// Drive carries out this broker's rewinds and cuts. On the first active broker, and on any that has
+// heard of a later term or of a fork, it then takes the cluster's next step.
 func (a *Agent) Drive() {
 	a.rewind()
+	a.cutLogs(new(a.snapshot()))
 	k := a.snapshot()
+	a.releaseCleaners(&k)
 	var err error
 	forked := k.peer != nil && k.peer.Course == standby.Forked
 	if first(k.image) == a.o.ID || k.seen > k.state.Term || forked {
@@ -267,8 +282,15 @@ func (a *Agent) next(k *known) *standby.Command {
 	if v.AwaitsEnds() {
 		v.Peer, v.Unreached = a.askPeer(k, k.address, standby.AskCluster)
 	}
-	v.Reports = a.gather(k, false).Reports
+	a.addReports(k, v, cutReadLimit)
 	return standby.Next(v)
+}
+
+// addReports adds what the leaders know to a view. Reading their logs ends after a limit.
+func (a *Agent) addReports(k *known, v *standby.View, limit time.Duration) {
+	all := a.gather(k, false)
+	v.Reports, v.Listed, v.OldBrokers = all.Reports, all.Listed, all.OldBrokers
+	v.Logs = a.logsOf(k, all.Reports, limit)
 }
 
 // command returns the state after a command.

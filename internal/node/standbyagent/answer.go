@@ -25,12 +25,16 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	case standby.AskCurrent:
 		state, err = a.command(&standby.Command{})
 	case standby.AskReceipt:
-		out.Receipt = pair.Receipt.Read(k.image)
+		for _, f := range pair.Receipt.Read(k.image) {
+			out.Receipt = append(out.Receipt, f.Shared())
+		}
 		if slices.ContainsFunc(out.Receipt, func(f pair.Fork) bool { return !f.Certain() }) {
 			out.Reports = a.gather(&k, false).Reports
 		}
 	case standby.AskBroker:
 		return a.report(&k, q.Details)
+	case standby.AskLogs:
+		return &standby.Answer{Readings: a.readLogs(q.Logs)}
 	case standby.AskCluster:
 		out = a.gather(&k, false)
 	case standby.AskStatus:
@@ -57,6 +61,7 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	out.Listener, out.Brokers = listener, brokersOn(k.image, listener)
 	out.Processes, out.Followed = standby.Processes(k.image), k.followed()
 	out.Oldest, out.Newest = k.image.Provenance().Offset, k.image.Provenance().Offset
+	out.Now = a.o.Now().UnixMilli()
 	return out
 }
 
@@ -90,6 +95,9 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 		for _, f := range pair.Receipt.Read(k.image) {
 			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
+		if c := standby.CuttingOf(k.image); c != nil {
+			s.Cut, s.Doubts = c.Sentences(), c.Doubts
+		}
 	}
 	return &standby.Answer{Status: s, Tails: all.Tails}
 }
@@ -117,7 +125,8 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 		return nil, s, cmp.Or(err, standby.ErrChanged)
 	}
 	v, source := a.view(k), a.probe(k, o)
-	v.Peer, v.Unreached, v.Reports = source.peer, source.unreached, a.gather(k, false).Reports
+	v.Peer, v.Unreached = source.peer, source.unreached
+	a.addReports(k, v, planReadLimit)
 	v.Now = a.o.Now()
 	plan, c := standby.Decide(v, o, a.o.NewID())
 	pairs := c != nil && o.Verb == standby.Follow && !c.State.Kafka

@@ -58,7 +58,9 @@ type Copier struct {
 	session, epoch int32
 	sent           time.Time // of the last request
 	rounds         int
-	refreshed      int // the last round that has asked for the catalog
+	refreshed      int          // the last round that has asked for the catalog
+	askAt          time.Time    // of the next askNewLeaders
+	lead           standby.Lead // of the source's clocks
 }
 
 type part struct {
@@ -68,6 +70,7 @@ type part struct {
 	inSession, resend bool
 	last              replica.Fetched // the source's offsets; a session repeats them only if they change
 	retry             time.Time
+	established       established
 }
 
 // Sources returns the brokers that need a Copier.
@@ -91,7 +94,7 @@ func (c *Copier) Step() bool {
 	}
 	c.assign(&k)
 	sent := c.a.o.Now()
-	c.sent = sent
+	c.sent, c.lead = sent, k.clocks.Range()
 	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
 	// A switch needs the log starts now, and a session reports those of idle partitions late.
 	if k.peer.State.Role == pair.Frozen {
@@ -134,8 +137,12 @@ func (c *Copier) Step() bool {
 		case resp.ThrottleTimeMs > 0:
 			c.a.track(idOf(p.Replica), func(x *progress) { x.throttled = sent })
 		case p.last.HighWatermark >= 0:
-			c.advance(p, sent.UnixMilli())
+			c.advance(&k, p, sent.UnixMilli())
+			c.noteClaim(&k, p)
 		}
+	}
+	if k.state.Switch == 0 {
+		c.askNewLeaders(k.address)
 	}
 	return true
 }
@@ -227,6 +234,8 @@ func (c *Copier) settle(p *part, err error) {
 		p.retry = c.a.o.Now().Add(fetchWait)
 	case err != nil && !errors.Is(err, replica.ErrSuperseded):
 		p.retry = c.a.o.Now().Add(retryAfter)
+	case p.last.HighWatermark < 0: // the log was truncated, and this session wouldn't repeat the offsets
+		c.epoch = 0
 	}
 }
 
@@ -271,7 +280,10 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 	if config.Compact && c.mayLackTombstones(k, p, gap, config.DeleteRetention.Milliseconds()) {
 		return errOutdated
 	}
-	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: q.LogStartOffset})
+	if gap {
+		c.noteThinned(p)
+	}
+	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: c.startToFollow(k, p, q.LogStartOffset)})
 }
 
 // refresh gives k a catalog that is newer than the last response. Kafka's takes too long to read.
@@ -329,10 +341,10 @@ func compacted(records []byte, next kafka.Offset) bool {
 }
 
 // advance records how far a partition is, and follows the log start once that is committed here.
-func (c *Copier) advance(p *part, sent int64) {
+func (c *Copier) advance(k *known, p *part, sent int64) {
 	log := p.Log()
-	if min(p.last.LogStart, log.HighWatermark()) > log.LogStartOffset() {
-		_ = p.Take(c.a.o.Now(), p.at, p.last) // the next round tries again
+	if start := c.startToFollow(k, p, p.last.LogStart); min(start, log.HighWatermark()) > log.LogStartOffset() {
+		_ = p.Take(c.a.o.Now(), p.at, replica.Fetched{LogStart: start}) // the next round tries again
 	}
 	c.a.track(idOf(p.Replica), func(x *progress) {
 		// The Copier of an earlier leader may fail late, and a session omits idle partitions.
@@ -373,5 +385,6 @@ func (c *Copier) restart(k *known, as kafka.BrokerID, p *part) error {
 	case q.Offset > p.at.Offset && p.at.Offset > 0:
 		c.a.o.Log.Warn("the source has deleted records before they were copied", "partition", tp.String(), "first", p.at.Offset, "last", q.Offset-1)
 	}
+	c.noteThinned(p)
 	return p.StartAt(c.a.o.Now(), p.at, q.Offset)
 }

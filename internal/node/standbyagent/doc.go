@@ -2,6 +2,6 @@
 // decides on, and copies the source's logs.
 //
 // It starts no goroutine and has no clock. Its jobs are methods that do one round and block only in
-// the Network: Watch, Drive, PollOffsets, Copier.Step and Answer. Package standbyloop gives each a
-// goroutine, and the simulator a coroutine. Start with agent.go.
+// the Network: Watch, Drive, ReadClocks, PollOffsets, Copier.Step and Answer. Package standbyloop
+// gives each a goroutine, and the simulator a coroutine. Start with agent.go.
 package standbyagent

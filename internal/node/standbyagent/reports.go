@@ -1,6 +1,7 @@
 package standbyagent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,6 +33,8 @@ type progress struct {
 	attempts           int   // that have stopped since it was complete
 	outdated           bool  // it should start again now
 	problem            string
+	claim              claim
+	rewrite            rewrite
 }
 
 // stop is where a copy has stopped. The pause doubles, because each attempt is saved to a file.
@@ -106,7 +109,10 @@ func (a *Agent) rewind() {
 	all, version := a.o.Replicas().Standings()
 	for _, s := range all {
 		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
-			a.track(f.TopicIDPartition, func(p *progress) { p.outdated, p.stop, p.complete, p.targetAt = false, nil, 0, 0 })
+			a.track(f.TopicIDPartition, func(p *progress) {
+				p.outdated, p.stop, p.complete, p.targetAt = false, nil, 0, 0
+				p.claim = claim{}
+			})
 			if !rewound(s, f) {
 				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, shared(s, f)))
 			}
@@ -121,6 +127,11 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	if version != k.state.Version {
 		out.State.Version = -1
 	}
+	out.Now, out.Listed = a.o.Now().UnixMilli(), k.listed()
+	var sources map[kafka.TopicID]*standby.Topic
+	if k.last != nil {
+		sources = k.last.ByID()
+	}
 	for _, s := range all {
 		r := a.reportOf(k, s.Replica, s.Offset)
 		r.Start, r.Level, r.BelowMinISR = s.LogStart, s.Level, s.BelowMinISR
@@ -130,8 +141,9 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 			r.Rewound = rewound(s, f)
 		}
 		if p := k.state.Promotion; k.state.Role == pair.Primary && p.Term == k.state.Term {
-			r.Forked = forkInLog(s, p.Epoch)
+			r.Forked = forkInLog(s, cmp.Or(p.CutEpoch, p.Epoch))
 		}
+		a.reportCut(k, s, sources[r.TopicID], &r)
 		if k.state.Role == pair.Promoting && k.state.Kafka {
 			for _, p := range s.Log().Producers() {
 				r.Producer = max(r.Producer, p.ProducerID)
@@ -147,9 +159,10 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	problem("reach the peer", k.unreached)
 	problem("take the next step", k.failure)
 	if tails {
+		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
 		for _, r := range a.o.Replicas().All() {
 			problem("list saved records", storage.SavedTails(r.Log(), func(path string, first, last kafka.Offset) {
-				out.Tails = append(out.Tails, standby.Tail{Broker: a.o.ID, Partition: r.Partition().String(), First: first, Last: last, Path: path})
+				out.Tails = append(out.Tails, standby.Tail{Broker: a.o.ID, Partition: r.Partition().String(), First: first, Last: last, Path: path, Cut: ofCut.Includes(path)})
 			}))
 		}
 	}
@@ -181,9 +194,12 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 		}
 	})
 	out, newest := &standby.Answer{Reports: []standby.Report{}}, map[kafka.TopicIDPartition]standby.Report{}
-	for _, b := range answers {
+	for i, b := range answers {
+		out.Listed = max(out.Listed, b.Listed)
+		out.OldBrokers = out.OldBrokers || (b.State.Version != 0 && b.Now == 0)
 		out.Tails, out.Problems = append(out.Tails, b.Tails...), append(out.Problems, b.Problems...)
 		for _, r := range b.Reports {
+			r.Leader = ids[i]
 			if b.State.Version != k.state.Version {
 				r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false
 			}

@@ -31,6 +31,7 @@ func (a *Agent) Watch() (changed bool) {
 	} else if a.Withheld(&s) && k.seen <= s.Term {
 		kind = standby.AskCurrent // a broker's own image may lack the promotion
 	}
+	asked := a.o.Now()
 	next := a.reach(&k, kind)
 	if (next.peer == nil) != (k.peer == nil) || k.unreached == errNotAsked {
 		a.logContact(&s, next.unreached)
@@ -42,6 +43,7 @@ func (a *Agent) Watch() (changed bool) {
 		k.peer, k.unreached, k.address, k.chosen = next.peer, next.unreached, next.address, next.chosen
 		if standby.Feeds(k.peer, k.state) {
 			k.last, k.mark = k.peer.Catalog, k.peer.Mark(k.state)
+			k.listing = k.listing.next(asked, k.peer.Newest)
 		}
 		if kind == standby.AskCurrent && k.peer != nil && k.peer.Confirms(k.image, s) {
 			k.vouched = s.Term

@@ -33,7 +33,7 @@ type Options struct {
 // The values are guesses.
 const (
 	urgentPause = 15 * time.Millisecond
-	watchPause  = 250 * time.Millisecond
+	watchPause  = 100 * time.Millisecond // a cut is no newer than the last list of topics
 	drivePause  = time.Second
 	// fetchPause is the shortest time between two fetches. It makes them fewer and larger.
 	fetchPause = 10 * time.Millisecond
@@ -92,6 +92,7 @@ func (l *Loop) Apply(image *metadata.Image, changed bool) {
 	})
 	l.repeat(l.drive, drivePause, l.Drive)
 	l.repeat(nil, drivePause, l.PollOffsets)
+	l.repeat(nil, watchPause, l.ReadClocks)
 }
 
 func signal(c chan struct{}) {

@@ -6,6 +6,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // saveTail saves the records from offset on, which a follower at p is about to truncate, if any of
@@ -20,6 +21,10 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 	newer := p.LastEpoch > p.LeaderEpoch // the metadata knows nothing of these records
 	if !r.isAt(p) || offset >= p.Offset {
 		return nil
+	}
+	if files, cutting := r.cutFiles(); cutting { // rule 1 in standby_cut.go
+		_, err := files.Save(offset, func(record.Batch) bool { return true })
+		return err
 	}
 	worthSaving := doubted || newer || r.mayBeCommitted(log, offset)
 	if !worthSaving {

@@ -27,6 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // inheritance says which transactions a leader has yet to end. It is immutable.
@@ -203,11 +204,12 @@ func (r *Replica) outcome(in *inheritance, p producer.Description) (o kept.Outco
 			return o, "its topic was deleted"
 		}
 	}
-	// A promotion commits none, because the copy may lack some of their records.
 	if ro := in.promoted; ro != nil {
 		ownProducer := ro.mode == open && p.ProducerID >= ro.inherited
 		if first < ro.fork && !ownProducer {
-			return abort, "the cluster was promoted"
+			o = abort
+			o.Committed = r.set.pairing.Load().cut.Completes(cut.Commit{Partition: r.partition, Producer: p.ProducerID, First: first})
+			return o, "the cluster was promoted"
 		}
 	}
 	return o, ""

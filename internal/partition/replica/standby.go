@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // In a cluster that isn't the primary, leaders keep their ISRs as usual, but take no writes, load
@@ -20,7 +21,7 @@ const (
 	open      mode = iota
 	closed         // nothing
 	copying        // the batches of the source
-	promoting      // markers that abort the source's transactions
+	promoting      // markers that end the source's transactions
 )
 
 // pairing is the Set's view of the cluster's role. It is immutable.
@@ -29,6 +30,7 @@ type pairing struct {
 	from    string // the state's text, which changes with the rewinds; empty outside a pair
 	mode    mode
 	rewinds pair.Forks
+	cut     *cut.Cut // of the last promotion; nil outside a pair
 }
 
 // Serving reports whether this broker serves clients. Only in a pair can that be false.
@@ -50,12 +52,13 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 	}
 	next := *old
 	if from != old.from {
-		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
+		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image)), cut: new(cut.Cut)}
+		pair.Cut.Decode(image, next.cut)
 	}
 	switch {
 	case next.Role == pair.Standby:
 		next.mode = copying
-	case next.Role == pair.Promoting:
+	case next.Role == pair.Promoting && !next.Cutting():
 		next.mode = promoting
 	case !next.Role.Serves(), s.opts.Withheld != nil && s.opts.Withheld(&next.State):
 		next.mode = closed
@@ -154,6 +157,7 @@ func (ro *role) endOfEpoch(log *storage.Log, asked kafka.LeaderEpoch) (kafka.Lea
 // source's log start. A fenced cluster may have the only copy of some records.
 func HoldForPair(c storage.Config, role pair.Role) storage.Config {
 	c.HasStandby = role == pair.Primary || role == pair.Frozen
+	c.HoldCleaner = role == pair.Standby || role == pair.Promoting
 	if !role.Serves() {
 		c.RetentionTime, c.RetentionBytes = -1, -1
 	}

@@ -93,9 +93,11 @@ func (c Copy) WillTruncate(offset kafka.Offset) bool {
 	return pending && (offset >= f.End || empties)
 }
 
-func (c Copy) copiesAt(p Position) bool {
+func (c Copy) copiesAt(p Position) bool { return c.leadsAt(p, copying) }
+
+func (c Copy) leadsAt(p Position, in mode) bool {
 	ro := c.role.Load()
-	return ro.leads && ro.mode == copying && ro.epoch == p.LeaderEpoch && c.Log().EndOffset() == p.Offset
+	return ro.leads && ro.mode == in && ro.epoch == p.LeaderEpoch && c.Log().EndOffset() == p.Offset
 }
 
 // Take appends what the source has returned for a fetch at p, and follows its log start.
@@ -223,8 +225,12 @@ func (c Copy) Doubted(p Position) bool {
 // reset resigns before it changes the log, because what a leader knows of its followers only holds
 // while its log grows. It leads again in the next epoch.
 func (c Copy) reset(p Position, change func(*storage.Log) error) error {
+	return c.resetIn(copying, p, change)
+}
+
+func (c Copy) resetIn(in mode, p Position, change func(*storage.Log) error) error {
 	return c.step(func(a *after) error {
-		if !c.copiesAt(p) {
+		if !c.leadsAt(p, in) {
 			return ErrSuperseded
 		}
 		c.role.Store(&role{leader: kafka.NoBroker, epoch: p.LeaderEpoch + 1, resigned: true})

@@ -24,6 +24,7 @@ type LeaderAppend struct {
 	Inherited kafka.ProducerID
 
 	markers bool // see AppendMarkers
+	saved   bool // see CutFiles.Append
 }
 
 // Appended is the result of an append. If Duplicate is set, the log already contained the

@@ -83,6 +83,9 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		return r, nil
 	}
 	limit := min(l.LastStableOffset(l.hw.Load()), v.active().Base)
+	if c.HoldCleaner {
+		limit = min(limit, l.cleanable.Load())
+	}
 	if lag := c.MinCompactionLag; lag > 0 {
 		for _, s := range v.sealedFrom(r.FirstDirty) {
 			newest, err := s.LargestTimestamp()

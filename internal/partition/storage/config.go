@@ -29,6 +29,8 @@ type Config struct {
 	// HasStandby is set if another cluster follows the log start offset. It may have records that
 	// all replicas here have lost.
 	HasStandby bool
+	// HoldCleaner is set if the last records may be taken back; see Log.AllowCleaningBelow.
+	HoldCleaner bool
 	// OnlyReplica is set if no other broker has a copy. Only recovery uses it.
 	OnlyReplica bool
 

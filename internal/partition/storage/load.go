@@ -60,7 +60,7 @@ func (l *Log) producersAtLocked(segments []*segment.Segment, last kafka.Offset, 
 		entries, err := l.snapshots.read(newest)
 		if err == nil {
 			ps = producer.FromSnapshot(entries, newest)
-			ps.Expire(now, l.dir.settings.producerExpiration())
+			ps.Expire(now, l.dir.settings.ProducerExpiration())
 			if recall {
 				if err := v.recallBatches(ps); err != nil {
 					return nil, err

@@ -55,6 +55,8 @@ type Log struct {
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
+	// cleanable is the argument of AllowCleaningBelow.
+	cleanable atomic.Int64
 	// generation counts truncations, calls to SetMoving and changes of the known damage. If the
 	// value changes, a cleaner must discard what it has read.
 	generation atomic.Uint64
@@ -342,9 +344,9 @@ func (l *Log) ExpireProducers(now time.Time) {
 	defer l.mu.Unlock()
 	_ = l.Health().resumeProducersLocked(now) // retention may have removed the damage
 	if l.producers.Len() > 0 {
-		l.producers.Expire(now, l.dir.settings.producerExpiration())
+		l.producers.Expire(now, l.dir.settings.ProducerExpiration())
 	}
-	l.verifying.Expire(now, l.dir.settings.producerExpiration())
+	l.verifying.Expire(now, l.dir.settings.ProducerExpiration())
 }
 
 // RecoveryPoint returns the offset below which everything is durable.

@@ -112,7 +112,7 @@ func (l *opening) resumePointIn(s *segment.Segment) (*logfile.ResumePoint, error
 func (l *opening) producersFromSaved(i int, at segment.BatchPlace, saved *logfile.ResumePoint) (*producer.State, error) {
 	ps := producer.FromAllEntries(saved.Producers, saved.End)
 	ps.Snapshot = saved.Segment // there is no .snapshot file at its end
-	ps.Expire(l.now, l.dir.settings.producerExpiration())
+	ps.Expire(l.now, l.dir.settings.ProducerExpiration())
 	return l.advanceProducersLocked(&view{l.segments[:i+1]}, ps, at.Base)
 }
 
@@ -155,7 +155,7 @@ func (l *opening) loadProducers(end kafka.Offset) error {
 		return l.loadProducersLocked(end, l.now, l.clean, &l.found)
 	}
 	ps := producer.FromAllEntries(l.producers.AllEntries(), end)
-	ps.Expire(l.now, l.dir.settings.producerExpiration())
+	ps.Expire(l.now, l.dir.settings.ProducerExpiration())
 	return l.useProducersLocked(ps)
 }
 

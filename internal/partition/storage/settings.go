@@ -19,7 +19,8 @@ func (d *Dir) Settings() *Settings { return &d.settings }
 // the next check.
 func (s *Settings) SetProducerExpiration(t time.Duration) { s.expiration.Store(int64(t)) }
 
-func (s *Settings) producerExpiration() time.Duration { return time.Duration(s.expiration.Load()) }
+// ProducerExpiration returns that time.
+func (s *Settings) ProducerExpiration() time.Duration { return time.Duration(s.expiration.Load()) }
 
 // SetVerification changes whether the first batch of a transaction must be verified.
 func (s *Settings) SetVerification(on bool) { s.verify.Store(on) }

@@ -35,6 +35,8 @@ func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 		return len(v.Bytes) <= catalogSlack || l.dir.space.CanSpare(len(v.Bytes))
 	case l.future || a.Origin == record.Client:
 		return false
+	case a.saved:
+		return true
 	case !l.hasCheckpoints(): // the metadata log
 		return true
 	case a.Origin == record.Replica:

@@ -1,0 +1,313 @@
+package standby
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// A promotion takes these steps:
+//
+//  1. The order stops the copy, and raises all leader epochs above the source's.
+//  2. Once the replicas are level, one broker finds the cut, and stores it.
+//  3. Each leader rewrites the end of its log, where the cut changes it.
+//  4. The epochs rise again. Each leader commits or aborts its open transactions.
+//  5. The receipt is stored, and the cluster serves.
+//
+// A cluster with nodes of 0.4.0 leaves out steps 2 and 3.
+
+// cutLimit is how long steps 2 and 3 wait for a partition that fails during the promotion. It lets
+// the controller notice a silent broker, and elect other leaders.
+const cutLimit = 30 * time.Second
+
+// Cutting is what the metadata has about a promotion's cut, in the list pair.Cut.
+type Cutting struct {
+	LeaveOut []string `json:"LeaveOut,omitempty"` // as in the Order
+	// Failed has the partitions that the order has accepted as lost. No step waits for them.
+	Failed []string `json:"Failed,omitempty"`
+	Found  bool     `json:"Found,omitempty"`
+	cut.Cut
+	// Doubts are sentences that say what may be torn.
+	Doubts []string `json:"Doubts,omitempty"`
+}
+
+// CuttingOf returns the cut of this cluster's last promotion, or nil.
+func CuttingOf(img *metadata.Image) (c *Cutting) {
+	pair.Cut.Decode(img, &c)
+	return c
+}
+
+// Logs reads the logs of a whole cluster.
+type Logs interface {
+	cut.Copy
+	// Unread says why it had to leave some out.
+	Unread() map[kafka.TopicPartition]string
+}
+
+func setOf(names []string) map[string]bool {
+	set := map[string]bool{}
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
+// findCut sets the cut and its doubts.
+func (c *Cutting) findCut(v *View) {
+	logs, listed := c.describeLogs(v), v.listed()
+	if listed == 0 || listed < v.State.Through.Kept {
+		listed = cut.Never
+		add(&c.Doubts, "This cluster may lack whole partitions of the source. Their transactions may be torn.")
+	}
+	c.Cut, c.Found = *cut.Find(v.Logs, logs, listed, v.until(), v.State.Polls), true
+	unread := map[string][]string{}
+	for _, l := range logs {
+		if why := v.Logs.Unread()[l.Partition]; why != "" {
+			unread[why] = append(unread[why], l.Partition.String())
+		}
+	}
+	c.doubtAll(unread)
+	c.doubtCopy(v)
+}
+
+// describeLogs leaves out the partitions that the order names, and those that prove nothing.
+func (c *Cutting) describeLogs(v *View) (logs []cut.Log) {
+	named, leftOut := setOf(c.LeaveOut), map[string][]string{}
+	for _, r := range v.Reports {
+		p, claim, why := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r), ""
+		switch {
+		case r.Epoch == kafka.NoLeaderEpoch:
+			why = "it has no leader"
+		case named[p.Topic] || named[p.String()]:
+			why = "--leave-out names it"
+		case r.Shrunk || claim.Through == 0:
+			why, claim = "its copy is not complete", Claim{}
+		case claim.Through < v.State.Through.Kept:
+			why = fmt.Sprintf("its copy is more than %.0f hours behind the others", holdLimit.Hours())
+		}
+		if why != "" {
+			leftOut[why] = append(leftOut[why], p.String())
+		}
+		logs = append(logs, cut.Log{Partition: p, Through: claim.Through, Sure: claim.Sure, LeftOut: why != ""})
+	}
+	c.doubtAll(leftOut)
+	return logs
+}
+
+// doubtAll takes the names of partitions, by the reason why the cut leaves them out.
+func (c *Cutting) doubtAll(leftOut map[string][]string) {
+	for _, why := range slices.Sorted(maps.Keys(leftOut)) {
+		add(&c.Doubts, "The cut leaves out %s (%s). Transactions with records or a coordinator there may be torn, and groups may be ahead of their output there.", few(leftOut[why]), why)
+	}
+}
+
+// doubtCopy names what can spoil a cut, apart from the partitions that it leaves out.
+func (c *Cutting) doubtCopy(v *View) {
+	if v.State.Polls {
+		add(&c.Doubts, "The source hides its coordinators' logs, so its last transactions may be torn.")
+	}
+	if names := v.partitions(func(r Report) bool { return r.Damaged }); names != nil {
+		add(&c.Doubts, "Records are damaged or missing in %s. Their transactions may be torn, whatever their age.", few(names))
+	}
+	if names := v.partitions(func(r Report) bool { return r.Claim.Thinned > c.Groups.Time }); names != nil {
+		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Applications that go back to the cut may miss them.", few(names))
+	}
+	if c.Groups.Time < v.State.Through.Kept {
+		add(&c.Doubts, "%s has lost records that it had copied. Applications that go back to the cut may miss records that were deleted or compacted since.", c.Groups.HeldBy)
+	}
+	c.Doubts = append(c.Doubts, v.clockWarning()...)
+}
+
+// Sentences says what the cut does.
+func (c *Cutting) Sentences() (out []string) {
+	if !c.Found {
+		return nil
+	}
+	describe := func(l cut.Limit) (moment, holder string) {
+		if l.HeldBy.Topic != "" {
+			holder = fmt.Sprintf(" The copy of %s holds that time back.", l.HeldBy)
+		}
+		return time.UnixMilli(l.Time).UTC().Format("2006-01-02 15:04:05.000 MST"), holder
+	}
+	if moment, holder := describe(c.Transactions); c.Transactions.Time < c.Until {
+		add(&out, "The cut keeps the transactions that were committed by %s, and aborts all later ones (%d known).%s", moment, c.Aborted, holder)
+	} else {
+		add(&out, "The cut aborts no committed transaction.")
+	}
+	if moment, holder := describe(c.Groups); c.Groups.Time < c.Until {
+		add(&out, "Offsets that groups have committed outside transactions go back to %s.%s", moment, holder)
+	}
+	return out
+}
+
+// planCut adds the cut to the order of a promotion, and to its plan. s is the next state.
+func (p *planner) planCut(s *pair.State) *Cutting {
+	c := &Cutting{LeaveOut: p.order.LeaveOut}
+	p.checkLeaveOut()
+	oldController := !s.Through.Tracked && p.State.Role == pair.Standby
+	if oldController || p.OldBrokers {
+		add(&c.Doubts, "This cluster has nodes of Highwater 0.4.0, which make no cut. The last transactions may be torn, and groups may be ahead of their output.")
+		p.Notes = append(p.Notes, c.Doubts...)
+		return c
+	}
+	s.Promotion.Cutting, s.Through.Own = true, p.hasOwnLogs()
+	c.Failed = p.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged })
+	if !p.order.Confirmed && p.Logs != nil {
+		v, preview := *p.View, *c
+		v.State = *s
+		preview.findCut(&v)
+		p.Notes = slices.Concat(p.Notes, preview.Sentences(), preview.Doubts, preview.advice(&v))
+	}
+	return c
+}
+
+// hasOwnLogs reports whether this cluster was the primary, and has copied nothing since.
+func (p *planner) hasOwnLogs() bool {
+	s := p.State
+	fetched := slices.ContainsFunc(p.Reports, func(r Report) bool { return r.SourceEnd >= 0 })
+	handedOver := s.Term > 1 && s.Synced == 0 && s.Doubted == 0 && !s.Filling && !fetched
+	return handedOver || s.Role == pair.Fenced
+}
+
+func (p *planner) checkLeaveOut() {
+	known := map[string]bool{}
+	for _, r := range p.Reports {
+		name := NameOf(p.Image, r.TopicIDPartition)
+		known[name.Topic], known[name.String()] = true, true
+	}
+	for _, name := range p.order.LeaveOut {
+		if !known[name] {
+			p.refuse("--leave-out names %q, but this cluster has no such topic or partition. Write a partition as TOPIC-NUMBER.", name)
+		}
+	}
+}
+
+// advice names the partitions that are much older than the others.
+func (c *Cutting) advice(v *View) (out []string) {
+	var newest int64
+	for _, r := range v.Reports {
+		newest = max(newest, r.Claim.Through)
+	}
+	named := setOf(c.LeaveOut)
+	behind := v.partitions(func(r Report) bool {
+		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).Through
+		counts := through > 0 && through >= v.State.Through.Kept && !named[p.Topic] && !named[p.String()]
+		return counts && newest-through > throughInterval.Milliseconds()
+	})
+	if behind != nil {
+		add(&out, "These copies are older than the others: %s. With --leave-out they don't hold the cut back, but their transactions may be torn.", few(behind))
+	}
+	return out
+}
+
+func nextOfPromotion(v *View) *Command {
+	if v.Reports == nil {
+		return nil
+	}
+	c := CuttingOf(v.Image)
+	switch {
+	case c == nil || !v.State.Cutting():
+		return finishPromotion(v, c)
+	case !c.Found:
+		return c.store(v)
+	}
+	return c.awaitRewrites(v)
+}
+
+// mayGiveUp returns a function that reports whether a failing partition was awaited long enough.
+func (c *Cutting) mayGiveUp(v *View) func(Report) bool {
+	failed := setOf(c.Failed)
+	return func(r Report) bool { return v.Unchanged >= cutLimit || failed[Name(v.Image, r.TopicIDPartition)] }
+}
+
+// store is step 2. An election after it must not shorten a log, hence the wait.
+func (c *Cutting) store(v *View) *Command {
+	mayGiveUp := c.mayGiveUp(v)
+	if slices.ContainsFunc(v.Reports, func(r Report) bool { return !r.Level && !mayGiveUp(r) }) {
+		return nil
+	}
+	c.findCut(v)
+	unread := func(r Report) bool { return v.Logs.Unread()[NameOf(v.Image, r.TopicIDPartition)] != "" }
+	if slices.ContainsFunc(v.Reports, func(r Report) bool { return unread(r) && !mayGiveUp(r) }) {
+		return nil
+	}
+	c.Failed = v.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
+	return &Command{State: new(v.State), Cut: c, Why: "the cut is found"}
+}
+
+// awaitRewrites is step 3. A leader that is still at work may take any time.
+func (c *Cutting) awaitRewrites(v *View) *Command {
+	s, mayGiveUp := v.State, c.mayGiveUp(v)
+	var resigned []Report
+	var uncut []string
+	waits := false
+	for _, r := range v.Reports {
+		fails := r.Epoch == kafka.NoLeaderEpoch || r.Problem != ""
+		switch {
+		case r.Resigned:
+			resigned = append(resigned, r)
+		case r.Cut && r.Level:
+		case fails && mayGiveUp(r):
+			uncut = append(uncut, fmt.Sprintf("%s (%s)", Name(v.Image, r.TopicIDPartition), r.Problem))
+		default:
+			waits = true
+		}
+	}
+	switch {
+	case resigned != nil:
+		return &Command{State: &s, Resigned: resigned}
+	case waits:
+		return nil
+	case uncut != nil:
+		add(&c.Doubts, "These partitions may keep commits that the cut aborts in the others: %s.", few(uncut))
+	}
+	c.Bounds, c.Failed = nil, nil
+	s.Promotion.Cutting, s.Promotion.CutEpoch = false, s.Promotion.Epoch
+	return &Command{State: &s, Cut: c, Step: 1, Why: "the logs are cut"}
+}
+
+// describeCutting says what steps 2 and 3 wait for.
+func describeCutting(v *View) (out []string) {
+	if names := v.partitions(func(r Report) bool { return !r.Cut || !r.Level }); names != nil {
+		add(&out, "The promotion is cutting the logs, and waits for the replicas of: %s. It gives up a partition that fails for %v.", few(names), cutLimit)
+	}
+	return out
+}
+
+// finishPromotion is step 5. cutting is nil if 0.4.0 has begun the promotion.
+func finishPromotion(v *View, cutting *Cutting) *Command {
+	s := v.State
+	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Reached: []pair.Fork{}, Why: "the promotion is complete"}
+	completed := map[kafka.TopicPartition]int64{}
+	if cutting != nil {
+		for _, commit := range cutting.Commits {
+			completed[commit.Partition]++
+		}
+	}
+	for _, r := range v.Reports {
+		if !r.Settled && v.Unchanged < settleLimit {
+			return nil
+		}
+		if r.End == pair.UnknownEnd {
+			r.LastEpoch = s.Epoch - 1
+		}
+		r.Unsettled = !r.Settled
+		r.Aborted = max(r.Aborted-completed[NameOf(v.Image, r.TopicIDPartition)], 0) // it counts all markers
+		c.Receipt = append(c.Receipt, r.Fork)
+		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.
+		if s.Kafka && r.Producer >= s.ProducerBase && r.Producer < 1<<62 {
+			s.FirstProducer = max(s.FirstProducer, baseAbove(r.Producer))
+		}
+	}
+	s.Role, s.Promotion.Producer = pair.Primary, s.FirstProducer
+	if s.Detaching {
+		s.Role, s.Detaching = pair.None, false
+	}
+	return c
+}

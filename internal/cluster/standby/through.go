@@ -1,0 +1,135 @@
+package standby
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// Only a partition's leader knows up to which time its copy is complete, and it forgets that when
+// it stops. So the state has a time for all partitions too; see pair.Through.
+
+// The times are guesses.
+const (
+	// throughInterval is how often pair.Through is stored while the source answers.
+	throughInterval = 5 * time.Second
+	// holdLimit is how far one partition may be behind the others before it is left out of the cut.
+	// Until then the standby deletes and compacts nothing that the cut could need.
+	holdLimit = 6 * time.Hour
+)
+
+// Claim says up to which time a copy has all that its source has committed, by the source's clocks.
+// It is zero if the leader hasn't caught up with the source since its start.
+type Claim struct {
+	Through, Sure int64 // as in cut.Log
+	Committed     int64 // like Through, for the part that is committed on the standby
+	// Thinned is when the source last sent records with a gap, or had deleted some before the
+	// standby could copy them.
+	Thinned int64 `json:",omitempty"`
+}
+
+// sourceNow returns a time that no clock of the source has passed.
+func (v *View) sourceNow() int64 { return v.Now.UnixMilli() + v.Clocks.Range().Most }
+
+// stored returns the time that the state claims for a topic, or 0.
+func (v *View) stored(topic string) int64 {
+	t := v.State.Through
+	fromWrongClock := len(v.Clocks) > 0 && t.All > v.sourceNow()+cut.Margin
+	switch {
+	case v.State.Filling || fromWrongClock:
+		return 0
+	case topic == kafka.TransactionStateTopic:
+		return max(t.All, t.Decisions)
+	}
+	return t.All
+}
+
+// claimOf adds what the state knows to the claim of a leader.
+func (v *View) claimOf(r Report) Claim {
+	c, topic := r.Claim, NameOf(v.Image, r.TopicIDPartition).Topic
+	if v.State.Through.Own {
+		return Claim{Through: v.until(), Sure: v.until(), Committed: v.until()}
+	}
+	if v.State.Polls && kafka.IsInternalTopic(topic) { // this log is no copy
+		return Claim{Through: v.sourceNow(), Committed: v.sourceNow()}
+	}
+	stored := v.stored(topic)
+	c.Through, c.Committed = max(c.Through, stored), max(c.Committed, stored)
+	// A power failure may have taken the log's end since. Its markers show that, unless some are
+	// deleted.
+	c.Sure = max(c.Sure, stored-cut.Margin/2)
+	if r.Start > 0 {
+		c.Sure = max(c.Sure, stored)
+	}
+	return c
+}
+
+// until returns a time after which no record of the source has a true timestamp.
+func (v *View) until() int64 {
+	return max(v.sourceNow(), v.State.Through.Kept) + time.Hour.Milliseconds()
+}
+
+// listed returns a time at which the source had no partition that this cluster lacks, or 0.
+func (v *View) listed() int64 {
+	if v.State.Through.Own {
+		return v.until()
+	}
+	return max(v.Listed, v.stored(""))
+}
+
+// HasAll reports whether a cluster has all partitions of a catalog that can be copied.
+func HasAll(img *metadata.Image, c *Catalog) bool {
+	for _, t := range c.Topics {
+		if own := img.TopicByID(t.ID); !t.Tiered && (own == nil || own.Len() < len(t.Leaders)) {
+			return false
+		}
+	}
+	return true
+}
+
+// through returns what the state may claim now.
+func (v *View) through() pair.Through {
+	t := pair.Through{Tracked: true, All: v.listed(), Decisions: cut.Never}
+	newest := t.All
+	for _, r := range v.Reports {
+		committed := v.claimOf(r).Committed
+		t.All, newest = min(t.All, committed), max(newest, r.Claim.Committed)
+		if NameOf(v.Image, r.TopicIDPartition).Topic == kafka.TransactionStateTopic {
+			t.Decisions = min(t.Decisions, committed)
+		}
+	}
+	if t.Decisions == cut.Never {
+		t.Decisions = t.All
+	}
+	t.Kept = max(t.All, newest-holdLimit.Milliseconds(), min(v.State.Through.Kept, v.sourceNow()))
+	return t
+}
+
+// storeThrough returns the command that stores a new pair.Through, if that is due. It doesn't wait
+// when the source is lost, because a broker of this cluster may fail next.
+func storeThrough(v *View) *Command {
+	s := v.State
+	due := v.ThroughAge >= throughInterval || v.Peer == nil
+	if !s.Through.Tracked { // a controller of 0.4.0 drops it each time
+		due = v.Unchanged >= throughInterval
+	}
+	if v.Reports == nil || s.Switch != 0 || !due {
+		return nil
+	}
+	s.Through = v.through()
+	if s.Through == v.State.Through {
+		return nil
+	}
+	return &Command{State: &s}
+}
+
+// NameOf returns a partition's topic and number. An unknown topic has its id as its name.
+func NameOf(img *metadata.Image, p kafka.TopicIDPartition) kafka.TopicPartition {
+	if t := img.TopicByID(p.TopicID); t != nil {
+		return kafka.TopicPartition{Topic: t.Name, Partition: p.Partition}
+	}
+	return kafka.TopicPartition{Topic: p.TopicID.String(), Partition: p.Partition}
+}

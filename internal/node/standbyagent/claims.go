@@ -1,0 +1,259 @@
+package standbyagent
+
+// This file keeps track of the time up to which each copy is complete, by the source's clocks, and
+// holds back the deletions that a cut at that time couldn't undo.
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// clockInterval is how often the clocks of all the source's brokers are read.
+const clockInterval = 5 * time.Second
+
+// ReadClocks reads the source's clocks, if that is due.
+func (a *Agent) ReadClocks() {
+	k := a.snapshot()
+	if !standby.Feeds(k.peer, k.state) || (k.clocks != nil && a.o.Now().Sub(a.clocksRead) < clockInterval) {
+		return
+	}
+	a.clocksRead = a.o.Now()
+	brokers := k.peer.Brokers
+	a.o.Network.Each(len(brokers), func(i int) {
+		sent := a.o.Now().UnixMilli()
+		shown := a.readClock(&k, brokers[i].Address)
+		if lead := standby.LeadOf(shown, sent, a.o.Now().UnixMilli()); shown > 0 {
+			a.learn(k.state.Pair, func(k *known) { k.clocks = k.clocks.With(brokers[i].ID, lead) })
+		}
+	})
+	a.learn(k.state.Pair, func(k *known) {
+		current := standby.Clocks{}
+		maps.Copy(current, k.clocks)
+		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.Lead) bool {
+			return !slices.ContainsFunc(brokers, func(b standby.Broker) bool { return b.ID == id })
+		})
+		k.clocks = current
+	})
+}
+
+// readClock returns 0 if the source doesn't show its time. Kafka shows that of its active
+// controller, and Highwater 0.4.0 none.
+func (a *Agent) readClock(k *known, address string) int64 {
+	if !k.state.Kafka {
+		if peer, _ := a.askPeer(k, address, standby.AskState); peer != nil {
+			return peer.Now
+		}
+		return 0
+	}
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	for _, t := range call[*kmsg.DescribeQuorumResponse](&kafkaReader{net: a.o.Network, address: address, timeout: quick}, req).Topics {
+		for _, p := range t.Partitions {
+			for _, voter := range p.CurrentVoters {
+				if voter.ReplicaID == p.LeaderID {
+					return voter.LastCaughtUpTimestamp
+				}
+			}
+		}
+	}
+	return 0
+}
+
+// listing says how recent the last catalog is, by this broker's clock in milliseconds.
+type listing struct {
+	asked int64
+	// current is a time at which it named the true leaders. The broker that sent it has had newer
+	// metadata since, so it wasn't cut off then.
+	current int64
+	offset  kafka.Offset
+}
+
+func (l listing) next(asked time.Time, offset kafka.Offset) listing {
+	if offset > l.offset {
+		l.current = l.asked
+	}
+	l.asked, l.offset = asked.UnixMilli(), offset
+	return l
+}
+
+// listed returns a time at which the source had no partition that this cluster lacks, or 0.
+func (k *known) listed() int64 {
+	if k.last == nil || k.clocks == nil || !standby.HasAll(k.image, k.last) {
+		return 0
+	}
+	return k.listing.asked + k.clocks.Range().Least
+}
+
+// point is an offset of a log at a time of the source.
+type point struct {
+	time   int64
+	offset kafka.Offset
+}
+
+// claim is what a leader remembers for a standby.Claim.
+type claim struct {
+	copied point // the log's end when it was last complete
+	sure   int64
+	source standby.Leader // that has said so
+	// committed is an earlier value of copied that the high watermark has reached, and awaited the
+	// next.
+	committed, awaited point
+	thinned            int64
+	// start is the log start that the copy may follow, and nextStart a later one of the source.
+	start     kafka.Offset
+	nextStart point
+}
+
+func (c *claim) commit(highWatermark kafka.Offset) {
+	if highWatermark >= c.awaited.offset {
+		c.committed, c.awaited = c.awaited, c.copied
+	}
+	if highWatermark >= c.copied.offset {
+		c.committed, c.awaited = c.copied, c.copied
+	}
+}
+
+// report returns the claim for a log. source is the last known state of its topic, or nil.
+func (c claim) report(log *storage.Log, source *standby.Topic) standby.Claim {
+	if log.EndOffset() < c.copied.offset { // it was truncated since
+		return standby.Claim{}
+	}
+	c.commit(log.HighWatermark())
+	out := standby.Claim{Through: c.copied.time, Sure: c.sure, Committed: c.committed.time, Thinned: c.thinned}
+	if n := int(log.Partition().Partition); source != nil && n < len(source.Leaders) {
+		// The former leader may have answered while its successor took writes.
+		if leader := source.Leaders[n].ID; leader != kafka.NoBroker && leader != c.source.ID {
+			out.Through, out.Committed = c.sure, min(out.Committed, c.sure)
+		}
+	}
+	return out
+}
+
+// noteClaim follows Copier.advance.
+func (c *Copier) noteClaim(k *known, p *part) {
+	if k.clocks == nil || p.established.epoch != p.sourceEpoch || p.established.at == 0 {
+		return
+	}
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		if x.complete < p.established.at {
+			return
+		}
+		x.claim.copied = point{x.complete + c.lead.Least, p.Log().EndOffset()}
+		x.claim.sure = min(x.complete, k.listing.current) + c.lead.Least
+		x.claim.source = standby.Leader{ID: c.source, Epoch: p.sourceEpoch}
+		x.claim.commit(p.Log().HighWatermark())
+	})
+}
+
+// noteThinned records that the source has removed records which the copy never had.
+func (c *Copier) noteThinned(p *part) {
+	now := c.a.o.Now().UnixMilli() + c.lead.Most
+	c.a.track(idOf(p.Replica), func(x *progress) { x.claim.thinned = now })
+}
+
+// established says since when the source's leader of an epoch has a true high watermark.
+type established struct {
+	epoch kafka.LeaderEpoch
+	at    int64 // by this broker's clock
+}
+
+// askNewLeaders finds the leaders whose high watermarks prove something. That of a new one may be
+// below records that its predecessor has acknowledged. It then refuses ListOffsets (KIP-207).
+func (c *Copier) askNewLeaders(address string) {
+	if c.a.o.Now().Before(c.askAt) {
+		return
+	}
+	req, asked := &kmsg.ListOffsetsRequest{ReplicaID: -1}, map[kafka.TopicPartition]*part{}
+	for _, p := range c.parts {
+		known := p.established.epoch == p.sourceEpoch && p.established.at != 0
+		if known || !p.inSession {
+			continue
+		}
+		tp := p.Partition()
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != tp.Topic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: tp.Partition, CurrentLeaderEpoch: int32(p.sourceEpoch), Timestamp: replica.LatestTimestamp})
+		asked[tp] = p
+	}
+	if len(asked) == 0 {
+		return
+	}
+	resp := call[*kmsg.ListOffsetsResponse](&kafkaReader{net: c.a.o.Network, address: address, timeout: quick}, req)
+	now := c.a.o.Now()
+	for _, t := range resp.Topics {
+		for _, q := range t.Partitions {
+			tp := kafka.TopicPartition{Topic: t.Topic, Partition: q.Partition}
+			if p := asked[tp]; p != nil && q.ErrorCode == 0 {
+				p.established = established{p.sourceEpoch, now.UnixMilli()}
+				delete(asked, tp)
+			}
+		}
+	}
+	if len(asked) > 0 {
+		c.askAt = now.Add(retryAfter / 2)
+	}
+}
+
+// startToFollow returns how far the copy may follow its source's log start. An application may
+// delete its input as soon as it has committed, as Kafka Streams does. If the cut aborts that
+// commit, the input is needed again.
+func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start kafka.Offset) {
+	switches := k.state.Switch != 0
+	if source <= p.Log().LogStartOffset() || switches || !k.state.Through.Tracked {
+		return source
+	}
+	if p.Log().Dir().Space().Full() {
+		c.noteThinned(p)
+		return source
+	}
+	now := c.a.o.Now().UnixMilli() + c.lead.Most
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		if x.claim.nextStart.time <= k.state.Through.Kept {
+			x.claim.start = x.claim.nextStart.offset
+		}
+		if x.claim.start == x.claim.nextStart.offset {
+			x.claim.nextStart = point{now, source}
+		}
+		start = min(x.claim.start, source)
+	})
+	return start
+}
+
+// stableOffsets has the last stable offsets of the compacted logs at a time of the source.
+type stableOffsets struct {
+	time int64
+	of   map[*storage.Log]kafka.Offset
+}
+
+// releaseCleaners lets the cleaner have the records that no cut will take back. Others would
+// displace older values of their keys.
+func (a *Agent) releaseCleaners(k *known) {
+	if k.state.Role != pair.Standby {
+		a.stable = stableOffsets{}
+		return
+	}
+	now := a.o.Now().UnixMilli() + k.clocks.Range().Most
+	a.stable.time = min(a.stable.time, now) // a clock may have been set back
+	if k.clocks == nil || (k.state.Through.Tracked && k.state.Through.Kept < a.stable.time) {
+		return
+	}
+	next := stableOffsets{now, map[*storage.Log]kafka.Offset{}}
+	for _, r := range a.o.Replicas().All() {
+		if log := r.Log(); log.Config().Compact {
+			log.AllowCleaningBelow(a.stable.of[log])
+			next.of[log] = log.LastStableOffset(log.HighWatermark())
+		}
+	}
+	a.stable = next
+}

@@ -1,0 +1,180 @@
+package cutlog
+
+import (
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// Edit says how a cut changes one log. All records that stay keep their offsets.
+type Edit struct {
+	// From is the offset of the first batch that changes, or the log's end.
+	From kafka.Offset
+
+	cut       *cut.Cut
+	partition kafka.TopicPartition
+	// aborted has the offset from which on all of a producer's transactions are aborted.
+	aborted map[kafka.ProducerID]kafka.Offset
+}
+
+// beginning is where a transaction begins, as far as a scan has seen.
+type beginning struct {
+	offset  kafka.Offset
+	certain bool // it has no batches before the scan
+}
+
+// Plan returns what a cut changes in the log. After that change, it returns none.
+func (r Reader) Plan(c *cut.Cut) (*Edit, error) {
+	e := &Edit{From: r.Log.EndOffset(), cut: c, partition: r.Log.Partition(), aborted: map[kafka.ProducerID]kafka.Offset{}}
+	open, recent, err := r.transactions(c.Window)
+	if err == nil && (recent || kafka.IsInternalTopic(e.partition.Topic)) {
+		err = r.findChanges(e)
+	}
+	for id, first := range open { // in any order
+		if !c.Completes(cut.Commit{Partition: e.partition, Producer: id, First: first}) {
+			e.abortFrom(id, first)
+		}
+	}
+	return e, err
+}
+
+func (e *Edit) abortFrom(id kafka.ProducerID, offset kafka.Offset) {
+	if first, known := e.aborted[id]; !known || offset < first {
+		e.aborted[id] = offset
+	}
+}
+
+func (r Reader) findChanges(e *Edit) error {
+	from, err := r.offsetAt(e.cut.Since)
+	if err != nil {
+		return err
+	}
+	markers := e.cut.MarkersOf(e.partition)
+	began := map[kafka.ProducerID]beginning{}
+	var mayBeOlder []kafka.ProducerID
+	err = r.scan(from, func(b record.Batch) error {
+		id := b.ProducerID()
+		if _, seen := began[id]; b.Transactional() && !seen {
+			began[id] = beginning{b.BaseOffset(), b.BaseSequence() == 0}
+		}
+		if b.Control() {
+			if _, commits := commitMarker(b); !markers.Keeps(id, stampOf(b)) && commits {
+				e.abortFrom(id, began[id].offset)
+				if !began[id].certain {
+					mayBeOlder = append(mayBeOlder, id)
+				}
+			}
+			began[id] = beginning{b.NextOffset(), true}
+		}
+		changed, err := e.change(b)
+		if changed != nil {
+			e.From = min(e.From, b.BaseOffset())
+		}
+		return err
+	})
+	if err != nil || mayBeOlder == nil {
+		return err
+	}
+	older, err := r.Log.OpenTransactionsAt(from)
+	for _, id := range mayBeOlder {
+		if first, open := older[id]; open {
+			e.abortFrom(id, first)
+		}
+	}
+	return err
+}
+
+// commitMarker decodes a control batch, and reports whether it commits a transaction.
+func commitMarker(b record.Batch) (record.Marker, bool) {
+	records := record.NewReader(b)
+	defer records.Close()
+	if !records.Next() { // compaction has emptied it
+		return record.Marker{}, false
+	}
+	m, err := record.ParseMarker(records.Record().Key, records.Record().Value)
+	return m, err == nil && m.Type == record.Commit
+}
+
+// Aborts reports whether a batch belongs to a transaction that doesn't stay. It needs the header.
+func (e *Edit) Aborts(b record.Batch) bool {
+	first, known := e.aborted[b.ProducerID()]
+	return known && b.Transactional() && b.LastOffset() >= first
+}
+
+// FirstAffected returns an offset before which no batch changes or is aborted.
+func (e *Edit) FirstAffected() kafka.Offset {
+	first := e.From
+	for _, offset := range e.aborted { // in any order
+		first = min(first, offset)
+	}
+	return first
+}
+
+// Apply returns a batch as it is after the cut.
+func (e *Edit) Apply(b record.Batch) (record.Batch, error) {
+	if changed, err := e.change(b); changed != nil || err != nil {
+		return changed, err
+	}
+	return b, nil
+}
+
+// change returns nil if a batch stays as it is.
+func (e *Edit) change(b record.Batch) (record.Batch, error) {
+	switch {
+	case b.Control():
+		m, commits := commitMarker(b)
+		if !commits || !e.Aborts(b) {
+			return nil, nil
+		}
+		m.Type = record.Abort
+		return record.MarkerBatch(b.BaseOffset(), b.PartitionLeaderEpoch(), stampOf(b).Time, b.ProducerID(), b.ProducerEpoch(), m), nil
+	case b.Transactional() || !kafka.IsInternalTopic(e.partition.Topic):
+		return nil, nil
+	}
+	return e.withoutLateRecords(b)
+}
+
+// withoutLateRecords returns a coordinator's batch without the records that the cut takes back, or
+// nil if it has none. An empty batch remains, as after compaction.
+func (e *Edit) withoutLateRecords(b record.Batch) (record.Batch, error) {
+	if b.Magic() < 2 {
+		return nil, nil
+	}
+	out := record.NewBuilder(record.OptionsOf(b))
+	for rec, err := range b.All() {
+		if err != nil {
+			return nil, err
+		}
+		if e.keeps(rec) {
+			out.AppendRecord(rec)
+		}
+	}
+	if out.Len() == int(b.Count()) {
+		return nil, nil
+	}
+	out.SetLastOffset(b.LastOffset())
+	out.SetMaxTimestamp(b.MaxTimestamp())
+	return out.Build()
+}
+
+func (e *Edit) keeps(rec *record.Record) bool {
+	switch {
+	case rec.Value == nil:
+		return true
+	case e.partition.Topic == kafka.TransactionStateTopic:
+		// The coordinator would confirm an aborted commit to a producer that asks again.
+		_, v := transactionOf(rec)
+		if v == nil || !cut.IsCommit(v) {
+			return true
+		}
+		return e.cut.KeepsDecision(v.ProducerID, cut.Stamp{Epoch: int32(v.ProducerEpoch), Time: v.TransactionLastUpdateTimestampMs})
+	case e.cut.KeepsOffsets(rec.Timestamp):
+		return true
+	case e.partition.Topic == kafka.ConsumerOffsetsTopic:
+		key, _ := schema.ReadKey(schema.LogGroup, rec.Key)
+		_, isOffset := key.(*schema.OffsetCommitKey)
+		return !isOffset
+	}
+	return e.partition.Topic != kafka.ShareGroupStateTopic
+}

@@ -1,0 +1,146 @@
+package storage
+
+// This file has what a promotion's cut needs of a log; see package cut.
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// AllowCleaningBelow says how far the log may be compacted while Config.HoldCleaner is set.
+func (l *Log) AllowCleaningBelow(offset kafka.Offset) { l.cleanable.Store(offset) }
+
+// OpenTransactionsAt returns the first offsets of the transactions that are open at an offset. If
+// that segment has no snapshot, it misses their batches in earlier segments.
+func (l *Log) OpenTransactionsAt(offset kafka.Offset) (map[kafka.ProducerID]kafka.Offset, error) {
+	v := l.view.Load()
+	s := v.segments[max(v.floor(offset), 0)]
+	entries, _ := l.snapshots.read(s.Base)
+	ps := producer.FromSnapshot(entries, s.Base)
+	_, err := s.Replay(ps, 0, offset)
+	open := map[kafka.ProducerID]kafka.Offset{}
+	for _, t := range ps.Ongoing() {
+		open[t.ProducerID] = t.FirstOffset
+	}
+	return open, err
+}
+
+// CutFiles are the files that a log saves for one cut. They are like those of SaveTail.
+type CutFiles struct {
+	Log   *Log
+	Epoch kafka.LeaderEpoch // the first of the cut
+}
+
+func (c CutFiles) suffix() string { return fmt.Sprintf(".cut-%d%s", c.Epoch, DivergedSuffix) }
+
+// Includes reports whether a saved file is from this cut.
+func (c CutFiles) Includes(path string) bool { return strings.HasSuffix(path, c.suffix()) }
+
+// Save syncs the log, and copies the wanted batches from an offset on to a new file. It fails if
+// one of them is damaged. wanted gets their headers.
+func (c CutFiles) Save(from kafka.Offset, wanted func(record.Batch) bool) (path string, _ error) {
+	l := c.Log
+	end := l.EndOffset()
+	if err := l.Flush(end); err != nil {
+		return "", err
+	}
+	l.flushing.Lock() // keeps truncations and cleaners from changing the segments
+	defer l.flushing.Unlock()
+	dir := l.Path()
+	epoch, _ := l.EpochAt(end - 1)
+	path = fmt.Sprintf("%s/%s.to-%d.epoch-%d%s", dir, logfile.SegmentName(from, ""), end-1, epoch, c.suffix())
+	if err := l.saveFile(dir, path, func(w io.Writer) error { return c.copy(w, from, wanted) }); err != nil {
+		_ = l.fs.Remove(path + ".tmp") // otherwise the next start removes it
+		return "", fmt.Errorf("write %s: %w", path, err)
+	}
+	return path, nil
+}
+
+func (c CutFiles) copy(to io.Writer, from kafka.Offset, wanted func(record.Batch) bool) error {
+	w, batches := bufio.NewWriterSize(to, 64<<10), c.Log.BatchesFrom(from)
+	defer batches.Close()
+	// A full disk would stop the producers of all partitions in the directory.
+	room := max(c.Log.dir.space.Free()/2, c.Log.dir.space.SmallTail())
+	for {
+		b, err := batches.Next()
+		switch {
+		case err != nil:
+			return err
+		case b == nil:
+			return w.Flush()
+		case !wanted(b):
+			continue
+		}
+		if b, err = batches.Whole(); err != nil {
+			return err
+		}
+		if err := b.Check(); err != nil {
+			return logfile.CorruptAt(batches.File(), batches.Position(), "%v", err)
+		}
+		room -= int64(len(b))
+		if room < 0 {
+			return vfs.ErrNoSpace
+		}
+		if _, err := w.Write(b); err != nil {
+			return err
+		}
+	}
+}
+
+// Rest returns the file that goes on where the log ends, or "". There is one if the log was
+// truncated for the cut, and has not got all its records back.
+func (c CutFiles) Rest() (path string, _ error) {
+	end := c.Log.EndOffset()
+	farthest := end
+	err := SavedTails(c.Log, func(name string, first, last kafka.Offset) {
+		adjoins := first <= end || c.Log.Compacted()
+		if c.Includes(name) && adjoins && last >= farthest {
+			path, farthest = name, last
+		}
+	})
+	return path, err
+}
+
+// Read calls f with each batch of a file. The batch is only valid during the call.
+func (c CutFiles) Read(path string, f func(record.Batch) error) error {
+	file, err := c.Log.fs.Open(path, vfs.ReadOnly)
+	if err != nil {
+		return err
+	}
+	defer file.Close() //nolint:errcheck // only read
+	size, err := file.Size()
+	if err != nil {
+		return err
+	}
+	scan := segment.ScanBatches(file, 0, size)
+	defer scan.Close()
+	for {
+		b, pos, ok, err := scan.Next()
+		if err != nil || !ok {
+			return err
+		}
+		if err := b.Check(); err != nil {
+			return logfile.CorruptAt(path, pos, "%v", err)
+		}
+		if err := f(b); err != nil {
+			return err
+		}
+	}
+}
+
+// Append is AppendAsFollower for saved batches. A full disk takes them too, because their
+// truncation has freed as much.
+func (c CutFiles) Append(v *record.Validated, now time.Time) error {
+	_, err := c.Log.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica, saved: true})
+	return err
+}

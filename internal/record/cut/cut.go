@@ -1,0 +1,116 @@
+package cut
+
+import (
+	"math"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Never is later than any time.
+const Never = math.MaxInt64
+
+// Stamp orders the markers of one producer. With transaction.version 2, each transaction has its
+// own epoch. With older clients, only the time tells two transactions apart.
+type Stamp struct {
+	Epoch int32 `json:"Epoch"`
+	Time  int64 `json:"Time,omitempty"`
+}
+
+// Before reports whether s belongs to an earlier transaction than other.
+func (s Stamp) Before(other Stamp) bool {
+	return s.Epoch < other.Epoch || (s.Epoch == other.Epoch && s.Time < other.Time)
+}
+
+// Window has the times of the records that a cut looks at. Earlier records are known to be whole.
+// Later ones were written long ago, by a clock that was wrong.
+type Window struct {
+	Since int64 `json:"Since"`
+	Until int64 `json:"Until"`
+}
+
+// Has reports whether a time is in the window.
+func (w Window) Has(time int64) bool { return w.Since <= time && time <= w.Until }
+
+// Limit is a time, and the partition that keeps it from being later.
+type Limit struct {
+	Time   int64                `json:"Time"`
+	HeldBy kafka.TopicPartition `json:"HeldBy,omitzero"` // zero for partitions that the copy may not know
+}
+
+func (l *Limit) lower(time int64, by kafka.TopicPartition) {
+	if time < l.Time {
+		*l = Limit{time, by}
+	}
+}
+
+// Cut says what stays. Its size depends on the number of producers, and not of transactions.
+type Cut struct {
+	Window
+	// Transactions is the time of the last commit that may stay.
+	Transactions Limit `json:"Transactions"`
+	// Groups is the same for offsets that were committed outside transactions.
+	Groups Limit `json:"Groups"`
+	// Bounds has the producers whose coordinators have recent decisions.
+	Bounds map[kafka.ProducerID]Bound `json:"Bounds,omitempty"`
+	// Commits are the markers that the copy lacks for transactions that stay.
+	Commits []Commit `json:"Commits,omitempty"`
+	// Aborted counts the transactions that are known to have been committed, and don't stay.
+	Aborted int64 `json:"Aborted,omitempty"`
+}
+
+// Bound says which of a producer's commit markers stay.
+type Bound struct {
+	// From is the first stamp that doesn't stay.
+	From Stamp `json:"From"`
+	// OneMore has the partitions in which the next marker stays too. It is for a transaction whose
+	// end the copy doesn't show, so that no time is known to lie between it and the next one.
+	OneMore []kafka.TopicPartition `json:"OneMore,omitempty"`
+}
+
+// Commit is a marker that must be appended.
+type Commit struct {
+	Partition kafka.TopicPartition `json:"Partition"`
+	Producer  kafka.ProducerID     `json:"Producer"`
+	First     kafka.Offset         `json:"First"` // of the open transaction
+}
+
+// Completes reports whether an open transaction must be committed. All others must be aborted.
+func (c *Cut) Completes(open Commit) bool { return slices.Contains(c.Commits, open) }
+
+// KeepsOffsets reports whether what a group has committed outside a transaction stays.
+func (c *Cut) KeepsOffsets(time int64) bool { return time <= c.Groups.Time || !c.Has(time) }
+
+// KeepsDecision reports whether a coordinator's record about a commit stays.
+func (c *Cut) KeepsDecision(producer kafka.ProducerID, at Stamp) bool {
+	bound, bounded := c.Bounds[producer]
+	return at.Time <= c.Transactions.Time || !c.Has(at.Time) || !bounded || at.Before(bound.From)
+}
+
+// Markers judges the markers of one partition.
+type Markers struct {
+	cut       *Cut
+	partition kafka.TopicPartition
+	passed    map[kafka.ProducerID]bool // has had a marker at or after its bound
+}
+
+// MarkersOf returns the judge for a partition.
+func (c *Cut) MarkersOf(p kafka.TopicPartition) *Markers {
+	return &Markers{c, p, map[kafka.ProducerID]bool{}}
+}
+
+// Keeps reports whether a marker may commit. Call it for all markers in the window, in their order.
+func (m *Markers) Keeps(producer kafka.ProducerID, at Stamp) bool {
+	bound, bounded := m.cut.Bounds[producer]
+	switch {
+	case !m.cut.Has(at.Time):
+		return true
+	case !bounded:
+		return at.Time <= m.cut.Transactions.Time
+	case at.Before(bound.From):
+		return true
+	}
+	first := !m.passed[producer]
+	m.passed[producer] = true
+	return first && slices.Contains(bound.OneMore, m.partition)
+}
