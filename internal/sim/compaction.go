@@ -129,6 +129,9 @@ func (b *broker) clean(l *storage.Log) error {
 	// As in Kafka, delete.retention.ms must be longer than any replica lags. So while one does, the
 	// cleaner's time stands still.
 	if d.lagsBelow(id, dirty.FirstUncleanable) {
+		if d.newStandby != nil { // it relies on delete horizons, which that time would set too early
+			return nil
+		}
 		now = start
 	} else {
 		d.expired[id] = max(d.expired[id], dirty.FirstUncleanable)
