@@ -150,6 +150,8 @@ var packages = []row{
 	{"internal/node/addressee", pure, "internal/coordinator/share"},
 	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
+	{"internal/maintenance/rewind", pure, "internal/schema"},
+	{"internal/maintenance/saved", deterministic, "internal/partition/storage"},
 	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/node/strimzi", live, "internal/observe/monitor"},
@@ -158,7 +160,7 @@ var packages = []row{
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/partition/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview"},
+	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved"},
 	{"internal/cli/serve", live, "internal/partition/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzi internal/node/container internal/quorum/salvage internal/transport/cut internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},

@@ -9,7 +9,7 @@
 //	groups    consumer, share and streams groups
 //	traffic   tools that produce and consume
 //	inspect   tools that read logs and metadata
-//	maintain  safe, drain, balance, roll, doctor, undelete, standby, skip-lost and revive-dir
+//	maintain  safe, drain, balance, roll, doctor, undelete, standby, and tools that recover
 //	serve     tools that prepare, run and stop nodes
 //	dev       dev and lab: a cluster on this machine
 //

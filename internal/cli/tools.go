@@ -101,6 +101,8 @@ func tasks() []task {
 		{"Recover", []Tool{
 			{Name: "revive-dir", Summary: "bring a failed log directory back without a restart", Run: maintain.RunReviveDir, Own: true},
 			{Name: "skip-lost", Summary: "let readers go on past records that no replica has", Run: maintain.RunSkipLost, Own: true},
+			{Name: "recover-records", Summary: "get lost records back from .diverged and .aside files", Run: maintain.RunRecoverRecords, Own: true},
+			{Name: "rewind-groups", Summary: "take groups back to their last commits before a loss", Run: maintain.RunRewindGroups, Own: true},
 			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
 		}},

@@ -159,6 +159,14 @@ func (m *maintenance) printList(lines []string) {
 	}
 }
 
+// section prints a list with its title, unless it is empty.
+func (m *maintenance) section(title string, lines []string) {
+	if len(lines) > 0 {
+		m.Env.Println(title)
+		m.printList(lines)
+	}
+}
+
 // someOf joins the first few names, or all with --verbose.
 func (m *maintenance) someOf(names []string) string {
 	if len(names) > 1 && m.Has(m.verbose) {

@@ -114,15 +114,21 @@ func (m *maintenance) parseSkip(topic, partition, offsets *tool.Option) (s repai
 	if err != nil || bad != nil {
 		return s, errors.New("name one partition by its number, for example with --partition 0")
 	}
-	text, err = m.Get(offsets)
+	s.Partition = int32(n)
+	s.First, s.Last, err = m.parseOffsets(offsets)
+	return s, err
+}
+
+// parseOffsets returns the first and the last offset of a range.
+func (m *maintenance) parseOffsets(offsets *tool.Option) (_, _ kafka.Offset, _ error) {
+	text, err := m.Get(offsets)
 	from, to, _ := strings.Cut(text, "-")
 	first, badFirst := strconv.ParseUint(from, 10, 62)
 	last, badLast := strconv.ParseUint(to, 10, 62)
 	if errors.Join(err, badFirst, badLast) != nil || last < first {
-		return s, errors.New("name the first and the last offset, for example with --offsets 1300-1319")
+		return 0, 0, errors.New("name the first and the last offset, for example with --offsets 1300-1319")
 	}
-	s.Partition, s.First, s.Last = int32(n), int64(first), int64(last)
-	return s, nil
+	return int64(first), int64(last), nil
 }
 
 // damageWithin returns the damaged ranges within a skip, by broker. With onlyLost, it leaves out

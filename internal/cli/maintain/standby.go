@@ -145,13 +145,6 @@ func (t *standbyTool) ask(q standby.Query) (a *standby.Answer, _ error) {
 	return a, failed
 }
 
-func (t *standbyTool) section(title string, lines []string) {
-	if len(lines) > 0 {
-		t.Env.Println(title)
-		t.printList(lines)
-	}
-}
-
 // send sends the order, and ends the command if it is refused.
 func (t *standbyTool) send() (*standby.Answer, error) {
 	a, err := t.ask(standby.Query{Kind: standby.AskOrder, Order: t.order})

@@ -75,7 +75,7 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 		return
 	}
 	t.Env.Printf("The copy was last complete at %s. Transactions that ended around or after then may be torn.\n", moment(oldest))
-	t.Env.Println("Don't reset groups to that time. A group that was behind would move forward, and skip records.")
+	t.Env.Println("highwater rewind-groups takes groups back to that time. Don't use --to-datetime, with which a group that was behind would skip records.")
 }
 
 // knownLoss describes the records that the logs lack at their ends, and in damaged partitions.
@@ -103,7 +103,7 @@ func (t *standbyTool) printTails(a *standby.Answer) {
 		n += x.Last - x.First + 1
 		lines = append(lines, fmt.Sprintf("%s, offsets %d to %d: broker %d, %s", x.Partition, x.First, x.Last, x.Broker, x.Path))
 	}
-	t.section(fmt.Sprintf("Saved before a truncation: %s. This is not the loss: the files may overlap, be from earlier truncations, or have records that the peer had too. Read them with highwater dump-log, and remove them yourself:", tool.Many(int(n), "offset")), lines)
+	t.section(fmt.Sprintf("Saved before a truncation: %s. This is not the loss: the files may overlap, be from earlier truncations, or have records that the peer had too. Get the lost records back with highwater recover-records, and then remove the files:", tool.Many(int(n), "offset")), lines)
 }
 
 // printCut describes the cut of the last promotion. It names the longest file of each partition,
