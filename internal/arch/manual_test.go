@@ -50,11 +50,11 @@ func TestRunbooks(t *testing.T) {
 // withoutOutput has the patterns of the pages among the guides and runbooks that show no output.
 var withoutOutput = []string{
 	// Overviews and references have no main command.
-	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md",
-	// The standby and tiered storage are previews.
-	"standby*.md", "tiered-storage*.md", "remote-storage.md",
-	// These guides still lack output, which only a real Kubernetes can give.
-	"kubernetes-scale.md", "kubernetes-upgrade.md", "strimzi.md", "strimzi-oauth.md",
+	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md", "strimzi-oauth.md",
+	// Tiered storage is a preview.
+	"tiered-storage*.md", "remote-storage.md",
+	// This guide still lacks output.
+	"standby-access.md",
 }
 
 // TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package

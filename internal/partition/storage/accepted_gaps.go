@@ -47,7 +47,7 @@ func (g *acceptedGaps) isRefuted(first, end kafka.Offset) bool {
 	return g.refuted != nil && first <= *g.refuted && *g.refuted < end
 }
 
-// TakeScannedGaps returns the first offsets of the gaps that scans have passed, and clears the list.
+// TakeScannedGaps returns where the gaps begin that scans have passed, and clears the list.
 func (h Health) TakeScannedGaps() []kafka.Offset {
 	h.gaps.mu.Lock()
 	defer h.gaps.mu.Unlock()

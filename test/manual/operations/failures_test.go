@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -70,6 +71,7 @@ func TestPowerFailure(t *testing.T) {
 	c.edit(1, "orders-0", func(log []byte) []byte { return log[:len(log)/10*7] })
 	c.edit(3, "orders-0", func(log []byte) []byte { return log[:len(log)/10*8] })
 
+	c.fillIn("2027-01-31 14:05:00 UTC", time.Now().Format(time.RFC3339Nano))
 	page := c.page("operations/power-failure")
 	c.on(firstController)
 	page.Once("systemctl start")
@@ -79,6 +81,8 @@ func TestPowerFailure(t *testing.T) {
 	c.start(1, 2)
 	page.Await("doctor")
 	page.Await("get-offsets", shows("orders:0:10"))
+	c.write("orders", 0, 10, 12)
+	page.Await("--time", shows("orders:0:10"))
 	page.Once("election.wait.ms")
 }
 
@@ -227,9 +231,10 @@ func TestUncleanElection(t *testing.T) {
 	c.start(1)
 	c.awaitHealth()
 	c.on(1)
-	after.Await("find", shows("diverged"))
-	after.Await("dump-log", shows("record-4"))
+	after.Await("recover-records", shows("record-4"))
 	after.Await("doctor")
+	c.run("highwater recover-records $CONNECT /var/lib/highwater/data --write")
+	c.await("highwater console-consumer $CONNECT --topic payments.recovered --partition 0 --offset 0 --max-messages 2 | xargs | grep -x 'record-3 record-4'")
 }
 
 func TestLostSite(t *testing.T) {
