@@ -85,7 +85,8 @@ func (s *cutScript) check(arrived map[kafka.TopicPartition][]record.Batch) {
 	s.east.c.Stats["commits aborted"] += int(c.Aborted)
 	s.east.c.Stats["commits completed"] += len(c.Commits)
 	for _, doubt := range c.Doubts {
-		require((s.skewed && strings.Contains(doubt, "clocks")) || strings.Contains(doubt, "--leave-out"), "X8: %s", doubt)
+		clocks, crashes := s.skewed && strings.Contains(doubt, "clocks"), s.brokersFail && strings.Contains(doubt, "have crashed")
+		require(clocks || crashes || strings.Contains(doubt, "--leave-out"), "X8: %s", doubt)
 	}
 	visible := map[kafka.TopicPartition][]string{}
 	for _, p := range s.allPartitions() {

@@ -118,6 +118,9 @@ func (c *Cutting) doubtCopy(v *View) {
 	if names := v.partitions(func(r Report) bool { return r.Claim.Thinned > c.Groups.Time }); names != nil {
 		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Applications that go back to the cut may miss them.", few(names))
 	}
+	if names := v.partitions(func(r Report) bool { return v.claimOf(r).Crashed }); names != nil {
+		add(&c.Doubts, "The leaders of %s have crashed since the copy stopped. If all replicas of a partition have lost power, it may lack its last half minute, and groups may be ahead of their output there.", few(names))
+	}
 	if c.Groups.Time < v.State.Through.Kept {
 		add(&c.Doubts, "%s has lost records that it had copied. Applications that go back to the cut may miss records that were deleted or compacted since.", c.Groups.HeldBy)
 	}

@@ -160,7 +160,7 @@ func (s *Status) describeCopy(v *View) {
 	c := v.Peer.Catalog
 	s.Problems = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c))
 	s.Notes = append(s.Notes, notes(v, v.State, c)...)
-	s.Warnings = slices.Concat(s.Warnings, openResources(v, c), v.clockWarning())
+	s.Warnings = slices.Concat(s.Warnings, openResources(v, c), v.clockWarning(), v.unprovenWarning())
 	var missing, offline []string
 	for _, t := range c.Topics {
 		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {

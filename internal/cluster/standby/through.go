@@ -22,13 +22,15 @@ const (
 )
 
 // Claim says up to which time a copy has all that its source has committed, by the source's clocks.
-// It is zero if the leader hasn't caught up with the source since its start.
+// Its times are zero if the leader hasn't caught up with the source since its start.
 type Claim struct {
 	Through, Sure int64 // as in cut.Log
 	Committed     int64 // like Through, for the part that is committed on the standby
 	// Thinned is when the source last sent records with a gap, or had deleted some before the
 	// standby could copy them.
 	Thinned int64 `json:",omitempty"`
+	// Crashed means that the leader hasn't reached the source since an unclean shutdown.
+	Crashed bool `json:",omitempty"`
 }
 
 // sourceNow returns a time that no clock of the source has passed.
@@ -124,6 +126,19 @@ func storeThrough(v *View) *Command {
 		return nil
 	}
 	return &Command{State: &s}
+}
+
+// unprovenWarning names the copies that keep up with their source, but would hold a cut back.
+func (v *View) unprovenWarning() (out []string) {
+	names := v.partitions(func(r Report) bool {
+		keepsUp := v.Now.UnixMilli()-r.Complete < LagLimit.Milliseconds()
+		return keepsUp && v.sourceNow()-v.claimOf(r).Through > cut.Margin
+	})
+	settled := v.State.Through.Tracked && !v.State.Filling && v.Waited.Milliseconds() > cut.Margin
+	if names != nil && settled && !v.OldBrokers {
+		add(&out, "The source doesn't confirm the end offsets of: %s. A promotion would take transactions and groups back to when it last did. Check that these partitions have min.insync.replicas there, and that the link may describe their topics.", few(names))
+	}
+	return out
 }
 
 // NameOf returns a partition's topic and number. An unknown topic has its id as its name.

@@ -86,7 +86,7 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 	if k.state.Role != pair.None {
 		all = a.gather(k, details)
 	}
-	v.Reports = all.Reports
+	v.Reports, v.OldBrokers = all.Reports, all.OldBrokers
 	s := standby.Describe(v)
 	if v.Peer != nil {
 		s.Problems = append(s.Problems, all.Problems...)

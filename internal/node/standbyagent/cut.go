@@ -208,6 +208,8 @@ func (a *Agent) cutLog(k *known, s replica.Standing) {
 func (a *Agent) reportCut(k *known, s replica.Standing, source *standby.Topic, r *standby.Report) {
 	if k.state.Role == pair.Standby || k.state.Cutting() {
 		r.Claim = a.progressOf(r.TopicIDPartition).claim.report(s.Log(), source)
+		clean, _ := s.Log().Dir().Clean()
+		r.Claim.Crashed = !clean && k.last == nil
 	}
 	if k.state.Cutting() {
 		w := a.rewriteOf(k, s.Replica)

@@ -1,0 +1,83 @@
+package standby
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// emptyLogs has no transactions. Its entries are the logs that can't be read.
+type emptyLogs map[kafka.TopicPartition]string
+
+func (emptyLogs) Survey(cut.Window, []cut.Log)              {}
+func (emptyLogs) Review(*cut.Question) []cut.Verdict        { return nil }
+func (l emptyLogs) Unread() map[kafka.TopicPartition]string { return l }
+
+const noon = 12 * 3600_000
+
+// lostSource returns a standby at noon, whose only partition is a second old.
+func lostSource(t *testing.T) *View {
+	r := Report{Level: true, Claim: Claim{Through: noon - 1000, Committed: noon - 1000}}
+	r.TopicID, r.Complete = metadatatest.TopicID(1), noon
+	return &View{
+		Now: time.UnixMilli(noon), Image: imageOf(t, orders("a", "b")...), Reports: []Report{r}, Listed: noon, Logs: emptyLogs{},
+		State: pair.State{Version: 1, Role: pair.Standby, Through: pair.Through{Tracked: true}},
+	}
+}
+
+func TestPlanOfCut(t *testing.T) {
+	f := func(want string, change func(*View), leaveOut ...string) {
+		t.Helper()
+		v := lostSource(t)
+		change(v)
+		p, c := Decide(v, Order{Verb: Promote, Force: true, LeaveOut: leaveOut}, kafka.UUID{})
+		if !strings.Contains(fmt.Sprint(p), want) || (c == nil) != (p.Obstacles != nil) {
+			t.Errorf("the plan lacks %q: %v", want, p)
+		}
+	}
+	asItIs := func(*View) {}
+	f("11:59:59.000 UTC. The copy of orders-0 holds", asItIs)
+	f("leaves out orders-0 (--leave-out", asItIs, "orders")
+	f("go back to 1970-01-01 12:00:00.000", asItIs, "orders-0")
+	f("no such topic or partition", asItIs, "orders-1")
+	f("orders-0 (it has no leader)", func(v *View) { v.Reports[0].Epoch = kafka.NoLeaderEpoch })
+	f("orders-0 (its copy is not complete)", func(v *View) { v.Reports[0].Claim = Claim{} })
+	f("more than 6 hours behind", func(v *View) { v.State.Through.Kept = noon })
+	f("orders-0 (corrupt)", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "corrupt"} })
+	f("orders-0 have crashed", func(v *View) { v.Reports[0].Claim.Crashed = true })
+	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.Thinned = noon })
+	f("0.4.0, which make no cut", func(v *View) { v.OldBrokers = true })
+}
+
+func TestCutGivesUpOnlyWhatFails(t *testing.T) {
+	f := func(problem string, waited time.Duration, failed []string, goesOn bool) {
+		t.Helper()
+		v, cutting := lostSource(t), &Cutting{Failed: failed}
+		v.Reports[0].Problem, v.Unchanged = problem, waited
+		if c := cutting.awaitRewrites(v); (c != nil) != goesOn || strings.Contains(fmt.Sprint(cutting.Doubts), "orders-0") != goesOn {
+			t.Errorf("got %+v, with the doubts %q", c, cutting.Doubts)
+		}
+	}
+	f("", time.Hour, nil, false)
+	f("the disk is full", time.Second, nil, false)
+	f("the disk is full", cutLimit, nil, true)
+	f("the disk is full", 0, []string{"orders-0"}, true)
+}
+
+func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
+	v := lostSource(t)
+	v.Waited = time.Hour
+	for behind, held := range map[time.Duration]time.Duration{time.Hour: time.Hour, 2 * holdLimit: holdLimit} {
+		through := noon - behind.Milliseconds()
+		v.Reports[0].Claim = Claim{Through: through, Committed: through}
+		if got := v.through().Kept; got != noon-held.Milliseconds() || v.unprovenWarning() == nil {
+			t.Errorf("%v behind: it keeps %d ms, and warns %q", behind, noon-got, v.unprovenWarning())
+		}
+	}
+}
