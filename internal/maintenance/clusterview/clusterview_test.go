@@ -165,3 +165,18 @@ func TestReplacedBrokerIsNamed(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+// A follower that lacks old records is listed as offline, but confirms writes in the ISR.
+func TestIncompleteFollowerConfirmsWrites(t *testing.T) {
+	v := laggingView()
+	for _, r := range v.Reports {
+		r.Metadata.Topics[0].Partitions[0].OfflineReplicas = []int32{2}
+	}
+	v.merge()
+	for minISR, want := range map[int]State{2: UnderReplicated, 3: RefusingWrites} {
+		v.Partitions[0].MinISR = minISR
+		if got := v.State(v.Partitions[0]); got != want {
+			t.Errorf("min.insync.replicas=%d: got %q, want %q", minISR, got, want)
+		}
+	}
+}

@@ -39,7 +39,7 @@ func (v *View) State(p safety.Partition) State {
 		return Healthy
 	case n == 0:
 		return Offline
-	case n < p.Required() || v.LacksRack(p):
+	case len(v.InSync(v.forWrites(p))) < p.Required() || v.LacksRack(p):
 		return RefusingWrites
 	case n >= len(p.Replicas)-len(p.Adding):
 		return Copying

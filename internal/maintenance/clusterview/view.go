@@ -37,6 +37,8 @@ type View struct {
 	Incomplete error
 	// hidden is a topic that a broker stores but doesn't describe, or "".
 	hidden string
+	// unelectable has the members of each ISR that Partitions leaves out: they lack records.
+	unelectable map[kafka.TopicPartition][]kafka.BrokerID
 	// Changing is true if the brokers differ about topics, leaders or ISRs. For each partition, the
 	// view then has the word of its newest leader.
 	Changing bool
@@ -96,6 +98,16 @@ func (v *View) OutOfSync(p safety.Partition) []kafka.BrokerID {
 	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return slices.Contains(isr, id) })
 }
 
+// forWrites returns a partition with all members of its ISR. Those that can't be elected still
+// confirm writes.
+func (v *View) forWrites(p safety.Partition) safety.Partition {
+	p.ISR = slices.Concat(p.ISR, v.unelectable[KeyOf(p.ID)])
+	return p
+}
+
+// LacksRack reports whether a partition refuses writes because its ISR is in too few racks.
+func (v *View) LacksRack(p safety.Partition) bool { return v.Cluster.LacksRack(v.forWrites(p)) }
+
 // merge builds the partitions from the brokers' reports, and notes where they differ.
 func (v *View) merge() {
 	var live []int32
@@ -132,6 +144,7 @@ func (v *View) merge() {
 	}
 	v.Changing = v.Changing || mentions != len(newest)*len(live)
 	v.Index = make(map[kafka.TopicPartition]int, len(newest))
+	v.unelectable = map[kafka.TopicPartition][]kafka.BrokerID{}
 	ids := ConvertIDs[kafka.BrokerID, int32]
 	for i, k := range client.SortedPartitions(newest) {
 		n := newest[k]
@@ -139,6 +152,9 @@ func (v *View) merge() {
 		isr := slices.DeleteFunc(slices.Clone(n.ISR), func(id int32) bool { return id != n.Leader && slices.Contains(n.OfflineReplicas, id) })
 		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Leader: kafka.BrokerID(n.Leader),
 			Replicas: ids(n.Replicas), ISR: ids(isr), Adding: ids(v.Ongoing[k].Adding), Removing: ids(v.Ongoing[k].Removing)}
+		if len(isr) < len(n.ISR) {
+			v.unelectable[k] = slices.DeleteFunc(ids(n.ISR), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
+		}
 		p.Size = v.Size(p.ID, p.Leader)
 		if r := v.Reports[p.Leader]; r != nil {
 			p.Skipped = r.backlogs[k].Skipped(p.Size)
