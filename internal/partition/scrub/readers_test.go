@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 
@@ -104,5 +105,45 @@ func TestTruncationBelowVerifiedPosition(t *testing.T) {
 		if got := read(w.end()); int64(got) != n.log().Size() {
 			w.failf("a read returns %d of %d bytes", got, n.log().Size())
 		}
+	})
+}
+
+// A segment that is lost before it is listed looks like the missing end of the one before it.
+func TestMarkerInMissingEnd(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn abort b | c", "", "", "")
+		n.whileStopped(func() {
+			n.cutFile(n.batches()[2], 0)
+			n.removeAll(".txnindex")
+		})
+		read, err := n.log().Read(1, 1, true, n.log().EndOffset())
+		w.must(err)
+		defer read.Release()
+		if aborted, err := n.log().AbortedTxns(nil, &read); err == nil && len(aborted) == 0 {
+			w.failf("the transaction counts as committed")
+		}
+	})
+}
+
+func TestReopenedLogKnowsItsDamage(t *testing.T) {
+	f := func(name string, reopen func(n *node)) {
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a b c | d | e", "", "", "")
+			n.flip(n.batches()[1], 3, 1)
+			n.check()
+			if reopen(n); n.log().Damage() == nil {
+				t.Errorf("%s: the log has forgotten its damage", name)
+			}
+		})
+	}
+	f("undelete", func(n *node) {
+		kept, id := n.dir.Kept(), n.log().TopicID()
+		n.must(kept.Keep(n.log(), logfile.Kept{}, [16]byte{1}))
+		n.must(kept.Restore(kept.Of(id), partition.Topic, n.config, n.now)[0])
+	})
+	f("offline", func(n *node) {
+		n.dir.RepairQueue().Refuse(n.log(), n.log().Damage()[0].Err())
+		_, _, err := n.dir.RepairQueue().Reopen(partition, n.config, n.now)
+		n.must(err)
 	})
 }

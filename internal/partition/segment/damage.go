@@ -85,6 +85,15 @@ func (s *Segment) Absent() bool {
 	return len(ds) > 0 && ds[0].Kind == Absent
 }
 
+// MissingEnd returns the missing range with which the segment ends, or nil. It may stand for
+// further segments, whose indexes are gone too.
+func (s *Segment) MissingEnd() *Damage {
+	if d := s.Damages().Last(s.Size()); d != nil && d.Kind.Gone() {
+		return d
+	}
+	return nil
+}
+
 // at returns the range that contains a position, or nil.
 func (ds Damages) at(pos int64) *Damage {
 	for i := range ds {

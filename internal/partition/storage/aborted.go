@@ -116,7 +116,7 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
-	missing := l.health.firstStandIn(v, from)
+	missing := l.health.firstMissing(v, from)
 	unlessUndecided := func(err error) error {
 		if len(begun) > 0 && begun[0].FirstOffset < to {
 			return l.Health().awaitMarker(err, missing)
@@ -181,7 +181,7 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 	}
 }
 
-// awaitMarker converts the error that has ended the search for a marker. missing is a later segment
+// awaitMarker converts the error that has ended the search for a marker. missing is a later range
 // that is missing, or nil. The marker's index entry may be gone too, so readers wait for the
 // repair. If that can't succeed, the *CorruptError stays, and the index must do.
 func (h Health) awaitMarker(err error, missing *segment.Damage) error {

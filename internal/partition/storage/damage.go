@@ -109,6 +109,37 @@ func (h Health) suspects() []kafka.Offset {
 	return l.dir.repairQueue.logs[l]
 }
 
+// untrusted returns the base offsets of the segments that are suspected, damaged or doubted.
+func (h Health) untrusted() []kafka.Offset {
+	v, bases := h.log.view.Load(), slices.Clone(h.suspects())
+	for _, damage := range v.damage() {
+		bases = append(bases, damage.Segment)
+	}
+	for _, doubt := range h.EpochDoubts() {
+		bases = append(bases, v.segments[v.floor(doubt.LastOffset)].Base)
+	}
+	slices.Sort(bases)
+	return slices.Compact(bases)
+}
+
+// suspectSuffix marks a segment that must be scanned when its log is opened.
+const suspectSuffix = ".suspect" + logfile.DeletedSuffix
+
+// markUntrusted prepares a log for a time out of service, because ScrubFile lists only open logs.
+func (h Health) markUntrusted() {
+	for _, base := range h.untrusted() {
+		_ = h.mark(base, suspectSuffix) // without it, the damage waits for the next scrub
+	}
+}
+
+// checkMarked scans the segments that markUntrusted has marked, before the log is served again.
+func (h Health) checkMarked(bases []kafka.Offset) {
+	for _, base := range bases {
+		h.Suspect(base)
+		_, _ = h.CheckSuspects(func(int) error { return nil }) // readers will meet the same error
+	}
+}
+
 // CheckSuspects scans the suspected segments, and returns their number. See CheckSegment for
 // pace.
 func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {

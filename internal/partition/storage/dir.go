@@ -293,6 +293,7 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) 
 	if err := d.register(l); err != nil {
 		return nil, r, err
 	}
+	l.Health().checkMarked(r.suspects)
 	if l.Damage() != nil {
 		d.repairQueue.add(l)
 	}

@@ -6,7 +6,6 @@ package storage
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -122,16 +121,7 @@ func (t *RepairQueue) SaveScrub(progress *ScrubProgress) error {
 	}
 	s := scrub{ScrubProgress: t.scrub.progress}
 	for _, l := range t.Logs() {
-		bases := slices.Clone(l.Health().suspects())
-		for _, damage := range l.Damage() {
-			bases = append(bases, damage.Segment)
-		}
-		for _, doubt := range l.health.EpochDoubts() {
-			v := l.view.Load()
-			bases = append(bases, v.segments[v.floor(doubt.LastOffset)].Base)
-		}
-		slices.Sort(bases)
-		for _, base := range slices.Compact(bases) {
+		for _, base := range l.Health().untrusted() {
 			s.Damaged = append(s.Damaged, ScrubPlace{l.partition, base})
 		}
 	}

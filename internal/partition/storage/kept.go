@@ -131,6 +131,7 @@ func (k *KeptLogs) Keep(l *Log, about logfile.Kept, unique [16]byte) error {
 		return ErrFull
 	}
 	about.Intact = about.Intact && !l.Incomplete() && l.Damage() == nil
+	l.Health().markUntrusted()
 	if err := cmp.Or(l.Close(), l.Err()); err != nil {
 		return err
 	}

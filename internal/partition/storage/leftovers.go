@@ -75,6 +75,9 @@ func (l *opening) sortFiles() (files listing, err error) {
 		if ok && (suffix == logfile.LogSuffix+logfile.DeletedSuffix || suffix == logfile.LogSuffix+logfile.SwapSuffix) {
 			l.found.leftovers = append(l.found.leftovers, base)
 		}
+		if ok && suffix == suspectSuffix {
+			l.found.suspects = append(l.found.suspects, base)
+		}
 		switch {
 		case name == logfile.CopyDir:
 			if err := l.fs.RemoveAll(l.path + "/" + name); err != nil {

@@ -178,6 +178,7 @@ type Recovery struct {
 	Notes           []Note
 
 	leftovers []kafka.Offset  // base offsets of segments that were recently deleted or replaced
+	suspects  []kafka.Offset  // see markUntrusted
 	mark      *truncationMark // of a truncation that was interrupted, or nil
 }
 

@@ -194,11 +194,11 @@ func (h Health) Accept(d segment.Damage, now time.Time) error {
 	return nil
 }
 
-// firstStandIn returns the first missing segment after offset that readers must not skip, or nil.
-func (h *healthState) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
+// firstMissing returns the first missing range after offset that readers must not skip, or nil.
+func (h *healthState) firstMissing(v *view, offset kafka.Offset) *segment.Damage {
 	for _, s := range v.segments[v.floor(offset):] {
-		if ds := s.Damages(); ds != nil && s.Size() == 0 && !(s.Absent() && h.skipMissing.Load()) {
-			return &ds[0]
+		if d := s.MissingEnd(); d != nil && !(s.Absent() && h.skipMissing.Load()) {
+			return d
 		}
 	}
 	return nil

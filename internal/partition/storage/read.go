@@ -369,7 +369,7 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 				return t, ok && t.Offset < end, err
 			}
 		}
-		if d := s.Damages().Last(s.Size()); d != nil && d.Kind.Gone() && !(s.Absent() && l.health.skipMissing.Load()) {
+		if d := s.MissingEnd(); d != nil && !(s.Absent() && l.health.skipMissing.Load()) {
 			return t, false, d.Err() // no index has its timestamps
 		}
 	}

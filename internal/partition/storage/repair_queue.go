@@ -118,6 +118,7 @@ func (t *RepairQueue) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*
 // Refuse closes a log that has met damage, and treats it as if Open had refused it for that reason.
 func (t *RepairQueue) Refuse(l *Log, why error) {
 	d := t.dir
+	l.Health().markUntrusted()
 	_ = d.TakeOffline(l) // a new error takes the directory offline
 	d.mu.Lock()
 	defer d.mu.Unlock()

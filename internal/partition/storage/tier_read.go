@@ -33,8 +33,8 @@ func (t Tier) EachAborted(from kafka.Offset, f func(logfile.AbortedEntry) bool) 
 		return err
 	}
 	for _, s := range v.segments[v.floor(from):] {
-		if ds := s.Damages(); ds != nil && s.Size() == 0 { // its index may be gone too
-			return ds[0].Err()
+		if d := s.MissingEnd(); d != nil { // its index may be gone too
+			return d.Err()
 		}
 		entries, err := s.AbortedFrom(from)
 		if t.log.view.Load().segments[0].Base > s.Base {
