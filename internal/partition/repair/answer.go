@@ -116,7 +116,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	if same := r.Leads && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
 		return fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, b.Last)
 	}
-	if ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
+	if r.contradictsEpochs(id, b) {
 		return final{&otherEpoch{id, b, own}}
 	}
 	return nil

@@ -66,7 +66,7 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 // can then hand over, and the next leader closes its gap with an empty batch. The gap may stand for
 // lost records, so it must not hide that another replica has them.
 func (c *Cursor) passTrailingGap(r *Replicas, end kafka.Offset) error {
-	if !r.Compacted && !r.readable { // only a loss may drop these offsets
+	if !r.Compacted && !r.planned.MayBeIntact { // only a loss may drop these offsets
 		return lacks(c.From, "doesn't have offset %d", c.Next)
 	}
 	for _, id := range r.Others {

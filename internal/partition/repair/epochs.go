@@ -7,6 +7,28 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
+// contradictsEpochs reports whether a replica's batch can't belong to this log's history.
+//
+// A follower learns of an epoch from the first batch that it gets. So where this log has no batch,
+// the next epoch may have begun earlier than its history says. A batch in the planned range must
+// still match exactly, because a patch doesn't change the history.
+func (r *Replicas) contradictsEpochs(id kafka.BrokerID, b Batch) bool {
+	own, known := r.EpochAt(b.Last)
+	if !known || b.Epoch == own || b.Epoch == kafka.NoLeaderEpoch {
+		return false
+	}
+	inRange := b.Last >= r.planned.First && b.First < r.planned.End
+	if b.Epoch < own || inRange || r.OwnBatch == nil {
+		return true
+	}
+	next, err := r.OwnBatch(b.First)
+	if next == nil {
+		return err != nil || id == Primary // two clusters may have forked there
+	}
+	nextEpoch, _ := r.EpochAt(next.Last)
+	return next.First <= b.Last || b.Epoch > nextEpoch
+}
+
 // WrongEpoch decides about an intact batch that ends at the offset last, and has a higher leader
 // epoch than the one that its log's history lists. The first rule that applies decides:
 //

@@ -119,6 +119,9 @@ type holding struct {
 	unknown  error                    // nil if all refusals are final
 
 	contradicting *otherEpoch // one of the refusals, or nil
+	// furthest is the replica that was read the furthest before it refused, up to reached.
+	furthest kafka.BrokerID
+	reached  kafka.Offset
 }
 
 func (r *Replicas) askHolders(d Range) holding {
@@ -130,6 +133,9 @@ func (r *Replicas) askHolders(d Range) holding {
 		switch {
 		case err != nil:
 			h.refusals = append(h.refusals, err)
+			if same.next > h.reached {
+				h.furthest, h.reached = id, same.next
+			}
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {
 				h.contradicting = e
 			}
@@ -154,6 +160,7 @@ func (r *Replicas) askHolders(d Range) holding {
 type sameAs struct {
 	Range
 	at      int64
+	next    kafka.Offset // after the last batch
 	differs bool
 	digest  uint64
 }
@@ -161,6 +168,7 @@ type sameAs struct {
 func (s *sameAs) add(b Batch) {
 	s.differs = s.differs || !s.matches(b)
 	s.at, s.digest = s.at+int64(len(b.Bytes)), s.digest+b.Digest
+	s.next = b.Last + 1
 }
 
 func (s *sameAs) matches(b Batch) bool {

@@ -6,12 +6,13 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // loss has committed offsets of a range that every other replica has answered that it lacks.
 type loss struct {
 	spans []Span
-	rest  Fill  // the other batches of the range
+	rest  Fill  // the other batches of the range, or nil if only a copy can keep them
 	why   error // the answers
 }
 
@@ -20,6 +21,9 @@ func (l loss) within(s Span) bool {
 }
 
 func (q *inquiry) planLoss(v Verdict, l loss) Plan {
+	if v == GiveUp && l.rest == nil {
+		v = Pass
+	}
 	return Plan{Verdict: v, Holders: q.held.holders, Lost: l.spans, Fill: l.rest, Why: l.why}
 }
 
@@ -42,6 +46,9 @@ func (q *inquiry) findLoss() (loss, error) {
 		whole := Span{max(q.d.First, q.Start), q.d.End}
 		l, err = loss{[]Span{whole}, nothing, cmp.Or(q.all.err, joined(q.held.refusals))}, q.heldInPart(whole)
 	}
+	if err != nil && q.followerAwaitsLostEnd() {
+		l, err = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}, nil
+	}
 	if err == nil {
 		err = q.confirmLost(l.spans)
 	}
@@ -49,6 +56,18 @@ func (q *inquiry) findLoss() (loss, error) {
 		return loss{}, err
 	}
 	return l, nil
+}
+
+// followerAwaitsLostEnd reports whether a follower's log ends within a compacted leader's range,
+// and no replica has the rest. The leader then needs that follower as a source, and the follower
+// needs the leader to catch up.
+func (q *inquiry) followerAwaitsLostEnd() bool {
+	compacted := q.Compacted || q.sawPartial
+	if !q.Leads || !compacted || q.held.holders != nil || q.held.reached <= q.d.First {
+		return false
+	}
+	endsThere := errors.Is(q.Fetch(q.held.furthest, q.held.reached+1).Err, kerr.OffsetOutOfRange)
+	return endsThere && q.heldInPart(Span{q.held.reached, q.d.End}) == nil
 }
 
 // confirmLost returns an error if the records may still turn up.

@@ -16,7 +16,8 @@ package repair
 //	10 Anything else.                                                               Wait
 //
 // A holder is a replica that reads through the range without an error, with or without gaps. For a
-// source see source.go, and for lost offsets loss.go.
+// source see source.go, and for lost offsets loss.go. If no patch can keep the rest of the range,
+// GiveUp becomes Pass.
 
 import (
 	"cmp"
@@ -37,6 +38,7 @@ const (
 	Keep                  // take a readable range as it is
 	Patch                 // replace the range with Plan.Fill
 	GiveUp                // like Patch, but Plan.Fill lacks Plan.Lost
+	Pass                  // let followers skip Plan.Lost, so that one of them becomes a source
 	Copy                  // copy the partition again; see CommonSources
 )
 
@@ -104,7 +106,7 @@ func (r *Replicas) Plan(d Range) Plan {
 	if max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
-	r.missing, r.readable = d.Missing, d.MayBeIntact
+	r.planned = d
 	q := &inquiry{Replicas: r, d: d}
 	p, err := q.decide()
 	if err != nil {
@@ -167,7 +169,7 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	// In a gapless log that nobody has compacted, a copy would only hide a loss from the operator.
 	needsCopy := q.compaction || !q.gapless || q.d.MayBeIntact
 	switch {
-	case lost && q.d.Missing && q.lossIsHarmless(): // row 6
+	case lost && q.d.Missing && (loss.rest == nil || q.lossIsHarmless()): // row 6
 		return q.planLoss(GiveUp, loss), nil
 	case sources != nil && needsCopy: // row 7
 		why := errors.New("no replica provably has the same batches; " + CopyAgain)

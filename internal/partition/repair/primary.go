@@ -60,10 +60,7 @@ func (r *Replicas) withPrimary() *Replicas {
 // two clusters that is a fork, and no sign of damage.
 func (r *Replicas) fetchBelowFork(from kafka.BrokerID, offset kafka.Offset) Answer {
 	a := r.Fetch(from, offset)
-	fork := slices.IndexFunc(a.Batches, func(b Batch) bool {
-		own, known := r.EpochAt(b.Last)
-		return known && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch
-	})
+	fork := slices.IndexFunc(a.Batches, func(b Batch) bool { return r.contradictsEpochs(from, b) })
 	switch {
 	case from != Primary || fork < 0:
 		return a

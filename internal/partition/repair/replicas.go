@@ -36,9 +36,8 @@ type Replicas struct {
 	Keys   func(batch []byte) []Key
 	Memory *Memory
 
-	missing    bool // Range.Missing of the current plan
-	readable   bool // its Range.MayBeIntact
-	sawPartial bool // a replica has sent a batch that lacks records, which only a cleaner makes
+	planned    Range // of the current plan
+	sawPartial bool  // a replica has sent a batch that lacks records, which only a cleaner makes
 }
 
 // Key stands for a record with a key.

@@ -22,7 +22,7 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 	for low, high := s.First, s.End; low < high; {
 		try := low
 		if low-from >= singleSteps {
-			if r.missing {
+			if r.planned.Missing {
 				return low, fmt.Errorf("%s doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", Name(id), from)
 			}
 			try += min((low-from)/stepShare, (high-low)/2)

@@ -116,7 +116,7 @@ func (r *Replicas) sourcesOf(p Plan) (_ []kafka.BrokerID, unknown error) {
 	if max(p.d.First, r.Start) >= p.d.End {
 		return r.ISR, nil
 	}
-	r.missing, r.readable = p.d.Missing, p.d.MayBeIntact
+	r.planned = p.d
 	// With only the offsets, the search doesn't end at a holder with the same batches.
 	q := &inquiry{Replicas: r, d: p.d, all: r.gatherAll(p.d), held: r.askHolders(Range{Span: p.d.Span})}
 	if uncommitted := q.held.holders == nil && p.d.End > r.HighWatermark; uncommitted {

@@ -51,6 +51,19 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	return kerr.CorruptMessage.With("%v", err)
 }
 
+// readForFollower reads the log, and passes over damaged offsets that the repair has given up.
+func (r *Replica) readForFollower(log *storage.Log, q ReadRequest, limit kafka.Offset) (storage.Slice, error) {
+	records, err := log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+	if damage, ok := errors.AsType[*logfile.CorruptError](err); ok {
+		for _, f := range r.Findings() {
+			if damage.Known && damage.End == f.Passable.End && q.Offset >= f.Passable.First {
+				return log.ReadUndoubted(damage.End, q.MaxBytes, q.MinOneBatch, limit)
+			}
+		}
+	}
+	return records, err
+}
+
 // noteRead notices if a reader gets the same records twice in a row, or if a consumer starts over.
 // The checksums are verified by the readers, and that is the only way in which they report a wrong
 // one. A consumer may have fetched ahead twice before it met that.

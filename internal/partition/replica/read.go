@@ -171,7 +171,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case reader.Uncommitted:
 		out.Records, end, err = readUncommitted(log, q)
 		limit = end
-	case follower || reader.Repairing:
+	case follower:
+		out.Records, err = r.readForFollower(log, q, limit)
+	case reader.Repairing:
 		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	default:
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)

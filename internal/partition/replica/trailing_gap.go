@@ -19,7 +19,7 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 	}
 	log := r.Log()
 	end := log.EndOffset()
-	last, err := log.ReadToCopy(end-1, 1, true, end)
+	last, err := r.readForFollower(log, ReadRequest{Offset: end - 1, MaxBytes: 1, MinOneBatch: true}, end)
 	gap := err == nil && last.Len() == 0
 	if last.Release(); !gap {
 		return

@@ -40,9 +40,11 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 		others.HighWatermark = l.EndOffset()
 	}
 	if a.standing.Follows && l.Health().AwaitsRepair() {
-		// The first append will make it this log's start too.
+		// A fetch would make it this log's start too. The replica may be elected before the next
+		// one, and must not serve records whose markers and tombstones a patch has left out.
 		if start, err := others.StartOf(a.standing.Leader); err == nil {
 			others.Start = start
+			_, _ = l.AdvanceStartOffset(min(start, l.HighWatermark())) // a failed log takes no patch
 		}
 	}
 	others.Memory, others.Keys = &j.memory, keysOf
@@ -65,6 +67,9 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		}
 		a.transactional = a.transactional || p.Transactional
 		a.stepDown(d, p)
+		if p.Verdict == repair.Pass {
+			a.noteGivenUp(p.Lost...)
+		}
 		if p.Verdict == repair.Copy && a.copyFailed != nil {
 			p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
 		}
@@ -78,7 +83,8 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 			return nil
 		}
 	}
-	if a.skip != (repair.Span{}) && lostIn(plans) != nil {
+	notSkipped := func(p repair.Plan) bool { return p.Lost != nil && p.Verdict != repair.Pass }
+	if a.skip != (repair.Span{}) && slices.ContainsFunc(plans, notSkipped) {
 		a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
 	}
 	a.remaining = append(a.remaining, plans...)
@@ -151,6 +157,10 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}
+		case p.Verdict == repair.Pass:
+			f := findingOf(d, "followers skip the lost offsets "+text(p.Lost...)+", and "+repair.CopyAgain)
+			f.Passable = p.Lost[0]
+			all = append(all, f)
 		case p.Verdict == repair.Wait && onlyListShowsIt:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:
@@ -263,7 +273,10 @@ func (a *attempt) stepDown(d segment.Damage, p repair.Plan) {
 	// No patch will come, so the readers would wait for as long as this replica leads.
 	followerIsSource := p.Verdict == repair.Copy && p.Source != a.o.ID
 	every := stepDownEvery
-	if a.stuck > 0 { // the copy needs another leader
+	switch {
+	case a.cannotAppend() && p.Holders != nil: // writes wait for as long as this replica leads
+		every = Tick
+	case a.stuck > 0: // the copy needs another leader
 		every = copyPatience / 4
 	}
 	if now := a.o.Now(); now.Sub(a.steppedDown).Abs() >= every && a.replica.StepDown(p.Holders, blocksFollowers || followerIsSource) {

@@ -25,7 +25,9 @@ func (r *Repairer) settleDoubts(j *job) {
 		j.doubting.since = now
 	}
 	if now.Sub(j.doubting.since).Abs() >= doubtPatience {
-		health.ReleaseDoubted()
+		if j.log.Damage() == nil { // otherwise a flipped bit is too likely
+			health.ReleaseDoubted()
+		}
 		if now.Sub(j.doubting.asked).Abs() < maxPause {
 			return
 		}
@@ -50,7 +52,8 @@ func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.Epo
 	if d.LastOffset < l.LocalStartOffset() || d.LastOffset >= l.EndOffset() {
 		return true
 	}
-	wrong, unknown := others.WrongEpoch(d.LastOffset, d.Epoch, d.Listed, l.Config().Compact)
+	willCompact := l.Config().Compact && l.Damage() == nil
+	wrong, unknown := others.WrongEpoch(d.LastOffset, d.Epoch, d.Listed, willCompact)
 	if !wrong {
 		return unknown == nil
 	}

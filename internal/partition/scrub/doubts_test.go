@@ -111,3 +111,20 @@ func TestDoubtWaitsForAnswer(t *testing.T) {
 		n.verify()
 	})
 }
+
+// The others have compacted the batch away. No cleaner will do so here, because its segment differs
+// from the list.
+func TestFlippedEpochInDamagedLog(t *testing.T) {
+	for _, answer := range []error{nil, errors.New("timeout")} {
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a b c | b+d", "", "b", "b")
+			n.flip(n.batches()[1], 15, 2)
+			w.asked = func(*node) error { return answer }
+			n.check()
+			n.steps(5)
+			if _, err := n.log().ReadUndoubted(1, 1000, true, 3); err == nil {
+				t.Errorf("after the answer %v, a follower can copy the batch", answer)
+			}
+		})
+	}
+}

@@ -444,7 +444,7 @@ func TestMutants(t *testing.T) {
 	add := func(name, rule string, run func(testing.TB, uint64) error, file, text, instead string) {
 		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"partition/" + file, text, instead}}}), run
 	}
-	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
+	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `r.contradictsEpochs(id, b)`, `false`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
 	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `case same.holds():`, `case true:`)
 	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `q.gatheredSame() {`, `q.all.complete() {`)

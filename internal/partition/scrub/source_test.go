@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -51,6 +52,47 @@ var sources = map[string]func(w *world, n *node){
 		w.settle()
 		if !strings.Contains(w.output.String(), "handing over") {
 			w.failf("node 1 still leads")
+		}
+	},
+	"a leader that can't append hands over each time": func(w *world, n *node) {
+		n.strand()
+		w.setISR(1, 2)
+		n.restart()
+		n.steps(2)
+		if strings.Count(w.output.String(), "handing over") < 2 {
+			w.failf("node 1 keeps the writes waiting")
+		}
+	},
+	"the followers end within the leader's missing file": func(w *world, n *node) {
+		n.leadAhead(func() { n.purge(false, 1) })
+		n.wantPassed()
+	},
+	"the followers end within the leader's corrupt range": func(w *world, n *node) {
+		n.leadAhead(func() { n.zero(n.batches()[1], 0, 1000) })
+		if n.servesFollower(3) {
+			w.failf("a corrupt record is skipped without an operator")
+		}
+		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
+		n.steps(1)
+		n.wantPassed()
+	},
+	"the followers end within the leader's last file": func(w *world, n *node) {
+		w.script("a | b lost |", "", "lost", "lost")
+		w.setISR(1)
+		n.purge(false, 1)
+		n.steps(1)
+		n.servesFollower(2) // asks for an empty batch after the gap
+		if n.replica().Tick(w.now); !n.servesFollower(2) {
+			w.failf("the follower can't reach the log's end: %+v", n.replica().Findings())
+		}
+	},
+	"a follower that can't append takes its leader's log start": func(w *world, n *node) {
+		n.strand()
+		_, err := w.nodes[1].log().AdvanceStartOffset(2)
+		w.must(err)
+		n.steps(1)
+		if start := n.log().LogStartOffset(); start != 2 {
+			w.failf("the log starts at %d, and has %v", start, n.keys())
 		}
 	},
 	"the leader is damaged too": func(w *world, n *node) {
@@ -306,6 +348,33 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("the old log isn't back")
 		}
 	},
+}
+
+// leadAhead lets the node lead alone, with damage in a segment of which the others have a part.
+func (n *node) leadAhead(damage func()) {
+	n.script("a | b c lost | d", "", "lost d", "c lost d")
+	damage()
+	n.setISR(1)
+	n.restart()
+	n.check()
+	n.steps(1)
+}
+
+func (n *node) servesFollower(offset kafka.Offset) bool {
+	var out replica.Read
+	defer out.Records.Release()
+	q := replica.ReadRequest{Offset: offset, MaxBytes: 1000, LeaderEpoch: -1, LastFetchedEpoch: -1}
+	return n.replica().Read(n.now, replica.Reader{Follower: 2, ProgressRecorded: true}, q, &out) == nil && out.Records.Len() > 0
+}
+
+// wantPassed checks that the partition of leadAhead heals, and loses only what no replica has.
+func (n *node) wantPassed() {
+	if !n.servesFollower(3) || n.servesFollower(2) {
+		n.failf("only the longest follower must get past the damage: %+v", n.replica().Findings())
+	}
+	n.nodes[1].append(n.history[4])
+	n.allowCopy()
+	n.wantKeys("a b c d")
 }
 
 // copyInELR lets a stranded node copy under a controller that only notes its directory as lost.
