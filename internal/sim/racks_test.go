@@ -201,10 +201,31 @@ var loweredWithoutLeader = onSites(func(s siteScript) {
 func TestRacksRaisedUnnoticed(t *testing.T)      { sweep(t, 5, raisedUnnoticed) }
 func TestRacksLoweredWithoutLeader(t *testing.T) { sweep(t, 5, loweredWithoutLeader) }
 
-// lateMetadata lets brokers apply the metadata long after the controller has answered them.
-func lateMetadata(c *RaftConfig, d *DataConfig) {
-	d.Timeouts, d.Operations.Stall, d.Operations.MinISR, d.MinISR = shortTimeouts, 4*time.Second, false, 1
-}
+// lastOfRackMoves restarts the only replica of a rack in the rack of the others, which can then
+// commit without it.
+var lastOfRackMoves = onSites(func(s siteScript) {
+	s.data.administer(s.node(3), assignRequest(topicName, 0, 1, 4, 5), func(kmsg.Response) {})
+	s.sleep(time.Second)
+	n := s.node(5)
+	n.stop()
+	s.until("an eligible replica", func() bool { p, _ := s.data.partition(0); return !n.up && len(p.ELR) > 0 })
+	s.sleep(2 * time.Second)
+	n.rack, s.data.held = "a", map[placement]bool{{n.id, topicName}: true}
+	n.start()
+	s.sleep(10 * time.Second)
+})
+
+// stalledMove moves a replica to a broker that doesn't fetch.
+var stalledMove = onSites(func(s siteScript) {
+	s.data.held = map[placement]bool{{3, topicName}: true}
+	s.data.administer(s.node(3), assignRequest(topicName, 0, 1, 2, 3, 4), func(kmsg.Response) {})
+	s.sleep(3 * time.Second)
+	p, _ := s.data.partition(0)
+	s.must(p.HasReplica(3) && p.HasReplica(5), "D18", "the old replica must stay until the new one is in sync")
+})
+
+func TestLastOfRackMoves(t *testing.T) { sweep(t, 2, lastOfRackMoves) }
+func TestStalledMove(t *testing.T)     { sweep(t, 2, stalledMove) }
 
 var rackMutants = []smallMutant{
 	{"CommitInOneRack", "the high watermark waits for the racks", mutant.Edit{"partition/replication/leader.go", `l.lacksRack = !l.spans(p.ISR)`, ``}, lostSite},
@@ -213,7 +234,8 @@ var rackMutants = []smallMutant{
 	{"DropLastOfRack", "a leader keeps a silent follower whose rack it needs", mutant.Edit{"partition/replication/leader.go", `&& l.spans(keep)`, ``}, lostSite},
 	{"RemoveLastOfRack", "the controller keeps an absent broker whose rack is needed", mutant.Edit{"cluster/controller/absent.go", `|| !c.spans(p, sure)`, ``}, lostSite},
 	{"LowerKeepsELR", "a lower setting clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Min < c.racks.Min {`, `false {`}, racked(nil)},
-	{"NewRackKeepsELR", "a broker's new rack clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Racks[id] = *rack`, ``}, racked(lateMetadata)},
+	{"NewRackKeepsELR", "a broker's new rack clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Racks[id] = *rack`, ``}, lastOfRackMoves},
+	{"CompleteEarly", "old replicas are removed when all new ones are in sync", mutant.Edit{"cluster/controller/change.go", `|| !containsAll(isr, b.adding) {`, `{`}, stalledMove},
 	{"ElectionKeepsELR", "a new leader that can commit alone clears the ELR", mutant.Edit{"cluster/controller/change.go", `b.commits(leader) {`, `false {`}, loweredWithoutLeader},
 	{"RaiseBeforeLeaderKnows", "a higher setting counts only once the leader obeys it", mutant.Edit{"cluster/controller/isr.go", `len(p.ELR) > 0 &&`, `false &&`}, raisedUnnoticed},
 	{"CountAddedRack", "a replica that is being added doesn't count", mutant.Edit{"kafka/isr.go", `rack != "" && !slices.Contains(adding, id)`, `rack != ""`}, racked(nil)},

@@ -105,9 +105,6 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 	{"KeepRemovedInISR", "a removed replica leaves the ISR", []mutant.Edit{
 		{"cluster/controller/change.go", `b.isr, b.replicas, b.removing, b.adding = isr,`, `b.isr, b.replicas, b.removing, b.adding = b.isr,`},
 	}, churning},
-	{"CompleteEarly", "old replicas are removed when all new ones are in sync", []mutant.Edit{
-		{"cluster/controller/change.go", `|| !containsAll(isr, b.adding) {`, `{`},
-	}, churning},
 	{"KeepMovedLog", "a broker deletes the log of a replica that has moved away", []mutant.Edit{
 		{"partition/replica/set.go", `s.removeReplica(r)`, ``},
 	}, churning},
