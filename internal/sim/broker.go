@@ -697,10 +697,12 @@ func (b *broker) close() error {
 		if b.replicas == nil {
 			errs = append(errs, d.AbandonAtStart(b.lifecycle.Epoch()))
 		} else {
-			failed := slices.DeleteFunc(slices.Clone(d.Logs()), func(l *storage.Log) bool { return l.Err() == nil })
+			logs := slices.Clone(d.Logs())
 			err := d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch()))
-			for _, l := range failed { // the stop then isn't clean
-				err = b.unlessRotten(l, err)
+			for _, l := range logs {
+				if l.Err() != nil { // the stop then isn't clean
+					err = b.unlessRotten(l, err)
+				}
 			}
 			errs = append(errs, err)
 		}

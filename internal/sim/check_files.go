@@ -286,11 +286,18 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 			}
 		}
 	}
-	gaveUp := d.c.Stats["no replica has these missing records; readers skip them"] > 0
-	if d.end(id) < to && gaveUp { // the ledger can't have a gap
+	if d.end(id) < to {
+		d.commitGap(id, to)
+	}
+}
+
+// commitGap ends a run whose high watermark has passed offsets without records, because the ledger
+// can't have a gap.
+func (d *partitions) commitGap(id int32, to kafka.Offset) {
+	if d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
 		d.c.w.Abandon("the only copy of uncommitted records is damaged")
-	} else if d.end(id) < to {
-		d.c.w.Fail("D1", "partition %d is committed up to %d, but no file has offset %d", id, to, d.end(id))
+	} else {
+		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))
 	}
 }
 

@@ -211,6 +211,10 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if was.Leader == kafka.NoBroker && offline && now.Leader != kafka.NoBroker && now.CleanSince == now.LeaderEpoch {
 			continue // an unclean election, after which the others save their tails
 		}
+		leaderGone := was.Leader == kafka.NoBroker || c.image.Broker(was.Leader).Fenced
+		if leaderGone && offline && slices.Contains(was.ELR, now.Leader) {
+			continue // no member of the ISR could lead, and a leader from the ELR begins a new one
+		}
 		have, need := countRacks(c.image, replication.Partition{Replicas: now.Replicas, AddingReplicas: now.Adding}, now.ISR)
 		if len(now.ISR) < remain || have < need || !was.InISR(now.Leader) {
 			w.Fail("L3", "controller %d leaves %s with leader %d and ISR %v of %v; %d must remain", c.b.n.id, topic, now.Leader, now.ISR, was.ISR, remain)

@@ -255,6 +255,10 @@ func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.O
 			k.commit(id, batch)
 			continue
 		}
+		if batch.BaseOffset() > k.end(id) {
+			k.c.data.commitGap(id, to)
+			return
+		}
 		c, e := k.committed[id], writtenOf(batch)
 		if i := find(c, e.base); i < 0 || c[i] != e {
 			was := written{}

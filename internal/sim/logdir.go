@@ -662,9 +662,41 @@ func (d *partitions) failDir(r *rand.Rand) {
 		for _, l := range logs {
 			errs = append(errs, d.dropUnsynced(n, l))
 		}
+		for _, l := range logs {
+			if d.hadLastCopy(n, l) {
+				d.c.w.Abandon("a failed disk and a lost file have taken both copies of a committed record")
+			}
+		}
 		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })
 		return errors.Join(errs...)
 	})
+}
+
+// hadLastCopy reports whether a log in a failed directory takes a committed record with it that
+// only a replica with lost files had copied too. A keeper outside the ISR doesn't protect those.
+func (d *partitions) hadLastCopy(n *raftNode, l *storage.Log) bool {
+	tp := l.Partition()
+	keeper := d.keepers[tp.Partition]
+	if tp.Topic != topicName || keeper == nil {
+		return false
+	}
+	next := max(d.copied[rotPlace{keeper.id, tp.Partition}], d.cleaned[tp.Partition])
+	ends, lostFile := map[kafka.Offset]kafka.Offset{}, false // of the remaining batches, by base offset
+	for _, o := range d.c.nodes {
+		if o == n && d.cfg.Files.Disk == diskReplaced {
+			continue
+		}
+		lostFile = lostFile || o != n && o.lostFile(tp)
+		for _, s := range slices.Concat(d.segmentsOf(o, "logs/"+tp.String()), d.segmentsOf(o, "logs2/"+tp.String())) {
+			for b := range s.intactBatches() {
+				ends[b.BaseOffset()] = b.NextOffset()
+			}
+		}
+	}
+	for ends[next] > next {
+		next = ends[next]
+	}
+	return lostFile && next < d.end(tp.Partition)
 }
 
 // dropUnsynced removes the batches above the recovery point from the newest segment.

@@ -101,7 +101,7 @@ func tierTopic(c *RaftCluster, end time.Time) {
 	c.data.uploaded = func(l *storage.Log) (all []record.Batch) {
 		for _, s := range tier.listed.List(tiered.Partition{Topic: topicName, TopicID: l.TopicID(), Index: l.Partition().Partition}).Segments {
 			if s.State == tiered.CopyFinished {
-				all = append(all, tier.uploads[s.ID]...)
+				all = append(all, asServed(tier.uploads[s.ID], s.Epochs)...)
 			}
 		}
 		slices.SortStableFunc(all, func(a, b record.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
@@ -121,6 +121,24 @@ func tierTopic(c *RaftCluster, end time.Time) {
 			}
 		}))
 	}
+}
+
+// asServed returns uploaded batches as readers get them: in no higher epoch than the catalogue's.
+func asServed(uploaded []record.Batch, epochs []tiered.Epoch) (served []record.Batch) {
+	for _, b := range uploaded {
+		listed := b.PartitionLeaderEpoch()
+		for _, e := range epochs {
+			if e.Start <= b.LastOffset() {
+				listed = e.Epoch
+			}
+		}
+		if b.PartitionLeaderEpoch() > listed {
+			b = slices.Clone(b)
+			b.SetPartitionLeaderEpoch(listed)
+		}
+		served = append(served, b)
+	}
+	return served
 }
 
 // useTier applies the local retention to one replica, and reads some of its remote records.

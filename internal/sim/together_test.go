@@ -62,6 +62,9 @@ var otherFeatures = []feature{
 		// A pair needs clocks that agree, and tombstones that outlast a whole copy.
 		c.ClockOffset, c.StepEvery = 0, 0
 		d.Properties = map[string]string{"log.cleaner.delete.retention.ms": "15000"}
+		if d.Idempotent > 0 { // its keys are unique, so the compacted log stays long
+			d.Properties["log.cleaner.delete.retention.ms"] = "45000"
+		}
 	}, addStandby},
 }
 
