@@ -521,3 +521,24 @@ func (s *source) Fd() (uintptr, int64, bool) { return 0, 0, false }
 func (s *source) ReadAt(p []byte, off int64) (int, error) { return bytes.NewReader(s.b).ReadAt(p, off) }
 
 func (s *source) Release() { *s.released++ }
+
+// A follower may have dropped the last high watermark, because its leader epoch had just changed.
+func TestNewLeaderEpochRepeatsHighWatermark(t *testing.T) {
+	s, a := newSessions(10), answerer{"a-0": {HighWatermark: 5}}
+	var id, sessionEpoch int32
+	f := func(leaderEpoch kafka.LeaderEpoch, want string) {
+		t.Helper()
+		req := fetchOf(id, sessionEpoch, "a-0")
+		req.Topics[0].Partitions[0].CurrentLeaderEpoch = leaderEpoch
+		c := s.Begin(epoch0, 12, req, true)
+		defer c.Put()
+		got, resp := a.run(c, epoch0)
+		if got != want {
+			t.Errorf("answer %q, want %q", got, want)
+		}
+		id, sessionEpoch = resp.SessionID, sessionEpoch+1
+	}
+	f(1, "a-0")
+	f(1, "")
+	f(2, "a-0")
+}
