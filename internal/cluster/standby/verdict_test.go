@@ -85,3 +85,10 @@ func TestDamagedCopyIsNotCalledFilling(t *testing.T) {
 		t.Error(loss)
 	}
 }
+
+func TestEmptyCopyEqualsSourceWithOlderRecords(t *testing.T) {
+	own := Report{Fork: pair.Fork{End: 5, LastEpoch: kafka.NoLeaderEpoch}, Start: 5, Settled: true}
+	if !equalsFrozen(own, Report{Fork: pair.Fork{End: 5, LastEpoch: 3}, Settled: true}) {
+		t.Error("a forced switch would never end")
+	}
+}
