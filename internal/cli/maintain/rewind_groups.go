@@ -60,12 +60,17 @@ func rewindGroupsCommand(m *maintenance) error {
 		return err
 	}
 	if !m.Has(before) {
-		if r.before, err = r.timeOfReceipt(); err != nil {
+		if r.before, err = r.timeOfReceipt(); errors.Is(err, errRewound) {
+			m.Env.Printf("Refused, because %v. Another rewind would repeat their output. To do it anyway, name a time with --before.\n", err)
+			return tool.Exit(1)
+		} else if err != nil {
 			return fmt.Errorf("%w; name a time with --before", err)
 		}
 	}
 	return r.run()
 }
+
+var errRewound = errors.New("the promotion's cut has already taken all groups back")
 
 func (r *rewinder) timeOfReceipt() (t time.Time, _ error) {
 	a, err := r.pairStatus(true)
@@ -76,6 +81,8 @@ func (r *rewinder) timeOfReceipt() (t time.Time, _ error) {
 		return t, errors.New("this cluster has no receipt of a promotion")
 	case a.State.Filling:
 		return t, errors.New("the copy was not complete at the promotion, so records of any age may be missing")
+	case a.Status.Cut != nil && a.Status.Doubts == nil:
+		return t, errRewound
 	}
 	oldest := a.State.Promotion.Time
 	for _, l := range a.Status.Receipt {

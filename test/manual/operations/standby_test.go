@@ -62,13 +62,14 @@ func (p *pair) follow() {
 }
 
 func (p *pair) guide(name string) *manual.Page {
-	return p.page("operations/"+name, anyLag, vary(`epoch-\d+`))
+	return p.page("operations/"+name, anyLag, anyHolder, vary(`epoch-\d+`))
 }
 
 var (
-	anyLag  = vary(`\d+ ms`)
-	refused = shows("connection refused")
-	filled  = shows("took in the last")
+	anyLag    = vary(`\d+ ms`)
+	anyHolder = vary(`(UTC|known\))\.( The copy of \S+ holds that time back\.)?$`)
+	refused   = shows("connection refused")
+	filled    = shows("took in the last")
 )
 
 func TestStandbySwitch(t *testing.T) {
@@ -122,12 +123,7 @@ func TestStandbyPromotion(t *testing.T) {
 	page.Await("--verbose")
 	page.Await("status", fails)
 	p.produce("west", "x y")
-
-	p.commit("west", 3)
-	page = p.guide("rewind-groups")
-	page.Once("rewind-groups", shows("Moved billing"))
-	page.Await("--describe", shows(`orders +0 +1 `))
-	page.Once("--before", fails)
+	p.run("highwater rewind-groups $CONNECT --group billing | grep 'already taken all groups back'")
 
 	// East gets records of its own, because its operator ignores the page's warning.
 	p.nodes.Kill(p.west)
@@ -153,6 +149,18 @@ func TestStandbyPromotion(t *testing.T) {
 	page.Await("console-consumer", shows(`orders-0@4\s+e`))
 	page.Once("--to-topic")
 	p.expectOrders("a b c x y d e")
+}
+
+func TestRewindGroups(t *testing.T) {
+	p := newPair(t, peer.Options{})
+	p.follow()
+	p.nodes.Kill(p.east)
+	p.await("highwater standby promote $CONNECT --leave-out orders")
+	p.commit("west", 3)
+	page := p.guide("rewind-groups")
+	page.Once("rewind-groups", shows("Moved billing"))
+	page.Await("--describe", shows(`orders +0 +1 `))
+	page.Once("--before", fails)
 }
 
 func (p *pair) expectOrders(want string) {
