@@ -372,7 +372,7 @@ var dataMutants = []mutantOf[func(*DataConfig)]{
 		{"coordinator/txn/end.go", `at = now.Add(max(0, min(at.Sub(now), timeout)))`, `_ = timeout`},
 	}, func(d *DataConfig) { producersOnly(d); txns(d, 2); d.StallOneIn = 10 }},
 	{"ForgetDecision", "a new coordinator finishes the transactions that are decided", []mutant.Edit{
-		{"coordinator/txn/shard.go", `if t.preparing() {`, `if false {`},
+		{"coordinator/txn/shard.go", `prepared = append(prepared, id)`, `_ = id`},
 	}, func(d *DataConfig) { txns(d, 2); d.MoveEvery = 100 * time.Millisecond }},
 	{"OneMarkerAttempt", "a marker is sent again after an error", []mutant.Edit{
 		{"coordinator/txn/markers.go", `t.failed = append(t.failed, p)`, `return`},
