@@ -1,7 +1,9 @@
 package scrub
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -71,6 +73,7 @@ func (r *Repairer) beginGapRound() {
 			s.queue = append(s.queue, l)
 		}
 	}
+	slices.SortFunc(s.queue, func(a, b *storage.Log) int { return cmp.Compare(a.Path(), b.Path()) })
 }
 
 // probeGap marks an offset as missing if the log has a gap there, and the primary has records in
@@ -102,6 +105,10 @@ func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) 
 	first := a.Batches[0]
 	if epoch, known := l.EpochAt(first.Last); first.Last >= end || known && epoch != first.Epoch {
 		return true
+	}
+	// The topic may have been compacted before this log was copied, from another replica.
+	if compacted, err := others.WasCompacted(repair.Primary); compacted || err != nil {
+		return compacted
 	}
 	return l.Health().RefuteGap(first.Last, r.unpaced) == nil
 }
