@@ -221,7 +221,7 @@ var packages = []row{
 	{"test/growth", tool, "test/peer internal/transport/freeport"},
 	{"test/migration", tool, "test/manual test/peer"},
 	{"test/tiered", tool, "test/peer internal/partition/tiered internal/testkit/fixture"},
-	{"test/standby", tool, "test/peer internal/security/tlsconf/tlstest"},
+	{"test/standby", tool, "test/manual test/peer internal/security/tlsconf/tlstest"},
 	{"test/upgrade", tool, "internal/cluster/controller internal/mirror internal/partition/replica test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "test/manual internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, "test/manual"},
