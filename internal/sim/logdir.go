@@ -664,7 +664,9 @@ func (d *partitions) failDir(r *rand.Rand) {
 		}
 		for _, l := range logs {
 			if d.hadLastCopy(n, l) {
-				d.c.w.Abandon("a failed disk and a lost file have taken both copies of a committed record")
+				for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3"} {
+					d.c.w.waived[invariant] = "a failed disk and a lost file have taken both copies of a committed record"
+				}
 			}
 		}
 		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })
@@ -680,7 +682,7 @@ func (d *partitions) hadLastCopy(n *raftNode, l *storage.Log) bool {
 	if tp.Topic != topicName || keeper == nil {
 		return false
 	}
-	next := max(d.copied[rotPlace{keeper.id, tp.Partition}], d.cleaned[tp.Partition])
+	next := max(d.copied[rotPlace{keeper.id, tp.Partition}], d.cleaned[tp.Partition], l.LocalStartOffset())
 	ends, lostFile := map[kafka.Offset]kafka.Offset{}, false // of the remaining batches, by base offset
 	for _, o := range d.c.nodes {
 		if o == n && d.cfg.Files.Disk == diskReplaced {
