@@ -45,7 +45,7 @@ func allMatch(v *View, match func(own, source Report) bool) bool {
 // records there, so the standby copies those too.
 func equalsFrozen(own, source Report) bool {
 	final := source.Settled || (source.Level && source.BelowMinISR)
-	// A log whose records were all deleted has no epoch. The source may have them again after a crash.
+	// A log whose records were all deleted has no epoch. A crash may undo that on the source.
 	eitherEmpty := source.LastEpoch == kafka.NoLeaderEpoch || own.Start == own.End
 	sameEpoch := own.LastEpoch == source.LastEpoch || eitherEmpty
 	return final && own.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
