@@ -18,7 +18,7 @@ import (
 
 // TestCut loses a primary under load, promotes its standby, and checks the promises of the cut.
 func TestCut(t *testing.T) {
-	sweep(t, 60, cutPair, "failed controllers", "commits aborted", "commits completed", "stuck for an hour", "left out", "leaders lost in a cut")
+	sweep(t, 60, onCutPair((*cutScript).failOver), "failed controllers", "commits aborted", "commits completed", "stuck for an hour", "left out", "leaders lost in a cut")
 }
 
 // cutScript is one run of TestCut.
@@ -36,11 +36,12 @@ type cutScript struct {
 	leftOut kafka.TopicPartition
 
 	skewed       bool // the primary's clocks differ
+	sitesDiffer  bool // the standby's clocks differ from them
 	brokersFail  bool
 	compactsCopy bool
 }
 
-func cutPair(w *World) (*RaftCluster, error) {
+func newCutScript(w *World) *cutScript {
 	d := director{w, w.Rand("cut")}
 	newSide := func(idOffset kafka.BrokerID) *rig {
 		return newRig(d, idOffset, 3, DataConfig{SegmentBytes: 4000 << d.rand.IntN(4), PartitionBytes: 1 << 20, Properties: map[string]string{
@@ -50,16 +51,32 @@ func cutPair(w *World) (*RaftCluster, error) {
 	s := &cutScript{pairLink: newPairLink(d, newSide(0), newSide(10)), stopped: map[kafka.TopicPartition]time.Time{}}
 	s.east, s.west = s.sides[0], s.sides[1]
 	s.skewed, s.brokersFail, s.compactsCopy = s.oneIn(6), s.oneIn(2), s.oneIn(3)
-	return s.east.c, s.play(func() {
-		s.setUp()
-		s.decline()
-		arrived := s.losePrimary()
-		s.promote()
-		s.check(arrived)
-		if s.oneIn(4) {
-			s.rejoin()
-		}
-	})
+	s.sitesDiffer = s.oneIn(2)
+	return s
+}
+
+func onCutPair(script func(*cutScript)) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		s := newCutScript(w)
+		return s.east.c, s.play(func() {
+			s.setUp()
+			script(s)
+		})
+	}
+}
+
+func (s *cutScript) failOver() {
+	s.decline()
+	arrived := s.losePrimary()
+	s.promote()
+	s.check(arrived)
+	if !s.oneIn(5) {
+		return
+	}
+	s.rejoin()
+	if !s.sitesDiffer { // or the first primary's times could lie after the second cut
+		s.promoteAgain()
+	}
 }
 
 // allPartitions returns those of the primary.
@@ -75,7 +92,9 @@ func (s *cutScript) allPartitions() (all []kafka.TopicPartition) {
 func (s *cutScript) setUp() {
 	apart := s.upTo(20*time.Minute) - 10*time.Minute
 	for i, n := range s.west.c.nodes {
-		n.offset = apart + s.upTo(time.Second)
+		if s.sitesDiffer {
+			n.offset = apart + s.upTo(time.Second)
+		}
 		if s.skewed {
 			s.east.c.nodes[i].offset = s.upTo(time.Second)
 		}
@@ -237,14 +256,7 @@ func (s *cutScript) failInCut() {
 // failAfterTruncation ends a leader's process between its truncation and its append.
 func (s *cutScript) failAfterTruncation() {
 	n, failed := s.west.c.node(s.west.c.stateOf(ledger, 0).Leader), false
-	n.disk.SetFault(func(op vfs.Op) error {
-		appends := op.Kind == vfs.OpWrite && strings.Contains(op.Name, ledger+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
-		if !appends || !s.west.state.Cutting() {
-			return nil
-		}
-		failed = true
-		return vfs.ErrNoSpace
-	})
+	s.refuseRewrite(n, func() { failed = true })
 	s.until("the rewrite", func() bool { return failed || s.west.state.Promotion.CutEpoch > 0 })
 	n.disk.SetFault(nil)
 	if failed {
@@ -272,4 +284,50 @@ func (s *cutScript) rejoin() {
 	s.east.boot(s.east.c.nodes...)
 	s.east.insist(standby.Order{Verb: standby.Rejoin})
 	s.awaitEqualReplicas(s.allBrokers())
+}
+
+// promoteAgain loses the new primary, whose standby has everything. No outcome may change.
+func (s *cutScript) promoteAgain() {
+	committed := func(at *side) (all []string) {
+		for _, p := range inTransactions[:2] {
+			visible, _ := readCommitted(batchesOf(at.awaitLeader(p.Topic, p.Partition).Log(), 0))
+			all = append(all, visible...)
+		}
+		return all
+	}
+	before := committed(s.west)
+	s.until("the copy", func() bool { return !s.east.state.Filling })
+	s.sleep(2 * longestLag)
+	s.cut = true
+	s.east.insist(standby.Order{Verb: standby.Promote})
+	s.until("the second promotion", func() bool { return s.east.state.Role == pair.Primary })
+	require(slices.Equal(committed(s.east), before), "X3: a second promotion has changed outcomes: %+v", standby.CuttingOf(s.east.image()))
+}
+
+// TestCutGivenUp lets every append of a rewrite fail, until the promotion goes on without it.
+func TestCutGivenUp(t *testing.T) { sweep(t, 3, onCutPair((*cutScript).giveUp)) }
+
+func (s *cutScript) giveUp() {
+	p := kafka.TopicPartition{Topic: ledger}
+	s.stop(coordinatorOf(kafka.TransactionStateTopic, "app0"))
+	s.sleep(5 * time.Second)
+	arrived := s.losePrimary()
+	s.refuseRewrite(s.west.c.node(s.west.c.stateOf(ledger, 0).Leader), func() {})
+	s.west.insist(standby.Order{Verb: standby.Promote})
+	s.until("the promotion", func() bool { return s.west.serving() == 3 })
+	s.west.refuseTails(false)() // the disk has space again
+	s.awaitEqualReplicas(s.west.brokers)
+	s.checkArrived(p, arrived[p], batchesOf(s.west.awaitLeader(ledger, 0).Log(), 0))
+}
+
+// refuseRewrite lets a broker's appends to the ledger fail during the cut.
+func (s *cutScript) refuseRewrite(n *raftNode, refused func()) {
+	n.disk.SetFault(func(op vfs.Op) error {
+		appends := op.Kind == vfs.OpWrite && strings.Contains(op.Name, ledger+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
+		if !appends || !s.west.state.Cutting() {
+			return nil
+		}
+		refused()
+		return vfs.ErrNoSpace
+	})
 }

@@ -100,7 +100,10 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 		rewrite = "partition/replica/standby_cut.go"
 		claims  = "node/standbyagent/claims.go"
 	)
-	f = caughtBy(cutPair)
+	f = caughtBy(onCutPair((*cutScript).giveUp))
+	f("cut-given-up", "X5: a log that is given up gets its records back", leader, "r.appendRestLocked(now, p)", "")
+
+	f = caughtBy(onCutPair((*cutScript).failOver))
 	f("cut-whole", "X1: a commit stays only if all its partitions have it", review, "case !hasRecords && !l.LeftOut:", "case false:")
 	f("cut-markers", "X1: a commit that stays gets its missing markers", review, "case hasRecords && open:", "case hasRecords && open && false:")
 	f("cut-stamps", "X1: an old client's markers have the time of their decision", "coordinator/txn/markers.go", "v.ClientTransactionVersion < 2 &&", "false &&")
@@ -109,7 +112,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("cut-old-decision", "X3: a decision may be older than the window", find, "case !q.Deep && (", "case false && (")
 	f("cut-groups", "X4: a group goes back before the oldest copy", find, "c.Groups = q.oldest(mayHaveOutput)", "c.Groups = c.Transactions")
 	f("cut-clocks", "X4: times are those of the source", claims, "x.complete + c.lead.Least, ", "x.complete, ")
-	f("cut-rest", "X5: a leader appends what it has only saved", rewrite, `if rest != "" {`, "if false {")
+	f("cut-rest", "X1: a leader appends what it has only saved, and cuts that too", rewrite, "rest, err := files.Rest()\n\tif err", "rest, err := \"\", error(nil)\n\tif err")
 	f("cut-saved", "X6: the file has whole transactions", rewrite, " || edit.Aborts(b)", "")
 	f("cut-cleaner", "X7: the cleaner stays behind the cut", "partition/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
 	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")

@@ -44,11 +44,16 @@ func allMatch(v *View, match func(own, source Report) bool) bool {
 // min.insync.replicas, that log is never committed to its end. It may still have acknowledged
 // records there, so the standby copies those too.
 func equalsFrozen(own, source Report) bool {
+	return endsLikeFrozen(own, source) && own.Start >= source.Start
+}
+
+func endsLikeFrozen(own, source Report) bool {
 	final := source.Settled || (source.Level && source.BelowMinISR)
-	// A log whose records were all deleted has no epoch. A crash may undo that on the source.
+	// A log whose records were all deleted has no epoch.
+	// The source may have them again after a crash.
 	eitherEmpty := source.LastEpoch == kafka.NoLeaderEpoch || own.Start == own.End
 	sameEpoch := own.LastEpoch == source.LastEpoch || eitherEmpty
-	return final && own.Settled && own.End == source.End && own.Start >= source.Start && sameEpoch
+	return final && own.Settled && own.End == source.End && sameEpoch
 }
 
 // sumOfEnds stands for all ends in the state. No copy can grow beyond a frozen log, so the sum

@@ -76,8 +76,9 @@ type View struct {
 	Unchanged, ThroughAge time.Duration
 	Clocks                Clocks // of the source
 	// Listed is a time of the source at which it had no partition that this cluster lacks, or 0.
-	Listed int64
-	Logs   Logs // those of the Reports
+	Listed   int64
+	Logs     Logs     // those of the Reports
+	Failures Failures // Next updates it, and the caller keeps it during a cut
 }
 
 // Feeds reports whether a standby may copy from the cluster that gave an answer.
@@ -203,6 +204,11 @@ func followCatalog(v *View) *Command {
 	if v.AwaitsEnds() && allWhole(v) && allMatch(v, equalsFrozen) {
 		s.Ready, s.ReadyEnds = true, sumOfEnds(v.Reports)
 		return &Command{State: &s, Why: "the copy equals the frozen primary"}
+	}
+	holdsStarts := s.Through.Tracked && s.Through.Equal != s.Switch
+	if v.AwaitsEnds() && holdsStarts && allWhole(v) && allMatch(v, endsLikeFrozen) {
+		s.Through.Equal = s.Switch
+		return &Command{State: &s}
 	}
 	return noteBrokers(v)
 }

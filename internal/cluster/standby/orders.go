@@ -373,7 +373,7 @@ func (p *planner) rejoin() *Command {
 	if p.order.Source != nil {
 		s.Addresses = p.order.Source
 	}
-	c := demote(s, peer.Term, peer.Promotion.Time, "")
+	c := demote(s, peer.Term, min(peer.Promotion.Time, p.Now.UnixMilli()), "")
 	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
 	if peer.Promotion.Term == peer.Term {
 		c.Rewinds = p.rewinds()

@@ -31,7 +31,9 @@ type Cutting struct {
 	LeaveOut []string `json:"LeaveOut,omitempty"` // as in the Order
 	// Failed has the partitions that the order has accepted as lost. No step waits for them.
 	Failed []string `json:"Failed,omitempty"`
-	Found  bool     `json:"Found,omitempty"`
+	// Complete is like pair.Through.All at the time of the order, but without LeaveOut.
+	Complete int64 `json:"Complete,omitempty"`
+	Found    bool  `json:"Found,omitempty"`
 	cut.Cut
 	// Doubts are sentences that say what may be torn.
 	Doubts []string `json:"Doubts,omitempty"`
@@ -58,9 +60,13 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
+func (c *Cutting) leavesOut(p kafka.TopicPartition) bool {
+	return slices.Contains(c.LeaveOut, p.Topic) || slices.Contains(c.LeaveOut, p.String())
+}
+
 // findCut sets the cut and its doubts.
 func (c *Cutting) findCut(v *View) {
-	logs, listed := c.describeLogs(v), v.listed()
+	logs, listed := c.describeLogs(v), max(v.listed(), c.Complete)
 	if listed == 0 || listed < v.State.Through.Kept {
 		listed = cut.Never
 		add(&c.Doubts, "This cluster may lack whole partitions of the source. Their transactions may be torn.")
@@ -78,18 +84,21 @@ func (c *Cutting) findCut(v *View) {
 
 // describeLogs leaves out the partitions that the order names, and those that prove nothing.
 func (c *Cutting) describeLogs(v *View) (logs []cut.Log) {
-	named, leftOut := setOf(c.LeaveOut), map[string][]string{}
+	leftOut := map[string][]string{}
 	for _, r := range v.Reports {
 		p, claim, why := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r), ""
+		if !c.leavesOut(p) {
+			claim.Through = max(claim.Through, c.Complete)
+		}
 		switch {
 		case r.Epoch == kafka.NoLeaderEpoch:
 			why = "it has no leader"
-		case named[p.Topic] || named[p.String()]:
+		case c.leavesOut(p):
 			why = "--leave-out names it"
 		case r.Shrunk || claim.Through == 0:
 			why, claim = "its copy is not complete", Claim{}
 		case claim.Through < v.State.Through.Kept:
-			why = fmt.Sprintf("its copy is more than %.0f hours behind the others", holdLimit.Hours())
+			why = fmt.Sprintf("its copy is new, or was more than %.0f hours behind the others", holdLimit.Hours())
 		}
 		if why != "" {
 			leftOut[why] = append(leftOut[why], p.String())
@@ -117,6 +126,14 @@ func (c *Cutting) doubtCopy(v *View) {
 	}
 	if names := v.partitions(func(r Report) bool { return r.Claim.Thinned > c.Groups.Time }); names != nil {
 		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Applications that go back to the cut may miss them.", few(names))
+	} else if v.State.Through.Thinned > c.Groups.Time {
+		add(&c.Doubts, "Records were deleted or compacted after the cut. Applications that go back to it may miss them.")
+	}
+	if v.Last != nil && v.Last.tiered() != nil {
+		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(v.Last.tiered()))
+	}
+	if v.Clocks != nil && len(v.Clocks) == 0 {
+		add(&c.Doubts, "The source hasn't shown its time. If this cluster's clocks are ahead of its clocks, the last transactions may be torn.")
 	}
 	if names := v.partitions(func(r Report) bool { return v.claimOf(r).Crashed }); names != nil {
 		add(&c.Doubts, "The leaders of %s have crashed since the copy stopped. If all replicas of a partition have lost power, it may lack its last half minute, and groups may be ahead of their output there.", few(names))
@@ -145,8 +162,17 @@ func (c *Cutting) Sentences() (out []string) {
 	}
 	if moment, holder := describe(c.Groups); c.Groups.Time < c.Until {
 		add(&out, "Offsets that groups have committed outside transactions go back to %s.%s", moment, holder)
+		add(&out, "A group without an earlier commit starts where its auto.offset.reset says.")
 	}
 	return out
+}
+
+// DoubtsAfter returns the doubts for the receipt of a cluster in a state.
+func (c *Cutting) DoubtsAfter(s pair.State) []string {
+	if c.Found && !s.Cutting() && s.Promotion.CutEpoch == 0 {
+		return append(c.Doubts, "A node of Highwater 0.4.0 has ended the promotion before all logs were cut. The last transactions may be torn.")
+	}
+	return c.Doubts
 }
 
 // planCut adds the cut to the order of a promotion, and to its plan. s is the next state.
@@ -161,11 +187,20 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 	}
 	s.Promotion.Cutting, s.Through.Own = true, p.hasOwnLogs()
 	c.Failed = p.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged })
+	c.Complete = p.listed()
+	for _, r := range p.Reports {
+		if !c.leavesOut(NameOf(p.Image, r.TopicIDPartition)) {
+			c.Complete = min(c.Complete, p.claimOf(r).Committed)
+		}
+	}
 	if !p.order.Confirmed && p.Logs != nil {
 		v, preview := *p.View, *c
 		v.State = *s
 		preview.findCut(&v)
 		p.Notes = slices.Concat(p.Notes, preview.Sentences(), preview.Doubts, preview.advice(&v))
+		if len(p.Logs.Unread()) > 0 {
+			add(&p.Risks, "This plan could not read all logs. The promotion tries for longer, and may then abort all transactions since the oldest copy.")
+		}
 	}
 	return c
 }
@@ -197,10 +232,9 @@ func (c *Cutting) advice(v *View) (out []string) {
 	for _, r := range v.Reports {
 		newest = max(newest, r.Claim.Through)
 	}
-	named := setOf(c.LeaveOut)
 	behind := v.partitions(func(r Report) bool {
 		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).Through
-		counts := through > 0 && through >= v.State.Through.Kept && !named[p.Topic] && !named[p.String()]
+		counts := through > 0 && through >= v.State.Through.Kept && !c.leavesOut(p)
 		return counts && newest-through > throughInterval.Milliseconds()
 	})
 	if behind != nil {
@@ -223,21 +257,49 @@ func nextOfPromotion(v *View) *Command {
 	return c.awaitRewrites(v)
 }
 
-// mayGiveUp returns a function that reports whether a failing partition was awaited long enough.
-func (c *Cutting) mayGiveUp(v *View) func(Report) bool {
-	failed := setOf(c.Failed)
-	return func(r Report) bool { return v.Unchanged >= cutLimit || failed[Name(v.Image, r.TopicIDPartition)] }
+// Failures says since when each partition has kept a step of the cut waiting, without a break.
+type Failures map[failure]time.Time
+
+type failure struct {
+	partition kafka.TopicIDPartition
+	kind      failureKind
 }
 
-// store is step 2. An election after it must not shorten a log, hence the wait.
+type failureKind int8
+
+const (
+	notLevel failureKind = iota
+	notRead
+	notRewritten
+)
+
+// mustWait notes the partitions that fail, and reports whether one of them may still recover.
+func (c *Cutting) mustWait(v *View, kind failureKind, fails func(Report) bool) (waits bool) {
+	accepted := setOf(c.Failed)
+	for _, r := range v.Reports {
+		id := failure{r.TopicIDPartition, kind}
+		if !fails(r) {
+			delete(v.Failures, id)
+			continue
+		}
+		if v.Failures[id].IsZero() {
+			v.Failures[id] = v.Now
+		}
+		givenUp := accepted[Name(v.Image, id.partition)] || v.Now.Sub(v.Failures[id]) >= cutLimit
+		waits = waits || !givenUp
+	}
+	return waits
+}
+
+// store is step 2. An election after it must not shorten a log, so it waits for level replicas.
 func (c *Cutting) store(v *View) *Command {
-	mayGiveUp := c.mayGiveUp(v)
-	if slices.ContainsFunc(v.Reports, func(r Report) bool { return !r.Level && !mayGiveUp(r) }) {
+	uneven := func(r Report) bool { return !r.Level }
+	unread := func(r Report) bool { return v.Logs.Unread()[NameOf(v.Image, r.TopicIDPartition)] != "" }
+	if c.mustWait(v, notLevel, uneven) {
 		return nil
 	}
 	c.findCut(v)
-	unread := func(r Report) bool { return v.Logs.Unread()[NameOf(v.Image, r.TopicIDPartition)] != "" }
-	if slices.ContainsFunc(v.Reports, func(r Report) bool { return unread(r) && !mayGiveUp(r) }) {
+	if c.mustWait(v, notRead, unread) {
 		return nil
 	}
 	c.Failed = v.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
@@ -246,17 +308,17 @@ func (c *Cutting) store(v *View) *Command {
 
 // awaitRewrites is step 3. A leader that is still at work may take any time.
 func (c *Cutting) awaitRewrites(v *View) *Command {
-	s, mayGiveUp := v.State, c.mayGiveUp(v)
+	s := v.State
+	fails := func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Problem != "" }
 	var resigned []Report
 	var uncut []string
-	waits := false
+	waits := c.mustWait(v, notRewritten, fails)
 	for _, r := range v.Reports {
-		fails := r.Epoch == kafka.NoLeaderEpoch || r.Problem != ""
 		switch {
 		case r.Resigned:
 			resigned = append(resigned, r)
 		case r.Cut && r.Level:
-		case fails && mayGiveUp(r):
+		case fails(r):
 			uncut = append(uncut, fmt.Sprintf("%s (%s)", Name(v.Image, r.TopicIDPartition), r.Problem))
 		default:
 			waits = true
@@ -272,7 +334,8 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 	}
 	c.Bounds, c.Failed = nil, nil
 	s.Promotion.Cutting, s.Promotion.CutEpoch = false, s.Promotion.Epoch
-	return &Command{State: &s, Cut: c, Step: 1, Why: "the logs are cut"}
+	// One epoch stays free, for the rest of a rewrite that was given up.
+	return &Command{State: &s, Cut: c, Step: 2, Why: "the logs are cut"}
 }
 
 // describeCutting says what steps 2 and 3 wait for.

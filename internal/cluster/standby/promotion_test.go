@@ -52,6 +52,8 @@ func TestPlanOfCut(t *testing.T) {
 	f("orders-0 (corrupt)", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "corrupt"} })
 	f("orders-0 have crashed", func(v *View) { v.Reports[0].Claim.Crashed = true })
 	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.Thinned = noon })
+	f("could not read all logs", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "late"} })
+	f("hasn't shown its time", func(v *View) { v.Clocks = Clocks{} })
 	f("0.4.0, which make no cut", func(v *View) { v.OldBrokers = true })
 }
 
@@ -59,7 +61,9 @@ func TestCutGivesUpOnlyWhatFails(t *testing.T) {
 	f := func(problem string, waited time.Duration, failed []string, goesOn bool) {
 		t.Helper()
 		v, cutting := lostSource(t), &Cutting{Failed: failed}
-		v.Reports[0].Problem, v.Unchanged = problem, waited
+		v.Reports[0].Problem, v.Unchanged, v.Failures = problem, time.Hour, Failures{}
+		(&Cutting{}).awaitRewrites(v)
+		v.Now = v.Now.Add(waited)
 		if c := cutting.awaitRewrites(v); (c != nil) != goesOn || strings.Contains(fmt.Sprint(cutting.Doubts), "orders-0") != goesOn {
 			t.Errorf("got %+v, with the doubts %q", c, cutting.Doubts)
 		}
@@ -73,7 +77,7 @@ func TestCutGivesUpOnlyWhatFails(t *testing.T) {
 func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
 	v := lostSource(t)
 	v.Waited = time.Hour
-	for behind, held := range map[time.Duration]time.Duration{time.Hour: time.Hour, 2 * holdLimit: holdLimit} {
+	for behind, held := range map[time.Duration]time.Duration{time.Hour: time.Hour, holdLimit + time.Hour: 0} {
 		through := noon - behind.Milliseconds()
 		v.Reports[0].Claim = Claim{Through: through, Committed: through}
 		if got := v.through().Kept; got != noon-held.Milliseconds() || v.unprovenWarning() == nil {

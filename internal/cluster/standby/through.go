@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -56,7 +57,7 @@ func (v *View) claimOf(r Report) Claim {
 		return Claim{Through: v.until(), Sure: v.until(), Committed: v.until()}
 	}
 	if v.State.Polls && kafka.IsInternalTopic(topic) { // this log is no copy
-		return Claim{Through: v.sourceNow(), Committed: v.sourceNow()}
+		return Claim{Through: v.listed(), Committed: v.listed()}
 	}
 	stored := v.stored(topic)
 	c.Through, c.Committed = max(c.Through, stored), max(c.Committed, stored)
@@ -94,19 +95,22 @@ func HasAll(img *metadata.Image, c *Catalog) bool {
 
 // through returns what the state may claim now.
 func (v *View) through() pair.Through {
-	t := pair.Through{Tracked: true, All: v.listed(), Decisions: cut.Never}
-	newest := t.All
+	t := pair.Through{Tracked: true, Decisions: cut.Never, Thinned: v.State.Through.Thinned, Equal: v.State.Through.Equal}
+	times := []int64{v.listed()}
 	for _, r := range v.Reports {
 		committed := v.claimOf(r).Committed
-		t.All, newest = min(t.All, committed), max(newest, r.Claim.Committed)
+		times, t.Thinned = append(times, committed), max(t.Thinned, r.Claim.Thinned)
 		if NameOf(v.Image, r.TopicIDPartition).Topic == kafka.TransactionStateTopic {
 			t.Decisions = min(t.Decisions, committed)
 		}
 	}
+	t.All = slices.Min(times)
 	if t.Decisions == cut.Never {
 		t.Decisions = t.All
 	}
-	t.Kept = max(t.All, newest-holdLimit.Milliseconds(), min(v.State.Through.Kept, v.sourceNow()))
+	tooOld := slices.Max(times) - holdLimit.Milliseconds()
+	holding := slices.DeleteFunc(times, func(time int64) bool { return time < tooOld })
+	t.Kept = max(slices.Min(holding), min(v.State.Through.Kept, v.sourceNow()))
 	return t
 }
 

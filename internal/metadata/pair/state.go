@@ -99,6 +99,11 @@ type Through struct {
 	// Kept is the earliest time of a cut. The standby may have deleted or compacted what an
 	// earlier one would need.
 	Kept int64 `json:"Kept"`
+	// Thinned is when it has last lost such records all the same.
+	Thinned int64 `json:"Thinned,omitempty"`
+	// Equal is the last switch in which all logs have ended where the frozen primary's do. No cut
+	// can be earlier then.
+	Equal int64 `json:"Equal,omitempty"`
 	// Own is set in the promotion of a former primary that has copied nothing since.
 	Own bool `json:"Own,omitempty"`
 }

@@ -63,6 +63,7 @@ type Agent struct {
 	polled     map[kafka.TopicIDPartition]*polled // belongs to PollOffsets
 	clocksRead time.Time                          // belongs to ReadClocks
 	stable     stableOffsets                      // belongs to Drive
+	failures   standby.Failures                   // belongs to Drive
 
 	mu       sync.Mutex
 	known    known
@@ -248,6 +249,9 @@ func (a *Agent) Drive() {
 	a.releaseCleaners(&k)
 	var err error
 	forked := k.peer != nil && k.peer.Course == standby.Forked
+	if a.failures == nil || !k.state.Cutting() || first(k.image) != a.o.ID {
+		a.failures = standby.Failures{}
+	}
 	if first(k.image) == a.o.ID || k.seen > k.state.Term || forked {
 		if c := a.next(&k); c != nil {
 			_, err = a.command(c)
@@ -283,6 +287,7 @@ func (a *Agent) next(k *known) *standby.Command {
 		v.Peer, v.Unreached = a.askPeer(k, k.address, standby.AskCluster)
 	}
 	a.addReports(k, v, cutReadLimit)
+	v.Failures = a.failures
 	return standby.Next(v)
 }
 

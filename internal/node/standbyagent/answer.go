@@ -96,7 +96,7 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
 		if c := standby.CuttingOf(k.image); c != nil {
-			s.Cut, s.Doubts = c.Sentences(), c.Doubts
+			s.Cut, s.Doubts = c.Sentences(), c.DoubtsAfter(k.state)
 		}
 	}
 	return &standby.Answer{Status: s, Tails: all.Tails}

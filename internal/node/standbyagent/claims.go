@@ -209,7 +209,7 @@ func (c *Copier) askNewLeaders(address string) {
 // delete its input as soon as it has committed, as Kafka Streams does. If the cut aborts that
 // commit, the input is needed again.
 func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start kafka.Offset) {
-	switches := k.state.Switch != 0
+	switches := k.state.Switch != 0 && k.state.Through.Equal == k.state.Switch
 	if source <= p.Log().LogStartOffset() || switches || !k.state.Through.Tracked {
 		return source
 	}

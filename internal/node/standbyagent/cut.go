@@ -23,7 +23,7 @@ const (
 	cutReadLimit  = 30 * time.Minute
 	// parallelLogs is how many logs a broker reads or rewrites at a time.
 	parallelLogs = 8
-	// maxFailedRewrites ends the attempts on one log, because each takes a leader epoch.
+	// maxFailedRewrites ends the attempts on one log, so that the promotion can give it up.
 	maxFailedRewrites = 3
 )
 
@@ -194,9 +194,7 @@ func (a *Agent) cutLog(k *known, s replica.Standing) {
 	}
 	if err != nil && !errors.Is(err, replica.ErrSuperseded) {
 		w.problem, w.retry = err.Error(), a.o.Now().Add(slow)
-		if leads, _ := s.Leads(); !leads {
-			w.failures++
-		}
+		w.failures++
 	}
 	if w.problem != "" && w.problem != before {
 		a.o.Log.Warn("could not apply the promotion's cut to a partition", "partition", s.Partition().String(), "error", err)

@@ -32,7 +32,7 @@ func (r Reader) Plan(c *cut.Cut) (*Edit, error) {
 		err = r.findChanges(e)
 	}
 	for id, first := range open { // in any order
-		if !c.Completes(cut.Commit{Partition: e.partition, Producer: id, First: first}) {
+		if c.Completes(e.partition, id, first) == nil {
 			e.abortFrom(id, first)
 		}
 	}
@@ -163,12 +163,8 @@ func (e *Edit) keeps(rec *record.Record) bool {
 	case rec.Value == nil:
 		return true
 	case e.partition.Topic == kafka.TransactionStateTopic:
-		// The coordinator would confirm an aborted commit to a producer that asks again.
 		_, v := transactionOf(rec)
-		if v == nil || !cut.IsCommit(v) {
-			return true
-		}
-		return e.cut.KeepsDecision(v.ProducerID, cut.Stamp{Epoch: int32(v.ProducerEpoch), Time: v.TransactionLastUpdateTimestampMs})
+		return v == nil || e.cut.KeepsRecord(v)
 	case e.cut.KeepsOffsets(rec.Timestamp):
 		return true
 	case e.partition.Topic == kafka.ConsumerOffsetsTopic:

@@ -27,7 +27,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // inheritance says which transactions a leader has yet to end. It is immutable.
@@ -180,7 +179,11 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 		if o.Committed {
 			m.Type, did = record.Commit, "committed"
 		}
-		if err := r.appendOwnLocked(now, epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), o.Producer, o.Epoch, m)); err != nil {
+		stamp := now.UnixMilli()
+		if decided := r.set.pairing.Load().cut.Completes(r.partition, p.ProducerID, p.CurrentTxnFirstOffset); decided != nil {
+			stamp = decided.Time
+		}
+		if err := r.appendOwnLocked(now, epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, stamp, o.Producer, o.Epoch, m)); err != nil {
 			return err
 		}
 		r.set.opts.Note(did+" a transaction that was open when "+since, r.partition, nil)
@@ -208,7 +211,7 @@ func (r *Replica) outcome(in *inheritance, p producer.Description) (o kept.Outco
 		ownProducer := ro.mode == open && p.ProducerID >= ro.inherited
 		if first < ro.fork && !ownProducer {
 			o = abort
-			o.Committed = r.set.pairing.Load().cut.Completes(cut.Commit{Partition: r.partition, Producer: p.ProducerID, First: first})
+			o.Committed = r.set.pairing.Load().cut.Completes(r.partition, p.ProducerID, first) != nil
 			return o, "the cluster was promoted"
 		}
 	}

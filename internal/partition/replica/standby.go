@@ -30,7 +30,7 @@ type pairing struct {
 	from    string // the state's text, which changes with the rewinds; empty outside a pair
 	mode    mode
 	rewinds pair.Forks
-	cut     *cut.Cut // of the last promotion; nil outside a pair
+	cut     cut.Cut // of the last promotion
 }
 
 // Serving reports whether this broker serves clients. Only in a pair can that be false.
@@ -52,8 +52,8 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 	}
 	next := *old
 	if from != old.from {
-		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image)), cut: new(cut.Cut)}
-		pair.Cut.Decode(image, next.cut)
+		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
+		pair.Cut.Decode(image, &next.cut)
 	}
 	switch {
 	case next.Role == pair.Standby:
@@ -104,6 +104,7 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 	var promoted *role
 	ro.mode = p.mode
 	if ro.mode == open || ro.mode == promoting {
+		r.appendRestLocked(now, p)
 		err = log.AssignEpoch(ro.epoch, log.EndOffset())
 		if p.Promotion.Epoch > 0 {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
@@ -121,8 +122,8 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 	return nil
 }
 
-func (r *Replica) appendOwnLocked(now time.Time, epoch kafka.LeaderEpoch, batch []byte) error {
-	check := r.Log().Config().Validation(r.partition, record.Coordinator, now)
+func (r *Replica) appendOwnLocked(now time.Time, epoch kafka.LeaderEpoch, batch record.Batch) error {
+	check := r.Log().Config().Validation(r.partition, record.Coordinator, time.UnixMilli(batch.MaxTimestamp()))
 	v, err := record.Validate(batch, &check)
 	if err != nil {
 		return err

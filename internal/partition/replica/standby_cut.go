@@ -42,7 +42,7 @@ func (c Copy) Cut(now time.Time, p Position) (done bool, _ error) {
 	if rest != "" {
 		return false, c.rewrite(now, p, rest, p.Offset, func(b record.Batch) (record.Batch, error) { return b, nil })
 	}
-	edit, err := cutlog.Reader{Log: c.Log(), Now: func() time.Time { return now }}.Plan(c.set.pairing.Load().cut)
+	edit, err := cutlog.Reader{Log: c.Log(), Now: func() time.Time { return now }}.Plan(&c.set.pairing.Load().cut)
 	if err != nil {
 		return false, err
 	}
@@ -104,19 +104,38 @@ func (c Copy) rewrite(now time.Time, p Position, path string, from kafka.Offset,
 // appendResigned appends batches to the log of a replica that has resigned from an epoch, and has
 // no new role yet.
 func (c Copy) appendResigned(now time.Time, epoch kafka.LeaderEpoch, batches []byte) error {
-	v, err := record.Validate(batches, &record.Options{Partition: c.partition, Origin: record.Replica, LeaderEpoch: epoch})
-	if err != nil {
-		return err
-	}
-	defer v.Release()
 	return c.step(func(*after) error {
 		if ro := c.role.Load(); !ro.resigned || ro.epoch != epoch+1 {
 			return ErrSuperseded
 		}
 		files, _ := c.cutFiles()
-		if err := files.Append(v, now); err != nil {
+		if err := files.Append(batches, epoch, now); err != nil {
 			return c.logErrorLocked(err)
 		}
 		return nil
 	})
+}
+
+// appendRestLocked is rule 2 for a partition that the promotion has given up, as when it was
+// offline. Its records come back as they were saved, before the leader's epoch begins.
+func (r *Replica) appendRestLocked(now time.Time, p *pairing) {
+	log, freeEpoch := r.Log(), p.Promotion.Epoch-1
+	latest, _ := log.LatestEpoch()
+	if p.Promotion.CutEpoch == 0 || p.Promotion.Term != p.Term || latest > freeEpoch {
+		return
+	}
+	files := storage.CutFiles{Log: log, Epoch: p.Promotion.CutEpoch}
+	rest, err := files.Rest()
+	if rest != "" {
+		err = files.Read(rest, func(b record.Batch) error {
+			if b.LastOffset() < log.EndOffset() {
+				return nil
+			}
+			b.SetPartitionLeaderEpoch(freeEpoch)
+			return files.Append(b, freeEpoch, now)
+		})
+	}
+	if err != nil {
+		r.set.opts.Note("could not append the records that a promotion has saved; see highwater recover-records", r.partition, err)
+	}
 }

@@ -49,6 +49,9 @@ func (r *Repairer) searchGaps() {
 		case len(offsets) > 0 && r.probeGap(l, offsets[0]):
 			s.open[l] = offsets[1:]
 		default:
+			if len(offsets) > 1 { // an undecided offset must not block the others
+				s.open[l] = append(offsets[1:], offsets[0])
+			}
 			s.queue = s.queue[1:]
 		}
 	}

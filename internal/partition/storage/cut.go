@@ -140,7 +140,12 @@ func (c CutFiles) Read(path string, f func(record.Batch) error) error {
 
 // Append is AppendAsFollower for saved batches. A full disk takes them too, because their
 // truncation has freed as much.
-func (c CutFiles) Append(v *record.Validated, now time.Time) error {
-	_, err := c.Log.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica, saved: true})
+func (c CutFiles) Append(batches []byte, epoch kafka.LeaderEpoch, now time.Time) error {
+	v, err := record.Validate(batches, &record.Options{Partition: c.Log.partition, Origin: record.Replica, LeaderEpoch: epoch})
+	if err != nil {
+		return err
+	}
+	defer v.Release()
+	_, err = c.Log.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica, saved: true})
 	return err
 }

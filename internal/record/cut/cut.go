@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // Never is later than any time.
@@ -73,16 +74,34 @@ type Commit struct {
 	Partition kafka.TopicPartition `json:"Partition"`
 	Producer  kafka.ProducerID     `json:"Producer"`
 	First     kafka.Offset         `json:"First"` // of the open transaction
+	// Time is that of the decision. The marker must have it, or a later cut could misjudge it.
+	Time int64 `json:"Time"`
 }
 
-// Completes reports whether an open transaction must be committed. All others must be aborted.
-func (c *Cut) Completes(open Commit) bool { return slices.Contains(c.Commits, open) }
+// Completes returns the marker of an open transaction that must be committed. If it returns nil,
+// the transaction must be aborted.
+func (c *Cut) Completes(p kafka.TopicPartition, producer kafka.ProducerID, first kafka.Offset) *Commit {
+	for i, m := range c.Commits {
+		if m.Producer == producer && m.First == first && m.Partition == p {
+			return &c.Commits[i]
+		}
+	}
+	return nil
+}
 
 // KeepsOffsets reports whether what a group has committed outside a transaction stays.
 func (c *Cut) KeepsOffsets(time int64) bool { return time <= c.Groups.Time || !c.Has(time) }
 
-// KeepsDecision reports whether a coordinator's record about a commit stays.
-func (c *Cut) KeepsDecision(producer kafka.ProducerID, at Stamp) bool {
+// KeepsRecord reports whether a record of __transaction_state stays. One about an aborted commit
+// must go, or the coordinator would confirm that commit to a producer that asks again.
+func (c *Cut) KeepsRecord(v *schema.TransactionLogValue) bool {
+	if !isCommit(v) {
+		return true
+	}
+	producer, at := v.ProducerID, Stamp{int32(v.ProducerEpoch), v.TransactionLastUpdateTimestampMs}
+	if v.ClientTransactionVersion >= 2 && v.ProducerEpoch == 0 { // the commit has used up the id's epochs
+		producer, at.Epoch = v.PreviousProducerID, math.MaxInt16
+	}
 	bound, bounded := c.Bounds[producer]
 	return at.Time <= c.Transactions.Time || !c.Has(at.Time) || !bounded || at.Before(bound.From)
 }

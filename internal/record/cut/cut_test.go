@@ -2,6 +2,7 @@ package cut
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -99,5 +100,13 @@ func TestFind(t *testing.T) {
 				t.Errorf("got %s, want %s; the cut is %+v", got, tt.want, c)
 			}
 		})
+	}
+}
+
+func TestLastCommitOfAProducerID(t *testing.T) {
+	c := Cut{Window: Window{Until: Never}, Bounds: map[kafka.ProducerID]Bound{1: {From: Stamp{Epoch: math.MaxInt16}}}}
+	v := &schema.TransactionLogValue{TransactionStatus: completeCommit, ClientTransactionVersion: 2, PreviousProducerID: 1, ProducerID: 2, TransactionLastUpdateTimestampMs: 1}
+	if c.KeepsRecord(v) {
+		t.Error("the record of an aborted commit stays, because it has the next id")
 	}
 }

@@ -33,8 +33,8 @@ const (
 	completeAbort
 )
 
-// IsCommit reports whether a record of __transaction_state says that a transaction commits.
-func IsCommit(v *schema.TransactionLogValue) bool {
+// isCommit reports whether a record of __transaction_state says that a transaction commits.
+func isCommit(v *schema.TransactionLogValue) bool {
 	return v.TransactionStatus == prepareCommit || v.TransactionStatus == completeCommit
 }
 
@@ -97,7 +97,7 @@ func (r *Reviewer) Add(transactionalID string, v *schema.TransactionLogValue, wr
 // begin judges the previous decision of a transactional id, and remembers the next.
 func (r *Reviewer) begin(transactionalID string, v *schema.TransactionLogValue) *decision {
 	d := &decision{
-		producer: v.ProducerID, commits: IsCommit(v), ownEpoch: v.ClientTransactionVersion >= 2,
+		producer: v.ProducerID, commits: isCommit(v), ownEpoch: v.ClientTransactionVersion >= 2,
 		time: v.TransactionLastUpdateTimestampMs, completed: Never, from: Stamp{Epoch: int32(v.ProducerEpoch)},
 	}
 	for _, t := range v.TransactionPartitions {
@@ -157,12 +157,15 @@ func (r *Reviewer) judge(d *decision) {
 	}
 }
 
+// staleList is how old the list of partitions from a broker without a controller may be.
+const staleList = 5000
+
 // check lowers the limit unless a partition has all its records of a commit. If it only lacks the
 // marker, that is added to the verdict.
 func (r *Reviewer) check(d *decision, p kafka.TopicPartition) {
 	l := r.logs[p]
 	if l == nil {
-		if d.time > r.q.Listed { // otherwise its topic was deleted
+		if d.time > r.q.Listed-staleList { // otherwise its topic was deleted
 			r.verdict.Limit.lower(d.time-1, p)
 		}
 		return
@@ -179,7 +182,7 @@ func (r *Reviewer) check(d *decision, p kafka.TopicPartition) {
 	first, open := l.Open[d.producer]
 	switch {
 	case hasRecords && open:
-		r.verdict.Commits = append(r.verdict.Commits, Commit{p, d.producer, first})
+		r.verdict.Commits = append(r.verdict.Commits, Commit{p, d.producer, first, d.time})
 	case !hasRecords && !l.LeftOut:
 		r.verdict.Limit.lower(d.time-1, p)
 	}
