@@ -157,7 +157,8 @@ func (d *partitions) unserved() *Violation {
 		return &Violation{"G6", "no member has committed an offset after healing"}
 	}
 	if d.cfg.TxnProducers > 0 && d.txns.calm == 0 {
-		return &Violation{"T7", "no transaction was committed after healing"}
+		return &Violation{"T7", fmt.Sprintf("no transaction was committed after healing; the coordinators are %+v and %+v",
+			d.c.stateOf(kafka.TransactionStateTopic, 0), d.c.stateOf(kafka.TransactionStateTopic, 1))}
 	}
 	return nil
 }

@@ -82,6 +82,7 @@ func TestTogether(t *testing.T) {
 }
 
 func TestRareTogether(t *testing.T) {
+	checkSeed(t, together, 1799400011) // a replica on a new disk joins the ISR just as its leader stops
 	run := togetherInFull("undelete", "tiering", "standby")
 	checkSeed(t, run, 1798700433) // an eligible replica truncates into a missing segment
 	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared

@@ -32,11 +32,13 @@ const (
 	reported  probation = iota // its directory may be reported, or has been
 	recovered                  // its log may lack the tail
 	copied                     // its log began empty
+	joins                      // like copied, and it was seen outside the ISR since
 )
 
 // passed reports whether the directory of broker id's replica may be reported.
 func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
-	caughtUp := p.Leader != kafka.NoBroker && p.InISR(id)
+	// The leader that has let it in may be gone before this broker hears of that.
+	caughtUp := p.InISR(id) && (p.Leader != kafka.NoBroker || b == joins)
 	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
 	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
 	return b == reported || caughtUp || trustedAsAfterCrash
@@ -55,6 +57,9 @@ func (s *Set) onProbation(r *Replica) bool {
 // noteCaughtUp ends the probation of a replica that is in sync, even if it still lacks an old
 // segment.
 func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
+	if s.returning[r.key()] == copied && !p.InISR(s.opts.ID) {
+		s.returning[r.key()] = joins
+	}
 	if s.returning[r.key()] != reported && copied.passed(s.opts.ID, p) {
 		s.returning[r.key()] = reported
 	}
