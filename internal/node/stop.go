@@ -40,6 +40,7 @@ type stopStep struct {
 func (n *Node) stopSteps() []stopStep {
 	return []stopStep{
 		{"stop changing listeners", false, n.freezeListeners},
+		{"store how far the standby is", true, n.prepareStandbyStop},
 		{"move leaders", true, n.moveLeaders},
 		// This takes up to redirectLimit, and at least the time to linger.
 		{"redirect clients", true, n.broker.redirect.await},
@@ -98,4 +99,11 @@ func (n *Node) moveLeaders(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+func (n *Node) prepareStandbyStop(ctx context.Context) error {
+	if n.broker.standby == nil {
+		return nil
+	}
+	return n.broker.standby.PrepareStop(ctx)
 }

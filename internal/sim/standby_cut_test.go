@@ -74,7 +74,9 @@ func (s *cutScript) failOver() {
 		return
 	}
 	s.rejoin()
-	if !s.sitesDiffer { // or the first primary's times could lie after the second cut
+	// So soon, a second cut would find the transactions that the first has torn, and could take
+	// the other site's times for later ones.
+	if !s.sitesDiffer && s.leftOut.Topic == "" {
 		s.promoteAgain()
 	}
 }
@@ -118,9 +120,13 @@ func (s *cutScript) setUp() {
 		s.begin(s.forever(300*time.Millisecond<<s.rand.IntN(4), a.transact))
 	}
 	s.begin(s.forever(time.Second, s.newClient(s.east, "copier").copyOne))
-	s.sleep(time.Second)
+	s.sleep(time.Second / 2)
 	s.proven = s.Now
-	s.until("a stored time", func() bool { return s.west.state.Through.All > s.proven.Add(time.Second).UnixMilli() })
+	var latest int64
+	for _, n := range s.east.brokers {
+		latest = max(latest, n.clock().UnixMilli())
+	}
+	s.until("a stored time", func() bool { return s.west.state.Through.All > latest })
 }
 
 // decline lets some things go wrong before the primary is lost.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -36,7 +35,7 @@ func stuckPair(t *testing.T, source peer.Options) *site {
 	commit("first", "orders", "audit")
 	a.await(commitOffset+"1", 0, "NEW-OFFSET")
 	b.await("standby follow --yes --source "+a.servers(), 0)
-	b.awaitStoredTime()
+	b.catchUp()
 	b.Stop(b.Nodes...)
 
 	commit("second", "orders", "audit")
@@ -50,12 +49,6 @@ func stuckPair(t *testing.T, source peer.Options) *site {
 	b.await("standby promote --dry-run --force --leave-out audit", 0, "(0 known)")
 	a.Kill(a.Nodes[:2]...)
 	return b
-}
-
-// awaitStoredTime waits until a standby would still know after a restart that it has been complete.
-func (s *site) awaitStoredTime() {
-	stored := regexp.MustCompile(`"All":[1-9]`)
-	wait.Until(s.t, "a stored time", func() bool { return stored.Match(s.files("__cluster_metadata-0/*.log")) })
 }
 
 func (s *site) expectCut() {

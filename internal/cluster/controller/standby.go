@@ -151,6 +151,12 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.Version != p.state().Version {
 		return res, standby.ErrChanged
 	}
+	if command.OnlyThrough {
+		if late := s.Through.Kept < p.state().Through.Kept; !late {
+			res.Records = appendConfigs(nil, s.Record())
+		}
+		return res, nil
+	}
 	if s.Version++; command.Release {
 		s.Released = p.c.next
 	}

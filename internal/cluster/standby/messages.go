@@ -176,6 +176,8 @@ type Command struct {
 	State   *pair.State
 	Why     string // for the log
 	Release bool   // sets State.Released
+	// OnlyThrough keeps the state's version. Otherwise a slow order would always find it changed.
+	OnlyThrough bool `json:",omitempty"`
 	// Step, unless it is 0, begins a term of this cluster. All partitions get a leader epoch that
 	// is so far above any in this cluster, and above State.Epoch.
 	Step kafka.LeaderEpoch

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -155,10 +156,13 @@ func nextOfStandby(v *View) *Command {
 	if c := tendCopies(v); c != nil {
 		return c
 	}
-	if c := storeThrough(v); c != nil {
-		return c
+	c := followCatalog(v)
+	// A catalog that keeps changing, or can't be copied, must not hold the times back.
+	mayWait := c == nil || v.ThroughAge >= settleLimit
+	if mayWait && v.throughIsDue() {
+		return cmp.Or(StoreThrough(v), c)
 	}
-	return followCatalog(v)
+	return c
 }
 
 // followPeersRole returns what a standby does because its source's role or term has changed.
@@ -239,7 +243,7 @@ func tendCopies(v *View) *Command {
 			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
 		}
 	}
-	filled := s.Filling && complete > s.Complete
+	filled := s.Filling && complete > s.Complete && !v.awaitsClaims()
 	due := filled || complete-s.Complete >= completeInterval.Milliseconds()
 	switch {
 	case c.Why != "":

@@ -37,6 +37,8 @@ type Cutting struct {
 	cut.Cut
 	// Doubts are sentences that say what may be torn.
 	Doubts []string `json:"Doubts,omitempty"`
+
+	incomplete bool // a doubt is about records of any age
 }
 
 // CuttingOf returns the cut of this cluster's last promotion, or nil.
@@ -97,6 +99,7 @@ func (c *Cutting) describeLogs(v *View) (logs []cut.Log) {
 			why = "--leave-out names it"
 		case r.Shrunk || claim.Through == 0:
 			why, claim = "its copy is not complete", Claim{}
+			c.incomplete = true
 		case claim.Through < v.State.Through.Kept:
 			why = fmt.Sprintf("its copy is new, or was more than %.0f hours behind the others", holdLimit.Hours())
 		}
@@ -125,7 +128,7 @@ func (c *Cutting) doubtCopy(v *View) {
 		add(&c.Doubts, "Records are damaged or missing in %s. Their transactions may be torn, whatever their age.", few(names))
 	}
 	if names := v.partitions(func(r Report) bool { return r.Claim.Thinned > c.Groups.Time }); names != nil {
-		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Applications that go back to the cut may miss them.", few(names))
+		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Transactions that stay may lack such records, and so may applications that go back to the cut.", few(names))
 	} else if v.State.Through.Thinned > c.Groups.Time {
 		add(&c.Doubts, "Records were deleted or compacted after the cut. Applications that go back to it may miss them.")
 	}
@@ -139,6 +142,7 @@ func (c *Cutting) doubtCopy(v *View) {
 		add(&c.Doubts, "The leaders of %s have crashed since the copy stopped. If all replicas of a partition have lost power, it may lack its last half minute, and groups may be ahead of their output there.", few(names))
 	}
 	if c.Groups.Time < v.State.Through.Kept {
+		c.incomplete = true
 		add(&c.Doubts, "%s has lost records that it had copied. Applications that go back to the cut may miss records that were deleted or compacted since.", c.Groups.HeldBy)
 	}
 	c.Doubts = append(c.Doubts, v.clockWarning()...)
@@ -198,6 +202,9 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 		v.State = *s
 		preview.findCut(&v)
 		p.Notes = slices.Concat(p.Notes, preview.Sentences(), preview.Doubts, preview.advice(&v))
+		if preview.incomplete && p.order.Verb == Promote {
+			add(&p.Risks, "Some copies are not complete, so the cut is not proven. The notes name them.")
+		}
 		if len(p.Logs.Unread()) > 0 {
 			add(&p.Risks, "This plan could not read all logs. The promotion tries for longer, and may then abort all transactions since the oldest copy.")
 		}
@@ -235,7 +242,7 @@ func (c *Cutting) advice(v *View) (out []string) {
 	behind := v.partitions(func(r Report) bool {
 		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).Through
 		counts := through > 0 && through >= v.State.Through.Kept && !c.leavesOut(p)
-		return counts && newest-through > throughInterval.Milliseconds()
+		return counts && newest-through > stuckAfter.Milliseconds()
 	})
 	if behind != nil {
 		add(&out, "These copies are older than the others: %s. With --leave-out they don't hold the cut back, but their transactions may be torn.", few(behind))
@@ -363,7 +370,7 @@ func finishPromotion(v *View, cutting *Cutting) *Command {
 		if r.End == pair.UnknownEnd {
 			r.LastEpoch = s.Epoch - 1
 		}
-		r.Unsettled = !r.Settled
+		r.Unsettled, r.Complete = !r.Settled, max(r.Complete, s.Through.Local)
 		r.Aborted = max(r.Aborted-completed[NameOf(v.Image, r.TopicIDPartition)], 0) // it counts all markers
 		c.Receipt = append(c.Receipt, r.Fork)
 		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.

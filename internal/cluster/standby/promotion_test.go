@@ -48,6 +48,7 @@ func TestPlanOfCut(t *testing.T) {
 	f("no such topic or partition", asItIs, "orders-1")
 	f("orders-0 (it has no leader)", func(v *View) { v.Reports[0].Epoch = kafka.NoLeaderEpoch })
 	f("orders-0 (its copy is not complete)", func(v *View) { v.Reports[0].Claim = Claim{} })
+	f("Some copies are not complete", func(v *View) { v.Reports[0].Claim = Claim{} })
 	f("more than 6 hours behind", func(v *View) { v.State.Through.Kept = noon })
 	f("orders-0 (corrupt)", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "corrupt"} })
 	f("orders-0 have crashed", func(v *View) { v.Reports[0].Claim.Crashed = true })
@@ -83,5 +84,15 @@ func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
 		if got := v.through().Kept; got != noon-held.Milliseconds() || v.unprovenWarning() == nil {
 			t.Errorf("%v behind: it keeps %d ms, and warns %q", behind, noon-got, v.unprovenWarning())
 		}
+	}
+}
+
+func TestStuckCopyLeavesTheOthersTheirTime(t *testing.T) {
+	v := lostSource(t)
+	v.Reports[0].Claim.Committed = noon - cut.Margin
+	v.State = *StoreThrough(v).State
+	stuck, other := v.stored(kafka.TopicPartition{Topic: "orders"}), v.stored(kafka.TopicPartition{Topic: "ders"})
+	if stuck != noon-cut.Margin || other != noon {
+		t.Errorf("the state has %+v", v.State.Through)
 	}
 }

@@ -1,7 +1,9 @@
 package standby
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -15,8 +17,12 @@ import (
 
 // The times are guesses.
 const (
-	// throughInterval is how often pair.Through is stored while the source answers.
-	throughInterval = 5 * time.Second
+	// throughInterval is how often pair.Through is stored while the source answers. Each partition
+	// adds to that.
+	throughInterval = 900 * time.Millisecond
+	perPartition    = 200 * time.Microsecond
+	// stuckAfter is how far a copy is behind the newest before it is named.
+	stuckAfter = 3 * time.Second
 	// holdLimit is how far one partition may be behind the others before it is left out of the cut.
 	// Until then the standby deletes and compacts nothing that the cut could need.
 	holdLimit = 6 * time.Hour
@@ -37,29 +43,33 @@ type Claim struct {
 // sourceNow returns a time that no clock of the source has passed.
 func (v *View) sourceNow() int64 { return v.Now.UnixMilli() + v.Clocks.Range().Most }
 
-// stored returns the time that the state claims for a topic, or 0.
-func (v *View) stored(topic string) int64 {
+// stored returns the time that the state claims for a partition, or 0.
+func (v *View) stored(p kafka.TopicPartition) int64 {
 	t := v.State.Through
 	fromWrongClock := len(v.Clocks) > 0 && t.All > v.sourceNow()+cut.Margin
-	switch {
-	case v.State.Filling || fromWrongClock:
+	if v.State.Filling || fromWrongClock {
 		return 0
-	case topic == kafka.TransactionStateTopic:
-		return max(t.All, t.Decisions)
 	}
-	return t.All
+	time := t.All
+	if p.Topic == kafka.TransactionStateTopic {
+		time = max(time, t.Decisions)
+	}
+	if t.Most > time && !strings.Contains(t.Behind, " "+p.String()+" ") {
+		time = t.Most
+	}
+	return time
 }
 
 // claimOf adds what the state knows to the claim of a leader.
 func (v *View) claimOf(r Report) Claim {
-	c, topic := r.Claim, NameOf(v.Image, r.TopicIDPartition).Topic
+	c, p := r.Claim, NameOf(v.Image, r.TopicIDPartition)
 	if v.State.Through.Own {
 		return Claim{Through: v.until(), Sure: v.until(), Committed: v.until()}
 	}
-	if v.State.Polls && kafka.IsInternalTopic(topic) { // this log is no copy
+	if v.State.Polls && kafka.IsInternalTopic(p.Topic) { // this log is no copy
 		return Claim{Through: v.listed(), Committed: v.listed()}
 	}
-	stored := v.stored(topic)
+	stored := v.stored(p)
 	c.Through, c.Committed = max(c.Through, stored), max(c.Committed, stored)
 	// A power failure may have taken the log's end since. Its markers show that, unless some are
 	// deleted.
@@ -80,7 +90,7 @@ func (v *View) listed() int64 {
 	if v.State.Through.Own {
 		return v.until()
 	}
-	return max(v.Listed, v.stored(""))
+	return max(v.Listed, v.stored(kafka.TopicPartition{}))
 }
 
 // HasAll reports whether a cluster has all partitions of a catalog that can be copied.
@@ -108,28 +118,68 @@ func (v *View) through() pair.Through {
 	if t.Decisions == cut.Never {
 		t.Decisions = t.All
 	}
-	tooOld := slices.Max(times) - holdLimit.Milliseconds()
+	newest := slices.Max(times)
+	t.Most, t.Behind = v.withoutStuck(newest)
+	t.Local = v.complete()
+	tooOld := newest - holdLimit.Milliseconds()
 	holding := slices.DeleteFunc(times, func(time int64) bool { return time < tooOld })
 	t.Kept = max(slices.Min(holding), min(v.State.Through.Kept, v.sourceNow()))
 	return t
 }
 
-// storeThrough returns the command that stores a new pair.Through, if that is due. It doesn't wait
-// when the source is lost, because a broker of this cluster may fail next.
-func storeThrough(v *View) *Command {
-	s := v.State
-	due := v.ThroughAge >= throughInterval || v.Peer == nil
-	if !s.Through.Tracked { // a controller of 0.4.0 drops it each time
-		due = v.Unchanged >= throughInterval
+// maxBehind limits the bytes of pair.Through.Behind.
+const maxBehind = 4000
+
+// withoutStuck returns pair.Through.Most and Behind.
+func (v *View) withoutStuck(newest int64) (most int64, behind string) {
+	most = v.listed()
+	for _, r := range v.Reports {
+		if committed := v.claimOf(r).Committed; newest-committed <= stuckAfter.Milliseconds() {
+			most = min(most, committed)
+		} else if len(behind) <= maxBehind {
+			behind += " " + Name(v.Image, r.TopicIDPartition) + " "
+		}
 	}
-	if v.Reports == nil || s.Switch != 0 || !due {
+	if behind == "" || len(behind) > maxBehind {
+		return 0, ""
+	}
+	return most, behind
+}
+
+// complete returns pair.Through.Local.
+func (v *View) complete() int64 {
+	if len(v.Reports) == 0 || v.State.Filling {
+		return 0
+	}
+	oldest := slices.MinFunc(v.Reports, func(a, b Report) int { return cmp.Compare(a.Complete, b.Complete) })
+	return max(oldest.Complete, v.State.Through.Local)
+}
+
+// throughIsDue reports whether it is time for StoreThrough. It doesn't wait when the source is
+// lost, because a broker of this cluster may fail next.
+func (v *View) throughIsDue() bool {
+	if !v.State.Through.Tracked { // a controller of 0.4.0 drops it each time
+		return v.Unchanged >= settleLimit
+	}
+	return v.Peer == nil || v.ThroughAge >= throughInterval+time.Duration(len(v.Reports))*perPartition
+}
+
+// awaitsClaims reports whether a first copy is complete, but a cut couldn't show that yet.
+func (v *View) awaitsClaims() bool {
+	return v.State.Through.Tracked && !v.OldBrokers && v.Waited < settleLimit && v.through().All == 0
+}
+
+// StoreThrough returns the command that stores a standby's new pair.Through, or nil.
+func StoreThrough(v *View) *Command {
+	s := v.State
+	if v.Reports == nil || s.Role != pair.Standby || s.Switch != 0 {
 		return nil
 	}
 	s.Through = v.through()
 	if s.Through == v.State.Through {
 		return nil
 	}
-	return &Command{State: &s}
+	return &Command{State: &s, OnlyThrough: true}
 }
 
 // unprovenWarning names the copies that keep up with their source, but would hold a cut back.

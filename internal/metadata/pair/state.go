@@ -37,7 +37,8 @@ func (r Role) Serves() bool { return r == None || r == Primary }
 
 // State is a cluster's side of a pair. It outlasts a detach. Times are in milliseconds.
 type State struct {
-	// Version counts the changes. Each change names the version that it was decided on.
+	// Version counts the changes, but not those of Through alone.
+	// Each change names the version that it was decided on.
 	Version int64 `json:"Version"`
 	Role    Role  `json:"Role"`
 	// Term belongs to the newest primary that this cluster knows. The two clusters own the terms in
@@ -96,6 +97,12 @@ type Through struct {
 	Tracked   bool  `json:"Tracked"`
 	All       int64 `json:"All"`
 	Decisions int64 `json:"Decisions"` // for __transaction_state
+	// Most is for all partitions but those in Behind, which has names with a blank on each side.
+	// Both are only set while some are stuck.
+	Most   int64  `json:"Most,omitempty"`
+	Behind string `json:"Behind,omitempty"`
+	// Local is like State.Complete, but as recent as these times.
+	Local int64 `json:"Local,omitempty"`
 	// Kept is the earliest time of a cut. The standby may have deleted or compacted what an
 	// earlier one would need.
 	Kept int64 `json:"Kept"`

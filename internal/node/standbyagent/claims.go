@@ -257,3 +257,13 @@ func (a *Agent) releaseCleaners(k *known) {
 	}
 	a.stable = next
 }
+
+// StoreClaims stores what the leaders of a standby know, before this broker stops.
+func (a *Agent) StoreClaims() {
+	k := a.snapshot()
+	v := a.view(&k)
+	a.addReports(&k, v, 0)
+	if c := standby.StoreThrough(v); c != nil {
+		_, _ = a.command(c) // otherwise a cut may be a second earlier
+	}
+}

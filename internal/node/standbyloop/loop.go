@@ -189,6 +189,19 @@ func (l *Loop) point(c *standby.ClientRequest) []byte {
 	return nil
 }
 
+// PrepareStop calls Agent.StoreClaims on a standby, and waits a moment for it.
+func (l *Loop) PrepareStop(ctx context.Context) error {
+	if l.State().Role != pair.Standby {
+		return nil
+	}
+	ctx, done := context.WithTimeout(ctx, time.Second)
+	defer done()
+	if l.spawn(func() { l.StoreClaims(); done() }) {
+		<-ctx.Done()
+	}
+	return nil
+}
+
 // Stop ends all goroutines, and waits for them.
 func (l *Loop) Stop() {
 	l.mu.Lock()
