@@ -50,6 +50,8 @@ type Position struct {
 	// EndTransaction commits the transaction.
 	Producer kafka.ProducerID
 	Epoch    kafka.ProducerEpoch
+	// LeaderEpoch is that of the record's batch. It is only set while the log is being loaded.
+	LeaderEpoch kafka.LeaderEpoch
 }
 
 // Call identifies a request waiting for its response. A shard may store it and reply in a later
@@ -136,9 +138,9 @@ func Apply(s Shard, w Write, records []Record, offset kafka.Offset) {
 // PositionOf returns the position of a write's record at an offset.
 func PositionOf(w Write, offset kafka.Offset) Position {
 	if t, ok := w.(Transaction); ok {
-		return Position{offset, t.Producer, t.Epoch}
+		return Position{Offset: offset, Producer: t.Producer, Epoch: t.Epoch}
 	}
-	return Position{offset, kafka.NoProducerID, kafka.NoProducerEpoch}
+	return Position{Offset: offset, Producer: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 }
 
 // Reject handles a write that the log has rejected, as described at Refused. It returns the effects

@@ -30,6 +30,8 @@ type Runner[S coordinator.Shard] struct {
 	Now   time.Time
 	// Written contains all entries of the log.
 	Written []Entry
+	// LeaderEpoch is given to the records that are written from now on.
+	LeaderEpoch kafka.LeaderEpoch
 	// Held prevents records from being committed and therefore responses from being sent, until
 	// Commit is called.
 	Held bool
@@ -201,6 +203,7 @@ func (r *Runner[S]) commit(w waiting) {
 
 func (r *Runner[S]) write(record coordinator.Record, at coordinator.Position) {
 	r.t.Helper()
+	at.LeaderEpoch = r.LeaderEpoch
 	key, err := schema.AppendKey(nil, record.Key)
 	if err != nil {
 		r.t.Fatal(err)

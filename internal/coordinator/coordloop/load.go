@@ -111,7 +111,7 @@ func (r *Runner[S]) replayBatch(b record.Batch) error {
 	if b.Control() {
 		return r.replayMarker(b)
 	}
-	from := coordinator.Position{Producer: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
+	from := coordinator.Position{Producer: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch, LeaderEpoch: b.PartitionLeaderEpoch()}
 	if b.Transactional() {
 		from.Producer, from.Epoch = b.ProducerID(), b.ProducerEpoch()
 	}

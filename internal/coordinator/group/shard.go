@@ -35,6 +35,8 @@ type Shard struct {
 	consumers consumers
 	timers    coordinator.Timers[timer]
 	committed committed
+
+	rebalances rebalances // nil once the log is loaded
 }
 
 // timer is the key of a timer.
@@ -74,7 +76,7 @@ func New(o Options) *Shard {
 	if o.Note == nil {
 		o.Note = func(string, ...any) {}
 	}
-	s := &Shard{opts: o, groups: map[string]group{}}
+	s := &Shard{opts: o, groups: map[string]group{}, rebalances: rebalances{}}
 	c := &s.committed
 	c.groups.Limit, c.members.Limit, c.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit, coordinator.UsualLimit
 	c.offsets.Small = true
@@ -90,6 +92,9 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	}
 	s.offsets.last.topics = nil // the record may delete the group
 	s.countRebalance(r)
+	if s.rebalances != nil {
+		s.rebalances.replay(r, from.LeaderEpoch)
+	}
 	switch k := r.Key.(type) {
 	case *schema.LegacyOffsetCommitKey:
 		s.replayLegacyOffset(k, r.Value, from)
@@ -119,6 +124,10 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 	if moves := append(s.clampToForks(), s.settleKept()...); moves != nil {
 		out.Records, out.Write = append(out.Records, moves...), coordinator.Split{}
 	}
+	if removals := s.removeInheritedMembers(now); removals != nil {
+		out.Records, out.Write = append(out.Records, removals...), coordinator.Split{}
+	}
+	s.rebalances = nil
 	s.scheduleExpiry(now)
 	return out
 }

@@ -56,10 +56,18 @@ func (g *streamsGroup) removal(member string) []coordinator.Record {
 func (s *Shard) removeStreamsMember(g *streamsGroup, id, why string) []coordinator.Record {
 	s.opts.Note("member removed from the streams group", "group", g.id, "member", id, "reason", why)
 	s.cancelStreamsMember(g.id, id)
+	return g.without(id)
+}
+
+// without returns the tombstones of members, followed by the group's next epoch.
+func (g *streamsGroup) without(members ...string) (records []coordinator.Record) {
+	for _, id := range members {
+		records = append(records, g.removal(id)...)
+	}
 	v := g.StreamsGroupMetadataValue
 	v.Epoch++
-	records := append(g.removal(id), coordinator.Record{Key: &schema.StreamsGroupMetadataKey{GroupID: g.id}, Value: &v})
-	if len(g.members) == 1 { // an empty group needs no assignment
+	records = append(records, coordinator.Record{Key: &schema.StreamsGroupMetadataKey{GroupID: g.id}, Value: &v})
+	if len(g.members) == len(members) { // an empty group needs no assignment
 		records = append(records, coordinator.Record{Key: &schema.StreamsGroupTargetAssignmentMetadataKey{GroupID: g.id},
 			Value: &schema.StreamsGroupTargetAssignmentMetadataValue{AssignmentEpoch: v.Epoch}})
 	}
