@@ -29,6 +29,7 @@ func (c *coordinators) addShares(n *Node) {
 				UpdatesPerSnapshot: conf.ShareCoordinatorSnapshotUpdateRecordsPerSnapshot(),
 				PruneInterval:      conf.ShareCoordinatorStateTopicPruneInterval(),
 				ColdInterval:       conf.ShareCoordinatorColdPartitionSnapshotInterval(),
+				Warn:               n.log.Warn,
 			})
 		},
 		AfterTurn: n.pruneShareState,

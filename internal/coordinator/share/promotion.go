@@ -41,7 +41,8 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 }
 
 // mayHaveLostStates reports whether a group may list a partition as initialized whose state a
-// promotion has lost. The group would never initialize it again.
+// promotion has lost. The group would never initialize it again. This has no end in time, because
+// a group may stay idle for any time.
 func (s *Shard) mayHaveLostStates() bool { return pair.Of(s.image).Promotion.Epoch > 0 }
 
 // readLost initializes a state for its reader. share.auto.offset.reset decides where it starts.
@@ -50,6 +51,8 @@ func (s *Shard) readLost(now time.Time, call coordinator.Call, it *Item) coordin
 	next := stored{created: now.UnixMilli(), State: State{LeaderEpoch: it.LeaderEpoch, StartOffset: kafka.NoOffset, Finished: -1}}
 	*it = Item{Key: it.Key, Err: s.check(kmsg.ReadShareGroupState, it, &next)}
 	if it.Err == nil {
+		s.opts.Warn("share partition has no state, which a promotion may have lost; share.auto.offset.reset decides where it starts",
+			"group", it.Key.Group, "topicId", it.Key.Topic, "partition", it.Key.Partition)
 		it.State, res.Records = next.State, []coordinator.Record{snapshot(now, it.Key, &next)}
 	}
 	return res

@@ -19,6 +19,8 @@ type Options struct {
 	PruneInterval time.Duration
 	// ColdInterval is the age at which a snapshot is rewritten, so that the log can be pruned.
 	ColdInterval time.Duration
+	// Warn logs an event that someone should look at, with key-value pairs. It may be nil.
+	Warn func(msg string, args ...any)
 }
 
 // Shard contains the share partitions of one partition of __share_group_state.
@@ -49,6 +51,9 @@ type stored struct {
 
 // New returns an empty Shard.
 func New(o Options) *Shard {
+	if o.Warn == nil {
+		o.Warn = func(string, ...any) {}
+	}
 	s := &Shard{opts: o, stored: map[Key]*stored{}, lastOffset: kafka.NoOffset}
 	s.uncommitted.Limit = coordinator.UsualLimit
 	return s
