@@ -149,9 +149,13 @@ func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
 	}
 	c.countVerification(r, v, errs)
 	for i, part := range v.parts {
-		if c.parts[part.index].unverified = errs[i]; errs[i] == nil {
+		err := errs[i]
+		if err == nil {
 			part.log.Verified(v.question.ProducerID, v.question.ProducerEpoch, part.guard)
+		} else {
+			err = c.broker.recoverable(txnRequestOf(r, v.question.ProducerID), err)
 		}
+		c.parts[part.index].unverified = err
 	}
 	c.findReplicas(r)
 	c.authorize(r)

@@ -42,7 +42,7 @@ func (t *Transactions) InitProducerID(r *rpc.Request) *rpc.Pending {
 		return refuse(r, req, kerr.InvalidRequest)
 	}
 	if id != nil {
-		return t.ask(*id, req, fencedInit, func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result {
+		return t.ask(txnRequestOf(r, req.ProducerID), *id, req, fencedInit, func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result {
 			return s.InitProducerID(now, call, req, fresh)
 		})
 	}

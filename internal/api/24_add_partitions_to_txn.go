@@ -76,7 +76,7 @@ func (t *Transactions) addPartitions(r *rpc.Request, q *kmsg.AddPartitionsToTxnR
 			partitions = append(partitions, kafka.TopicPartition{Topic: in.Topic, Partition: p})
 		}
 	}
-	version := r.Version
+	version, from := r.Version, txnRequestOf(r, q.ProducerID)
 	same := func(err error) {
 		err = forOld(version, fencedTxn, err)
 		done(txn.Added(q.TransactionalID, partitions, func(kafka.TopicPartition) error { return err }))
@@ -123,6 +123,9 @@ func (t *Transactions) addPartitions(r *rpc.Request, q *kmsg.AddPartitionsToTxnR
 		if verified, ok := resp.(*kmsg.AddPartitionsToTxnResponse); ok && err == nil {
 			done(verified.Transactions[0])
 			return
+		}
+		if version < fromBrokers {
+			err = t.Broker.recoverable(from, err)
 		}
 		same(err)
 	})

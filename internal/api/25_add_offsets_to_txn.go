@@ -31,7 +31,7 @@ func (t *Transactions) AddOffsetsToTxn(r *rpc.Request) *rpc.Pending {
 	}
 	who := txn.Producer{TransactionalID: req.TransactionalID, ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	offsets := []kafka.TopicPartition{{Topic: kafka.ConsumerOffsetsTopic, Partition: t.Groups.Partition(req.Group)}}
-	p := t.ask(req.TransactionalID, req, fencedTxn, func(s *txn.Shard, now time.Time, call coordinator.Call, _ kafka.ProducerID) coordinator.Result {
+	p := t.ask(txnRequestOf(r, req.ProducerID), req.TransactionalID, req, fencedTxn, func(s *txn.Shard, now time.Time, call coordinator.Call, _ kafka.ProducerID) coordinator.Result {
 		return s.Add(now, call, who, offsets, 0)
 	})
 	t.Broker.wakeLibrdkafka(r, req, p)

@@ -27,7 +27,7 @@ func (t *Transactions) EndTxn(r *rpc.Request) *rpc.Pending {
 	case req.TransactionalID == "":
 		return refuse(r, req, kerr.InvalidRequest)
 	}
-	return t.ask(req.TransactionalID, req, fencedTxn, func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result {
+	return t.ask(txnRequestOf(r, req.ProducerID), req.TransactionalID, req, fencedTxn, func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result {
 		return s.End(now, call, req, fresh)
 	})
 }

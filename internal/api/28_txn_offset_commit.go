@@ -57,7 +57,7 @@ func (g *Groups) TxnOffsetCommit(r *rpc.Request) *rpc.Pending {
 	return g.Broker.verifyOffsets(r, req, g.Shards.Partition(req.Group), func(err error) *rpc.Pending {
 		if err != nil {
 			causesOf(r).log(err)
-			respond(r, answer(nil, g.Broker.abortableOffsets(req.ProducerID, err)))
+			respond(r, answer(nil, g.Broker.recoverable(txnRequestOf(r, req.ProducerID), err)))
 			return nil
 		}
 		return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {

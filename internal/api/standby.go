@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -136,15 +135,6 @@ func (b *Broker) wakeLibrdkafka(r *rpc.Request, req *kmsg.AddOffsetsToTxnRequest
 	}
 }
 
-// abortableOffsets replaces the error for the offsets of a producer from before a promotion. In
-// TxnOffsetCommit it is fatal for librdkafka, while an unknown member only aborts the transaction.
-func (b *Broker) abortableOffsets(producer kafka.ProducerID, err error) error {
-	if kerr.Code(err) == kerr.InvalidProducerIDMapping.Code && producer >= 0 && producer < pair.Of(b.Image()).Promotion.Producer {
-		return kerr.UnknownMemberID
-	}
-	return err
-}
-
 // wantsLocal reports whether a client is an operator's, which reads this cluster whatever its role.
 func wantsLocal(r *rpc.Request) bool { return extension.IsLocalClient(r.ClientID) }
 
@@ -169,6 +159,8 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		case b.Replicas().Serving() || body == nil && b.Pair.State().Role == pair.Frozen:
 			r.Body = c.Body
 			local(r)
+		case body != nil && b.HidesRefusal(r):
+			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.Key, c.Version, body)...)
 		case body != nil:
 			r.Response.Buf = append(r.Response.Buf, body...)
 		default: // franz-go takes an orderly close for a missing login, and fails its records

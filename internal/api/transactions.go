@@ -34,12 +34,12 @@ func (t *Transactions) Routes() []Route {
 // operation needs a new producer ID, it runs again with one. An error for the whole request, or a
 // success without a response, becomes the response that Kafka sends in this case. fenced is the
 // first version of the API supporting the error PRODUCER_FENCED.
-func (t *Transactions) ask(id string, req kmsg.Request, fenced int16, op func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result) *rpc.Pending {
+func (t *Transactions) ask(from txnRequest, id string, req kmsg.Request, fenced int16, op func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result) *rpc.Pending {
 	var resp kmsg.Response
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	done := func(got kmsg.Response, err error) {
 		if resp = got; err != nil || got == nil {
-			resp = schema.ErrorResponse(req, forOld(req.GetVersion(), fenced, err))
+			resp = schema.ErrorResponse(req, forOld(req.GetVersion(), fenced, t.Broker.recoverable(from, err)))
 		}
 		p.Complete()
 	}

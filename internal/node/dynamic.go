@@ -164,7 +164,7 @@ func (n *Node) reconcileListeners(ctx context.Context, c *config.Broker) {
 			continue
 		}
 		l := n.listener(e)
-		err := n.security.protect(c, &l)
+		err := n.protect(c, &l)
 		if err == nil {
 			err = n.server.Add(ctx, l)
 		}

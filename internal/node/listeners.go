@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/transport/server"
 )
@@ -51,7 +52,7 @@ func (n *Node) bind(ctx context.Context) error {
 	}
 	for _, e := range c.Listeners {
 		l := n.listener(e)
-		if err := n.security.protect(c, &l); err != nil {
+		if err := n.protect(c, &l); err != nil {
 			return err
 		}
 		cfg.Listeners = append(cfg.Listeners, l)
@@ -82,6 +83,18 @@ func (n *Node) bind(ctx context.Context) error {
 		}
 		return err
 	}
+	return nil
+}
+
+// protect sets up a listener's TLS and SASL. The handshake of a standby's broker must not make a
+// client give up, because the primary may accept it.
+func (n *Node) protect(c *config.Broker, l *server.Listener) error {
+	if err := n.security.protect(c, l); err != nil || l.Wrap == nil || l.Controller {
+		return err
+	}
+	name := l.Name
+	current := tlsconf.Current(func() *tlsconf.Server { return n.security.storesOf(name).server })
+	l.Wrap = current.QuietWhile(func() bool { return !n.broker.replicas.Serving() })
 	return nil
 }
 
@@ -140,6 +153,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	v.Greet = b.Greet
 	b.Rolling = n.broker.redirect.rolling
 	v.Pair = b.Pair
+	l.HidesRefusal = b.HidesRefusal
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
 	l.Table = table(api.BrokerListener, n.quotas.Timed(b.Hinted(b.Signposted(routes))))
 	v.Table = l.Table

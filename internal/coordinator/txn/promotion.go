@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"fmt"
 	"math"
 	"time"
 
@@ -46,12 +47,20 @@ func mustAbort(newClient bool) error {
 	return kerr.InvalidProducerIDMapping
 }
 
+// ErrMayHaveCommitted refuses the commit of an old client whose last known transaction has
+// committed. All its transactions have the same epoch, so the request may be about that one or
+// about a later one that was lost.
+var ErrMayHaveCommitted = fmt.Errorf("the outcome is unknown after a promotion: %w", kerr.InvalidProducerIDMapping)
+
 // strandedTimeout is the clients' default. It applies if the producer's own was lost.
 const strandedTimeout = 60_000
 
 // endStranded handles the EndTxn request of a stranded producer.
 func (s *Shard) endStranded(now time.Time, call coordinator.Call, req *kmsg.EndTxnRequest, t *transaction, fresh kafka.ProducerID) coordinator.Result {
+	committed := t != nil && t.state() == CompleteCommit && t.value.ProducerID == req.ProducerID && t.value.ProducerEpoch == req.ProducerEpoch
 	switch {
+	case req.Commit && req.Version < newClient && committed && t.value.ClientTransactionVersion < 2:
+		return coordinator.Refuse(call, ErrMayHaveCommitted)
 	case req.Commit:
 		return coordinator.Refuse(call, mustAbort(req.Version >= newClient))
 	case req.Version < newClient: // its InitProducerId follows, and aborts what is open

@@ -44,7 +44,6 @@ func (s *Settings) Expiry() (first time.Time) {
 // dated returns the certificates whose dates matter. Peers use their own copy of a root.
 func (s *Settings) dated() (certs []*x509.Certificate) {
 	for _, k := range s.keys {
-		isRoot := func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, c.RawIssuer) }
 		certs = append(append(certs, k.Leaf), slices.DeleteFunc(issuers(k), isRoot)...)
 	}
 	return certs
@@ -134,3 +133,5 @@ func alternativeNames(c *x509.Certificate) []string {
 	}
 	return names
 }
+
+func isRoot(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, c.RawIssuer) }

@@ -64,8 +64,10 @@ func (l *Server) ChecksClients() bool { return l.conf.ClientAuth != tls.NoClient
 
 // Accept performs the handshake on a new connection. It returns the client's principal, or "" if
 // the client has no certificate.
-func (l *Server) Accept(raw net.Conn) (net.Conn, string, error) {
-	c := tls.Server(raw, l.conf)
+func (l *Server) Accept(raw net.Conn) (net.Conn, string, error) { return l.accept(raw, l.conf) }
+
+func (l *Server) accept(raw net.Conn, conf *tls.Config) (net.Conn, string, error) {
+	c := tls.Server(raw, conf)
 	if err := c.Handshake(); err != nil {
 		return nil, "", l.explainHandshake(err)
 	}

@@ -212,6 +212,9 @@ func (c *conn) guard(api *rpc.API, r *rpc.Request) *rpc.Pending {
 	case reply.Err == nil:
 		c.adoptLogin()
 	case reply.Rejected:
+		if c.l.HidesRefusal != nil && c.l.HidesRefusal(r) {
+			reply.Response, r.Response.Reset = nil, true
+		}
 		_ = c.reject(reply.Err)
 		r.Response.None, r.Response.Close = reply.Response == nil, true
 	default:

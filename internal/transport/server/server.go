@@ -84,6 +84,9 @@ type Listener struct {
 	SASL []sasl.Mechanism
 	// MaxLoginBytes limits frames before the login (sasl.server.max.receive.size).
 	MaxLoginBytes int32
+	// HidesRefusal reports whether a failed SASL login resets the connection, instead of getting its
+	// response. Clients then try another address. It may be nil.
+	HidesRefusal func(*rpc.Request) bool
 }
 
 // Limits limits the number of connections. It can be changed while the server is running.
