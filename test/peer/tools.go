@@ -114,6 +114,22 @@ func JavaWithSpring(source string, args ...string) (*exec.Cmd, error) {
 	return javaMain(strings.TrimSuffix(filepath.Base(source), ".java"), []string{source}, args, spring)
 }
 
+// JavaWithOnly is like Java, for a framework that brings its own Kafka client. part names it for the
+// script install.
+func JavaWithOnly(part, source string, args ...string) (*exec.Cmd, error) {
+	dir, err := script("install", "4.4.0/"+part)
+	if err != nil {
+		return nil, err
+	}
+	lib := filepath.Join(dir, "*")
+	classes, err := compile(dir, lib, []string{source})
+	if err != nil {
+		return nil, err
+	}
+	class := strings.TrimSuffix(filepath.Base(source), ".java")
+	return exec.Command("java", append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx600m", "-cp", lib + ":" + classes, class}, args...)...), nil
+}
+
 // JavaFolder is like Java, for a program consisting of all files in dir.
 func JavaFolder(dir, class string, args ...string) (*exec.Cmd, error) {
 	sources, err := filepath.Glob(filepath.Join(dir, "*.java"))

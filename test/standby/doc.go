@@ -1,2 +1,3 @@
-// Package standby tests highwater standby with real processes, three client libraries, and Kafka.
+// Package standby tests highwater standby with real processes, three client libraries, Streams,
+// Connect, Flink, and Kafka.
 package standby

@@ -19,7 +19,10 @@ import (
 var measure = flag.Duration("measure", 0, "how long each of TestLag's six rounds takes")
 
 // far returns an address that leads to another with a round trip of 30 ms.
-func far(t *testing.T, to string) string {
+func far(t *testing.T, to string) string { return proxy(t, to, delay) }
+
+// proxy returns an address that leads to another. It calls forward for each direction of a connection.
+func proxy(t *testing.T, to string, forward func(from, to net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
@@ -28,8 +31,8 @@ func far(t *testing.T, to string) string {
 			if out, err := net.Dial("tcp", to); err != nil {
 				in.Close()
 			} else {
-				go delay(in, out)
-				go delay(out, in)
+				go forward(in, out)
+				go forward(out, in)
 			}
 		}
 	}()
@@ -61,7 +64,7 @@ func p99(all []time.Duration) time.Duration {
 }
 
 // TestLag writes 10 MB/s, in turn with and without the standby. It reports the producer's latency,
-// and the time until a record can be read on the standby.
+// and the time until a record can be read on the standby. HIGHWATER_BINARY chooses another release.
 func TestLag(t *testing.T) {
 	if *measure == 0 {
 		t.Skip("needs -measure")

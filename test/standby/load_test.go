@@ -39,14 +39,18 @@ func clients(roles ...string) (names []string) {
 
 var producers, consumers = clients("idempotent", "transactional"), clients("classic", "consumer")
 
-// load is twelve clients that never restart.
+// load collects what running clients report.
 type load struct {
-	t      *testing.T
+	t       *testing.T
+	awaited []string // the clients whose progress counts
+
 	mu     sync.Mutex
 	values map[string][]string // acknowledged or read, by client
 	errors []string
 	fatal  error
 }
+
+func newLoad(t *testing.T) *load { return &load{t: t, values: map[string][]string{}} }
 
 func (l *load) say(client, event, detail string) {
 	l.mu.Lock()
@@ -67,18 +71,16 @@ func (l *load) seen() (map[string][]string, []string, error) {
 	return maps.Clone(l.values), l.errors, l.fatal
 }
 
-// startLoad starts clients that list both clusters. With impatient, they have the settings of
-// docs/operations/standby.md.
+// startLoad starts twelve clients that list both clusters. With impatient, they have the settings of
+// docs/operations/standby-applications.md.
 func startLoad(a, b *site, impatient bool) *load {
 	t := a.t
-	l := &load{t: t, values: map[string][]string{}}
+	l := newLoad(t)
+	l.awaited = slices.Concat(producers, consumers)
 	for _, name := range producers {
 		a.create(name, partitions)
 	}
-	var seeds []string
-	for i, addr := range a.Addrs() {
-		seeds = append(seeds, addr, b.Addrs()[i])
-	}
+	seeds := alternate(a, b)
 	servers := "bootstrap.servers=" + strings.Join(seeds, ",")
 	java, rdkafka := []string{servers}, []string{"clients/clients.py", servers}
 	franz := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(time.Second), kgo.ProducerBatchCompression(kgo.NoCompression())}
@@ -113,16 +115,16 @@ func startLoad(a, b *site, impatient bool) *load {
 	return l
 }
 
-func (l *load) launch(c *exec.Cmd, err error) {
+func (l *load) launch(c *exec.Cmd, err error) (kill func()) {
 	must(l.t, err)
 	out, err := c.StdoutPipe()
 	must(l.t, err)
 	var log bytes.Buffer
 	c.Stderr = &log
 	must(l.t, c.Start())
+	kill = func() { _, _ = c.Process.Kill(), c.Wait() }
 	l.t.Cleanup(func() {
-		_ = c.Process.Kill()
-		if _ = c.Wait(); l.t.Failed() {
+		if kill(); l.t.Failed() {
 			l.t.Logf("%s ends with:\n%s", c.Path, log.Bytes()[max(0, log.Len()-3000):])
 		}
 	})
@@ -133,6 +135,7 @@ func (l *load) launch(c *exec.Cmd, err error) {
 			}
 		}
 	}()
+	return kill
 }
 
 // numbers returns a source of twenty records a second.
@@ -204,7 +207,7 @@ func (l *load) awaitProgress() string {
 	var last []string
 	took := wait.For(l.t, "progress of all clients", func() error {
 		now, errs, fatal := l.seen()
-		stuck := slices.DeleteFunc(slices.Concat(producers, consumers), func(c string) bool { return len(now[c]) >= len(before[c])+6 })
+		stuck := slices.DeleteFunc(slices.Clone(l.awaited), func(c string) bool { return len(now[c]) >= len(before[c])+6 })
 		if fatal != nil {
 			return wait.Final(fatal)
 		} else if len(stuck) > 0 {

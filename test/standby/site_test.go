@@ -36,11 +36,13 @@ type site struct {
 	t *testing.T
 }
 
+var fewPartitions = []string{"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4"}
+
 // newSite formats the first or the second cluster.
 func newSite(t *testing.T, which, nodes int, o peer.Options) *site {
 	o.Software, o.ID, o.ClusterID = cmp.Or(o.Software, peer.Highwater), 1+10*which, []string{"eastAAAAAAAAAAAAAAAAAA", "westAAAAAAAAAAAAAAAAAA"}[which]
 	if testing.Short() {
-		o.Properties = append(slices.Clone(o.Properties), "offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4")
+		o.Properties = append(slices.Clone(o.Properties), fewPartitions...)
 	}
 	return &site{peer.NewCluster(t, nodes, o), t}
 }
@@ -175,12 +177,38 @@ func file(t *testing.T, lines ...string) string {
 
 // addLink gives the only node a listener for the other cluster.
 func (s *site) addLink(protocol, listens, advertised string, properties ...string) {
-	n := s.Nodes[0]
+	s.addLinkTo(s.Nodes[0], protocol, listens, advertised)
+	s.configure(s.Nodes[0], properties...)
+}
+
+func (s *site) addLinkTo(n peer.Node, protocol, listens, advertised string) {
+	s.configure(n,
+		fmt.Sprintf("listeners=PLAINTEXT://%s,LINK://%s,CONTROLLER://%s", n.Addr(), listens, n.Controller()),
+		fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,LINK://%s", n.Addr(), advertised),
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LINK:"+protocol)
+}
+
+// configure appends properties to a node's file.
+func (s *site) configure(n peer.Node, properties ...string) {
 	old, err := os.ReadFile(n.Config())
 	must(s.t, err)
-	must(s.t, os.WriteFile(n.Config(), fmt.Appendf(old, `listeners=PLAINTEXT://%[1]s,LINK://%s,CONTROLLER://%s
-advertised.listeners=PLAINTEXT://%[1]s,LINK://%[4]s
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LINK:%s
-%s
-`, n.Addr(), listens, n.Controller(), advertised, protocol, strings.Join(properties, "\n")), 0o600))
+	must(s.t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join(properties, "\n")), 0o600))
+}
+
+// alternate returns the addresses of both clusters, as clients should list them.
+func alternate(a, b *site) (addrs []string) {
+	for i, addr := range a.Addrs() {
+		addrs = append(addrs, addr, b.Addrs()[i])
+	}
+	return addrs
+}
+
+// oldTransactions formats a cluster whose clients add their partitions themselves.
+var oldTransactions = []string{"--feature", "transaction.version=1"}
+
+func onlyInCampaign(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make standby runs it")
+	}
+	t.Parallel()
 }

@@ -23,8 +23,8 @@ var (
 	promotions = flag.Int("promotions", 1, "how many promotions TestPromotions makes")
 )
 
-func newPair(t *testing.T) (a, b *site) {
-	o := peer.Options{Properties: []string{"min.insync.replicas=2"}}
+func newPair(t *testing.T, formatArgs ...string) (a, b *site) {
+	o := peer.Options{FormatArgs: formatArgs, Properties: []string{"min.insync.replicas=2"}}
 	a, b = newSite(t, 0, 3, o), newSite(t, 1, 3, o)
 	start(a, b)
 	b.await("standby follow --yes --source "+a.servers(), 0, "is the standby")
@@ -101,9 +101,18 @@ func TestSwitches(t *testing.T) {
 // TestPromotions kills or suspends the primary while the standby is behind.
 func TestPromotions(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t)
+	runPromotions(t, *promotions)
+}
+
+func TestPromotionsWithOldTransactions(t *testing.T) {
+	onlyInCampaign(t)
+	runPromotions(t, 1, oldTransactions...)
+}
+
+func runPromotions(t *testing.T, promotions int, formatArgs ...string) {
+	a, b := newPair(t, formatArgs...)
 	l := startLoad(a, b, true)
-	for i := range *promotions {
+	for i := range promotions {
 		b.catchUp()
 		b.Freeze(b.Nodes...)
 		l.awaitProgress()

@@ -1,0 +1,92 @@
+//go:build integration
+
+package standby
+
+import (
+	"flag"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/peer"
+)
+
+var rounds = flag.Int("rounds", 1, "how many switches, and how many promotions, TestBank makes")
+
+// TestBank moves money with a chain of two exactly-once Streams applications, while a share group
+// reads the transfers. None of them is restarted.
+func TestBank(t *testing.T) {
+	t.Parallel()
+	runBank(t, *rounds)
+}
+
+func TestBankWithOldTransactions(t *testing.T) {
+	onlyInCampaign(t)
+	runBank(t, 1, oldTransactions...)
+}
+
+func runBank(t *testing.T, rounds int, formatArgs ...string) {
+	r := newRegions(t, peer.Options{FormatArgs: formatArgs, Properties: []string{
+		"default.replication.factor=2", "share.coordinator.state.topic.num.partitions=4", "group.streams.initial.rebalance.delay.ms=0",
+		"group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500",
+		"group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500",
+	}})
+	for _, topic := range []string{"transfers", "debits", "credits"} {
+		r.primary.create(topic, partitions)
+	}
+	r.primary.run("configs --alter --group audit --add-config share.auto.offset.reset=earliest", 0)
+	r.awaited = []string{"audit"}
+	r.watch("credits")
+	// Streams deletes what it has read from a repartition topic. A promotion must bring that back.
+	r.launch(peer.Java("clients/Bank.java", "bootstrap.servers="+r.servers(), "state.dir="+t.TempDir(), "repartition.purge.interval.ms=100"))
+	stop := r.feed("transfers", func(n int) *kgo.Record {
+		from := fmt.Sprint("payer", n%7)
+		return kgo.KeyStringRecord(from, fmt.Sprintf("%d %s payee%d %d", n, from, n%5, 1+n%97))
+	})
+	r.awaitProgress()
+	for i := range rounds {
+		r.switchOver()
+		t.Logf("switch %d: the applications went on after %s", i+1, r.awaitProgress())
+		r.losePrimary(r.progress)
+		r.promote()
+		t.Logf("promotion %d: the applications went on after %s", i+1, r.awaitProgress())
+		r.rejoin()
+	}
+	stop()
+
+	transfers := r.primary.committed("transfers")
+	debited := r.checkLedger("debits", transfers, 1, -1)
+	credited := r.checkLedger("credits", transfers, 2, +1)
+	if debited+credited != 0 {
+		t.Errorf("the total has changed by %d", debited+credited)
+	}
+	t.Logf("%d transfers have moved %d; the share group got %d of them again", len(transfers), credited, r.awaitAll("audit", transfers))
+}
+
+// checkLedger checks that a topic has each transfer once, and that each balance follows from the one
+// before. It returns the sum of the last balances.
+func (r *regions) checkLedger(topic string, transfers []string, accountField, sign int) (total int) {
+	var balances map[string]int
+	wait.For(r.t, topic, func() error {
+		var booked []string
+		balances = map[string]int{}
+		for _, entry := range r.primary.committed(topic) {
+			fields := strings.Fields(entry)
+			amount, _ := strconv.Atoi(fields[3]) // a wrong one is no transfer
+			account := fields[accountField]
+			if balances[account] += sign * amount; fields[len(fields)-1] != strconv.Itoa(balances[account]) {
+				return wait.Final(fmt.Errorf("the balance in %q should be %d", entry, balances[account]))
+			}
+			booked = append(booked, strings.Join(fields[:4], " "))
+		}
+		return compare(booked, transfers).exactlyOnce()
+	})
+	for _, balance := range balances {
+		total += balance
+	}
+	return total
+}
