@@ -128,9 +128,9 @@ tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, and the hi
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
 
-standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, Kafka as the source, and the lag; an hour
+standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, 50,000 partitions, Kafka as the source, and the lag; an hour
 	$(long) ./internal/sim -run 'TestStandby$$|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -kafkas 3.9.2,4.4.0 -measure 20s
+	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
 
 together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000

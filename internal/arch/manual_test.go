@@ -53,8 +53,6 @@ var withoutOutput = []string{
 	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md", "strimzi-oauth.md",
 	// Tiered storage is a preview.
 	"tiered-storage*.md", "remote-storage.md",
-	// This guide still lacks output.
-	"standby-access.md",
 }
 
 // TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package
