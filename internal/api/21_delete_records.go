@@ -54,8 +54,12 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 		if d.err != nil {
 			continue
 		}
+		offset := offsets[kafka.TopicPartition{Topic: d.topic, Partition: d.partition}]
+		if d.err = b.checkPurge(r, d.replica, offset); d.err != nil {
+			continue
+		}
 		d.ack = acks.Add()
-		d.low, d.err = d.replica.DeleteRecords(r.Received, offsets[kafka.TopicPartition{Topic: d.topic, Partition: d.partition}], d.ack)
+		d.low, d.err = d.replica.DeleteRecords(r.Received, offset, d.ack)
 		if d.err != nil {
 			acks.Drop(d.ack)
 			d.ack = nil

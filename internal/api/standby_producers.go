@@ -30,6 +30,9 @@ import (
 // abortableEnd is the first version of EndTxn supporting the error TRANSACTION_ABORTABLE.
 const abortableEnd = 4
 
+// javaClient is the name that Kafka's own library gives in ApiVersions.
+const javaClient = "apache-kafka-java"
+
 // txnRequest says who has sent a request of a transaction. Unlike an rpc.Request, any goroutine may
 // use it.
 type txnRequest struct {
@@ -41,7 +44,7 @@ type txnRequest struct {
 }
 
 func txnRequestOf(r *rpc.Request, producer kafka.ProducerID) txnRequest {
-	java := r.Conn.Software == "apache-kafka-java"
+	java := r.Conn.Software == javaClient
 	return txnRequest{
 		key: kmsg.Key(r.Key), version: r.Version, producer: producer,
 		java: java, streams: java && strings.Contains(r.ClientID, "-StreamThread-"),
