@@ -133,7 +133,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f = func(name, rule, file, from, to string, _ ...mutant.Edit) {
 		caughtBy(standbyScripts[name])(name, rule, file, from, to)
 	}
-	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= FreezeLimit", "false")
+	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= v.freezeLimit()", "false")
 	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false", "")
 	f("committed", "these ends must be settled", "partition/replica/standby_copy.go", "s.Level && l.HighWatermark() == end && !s.BelowMinISR", "true")
 	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")

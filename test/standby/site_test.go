@@ -89,12 +89,13 @@ func (s *site) await(command string, status int, texts ...string) {
 var lagText = regexp.MustCompile(`and (\d+) ms behind`)
 
 // catchUp waits until a standby has no problems, and everything that its source has now.
-func (s *site) catchUp() {
+// options are for the command.
+func (s *site) catchUp(options ...string) {
 	s.t.Helper()
 	began := time.Now()
 	wait.For(s.t, "a complete copy", func() error {
 		asked := time.Since(began)
-		out, err := s.check("standby status", 0, []string{"ms behind", "took in the last"})
+		out, err := s.check("standby status "+strings.Join(options, " "), 0, []string{"ms behind", "took in the last"})
 		if err == nil {
 			if lag, _ := time.ParseDuration(lagText.FindStringSubmatch(out)[1] + "ms"); lag > asked {
 				err = errors.New(out)
@@ -112,7 +113,7 @@ func (s *site) client(o ...kgo.Opt) *kgo.Client {
 }
 
 func (s *site) patient() context.Context {
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Patience)
 	s.t.Cleanup(cancel)
 	return ctx
 }

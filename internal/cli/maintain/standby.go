@@ -207,7 +207,8 @@ func (t *standbyTool) change() error {
 	if err != nil {
 		return err
 	}
-	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: true}); err != nil {
+	details := t.order.Verb != standby.Switch && t.order.Verb != standby.Follow // details list every directory
+	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: details}); err != nil {
 		return err
 	}
 	if t.Env.Println(a.Status.Summary()); a.Status.Filling {

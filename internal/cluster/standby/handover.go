@@ -13,7 +13,7 @@ import (
 func (v *View) AwaitsEnds() bool {
 	s, p := v.State, v.partner()
 	frozenForUs := s.Role == pair.Standby && !s.Ready && p.Role == pair.Frozen && p.Switch == s.Switch
-	lateTakeover := HandedOver(p, s) && v.Waited >= FreezeLimit
+	lateTakeover := HandedOver(p, s) && v.Waited >= v.freezeLimit()
 	return frozenForUs || lateTakeover
 }
 

@@ -22,13 +22,21 @@ import (
 
 // The times are guesses.
 const (
-	// FreezeLimit is how long a primary refuses writes for a switch that doesn't end.
+	// FreezeLimit is how long a small primary refuses writes for a switch that doesn't end.
 	FreezeLimit = 10 * time.Second
 	// settleLimit is how long a promotion waits for partitions that lack replicas.
 	settleLimit = 10 * time.Second
 	// completeInterval is how far State.Complete may be behind.
 	completeInterval = time.Minute
 )
+
+// ForSize lengthens a time limit for work that grows with the partitions, such as comparing all
+// logs. The factor is at most 4, so that a freeze ends before the clients' timeouts of a minute.
+func ForSize(limit time.Duration, img *metadata.Image) time.Duration {
+	return limit * time.Duration(min(1+img.NumPartitions()/15_000, 4))
+}
+
+func (v *View) freezeLimit() time.Duration { return ForSize(FreezeLimit, v.Image) }
 
 // These keep a new term's leader epochs above those that the other cluster may reach unseen.
 const (
@@ -127,7 +135,7 @@ func nextOfPrimary(v *View) *Command {
 		c := demote(s, s.Term+1, v.Now.UnixMilli(), "the standby has everything, and takes over")
 		c.State.Through.All = v.Now.UnixMilli()
 		return c
-	case frozen && v.Waited >= FreezeLimit:
+	case frozen && v.Waited >= v.freezeLimit():
 		s.Role = pair.Primary
 		return &Command{State: &s, Renew: true, Why: "the switch took too long"}
 	case frozen:
@@ -183,7 +191,7 @@ func followPeersRole(v *View) *Command {
 		}
 		s.Term, s.Epoch = p.Term, max(s.Epoch, p.Epoch)
 		return &Command{State: &s, Why: "the primary has begun a term"}
-	case s.Switch != 0 && (gaveUpSwitch || v.Waited >= 2*FreezeLimit):
+	case s.Switch != 0 && (gaveUpSwitch || v.Waited >= 2*v.freezeLimit()):
 		s.Switch, s.Ready = 0, false
 		return &Command{State: &s, Why: "the switch took too long"}
 	}

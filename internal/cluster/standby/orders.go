@@ -261,10 +261,10 @@ func (p *planner) switchOver() *Command {
 		p.Risks = openResources(p.View, p.Peer.Catalog)
 	}
 	p.Risks = append(p.Risks, p.verdicts().sentences(risksSwitch)...)
-	if status.Lag > switchLag.Milliseconds() && p.Obstacles == nil {
+	if status.Lag > ForSize(switchLag, p.Image).Milliseconds() && p.Obstacles == nil {
 		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
 	}
-	add(&p.Steps, "Freeze the primary, cluster %s, until this cluster has everything, but at most for %v.", s.Peer, FreezeLimit)
+	add(&p.Steps, "Freeze the primary, cluster %s, until this cluster has everything, but at most for %v.", s.Peer, p.freezeLimit())
 	add(&p.Steps, "Make this cluster the primary, and the other one its standby. Clients follow by themselves.")
 	s.Switch = s.Version + 1
 	return &Command{State: &s}
@@ -431,7 +431,7 @@ func (p *planner) detach() *Command {
 		return nil
 	}
 	if s.Role == pair.Standby && s.Switch != 0 { // the primary may hand over to nobody
-		return p.refuse("A switch is running. It ends within %v.", 2*FreezeLimit)
+		return p.refuse("A switch is running. It ends within %v.", 2*p.freezeLimit())
 	}
 	add(&p.Notes, "No client may still list both clusters in bootstrap.servers. It could write to either.")
 	switch s.Role {

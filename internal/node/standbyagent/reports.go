@@ -189,7 +189,7 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 		var err error
 		if ids[i] == a.o.ID {
 			answers[i] = a.report(k, tails)
-		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), quick)); err != nil {
+		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), standby.ForSize(quick, k.image))); err != nil {
 			answers[i] = &standby.Answer{Problems: []string{fmt.Sprintf("Broker %d doesn't answer: %v.", ids[i], err)}}
 		}
 	})

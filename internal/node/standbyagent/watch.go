@@ -137,6 +137,8 @@ func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *stan
 	q, timeout := k.query(kind), slow
 	if kind == standby.AskState {
 		timeout = quick
+	} else if kind == standby.AskCluster {
+		timeout = standby.ForSize(slow, k.image)
 	}
 	if k.peer != nil {
 		q.Digest = k.peer.Digest
