@@ -114,8 +114,8 @@ func JavaWithSpring(source string, args ...string) (*exec.Cmd, error) {
 	return javaMain(strings.TrimSuffix(filepath.Base(source), ".java"), []string{source}, args, spring)
 }
 
-// JavaWithOnly is like Java, for a framework that brings its own Kafka client. part names it for the
-// script install.
+// JavaWithOnly is like Java, for a framework that brings its own Kafka client. part names it for
+// the script install.
 func JavaWithOnly(part, source string, args ...string) (*exec.Cmd, error) {
 	dir, err := script("install", "4.4.0/"+part)
 	if err != nil {

@@ -73,8 +73,8 @@ func TestSecureSwitch(t *testing.T) {
 	must(t, compare(s.west.committed("orders"), []string{"before", "after"}).exactlyOnce())
 }
 
-// TestFaultyStandby checks that new clients of both clusters reach the primary, although the standby
-// can't accept them. Highwater's tools must name the fault.
+// TestFaultyStandby checks that new clients of both clusters reach the primary, although the
+// standby can't accept them. Highwater's tools must name the fault.
 func TestFaultyStandby(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.Authority(t, "authority")

@@ -67,8 +67,8 @@ func runBank(t *testing.T, rounds int, formatArgs ...string) {
 	t.Logf("%d transfers have moved %d; the share group got %d of them again", len(transfers), credited, r.awaitAll("audit", transfers))
 }
 
-// checkLedger checks that a topic has each transfer once, and that each balance follows from the one
-// before. It returns the sum of the last balances.
+// checkLedger checks that a topic has each transfer once, and that each balance follows from the
+// one before. It returns the sum of the last balances.
 func (r *regions) checkLedger(topic string, transfers []string, accountField, sign int) (total int) {
 	var balances map[string]int
 	wait.For(r.t, topic, func() error {

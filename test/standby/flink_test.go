@@ -15,7 +15,8 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// TestFlink runs a job with an exactly-once sink. Flink 1 has a client without transaction.version 2.
+// TestFlink runs a job with an exactly-once sink. Flink 1 has a client without transaction.version
+// 2.
 func TestFlink(t *testing.T) {
 	onlyInCampaign(t)
 	for _, release := range []string{"flink-1", "flink-2"} {

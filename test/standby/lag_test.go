@@ -21,7 +21,8 @@ var measure = flag.Duration("measure", 0, "how long each of TestLag's six rounds
 // far returns an address that leads to another with a round trip of 30 ms.
 func far(t *testing.T, to string) string { return proxy(t, to, delay) }
 
-// proxy returns an address that leads to another. It calls forward for each direction of a connection.
+// proxy returns an address that leads to another. It calls forward for each direction of a
+// connection.
 func proxy(t *testing.T, to string, forward func(from, to net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

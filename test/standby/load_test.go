@@ -71,8 +71,8 @@ func (l *load) seen() (map[string][]string, []string, error) {
 	return maps.Clone(l.values), l.errors, l.fatal
 }
 
-// startLoad starts twelve clients that list both clusters. With impatient, they have the settings of
-// docs/operations/standby-applications.md.
+// startLoad starts twelve clients that list both clusters. With impatient, they have the settings
+// of docs/operations/standby-applications.md.
 func startLoad(a, b *site, impatient bool) *load {
 	t := a.t
 	l := newLoad(t)

@@ -48,8 +48,8 @@ func (r *regions) switchOver() {
 	r.primary, r.standby = r.standby, r.primary
 }
 
-// losePrimary kills the primary while the standby is behind, and further behind one broker than behind
-// the other. progress waits until the applications have written more.
+// losePrimary kills the primary while the standby is behind, and further behind one broker than
+// behind the other. progress waits until the applications have written more.
 func (r *regions) losePrimary(progress func()) {
 	r.standby.catchUp()
 	links := r.links[r.primary]

@@ -44,7 +44,8 @@ func TestLargeSwitch(t *testing.T) {
 		}
 	}
 	writeAll(0)
-	// The status lists every directory. On a busy machine that takes longer than the default allows.
+	// The status lists every directory. On a busy machine that takes longer than the default
+	// allows.
 	patient := "--command-config " + file(t, "request.timeout.ms=120000")
 	for i := range int64(2) {
 		b.catchUp(patient)

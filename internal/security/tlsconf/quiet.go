@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// certificateTimestamps is an extension (RFC 6962) that Go's clients always offer. Those of Java and
-// librdkafka don't.
+// certificateTimestamps is an extension (RFC 6962) that Go's clients always offer. Those of Java
+// and librdkafka don't.
 const certificateTimestamps = 18
 
-// QuietWhile returns a handshake that is acceptQuietly while a condition holds, and otherwise Accept.
+// QuietWhile returns a handshake that is acceptQuietly while a condition holds, and otherwise
+// Accept.
 func (f Current) QuietWhile(quiet func() bool) func(net.Conn) (net.Conn, string, error) {
 	return func(raw net.Conn) (net.Conn, string, error) {
 		if quiet() {
@@ -23,11 +24,12 @@ func (f Current) QuietWhile(quiet func() bool) func(net.Conn) (net.Conn, string,
 	}
 }
 
-// acceptQuietly is Accept for a broker whose clients have another cluster to turn to. Java's clients
-// give up after a failed handshake, but try the next address after a closed connection. So this
-// handshake sends no alert, and shows no certificate that has expired.
+// acceptQuietly is Accept for a broker whose clients have another cluster to turn to. Java's
+// clients give up after a failed handshake, but try the next address after a closed connection. So
+// this handshake sends no alert, and shows no certificate that has expired.
 //
-// Clients in Go still get both. Highwater's tools and nodes are among them, and must name the cause.
+// Clients in Go still get both. Highwater's tools and nodes are among them, and must name the
+// cause.
 func (l *Server) acceptQuietly(raw net.Conn) (net.Conn, string, error) {
 	held, inGo := &heldWrites{Conn: raw, holding: true}, false
 	conf := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

@@ -84,8 +84,8 @@ type Listener struct {
 	SASL []sasl.Mechanism
 	// MaxLoginBytes limits frames before the login (sasl.server.max.receive.size).
 	MaxLoginBytes int32
-	// HidesRefusal reports whether a failed SASL login resets the connection, instead of getting its
-	// response. Clients then try another address. It may be nil.
+	// HidesRefusal reports whether a failed SASL login resets the connection, instead of getting
+	// its response. Clients then try another address. It may be nil.
 	HidesRefusal func(*rpc.Request) bool
 }
 
