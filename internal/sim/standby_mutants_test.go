@@ -101,7 +101,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 		claims  = "node/standbyagent/claims.go"
 	)
 	f = caughtBy(onCutPair((*cutScript).giveUp))
-	f("cut-given-up", "X5: a log that is given up gets its records back", leader, "r.appendRestLocked(now, p)", "")
+	f("cut-given-up", "X5: a log that is given up gets its records back", leader, "r.appendRestLocked(now, p, ro.epoch)", "")
 
 	f = caughtBy(onCutPair((*cutScript).failOver))
 	f("cut-whole", "X1: a commit stays only if all its partitions have it", review, "case !hasRecords && !l.LeftOut:", "case false:")

@@ -219,6 +219,7 @@ func followCatalog(v *View) *Command {
 	}
 	holdsStarts := s.Through.Tracked && s.Through.Equal != s.Switch
 	if v.AwaitsEnds() && holdsStarts && allWhole(v) && allMatch(v, endsLikeFrozen) {
+		s.Through = v.through()
 		s.Through.Equal = s.Switch
 		return &Command{State: &s}
 	}

@@ -327,6 +327,7 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 		case r.Cut && r.Level:
 		case fails(r):
 			uncut = append(uncut, fmt.Sprintf("%s (%s)", Name(v.Image, r.TopicIDPartition), r.Problem))
+			c.Uncut = append(c.Uncut, NameOf(v.Image, r.TopicIDPartition))
 		default:
 			waits = true
 		}
@@ -341,8 +342,7 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 	}
 	c.Bounds, c.Failed = nil, nil
 	s.Promotion.Cutting, s.Promotion.CutEpoch = false, s.Promotion.Epoch
-	// One epoch stays free, for the rest of a rewrite that was given up.
-	return &Command{State: &s, Cut: c, Step: 2, Why: "the logs are cut"}
+	return &Command{State: &s, Cut: c, Step: pair.FreeEpochs + 1, Why: "the logs are cut"}
 }
 
 // describeCutting says what steps 2 and 3 wait for.

@@ -81,7 +81,7 @@ func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
 	for behind, held := range map[time.Duration]time.Duration{time.Hour: time.Hour, holdLimit + time.Hour: 0} {
 		through := noon - behind.Milliseconds()
 		v.Reports[0].Claim = Claim{Through: through, Committed: through}
-		if got := v.through().Kept; got != noon-held.Milliseconds() || v.unprovenWarning() == nil {
+		if got := v.through().Kept; got != noon-held.Milliseconds()-cut.StaleList || v.unprovenWarning() == nil {
 			t.Errorf("%v behind: it keeps %d ms, and warns %q", behind, noon-got, v.unprovenWarning())
 		}
 	}

@@ -123,7 +123,10 @@ func (v *View) through() pair.Through {
 	t.Local = v.complete()
 	tooOld := newest - holdLimit.Milliseconds()
 	holding := slices.DeleteFunc(times, func(time int64) bool { return time < tooOld })
-	t.Kept = max(slices.Min(holding), min(v.State.Through.Kept, v.sourceNow()))
+	t.Kept = max(slices.Min(holding)-cut.StaleList, v.State.Through.Kept)
+	if len(v.Clocks) > 0 {
+		t.Kept = min(t.Kept, v.sourceNow())
+	}
 	return t
 }
 
@@ -179,7 +182,8 @@ func StoreThrough(v *View) *Command {
 	if s.Through == v.State.Through {
 		return nil
 	}
-	return &Command{State: &s, OnlyThrough: true}
+	clockSetBack := s.Through.Kept < v.State.Through.Kept // the controller would take it for a late command
+	return &Command{State: &s, OnlyThrough: !clockSetBack}
 }
 
 // unprovenWarning names the copies that keep up with their source, but would hold a cut back.

@@ -149,6 +149,10 @@ type Promotion struct {
 	CutEpoch kafka.LeaderEpoch `json:"CutEpoch,omitempty"`
 }
 
+// FreeEpochs is how many leader epochs below Promotion.Epoch no leader has had, after a cut.
+// They are for the records of a rewrite that was given up.
+const FreeEpochs = 100
+
 // Text returns the encoded state, which is a cheap way to notice a change.
 func Text(img *metadata.Image) string {
 	text, _ := img.ConfigValue(Resource, stateKey)

@@ -23,7 +23,7 @@ const (
 	cutReadLimit  = 30 * time.Minute
 	// parallelLogs is how many logs a broker reads or rewrites at a time.
 	parallelLogs = 8
-	// maxFailedRewrites ends the attempts on one log, so that the promotion can give it up.
+	// maxFailedRewrites ends the attempts on one log, because each takes a leader epoch.
 	maxFailedRewrites = 3
 )
 
@@ -185,16 +185,18 @@ func (a *Agent) cutLogs(k *known) {
 func (a *Agent) cutLog(k *known, s replica.Standing) {
 	w := a.rewriteOf(k, s.Replica)
 	before := w.problem
-	w.busy, w.problem = true, ""
+	w.busy = true
 	a.track(idOf(s.Replica), func(p *progress) { p.rewrite = w })
 	done, err := s.Cut(a.o.Now(), s.Position)
-	w.busy = false
+	w.busy, w.problem = false, ""
 	if done {
 		w.doneIn = s.LeaderEpoch
 	}
 	if err != nil && !errors.Is(err, replica.ErrSuperseded) {
 		w.problem, w.retry = err.Error(), a.o.Now().Add(slow)
-		w.failures++
+		if leads, _ := s.Leads(); !leads {
+			w.failures++
+		}
 	}
 	if w.problem != "" && w.problem != before {
 		a.o.Log.Warn("could not apply the promotion's cut to a partition", "partition", s.Partition().String(), "error", err)
@@ -212,6 +214,9 @@ func (a *Agent) reportCut(k *known, s replica.Standing, source *standby.Topic, r
 	if k.state.Cutting() {
 		w := a.rewriteOf(k, s.Replica)
 		r.Cut, r.Problem, r.Resigned = w.doneIn == s.LeaderEpoch, w.problem, s.Resigned && !w.busy
+		if s.Resigned && w.busy { // this attempt has saved the records, and must not be given up
+			r.Problem = ""
+		}
 	}
 	if first := k.state.Promotion.CutEpoch; k.state.Role == pair.Promoting && first > 0 && s.LastEpoch >= first {
 		epoch, end := s.Log().EndOffsetForEpoch(first - 1)

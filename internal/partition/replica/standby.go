@@ -104,7 +104,7 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 	var promoted *role
 	ro.mode = p.mode
 	if ro.mode == open || ro.mode == promoting {
-		r.appendRestLocked(now, p)
+		r.appendRestLocked(now, p, ro.epoch)
 		err = log.AssignEpoch(ro.epoch, log.EndOffset())
 		if p.Promotion.Epoch > 0 {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)

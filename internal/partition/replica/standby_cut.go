@@ -11,9 +11,11 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/cutlog"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -118,10 +120,13 @@ func (c Copy) appendResigned(now time.Time, epoch kafka.LeaderEpoch, batches []b
 
 // appendRestLocked is rule 2 for a partition that the promotion has given up, as when it was
 // offline. Its records come back as they were saved, before the leader's epoch begins.
-func (r *Replica) appendRestLocked(now time.Time, p *pairing) {
-	log, freeEpoch := r.Log(), p.Promotion.Epoch-1
-	latest, _ := log.LatestEpoch()
-	if p.Promotion.CutEpoch == 0 || p.Promotion.Term != p.Term || latest > freeEpoch {
+func (r *Replica) appendRestLocked(now time.Time, p *pairing, epoch kafka.LeaderEpoch) {
+	if p.Promotion.Term != p.Term || !slices.Contains(p.cut.Uncut, r.partition) {
+		return
+	}
+	// Each leader has another free epoch, because their logs may differ.
+	log, freeEpoch := r.Log(), min(epoch-pair.FreeEpochs, p.Promotion.Epoch-1)
+	if latest, _ := log.LatestEpoch(); latest > freeEpoch {
 		return
 	}
 	files := storage.CutFiles{Log: log, Epoch: p.Promotion.CutEpoch}

@@ -56,6 +56,8 @@ type Cut struct {
 	Bounds map[kafka.ProducerID]Bound `json:"Bounds,omitempty"`
 	// Commits are the markers that the copy lacks for transactions that stay.
 	Commits []Commit `json:"Commits,omitempty"`
+	// Uncut has the logs that could not be changed. Whoever applies the cut sets it.
+	Uncut []kafka.TopicPartition `json:"Uncut,omitempty"`
 	// Aborted counts the transactions that are known to have been committed, and don't stay.
 	Aborted int64 `json:"Aborted,omitempty"`
 }
@@ -102,8 +104,12 @@ func (c *Cut) KeepsRecord(v *schema.TransactionLogValue) bool {
 	if v.ClientTransactionVersion >= 2 && v.ProducerEpoch == 0 { // the commit has used up the id's epochs
 		producer, at.Epoch = v.PreviousProducerID, math.MaxInt16
 	}
+	if at.Time <= c.Transactions.Time || !c.Has(at.Time) {
+		return true
+	}
 	bound, bounded := c.Bounds[producer]
-	return at.Time <= c.Transactions.Time || !c.Has(at.Time) || !bounded || at.Before(bound.From)
+	named := producer != kafka.NoProducerID // Kafka 4.0 and 4.1 don't write the previous id
+	return named && (!bounded || at.Before(bound.From))
 }
 
 // Markers judges the markers of one partition.

@@ -157,15 +157,15 @@ func (r *Reviewer) judge(d *decision) {
 	}
 }
 
-// staleList is how old the list of partitions from a broker without a controller may be.
-const staleList = 5000
+// StaleList is how old the list of partitions from a broker without a controller may be.
+const StaleList = 5000
 
 // check lowers the limit unless a partition has all its records of a commit. If it only lacks the
 // marker, that is added to the verdict.
 func (r *Reviewer) check(d *decision, p kafka.TopicPartition) {
 	l := r.logs[p]
 	if l == nil {
-		if d.time > r.q.Listed-staleList { // otherwise its topic was deleted
+		if d.time > r.q.Listed-StaleList { // otherwise its topic was deleted
 			r.verdict.Limit.lower(d.time-1, p)
 		}
 		return
