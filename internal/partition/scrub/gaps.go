@@ -21,12 +21,15 @@ type gapSearch struct {
 	began time.Time                       // of the round
 	queue []*storage.Log                  // the rest of the round
 	open  map[*storage.Log][]kafka.Offset // has an entry once the likely places were listed
+	// compacted has the logs that were so in any round. Each cleaner leaves other gaps.
+	compacted map[*storage.Log]bool
 }
 
 // These values are guesses.
 const (
 	gapRoundEvery = 10 * time.Second
 	probesPerTick = 50
+	fetchesPerGap = 16
 )
 
 // searchGaps goes on with the round through all logs.
@@ -60,9 +63,12 @@ func (r *Repairer) searchGaps() {
 func (r *Repairer) beginGapRound() {
 	s, before := &r.gaps, r.gaps.open
 	s.began, s.open = r.o.Now(), map[*storage.Log][]kafka.Offset{}
+	wasCompacted := s.compacted
+	s.compacted = map[*storage.Log]bool{}
 	for _, replica := range r.o.Replicas.All() {
 		l := replica.Log()
-		if l == nil || l.Compacted() { // each cleaner leaves other gaps
+		if l == nil || l.Compacted() || wasCompacted[l] {
+			s.compacted[l] = true
 			continue
 		}
 		offsets, listed := before[l]
@@ -113,5 +119,28 @@ func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) 
 	if compacted, err := others.WasCompacted(repair.Primary); compacted || err != nil {
 		return compacted
 	}
+	if fills, err := primaryFills(others.Fetch, offset, end); !fills {
+		return err == nil
+	}
 	return l.Health().RefuteGap(first.Last, r.unpaced) == nil
+}
+
+// primaryFills reports whether the primary has no gap of its own at the start of a range.
+// Such a gap shows a compaction that its leader has only copied. A repair would call it a loss.
+func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, next, end kafka.Offset) (bool, error) {
+	for range fetchesPerGap {
+		a := fetch(repair.Primary, next)
+		if len(a.Batches) == 0 {
+			return false, a.Err
+		}
+		for _, b := range a.Batches {
+			if b.First > next {
+				return false, nil
+			}
+			if next = b.Last + 1; next >= end {
+				return true, nil
+			}
+		}
+	}
+	return true, nil
 }

@@ -1,0 +1,23 @@
+package scrub
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+func TestPrimaryMustFillTheWholeGap(t *testing.T) {
+	const compactedAway = 5
+	fetch := func(_ kafka.BrokerID, offset kafka.Offset) repair.Answer {
+		if offset == compactedAway {
+			offset++
+		}
+		return repair.Answer{Batches: []repair.Batch{{First: offset, Last: offset}}}
+	}
+	for end, want := range map[kafka.Offset]bool{compactedAway: true, compactedAway + 1: false} {
+		if got, err := primaryFills(fetch, 0, end); got != want || err != nil {
+			t.Errorf("up to %d: got %v, %v", end, got, err)
+		}
+	}
+}
