@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -33,7 +35,12 @@ func (l *Links) LinkTo(addr string) (*kgo.Broker, error) {
 
 // AskOnce sends a request without retries, and waits for request.timeout.ms at most.
 func (l *Links) AskOnce(b *kgo.Broker, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(l.Admin.Context, l.Admin.Config.Duration("request.timeout.ms"))
+	return l.AskWithin(b, req, 0)
+}
+
+// AskWithin is AskOnce with a shorter limit, unless that is 0.
+func (l *Links) AskWithin(b *kgo.Broker, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(l.Admin.Context, cmp.Or(limit, l.Admin.Config.Duration("request.timeout.ms")))
 	defer cancel()
 	return b.Request(ctx, req)
 }

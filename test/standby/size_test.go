@@ -44,13 +44,10 @@ func TestLargeSwitch(t *testing.T) {
 		}
 	}
 	writeAll(0)
-	// The status lists every directory. On a busy machine that takes longer than the default
-	// allows.
-	patient := "--command-config " + file(t, "request.timeout.ms=120000")
 	for i := range int64(2) {
-		b.catchUp(patient)
+		b.catchUp()
 		began := time.Now()
-		b.run("standby switch --yes "+patient, 0, "is the primary")
+		b.run("standby switch --yes", 0, "is the primary")
 		t.Logf("the command took %v", time.Since(began).Round(time.Millisecond))
 		a, b = b, a
 		writeAll(i + 1)

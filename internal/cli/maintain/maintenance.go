@@ -33,6 +33,11 @@ type maintenance struct {
 	resume string
 	// recovering is set if doctor has found a recovered quorum with partitions that wait.
 	recovering bool
+
+	// slowAnswers is for a command whose broker reads all logs before it answers. The search for a
+	// broker that runs then has probeLimit as its timeout.
+	slowAnswers bool
+	probeLimit  time.Duration
 }
 
 func newMaintenance(e *tool.Env) *maintenance {
@@ -106,7 +111,11 @@ var errNoBroker = errors.New("no broker answers")
 func (m *maintenance) connectWith(props []client.Property) error {
 	if !client.HasProperty(props, "request.timeout.ms") && !client.HasProperty(props, "default.api.timeout.ms") {
 		// A dead broker's session ends well within this time.
-		props = append(props, client.Property{Key: "request.timeout.ms", Value: "10000"}, client.Property{Key: "default.api.timeout.ms", Value: "30000"})
+		request, all := "10000", "30000"
+		if m.slowAnswers {
+			request, all, m.probeLimit = "120000", "120000", 10*time.Second
+		}
+		props = append(props, client.Property{Key: "request.timeout.ms", Value: request}, client.Property{Key: "default.api.timeout.ms", Value: all})
 	}
 	// These commands expect nodes to be down, and say so themselves.
 	a, err := client.NewAdmin(m.Env.Context, io.Discard, client.Local(props))
@@ -120,7 +129,7 @@ func (m *maintenance) connectWith(props []client.Property) error {
 	m.Links = client.NewLinks(a)
 	for i, seed := range a.BootstrapNodes() {
 		var r kmsg.Response
-		if r, err = m.AskOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+		if r, err = m.AskWithin(seed, kmsg.NewPtrDescribeClusterRequest(), m.probeLimit); err == nil {
 			if r.(*kmsg.DescribeClusterResponse).ErrorCode == kerr.MismatchedEndpointType.Code {
 				return errors.New("--bootstrap-server names a controller's listener; use the address of a broker")
 			}

@@ -90,6 +90,7 @@ func standbyCommand(m *maintenance) error {
 	case o.Verb != standby.Follow && (o.Polls || o.Address != nil || o.Source != nil && o.Verb != standby.Rejoin):
 		return errors.New("--address and --poll-offsets are only for follow, and --source for follow and rejoin")
 	}
+	m.slowAnswers = true
 	if err := m.connect(); err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (t *standbyTool) checkOneCluster() error {
 	var all sync.WaitGroup
 	for i, seed := range seeds {
 		all.Go(func() {
-			if r, err := t.AskOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+			if r, err := t.AskWithin(seed, kmsg.NewPtrDescribeClusterRequest(), t.probeLimit); err == nil {
 				ids[i] = r.(*kmsg.DescribeClusterResponse).ClusterID
 			}
 		})
