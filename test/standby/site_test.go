@@ -90,12 +90,12 @@ var lagText = regexp.MustCompile(`and (\d+) ms behind`)
 
 // catchUp waits until a standby has no problems, and everything that its source has now.
 // options are for the command.
-func (s *site) catchUp(options ...string) {
+func (s *site) catchUp() {
 	s.t.Helper()
 	began := time.Now()
 	wait.For(s.t, "a complete copy", func() error {
 		asked := time.Since(began)
-		out, err := s.check("standby status "+strings.Join(options, " "), 0, []string{"ms behind", "took in the last"})
+		out, err := s.check("standby status", 0, []string{"ms behind", "took in the last"})
 		if err == nil {
 			if lag, _ := time.ParseDuration(lagText.FindStringSubmatch(out)[1] + "ms"); lag > asked {
 				err = errors.New(out)
