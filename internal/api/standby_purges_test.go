@@ -14,10 +14,11 @@ func TestPurgeAfterPromotion(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, topic, 1, 1)
 	w.produceTo(topic, 0, 10)
+	conn := new(rpc.Conn)
 	f := func(software string, offset int, want string) {
 		t.Helper()
 		handle := func(r *rpc.Request) *rpc.Pending {
-			r.Conn.Software = software
+			r.Conn, conn.Software = conn, software
 			return w.DeleteRecords(r)
 		}
 		got := deleted(call(w, handle, deleteRequest(2, 0, topic, 0, offset), kmsg.NewPtrDeleteRecordsResponse()))
@@ -37,4 +38,9 @@ func TestPurgeAfterPromotion(t *testing.T) {
 	f(javaClient, 10, refused)
 	f(javaClient, 15, "15")
 	f(javaClient, 16, "16")
+
+	conn = new(rpc.Conn) // an instance that was cut off until now
+	f(javaClient, 17, refused)
+	w.now = w.now.Add(returnPause)
+	f(javaClient, 17, "17")
 }

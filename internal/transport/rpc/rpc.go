@@ -58,7 +58,8 @@ type Conn struct {
 	Node            bool   // a handler has found that the client is another broker
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
-	Hints           any // the handlers' state of the hints for this client, or nil
+	Hints           any       // the handlers' state of the hints for this client, or nil
+	FirstPurge      time.Time // when Kafka Streams first asked here to delete records after a promotion
 	// OnClose, if a handler sets it, is called once after the connection has been closed.
 	OnClose func()
 	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It
