@@ -134,6 +134,11 @@ func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 			for reader.PollFetches(t.Context()).NumRecords() == 0 { // it must not wait for the follower
 			}
 			b.nodes[1] = start(t, b.cs[1])
+			// The follower may take over as it joins. A write would then be saved and repeated.
+			wait.Until(t, "two complete replicas in sync", func() bool {
+				p, _ := b.nodes[2].Image().Topic("t").Partition(0)
+				return len(p.ISR) == 2 && !p.Incomplete(1)
+			})
 			b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{9}, Value: []byte{}}).FirstErr())
 			wait.Equal(t, want, b.sizes)
 		})
