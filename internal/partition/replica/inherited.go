@@ -181,7 +181,7 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 		}
 		stamp := now.UnixMilli()
 		if decided := r.set.pairing.Load().cut.Completes(r.partition, p.ProducerID, p.CurrentTxnFirstOffset); decided != nil {
-			stamp = decided.Time
+			stamp, o.Epoch = decided.Time, max(o.Epoch, kafka.ProducerEpoch(decided.Epoch))
 		}
 		if err := r.appendOwnLocked(now, epoch, record.MarkerBatch(0, kafka.NoLeaderEpoch, stamp, o.Producer, o.Epoch, m)); err != nil {
 			return err

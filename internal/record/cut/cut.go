@@ -76,8 +76,8 @@ type Commit struct {
 	Partition kafka.TopicPartition `json:"Partition"`
 	Producer  kafka.ProducerID     `json:"Producer"`
 	First     kafka.Offset         `json:"First"` // of the open transaction
-	// Time is that of the decision. The marker must have it, or a later cut could misjudge it.
-	Time int64 `json:"Time"`
+	// The stamp is that of the decision. The marker must have it, or a later cut could misjudge it.
+	Stamp
 }
 
 // Completes returns the marker of an open transaction that must be committed. If it returns nil,

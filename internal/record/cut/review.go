@@ -182,7 +182,7 @@ func (r *Reviewer) check(d *decision, p kafka.TopicPartition) {
 	first, open := l.Open[d.producer]
 	switch {
 	case hasRecords && open:
-		r.verdict.Commits = append(r.verdict.Commits, Commit{p, d.producer, first, d.time})
+		r.verdict.Commits = append(r.verdict.Commits, Commit{p, d.producer, first, Stamp{d.from.Epoch, d.time}})
 	case !hasRecords && !l.LeftOut:
 		r.verdict.Limit.lower(d.time-1, p)
 	}
