@@ -1,4 +1,3 @@
-// Package objstoretest has an object store in memory that fails on request.
 package objstoretest
 
 import (

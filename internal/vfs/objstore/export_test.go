@@ -1,0 +1,7 @@
+package objstore
+
+// For the tests with package objstoretest, which imports this one.
+var (
+	CheckContract = checkContract
+	Must          = must
+)
