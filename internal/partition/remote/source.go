@@ -138,12 +138,9 @@ func (c *cursor) check(b record.Batch) error {
 	if !ok || b.Magic() < 2 {
 		return nil
 	}
-	if b.PartitionLeaderEpoch() < want {
-		return fmt.Errorf("it has leader epoch %d, but the catalogue has %d", b.PartitionLeaderEpoch(), want)
-	}
-	// A higher epoch is a flipped bit, or a leader with older metadata has dropped it from the
-	// history. Either way the records are intact, and readers get them with the catalogue's epoch.
-	if b.PartitionLeaderEpoch() > want {
+	// Another epoch is a flipped bit, or the uploader's history was wrong, which a local scan
+	// tolerates. Either way the records are intact, and readers get them with the catalogue's epoch.
+	if b.PartitionLeaderEpoch() != want {
 		b.SetPartitionLeaderEpoch(want)
 	}
 	return nil

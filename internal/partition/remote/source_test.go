@@ -77,13 +77,15 @@ func TestIndex(t *testing.T) {
 	}
 }
 
-// A log that was newer than the metadata has epochs that its history, and so the catalogue, lacks.
-func TestEpochAboveCatalogue(t *testing.T) {
-	store, p := newSegment(t, 4, 1)
-	want := slices.Clone(store.log)
-	record.Batch(store.log).SetPartitionLeaderEpoch(4)
-	s := source{store: store}
-	if b, _, err := s.read(t.Context(), p, 0, p.End, make([]byte, len(want))); err != nil || !bytes.Equal(b.bytes, want) {
-		t.Errorf("got %+v, %v", b, err)
+// The catalogue has the epochs of the log's history, which may be wrong in either direction.
+func TestEpochDiffersFromCatalogue(t *testing.T) {
+	for _, epoch := range []kafka.LeaderEpoch{4, kafka.NoLeaderEpoch} {
+		store, p := newSegment(t, 4, 1)
+		want := slices.Clone(store.log)
+		record.Batch(store.log).SetPartitionLeaderEpoch(epoch)
+		s := source{store: store}
+		if b, _, err := s.read(t.Context(), p, 0, p.End, make([]byte, len(want))); err != nil || !bytes.Equal(b.bytes, want) {
+			t.Errorf("epoch %d: got %+v, %v", epoch, b, err)
+		}
 	}
 }
