@@ -32,16 +32,20 @@ const (
 	reported  probation = iota // its directory may be reported, or has been
 	recovered                  // its log may lack the tail
 	copied                     // its log began empty
-	joins                      // like copied, and it was seen outside the ISR since
+	joins                      // like copied, and it was seen outside the ISR and the ELR since
 )
 
 // passed reports whether the directory of broker id's replica may be reported.
 func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
 	// The leader that has let it in may be gone before this broker hears of that.
-	caughtUp := p.InISR(id) && (p.Leader != kafka.NoBroker || b == joins)
+	caughtUp := p.InISR(id) && p.Leader != kafka.NoBroker || b == joins && isEligible(id, p)
 	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
 	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
 	return b == reported || caughtUp || trustedAsAfterCrash
+}
+
+func isEligible(id kafka.BrokerID, p *metadata.Partition) bool {
+	return p.InISR(id) || slices.Contains(p.ELR, id)
 }
 
 func (r *Replica) key() kafka.TopicIDPartition {
@@ -57,7 +61,7 @@ func (s *Set) onProbation(r *Replica) bool {
 // noteCaughtUp ends the probation of a replica that is in sync, even if it still lacks an old
 // segment.
 func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
-	if s.returning[r.key()] == copied && !p.InISR(s.opts.ID) {
+	if s.returning[r.key()] == copied && !isEligible(s.opts.ID, p) {
 		s.returning[r.key()] = joins
 	}
 	if s.returning[r.key()] != reported && copied.passed(s.opts.ID, p) {
