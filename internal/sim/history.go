@@ -224,6 +224,6 @@ func (d *partitions) leaderLog(invariant, topic string, id int32) []record.Batch
 			return d.batches(r.Log(), 0, r.Log().EndOffset())
 		}
 	}
-	d.c.w.Fail(invariant, "partition %d of %s has no leader", id, topic)
+	d.c.w.Fail(invariant, "partition %d of %s has no leader: %+v", id, topic, d.c.stateOf(topic, id))
 	return nil
 }

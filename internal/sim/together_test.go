@@ -93,6 +93,8 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1799100224) // a missing first segment has uncommitted records
 	checkSeed(t, together, 1799200239) // a coordinator can't write while it loads
 	checkSeed(t, together, 1799100283) // the last leader loses its directory, on a full disk
+	checkSeed(t, together, 1799900824) // a paused replica on a new disk goes from the ISR to the ELR
+	checkSeed(t, together, 1799503368) // a commit is still under way long after its topic's deletion
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

@@ -221,6 +221,10 @@ func (m *undeletion) outlastClients() {
 	if m.open != "" { // under a coordinator that saves no outcomes
 		m.chooseOutcome()
 		m.untracked = true
+		const kafkaNode = 99
+		m.write(&schema.RegisterBrokerRecord{BrokerID: kafkaNode, Fenced: true})
+		m.sleep(keptCheck)
+		m.write(&schema.UnregisterBrokerRecord{BrokerID: kafkaNode})
 	}
 	m.informGroups()
 	m.groups.stepped = 2 * time.Hour

@@ -76,7 +76,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 	}
 	if keeps {
 		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
-		k.Retention = d.keep.Milliseconds()
+		k.Retention, k.Mixed = d.keep.Milliseconds(), safeguard.Ignoring(img) != nil
 		d.Records = appendConfigs(d.Records, k.Write(layout)...)
 		d.Notices = append(d.Notices, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
 	}
@@ -234,9 +234,10 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 }
 
 // mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.
+// Time alone proves nothing: its coordinator may have been down with a commit under way.
 func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
 	allTimedOut := k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
-	return allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
+	return t.Mixed && allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
 }
 
 // keptInterval is how often the entries are checked while there are any. The value is a guess.
@@ -254,7 +255,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	k.due = time.Time{}
 	k.watch(now)
 	img := k.c.Image()
-	keep := safeguard.Of(img).KeepDeleted
+	keep, mixed := safeguard.Of(img).KeepDeleted, safeguard.Ignoring(img) != nil
 	text, set := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey)
 	_, invalid := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text)
 	for t := range kept.All(img) {
@@ -268,8 +269,9 @@ func (k *keeper) expire(now time.Time) (res Result) {
 		case now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img) && now.UnixMilli()-t.Deleted >= t.AtLeast:
 			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
-			if t.Retention != keep.Milliseconds() {
-				t.Retention = keep.Milliseconds()
+			before := t
+			t.Retention, t.Mixed = keep.Milliseconds(), t.Mixed || mixed
+			if t != before {
 				res.Records = appendConfigs(res.Records, t.Record())
 			}
 			continue
