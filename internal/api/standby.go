@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -138,7 +139,7 @@ func (b *Broker) wakeLibrdkafka(r *rpc.Request, req *kmsg.AddOffsetsToTxnRequest
 // wantsLocal reports whether a client is an operator's, which reads this cluster whatever its role.
 func wantsLocal(r *rpc.Request) bool { return extension.IsLocalClient(r.ClientID) }
 
-// point responds as the primary does. Without one it resets the connection. Any response would
+// point responds as the primary does. Without one it resets the connection. Most responses would
 // keep the client here, although it may be able to reach the primary.
 func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	if wantsLocal(r) {
@@ -148,7 +149,8 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		Listener: r.Conn.Listener, Principal: r.Conn.Principal, Token: r.Conn.Token, Remote: r.Conn.Remote.String(),
 		ClientID: strings.Clone(r.ClientID), Key: r.Key, Version: r.Version,
 	}
-	if len(r.Body) > maxQuery/2 || !decode(r, kmsg.RequestForKey(r.Key)) {
+	req := kmsg.RequestForKey(r.Key)
+	if len(r.Body) > maxQuery/2 || !decode(r, req) {
 		r.Response.None, r.Response.Close = true, true
 		return nil
 	}
@@ -163,12 +165,39 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.Key, c.Version, body)...)
 		case body != nil:
 			r.Response.Buf = append(r.Response.Buf, body...)
+		case r.Conn.Software == javaClient && asksOnlyForBrokers(req):
+			resp := kmsg.NewPtrMetadataResponse()
+			resp.ErrorCode, r.Response.Close = kerr.RebootstrapRequired.Code, true
+			respond(r, resp)
 		default: // franz-go takes an orderly close for a missing login, and fails its records
+			b.deadEnd.Store(new(r.Now))
 			r.Response.None, r.Response.Close, r.Response.Reset = true, true, true
 		}
 	}}
 	b.Pair.Point(c, func(response []byte) { body = response; p.Complete() })
 	return p
+}
+
+// asksOnlyForBrokers recognizes the request with which Java's admin client refreshes its metadata.
+// That client names no broker in ApiVersions, so SendsBack never sees it. For any other Metadata
+// request it ignores the error, and would see a cluster without topics.
+func asksOnlyForBrokers(req kmsg.Request) bool {
+	const firstWithError = 13
+	m, ok := req.(*kmsg.MetadataRequest)
+	return ok && m.Version >= firstWithError && m.Topics != nil && len(m.Topics) == 0
+}
+
+// deadEndMemory is how long a signpost counts as a dead end after it has failed to answer. It is
+// longer than a Java client waits before it connects again.
+const deadEndMemory = 5 * time.Second
+
+// SendsBack reports whether a client that has this broker from its metadata should return to its
+// bootstrap servers. A Java client that has missed a switch knows only the old primary's brokers.
+// While they accept its connections, it asks nobody else for five minutes.
+func (b *Broker) SendsBack(r *rpc.Request, software string) bool {
+	failed := b.deadEnd.Load()
+	isDeadEnd := failed != nil && r.Now.Sub(*failed) < deadEndMemory && !b.Replicas().Serving()
+	return isDeadEnd && software == javaClient && !wantsLocal(r)
 }
 
 func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {

@@ -5,8 +5,10 @@ package standby
 import (
 	"flag"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,8 +31,23 @@ func TestBankWithOldTransactions(t *testing.T) {
 	runBank(t, 1, oldTransactions...)
 }
 
-func runBank(t *testing.T, rounds int, formatArgs ...string) {
-	r := newRegions(t, peer.Options{FormatArgs: formatArgs, Properties: []string{
+// TestMissedSwitch pauses the applications during a switch. When they go on, the only brokers that
+// they know can't reach the new primary.
+func TestMissedSwitch(t *testing.T) {
+	onlyInCampaign(t)
+	r, java, _ := startBank(t)
+	must(t, java.Signal(syscall.SIGSTOP))
+	r.switchOver()
+	for _, l := range r.links[r.primary] {
+		l.down.Store(true)
+	}
+	must(t, java.Signal(syscall.SIGCONT))
+	r.awaitProgress() // these records may be from before the switch
+	r.awaitProgress()
+}
+
+func startBank(t *testing.T, formatArgs ...string) (r *regions, java *os.Process, stopTransfers func()) {
+	r = newRegions(t, peer.Options{FormatArgs: formatArgs, Properties: []string{
 		"default.replication.factor=2", "share.coordinator.state.topic.num.partitions=4", "group.streams.initial.rebalance.delay.ms=0",
 		"group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500",
 		"group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500",
@@ -42,12 +59,19 @@ func runBank(t *testing.T, rounds int, formatArgs ...string) {
 	r.awaited = []string{"audit"}
 	r.watch("credits")
 	// Streams deletes what it has read from a repartition topic. A promotion must bring that back.
-	r.launch(peer.Java("clients/Bank.java", "bootstrap.servers="+r.servers(), "state.dir="+t.TempDir(), "repartition.purge.interval.ms=100"))
-	stop := r.feed("transfers", func(n int) *kgo.Record {
+	bank, err := peer.Java("clients/Bank.java", "bootstrap.servers="+r.servers(), "state.dir="+t.TempDir(), "repartition.purge.interval.ms=100",
+		"transaction.timeout.ms=60000") // as with Kafka, Streams shuts down if a commit comes later
+	r.launch(bank, err)
+	stopTransfers = r.feed("transfers", func(n int) *kgo.Record {
 		from := fmt.Sprint("payer", n%7)
 		return kgo.KeyStringRecord(from, fmt.Sprintf("%d %s payee%d %d", n, from, n%5, 1+n%97))
 	})
 	r.awaitProgress()
+	return r, bank.Process, stopTransfers
+}
+
+func runBank(t *testing.T, rounds int, formatArgs ...string) {
+	r, _, stop := startBank(t, formatArgs...)
 	for i := range rounds {
 		r.switchOver()
 		t.Logf("switch %d: the applications went on after %s", i+1, r.awaitProgress())
