@@ -56,6 +56,9 @@ func (t *tiers) create(n *Node) error {
 	if err != nil || o.Store == nil {
 		return err
 	}
+	if store, ok := o.Store.(interface{ WarnTo(*slog.Logger) }); ok {
+		store.WarnTo(t.log)
+	}
 	o.ID, o.Config, o.Replicas = n.id, n.Config, func() *replica.Set { return n.broker.replicas }
 	deletes := n.static.HighwaterRemoteDeletionsEnable()
 	if !deletes {

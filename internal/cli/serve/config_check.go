@@ -53,7 +53,7 @@ func RunConfig(e *tool.Env) int {
 	var o tool.Options
 	asJSON := o.Flag("json", "Print one JSON object.")
 	strict := o.Flag("strict", "Treat advice and the checklist as mistakes.")
-	remote := o.Flag("remote", "Test the store of tiered storage: write one small object, read it and delete it.")
+	remote := o.Flag("remote", "Test the store of tiered storage: try every call that a broker makes, with small objects that are then deleted.")
 	override := o.Value("override", "KEY=VALUE", "Like kafka-server-start's option, applied to every file.")
 	p, err := o.Parse(e.Args)
 	if err != nil || len(p.Rest) < 2 || p.Rest[0] != "check" {

@@ -8,17 +8,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-const probeTimeout = 20 * time.Second
-
-// probeStore reports whether the remote store of a file works, and otherwise adds a finding. That
-// is no error, because a node starts without its store.
+// probeStore reports whether the remote store of a file works, and adds findings about it. None is
+// an error, because a node starts without its store.
 func probeStore(ctx context.Context, r *config.Report) bool {
 	c := r.Broker()
 	if c == nil || !c.IsBroker {
@@ -35,22 +32,45 @@ func probeStore(ctx context.Context, r *config.Report) bool {
 		return fail("The remote store was not tested, because remote.log.storage.system.enable is false.", "")
 	}
 	defer store.Close()
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	err = store.Probe(ctx)
-	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return fail("The remote store's certificate was refused: "+err.Error(), "Check its authority, names and dates. Run this with the node's variables.")
+	result, works := store.Probe(ctx), true
+	for _, failure := range result.Failures {
+		finding := explainProbeFailure(failure, c.HighwaterRemoteDeletionsEnable())
+		r.Add(finding)
+		works = works && finding.Level == config.LevelAdvice
 	}
-	if errors.Is(err, objstore.ErrProbeStays) && !c.HighwaterRemoteDeletionsEnable() {
-		r.Add(config.Finding{Level: config.LevelAdvice, Text: "The test's object stays in the remote store: " + err.Error(),
-			Fix: "This node deletes nothing, so it needs no right to. Remove the object with other credentials."})
-		return true
+	if result.Versioned {
+		r.Add(config.Finding{Level: config.LevelAdvice,
+			Text: "The bucket has versioning, so expired and deleted records stay in it as old versions.",
+			Fix:  "Make sure that a lifecycle rule has NoncurrentVersionExpiration."})
 	}
-	if err != nil {
-		return fail("The remote store does not work: "+err.Error(),
-			"Check that the bucket or directory exists and can be reached, and that the node's user may write, read and delete in it. Run this with that user and its variables.")
+	if result.ExpiryRule != "" {
+		return fail(fmt.Sprintf("The bucket's lifecycle rule %q expires objects, even if a topic still needs their records.", result.ExpiryRule),
+			"Remove the expiry of current objects from that rule. The brokers delete them by each topic's retention.")
 	}
-	return true
+	return works
+}
+
+// explainProbeFailure gives only advice if the broker can do its work without the step.
+func explainProbeFailure(f objstore.ProbeFailure, deletes bool) config.Finding {
+	what := fmt.Sprintf("%s: %v", f.Step, f.Err)
+	fix := "Check that the bucket or directory exists and can be reached, and that the node's user may write, read, list and delete in it. Run this with that user and its variables."
+	if f.Permission != "" {
+		fix = "Give the broker the permission " + f.Permission + ", and check that no policy denies it."
+	}
+	switch {
+	case errors.As(f.Err, new(*tls.CertificateVerificationError)):
+		return config.Finding{Level: config.LevelMistake, Text: "The remote store's certificate was refused: " + what,
+			Fix: "Check its authority, names and dates. Run this with the node's variables."}
+	case f.Step == objstore.StepDelete && !deletes:
+		return config.Finding{Level: config.LevelAdvice, Text: "The test's objects stay in the remote store: " + what,
+			Fix: "This node deletes nothing, so it needs no right to. Remove the objects named highwater-probe-* with other credentials."}
+	case f.Step == objstore.StepListUploads, f.Step == objstore.StepAbort:
+		if f.Permission == "" {
+			fix = "Make sure that a lifecycle rule has AbortIncompleteMultipartUpload."
+		}
+		return config.Finding{Level: config.LevelAdvice, Text: "The broker can't remove the parts of interrupted uploads: " + what, Fix: fix}
+	}
+	return config.Finding{Level: config.LevelMistake, Text: "The remote store does not work: " + what, Fix: fix}
 }
 
 func checkCatalogRetention(r *config.Report, p *config.Properties) {

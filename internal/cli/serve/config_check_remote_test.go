@@ -2,13 +2,12 @@ package serve
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
 
 func TestMistakesOfTieredBrokers(t *testing.T) {
@@ -38,36 +37,50 @@ func TestMistakesOfTieredBrokers(t *testing.T) {
 	f("rlmm.config.remote.log.metadata.topic.retention.ms=604800000", "forget segments")
 }
 
-func TestProbeWithoutRightToDelete(t *testing.T) {
-	f := func(denied string, deletes bool, level config.Level, want string) {
+func TestProbeStore(t *testing.T) {
+	bucket, deletes := objstoretest.S3Options{KMSKey: "arn:aws:kms:test:1:key/a"}, true
+	f := func(denied string, wantWorks bool, wants ...string) {
 		t.Helper()
-		s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.Contains(denied, r.Method) {
-				w.WriteHeader(http.StatusForbidden)
-			} else if r.Method == http.MethodGet {
-				http.ServeContent(w, r, "", time.Unix(1, 0), strings.NewReader("Highwater has tested this store."))
-			}
-		}))
+		s3 := objstoretest.StartS3(bucket)
 		defer s3.Close()
-		p, err := config.ParseProperties([]byte(strings.NewReplacer(" ", "\n", "*", "rsm.config.storage.").Replace(
-			"process.roles=broker node.id=1 controller.quorum.voters=2@127.0.0.1:1 controller.listener.names=CONTROLLER " +
-				"remote.log.storage.system.enable=true remote.log.metadata.manager.listener.name=PLAINTEXT " +
-				"remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager rsm.config.chunk.size=4096 " +
-				"*backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage *s3.bucket.name=bucket *s3.region=test " +
-				"*aws.access.key.id=me *aws.secret.access.key=secret " +
-				fmt.Sprintf("*s3.endpoint.url=%s highwater.remote.deletions.enable=%t", s3.URL, deletes))))
+		s3.Deny(strings.Fields(denied)...)
+		lines := append(s3.Properties(), "process.roles=broker", "node.id=1", "controller.quorum.voters=2@127.0.0.1:1", "controller.listener.names=CONTROLLER",
+			"remote.log.storage.system.enable=true", "remote.log.metadata.manager.listener.name=PLAINTEXT", "rsm.config.chunk.size=4096",
+			"remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager", fmt.Sprint("highwater.remote.deletions.enable=", deletes))
+		p, err := config.ParseProperties([]byte(strings.Join(lines, "\n")))
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := config.Explain("a", p)
 		r.Findings = nil
 		works := probeStore(t.Context(), r)
-		found := len(r.Findings) == 1 && r.Findings[0].Level == level && strings.Contains(r.Findings[0].Text, want)
-		if !found || works != (level == config.LevelAdvice) {
-			t.Errorf("without %s: works is %t, with %v; want %q", denied, works, r.Findings, want)
+		says := func(f config.Finding, want string) bool { return strings.Contains(f.Text+f.Fix, want) }
+		hasMistake := slices.ContainsFunc(r.Findings, func(f config.Finding) bool { return f.Level != config.LevelAdvice })
+		if works != wantWorks || works == hasMistake || !slices.EqualFunc(r.Findings, wants, says) {
+			t.Errorf("without %q: works is %t, with %v; want %q", denied, works, r.Findings, wants)
+		}
+		if left := s3.Contents(); left.UnfinishedUploads > 0 || len(left.Keys) > 0 && !strings.Contains(denied, "Delete") {
+			t.Errorf("without %q: the bucket still has %+v", denied, left)
 		}
 	}
-	f("DELETE", false, config.LevelAdvice, "object stays")
-	f("DELETE", true, config.LevelMistake, "does not work: delete")
-	f("GET DELETE", false, config.LevelMistake, "does not work: read")
+	f("", true)
+	f("s3:PutObject", false, "permission s3:PutObject,")
+	f("s3:GetObject s3:DeleteObject", false, "permission s3:GetObject,", "permission s3:DeleteObject,")
+	f("s3:DeleteObject", false, "does not work: delete")
+	f("s3:ListBucket", false, "permission s3:ListBucket,", "permission s3:ListBucket,")
+	f("s3:ListBucketMultipartUploads", true, "permission s3:ListBucketMultipartUploads,")
+	f("s3:AbortMultipartUpload", true, "permission s3:AbortMultipartUpload,")
+	f("kms:GenerateDataKey", false, "permission kms:GenerateDataKey,")
+	f("kms:Decrypt", false, "permission kms:Decrypt,", "permission kms:Decrypt,")
+
+	deletes = false
+	f("s3:DeleteObject", true, "objects stay")
+	f("s3:GetObject s3:DeleteObject", false, "does not work: read", "objects stay")
+
+	bucket = objstoretest.S3Options{Versioned: true}
+	f("", true, "NoncurrentVersionExpiration")
+	bucket = objstoretest.S3Options{ExpiryRule: "tidy"}
+	f("", false, `rule "tidy" expires`)
+	bucket = objstoretest.S3Options{PrivateAuthority: true}
+	f("", false, "SSL_CERT_FILE")
 }

@@ -2,7 +2,6 @@ package aiven
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/rsa"
 	"errors"
 	"fmt"
@@ -104,11 +103,6 @@ func (s *Store) Delete(ctx context.Context, seg *tiered.Segment) error {
 	}
 	s.layouts.remove(idOf(seg)) // its chunks can't be found without it
 	return err
-}
-
-// Probe tests that the bucket allows writing, reading and deleting below the prefix.
-func (s *Store) Probe(ctx context.Context) error {
-	return s.masked(objstore.Probe(ctx, s.bucket, s.opt.Prefix+"highwater-probe-"+rand.Text()))
 }
 
 // failed adds the operation and its object to an error, unless that is nil.

@@ -102,7 +102,7 @@ func TestKeysReachTheRequest(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Probe(t.Context()); err == nil || (len(requests) == 1) != (check == "false") {
+		if err := s.Probe(t.Context()).Failures; err == nil || (len(requests) == 1) != (check == "false") {
 			t.Fatalf("certificate check %s: %d requests, %v", check, len(requests), err)
 		}
 	}

@@ -23,7 +23,7 @@ func TestJavaTrustStore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.Probe(t.Context()); errors.As(err, new(*tls.CertificateVerificationError)) != wantRefused {
+		if err := store.Probe(t.Context()).Failures[0].Err; errors.As(err, new(*tls.CertificateVerificationError)) != wantRefused {
 			t.Errorf("%s: %v", path, err)
 		}
 		store.Close()

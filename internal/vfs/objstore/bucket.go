@@ -20,7 +20,7 @@ type Bucket interface {
 	ReadAll(ctx context.Context, key string, limit int64) ([]byte, error)
 	// Delete removes an object and its unfinished uploads. It succeeds if there are none.
 	Delete(ctx context.Context, key string) error
-	// List calls each for every object whose key has the prefix.
+	// List calls each for every object whose key has the prefix, in no particular order.
 	List(ctx context.Context, prefix string, each func(Object)) error
 }
 
@@ -39,33 +39,12 @@ func Bytes(b []byte) *io.SectionReader {
 	return io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))
 }
 
+var errTooLarge = errors.New("the object is too large")
+
 func readAtMost(r io.Reader, limit int64) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if int64(len(b)) > limit {
-		return nil, fmt.Errorf("the object has more than %d bytes", limit)
+		return nil, fmt.Errorf("%w: it has more than %d bytes", errTooLarge, limit)
 	}
 	return b, err
-}
-
-// ErrProbeStays means that only the last step of Probe has failed. Its text names that step.
-var ErrProbeStays = errors.New("delete")
-
-// Probe writes an object with an unused key, reads a range of it, and deletes it. The error names
-// the first step that failed.
-func Probe(ctx context.Context, b Bucket, key string) error {
-	content := []byte("Highwater has tested this store. This object may be deleted.")
-	if err := b.Put(ctx, key, Bytes(content)); err != nil {
-		return fmt.Errorf("write %s: %w", key, err)
-	}
-	got := make([]byte, 10)
-	readErr, deleteErr := b.Read(ctx, key, 5, got), b.Delete(ctx, key)
-	switch {
-	case readErr != nil:
-		return fmt.Errorf("read %s: %w", key, readErr)
-	case !bytes.HasPrefix(content[5:], got):
-		return fmt.Errorf("read %s: the store returned other bytes", key)
-	case deleteErr != nil:
-		return fmt.Errorf("%w %s: %w", ErrProbeStays, key, deleteErr)
-	}
-	return nil
 }

@@ -27,7 +27,9 @@ func unknown(t *testing.T, err error, want string) {
 func checkContract(t *testing.T, b Bucket) {
 	const text, key = "0123456789abcdefg", "a b/ä+/c"
 	ctx := t.Context()
-	must(t, Probe(ctx, b, "probe"))
+	if failures := Probe(ctx, b, "probe").Failures; failures != nil {
+		t.Errorf("probe: %v", failures)
+	}
 	for _, size := range []int{0, 7, 8, 16, 17} {
 		for _, content := range []io.Reader{Bytes([]byte(text[:size])), iotest.OneByteReader(strings.NewReader(text[:size]))} {
 			must(t, b.Delete(ctx, key))

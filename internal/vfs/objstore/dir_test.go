@@ -28,7 +28,7 @@ func TestUnmountedDirIsNotMissingObjects(t *testing.T) {
 		t.Helper()
 		unknown(t, d.Put(ctx, "a/c", Bytes(nil)), want)
 		unknown(t, NewDir(root).Put(ctx, "a/c", Bytes(nil)), want) // after a restart
-		unknown(t, Probe(ctx, NewDir(root), "probe"), want)
+		unknown(t, Probe(ctx, NewDir(root), "probe").Failures[0].Err, want)
 		unknown(t, NewDir(root).Read(ctx, "a/b", 0, make([]byte, 1)), want)
 		unknown(t, NewDir(root).Delete(ctx, "a/b"), want)
 		unknown(t, NewDir(root).List(ctx, "", nil), want)

@@ -8,10 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -23,7 +23,7 @@ import (
 type S3Options struct {
 	Bucket, Region string
 	Endpoint       *url.URL // nil for AWS
-	PathStyle      *bool    // nil chooses by the endpoint
+	PathStyle      *bool    // nil finds out what the server takes
 	Credentials    Credentials
 	SkipVerify     bool                // accept any certificate
 	Authorities    []*x509.Certificate // trusted besides the system's, also for STS
@@ -37,17 +37,24 @@ type S3Options struct {
 
 // S3 is a Bucket on a server with Amazon S3's API.
 type S3 struct {
-	opt       S3Options
-	client    *minio.Core
-	transport *http.Transport
-	buffers   chan struct{} // has a value for each upload that holds a part in memory
+	opt         S3Options
+	credentials *credentials.Credentials
+	transport   *http.Transport
+	buffers     chan struct{} // has a value for each upload that holds a part in memory
+
+	byPath, byHost *minio.Core                // they differ in where a request names the bucket
+	client         atomic.Pointer[minio.Core] // one of the two, or nil while the style is unknown
+
+	partsLeft     func(permission string, err error)
+	partsReported atomic.Pointer[time.Time]
 }
 
 const (
-	attempts = 3
-	backoff  = 50 * time.Millisecond
 	// uploadMemory bounds the parts in memory, unless a single one is larger.
 	uploadMemory = 100 << 20
+	// idleConnections is a guess at the concurrent requests of a busy broker. With fewer, requests
+	// would wait for new handshakes.
+	idleConnections = 64
 )
 
 // CheckBucketName returns an error for a name that S3 doesn't allow.
@@ -56,11 +63,13 @@ func CheckBucketName(name string) error { return s3utils.CheckValidBucketName(na
 // NewS3 returns a client for a bucket, without connecting.
 func NewS3(opt S3Options) (*S3, error) {
 	opt.StallTimeout = cmp.Or(opt.StallTimeout, 30*time.Second)
-	endpoint := cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})
+	opt.Endpoint = cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})
 	transport, err := minio.DefaultTransport(true)
 	if err != nil {
 		return nil, err
 	}
+	transport.MaxIdleConnsPerHost = idleConnections
+	transport.ResponseHeaderTimeout = 0 // attempt has a watchdog
 	transport.TLSClientConfig.InsecureSkipVerify = opt.SkipVerify
 	if len(opt.Authorities) > 0 {
 		roots := withAuthorities(transport.TLSClientConfig.RootCAs, opt.Authorities)
@@ -69,15 +78,23 @@ func NewS3(opt S3Options) (*S3, error) {
 			c.transport.TLSClientConfig = &tls.Config{RootCAs: roots}
 		}
 	}
-	lookup := minio.BucketLookupAuto
-	if opt.PathStyle != nil {
-		if lookup = minio.BucketLookupDNS; *opt.PathStyle || !fitsHostName(opt.Bucket, endpoint) {
-			lookup = minio.BucketLookupPath
-		}
+	s := &S3{opt: opt, credentials: credentials.New(opt.Credentials), transport: transport,
+		buffers: make(chan struct{}, max(1, uploadMemory/opt.PartSize))}
+	if s.byPath, err = s.newClient(minio.BucketLookupPath, watchedTransport{next: transport}); err != nil {
+		return nil, err
 	}
+	if s.byHost, err = s.newClient(minio.BucketLookupDNS, watchedTransport{next: transport}); err != nil {
+		return nil, err
+	}
+	s.client.Store(s.knownStyle())
+	return s, nil
+}
+
+func (s *S3) newClient(style minio.BucketLookupType, transport watchedTransport) (*minio.Core, error) {
+	endpoint := s.opt.Endpoint
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: credentials.New(opt.Credentials), Secure: endpoint.Scheme == "https", Transport: transport,
-		Region: opt.Region, BucketLookup: lookup,
+		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport,
+		Region: s.opt.Region, BucketLookup: style,
 		MaxRetries: 1, // call repeats requests, also after a stall or half a response
 	})
 	if err != nil {
@@ -85,7 +102,7 @@ func NewS3(opt S3Options) (*S3, error) {
 	}
 	// Firewalls and private endpoints that were set up for Kafka expect the plain host name.
 	client.SetS3EnableDualstack(strings.Contains(endpoint.Host, ".dualstack."))
-	return &S3{opt, client, transport, make(chan struct{}, max(1, uploadMemory/opt.PartSize))}, nil
+	return client, nil
 }
 
 // withAuthorities adds certificates to a pool. nil stands for the system's.
@@ -98,12 +115,8 @@ func withAuthorities(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPo
 	return pool
 }
 
-// fitsHostName reports whether a bucket's name can stand before the endpoint's. A certificate's
-// wildcard covers no dots.
-func fitsHostName(bucket string, endpoint *url.URL) bool {
-	return net.ParseIP(endpoint.Hostname()) == nil && s3utils.CheckValidBucketNameStrict(bucket) == nil &&
-		(endpoint.Scheme == "http" || !strings.Contains(bucket, "."))
-}
+// isDirectoryBucket relies on the suffix that S3 reserves for such buckets.
+func (s *S3) isDirectoryBucket() bool { return strings.HasSuffix(s.opt.Bucket, "--x-s3") }
 
 // Close closes the idle connections.
 func (s *S3) Close() error {
@@ -111,138 +124,115 @@ func (s *S3) Close() error {
 	return nil
 }
 
-// request sends one request. It calls alive whenever bytes have moved.
-type request func(ctx context.Context, alive func()) error
-
-// call runs a request, and repeats it unless the server has refused it for good.
-func (s *S3) call(ctx context.Context, r request) error {
-	ctx, cancel := within(ctx, s.opt.CallTimeout)
-	defer cancel()
-	for n := 1; ; n++ {
-		attempt, cancel := within(ctx, s.opt.AttemptTimeout)
-		err := s.watch(attempt, r)
-		cancel()
-		if err == nil || n == attempts || refused(err) {
-			return explain(err)
-		}
-		select {
-		case <-ctx.Done():
-			return explain(err)
-		case <-time.After(backoff << n):
-		}
-	}
-}
-
-func within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	if limit == 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, limit)
-}
-
-// watch runs a request, and ends it if it makes no progress.
-func (s *S3) watch(ctx context.Context, r request) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	limit := s.opt.StallTimeout
-	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("the request made no progress for %v", limit)) })
-	defer watchdog.Stop()
-	if err := r(ctx, func() { watchdog.Reset(limit) }); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	return nil
-}
-
-func refused(err error) bool {
-	e := minio.ToErrorResponse(err)
-	return e.StatusCode/100 == 4 && e.StatusCode != http.StatusTooManyRequests && e.Code != "RequestTimeout"
-}
-
-func explain(err error) error {
-	e := minio.ToErrorResponse(err)
-	switch {
-	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return fmt.Errorf("%w; name a trust store with the server's authority in -Djavax.net.ssl.trustStore in KAFKA_OPTS", err)
-	case e.StatusCode == 0:
-		return err
-	case e.XMLName.Local == "": // the library has made up the code, for example for a proxy's page
-		return fmt.Errorf("the server answered HTTP %d without an S3 error", e.StatusCode)
-	case e.Code == minio.NoSuchKey:
-		return ErrMissing
-	}
-	return fmt.Errorf("%s (HTTP %d): %w", e.Code, e.StatusCode, err)
-}
-
-// watched is a reader that reports its progress.
-type watched struct {
-	r     io.Reader
-	alive func()
-}
-
-func (w watched) Read(b []byte) (int, error) {
-	w.alive()
-	return w.r.Read(b)
-}
-
 // Read implements Bucket.
 func (s *S3) Read(ctx context.Context, key string, position int64, into []byte) error {
 	if len(into) == 0 {
 		return nil
 	}
+	_, err := s.readRange(ctx, key, position, into)
+	return err
+}
+
+// readRange also returns the header of the last response. After a broken connection, it asks for
+// the whole range again, because the object may have been replaced meanwhile.
+func (s *S3) readRange(ctx context.Context, key string, position int64, into []byte) (header http.Header, err error) {
 	var opt minio.GetObjectOptions
 	if err := opt.SetRange(position, position+int64(len(into))-1); err != nil {
-		return err
+		return nil, err
 	}
-	return s.call(ctx, func(ctx context.Context, alive func()) error {
-		body, _, header, err := s.client.GetObject(ctx, s.opt.Bucket, key, opt)
+	err = s.call(ctx, getObject, func(ctx context.Context, client *minio.Core) error {
+		body, info, h, err := client.GetObject(ctx, s.opt.Bucket, key, opt)
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		if got := cmp.Or(header.Get("Content-Range"), "bytes 0-"); !strings.HasPrefix(got, fmt.Sprintf("bytes %d-", position)) {
-			return errors.New("the server ignored the requested range")
+		header = h
+		if got := cmp.Or(h.Get("Content-Range"), "bytes 0-"); !strings.HasPrefix(got, fmt.Sprintf("bytes %d-", position)) {
+			return errRangeIgnored
 		}
-		_, err = io.ReadFull(watched{body, alive}, into)
+		if lengthKnown := info.Size >= 0; lengthKnown && info.Size < int64(len(into)) {
+			return errShort
+		}
+		_, err = io.ReadFull(body, into)
 		return err
 	})
+	return header, err
 }
 
 // ReadAll implements Bucket.
 func (s *S3) ReadAll(ctx context.Context, key string, limit int64) (content []byte, err error) {
-	err = s.call(ctx, func(ctx context.Context, alive func()) error {
-		body, _, _, err := s.client.GetObject(ctx, s.opt.Bucket, key, minio.GetObjectOptions{})
+	err = s.call(ctx, getObject, func(ctx context.Context, client *minio.Core) error {
+		body, _, _, err := client.GetObject(ctx, s.opt.Bucket, key, minio.GetObjectOptions{})
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		content, err = readAtMost(watched{body, alive}, limit)
+		content, err = readAtMost(body, limit)
 		return err
 	})
 	return content, err
 }
 
-// Delete implements Bucket.
+// Delete implements Bucket. If it can't abort unfinished uploads, it only warns. A policy that was
+// written for Kafka need not allow listing them, and that must not block deletions.
 func (s *S3) Delete(ctx context.Context, key string) error {
-	err := s.call(ctx, func(ctx context.Context, _ func()) error {
-		return s.client.RemoveObject(ctx, s.opt.Bucket, key, minio.RemoveObjectOptions{})
+	err := s.call(ctx, deleteObject, func(ctx context.Context, client *minio.Core) error {
+		return client.RemoveObject(ctx, s.opt.Bucket, key, minio.RemoveObjectOptions{})
 	})
 	if err != nil && !errors.Is(err, ErrMissing) {
 		return err
 	}
-	s.abortAll(ctx, key)
+	if err := s.abortAll(ctx, key); errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	} else if err != nil {
+		s.reportPartsLeft(err)
+	}
 	return nil
 }
 
 // List implements Bucket.
 func (s *S3) List(ctx context.Context, prefix string, each func(Object)) error {
-	return explain(s.watch(ctx, func(ctx context.Context, alive func()) error {
-		for o := range s.client.ListObjectsIter(ctx, s.opt.Bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-			if o.Err != nil {
-				return o.Err
-			}
-			alive()
-			each(Object{o.Key, o.Size, o.LastModified})
+	for token := ""; ; {
+		page, err := s.listPage(ctx, s.listable(prefix), token)
+		if err != nil {
+			return err
 		}
-		return ctx.Err()
-	}))
+		for _, o := range page.Contents {
+			if strings.HasPrefix(o.Key, prefix) {
+				each(Object{o.Key, o.Size, o.LastModified})
+			}
+		}
+		if !page.IsTruncated {
+			return ctx.Err()
+		}
+		if page.NextContinuationToken == token {
+			return errEndlessListing
+		}
+		token = page.NextContinuationToken
+	}
+}
+
+// listPage exists because the library's iterator can't repeat a page. The library's call for one
+// page takes no context, so it gets a client whose transport supplies that.
+func (s *S3) listPage(ctx context.Context, prefix, token string) (page minio.ListBucketV2Result, err error) {
+	err = s.call(ctx, listObjects, func(ctx context.Context, shared *minio.Core) error {
+		style := minio.BucketLookupPath
+		if shared == s.byHost {
+			style = minio.BucketLookupDNS
+		}
+		client, err := s.newClient(style, watchedTransport{s.transport, ctx})
+		if err == nil {
+			page, err = client.ListObjectsV2(s.opt.Bucket, prefix, "", token, "", 0)
+		}
+		return err
+	})
+	return page, err
+}
+
+// listable shortens a prefix to its directory, if the bucket can't list less than that.
+func (s *S3) listable(prefix string) string {
+	if s.isDirectoryBucket() {
+		return prefix[:strings.LastIndex(prefix, "/")+1]
+	}
+	return prefix
 }

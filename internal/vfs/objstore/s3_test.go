@@ -1,71 +1,20 @@
 package objstore
 
 import (
-	"bytes"
-	"crypto/md5"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
-
-// fakeS3 is enough of a server for this client. The black-box tests use a real one.
-type fakeS3 struct {
-	mu               sync.Mutex
-	objects, uploads map[string][]byte
-}
-
-func newFakeS3() *fakeS3 { return &fakeS3{objects: map[string][]byte{}, uploads: map[string][]byte{}} }
 
 func refuse(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
-}
-
-func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	key, query := strings.TrimPrefix(r.URL.Path, "/bucket/"), r.URL.Query()
-	body, _ := io.ReadAll(r.Body)
-	sum, target, element := md5.Sum(body), f.objects, "Contents"
-	if query.Has("uploadId") || query.Has("uploads") {
-		target, element = f.uploads, "Upload"
-	}
-	switch {
-	case r.Method == "PUT" && r.Header.Get("Content-Md5") != base64.StdEncoding.EncodeToString(sum[:]):
-		refuse(w, 400, "BadDigest")
-	case r.Method == "PUT":
-		target[key] = append(append([]byte{}, target[key]...), body...)
-	case r.Method == "DELETE":
-		delete(target, key)
-		w.WriteHeader(204)
-	case r.Method == "POST" && query.Has("uploads"):
-		f.uploads[key] = nil
-		fmt.Fprint(w, "<R><UploadId>1</UploadId></R>")
-	case r.Method == "POST":
-		f.objects[key] = f.uploads[key]
-		delete(f.uploads, key)
-		fmt.Fprint(w, "<R><Bucket>bucket</Bucket></R>")
-	case key == "":
-		fmt.Fprint(w, "<R>")
-		for key, b := range target {
-			if strings.HasPrefix(key, query.Get("prefix")) {
-				fmt.Fprintf(w, "<%s><Key>%s</Key><Size>%d</Size><UploadId>1</UploadId></%[1]s>", element, key, len(b))
-			}
-		}
-		fmt.Fprint(w, "</R>")
-	case f.objects[key] == nil:
-		refuse(w, 404, "NoSuchKey")
-	default:
-		http.ServeContent(w, r, "", time.Unix(1, 0), bytes.NewReader(f.objects[key]))
-	}
 }
 
 func connect(t *testing.T, opt S3Options, h http.HandlerFunc) *S3 {
@@ -77,16 +26,6 @@ func connect(t *testing.T, opt S3Options, h http.HandlerFunc) *S3 {
 	s, err := NewS3(opt)
 	must(t, err)
 	return s
-}
-
-func TestS3(t *testing.T) {
-	t.Parallel()
-	fake := newFakeS3()
-	fake.uploads["other"] = nil // left by a crash
-	checkContract(t, connect(t, S3Options{}, fake.ServeHTTP))
-	if len(fake.uploads) > 0 {
-		t.Errorf("uploads were not aborted: %v", fake.uploads)
-	}
 }
 
 func TestS3Faults(t *testing.T) {
@@ -118,18 +57,74 @@ func TestS3Faults(t *testing.T) {
 	unknown(t, connect(t, S3Options{}, http.NotFound).Delete(t.Context(), "a"), "HTTP 404 without")
 }
 
-func TestS3RepeatsRequests(t *testing.T) {
-	t.Parallel()
-	var requests atomic.Int32
-	fake := newFakeS3()
-	s := connect(t, S3Options{}, func(w http.ResponseWriter, r *http.Request) {
-		if requests.Add(1)%5 == 0 {
-			refuse(w, 503, "SlowDown")
-		} else {
-			fake.ServeHTTP(w, r)
-		}
-	})
-	must(t, Probe(t.Context(), s, "a"))
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// withoutNetwork returns a client for tests with a simulated clock.
+func withoutNetwork(t *testing.T, server roundTripper) *S3 {
+	s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, PartSize: 8,
+		Credentials: Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
+	must(t, err)
+	s.transport.RegisterProtocol("http", server)
+	return s
+}
+
+func TestS3Patience(t *testing.T) {
+	f := func(status int, code string, lasts time.Duration, wantSuccess bool) {
+		synctest.Test(t, func(t *testing.T) {
+			began, requests := time.Now(), 0
+			s := withoutNetwork(t, func(*http.Request) (*http.Response, error) {
+				w := httptest.NewRecorder()
+				if requests++; time.Since(began) < lasts {
+					refuse(w, status, code)
+				}
+				return w.Result(), nil
+			})
+			if err := s.Put(t.Context(), "a", Bytes(nil)); (err == nil) != wantSuccess || requests > 25 {
+				t.Errorf("%s for %v: got %v after %d requests", code, lasts, err, requests)
+			}
+		})
+	}
+	f(503, "SlowDown", 14*time.Second, true)
+	f(429, "TooManyRequests", 14*time.Second, true)
+	f(400, "KMS.ThrottlingException", 14*time.Second, true)
+	f(503, "SlowDown", stepTimeout, false)
+	f(500, "InternalError", time.Second, true)
+	f(400, "RequestTimeout", time.Second, true)
+	f(500, "InternalError", 5*time.Second, false)
+	f(403, "AccessDenied", time.Millisecond, false)
+	f(501, "NotImplemented", time.Millisecond, false)
+}
+
+func TestS3SlowCompletion(t *testing.T) {
+	f := func(blanks int, interval time.Duration, wantSuccess bool) {
+		synctest.Test(t, func(t *testing.T) {
+			s := withoutNetwork(t, func(r *http.Request) (*http.Response, error) {
+				body, w := io.Pipe()
+				go func() {
+					completes := r.Method == "POST" && r.URL.Query().Has("uploadId")
+					for i := 0; completes && i < blanks; i++ {
+						select {
+						case <-time.After(interval):
+							fmt.Fprint(w, " ")
+						case <-r.Context().Done():
+							w.CloseWithError(r.Context().Err())
+						}
+					}
+					fmt.Fprint(w, "<R><Bucket>bucket</Bucket><UploadId>1</UploadId></R>")
+					w.Close()
+				}()
+				return &http.Response{StatusCode: http.StatusOK, Body: body}, nil
+			})
+			if err := s.Put(t.Context(), "a", Bytes(make([]byte, 9))); (err == nil) != wantSuccess {
+				t.Errorf("%d blanks, one every %v: got %v", blanks, interval, err)
+			}
+		})
+	}
+	f(100, 10*time.Second, true)
+	f(1, 4*time.Minute, true)
+	f(1, time.Hour, false)
 }
 
 func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
@@ -138,7 +133,7 @@ func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
 		s, err := NewS3(S3Options{Bucket: bucket, Region: "test", Endpoint: &url.URL{Scheme: scheme, Host: host}, PathStyle: new(false), PartSize: 8,
 			Credentials: Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
 		must(t, err)
-		u, err := s.client.PresignedGetObject(t.Context(), bucket, "a", time.Hour, nil) // sends nothing
+		u, err := s.client.Load().PresignedGetObject(t.Context(), bucket, "a", time.Hour, nil) // sends nothing
 		must(t, err)
 		if got := u.Host + u.Path; got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -4,14 +4,11 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"hash/crc32"
 	"io"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 )
-
-// abortTimeout is short, because a node that stops waits for it.
-const abortTimeout = 2 * time.Second
 
 // nextPart returns the next part of an object. Only the last one is shorter than PartSize.
 type nextPart func() (*io.SectionReader, error)
@@ -52,74 +49,48 @@ func (s *S3) put(ctx context.Context, key string, next nextPart) error {
 	if err != nil {
 		return err
 	}
-	// The signature covers the MD5 checksum, so a second hash of the content would add little.
-	opt := minio.PutObjectOptions{StorageClass: s.opt.StorageClass, DisableContentSha256: true}
 	if first.Size() < s.opt.PartSize {
-		return s.send(ctx, first, func(ctx context.Context, body io.Reader, sum string) error {
-			_, err := s.client.PutObject(ctx, s.opt.Bucket, key, body, first.Size(), sum, "", opt)
-			return err
-		})
-	}
-	var id string
-	if err := s.call(ctx, func(ctx context.Context, _ func()) (err error) {
-		id, err = s.client.NewMultipartUpload(ctx, s.opt.Bucket, key, opt)
-		return err
-	}); err != nil {
+		_, err := s.putWhole(ctx, key, first)
 		return err
 	}
-	if err = s.putParts(ctx, key, id, first, next); err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-		defer cancel()
-		_ = s.client.AbortMultipartUpload(ctx, s.opt.Bucket, key, id) // Delete tries again
-	}
-	return err
+	return s.putMultipart(ctx, key, first, next)
 }
 
-func (s *S3) putParts(ctx context.Context, key, id string, part *io.SectionReader, next nextPart) error {
-	var done []minio.CompletePart
-	for number := 1; part.Size() > 0; number++ {
-		err := s.send(ctx, part, func(ctx context.Context, body io.Reader, sum string) error {
-			p, err := s.client.PutObjectPart(ctx, s.opt.Bucket, key, id, number, body, part.Size(), minio.PutObjectPartOptions{Md5Base64: sum, DisableContentSha256: true})
-			if err == nil {
-				done = append(done, minio.CompletePart{PartNumber: number, ETag: p.ETag})
-			}
-			return err
-		})
-		if err == nil {
-			part, err = next()
-		}
-		if err != nil {
-			return err
-		}
+// putWhole stores an object with one request.
+func (s *S3) putWhole(ctx context.Context, key string, content *io.SectionReader) (info minio.UploadInfo, _ error) {
+	sum, err := s.checksumOf(content)
+	if err != nil {
+		return info, err
 	}
-	return s.call(ctx, func(ctx context.Context, _ func()) error {
-		_, err := s.client.CompleteMultipartUpload(ctx, s.opt.Bucket, key, id, done, minio.PutObjectOptions{})
+	// The signature covers the checksum, so a second hash of the content would add little.
+	opt := minio.PutObjectOptions{StorageClass: s.opt.StorageClass, DisableContentSha256: true}
+	if sum.crc != "" {
+		opt.UserMetadata = map[string]string{crcHeader: sum.crc}
+	}
+	err = s.call(ctx, putObject, func(ctx context.Context, client *minio.Core) (err error) {
+		info, err = client.PutObject(ctx, s.opt.Bucket, key, fromStart(content), content.Size(), sum.md5, "", opt)
 		return err
 	})
+	return info, err
 }
 
-// send runs a request with a part as its body, and with the part's checksum.
-func (s *S3) send(ctx context.Context, part *io.SectionReader, r func(ctx context.Context, body io.Reader, sum string) error) error {
-	hash := md5.New()
-	if _, err := io.Copy(hash, part); err != nil {
-		return err
-	}
-	sum := base64.StdEncoding.EncodeToString(hash.Sum(nil))
-	return s.call(ctx, func(ctx context.Context, alive func()) error {
-		return r(ctx, watched{io.NewSectionReader(part, 0, part.Size()), alive}, sum)
-	})
+// fromStart returns a reader of its own for an attempt, because an earlier one may still read.
+func fromStart(content *io.SectionReader) io.Reader {
+	return io.NewSectionReader(content, 0, content.Size())
 }
 
-// abortAll aborts the uploads that a crash or an outage has left. It ignores errors: a policy that
-// was written for Kafka need not allow listing them, and that must not block deletions.
-func (s *S3) abortAll(ctx context.Context, key string) {
-	_ = s.call(ctx, func(ctx context.Context, _ func()) error {
-		list, err := s.client.ListMultipartUploads(ctx, s.opt.Bucket, key, "", "", "", 100)
-		for _, u := range list.Uploads {
-			if err == nil && u.Key == key {
-				err = s.client.AbortMultipartUpload(ctx, s.opt.Bucket, key, u.UploadID)
-			}
-		}
-		return err
-	})
+// checksum has one of two sums, in base64. Directory buckets refuse MD5, and many other servers
+// know nothing else.
+type checksum struct{ md5, crc string }
+
+const crcHeader = "X-Amz-Checksum-Crc32c"
+
+func (s *S3) checksumOf(content *io.SectionReader) (sum checksum, err error) {
+	hash, field := md5.New(), &sum.md5
+	if s.isDirectoryBucket() {
+		hash, field = crc32.New(crc32.MakeTable(crc32.Castagnoli)), &sum.crc
+	}
+	_, err = io.Copy(hash, fromStart(content))
+	*field = base64.StdEncoding.EncodeToString(hash.Sum(nil))
+	return sum, err
 }

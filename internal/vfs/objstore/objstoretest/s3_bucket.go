@@ -19,12 +19,14 @@ import (
 type object struct {
 	content  []byte
 	modified time.Time
+	metadata http.Header
 }
 
 type upload struct {
-	key     string
-	withCRC bool // each part must have a CRC32C
-	parts   map[partName][]byte
+	key      string
+	metadata http.Header
+	withCRC  bool // each part must have a CRC32C
+	parts    map[partName][]byte
 }
 
 // partName is how a completion names a part.
@@ -44,7 +46,7 @@ func (s *S3) apply(r *request) *response {
 	uploadID := r.query.Get("uploadId")
 	switch r.Operation {
 	case PutObject:
-		return s.put(r.Key, r.body)
+		return s.put(r.Key, r.body, r.metadata())
 	case GetObject:
 		return s.get(r)
 	case DeleteObject:
@@ -53,7 +55,7 @@ func (s *S3) apply(r *request) *response {
 		return s.listObjects(r)
 	case CreateMultipartUpload:
 		id := s.newID()
-		s.uploads[id] = &upload{r.Key, r.header.Get("X-Amz-Checksum-Algorithm") == "CRC32C", map[partName][]byte{}}
+		s.uploads[id] = &upload{r.Key, r.metadata(), r.header.Get("X-Amz-Checksum-Algorithm") == "CRC32C", map[partName][]byte{}}
 		return success("<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
 	case UploadPart:
 		return s.putPart(r, s.uploads[uploadID])
@@ -79,9 +81,15 @@ func (s *S3) unknownUpload(r *request) *response {
 	return nil
 }
 
-func (s *S3) put(key string, content []byte) *response {
+func (r *request) metadata() http.Header {
+	h := r.header.Clone()
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return !strings.HasPrefix(name, "X-Amz-Meta-") })
+	return h
+}
+
+func (s *S3) put(key string, content []byte, metadata http.Header) *response {
 	s.remove(key)
-	s.objects[key] = object{content, time.Now().UTC()}
+	s.objects[key] = object{content, time.Now().UTC(), metadata}
 	answer := success("")
 	if s.opt.Versioned {
 		answer.header.Set("X-Amz-Version-Id", s.newID())
@@ -106,6 +114,7 @@ func (s *S3) get(r *request) *response {
 		return failure(http.StatusNotFound, "NoSuchKey", "The key does not exist.")
 	}
 	header := http.Header{"Last-Modified": {o.modified.Format(http.TimeFormat)}}
+	maps.Copy(header, o.metadata)
 	size := len(o.content)
 	first, last := 0, size-1
 	if n, _ := fmt.Sscanf(r.header.Get("Range"), "bytes=%d-%d", &first, &last); n == 0 {
@@ -148,8 +157,8 @@ func (s *S3) complete(r *request, id string) *response {
 		}
 		parts = append(parts, part)
 	}
+	s.put(r.Key, bytes.Join(parts, nil), s.uploads[id].metadata)
 	delete(s.uploads, id)
-	s.put(r.Key, bytes.Join(parts, nil))
 	return success("<CompleteMultipartUploadResult><Bucket>%s</Bucket></CompleteMultipartUploadResult>", s.opt.Bucket)
 }
 
