@@ -38,6 +38,10 @@ tieredStorage:
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, AWS's default chain applies.
   secret: ""
 
+serviceAccount:
+  # For the account of the nodes, such as eks.amazonaws.com/role-arn. The jobs' accounts don't get them.
+  annotations: {}
+
 resources:
   requests: {cpu: 100m, memory: 256Mi}
 

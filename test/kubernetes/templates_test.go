@@ -17,7 +17,7 @@ func TestTemplates(t *testing.T) {
 	if err != nil {
 		t.Fatalf("install helm: %v", err)
 	}
-	f := func(command, values string, succeeds bool, wants ...string) {
+	f := func(command, values string, succeeds bool, wants ...string) string {
 		t.Helper()
 		args := append(strings.Fields(command), tree.Path("deploy/helm"), "--set", "image.repository=highwater")
 		for v := range strings.FieldsSeq(values) {
@@ -29,6 +29,7 @@ func TestTemplates(t *testing.T) {
 				t.Errorf("%s: want %q, got %v:\n%s", values, want, err, out)
 			}
 		}
+		return string(out)
 	}
 	const all = "controllers.separate=true tls.secret=a sasl.secret=b racks.enabled=true metrics.podMonitor.enabled=true requireSeparateHosts=true " +
 		`external.type=LoadBalancer external.annotations.name=b{id} image.pullSecrets={c} controllers.nodeSelector.pool=small extraVolumes[0].name=more`
@@ -45,6 +46,15 @@ func TestTemplates(t *testing.T) {
 	f("template a", "tieredStorage=null", true, `\"config\":{}`)
 	f("template a", "tieredStorage.bucket=old", false, "needs tieredStorage.region")
 	f("template a", "tieredStorage.secret=s3", false, "need tieredStorage.bucket")
+	f("template a", "serviceAccount.annotations.role=old", true, "highwater/serviceAccount-version")
+	f("template a", "serviceAccount=null", true, "kind: ServiceAccount") // as with --reuse-values
+	accounts := f("template a -s templates/accounts.yaml", "serviceAccount.annotations.role=old", true, "  annotations:\n    role: old")
+	for object := range strings.SplitSeq(accounts, "---") {
+		ofNodes := strings.Contains(object, "kind: ServiceAccount\nmetadata:\n  name: a-highwater\n")
+		if strings.Contains(object, "role: old") != ofNodes {
+			t.Errorf("only the nodes' account must have the annotation:%s", object)
+		}
+	}
 
 	// Argo CD runs check before anything else exists.
 	f("template a -s templates/jobs.yaml", "", true, "serviceAccountName: a-highwater-check", "activeDeadlineSeconds: 600", "activeDeadlineSeconds: 4200",

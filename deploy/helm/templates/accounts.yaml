@@ -22,7 +22,7 @@ kind: ServiceAccount
 metadata:
   name: {{ $account }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
-  {{- with $hook }}
+  {{- with eq $account $cluster | ternary ($.Values.serviceAccount).annotations $hook }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 ---

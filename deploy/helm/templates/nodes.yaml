@@ -35,6 +35,10 @@ spec:
         highwater/{{ $kind }}-version: {{ lookup "v1" "Secret" $.Release.Namespace . | dig "metadata" "resourceVersion" "" | quote }}
         {{- end }}
         {{- end }}
+        {{- /* A cloud gives a pod its role only when the pod is created. */}}
+        {{- with ($v.serviceAccount).annotations }}
+        highwater/serviceAccount-version: {{ toJson . | sha256sum | quote }}
+        {{- end }}
         {{- if $v.metrics.annotations }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "9404"
