@@ -234,7 +234,11 @@ func (c *checked) print(e *tool.Env) {
 		}
 		printReport(e, r, c.AgentPorts[r.File])
 		if slices.Contains(c.StoreWorks, r.File) {
-			e.Println("\nRemote storage\n  ok  An object was written, read and deleted.")
+			tested := "written, read and deleted"
+			if !r.Broker().HighwaterRemoteDeletionsEnable() { // it passes without the right to delete
+				tested = "written and read"
+			}
+			e.Printf("\nRemote storage\n  ok  An object was %s.\n", tested)
 		}
 	}
 	if len(c.Together) > 0 {
