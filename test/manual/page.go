@@ -139,3 +139,20 @@ func (p *Page) write(i int, output string) error {
 	}
 	return os.WriteFile(p.path, []byte(steps[i].withOutput(string(text), output)), 0o644)
 }
+
+// Block returns a page's first script or file that contains a text.
+func Block(t *testing.T, path, part string) string {
+	t.Helper()
+	page, err := os.ReadFile(tree.Path(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, block := range strings.Split(string(page), "```") {
+		language, block, _ := strings.Cut(block, "\n")
+		if i%2 == 1 && language != "console" && strings.Contains(block, part) {
+			return block
+		}
+	}
+	t.Fatalf("%s has no block with %q", path, part)
+	return ""
+}

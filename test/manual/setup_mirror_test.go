@@ -34,7 +34,7 @@ func newRegions(t *testing.T) *regions {
 		r.sh.Map("east"+host, east.Addr())
 		r.sh.Map("west"+host, west.Addr())
 	}
-	r.sh.Must(t, writeCommand("mm2.properties", blockWith(t, regionsGuide, "clusters =")))
+	r.sh.Must(t, writeCommand("mm2.properties", Block(t, regionsGuide, "clusters =")))
 	r.mirror = r.Open(peer.Existing{Software: peer.Highwater, ID: 3, Home: t.TempDir(),
 		Command: []string{filepath.Join(r.sh.Dir, "highwater"), "mirror-maker", filepath.Join(r.sh.Dir, "mm2.properties")}})
 	return r
@@ -47,7 +47,7 @@ refresh.groups.interval.seconds = 1
 refresh.topics.interval.seconds = 1
 emit.checkpoints.interval.seconds = 1
 `
-	r.sh.Must(r.t, writeCommand("more", blockWith(r.t, regionsGuide, "factor = 1")+quickly+more)+"cat more >> mm2.properties")
+	r.sh.Must(r.t, writeCommand("more", Block(r.t, regionsGuide, "factor = 1")+quickly+more)+"cat more >> mm2.properties")
 	r.Start(r.mirror)
 }
 
@@ -135,7 +135,7 @@ func TestMirrorWithSameNames(t *testing.T) {
 	r := newRegions(t)
 	r.sh.Must(t, `echo Hello | highwater console-producer --bootstrap-server east-1:9092 --topic orders --sync &&
 		highwater console-consumer --bootstrap-server east-1:9092 --topic orders --group billing --from-beginning --max-messages 1`)
-	r.startMirror(blockWith(t, path, "IdentityReplicationPolicy"))
+	r.startMirror(Block(t, path, "IdentityReplicationPolicy"))
 	repeatUntilOK(t, r.sh, "highwater get-offsets --bootstrap-server west-1:9092 --topic orders | grep ':0:[2-9]'")
 	page := r.sh.Open(t, path, anyCopiedOffset)
 	page.Once("mirror switch")

@@ -29,7 +29,7 @@ rules: [{pattern: 'kafka.server<type=(\w+), name=(\w+)><>Value', name: kafka_ser
 `))
 	agents := s.sh.Open(t, "docs/operations/agents.md")
 	agents.Once("config check", anyAdvice, Shows("7071"))
-	s.set(blockWith(t, monitoring, "highwater.http.listener") + blockWith(t, cruiseControl, "metric.reporters") +
+	s.set(Block(t, monitoring, "highwater.http.listener") + Block(t, cruiseControl, "metric.reporters") +
 		`cruise.control.metrics.reporter.bootstrap.servers=kafka-1:9092
 		cruise.control.metrics.reporter.metrics.reporting.interval.ms=1000`)
 	agent := "KAFKA_OPTS=-javaagent:jmx_prometheus_javaagent-0.20.0.jar=127.0.0.1:" + agentPort + ":" + s.Node(1).Home() + "/rules.yml"
@@ -44,7 +44,7 @@ rules: [{pattern: 'kafka.server<type=(\w+), name=(\w+)><>Value', name: kafka_ser
 	page = s.sh.Open(t, monitoring)
 	page.Await("/health", Shows("true"))
 	page.Await("/metrics", Shows("highwater_ready 1"))
-	s.sh.Must(t, writeCommand("prometheus.yml", blockWith(t, monitoring, "scrape_configs"))+"cp "+tree.Path("deploy/prometheus/alerts.yaml")+" .")
+	s.sh.Must(t, writeCommand("prometheus.yml", Block(t, monitoring, "scrape_configs"))+"cp "+tree.Path("deploy/prometheus/alerts.yaml")+" .")
 	page.Once("promtool", Vary(`\d\d rules`))
 	page.Done()
 

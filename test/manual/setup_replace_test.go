@@ -34,7 +34,7 @@ func TestTakeoverGuide(t *testing.T) {
 	const path = "docs/operations/takeover.md"
 	s := newSetup(t, 3, peer.Options{})
 	s.on(2)
-	s.sh.Prelude = blockWith(t, path, "CONNECT=") + "cd /etc/highwater"
+	s.sh.Prelude = Block(t, path, "CONNECT=") + "cd /etc/highwater"
 	s.Start(s.ByID(1, 3)...)
 	s.Start(s.runAs(2, peer.Existing{Software: peer.Kafka}))
 	s.createOrders()
@@ -76,14 +76,14 @@ func TestUpgradeGuide(t *testing.T) {
 	s.standInForApt(released)
 	s.Start()
 	s.createOrders()
-	s.sh.Prelude = blockWith(t, path, "CONNECT=")
+	s.sh.Prelude = Block(t, path, "CONNECT=")
 	s.sh.Must(t, "mkdir -p new/usr/bin && cp -P highwater new/usr/bin && cp -P highwater highwater.deb")
 	anyNode := Vary(`\b[123]\b`) // the order depends on the active controller
 
 	page := s.sh.Open(t, path)
 	page.Once("config check", anyAdvice)
 	page.Await("doctor")
-	s.sh.Must(t, blockWith(t, path, "cat > upgrade-node"))
+	s.sh.Must(t, Block(t, path, "cat > upgrade-node"))
 	page.Once("roll", anyNode)
 	page.Await("doctor")
 	page.Done()

@@ -18,7 +18,7 @@ func TestSecurityGuides(t *testing.T) {
 	s.createOrders()
 	s.turnOnLogins()
 	s.secureNodes()
-	s.set(blockWith(t, tokensGuide, "secret.key")) // shares the next restart
+	s.set(Block(t, tokensGuide, "secret.key")) // shares the next restart
 	s.turnOnACLs()
 	s.useToken()
 	s.setQuota()
@@ -40,7 +40,7 @@ const (
 
 func (s *setup) turnOnLogins() {
 	t := s.t
-	s.sh.Must(t, "set -e\n"+blockWith(t, loginsGuide, "openssl req"))
+	s.sh.Must(t, "set -e\n"+Block(t, loginsGuide, "openssl req"))
 	for _, n := range s.Nodes {
 		s.on(n.ID())
 		s.sh.Must(t, fmt.Sprintf("cp ca.pem /etc/highwater && cp kafka-%d.pem /etc/highwater/node.pem", n.ID()))
@@ -49,22 +49,22 @@ func (s *setup) turnOnLogins() {
 	page.Once("openssl rand")
 	page.Once("--user admin")
 	page.Once("--user shop")
-	s.set(blockWith(t, loginsGuide, "listeners="))
+	s.set(Block(t, loginsGuide, "listeners="))
 	page.Once("config check", anyAdvice)
 	s.roll()
-	s.sh.Must(t, blockWith(t, loginsGuide, "security.protocol=SASL_SSL"))
+	s.sh.Must(t, Block(t, loginsGuide, "security.protocol=SASL_SSL"))
 	page.Await("--list", Shows("orders"))
 	page.Once("sed")
 	page.Await("wrong.properties --list", Status(1), Shows("Authentication failed"))
 	page.Done()
 	awaitLogOf(t, s.Node(1), "Failed authentication")
-	s.sh.Prelude = blockWith(t, aclGuide, "CONNECT=")
+	s.sh.Prelude = Block(t, aclGuide, "CONNECT=")
 }
 
 func (s *setup) secureNodes() {
 	const path = "docs/operations/secure-nodes.md"
 	for _, step := range []string{"ssl.client.auth", "inter.broker.listener.name", "listeners=CLIENT"} {
-		s.set(blockWith(s.t, path, step))
+		s.set(Block(s.t, path, step))
 		s.roll()
 	}
 	page := s.sh.Open(s.t, path)
@@ -73,12 +73,12 @@ func (s *setup) secureNodes() {
 }
 
 func (s *setup) turnOnACLs() {
-	s.set(blockWith(s.t, aclGuide, "super.users"))
+	s.set(Block(s.t, aclGuide, "super.users"))
 	s.roll()
 	page := s.sh.Open(s.t, aclGuide)
 	page.Once("--add")
 	page.Await("--list", Shows("(?s)READ.*WRITE"))
-	s.set(blockWith(s.t, aclGuide, "found=false"))
+	s.set(Block(s.t, aclGuide, "found=false"))
 	s.roll()
 	page.Once("console-producer")
 	page.Once("console-consumer", Shows("Hello"))
@@ -91,7 +91,7 @@ func (s *setup) useToken() {
 	page := s.sh.Open(s.t, tokensGuide)
 	output := page.Once("--create", Vary(`\S{86}==`), Vary(`\d{4}-\d\d-\d\dT\d\d:\d\d`))
 	page.Done()
-	s.sh.Must(s.t, writeCommand("token", output)+writeCommand("login", blockWith(s.t, tokensGuide, "tokenauth"))+`
+	s.sh.Must(s.t, writeCommand("token", output)+writeCommand("login", Block(s.t, tokensGuide, "tokenauth"))+`
 		read -r id hmac _ < <(grep == token)
 		sed "s,TOKENID,$id,; s,\"HMAC\",\"$hmac\"," login | cat shop.properties - > job.properties`)
 	repeatUntilOK(s.t, s.sh, "highwater topics ${CONNECT/admin/job} --list | grep orders")
@@ -113,7 +113,7 @@ func (s *setup) replaceCertificate() {
 	page := s.sh.Open(s.t, path)
 	page.Once("--alter")
 	page.Done()
-	repeatUntilOK(s.t, s.sh, `[ "$(`+blockWith(s.t, path, "s_client")+`)" = "$(openssl x509 -in new.crt -noout -enddate)" ]`)
+	repeatUntilOK(s.t, s.sh, `[ "$(`+Block(s.t, path, "s_client")+`)" = "$(openssl x509 -in new.crt -noout -enddate)" ]`)
 }
 
 func TestPluginGuide(t *testing.T) {
@@ -130,6 +130,6 @@ func TestPluginGuide(t *testing.T) {
 	page := s.sh.Open(t, path)
 	page.Once("config check", anyAdvice, Status(1), Shows("com.example.TokenHandler"))
 	page.Done()
-	s.set(blockWith(t, path, "jwks")) // the check doesn't contact the provider
+	s.set(Block(t, path, "jwks")) // the check doesn't contact the provider
 	s.sh.Must(t, "highwater config check server.properties")
 }

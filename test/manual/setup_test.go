@@ -4,11 +4,9 @@ package manual
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -120,23 +118,6 @@ func awaitLogOf(t *testing.T, n peer.Node, text string) {
 		}
 		return nil
 	})
-}
-
-// blockWith returns a page's first script or file that contains a text.
-func blockWith(t *testing.T, path, part string) string {
-	t.Helper()
-	page, err := os.ReadFile(tree.Path(path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, block := range strings.Split(string(page), "```") {
-		language, block, _ := strings.Cut(block, "\n")
-		if i%2 == 1 && language != "console" && strings.Contains(block, part) {
-			return block
-		}
-	}
-	t.Fatalf("%s has no block with %q", path, part)
-	return ""
 }
 
 // writeCommand returns a command that writes lines to a file.

@@ -1,0 +1,124 @@
+//go:build integration
+
+package operations
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/test/manual"
+)
+
+const (
+	tieredGuide = "docs/operations/tiered-storage.md"
+	bucketGuide = "docs/operations/tiered-storage-bucket.md"
+)
+
+// startGuideBucket returns the bucket of the guides, and a broker's properties for it. Besides the
+// guide's lines, those have the mock's endpoint and keys.
+func startGuideBucket(t *testing.T, opt objstoretest.S3Options) (*objstoretest.S3, []string) {
+	opt.Bucket = "example-records"
+	s3 := objstoretest.StartS3(opt)
+	t.Cleanup(s3.Close)
+	guide := manual.Block(t, tieredGuide, "bucket.name")
+	more := slices.DeleteFunc(s3.Properties(), func(line string) bool {
+		key, _, _ := strings.Cut(line, "=")
+		return strings.Contains(guide, key)
+	})
+	return s3, slices.Concat(strings.Fields(guide), more, []string{
+		"rlmm.config.remote.log.metadata.topic.replication.factor=1", "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+		"remote.log.manager.task.interval.ms=200", "log.retention.check.interval.ms=200", "log.initial.task.delay.ms=200",
+	})
+}
+
+func TestTieredBucketGuide(t *testing.T) {
+	c := newCluster(t)
+	s3, properties := startGuideBucket(t, objstoretest.S3Options{
+		Versioned: true, PrivateAuthority: true, KMSKey: "arn:aws:kms:eu-west-1:111122223333:key/KEY-ID"})
+	c.configure(1, properties...)
+	c.check(os.WriteFile(filepath.Join(c.home(1), "store-ca.pem"), s3.Authority(), 0o644))
+	c.sh.Prelude += "\nexport SSL_CERT_FILE=/etc/highwater/store-ca.pem"
+
+	var policy struct{ Statement []json.RawMessage }
+	c.check(json.Unmarshal([]byte(manual.Block(t, bucketGuide, "Statement")), &policy))
+	objects, bucket, kms := string(policy.Statement[0]), string(policy.Statement[1]), manual.Block(t, bucketGuide, "kms:Decrypt")
+	allow := func(statements ...string) {
+		c.check(s3.SetPolicy(`{"Statement": [` + strings.Join(statements, ",") + `]}`))
+	}
+	page := c.page("operations/tiered-storage-bucket")
+	allow(objects, kms)
+	page.Once("config check", fails, shows("s3:ListBucket,"), shows("s3:ListBucketMultipartUploads,"))
+	allow(objects, bucket, kms)
+	if output := page.Once("config check"); strings.Contains(output, "AccessDenied") {
+		t.Errorf("the guide's policy is incomplete:\n%s", output)
+	}
+	c.check(json.Unmarshal([]byte(manual.Block(t, bucketGuide, "Rules")), new(any)))
+}
+
+// TestTieredGuides follows a topic into the bucket and out of it, under the guide's policy.
+func TestTieredGuides(t *testing.T) {
+	c := newCluster(t)
+	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
+	policy := manual.Block(t, bucketGuide, "Statement")
+	c.check(s3.SetPolicy(policy))
+	c.add(firstController, properties[0])
+	c.add(1, properties...)
+	page := c.page("operations/tiered-storage")
+	page.Once("config check")
+
+	// A segment has ten records. The first three segments are older than the local retention.
+	c.create("clicks", "1", "segment.bytes=1048576")
+	client := c.client(kgo.RecordDeliveryTimeout(2*time.Hour + wait.Patience)) // from the timestamp on
+	for n := range 45 {
+		record := &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}
+		if n < 30 {
+			record.Timestamp = time.Now().Add(-2 * time.Hour)
+		}
+		c.check(client.ProduceSync(t.Context(), record).FirstErr())
+	}
+	page.Once("--alter")
+	page.Await("latest-tiered", shows(":39"))
+	page.Await("earliest-local", shows(":30"))
+
+	page = c.page("operations/tiered-storage-check", sizes)
+	page.Await("doctor", shows("uploaded through 39"))
+	page.Await("fsck", shows("4 segments, 12 objects"))
+	keys := s3.Contents().Keys
+	s3.Lose(keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".log") })])
+	page.Await("fsck", fails, vary(`clicks-[\w-]{22}/0/\d{20}-[\w-]{22}`))
+
+	// The broker stands in for its own copy.
+	page = c.page("operations/tiered-storage-copy")
+	c.stop(1)
+	c.configure(1, append(properties, manual.Block(t, "docs/operations/tiered-storage-copy.md", "deletions"))...)
+	c.check(s3.SetPolicy(strings.Replace(policy, `"s3:DeleteObject",`, "", 1)))
+	page.Once("config check", shows("This node deletes nothing"))
+	c.start(1)
+	page.Once("grep")
+	c.stop(1)
+	c.check(s3.SetPolicy(policy))
+	c.configure(1, properties...)
+	c.start(1)
+
+	page = c.page("operations/tiered-storage-stop")
+	page.Once("copy.disable")
+	page.Await("earliest", shows("clicks:0:0"))
+	page.Await("earliest-local", shows(":30"))
+	page.Once("delete.on.disable")
+	page.Await("earliest", shows(":30"))
+	hasObjects := func() bool { return strings.Contains(strings.Join(s3.Contents().Keys, " "), "clicks-") }
+	wait.Until(t, "the deletion of the objects", func() bool { return !hasObjects() })
+
+	c.run("highwater configs $CONNECT --alter --topic clicks --add-config remote.log.copy.disable=false")
+	c.sh.Open(t, tieredGuide).Once("--alter")
+	wait.Until(t, "an upload after the way back", hasObjects)
+}
