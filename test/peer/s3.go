@@ -18,14 +18,22 @@ import (
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
-// S3 is a SeaweedFS on 127.0.0.1 with one bucket, behind a proxy that misbehaves on request.
+// S3 is a real server on 127.0.0.1 with one bucket, behind a proxy that misbehaves on request.
 type S3 struct {
 	// Reads counts the requests for ranges, and Spoiled those that met a fault.
 	Reads, Spoiled atomic.Int64
 
 	endpoint string
+	key      s3Key
 	proxy    httputil.ReverseProxy
 	fault    atomic.Value // an S3Fault
+}
+
+// s3Key has the brokers' credentials, as STS returns them.
+type s3Key struct {
+	ID     string `xml:"AccessKeyId"`
+	Secret string `xml:"SecretAccessKey"`
+	Token  string `xml:"SessionToken"`
 }
 
 // S3Fault is what the proxy does to requests.
@@ -42,15 +50,18 @@ const (
 // S3Secret is the secret key of the server's only user.
 const S3Secret = "not-a-real-secret"
 
-// StartS3 starts a server for the rest of the test. The proxy listens on host, or on 127.0.0.1.
+// StartS3 starts SeaweedFS for the rest of the test. The proxy listens on host, or on 127.0.0.1.
 func StartS3(t testing.TB, host string) *S3 {
 	t.Helper()
-	server := startSeaweed(t)
-	l, err := net.Listen("tcp", cmp.Or(host, loopback)+":0")
+	return startProxy(t, cmp.Or(host, loopback), startSeaweed(t), s3Key{ID: "test", Secret: S3Secret})
+}
+
+func startProxy(t testing.TB, host, server string, key s3Key) *S3 {
+	l, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &S3{endpoint: "http://" + l.Addr().String(), proxy: httputil.ReverseProxy{
+	s := &S3{endpoint: "http://" + l.Addr().String(), key: key, proxy: httputil.ReverseProxy{
 		Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", server }, // Host is signed, and stays
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}}
@@ -101,9 +112,13 @@ func startSeaweed(t testing.TB) string {
 
 // Properties returns those of a cluster that uses the bucket.
 func (s *S3) Properties(nodes int) []string {
-	return append(tiered("s3.S3Storage", nodes), "rsm.config.key.prefix=cluster/", "rsm.config.storage.s3.bucket.name=bucket",
+	lines := append(TieredInS3(nodes), "rsm.config.key.prefix=cluster/", "rsm.config.storage.s3.bucket.name=bucket",
 		"rsm.config.storage.s3.region=us-east-1", "rsm.config.storage.s3.endpoint.url="+s.endpoint,
-		"rsm.config.storage.aws.access.key.id=test", "rsm.config.storage.aws.secret.access.key="+S3Secret)
+		"rsm.config.storage.aws.access.key.id="+s.key.ID, "rsm.config.storage.aws.secret.access.key="+s.key.Secret)
+	if s.key.Token != "" {
+		lines = append(lines, "rsm.config.storage.aws.session.token="+s.key.Token)
+	}
+	return lines
 }
 
 // Set chooses what happens to the next requests.

@@ -24,6 +24,10 @@ func tiered(backend string, nodes int) []string {
 	}
 }
 
+// TieredInS3 returns the properties of a cluster whose remote store is a bucket. The caller adds
+// the bucket, its endpoint and the credentials.
+func TieredInS3(nodes int) []string { return tiered("s3.S3Storage", nodes) }
+
 // TieredInDir returns the properties of a cluster whose remote store is a directory.
 // It marks the directory as a store.
 func TieredInDir(root string, nodes int) []string {

@@ -11,15 +11,20 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// TestS3 follows tiered topics from an empty bucket through the store's faults to their deletion.
-func TestS3(t *testing.T) {
-	store := peer.StartS3(t, "")
+func TestS3(t *testing.T)    { testRealServer(t, peer.StartS3(t, "")) }
+func TestMinIO(t *testing.T) { testRealServer(t, peer.StartMinIO(t, guidePolicy(t))) }
+
+// testRealServer follows tiered topics from an empty bucket through faults to their deletion.
+func testRealServer(t *testing.T, store *peer.S3) {
 	// With two replicas of the catalogue, a broker can be drained.
 	c := newCluster(t, 3, peer.Options{Properties: slices.Concat(store.Properties(2), keyPair(t),
 		[]string{"rsm.config.storage.s3.multipart.upload.part.size=5242880", "follower.fetch.last.tiered.offset.enable=true"})})
 	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.setMode(two, true, true)
 	c.awaitOutput("An object was written, read and deleted", "config", "check", "--remote", one.Config())
+	if out, err := peer.Tool(peer.Highwater, "config", "check", "--remote", one.Config()).CombinedOutput(); strings.Contains(string(out), "interrupted uploads") {
+		t.Errorf("uploads can't be aborted: %v\n%s", err, out)
+	}
 	c.awaitOutput("SignatureDoesNotMatch", "config", "check", "--remote", one.Config(), "--override", "rsm.config.storage.aws.secret.access.key=wrong")
 	c.Start()
 	connect := "--bootstrap-server=" + one.Addr()
