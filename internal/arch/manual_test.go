@@ -107,3 +107,13 @@ func TestNoCommitNames(t *testing.T) {
 		}
 	}
 }
+
+// TestPublishedAnchors keeps headings that links outside of this tree lead to.
+func TestPublishedAnchors(t *testing.T) {
+	const page = "docs/operations/tiered-storage.md"
+	for _, anchor := range []string{"stop", "start-a-copy-of-a-cluster"} {
+		if !slices.Contains(anchors(read(t, page)), anchor) {
+			t.Errorf("%s must keep the heading #%s", page, anchor)
+		}
+	}
+}
