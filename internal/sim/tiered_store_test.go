@@ -187,6 +187,11 @@ func (k storeClient) Part(_ context.Context, s *tiered.Segment, p tiered.Part) (
 	return o.parts[p], nil
 }
 
+func (k storeClient) Verify(_ context.Context, s *tiered.Segment) error {
+	_, err := k.get(s)
+	return err
+}
+
 func (k storeClient) Delete(_ context.Context, s *tiered.Segment) error {
 	id := s.ID
 	listed := k.listed.Segment(s.Partition, id)

@@ -56,12 +56,7 @@ func (s *Store) Examine(ctx context.Context, seg *tiered.Segment, sizes map[stri
 	if flaw != nil {
 		return fmt.Errorf("its manifest can't be used: %w", flaw), nil
 	}
-	needed := map[string]int64{logSuffix: l.start((l.size + l.chunkSize - 1) / l.chunkSize)}
-	for _, p := range l.parts {
-		if p != nil {
-			needed[indexesSuffix] = max(needed[indexesSuffix], int64(p.Position)+int64(p.Size))
-		}
-	}
+	needed := map[string]int64{logSuffix: l.storedLogSize(), indexesSuffix: l.storedIndexesSize()}
 	for _, suffix := range []string{logSuffix, indexesSuffix} {
 		if size, listed := sizes[stem+suffix]; listed && size < needed[suffix] {
 			return fmt.Errorf("its %s has %d of %d bytes", suffix, size, needed[suffix]), nil

@@ -17,12 +17,18 @@ type Store interface {
 	Read(ctx context.Context, s *Segment, position int64, into []byte) error
 	// Part returns one of the small files. A transaction index that was never uploaded is empty.
 	Part(ctx context.Context, s *Segment, p Part) ([]byte, error)
+	// Verify asks the store, and no cache, whether it has all objects of a segment in their full
+	// length. Any error other than ErrMissing and ErrUnreadable leaves that open.
+	Verify(ctx context.Context, s *Segment) error
 	// Delete removes all objects of a segment. It succeeds if they don't exist.
 	Delete(ctx context.Context, s *Segment) error
 }
 
 // ErrMissing means that the store has answered, and an object doesn't exist.
 var ErrMissing = errors.New("the object does not exist")
+
+// ErrUnreadable means that the store has answered, and this broker can't use a segment's objects.
+var ErrUnreadable = errors.New("the object can't be used")
 
 // ErrOtherPrefix means that a deletion has left a segment's objects, because they may belong to the
 // cluster from which this one's disks were copied.

@@ -44,3 +44,9 @@ func (t timedStore) Delete(ctx context.Context, s *tiered.Segment) error {
 	defer cancel()
 	return t.store.Delete(ctx, s)
 }
+
+func (t timedStore) Verify(ctx context.Context, s *tiered.Segment) error {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return t.store.Verify(ctx, s)
+}

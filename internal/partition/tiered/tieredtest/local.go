@@ -58,3 +58,7 @@ func (l local) Delete(ctx context.Context, s *tiered.Segment) error {
 	}
 	return err
 }
+
+func (l local) Verify(ctx context.Context, s *tiered.Segment) error {
+	return l.Read(ctx, s, int64(s.Size)-1, make([]byte, 1))
+}
