@@ -83,15 +83,18 @@ func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replic
 		rp.Partition, rp.Size, rp.OffsetLag, rp.IsFuture = l.Partition.Partition, l.Size, l.Lag, l.Future
 		if !l.Future {
 			repair.SetFindings(&rp, b.Replicas().Findings(l.Partition))
-			b.describeBacklog(&rp, l.Partition)
+			b.describeTier(&rp, l.Partition)
 		}
 		rd.Topics[n].Partitions = append(rd.Topics[n].Partitions, rp)
 	}
 }
 
-// describeBacklog says how much of a tiered partition is not uploaded yet.
-func (b *Broker) describeBacklog(rp *kmsg.DescribeLogDirsResponseDirTopicPartition, tp kafka.TopicPartition) {
+// describeTier says how much of a tiered partition is not uploaded yet, and what is wrong with it.
+func (b *Broker) describeTier(rp *kmsg.DescribeLogDirsResponseDirTopicPartition, tp kafka.TopicPartition) {
 	if r, err := b.Replicas().Lookup(tp.Topic, tp.Partition); err == nil && r.Log().Tier().On() {
 		extension.BytesToCopy.SetJSON(&rp.UnknownTags, balance.Backlog{Bytes: r.Log().PendingUploadBytes(), Only: b.Config().FollowerFetchLastTieredOffsetEnable()})
+		if f := b.Replicas().Remote().Findings(r); f.Any() {
+			extension.RemoteFindings.SetJSON(&rp.UnknownTags, f)
+		}
 	}
 }

@@ -48,10 +48,10 @@ func newTierOracle() tierOracle {
 
 // logMarks is the state of a log at its last check.
 type logMarks struct {
-	log          *storage.Log
-	revision     uint64
-	start, local kafka.Offset
-	last         *linkedBatch
+	log               *storage.Log
+	revision          uint64
+	start, local, end kafka.Offset
+	last              *linkedBatch
 }
 
 // known checks that a batch is one that was appended.
@@ -124,7 +124,7 @@ func (m *tiering) check(n *raftNode) {
 		return
 	}
 	log, was := r.Log(), m.seen[n]
-	now := logMarks{log, log.Revision(), log.LogStartOffset(), log.LocalStartOffset(), m.last(log)}
+	now := logMarks{log, log.Revision(), log.LogStartOffset(), log.LocalStartOffset(), log.EndOffset(), m.last(log)}
 	require(log.Damage() == nil || n.hadFault(log.Partition()), "T6: a broker without a fault finds damage")
 	if now.start > m.expired {
 		m.expired = max(m.expired, m.retained(was.last.from(m.expired), log.Config()))
@@ -151,6 +151,9 @@ func (m *tiering) check(n *raftNode) {
 			// A follower's answer may be older than its copy of the catalogue.
 			skipped := now.revision != was.revision && (m.isReleased(x) || m.finished(&m.tier.listed, x))
 			require(x.LastOffset() >= now.local || skipped || m.finished(&m.tier.clients[n].read, x), "T2: n%d has dropped offset %d, which isn't uploaded", n.id, x.LastOffset())
+			if x.LastOffset() < now.local && x.LastOffset() < was.end {
+				m.checkDropped(n, x)
+			}
 			if leads, _ := r.Leads(); leads && x.LastOffset() < now.local && now.revision == was.revision {
 				x.dropped = max(x.dropped, n.broker.image.Provenance().Offset)
 			}
@@ -246,16 +249,19 @@ func (m *tiering) checkTimes(n *raftNode) {
 		return
 	}
 	f := func(ask, least int64) {
-		req, q := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-		q.Timestamp, req.ReplicaID = ask, -1
-		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tieredTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}}}
-		resp := m.handle(n, req, 11)
 		want := all[slices.IndexFunc(all, func(x *linkedBatch) bool { return x.MaxTimestamp() >= least })]
-		got := resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+		got := m.search(n, ask)
 		require(got.Offset >= want.BaseOffset() && got.Offset <= want.LastOffset() && got.Timestamp >= least, "T5: time %d gives %+v, not offset %d", ask, got, want.LastOffset())
 	}
 	some := all[m.rand.IntN(len(all))].MaxTimestamp()
 	if f(some, some); log.Tier().HasRemoteOnly() { // like Kafka, a local search includes deleted records
 		f(replica.MaxTimestamp, slices.MaxFunc(all, func(a, b *linkedBatch) int { return cmp.Compare(a.MaxTimestamp(), b.MaxTimestamp()) }).MaxTimestamp())
 	}
+}
+
+func (m *tiering) search(n *raftNode, timestamp int64) kmsg.ListOffsetsResponseTopicPartition {
+	req, q := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	q.Timestamp, req.ReplicaID = timestamp, -1
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tieredTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}}}
+	return m.handle(n, req, 11).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 }

@@ -13,7 +13,7 @@ func tieredMutants(caughtBy mutantAdder) {
 		read      = "partition/remote/read.go"
 	)
 	f := caughtBy(runTiered(tieredEndings...))
-	f("uploaded", "a local segment goes only if it is uploaded", local, "min(uploaded, l.hw.Load())", "l.hw.Load()")
+	f("uploaded", "a local segment goes only if it is uploaded", local, "min(confirmed, l.hw.Load())", "l.hw.Load()")
 	f("finished", "an unfinished upload covers nothing", view, "s.State == CopyFinished && p.From", "s.State <= CopyFinished && p.From")
 	f("live", "a deleted segment covers nothing", view, "s.State == CopyFinished && p.From", "s.State >= CopyFinished && p.From")
 	f("gap", "uploads count only up to a gap", view, "if p.From > offset {", "if false {")
@@ -66,11 +66,13 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
-	f("found", "a replica looks for an upload itself", "partition/remote/confirm.go", "= t.found[p.ID];", "= true;")
+	f("found", "a replica looks for an upload itself", "partition/remote/confirm.go", "confirmed && p.From", "(confirmed || true) && p.From")
 
 	f = caughtBy(tieredEnding((*tiering).reuseOffsets))
 	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")
 
 	f = caughtBy(tieredEnding((*tiering).forgetConfigs))
 	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
+
+	tieredLossMutants(caughtBy)
 }

@@ -23,12 +23,15 @@ type remoteTier struct {
 	failOneIn     int      // of the calls; 0 means none
 	late          []func() // requests that have timed out, and may still take effect
 	storeDown     bool
+	uploadTime    time.Duration
 	otherStore    *raftNode // it finds no object
 	held          bool      // the metadata may be too old for deletions
 	slowDeletions bool      // their first records time out, and arrive later
 
 	objects   map[kafka.UUID]*object
 	uploads   map[kafka.UUID][]record.Batch // also the failed and the deleted ones
+	lost      map[kafka.UUID]bool           // the store has lost their objects
+	refused   *tiered.Segment               // each request for it fails
 	catalog   [][]byte
 	catalogID kafka.TopicID
 	listed    tiered.Catalog
@@ -55,6 +58,7 @@ func addRemoteTier(c *RaftCluster) *remoteTier {
 		director: director{c.w, c.w.Rand("store")}, c: c, catalogID: c.w.UUID("store"),
 		objects: map[kafka.UUID]*object{}, uploads: map[kafka.UUID][]record.Batch{}, clients: map[*raftNode]*tierClient{},
 	}
+	t.lost = map[kafka.UUID]bool{}
 	t.changed = func(_, _ *tiered.Segment) {}
 	t.failOneIn = 8 << t.rand.IntN(5)
 	c.data.newTier = t.newManager
@@ -68,7 +72,7 @@ func addRemoteTier(c *RaftCluster) *remoteTier {
 
 // newManager does the work of package tieredloop for one process.
 func (t *remoteTier) newManager(b *broker) *remote.Manager {
-	k, log := &tierClient{remoteTier: t, n: b.n}, b.notes()
+	k, log := &tierClient{remoteTier: t, n: b.n, found: map[kafka.UUID]bool{}}, b.notes()
 	t.clients[b.n] = k
 	m := remote.New(remote.Options{
 		ID: b.n.id, Config: t.c.data.config, Store: storeClient{k}, Topic: catalogClient{k}, Partitions: 1,
@@ -135,6 +139,8 @@ type tierClient struct {
 	n        *raftNode
 	position remote.Position
 	read     tiered.Catalog // up to position
+	// found has the segments that the store had when this process verified them.
+	found map[kafka.UUID]bool
 }
 
 // storeClient implements tiered.Store.
@@ -148,7 +154,9 @@ func (k storeClient) call(effect func()) error {
 }
 
 func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {
-	k.travel()
+	if k.travel(); k.uploadTime > 0 {
+		k.sleep(k.uploadTime)
+	}
 	o, p, id := &object{log: make([]byte, s.Size), parts: u.Parts}, s.Partition, s.ID
 	if n, err := u.Log.ReadAt(o.log, 0); n < len(o.log) {
 		return nil, err
@@ -162,6 +170,9 @@ func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload)
 }
 
 func (k storeClient) get(s *tiered.Segment) (o *object, err error) {
+	if k.refused != nil && k.refused.ID == s.ID {
+		return nil, errRefused
+	}
 	if err = k.call(func() { o = k.objects[s.ID] }); err == nil && (o == nil || k.n == k.otherStore) {
 		err = tiered.ErrMissing
 	}
@@ -189,6 +200,9 @@ func (k storeClient) Part(_ context.Context, s *tiered.Segment, p tiered.Part) (
 
 func (k storeClient) Verify(_ context.Context, s *tiered.Segment) error {
 	_, err := k.get(s)
+	if err == nil {
+		k.found[s.ID] = true
+	}
 	return err
 }
 
@@ -238,7 +252,7 @@ func (k catalogClient) Append(_ context.Context, _ int32, value []byte) (offset 
 		offset, k.catalog = int64(len(k.catalog)), append(k.catalog, value)
 		k.listed.Apply(r)
 		after := k.listed.Segment(r.Partition, r.ID)
-		if after != nil && after.State == tiered.CopyFinished {
+		if after != nil && after.State == tiered.CopyFinished && !k.lost[r.ID] {
 			require(k.objects[r.ID] != nil, "T1: %+v has no objects", after)
 			require(!k.objects[r.ID].damaged, "T1: %+v has a damaged batch", after)
 		}

@@ -371,6 +371,7 @@ func (m *tiering) heal() {
 	m.set("retention.ms", -1)
 	m.set("retention.bytes", -1)
 	m.sleep(longestFault)
+	m.giveUpLost()
 	m.awaitFullISR()
 	m.await("whole replicas", m.damage) // before local retention removes the evidence
 	m.set("local.retention.bytes", 0)
@@ -386,7 +387,7 @@ func (m *tiering) heal() {
 		start := m.leader().tiered().Log().LogStartOffset()
 		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool {
 			abandoned := s.State == tiered.CopyStarted && !m.unclean
-			return abandoned || s.State == tiered.DeleteStarted || s.Last < start
+			return abandoned || s.State == tiered.DeleteStarted || s.Last < start && !s.Kept()
 		})
 	})
 	m.sleep(time.Second)
@@ -514,6 +515,8 @@ func (m *tiering) splitStore() {
 	log := m.producePlain(1)
 	m.until("the leader to drop the record (T8)", func() bool { return log.Size() == 0 })
 	m.sleep(3 * time.Second)
+	m.sleep(2 * time.Second) // it would have uploaded the record by now
+	require(!slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Broker == n.id && s.Last == log.EndOffset()-1 }), "T9: n%d uploads to a store of its own", n.id)
 	require(n.tiered().Log().Size() > 0, "T2: n%d has dropped a record that its store lacks", n.id)
 }
 

@@ -25,6 +25,7 @@ var (
 	MigrationStatus = field("DescribeCluster", 18519)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
+	RemoteFindings  = field("DescribeLogDirs, partition", 18521)
 	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	Safeguards      = field("DescribeLogDirs", 18600)

@@ -3,13 +3,13 @@ package remote
 import (
 	"context"
 	"errors"
+	"slices"
 
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // beginDeletion queues the deletion of segments that a leader no longer needs.
-func (m *Manager) beginDeletion(t *task, log *storage.Log, obsolete []*tiered.Segment) {
+func (m *Manager) beginDeletion(t *task, k *outlook, obsolete []*tiered.Segment) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t.deleting {
@@ -18,13 +18,21 @@ func (m *Manager) beginDeletion(t *task, log *storage.Log, obsolete []*tiered.Se
 	t.deleting = true
 	m.deleters.add(func(ctx context.Context) {
 		defer m.locked(func() { t.deleting = false })
-		if log.Dir().Checkpoints().WriteStartOffsets() != nil { // the directory is offline
+		if k.log.Dir().Checkpoints().WriteStartOffsets() != nil { // the directory is offline
 			return
 		}
-		m.deleteAll(ctx, obsolete, func() bool {
+		m.deleteAll(ctx, m.withoutReplacements(ctx, k, obsolete), func() bool {
 			_, leads := t.leading()
 			return leads
 		})
+	})
+}
+
+// withoutReplacements leaves out the unfinished uploads whose records the store may lack. Another
+// replica may be uploading them again, because it has noticed that first.
+func (m *Manager) withoutReplacements(ctx context.Context, k *outlook, obsolete []*tiered.Segment) []*tiered.Segment {
+	return slices.DeleteFunc(obsolete, func(s *tiered.Segment) bool {
+		return s.State == tiered.CopyStarted && m.verifyRange(ctx, k.View, max(s.Start, k.Start), s.Last+1) != nil
 	})
 }
 

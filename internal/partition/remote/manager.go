@@ -56,6 +56,8 @@ type Manager struct {
 	mu     sync.Mutex // guards the fields below, and those of each task
 	tasks  map[*replica.Replica]*task
 	warned map[string]time.Time
+	// answered is when the store last said whether it has a segment.
+	answered time.Time
 }
 
 // task is the state of one tiered replica.
@@ -64,11 +66,13 @@ type task struct {
 	id      tiered.Partition
 
 	copying, deleting bool
-	confirming        bool
-	found             map[kafka.UUID]bool // the uploads of local records that this broker has read
-	failures          int                 // of uploads, in a row
-	retry             time.Time           // no upload begins earlier
-	waiting           time.Time           // since when an upload is due without one finishing, or zero
+	forking           bool
+	confirmations     confirmations
+	losses            losses
+	findings          tiered.Findings
+	failures          int       // of uploads, in a row
+	retry             time.Time // no upload begins earlier
+	waiting           time.Time // since when an upload is due without one finishing, or zero
 	stats             PartitionStats
 }
 
@@ -82,7 +86,7 @@ func New(o Options) *Manager {
 	m.deleters.start, m.deleters.size = o.Go, func() int { return o.Config().RemoteLogManagerExpirationThreadPoolSize() }
 	m.confirmers.start, m.confirmers.size = o.Go, m.deleters.size
 	m.copyQuota.limit, m.fetchQuota.limit = copyLimit, fetchLimit
-	m.downloads.o, m.downloads.turn, m.source.store = &m.o, new(replica.Wait), o.Store
+	m.downloads.o, m.downloads.turn, m.source.store = &m.o, new(replica.Wait), watchedStore{o.Store, m.downloadFailed}
 	return m
 }
 

@@ -61,6 +61,12 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 			return nil, fmt.Errorf("%s lists no segment with offset %d", kafka.RemoteLogMetadata, missing)
 		}
 	}
+	// The store may have lost records that only this replica or the leader still has.
+	for _, r := range [][2]kafka.Offset{{max(q.Has, q.Start), q.At.Offset}, {max(q.Gone.Offset+1, q.Start), end}} {
+		if err := m.verifyRange(ctx, v, r[0], r[1]); err != nil {
+			return nil, err
+		}
+	}
 	producers, err := m.source.producers(ctx, v)
 	if err != nil {
 		return nil, err

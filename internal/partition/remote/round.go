@@ -30,6 +30,7 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		for _, t := range tasks {
 			log := t.replica.Log()
 			m.noteBacklog(t, log.Tier().Backlog(log.Tier().Uploaded(), m.o.Now()))
+			m.locked(func() { t.findings.NoCatalog = s.failures > quietFailures })
 		}
 		m.Wake()
 		return
@@ -41,6 +42,7 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 			m.Wake() // a sweep may have been announced in between
 		} else if log.Tier().On() && log.Err() == nil {
 			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t))
+			m.noteFindings(t)
 		}
 	}
 	s.beginSweep()
@@ -81,10 +83,10 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	k.log.Tier().SetUploaded(uploaded)
 	backlog := k.log.Tier().Backlog(uploaded, now)
 	m.noteBacklog(t, backlog)
-	if leads && backlog.Due && backlog.Stable {
+	if m.mustReplace(t, k, leads) || leads && backlog.Due && backlog.Stable {
 		m.beginUpload(t)
 	}
-	if leads {
+	if leads && m.forksRecorded(t, k, epoch) {
 		m.expire(t, k, epoch, backlog.Bytes)
 	}
 	if leads && k.log.Config().Tier.Mode == storage.TierUnknown && k.log.Tier().HasRemoteOnly() {
@@ -115,7 +117,7 @@ func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending i
 	obsolete := k.Obsolete(start, k.LocalStart, epoch)
 	m.noteSizes(t, k, obsolete, pending, m.o.Now().Sub(now))
 	if len(obsolete) > 0 && !m.o.HoldsDeletions(m.o.Replicas().Image()) {
-		m.beginDeletion(t, k.log, obsolete)
+		m.beginDeletion(t, k, obsolete)
 	}
 }
 

@@ -70,15 +70,26 @@ func (m *Manager) search(ctx context.Context, k *outlook, timestamp int64) (t se
 			return t, err
 		}
 	}
+	// Records without an entry may have any timestamp, so only an answer before them is certain.
+	known, unknown := k.LocalStart, error(nil)
+	if gaps := k.Gaps(k.Marks); len(gaps) > 0 {
+		known, unknown = gaps[0].From, k.lacks(gaps[0].From)
+	}
 	if timestamp == replica.MaxTimestamp {
+		if unknown != nil {
+			return notFound, unknown
+		}
 		return m.source.newest(ctx, k.reaching(0))
 	}
 	for _, p := range k.reaching(timestamp) {
+		if p.From > known {
+			break
+		}
 		if t, err := m.source.findTime(ctx, p, timestamp); err != nil || t.Offset >= 0 {
 			return t, err
 		}
 	}
-	return notFound, nil
+	return notFound, unknown
 }
 
 // findTime returns the first record of a span with at least a timestamp.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/transport/meter"
@@ -149,4 +150,29 @@ func (m *Manager) noteSizes(t *task, k *outlook, obsolete []*tiered.Segment, pen
 	}
 	s.Percent, s.LocalPercent = percent(s.Bytes+pending, c.RetentionBytes), percent(k.log.Size(), c.Tier.LocalBytes)
 	s.Computation, s.Incomplete = took, missing < k.LocalStart
+}
+
+// Findings returns what was wrong with a replica's remote records in its last round.
+func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t := m.tasks[r]; t != nil {
+		return t.findings
+	}
+	return tiered.Findings{}
+}
+
+func (m *Manager) noteFindings(t *task) {
+	k, err := m.look(t.replica.Log())
+	if err != nil {
+		return
+	}
+	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.Unreadable(k.Start, k.LocalStart))}
+	if _, leads := t.leading(); leads {
+		f.Unlisted, f.Diverged = tiered.RangesOf(k.Gaps(k.Marks)), tiered.RangesOf(k.Diverged())
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f.Unverified = tiered.RangesOf(t.confirmations.unverified)
+	t.findings = f
 }

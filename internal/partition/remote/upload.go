@@ -3,7 +3,9 @@ package remote
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -44,12 +46,13 @@ func (m *Manager) beginUpload(t *task) {
 type upload struct {
 	*outlook
 	*storage.Closed
-	task *task
+	task  *task
+	again bool // the store has lost an earlier upload of its records
 }
 
 // check returns an error once the upload should end.
 func (u *upload) check() error {
-	if _, leads := u.task.leading(); !leads || !u.log.Config().Tier.Copies() || u.task.replica.Log() != u.log {
+	if _, leads := u.task.leading(); !leads && !u.again || !u.log.Config().Tier.Copies() || u.task.replica.Log() != u.log {
 		return storage.ErrChanged
 	}
 	return u.unchanged()
@@ -72,8 +75,14 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 	u, tier, from := &upload{outlook: k, task: t}, k.log.Tier(), k.uploaded()
 	tier.SetUploaded(from)
 	backlog := tier.Backlog(from, m.o.Now())
-	if m.noteBacklog(t, backlog); !backlog.Due || !backlog.Stable || u.check() != nil {
-		return false, nil
+	m.noteBacklog(t, backlog)
+	ready := backlog.Due && backlog.Stable
+	if lost := k.onlyLocal(); len(lost) > 0 && k.log.Config().Tier.Copies() {
+		u.again, from = true, lost[0].From
+		ready, err = m.prepareAgain(ctx, u, lost[0])
+	}
+	if !ready || u.check() != nil {
+		return false, err
 	}
 	if _, ok := k.epochs.At(from); !ok {
 		return false, fmt.Errorf("the record at offset %d has no leader epoch; uploads begin when retention has deleted it", from)
@@ -97,12 +106,32 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 	return err == nil, err
 }
 
+// prepareAgain reports whether the local segment with the first record of lost can be uploaded.
+func (m *Manager) prepareAgain(ctx context.Context, u *upload, lost tiered.Span) (ready bool, _ error) {
+	if _, leads := u.task.leading(); !leads {
+		if err := m.sharesStore(ctx, u.outlook, lost.Segment); err != nil {
+			return false, err
+		}
+	}
+	end, err := u.log.Tier().CloseSegment(lost.From, m.o.Now())
+	// A follower that lags may not know it, but records that were uploaded once are stable.
+	stable := max(u.log.LastStableOffset(u.HighWatermark), u.Covered(lost.From))
+	return err == nil && end <= stable, err
+}
+
 // copy writes the objects between the two records of the catalogue. Each attempt has its own id,
 // because the requests of an earlier one may still arrive.
 func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 	seg := tiered.Segment{
 		Partition: u.id, ID: m.o.NewID(), Start: u.Base, Last: u.Next - 1, Epochs: u.epochs.Between(u.Base, u.Next),
 		Size: int32(u.Size), MaxTimestamp: u.MaxTimestamp, TxnIndexEmpty: len(u.Aborted) == 0,
+	}
+	content := u.content()
+	if err := checkReadable(ctx, &seg, content); err != nil {
+		if u.log.LogStartOffset() >= u.Next {
+			return storage.ErrChanged
+		}
+		return cmp.Or(u.check(), fmt.Errorf("a download would refuse it: %w", err))
 	}
 	s := m.shardOf(u.id)
 	s.locked(func() {
@@ -113,7 +142,7 @@ func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 		return err
 	}
 	m.meters.count(u.id, CopyRequests, 1)
-	seg.Custom, err = m.o.Store.Copy(ctx, &seg, u.content())
+	seg.Custom, err = m.o.Store.Copy(ctx, &seg, content)
 	if limit := m.o.Config().RemoteLogMetadataCustomMetadataMaxBytes(); len(seg.Custom) > limit {
 		seg.Custom, err = nil, fmt.Errorf("its custom metadata has %d bytes; raise remote.log.metadata.custom.metadata.max.bytes from %d", len(seg.Custom), limit)
 	}
@@ -121,6 +150,9 @@ func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 	// good copies.
 	if err == nil {
 		err = u.log.Tier().CheckBatches(u.Closed, func(int) error { return ctx.Err() })
+	}
+	if err == nil && u.again { // a store that loses every upload must not fill the catalogue
+		err = m.o.Store.Verify(ctx, &seg)
 	}
 	if err != nil && u.log.LogStartOffset() >= u.Next {
 		err = storage.ErrChanged
@@ -138,6 +170,9 @@ func (m *Manager) copy(ctx context.Context, u *upload) (err error) {
 		return cmp.Or(m.o.Store.Delete(ctx, &seg), storage.ErrChanged)
 	}
 	m.meters.count(u.id, CopyBytes, u.Size)
+	if u.again {
+		m.o.Warn("uploaded segment again, because the store has lost its records", "partition", u.id.String(), "baseOffset", seg.Start, "lastOffset", seg.Last)
+	}
 	m.o.Info("uploaded segment", "partition", u.id.String(), "baseOffset", seg.Start, "lastOffset", seg.Last, "size", seg.Size, "id", seg.ID.String())
 	return nil
 }
@@ -153,4 +188,35 @@ func (u *upload) content() tiered.Upload {
 		c.Parts[tiered.TransactionIndex] = logfile.EncodeAborted(u.Aborted)
 	}
 	return c
+}
+
+// checkReadable passes an upload to the code that will read it. The scan of a local segment has
+// other evidence, and may accept more.
+func checkReadable(ctx context.Context, seg *tiered.Segment, u tiered.Upload) error {
+	entry, err := tiered.Encode(seg)
+	if err != nil {
+		return err
+	}
+	_, badEntry := tiered.Decode(entry)
+	_, badEpochs := logfile.DecodeEpochs(u.Parts[tiered.EpochHistory])
+	_, badProducers := logfile.DecodeSnapshot(u.Parts[tiered.ProducerSnapshot])
+	_, badAborts := logfile.DecodeAborted(u.Parts[tiered.TransactionIndex], seg.Start)
+	if err := cmp.Or(badEntry, badEpochs, badProducers, badAborts); err != nil {
+		return err
+	}
+	var buf []byte
+	for c := (cursor{segment: seg}); ctx.Err() == nil; {
+		b, err := c.next()
+		if size, more := errors.AsType[needsBuffer](err); more {
+			n := min(max(int(size), scanBytes), int(seg.Size)-int(c.position))
+			buf = slices.Grow(buf[:0], n)[:n]
+			if got, err := u.Log.ReadAt(buf, c.position); got < n {
+				return err
+			}
+			c.rest = buf
+		} else if b == nil {
+			return err
+		}
+	}
+	return ctx.Err()
 }

@@ -17,16 +17,25 @@ import (
 // and must stay: its leader may not have saved anything yet, and this replica may lead next.
 func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 	log, doubted := r.Log(), Copy{r}.Doubted(p)
+	first := max(offset, log.LogStartOffset())
 	offset = max(offset, log.LocalStartOffset())
 	newer := p.LastEpoch > p.LeaderEpoch // the metadata knows nothing of these records
-	if !r.isAt(p) || offset >= p.Offset {
+	if !r.isAt(p) {
+		return nil
+	}
+	uploaded := first < offset // only committed records are uploaded
+	if uploaded {
+		r.set.opts.Note("truncating committed records that are only in remote storage", r.partition, fmt.Errorf(
+			"leader %d lacks offsets %d to %d: highwater tiered diverged saves those up to %d", p.Leader, first, p.Offset-1, offset-1))
+	}
+	if offset >= p.Offset {
 		return nil
 	}
 	if files, cutting := r.cutFiles(); cutting { // rule 1 in standby_cut.go
 		_, err := files.Save(offset, func(record.Batch) bool { return true })
 		return err
 	}
-	worthSaving := doubted || newer || r.mayBeCommitted(log, offset)
+	worthSaving := uploaded || doubted || newer || r.mayBeCommitted(log, offset)
 	if !worthSaving {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // Remote answers questions about remote records. It never blocks: until it has an answer, the
@@ -25,6 +26,8 @@ type Remote interface {
 	// Prefix returns what a replica needs in order to skip the records in remote storage. It
 	// returns nil if the replica should copy them from the leader.
 	Prefix(q PrefixQuery) (*storage.Prefix, error)
+	// Findings returns what is known to be wrong with a replica's remote records.
+	Findings(r *Replica) tiered.Findings
 }
 
 // NoDownload in ReadRequest.Download says that the response has enough remote records.
@@ -100,6 +103,8 @@ func (noRemote) Prefix(q PrefixQuery) (_ *storage.Prefix, err error) {
 	}
 	return nil, err
 }
+
+func (noRemote) Findings(*Replica) tiered.Findings { return tiered.Findings{} }
 
 // Remote returns the way to remote storage. It is never nil.
 func (s *Set) Remote() Remote {

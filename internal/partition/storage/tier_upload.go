@@ -223,12 +223,28 @@ func (t Tier) keepProducers(base kafka.Offset) ([]logfile.SnapshotEntry, error) 
 	return entries, err
 }
 
+// CloseSegment returns the end of the segment that Check would take for an offset. If that is the
+// active segment, it is rolled first.
+func (t Tier) CloseSegment(from kafka.Offset, now time.Time) (kafka.Offset, error) {
+	v := t.log.view.Load()
+	if i := v.nextUpload(from); i < len(v.segments)-1 {
+		return v.segments[i+1].Base, nil
+	}
+	return t.log.Seal(now)
+}
+
+// DueEnd returns the end of the segments that DeleteUploaded would delete, or 0.
+func (t Tier) DueEnd(uploaded kafka.Offset, now time.Time) kafka.Offset {
+	_, end, _ := t.pastLocalRetention(min(t.log.hw.Load(), uploaded), now)
+	return end
+}
+
 // DeleteUploaded applies local retention. Remote storage must have all local records below
-// uploaded, as they were when the log had a revision. An active segment that is due is rolled, so
+// confirmed, as they were when the log had a revision. An active segment that is due is rolled, so
 // that it can be uploaded.
-func (t Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.Time) ([]DeletedSegment, error) {
+func (t Tier) DeleteUploaded(confirmed kafka.Offset, revision uint64, now time.Time) ([]DeletedSegment, error) {
 	l := t.log
-	due, end, roll := t.pastLocalRetention(min(uploaded, l.hw.Load()), now)
+	due, end, roll := t.pastLocalRetention(min(confirmed, l.hw.Load()), now)
 	if roll {
 		base, err := l.Seal(now)
 		if err = cmp.Or(err, l.Flush(base)); err != nil {
@@ -255,7 +271,7 @@ func (t Tier) DeleteUploaded(uploaded kafka.Offset, revision uint64, now time.Ti
 }
 
 // pastLocalRetention returns the closed segments below limit that may go, and where they end. A
-// full disk gives up the older half of them early.
+// full disk gives up the older half of the uploaded ones early.
 func (t Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []DeletedSegment, end kafka.Offset, roll bool) {
 	l := t.log
 	v, c, size := l.view.Load(), l.config.Load().Tier, l.Size()
@@ -266,7 +282,7 @@ func (t Tier) pastLocalRetention(limit kafka.Offset, now time.Time) (due []Delet
 			d.Reason = "local.retention.bytes"
 		case c.LocalTime >= 0 && age(s, now) > c.LocalTime:
 			d.Reason = "local.retention.ms"
-		case l.dir.space.Full() && 2*i < v.floor(limit):
+		case l.dir.space.Full() && 2*i < v.floor(max(limit, t.Uploaded())):
 			d.Reason = "the disk is full, and the segment is uploaded"
 		}
 		if d.Reason == "" || !c.Copies() {

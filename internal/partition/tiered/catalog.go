@@ -50,6 +50,8 @@ func (c *Catalog) Apply(r Record) {
 		if r.State == DeleteFinished {
 			delete(c.partitions, r.Partition.Key())
 		}
+	case r.ID == ForkID:
+		c.applyFork(&r)
 	case r.ID == SweepID:
 		if e := c.partitions[r.Partition.Key()]; e != nil {
 			for id, s := range e.segments { // any order
@@ -83,7 +85,7 @@ func (c *Catalog) add(s Segment) {
 }
 
 func (e *entries) update(s Segment, r *Record) {
-	if s.State == CopyFinished {
+	if s.State == CopyFinished && !e.isDuplicate(&s) {
 		for i, epoch := range s.Epochs {
 			e.deleted[epoch.Epoch] = max(e.deleted[epoch.Epoch], s.history().endOf(i))
 		}
@@ -148,13 +150,12 @@ func (c *Catalog) Forget(p Partition) {
 }
 
 // Holding returns a finished segment with a record at an offset, and that record's epoch. It takes
-// the highest epoch up to at.Epoch, and prefers a segment that ends early. It may return nil.
+// the highest epoch up to at.Epoch, and then the handiest segment. It may return nil.
 func (l *Listing) Holding(at kafka.OffsetAndEpoch) (best *Segment, epoch kafka.LeaderEpoch) {
 	for _, s := range l.Segments {
 		e, ok := s.history().At(at.Offset)
 		holds := ok && s.State == CopyFinished && s.Start <= at.Offset && e <= at.Epoch
-		endsEarlier := best != nil && e == epoch && s.Last < best.Last
-		if holds && (best == nil || e > epoch || endsEarlier) {
+		if holds && (best == nil || e > epoch || e == epoch && s.isHandier(best)) {
 			best, epoch = s, e
 		}
 	}

@@ -21,7 +21,9 @@ func (v *View) NewStart(m Marks, r Retention, pending, now int64) kafka.Offset {
 		needed = v.newestBytes(uploaded, r.Bytes-pending)
 	}
 	for _, p := range v.After(start) {
-		old := r.Millis >= 0 && p.MaxTimestamp < now-r.Millis
+		// The age of records without an entry is unknown. Their size can only add to the excess.
+		followsGap := p.From > start
+		old := !followsGap && r.Millis >= 0 && p.MaxTimestamp < now-r.Millis
 		retained := !old && p.End > needed
 		if p.End > min(uploaded, m.HighWatermark) || retained {
 			break
@@ -50,6 +52,34 @@ func (v *View) DeletedEnd() (deleted kafka.Offset) {
 		}
 	}
 	return deleted
+}
+
+// isDuplicate reports whether a finished segment goes out of turn, and others have all its records.
+// That happens to an upload that finished just as it was given up. Its deletion is no evidence that
+// the log starts above it.
+func (e *entries) isDuplicate(s *Segment) bool {
+	for _, end := range e.deleted { // any order
+		if end >= s.Start {
+			return false
+		}
+	}
+	others := &Listing{end: s.Last + 1}
+	for _, o := range e.segments { // any order: NewView sorts them
+		if o.ID != s.ID && o.Start <= s.Last && o.Last >= s.Start {
+			others.Segments = append(others.Segments, o)
+		}
+	}
+	return NewView(others, s.history(), nil).Covered(s.Start) > s.Last
+}
+
+// Gaps returns the ranges below the local start that the catalogue neither lists nor shows to be
+// deleted. Their spans have no segment.
+func (v *View) Gaps(m Marks) (gaps []Span) {
+	for from := v.Covered(v.afterDeleted(m)); from < m.LocalStart; {
+		end := v.HoleEnd(from, m)
+		gaps, from = append(gaps, Span{From: from, End: end}), v.Covered(end)
+	}
+	return gaps
 }
 
 // HoleEnd returns the first readable offset after one that is in neither tier.
@@ -81,7 +111,7 @@ func (v *View) Obsolete(start, localStart kafka.Offset, leader kafka.LeaderEpoch
 		// After an unclean election, a later leader may use the offsets below start again.
 		expired := s.Last < start && s.Epochs[len(s.Epochs)-1].Epoch <= leader
 		abandoned := s.State == CopyStarted && v.replaced(s, start, localStart)
-		if expired || s.State == DeleteStarted || abandoned {
+		if expired && !s.Kept() || s.State == DeleteStarted || abandoned {
 			out = append(out, s)
 		}
 	}
@@ -94,5 +124,5 @@ func (v *View) replaced(s *Segment, start, localStart kafka.Offset) bool {
 	p := v.History.spanOf(s)
 	from := max(p.From, start)
 	from = max(from, min(v.Covered(from), localStart)) // doomed segments there get no replacement
-	return p.Whole() && v.Uploaded(from) >= p.End
+	return p.Whole() && v.Uploaded(from) >= p.End && len(v.Unreadable(from, p.End)) == 0
 }

@@ -42,10 +42,10 @@ func NewView(l *Listing, h History, old *View) *View {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Span) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(b.End, a.End)) })
-	v := &View{Listing: l, History: h, Spans: outermost(all)}
+	v := &View{Listing: l, History: h, Spans: choose(all)}
 	v.lasting = v.Spans
 	if rest := slices.DeleteFunc(all, func(p Span) bool { return p.Doomed }); len(rest) < len(all) {
-		v.lasting = outermost(rest)
+		v.lasting = choose(rest)
 	}
 	return v
 }
@@ -108,10 +108,10 @@ func (v *View) Replacing(leads bool) []Span {
 	return v.lasting
 }
 
-// LastWhole returns the finished segment that ends last within the log, or nil.
+// LastWhole returns the finished segment that ends last within the log and isn't missing, or nil.
 func (v *View) LastWhole() (last *Segment) {
 	for _, s := range v.Segments {
-		if s.State == CopyFinished && v.History.spanOf(s).Whole() && (last == nil || s.Last > last.Last) {
+		if s.State == CopyFinished && !s.Missing && v.History.spanOf(s).Whole() && (last == nil || s.Last > last.Last) {
 			last = s
 		}
 	}

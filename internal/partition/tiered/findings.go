@@ -1,0 +1,61 @@
+package tiered
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Findings is what a broker knows to be wrong with the remote records of one replica.
+type Findings struct {
+	// NoCatalog is set if the broker can't read its partition of the catalogue.
+	NoCatalog bool `json:"noCatalog,omitempty"`
+	// Unlisted and Diverged are View.Gaps and Listing.Diverged. Only the leader reports them.
+	Unlisted Ranges `json:"unlisted,omitempty"`
+	Diverged Ranges `json:"diverged,omitempty"`
+	// The store lacks the records of OnlyLocal and Missing. This replica has only the former.
+	OnlyLocal Ranges `json:"onlyLocal,omitempty"`
+	Missing   Ranges `json:"missing,omitempty"`
+	// Unverified has local records about whose objects a working store gives no answer.
+	Unverified Ranges `json:"unverified,omitempty"`
+}
+
+// Any reports whether anything is wrong.
+func (f *Findings) Any() bool {
+	return f.NoCatalog || len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+}
+
+// Ranges are ascending ranges of offsets.
+type Ranges []Range
+
+// Range is a range of offsets.
+type Range struct {
+	First kafka.Offset `json:"first"`
+	Last  kafka.Offset `json:"last"`
+}
+
+// maxRanges keeps a response small.
+const maxRanges = 20
+
+// RangesOf joins the spans that touch. If there are many ranges, the last one includes the rest.
+func RangesOf(spans []Span) (out Ranges) {
+	for _, p := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int { return cmp.Compare(a.From, b.From) }) {
+		if n := len(out); n == maxRanges || n > 0 && p.From <= out[n-1].Last+1 {
+			out[n-1].Last = max(out[n-1].Last, p.End-1)
+		} else {
+			out = append(out, Range{p.From, p.End - 1})
+		}
+	}
+	return out
+}
+
+func (rs Ranges) String() string {
+	var texts []string
+	for _, r := range rs {
+		texts = append(texts, fmt.Sprintf("%d-%d", r.First, r.Last))
+	}
+	return strings.Join(texts, ", ")
+}

@@ -1,0 +1,111 @@
+package tiered
+
+// After an unclean election, finished segments may have committed records that the new leader
+// lacks. They are the remote counterpart of .diverged files, and stay until an operator releases
+// them. The log's epochs show which ones they are, but only until the log start has passed them.
+// So the leader writes it into the catalogue, before it applies retention.
+
+import (
+	"encoding/binary"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Fork says whether a segment has records that its partition has lost.
+type Fork struct {
+	State  ForkState
+	From   kafka.Offset      // the first of these records
+	Leader kafka.LeaderEpoch // the epoch of the leader that has judged it
+}
+
+// ForkState is stored in the catalogue.
+type ForkState uint8
+
+// The states of a Fork.
+const (
+	NotForked ForkState = iota
+	ForkKept
+	ForkReleased // the segment goes when the log start has passed it
+)
+
+// Kept reports whether a segment is exempt from retention.
+func (s *Segment) Kept() bool { return s.State == CopyFinished && s.Fork.State == ForkKept }
+
+// ForkID is the id in a record that sets the Fork of a segment. Like SweepID, Kafka ignores it.
+var ForkID = kafka.UUID([]byte("highwater: fork."))
+
+// forkNote is the custom metadata of such a record, in big-endian order.
+type forkNote struct {
+	Segment kafka.UUID
+	Fork    Fork
+}
+
+// ForkRecord returns the record that sets the Fork of a segment.
+func ForkRecord(s *Segment, f Fork) Segment {
+	note, _ := binary.Append(nil, binary.BigEndian, forkNote{s.ID, f}) // all fields have fixed sizes
+	return Segment{Partition: s.Partition, ID: ForkID, State: DeleteStarted, Custom: note}
+}
+
+// ReleaseRecord returns the record with which an operator gives up a kept segment.
+func ReleaseRecord(s *Segment) Segment {
+	return ForkRecord(s, Fork{ForkReleased, s.Fork.From, s.Fork.Leader})
+}
+
+// applyFork ignores a late record of an earlier leader, and one that would undo a release.
+func (c *Catalog) applyFork(r *Record) {
+	var note forkNote
+	if _, err := binary.Decode(r.Custom, binary.BigEndian, &note); err != nil || note.Fork.State > ForkReleased {
+		return
+	}
+	s := c.Segment(r.Partition, note.Segment)
+	if s == nil || !s.Fork.yieldsTo(note.Fork.Leader) {
+		return
+	}
+	changed := *s
+	changed.Fork = note.Fork
+	c.replace(&changed)
+}
+
+// NewForks returns copies of the segments whose Fork the leader of an epoch must change. A second
+// unclean election can bring records back, or lose more of them.
+func (v *View) NewForks(start kafka.Offset, leader kafka.LeaderEpoch) (out []Segment) {
+	for _, s := range v.Segments {
+		if !v.canJudge(s, start, leader) {
+			continue
+		}
+		p, wasForked := v.History.spanOf(s), s.Fork.State != NotForked
+		from := max(p.From, p.End, start)
+		switch changed := *s; {
+		case p.Whole() && wasForked:
+			changed.Fork = Fork{Leader: leader}
+			out = append(out, changed)
+		case !p.Whole() && (!wasForked || from < s.Fork.From):
+			changed.Fork = Fork{ForkKept, from, leader}
+			out = append(out, changed)
+		}
+	}
+	return out
+}
+
+// canJudge reports whether a leader knows if its log has the last record of a finished segment.
+func (v *View) canJudge(s *Segment, start kafka.Offset, leader kafka.LeaderEpoch) bool {
+	_, hasEpoch := v.History.At(s.Last)
+	known := s.Last >= start && (hasEpoch || s.Last >= v.History.End)
+	ofEarlierLeader := s.Epochs[len(s.Epochs)-1].Epoch < leader
+	return s.State == CopyFinished && known && ofEarlierLeader && s.Fork.yieldsTo(leader)
+}
+
+// yieldsTo reports whether the leader of an epoch may change f.
+func (f Fork) yieldsTo(leader kafka.LeaderEpoch) bool {
+	return leader > f.Leader || leader == f.Leader && f.State != ForkReleased
+}
+
+// Diverged returns the lost parts of the kept segments.
+func (l *Listing) Diverged() (out []Span) {
+	for _, s := range l.Segments {
+		if s.Kept() {
+			out = append(out, Span{s, s.Fork.From, s.Last + 1})
+		}
+	}
+	return out
+}
