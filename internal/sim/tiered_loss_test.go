@@ -15,10 +15,16 @@ import (
 )
 
 // TestTieredLoss adds a store that loses objects to the faults of TestTiered, and always has
-// unclean elections. Then it plays one of lossEndings.
+// unclean elections. One run in five then plays one of lossEndings.
 func TestTieredLoss(t *testing.T) {
-	sweep(t, 16, playTiered(OperationsConfig{}, (*tiering).stormWithLoss), "objects lost", "lost records given up", "diverged segments kept",
+	sweep(t, 40, playTiered(OperationsConfig{}, (*tiering).stormWithLoss), "objects lost", "lost records given up", "diverged segments kept",
 		"uploaded segment again, because the store has lost its records")
+}
+
+func TestTieredLossEndings(t *testing.T) {
+	for _, ending := range lossEndings {
+		checkSeed(t, tieredEnding(ending), 1)
+	}
 }
 
 var lossEndings = []func(*tiering){
@@ -28,9 +34,13 @@ var lossEndings = []func(*tiering){
 
 func (m *tiering) stormWithLoss() {
 	m.unclean = true
-	m.storm(m.loseSome, m.loseSome, m.elect)
+	m.set("local.retention.bytes", 600*m.rand.IntN(4))
+	m.producePlain(12) // so that a short storm has something to lose
+	m.stormOf(20, m.loseSome, m.loseSome, m.loseSome, m.elect)
 	m.heal()
-	lossEndings[m.Seed%uint64(len(lossEndings))](m)
+	if m.Seed%5 == 0 {
+		lossEndings[m.Seed%uint64(len(lossEndings))](m)
+	}
 }
 
 // loseSome loses a segment, usually one whose records a broker still has.

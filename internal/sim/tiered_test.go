@@ -205,7 +205,9 @@ func (m *tiering) producePlain(count int) *storage.Log {
 }
 
 // storm runs with most of the usual events, and with more.
-func (m *tiering) storm(more ...func(*raftNode)) {
+func (m *tiering) storm(more ...func(*raftNode)) { m.stormOf(60, more...) }
+
+func (m *tiering) stormOf(count int, more ...func(*raftNode)) {
 	either := func(key string, values ...int) func(*raftNode) {
 		return func(*raftNode) { m.set(key, values[m.rand.IntN(len(values))]) }
 	}
@@ -222,8 +224,8 @@ func (m *tiering) storm(more ...func(*raftNode)) {
 			m.doom(n, 60)
 		}
 	}
-	m.After(m.upTo(40*time.Second), m.failController)
-	for range 60 {
+	m.After(m.upTo(time.Duration(count)*2*time.Second/3), m.failController)
+	for range count {
 		m.sleep(m.upTo(1200 * time.Millisecond))
 		m.revive()
 		event, n := events[m.rand.IntN(len(events))], m.anyBroker()
