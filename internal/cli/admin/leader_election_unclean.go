@@ -151,6 +151,22 @@ func (u *uncleanElection) report(tp kafka.TopicPartition) {
 	}
 	loss := u.query.Loss(before, replicas, u.leader(tp))
 	u.e.Errorf("%v: broker %d leads now.\n  %s", tp, loss.Leader, strings.Join(loss.Lines(), "\n  "))
+	if u.isTiered(tp) {
+		u.e.Errorf("  The topic is tiered. Lost records that were uploaded stay in remote storage, and highwater tiered diverged saves them.")
+	}
+}
+
+// isTiered reports whether a partition is known to use remote storage.
+func (u *uncleanElection) isTiered(tp kafka.TopicPartition) bool {
+	if _, hasCatalog := u.partitions[kafka.TopicPartition{Topic: kafka.RemoteLogMetadata}]; !hasCatalog {
+		return false
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: tp.Topic, ConfigNames: []string{"remote.storage.enable"}}}
+	resp, err := u.links.Admin.AnyWithin("describeConfigs", uncleanPatience, req)
+	return err == nil && slices.ContainsFunc(resp.(*kmsg.DescribeConfigsResponse).Resources, func(r kmsg.DescribeConfigsResponseResource) bool {
+		return len(r.Configs) == 1 && r.Configs[0].Value != nil && *r.Configs[0].Value == "true"
+	})
 }
 
 // run sends the questions of a task until it is done.

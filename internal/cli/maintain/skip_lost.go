@@ -97,7 +97,7 @@ func skipLostCommand(m *maintenance) error {
 		return len(left) == 0, err
 	})
 	if err == nil {
-		m.Env.Println("Done. Readers now go on after these offsets.")
+		m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
 	}
 	return err
 }

@@ -54,7 +54,7 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 		switch {
 		case d.Lost:
 			lines = append(lines, fmt.Sprintf("%s are lost: this broker's copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
-				subject, d.Why, d.SkipCommand(d.Partition)))
+				subject, d.Why, d.SkipCommand(d.Partition))+AfterSkip(d.Partition.Topic))
 		case d.Missing:
 			lines = append(lines, subject+" are missing on this broker. "+x.wayOut(d))
 		case d.Skipped:

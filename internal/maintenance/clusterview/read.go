@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // Reader reads views. It is not safe for concurrent use.
@@ -207,6 +208,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 		return NeedsACL("Describe", err)
 	}
 	r.Dirs, r.Sizes, r.backlogs = dirs.Dirs, map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]balance.Backlog{}
+	r.remote = map[kafka.TopicPartition]tiered.Findings{}
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)
 	var open, free int64
@@ -225,6 +227,9 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 				}
 				if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
 					r.backlogs[key] = *backlog
+				}
+				if f := new(tiered.Findings); extension.RemoteFindings.GetJSON(&p.UnknownTags, f) {
+					r.remote[key] = *f
 				}
 			}
 		}

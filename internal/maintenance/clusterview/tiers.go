@@ -111,9 +111,10 @@ func (v *View) TierLines() (lines []string) {
 	return lines
 }
 
-// TierNotices names stalled uploads, and settings with which the catalogue forgets segments.
+// TierNotices names remote records that are at risk, stalled uploads, and settings with which the
+// catalogue forgets segments.
 func (v *View) TierNotices() []Notice {
-	var all notices
+	all := v.remoteNotices()
 	var stalled, harmful []string
 	for _, key := range client.SortedPartitions(v.Tiers) {
 		if v.Tiers[key].Stalled {

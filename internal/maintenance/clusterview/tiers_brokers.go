@@ -67,6 +67,8 @@ func (s Reader) failingReads(v *View, id kafka.BrokerID) (names []string) {
 			names = append(names, name+" (timed out)")
 		case kerr.ReplicaNotAvailable.Code:
 			names = append(names, name+" (waiting for "+catalogTopic+")")
+		case kerr.KafkaStorageError.Code:
+			names = append(names, name+" (probably not in "+catalogTopic+")")
 		case 0:
 			if p.Offset != start && s.unlisted(v.Reports[id], key, start) {
 				names = append(names, name+" (probably not in "+catalogTopic+")")

@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // tieredView has a-0 with 1000 bytes. Its leader reports the backlog, unless that is nil.
@@ -63,6 +64,38 @@ func TestMovesCountOnlyTheBacklog(t *testing.T) {
 		v := tieredView(&balance.Backlog{Bytes: 70, Only: only}, "a", "")
 		if got := v.BytesLeft(safety.Move{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{1, 2, 4}}); got != want {
 			t.Errorf("got %d, want %d", got, want)
+		}
+	}
+}
+
+func TestRemoteFindings(t *testing.T) {
+	offsets := tiered.Ranges{{First: 50, Last: 99}}
+	f := func(found tiered.Findings, title, names string) {
+		t.Helper()
+		v := tieredView(nil, "a", "")
+		v.Index[kafka.TopicPartition{Topic: catalogTopic}] = 0
+		v.Reports[1].remote = map[kafka.TopicPartition]tiered.Findings{{Topic: "a"}: found}
+		if got := v.TierNotices(); len(got) != 1 || !strings.Contains(got[0].Title, title) || strings.Join(got[0].Names, " ") != names || got[0].Suspicion {
+			t.Errorf("got %+v", got)
+		}
+	}
+	const replica = "a-0 on broker 1 (offsets 50-99)"
+	f(tiered.Findings{NoCatalog: true}, "can't be read", "a-0")
+	f(tiered.Findings{Unlisted: offsets}, "doesn't list", replica)
+	f(tiered.Findings{OnlyLocal: offsets}, "still has", replica)
+	f(tiered.Findings{Missing: offsets}, "neither", replica)
+	f(tiered.Findings{Unverified: offsets}, "fails to confirm", replica)
+	f(tiered.Findings{Diverged: offsets}, "leader lacks", replica)
+}
+
+func TestMoveKeepsTheLastCopy(t *testing.T) {
+	v := laggingView()
+	v.Reports[1].remote = map[kafka.TopicPartition]tiered.Findings{{Topic: "a"}: {OnlyLocal: tiered.Ranges{{}}}}
+	v.merge()
+	for stays, want := range map[kafka.BrokerID]bool{1: false, 2: true} {
+		got := v.Reassign([]safety.Move{{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{stays}}})
+		if got.Has(safety.LastCopy) != want {
+			t.Errorf("with only broker %d: %+v", stays, got.Reasons)
 		}
 	}
 }

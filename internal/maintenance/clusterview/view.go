@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quota/admission"
 )
 
@@ -56,6 +57,7 @@ type Report struct {
 	safeguards safeguard.Status
 	overloads  []admission.Overload
 	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
+	remote     map[kafka.TopicPartition]tiered.Findings // only those with a finding
 }
 
 // Partition returns the state of a partition, if it exists.
@@ -159,6 +161,7 @@ func (v *View) merge() {
 		if r := v.Reports[p.Leader]; r != nil {
 			p.Skipped = r.backlogs[k].Skipped(p.Size)
 		}
+		p.LastCopies = v.lastCopies(p)
 		v.Partitions, v.Index[k] = append(v.Partitions, p), i
 	}
 	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.

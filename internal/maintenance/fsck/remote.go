@@ -39,6 +39,13 @@ type remoteCheck struct {
 	*Check
 	parts  map[int32]*catalogPart
 	counts Remote
+	flawed []flawedSegment
+}
+
+// flawedSegment is a finished segment that this node can't read.
+type flawedSegment struct {
+	*tiered.Segment
+	found findings
 }
 
 const maybeStale = "if another broker has run since this one stopped, the catalogue here may be outdated: repeat the check with --force while this broker runs, and trust what two runs report. "
@@ -123,7 +130,71 @@ func (k *remoteCheck) run(ctx context.Context) (*Remote, error) {
 	if err != nil {
 		return nil, fmt.Errorf("examine the remote store: %w", err)
 	}
+	k.reportFlawed(count)
+	k.reportDiverged(count)
+	for _, d := range k.dirs {
+		for _, p := range d.checks {
+			k.reportGaps(p, count)
+		}
+	}
 	return &k.counts, nil
+}
+
+// reportFlawed has only a note for a segment whose records a broker has uploaded again.
+func (k *remoteCheck) reportFlawed(count int32) {
+	partOf := func(s flawedSegment) *catalogPart { return k.parts[tiered.CatalogPartition(s.Partition, count)] }
+	for _, s := range k.flawed {
+		if part := partOf(s); part != nil {
+			part.SetMissing(s.Partition, s.ID, true)
+		}
+	}
+	for _, s := range k.flawed {
+		if part := partOf(s); part != nil && part.List(s.Partition).Replaces(s.Segment) {
+			k.findings.add(Note, "remote storage", "remote-replaced", "may fail the fetches that need it.",
+				"the segment with the offsets %d to %d of %v can't be read, but other segments have its records", s.Start, s.Last, s.Partition).Highwater = "reads the others."
+		} else {
+			k.findings.list = append(k.findings.list, s.found.list...)
+		}
+	}
+}
+
+func (k *remoteCheck) reportDiverged(count int32) {
+	for n := range count {
+		part := k.parts[n]
+		if part == nil {
+			continue
+		}
+		for _, p := range part.Partitions() {
+			if lost := part.List(p).Diverged(); len(lost) > 0 {
+				f := k.findings.add(Warning, "remote storage", "remote-diverged", "deletes them in time.", "it has records that %v has lost, at the offsets %v", p, tiered.RangesOf(lost))
+				f.Highwater, f.WayOut = "keeps them.", "save and release them with highwater tiered diverged."
+			}
+		}
+	}
+}
+
+// reportGaps names the records of a log that are neither on this disk nor in the catalogue.
+func (k *remoteCheck) reportGaps(p *partition, count int32) {
+	if count == 0 || !p.tiered || p.dir.Kind != logfile.Current || p.forecast.Stray || len(p.segments) == 0 || len(p.epochs) == 0 {
+		return
+	}
+	topic := k.image.Topic(p.dir.Partition.Topic)
+	if topic == nil {
+		return
+	}
+	id := tiered.Partition{Topic: topic.Name, TopicID: topic.ID, Index: p.dir.Partition.Partition}
+	part, h := k.parts[tiered.CatalogPartition(id, count)], tiered.History{End: p.forecast.EndOffset}
+	if !part.whole() {
+		return
+	}
+	for _, e := range p.epochs {
+		h.Epochs = append(h.Epochs, tiered.Epoch(e))
+	}
+	marks := tiered.Marks{Start: max(p.forecast.StartOffset, h.Epochs[0].Start), LocalStart: p.segments[0].base}
+	if gaps := tiered.NewView(part.List(id), h, nil).Gaps(marks); len(gaps) > 0 {
+		k.findings.add(Error, p.path, "remote-gap", "can't serve them.", "the offsets %v are neither on this disk nor in the catalogue", tiered.RangesOf(gaps)).
+			WayOut = maybeStale + "Delete no objects. Write the entries again with highwater tiered rebuild."
+	}
 }
 
 func (c *catalogPart) segments() (all []*tiered.Segment) {
@@ -166,7 +237,7 @@ func (k *remoteCheck) adviseUnlisted(o *tiered.Segment, count int32) string {
 		return s.State == tiered.CopyFinished && s.Start <= o.Start && o.Start <= s.Last
 	})
 	if !covered && k.image.TopicByID(o.Partition.TopicID) != nil {
-		return fmt.Sprintf("Keep it: its topic exists, and no listed segment has offset %d, so it may be the only copy.", o.Start)
+		return fmt.Sprintf("Keep it: its topic exists, and no listed segment has offset %d, so it may be the only copy. highwater tiered rebuild writes lost entries again.", o.Start)
 	}
 	return "Delete it only if no other cluster uses this prefix, and " + catalogTopic + " has never lost records."
 }
@@ -182,8 +253,10 @@ func (k *remoteCheck) examine(ctx context.Context, segments []*tiered.Segment, s
 		wg.Go(func() { found[i], errs[i] = k.examineOne(ctx, s, sizes) })
 	}
 	wg.Wait()
-	for _, f := range found {
-		k.findings.list = append(k.findings.list, f.list...)
+	for i, f := range found {
+		if len(f.list) > 0 {
+			k.flawed = append(k.flawed, flawedSegment{segments[i], f})
+		}
 	}
 	k.counts.Segments += len(segments)
 	return cmp.Or(errs...)
@@ -203,7 +276,7 @@ func (k *remoteCheck) examineOne(ctx context.Context, s *tiered.Segment, sizes m
 		} else if !has {
 			found.add(Error, key, "remote-missing", does, "the object is missing, but the catalogue lists it for the offsets %d to %d of %v", s.Start, s.Last, s.Partition).
 				WayOut = maybeStale + fmt.Sprintf("Look for it in the bucket, key.prefix or directory that broker %d used. ", s.Broker) +
-				"Otherwise check the bucket's lifecycle rules, and restore the object from a version or a backup."
+				"A replica that still has the records uploads them again before it drops them. Otherwise check the bucket's lifecycle rules, and restore the object from a version or a backup."
 		}
 	}
 	if len(keys) == 0 || found.has(Error) {

@@ -60,6 +60,9 @@ type Partition struct {
 	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
 	// ELR, each broker can have a default of its own.
 	NextMinISR int
+	// LastCopies are the replicas that have records which remote storage has lost. Other replicas
+	// may have dropped those, although they are in sync.
+	LastCopies []kafka.BrokerID
 }
 
 // SetMinISR sets MinISR and NextMinISR from the value that each broker uses for the topic.

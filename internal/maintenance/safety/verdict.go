@@ -38,6 +38,7 @@ const (
 	NoWrites   Kind = "no-writes"  // a partition stops accepting writes with acks=all
 	Stuck      Kind = "stuck"      // a move would not end
 	NoSpace    Kind = "no-space"   // a broker's disks are too small
+	LastCopy   Kind = "last-copy"  // a move deletes records that remote storage has lost
 )
 
 // Risk is the harm that the failure of one more node would do.
@@ -107,6 +108,11 @@ func (t *trial) checkPartition(i int) {
 		noWrites(p, "")
 	case c.service(end) < was:
 		noWrites(end, " when its move ends")
+	}
+	if t.moved[i] && len(p.LastCopies) > 0 {
+		for _, id := range without(p.LastCopies, p.Target()) {
+			t.refuseFor(p.ID, LastCopy, "would leave broker %d, which has records that remote storage lacks; wait until it has uploaded them again", id)
+		}
 	}
 	switch {
 	case !t.moved[i] || !end.Moving():

@@ -7,6 +7,7 @@ package tiered
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -86,4 +87,17 @@ func (v *View) Unreadable(from, end kafka.Offset) (out []Span) {
 		}
 	}
 	return out
+}
+
+// Replaces reports whether other finished segments, which aren't missing, have all records of s.
+func (l *Listing) Replaces(s *Segment) bool { return replaces(slices.Values(l.Segments), s, false) }
+
+func replaces(all iter.Seq[*Segment], s *Segment, evenIfMissing bool) bool {
+	others := &Listing{end: s.Last + 1}
+	for o := range all {
+		if o.ID != s.ID && o.Start <= s.Last && o.Last >= s.Start && (evenIfMissing || !o.Missing) {
+			others.Segments = append(others.Segments, o)
+		}
+	}
+	return NewView(others, s.history(), nil).Covered(max(s.Start, s.Epochs[0].Start)) > s.Last
 }

@@ -4,6 +4,7 @@ package tiered
 // once it lies below that. So no reader can be promised a record that is being deleted.
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -63,13 +64,7 @@ func (e *entries) isDuplicate(s *Segment) bool {
 			return false
 		}
 	}
-	others := &Listing{end: s.Last + 1}
-	for _, o := range e.segments { // any order: NewView sorts them
-		if o.ID != s.ID && o.Start <= s.Last && o.Last >= s.Start {
-			others.Segments = append(others.Segments, o)
-		}
-	}
-	return NewView(others, s.history(), nil).Covered(s.Start) > s.Last
+	return replaces(maps.Values(e.segments), s, true) // any order
 }
 
 // Gaps returns the ranges below the local start that the catalogue neither lists nor shows to be

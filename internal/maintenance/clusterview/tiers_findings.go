@@ -1,0 +1,90 @@
+package clusterview
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+func tieredCommand(verb string) string {
+	return "`highwater tiered " + verb + " --bootstrap-server … --config FILE`"
+}
+
+// remoteNotices describes what the brokers have found wrong with their remote records.
+func (v *View) remoteNotices() (all notices) {
+	all.add(v.withoutCatalog(), "Tiered partitions whose part of "+catalogTopic+" can't be read",
+		"Their uploads and their retention wait, and a broker that restarts can't serve their remote records. Bring that part back first; the brokers' logs name it. "+
+			"If it has lost records, then run "+tieredCommand("rebuild")+".")
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unlisted }), "Remote records that "+catalogTopic+" doesn't list",
+		"Consumers, searches by time and retention.ms stop there. Delete no objects. Write the entries again with "+tieredCommand("rebuild")+".")
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.OnlyLocal }), "Uploaded records that the store lacks, and a broker still has",
+		"The broker keeps them, and uploads them again. If this stays, its log has the reason. "+
+			"Check the bucket's lifecycle rules, and that all brokers have the same bucket or shared directory, key.prefix and key pairs.")
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Missing }), "Uploaded records that a broker finds neither in the store nor on its disk",
+		"Consumers stop there, unless another replica uploads them again. highwater fsck --config FILE --remote names the objects. Restore them from a version or a backup.")
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
+		"The broker keeps these and all later records on its disk. Its log has the store's error. Test the permissions with highwater config check --remote FILE.")
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
+		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. Save them, and then release them, with "+tieredCommand("diverged")+".")
+	var offline []string
+	for _, p := range v.Partitions {
+		if p.Leader == kafka.NoBroker && v.tiered(p.ID.Topic) {
+			offline = append(offline, p.ID.String())
+		}
+	}
+	all.add(offline, "Offline partitions that are tiered",
+		"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
+	return all
+}
+
+// remoteRanges names the replicas with one kind of finding.
+func (v *View) remoteRanges(kind func(tiered.Findings) tiered.Ranges) (names []string) {
+	for _, p := range v.Partitions {
+		for _, id := range p.Replicas {
+			if offsets := kind(v.remoteFindings(p, id)); len(offsets) > 0 {
+				names = append(names, fmt.Sprintf("%v on broker %d (offsets %v)", p.ID, id, offsets))
+			}
+		}
+	}
+	return names
+}
+
+func (v *View) remoteFindings(p safety.Partition, id kafka.BrokerID) tiered.Findings {
+	if r := v.Reports[id]; r != nil {
+		return r.remote[KeyOf(p.ID)]
+	}
+	return tiered.Findings{}
+}
+
+func (v *View) withoutCatalog() (names []string) {
+	if !v.hasCatalog() { // TryTiers explains that
+		return nil
+	}
+	for _, p := range v.Partitions {
+		if slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return v.remoteFindings(p, id).NoCatalog }) {
+			names = append(names, p.ID.String())
+		}
+	}
+	return names
+}
+
+// lastCopies returns safety.Partition.LastCopies.
+func (v *View) lastCopies(p safety.Partition) (ids []kafka.BrokerID) {
+	for _, id := range p.Replicas {
+		if len(v.remoteFindings(p, id).OnlyLocal) > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// AfterSkip returns what must follow highwater skip-lost for a topic, or "".
+func AfterSkip(topic string) string {
+	if topic != catalogTopic {
+		return ""
+	}
+	return " The dropped records are entries of remote segments, so write those again with " + tieredCommand("rebuild") + "."
+}

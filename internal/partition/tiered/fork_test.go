@@ -1,0 +1,37 @@
+package tiered
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+func TestForks(t *testing.T) {
+	var c Catalog
+	upload(&c, 0, 20, 0, CopyFinished)
+	upload(&c, 20, 40, 0, CopyFinished)
+	upload(&c, 40, 50, 9, CopyFinished) // of a later leader
+	lead := func(want string, epochs ...Epoch) {
+		t.Helper()
+		own := epochs[len(epochs)-1]
+		for _, s := range NewView(c.List(Partition{}), History{epochs, own.Start}, nil).NewForks(0, own.Epoch) {
+			c.Apply(Record{Segment: ForkRecord(&s, s.Fork)})
+		}
+		if got := RangesOf(c.List(Partition{}).Diverged()).String(); got != want {
+			t.Errorf("kept %q, want %q", got, want)
+		}
+	}
+	lead("", Epoch{1, 40}) // it has lost its older epochs
+	lead("25-39", Epoch{}, Epoch{2, 25})
+	lead("25-39", Epoch{}, Epoch{1, 40}) // it doesn't know that it was replaced
+	lead("5-39", Epoch{}, Epoch{3, 5})
+	lead("", Epoch{}, Epoch{4, 40})
+	lead("25-39", Epoch{}, Epoch{5, 25})
+	s := c.Segment(Partition{}, kafka.UUID{20, 40})
+	c.Apply(Record{Segment: ReleaseRecord(s)})
+	late := ForkRecord(s, s.Fork)
+	for ; len(late.Custom) > 0; late.Custom = late.Custom[:len(late.Custom)-1] {
+		c.Apply(Record{Segment: late})
+	}
+	lead("", Epoch{}, Epoch{6, 25})
+}
