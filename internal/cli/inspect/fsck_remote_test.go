@@ -42,6 +42,7 @@ func TestFsckRemote(t *testing.T) {
 	advice("Otherwise restore the objects", 1, "remote/"+listed, put("x"))
 	advice("copy the file from a replica", 1, "1/data/modes-0/leader-epoch-checkpoint", put("0\n1\nx y\n"))
 	advice("repeat the check on the brokers", 1, "1/data/__remote_log_metadata-0/partition.metadata", put("x"))
+	advice("Write the entries again", 1, "1/data/modes-0/leader-epoch-checkpoint", put("0\n1\n99 0\n")) // no entry has this epoch
 	starts := "0\n5\n"
 	for _, n := range "01234" {
 		starts += "__remote_log_metadata " + string(n) + " 1\n"

@@ -93,7 +93,7 @@ func TestMoveKeepsTheLastCopy(t *testing.T) {
 	v.Reports[1].remote = map[kafka.TopicPartition]tiered.Findings{{Topic: "a"}: {OnlyLocal: tiered.Ranges{{}}}}
 	v.merge()
 	for stays, want := range map[kafka.BrokerID]bool{1: false, 2: true} {
-		got := v.Reassign([]safety.Move{{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{stays}}})
+		got := safety.Reassign(&v.Cluster, []safety.Move{{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{stays}}})
 		if got.Has(safety.LastCopy) != want {
 			t.Errorf("with only broker %d: %+v", stays, got.Reasons)
 		}

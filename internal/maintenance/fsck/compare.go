@@ -305,8 +305,11 @@ func (p *partition) finish() {
 		p.forecast.EndOffset = p.kafkasEnd
 	}
 	p.forecast.StartOffset = max(p.logStart, 0)
-	if len(p.segments) > 0 && !p.tiered {
-		p.forecast.StartOffset = max(p.segments[0].base, p.logStart)
+	if len(p.segments) > 0 {
+		p.localStart = p.segments[0].base
+	}
+	if !p.tiered {
+		p.forecast.StartOffset = max(p.localStart, p.logStart)
 	}
 	for _, o := range p.snapshots[min(w.snapshot, len(p.snapshots)):] {
 		if o > end {

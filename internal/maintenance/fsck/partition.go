@@ -49,6 +49,8 @@ type partition struct {
 
 	// tiered is set if the log may start below its first segment.
 	tiered bool
+	// localStart is the base offset of the first segment, or 0. It outlasts segments.
+	localStart kafka.Offset
 
 	// eachBatch, if set, is called for each batch that will be in the log after Kafka's next start.
 	eachBatch func(record.Batch)

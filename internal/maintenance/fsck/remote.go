@@ -131,7 +131,6 @@ func (k *remoteCheck) run(ctx context.Context) (*Remote, error) {
 		return nil, fmt.Errorf("examine the remote store: %w", err)
 	}
 	k.reportFlawed(count)
-	k.reportDiverged(count)
 	for _, d := range k.dirs {
 		for _, p := range d.checks {
 			k.reportGaps(p, count)
@@ -158,24 +157,9 @@ func (k *remoteCheck) reportFlawed(count int32) {
 	}
 }
 
-func (k *remoteCheck) reportDiverged(count int32) {
-	for n := range count {
-		part := k.parts[n]
-		if part == nil {
-			continue
-		}
-		for _, p := range part.Partitions() {
-			if lost := part.List(p).Diverged(); len(lost) > 0 {
-				f := k.findings.add(Warning, "remote storage", "remote-diverged", "deletes them in time.", "it has records that %v has lost, at the offsets %v", p, tiered.RangesOf(lost))
-				f.Highwater, f.WayOut = "keeps them.", "save and release them with highwater tiered diverged."
-			}
-		}
-	}
-}
-
 // reportGaps names the records of a log that are neither on this disk nor in the catalogue.
 func (k *remoteCheck) reportGaps(p *partition, count int32) {
-	if count == 0 || !p.tiered || p.dir.Kind != logfile.Current || p.forecast.Stray || len(p.segments) == 0 || len(p.epochs) == 0 {
+	if count == 0 || !p.tiered || p.dir.Kind != logfile.Current || p.forecast.Stray || len(p.epochs) == 0 {
 		return
 	}
 	topic := k.image.Topic(p.dir.Partition.Topic)
@@ -190,7 +174,7 @@ func (k *remoteCheck) reportGaps(p *partition, count int32) {
 	for _, e := range p.epochs {
 		h.Epochs = append(h.Epochs, tiered.Epoch(e))
 	}
-	marks := tiered.Marks{Start: max(p.forecast.StartOffset, h.Epochs[0].Start), LocalStart: p.segments[0].base}
+	marks := tiered.Marks{Start: max(p.forecast.StartOffset, h.Epochs[0].Start), LocalStart: p.localStart}
 	if gaps := tiered.NewView(part.List(id), h, nil).Gaps(marks); len(gaps) > 0 {
 		k.findings.add(Error, p.path, "remote-gap", "can't serve them.", "the offsets %v are neither on this disk nor in the catalogue", tiered.RangesOf(gaps)).
 			WayOut = maybeStale + "Delete no objects. Write the entries again with highwater tiered rebuild."
@@ -276,7 +260,7 @@ func (k *remoteCheck) examineOne(ctx context.Context, s *tiered.Segment, sizes m
 		} else if !has {
 			found.add(Error, key, "remote-missing", does, "the object is missing, but the catalogue lists it for the offsets %d to %d of %v", s.Start, s.Last, s.Partition).
 				WayOut = maybeStale + fmt.Sprintf("Look for it in the bucket, key.prefix or directory that broker %d used. ", s.Broker) +
-				"A replica that still has the records uploads them again before it drops them. Otherwise check the bucket's lifecycle rules, and restore the object from a version or a backup."
+				"Otherwise check the bucket's lifecycle rules, and restore the object from a version or a backup."
 		}
 	}
 	if len(keys) == 0 || found.has(Error) {
