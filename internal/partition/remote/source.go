@@ -139,7 +139,7 @@ func (c *cursor) check(b record.Batch) error {
 		return nil
 	}
 	// Another epoch is a flipped bit, or the uploader's history was wrong, which a local scan
-	// tolerates. Either way the records are intact, and readers get them with the catalogue's epoch.
+	// tolerates. Either way the records are intact, and readers get the catalogue's epoch.
 	if b.PartitionLeaderEpoch() != want {
 		b.SetPartitionLeaderEpoch(want)
 	}

@@ -24,8 +24,8 @@ type Segment struct {
 	// Doomed is set if a sweep was announced after the upload began. The segment can be read, but
 	// may go at any moment.
 	Doomed bool
-	// Missing is set if this broker's store lacks the objects, or they can't be used. No record says
-	// that: see Catalog.SetMissing.
+	// Missing is set if this broker's store lacks the objects, or they can't be used. No record
+	// says that: see Catalog.SetMissing.
 	Missing bool
 	Fork    Fork
 }
