@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -45,6 +46,10 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	if extension.AcceptLoss.IsSet(&req.UnknownTags) {
 		b.acceptLosses(r, &req)
+		return nil
+	}
+	if q := (tiered.Resume{}); extension.ResumeTiered.GetJSON(&req.UnknownTags, &q) {
+		b.resumeTiered(r, q)
 		return nil
 	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
@@ -117,5 +122,16 @@ func (b *Broker) acceptLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsReque
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	extension.AcceptLoss.SetJSON(&resp.UnknownTags, accepted)
+	respond(r, resp)
+}
+
+// resumeTiered handles the request of highwater tiered resume.
+func (b *Broker) resumeTiered(r *rpc.Request, q tiered.Resume) {
+	answer := tiered.Resumption{Error: "the user needs the operation Alter on the cluster"}
+	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
+		answer = b.Replicas().Resume(r.Received, q)
+	}
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	extension.ResumeTiered.SetJSON(&resp.UnknownTags, answer)
 	respond(r, resp)
 }

@@ -160,7 +160,7 @@ var packages = []row{
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/partition/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved"},
+	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/partition/storeconf internal/partition/remote"},
 	{"internal/cli/serve", live, "internal/partition/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzi internal/node/container internal/quorum/salvage internal/transport/cut internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},

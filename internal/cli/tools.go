@@ -103,6 +103,10 @@ func tasks() []task {
 			{Name: "skip-lost", Summary: "let readers go on past records that no replica has", Run: maintain.RunSkipLost, Own: true},
 			{Name: "recover-records", Summary: "get lost records back from .diverged and .aside files", Run: maintain.RunRecoverRecords, Own: true},
 			{Name: "rewind-groups", Summary: "take groups back to their last commits before a loss", Run: maintain.RunRewindGroups, Own: true},
+			{Name: "tiered", Summary: "recover tiered topics from their bucket (preview)", Run: maintain.RunTiered, Own: true, Commands: []Command{
+				{"rebuild", "write the catalogue's lost entries again"},
+				{"resume", "let a partition without logs go on after its uploads"},
+			}},
 			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
 		}},

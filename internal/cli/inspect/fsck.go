@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/fsck"
 	"github.com/highwater/highwater/internal/partition/aiven"
@@ -195,14 +194,7 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 
 // fsckStore returns the remote store of a node, or nil if it has none.
 func fsckStore(file string) (*aiven.Store, error) {
-	p, err := tool.LoadProperties(file)
-	if err != nil {
-		return nil, err
-	}
-	if unresolved := p.ResolveAll(tool.Providers); len(unresolved) > 0 {
-		return nil, unresolved[0]
-	}
-	cfg, err := config.NewBroker(p)
+	cfg, err := tool.LoadBroker(file)
 	if err != nil {
 		return nil, err
 	}

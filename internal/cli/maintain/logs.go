@@ -1,11 +1,15 @@
 package maintain
 
-// This file has what recover-records and rewind-groups share.
+// This file has what recover-records, rewind-groups and tiered share.
 
 import (
 	"cmp"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/saved"
@@ -47,4 +51,22 @@ func (m *maintenance) logsOf(partitions ...kafka.TopicPartition) (map[kafka.Topi
 		logs[tp] = &saved.Log{Start: starts[tp].Offset, LastStable: stable[tp].Offset, End: ends[tp].Offset, Fetch: m.Admin.NewFetcher(tp).Fetch}
 	}
 	return logs, nil
+}
+
+func (m *maintenance) configsOf(topic string) (map[string]string, error) {
+	req, values := kmsg.NewPtrDescribeConfigsRequest(), map[string]string{}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
+	resp, err := m.Admin.Any("describeConfigs", req)
+	if err != nil {
+		return nil, err
+	}
+	for _, resource := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		if err := client.CodeError(resource.ErrorCode, resource.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, c := range resource.Configs {
+			values[c.Name] = tool.OrNull(c.Value)
+		}
+	}
+	return values, nil
 }

@@ -66,24 +66,6 @@ func (r *recoverer) describe(topic string) (*topicFacts, error) {
 	return t, nil
 }
 
-func (r *recoverer) configsOf(topic string) (map[string]string, error) {
-	req, values := kmsg.NewPtrDescribeConfigsRequest(), map[string]string{}
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
-	resp, err := r.Admin.Any("describeConfigs", req)
-	if err != nil {
-		return nil, err
-	}
-	for _, resource := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		if err := client.CodeError(resource.ErrorCode, resource.ErrorMessage); err != nil {
-			return nil, err
-		}
-		for _, c := range resource.Configs {
-			values[c.Name] = tool.OrNull(c.Value)
-		}
-	}
-	return values, nil
-}
-
 // delivery has the chosen records of one topic, and the topic that gets them.
 type delivery struct {
 	from, to       string

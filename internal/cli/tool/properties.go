@@ -86,6 +86,18 @@ func LoadProperties(path string) (*config.Properties, error) {
 	return p, client.ConfigException(err)
 }
 
+// LoadBroker reads a node's file, with the values of its config providers.
+func LoadBroker(path string) (*config.Broker, error) {
+	p, err := LoadProperties(path)
+	if err != nil {
+		return nil, err
+	}
+	if unresolved := p.ResolveAll(Providers); len(unresolved) > 0 {
+		return nil, unresolved[0]
+	}
+	return config.NewBroker(p)
+}
+
 // KeepKafkaDirs lets a node keep using the log directories that Kafka created for it. Kafka reads
 // every file as ISO 8859-1, so if log.dirs contains an umlaut in UTF-8, Kafka's data is in a
 // directory with a different name. KeepKafkaDirs selects that directory if it is formatted and the

@@ -34,6 +34,7 @@ var (
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)
 	AcceptLoss      = field("AlterReplicaLogDirs", 18585)
+	ResumeTiered    = field("AlterReplicaLogDirs", 18586)
 	Undelete        = field("AlterPartitionReassignments", 18584)
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)

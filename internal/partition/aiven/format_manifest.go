@@ -49,7 +49,7 @@ type encryption struct {
 	AAD     []byte `json:"aad"`
 }
 
-// description repeats the catalogue's entry in the manifest. It is only written.
+// description repeats the catalogue's entry in the manifest.
 type description struct {
 	ID struct {
 		Partition struct {

@@ -123,13 +123,17 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 }
 
 func (r *Replica) appendOwnLocked(now time.Time, epoch kafka.LeaderEpoch, batch record.Batch) error {
-	check := r.Log().Config().Validation(r.partition, record.Coordinator, time.UnixMilli(batch.MaxTimestamp()))
+	return appendOwn(r.Log(), now, epoch, batch)
+}
+
+func appendOwn(log *storage.Log, now time.Time, epoch kafka.LeaderEpoch, batch record.Batch) error {
+	check := log.Config().Validation(log.Partition(), record.Coordinator, time.UnixMilli(batch.MaxTimestamp()))
 	v, err := record.Validate(batch, &check)
 	if err != nil {
 		return err
 	}
 	defer v.Release()
-	_, err = r.Log().AppendAsLeader(v, storage.LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Coordinator})
+	_, err = log.AppendAsLeader(v, storage.LeaderAppend{Now: now, LeaderEpoch: epoch, Origin: record.Coordinator})
 	return err
 }
 

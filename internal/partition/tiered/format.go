@@ -57,7 +57,7 @@ func Decode(value []byte) (r Record, _ error) {
 			r.Epochs = append(r.Epochs, Epoch{kafka.LeaderEpoch(e.LeaderEpoch), e.Offset})
 		}
 		slices.SortFunc(r.Epochs, func(a, b Epoch) int { return cmp.Compare(a.Epoch, b.Epoch) })
-		return r, r.checkNew()
+		return r, r.CheckNew()
 	case *schema.RemoteLogSegmentMetadataUpdateRecord:
 		p := x.RemoteLogSegmentID.TopicIDPartition
 		r.Segment = Segment{
@@ -80,7 +80,8 @@ func Decode(value []byte) (r Record, _ error) {
 	return r, fmt.Errorf("a record of type %d doesn't belong in the catalogue", x.Info().ID)
 }
 
-func (s *Segment) checkNew() error {
+// CheckNew checks the fields of a segment whose upload begins.
+func (s *Segment) CheckNew() error {
 	switch {
 	case s.State != CopyStarted:
 		return fmt.Errorf("a new segment has the state %d", s.State)

@@ -1,0 +1,310 @@
+package maintain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/aiven"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/partition/storeconf"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
+)
+
+const aboutTiered = `Recovers tiered topics from the bucket. Both commands show their plan first, and delete nothing.
+
+  highwater tiered rebuild --bootstrap-server HOST:PORT --config server.properties
+      Writes the lost entries of the catalogue, __remote_log_metadata, again from the manifests in the bucket.
+  highwater tiered resume --bootstrap-server HOST:PORT --config server.properties --offsets all
+      Lets partitions whose replicas have all lost their logs go on after their uploaded records.
+
+The user needs Describe and DescribeConfigs on the topics, and Read on the catalogue.
+rebuild also needs Write on the catalogue, and resume needs Alter on the cluster.
+The exit status is 1 if something is left for you to decide or to repair, and 2 for an error.
+`
+
+// RunTiered implements highwater tiered.
+func RunTiered(e *tool.Env) int { return runMaintenance(e, tieredCommand) }
+
+// tieredTool has what rebuild and resume know of the cluster and the bucket.
+type tieredTool struct {
+	*maintenance
+	topic     string // or "" for all
+	partition int32  // or -1 for all
+	leftOut   []kafka.UUID
+
+	store   *aiven.Store
+	reader  *remote.Inspector
+	stored  map[kafka.UUID]*aiven.Stored
+	topics  map[kafka.TopicID]kmsg.MetadataResponseTopic
+	running map[int32]bool // by broker
+
+	catalog      tiered.Catalog
+	catalogParts int32
+	deleted      map[kafka.UUID]bool // also the segments whose first record is lost
+}
+
+func tieredCommand(m *maintenance) error {
+	file := m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
+	topic := m.Value("topic", "name", "Only this topic.")
+	partition := m.Value("partition", "number", "Only this partition of the topic.")
+	leaveOut := m.Value("leave-out", "id,…", "Segments without an entry that must not get one, by the ids in their keys.")
+	offsets := m.Value("offsets", "all|none|first-last", "For resume: the uploaded records that consumers should get. A range needs --partition.")
+	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
+	m.yes = m.Flag("yes", "Don't ask for confirmation.")
+	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
+	if err := m.parseArgs(aboutTiered); err != nil {
+		return err
+	}
+	t := &tieredTool{maintenance: m, deleted: map[kafka.UUID]bool{}}
+	if err := t.parseScope(topic, partition, leaveOut); err != nil {
+		return err
+	}
+	run := t.rebuild
+	switch verb := strings.Join(m.Rest, " "); {
+	case verb == "resume":
+		r, err := newResumer(t, offsets, epoch)
+		if err != nil {
+			return err
+		}
+		run = r.run
+	case verb != "rebuild":
+		return errors.New("name one of the commands rebuild and resume; --help explains them")
+	case m.Has(offsets) || m.Has(epoch):
+		return errors.New("--offsets and --leader-epoch are only for resume")
+	}
+	if err := t.openStore(file); err != nil {
+		return err
+	}
+	defer t.store.Close()
+	if err := t.survey(); err != nil {
+		return err
+	}
+	return run()
+}
+
+func (t *tieredTool) parseScope(topic, partition, leaveOut *tool.Option) (err error) {
+	if t.topic, err = t.Get(topic); err != nil {
+		return err
+	}
+	if t.partition, err = t.number(partition); err != nil || t.partition >= 0 && t.topic == "" {
+		return errors.New("name a partition by its topic and its number, as with --topic clicks --partition 0")
+	}
+	for _, word := range strings.Fields(strings.ReplaceAll(strings.Join(t.All(leaveOut), " "), ",", " ")) {
+		id, err := kafka.ParseUUID(word)
+		if err != nil {
+			return fmt.Errorf("--leave-out takes ids of segments, which have 22 characters, and not %q", word)
+		}
+		t.leftOut = append(t.leftOut, id)
+	}
+	return nil
+}
+
+// number returns -1 if the option is absent.
+func (t *tieredTool) number(o *tool.Option) (int32, error) {
+	text, err := t.Get(o)
+	if err != nil || !t.Has(o) {
+		return -1, err
+	}
+	n, err := strconv.ParseUint(text, 10, 31)
+	return int32(n), err
+}
+
+func (t *tieredTool) openStore(file *tool.Option) error {
+	wrongFile := errors.New("give --config the file of a broker that has remote.log.storage.system.enable=true")
+	name, err := t.Get(file)
+	if err != nil || name == "" {
+		return wrongFile
+	}
+	broker, err := tool.LoadBroker(name)
+	if err != nil {
+		return fmt.Errorf("read --config: %w", err)
+	}
+	if t.store, err = storeconf.OpenObjects(broker); t.store == nil {
+		return cmp.Or(err, wrongFile)
+	}
+	t.reader = remote.NewInspector(t.store)
+	return nil
+}
+
+// survey reads the bucket before the catalogue. So an upload that begins meanwhile doesn't look
+// like one that has lost its entry.
+func (t *tieredTool) survey() (err error) {
+	if err := t.connect(); err != nil {
+		return err
+	}
+	if t.stored, err = t.store.Inventory(t.Env.Context); err != nil {
+		return err
+	}
+	if err := t.readMetadata(); err != nil {
+		return err
+	}
+	if found := t.named(t.topic); t.topic != "" && int32(len(found.Partitions)) <= max(t.partition, 0) {
+		return fmt.Errorf("the topic %q doesn't exist, lacks that partition, or is hidden from this user", t.topic)
+	}
+	return t.readCatalog()
+}
+
+func (t *tieredTool) readMetadata() error {
+	m, err := t.Admin.AllTopics()
+	if err != nil {
+		return err
+	}
+	t.topics, t.running = map[kafka.TopicID]kmsg.MetadataResponseTopic{}, map[int32]bool{}
+	for _, topic := range m.Topics {
+		if topic.Topic != nil {
+			slices.SortFunc(topic.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+			t.topics[topic.TopicID] = topic
+		}
+	}
+	for _, b := range m.Brokers {
+		t.running[b.NodeID] = true
+	}
+	return nil
+}
+
+func (t *tieredTool) named(name string) (none kmsg.MetadataResponseTopic) {
+	for _, topic := range t.topics { // at most one matches
+		if *topic.Topic == name {
+			return topic
+		}
+	}
+	return none
+}
+
+func (t *tieredTool) readCatalog() error {
+	var parts []kafka.TopicPartition
+	var elections []string
+	for _, p := range t.named(kafka.RemoteLogMetadata).Partitions {
+		parts = append(parts, kafka.TopicPartition{Topic: kafka.RemoteLogMetadata, Partition: p.Partition})
+		if p.Leader < 0 {
+			elections = append(elections, fmt.Sprintf("highwater leader-election $CONNECT --election-type unclean --topic %s --partition %d", kafka.RemoteLogMetadata, p.Partition))
+		}
+	}
+	if t.catalogParts = int32(len(parts)); parts == nil {
+		return fmt.Errorf("%s doesn't exist, or is hidden from this user; the brokers create it once enough of them run", kafka.RemoteLogMetadata)
+	}
+	if elections != nil {
+		t.Env.Println("Partitions of the catalogue have no leader. Start their brokers. If their disks are lost, let them start empty:")
+		t.Env.Println("  " + strings.Join(elections, "\n  "))
+		return tool.Exit(1)
+	}
+	logs, err := t.logsOf(parts...)
+	for _, tp := range client.SortedPartitions(logs) {
+		if err := logs[tp].EachCommitted(0, t.replay); err != nil {
+			return fmt.Errorf("read %v: %w; highwater doctor says whether it is damaged", tp, err)
+		}
+	}
+	return err
+}
+
+// replay skips invalid records, as brokers do.
+func (t *tieredTool) replay(b record.Batch) bool {
+	for rec, err := range b.All() {
+		if err != nil || b.Control() {
+			break
+		}
+		if r, err := tiered.Decode(rec.Value); err == nil {
+			t.catalog.Apply(r)
+			if r.State >= tiered.DeleteStarted && t.stored[r.ID] != nil {
+				t.deleted[r.ID] = true
+			}
+		}
+	}
+	return true
+}
+
+// tieredPartition is a partition of a tiered topic.
+type tieredPartition struct {
+	tiered.Partition
+	state    kmsg.MetadataResponseTopicPartition
+	unlisted []*aiven.Stored // complete, and neither finished nor deleted in the catalogue
+}
+
+func (p *tieredPartition) name() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Index}
+}
+
+// partitions returns the chosen partitions that have segments in the bucket. foreign counts the
+// segments without an entry whose topic is gone or isn't tiered, by the name in their keys.
+func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]int, _ error) {
+	isTiered, err := t.tieredTopics()
+	if err != nil {
+		return nil, nil, err
+	}
+	byKey, foreign := map[kafka.TopicIDPartition]*tieredPartition{}, map[string]int{}
+	for _, f := range t.stored { // any order: sorted below
+		id, topic := f.Partition, t.topics[f.Partition.TopicID]
+		if topic.Topic != nil {
+			id.Topic = *topic.Topic // undelete may have renamed it
+		}
+		if t.topic != "" && id.Topic != t.topic || t.partition >= 0 && id.Index != t.partition {
+			continue
+		}
+		if !isTiered[id.TopicID] || int(id.Index) >= len(topic.Partitions) {
+			if t.lacksEntry(f) {
+				foreign[fmt.Sprintf("%s-%v", f.Partition.Topic, id.TopicID)]++
+			}
+			continue
+		}
+		p := byKey[id.Key()]
+		if p == nil {
+			p = &tieredPartition{Partition: id, state: topic.Partitions[id.Index]}
+			byKey[id.Key()], all = p, append(all, p)
+		}
+		if t.lacksEntry(f) {
+			p.unlisted = append(p.unlisted, f)
+		}
+	}
+	slices.SortFunc(all, func(a, b *tieredPartition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
+	})
+	return all, foreign, nil
+}
+
+func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {
+	entry := t.catalog.Segment(f.Partition, f.ID)
+	unfinished := entry == nil || entry.State == tiered.CopyStarted && !entry.Doomed
+	return unfinished && f.Complete() && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
+}
+
+// tieredTopics reads the configs of the chosen topics that have segments in the bucket.
+func (t *tieredTool) tieredTopics() (map[kafka.TopicID]bool, error) {
+	isTiered := map[kafka.TopicID]bool{}
+	for _, f := range t.stored { // any order
+		id := f.Partition.TopicID
+		name := t.topics[id].Topic
+		if _, asked := isTiered[id]; asked || name == nil || t.topic != "" && *name != t.topic {
+			continue
+		}
+		configs, err := t.configsOf(*name)
+		if err != nil {
+			return nil, fmt.Errorf("describe the configs of topic %s: %w", *name, err)
+		}
+		isTiered[id] = configs["remote.storage.enable"] == "true"
+	}
+	return isTiered, nil
+}
+
+// offsetRanges joins spans, as in "0-99, 150-199".
+func offsetRanges(spans []tiered.Span) string {
+	slices.SortFunc(spans, func(a, b tiered.Span) int { return cmp.Compare(a.From, b.From) })
+	var ranges []string
+	for i := 0; i < len(spans); {
+		from, end := spans[i].From, spans[i].End
+		for ; i < len(spans) && spans[i].From <= end; i++ {
+			end = max(end, spans[i].End)
+		}
+		ranges = append(ranges, fmt.Sprintf("%d-%d", from, end-1))
+	}
+	return strings.Join(ranges, ", ")
+}

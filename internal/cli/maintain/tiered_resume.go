@@ -1,0 +1,298 @@
+package maintain
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+// resumeTimeout is how long one partition may take. The value is a guess.
+const resumeTimeout = 2 * time.Minute
+
+// resumer is highwater tiered resume.
+type resumer struct {
+	*tieredTool
+	offsets     string // as given, or ""
+	first, last kafka.Offset
+	epoch       kafka.LeaderEpoch // or -1
+
+	steps     []resumeStep
+	obstacles []string
+}
+
+// resumeStep is the plan for one partition.
+type resumeStep struct {
+	*tieredPartition
+	broker int32
+	at     tiered.ResumePoint
+	notes  []string
+}
+
+// obstacle is why one partition can't go on. The others still can.
+type obstacle string
+
+func (o obstacle) Error() string { return string(o) }
+
+func obstaclef(format string, args ...any) error { return obstacle(fmt.Sprintf(format, args...)) }
+
+func newResumer(t *tieredTool, offsets, epoch *tool.Option) (*resumer, error) {
+	n, err := t.number(epoch)
+	if err != nil {
+		return nil, errors.New("--leader-epoch takes one number from the plan")
+	}
+	r := &resumer{tieredTool: t, epoch: kafka.LeaderEpoch(n)}
+	if r.offsets, err = t.Get(offsets); err == nil && r.hasRange() {
+		r.first, r.last, err = t.parseOffsets(offsets)
+	}
+	if err != nil {
+		return nil, errors.New("--offsets takes all, none, or the first and the last offset, such as 1300-1999")
+	}
+	if t.partition < 0 && (r.hasRange() || r.epoch >= 0) {
+		return nil, errors.New("a range of offsets and --leader-epoch need --topic and --partition")
+	}
+	return r, nil
+}
+
+func (r *resumer) hasRange() bool {
+	return r.offsets != "" && r.offsets != "all" && r.offsets != "none"
+}
+
+func (r *resumer) run() error {
+	partitions, _, err := r.partitions()
+	if err != nil {
+		return err
+	}
+	for _, p := range partitions {
+		if err := r.plan(p); errors.As(err, new(obstacle)) {
+			r.obstacles = append(r.obstacles, fmt.Sprintf("%v: %v", p.Partition, err))
+		} else if err != nil {
+			return fmt.Errorf("%v: %w", p.Partition, err)
+		}
+	}
+	if err := r.showPlan(); err != nil {
+		return err
+	}
+	for _, s := range r.steps {
+		if err := r.carryOut(s); err != nil {
+			r.resume = "The command can be repeated."
+			return fmt.Errorf("%v: %w", s.Partition, err)
+		}
+	}
+	if r.obstacles != nil {
+		return tool.Exit(1)
+	}
+	return nil
+}
+
+func (r *resumer) showPlan() error {
+	for _, s := range r.steps {
+		r.Env.Printf("Plan for %v:\n", s.Partition)
+		r.printList(s.notes)
+	}
+	r.section("These partitions can't go on yet:", r.obstacles)
+	switch {
+	case r.steps == nil && r.obstacles == nil:
+		r.Env.Println("No partition with segments in the bucket has lost all its logs. Nothing was changed.")
+	case r.steps != nil && r.offsets == "":
+		r.Env.Println("The bucket doesn't show whether records were deleted or truncated on purpose after the last upload.")
+		r.Env.Println("Nothing was changed. Choose the records with --offsets all, --offsets none, or --offsets FIRST-LAST.")
+		return tool.Exit(1)
+	case r.steps != nil:
+		return r.confirm()
+	}
+	return nil
+}
+
+func (r *resumer) plan(p *tieredPartition) error {
+	s := resumeStep{tieredPartition: p, broker: p.state.Leader}
+	deleted, lost, err := r.examineReplicas(&s)
+	if err != nil || !lost {
+		return err
+	}
+	log, err := r.chooseLog(p, deleted)
+	if log == nil {
+		return err
+	}
+	if s.at, err = r.choosePoint(log, max(log.Start, deleted)); err != nil {
+		return err
+	}
+	notes, err := r.describe(log, s.at)
+	s.notes = append(notes, s.notes...)
+	r.steps = append(r.steps, s)
+	return err
+}
+
+// examineReplicas reports whether no replica has a record, and chooses the one that will lead. Empty
+// logs may still know that the records below an offset were deleted.
+func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost bool, _ error) {
+	if s.broker >= 0 {
+		logs, err := r.logsOf(s.name())
+		if err != nil {
+			return 0, false, err
+		}
+		log := logs[s.name()]
+		if log.Start < log.End && r.partition >= 0 {
+			return 0, false, obstaclef("it has a leader with the offsets %d-%d, which this command doesn't replace", log.Start, log.End-1)
+		}
+		return log.Start, log.Start == log.End, nil
+	}
+	for _, id := range s.state.Replicas {
+		a, err := r.ask(id, s.tieredPartition, nil)
+		switch {
+		case err != nil:
+			s.notes = append(s.notes, fmt.Sprintf("Broker %d may still have the log, and would then lose less (%v).", id, err))
+		case a.Start < a.End:
+			return 0, false, obstaclef("broker %d still has the offsets %d-%d; hold an unclean election, or stop that broker to go on without them", id, a.Start, a.End-1)
+		case s.broker < 0:
+			s.broker = id
+		}
+		deleted = max(deleted, a.Start)
+	}
+	if s.broker < 0 {
+		return 0, false, obstaclef("none of its brokers can take it. %s", s.notes[0])
+	}
+	return deleted, true, nil
+}
+
+// chooseLog returns nil if a leader's empty log has rightly passed all uploads.
+func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.UploadedLog, error) {
+	var pending rebuildPlan
+	if err := r.planRebuild(&pending, p); err != nil {
+		return nil, err
+	}
+	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil {
+		return nil, obstacle("the catalogue lacks some of its segments; run highwater tiered rebuild first, or name them with --leave-out")
+	}
+	var failed error
+	stored := func(s *tiered.Segment) bool {
+		if f := r.stored[s.ID]; f != nil {
+			return f.Complete()
+		}
+		err := r.store.Verify(r.Env.Context, s) // it may have another prefix
+		if err != nil && !errors.Is(err, tiered.ErrMissing) {
+			failed = err
+		}
+		return err == nil
+	}
+	logs, err := r.catalog.List(p.Partition).UploadedLogs(stored, func(s *tiered.Segment) (tiered.History, error) { return r.reader.History(r.Env.Context, s) })
+	if err := errors.Join(err, failed); err != nil {
+		return nil, err
+	}
+	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
+	var choices string
+	for i, l := range logs {
+		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && len(logs) == 1 {
+			return &logs[i], nil
+		}
+		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, moment(l.Tip.EventTime))
+	}
+	switch {
+	case len(logs) > 0:
+		return nil, obstaclef("choose one of the bucket's histories. After an unclean election, the highest epoch is normally right:%s", choices)
+	case p.state.Leader < 0:
+		return nil, obstacle("none of its records is in the bucket; an unclean election starts it empty")
+	}
+	return nil, nil
+}
+
+func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tiered.ResumePoint, error) {
+	at := tiered.ResumePoint{Start: start, Last: log.Tip.Last}
+	switch {
+	case r.hasRange() && (r.first < at.Start || r.last > at.Last):
+		return at, obstaclef("--offsets must lie within %d-%d; the other records were deleted, or never uploaded", at.Start, at.Last)
+	case r.hasRange():
+		at.Start, at.Last = r.first, r.last
+	case r.offsets == "none":
+		at.Start = at.Last + 1
+	}
+	at.LastEpoch, _ = log.History.At(at.Last)
+	return at, nil
+}
+
+func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (lines []string, _ error) {
+	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	if at.Start <= at.Last {
+		say("Serve the offsets %d-%d from the bucket. The last upload was at %s.", at.Start, at.Last, moment(log.Tip.EventTime))
+	}
+	say("The first lost offset is %d. New records will reuse the offsets from there on.", at.Last+1)
+	if dropped := log.DroppedFrom(); 0 <= dropped && dropped <= at.Last {
+		say("A later leader has gone on without the records from offset %d on. This brings them back.", dropped)
+	}
+	if at.Start > 0 {
+		say("The records below offset %d count as deleted. The leader will remove what the bucket still has of them.", at.Start)
+	}
+	if holes := log.Gaps(tiered.Marks{Start: at.Start, LocalStart: at.Last + 1}); holes != nil {
+		say("The bucket lacks the offsets %s. Consumers will stop there.", offsetRanges(holes))
+	}
+	open, err := r.reader.OpenAfter(r.Env.Context, log.View, at.Last)
+	for _, p := range open {
+		say("Abort the transaction of producer %d that began at offset %d. It may have committed in other partitions.", p.ProducerID, p.TxnFirstOffset)
+	}
+	return lines, err
+}
+
+// carryOut returns when the partition's leader has the uploaded records. If an empty replica wins
+// the election, that one gets the order next.
+func (r *resumer) carryOut(s resumeStep) error {
+	return r.poll(func(waited time.Duration) (bool, error) {
+		if waited > resumeTimeout {
+			return false, fmt.Errorf("broker %d has not become its leader in time; run highwater doctor", s.broker)
+		}
+		all, err := r.Admin.DescribeTopic(s.Topic)
+		i := slices.IndexFunc(all, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == s.Index })
+		if err != nil || i < 0 {
+			return false, err
+		}
+		s.state = all[i]
+		leads := s.state.Leader >= 0
+		if leads {
+			s.broker = s.state.Leader
+		}
+		switch a, err := r.ask(s.broker, s.tieredPartition, &s.at); {
+		case err != nil:
+			return false, fmt.Errorf("broker %d: %w", s.broker, err)
+		case a.Done && leads:
+			r.Env.Printf("%v: broker %d leads, and goes on at offset %d.\n", s.Partition, s.broker, s.at.Last+1)
+			return true, nil
+		case a.Done && !slices.Contains(s.state.OfflineReplicas, s.broker):
+			return false, r.elect(s.tieredPartition)
+		}
+		return false, nil
+	})
+}
+
+// elect holds an unclean election. The next metadata shows its result.
+func (r *resumer) elect(p *tieredPartition) error {
+	const unclean = 1
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.ElectionType, req.Topics = unclean, []kmsg.ElectLeadersRequestTopic{{Topic: p.Topic, Partitions: []int32{p.Index}}}
+	_, err := r.Admin.Controller("electLeaders", req)
+	return err
+}
+
+// ask asks a broker about its replica. With a point, the replica is to go on after that.
+func (r *resumer) ask(broker int32, p *tieredPartition, after *tiered.ResumePoint) (a tiered.Resumption, _ error) {
+	if !r.running[broker] && broker != p.state.Leader {
+		return a, errors.New("it isn't running")
+	}
+	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	extension.ResumeTiered.SetJSON(&req.UnknownTags, tiered.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after})
+	resp, err := r.Admin.Broker("alterReplicaLogDirs", broker, r.Admin.Timeout, req)
+	switch {
+	case err != nil:
+		return a, err
+	case !extension.ResumeTiered.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &a):
+		return a, errors.New("it runs Kafka or an older release")
+	case a.Error != "":
+		return a, errors.New(a.Error)
+	}
+	return a, nil
+}

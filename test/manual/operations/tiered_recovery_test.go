@@ -1,0 +1,49 @@
+//go:build integration
+
+package operations
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+)
+
+// TestTieredRecoveryGuides loses the disk with the catalogue, and then the one with the topic.
+func TestTieredRecoveryGuides(t *testing.T) {
+	c := newCluster(t)
+	_, properties := startGuideBucket(t, objstoretest.S3Options{})
+	c.add(firstController, properties[0])
+	c.add(1, properties...)
+	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.add(2, properties...)
+	c.create("clicks", "2", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
+	client := c.client()
+	for range 45 {
+		c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
+	}
+	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	loseDisk := func(id int) {
+		c.stop(id)
+		c.on(id)
+		c.run("rm -r /var/lib/highwater/data")
+		c.format(id)
+		c.start(id)
+		c.settle()
+	}
+
+	loseDisk(1)
+	page := c.page("operations/tiered-storage-rebuild")
+	page.Await("--dry-run", fails, shows("no leader"))
+	page.Await("leader-election", shows("Successfully"))
+	c.settle()
+	page.Once("tiered rebuild", shows("Wrote"))
+	page.Once("console-consumer", shows("Offset:0"))
+
+	loseDisk(2)
+	page = c.page("operations/tiered-storage-resume")
+	page.Await("tiered resume", fails, shows("first lost offset is 40"))
+	page.Once("--offsets all", shows("leads"))
+	page.Await("get-offsets", shows(":40"))
+}

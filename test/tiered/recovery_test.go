@@ -1,0 +1,154 @@
+//go:build integration
+
+package tiered
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// transact writes a transaction, and returns the offsets of its records.
+func (c *cluster) transact(topic string, count int, end kgo.TransactionEndTry) (offsets []int64) {
+	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.TransactionalID("writer"), kgo.TransactionTimeout(wait.Patience),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))
+	must(c.t, err)
+	defer p.Close()
+	must(c.t, p.BeginTransaction())
+	for range count {
+		r := &kgo.Record{Topic: topic, Value: value(c.ends[topic])}
+		must(c.t, p.ProduceSync(c.t.Context(), r).FirstErr())
+		offsets, c.ends[topic] = append(offsets, r.Offset), r.Offset+1
+	}
+	must(c.t, p.EndTransaction(c.t.Context(), end))
+	c.ends[topic]++
+	return offsets
+}
+
+// consume checks that a consumer from the start gets these offsets first, with their records.
+func (c *cluster) consume(topic string, level kgo.IsolationLevel, want ...[]int64) {
+	c.t.Helper()
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level))
+	must(c.t, err)
+	defer consumer.Close()
+	ctx, cancel := context.WithTimeout(c.t.Context(), wait.Patience)
+	defer cancel()
+	for left := slices.Concat(want...); len(left) > 0; {
+		for _, r := range consumer.PollRecords(ctx, len(left)).Records() {
+			if r.Offset != left[0] || !bytes.Equal(r.Value, value(r.Offset)) {
+				c.t.Fatalf("got offset %d, and not the record at %d", r.Offset, left[0])
+			}
+			left = left[1:]
+		}
+		must(c.t, ctx.Err())
+	}
+}
+
+func (c *cluster) awaitTiered(want string, args ...string) {
+	c.t.Helper()
+	c.awaitOutput(want, "tiered", append(args, "--yes", "--config", c.Nodes[0].Config(), "--bootstrap-server", strings.Join(c.Addrs(), ","))...)
+}
+
+// remove removes files from the log directories of all nodes.
+func (c *cluster) remove(pattern string) {
+	for _, n := range c.Nodes {
+		names, _ := filepath.Glob(filepath.Join(n.Data(), pattern))
+		for _, name := range names {
+			must(c.t, os.RemoveAll(name))
+		}
+	}
+}
+
+// TestRebuiltCatalog removes a catalogue with uploads of Kafka and of Highwater. Both then read it.
+func TestRebuiltCatalog(t *testing.T) {
+	t.Parallel()
+	c := newMixedCluster(t, 1)
+	var committed []int64
+	for _, software := range []peer.Software{peer.Kafka, peer.Highwater} {
+		n := c.assign(0, software)
+		c.setMode(n, true, true)
+		c.Start()
+		c.create("a", 1<<20, 1)
+		c.transact("a", perSegment+2, kgo.TryAbort)
+		written := c.transact("a", 2*perSegment, kgo.TryCommit)
+		committed = append(committed, written...)
+		c.awaitRemote(n, "a", written[0])
+		c.Stop()
+	}
+	c.remove("__remote_log_metadata-*")
+	c.Start()
+	c.awaitTiered("Wrote the entries", "rebuild")
+	c.awaitTiered("There is no entry to write", "rebuild")
+	c.consume("a", kgo.ReadCommitted(), committed)
+	c.Stop()
+	c.Start(c.assign(0, peer.Kafka))
+	c.consume("a", kgo.ReadCommitted(), committed)
+}
+
+// TestResumedPartition replaces the only log directory of each of three brokers.
+func TestResumedPartition(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, peer.Options{Properties: peer.TieredInDir(t.TempDir(), 3)})
+	c.Start()
+	c.create("a", 1<<20, 1, 2, 3)
+	aborted := c.transact("a", perSegment+2, kgo.TryAbort)
+	committed := c.transact("a", perSegment+2, kgo.TryCommit)
+	torn := c.transact("a", perSegment+2, kgo.TryCommit)[:6] // the rest is in the active segment
+	c.awaitRemote(c.Nodes[0], "a", torn[5])
+	c.Stop()
+	c.replaceLogDirs()
+	c.Start()
+
+	wait.Until(t, "leaders of the catalogue", c.followElections)
+	c.awaitTiered("run highwater tiered rebuild first", "resume", "--offsets", "all")
+	c.awaitTiered("Wrote the entries of 3 segments", "rebuild")
+	c.awaitTiered("that began at offset 26", "resume")
+	c.awaitTiered("goes on at offset 32", "resume", "--offsets", "all")
+	c.ends["a"] = 33
+	later := []int64{c.write("a", 1)}
+	c.consume("a", kgo.ReadUncommitted(), aborted, committed, torn, later)
+	c.consume("a", kgo.ReadCommitted(), committed, later)
+
+	c.awaitOutput("Isr: 1,", "topics", "--describe", "--topic", "a", "--bootstrap-server", c.Nodes[0].Addr())
+	c.Stop(c.Nodes[0])
+	c.consume("a", kgo.ReadCommitted(), committed, later)
+}
+
+// followElections holds the elections that rebuild asks for, and reports whether it has a plan.
+func (c *cluster) followElections() bool {
+	server := "--bootstrap-server=" + c.Nodes[0].Addr()
+	out, _ := peer.Tool(peer.Highwater, "tiered", "rebuild", "--dry-run", "--config", c.Nodes[0].Config(), server).CombinedOutput()
+	for line := range strings.Lines(string(out)) {
+		if _, args, ok := strings.Cut(line, "leader-election $CONNECT"); ok {
+			_ = peer.Tool(peer.Highwater, "leader-election", append(strings.Fields(args), server)...).Run() // the next round tells
+		}
+	}
+	return bytes.Contains(out, []byte("Plan:"))
+}
+
+// replaceLogDirs gives each node an empty log directory. The old one keeps only the metadata.
+func (c *cluster) replaceLogDirs() {
+	for _, pattern := range []string{"a-0", "__remote_log_metadata-*", "__transaction_state-*", "*checkpoint", ".kafka_cleanshutdown"} {
+		c.remove(pattern)
+	}
+	for _, n := range c.Nodes {
+		old, err := os.ReadFile(n.Config())
+		must(c.t, err)
+		must(c.t, os.WriteFile(n.Config(), fmt.Appendf(old, "\nmetadata.log.dir=%s\nlog.dirs=%[1]s-new\n", n.Data()), 0o644))
+		meta, err := os.ReadFile(n.Data() + "/meta.properties")
+		must(c.t, err)
+		must(c.t, os.Mkdir(n.Data()+"-new", 0o755))
+		must(c.t, os.WriteFile(n.Data()+"-new/meta.properties", regexp.MustCompile(`directory.id=.*`).ReplaceAll(meta, nil), 0o644))
+	}
+}
