@@ -20,17 +20,30 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-const aboutTiered = `Recovers tiered topics from the bucket. Both commands show their plan first, and delete nothing.
+const aboutTiered = `Recovers tiered topics from the bucket. Each command shows its plan first.
+
+  highwater tiered COMMAND --bootstrap-server HOST:PORT --config server.properties
+
+  rebuild   writes the lost entries of the catalogue again
+  resume    lets partitions that have lost all their logs go on after their uploaded records
+`
+
+const tieredExitStatus = "The exit status is 1 if something is left for you to decide or to repair, and 2 for an error.\n"
+
+var tieredHelps = map[string]string{
+	"rebuild": `Writes the lost entries of the catalogue, __remote_log_metadata, again from the manifests in the bucket. It deletes nothing.
 
   highwater tiered rebuild --bootstrap-server HOST:PORT --config server.properties
-      Writes the lost entries of the catalogue, __remote_log_metadata, again from the manifests in the bucket.
-  highwater tiered resume --bootstrap-server HOST:PORT --config server.properties --offsets all
-      Lets partitions whose replicas have all lost their logs go on after their uploaded records.
 
-The user needs Describe and DescribeConfigs on the topics, and Read on the catalogue.
-rebuild also needs Write on the catalogue, and resume needs Alter on the cluster.
-The exit status is 1 if something is left for you to decide or to repair, and 2 for an error.
-`
+The user needs Describe and DescribeConfigs on the topics, and Read and Write on the catalogue.
+`,
+	"resume": `Lets partitions whose replicas have all lost their logs go on after their uploaded records. It aborts the transactions that are open there.
+
+  highwater tiered resume --bootstrap-server HOST:PORT --config server.properties --offsets all
+
+The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_metadata, and Alter on the cluster.
+`,
+}
 
 // RunTiered implements highwater tiered.
 func RunTiered(e *tool.Env) int { return runMaintenance(e, tieredCommand) }
@@ -62,7 +75,11 @@ func tieredCommand(m *maintenance) error {
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
-	if err := m.parseArgs(aboutTiered); err != nil {
+	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
+		offsets.Hide()
+		epoch.Hide()
+	}
+	if err := m.parseArgs(cmp.Or(tieredHelps[m.Command()], aboutTiered) + tieredExitStatus); err != nil {
 		return err
 	}
 	t := &tieredTool{maintenance: m, deleted: map[kafka.UUID]bool{}}

@@ -130,8 +130,8 @@ func (r *resumer) plan(p *tieredPartition) error {
 	return err
 }
 
-// examineReplicas reports whether no replica has a record, and chooses the one that will lead. Empty
-// logs may still know that the records below an offset were deleted.
+// examineReplicas reports whether no replica has a record, and chooses the one that will lead.
+// Empty logs may still know that the records below an offset were deleted.
 func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost bool, _ error) {
 	if s.broker >= 0 {
 		logs, err := r.logsOf(s.name())
