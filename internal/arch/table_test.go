@@ -38,6 +38,7 @@ var packages = []row{
 	{"internal/quota/admission", deterministic, "internal/vfs"},
 	{"internal/quota/admission/admissionloop", live, ""},
 	{"internal/vfs/osfs", live, ""},
+	{"internal/vfs/scratch", live, ""},
 	{"internal/vfs/objstore", live, ""},
 	{"internal/transport/freeport", live, ""},
 
