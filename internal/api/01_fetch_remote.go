@@ -12,7 +12,7 @@ import (
 )
 
 // maxRemoteBytes limits the remote records of one response, apart from its first batch. They stay
-// in memory until the client has read them.
+// in memory or in a scratch file until the client has read them.
 const maxRemoteBytes = 8 << 20
 
 // remoteReads sums up the remote partitions in one pass over a fetch.

@@ -209,6 +209,8 @@ var exceptions = map[string]string{
 	"internal/partition/remote context": "only passed on to the store and the catalogue",
 	"internal/codec sync":               "pools of compressors; a pool's content reaches no result",
 	"internal/partition/tiered context": "only in the signatures of Store",
+
+	"internal/partition/readcache context": "only passed on to the store and to waits",
 }
 
 // orderMark must be in a comment on the same line as a range over a map, or on the line before it.

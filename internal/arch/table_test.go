@@ -107,7 +107,8 @@ var packages = []row{
 	{"internal/mirror", pure, ""},
 	{"internal/partition/wire", deterministic, "internal/partition/storage internal/transport/rpc"},
 	{"internal/partition/replica", deterministic, "internal/partition/tiered internal/partition/cutlog internal/partition/candidacy internal/metadata/pair internal/metadata/kept internal/partition/logmove internal/partition/replication internal/partition/repair internal/metadata/safeguard internal/quota"},
-	{"internal/partition/remote", deterministic, "internal/partition/tiered internal/partition/replica internal/transport/meter"},
+	{"internal/partition/readcache", deterministic, "internal/partition/tiered internal/partition/replica"},
+	{"internal/partition/remote", deterministic, "internal/partition/readcache internal/transport/meter"},
 	{"internal/partition/restore", deterministic, "internal/partition/storage"},
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
@@ -116,7 +117,7 @@ var packages = []row{
 
 	{"internal/partition/readloop", live, "internal/partition/disk"},
 	{"internal/partition/storageloop", live, "internal/partition/compaction internal/partition/scrub"},
-	{"internal/partition/tieredloop", live, "internal/partition/remote"},
+	{"internal/partition/tieredloop", live, "internal/vfs/scratch internal/partition/remote"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
 	{"internal/quorum/raftloop", live, "internal/quorum/fork internal/quorum/raft internal/partition/storage internal/transport/peer"},
 	{"internal/cluster/controllerloop", live, "internal/cluster/controller internal/cluster/migration internal/transport/meter"},
@@ -229,7 +230,7 @@ var packages = []row{
 	{"test/containers", tool, "test/manual internal/testkit/tree internal/testkit/wait"},
 	{"test/rig", tool, "internal/testkit/wait"},
 	{"test/scale", tool, "test/peer test/rig"},
-	{"test/perf", tool, "test/peer test/scale"},
+	{"test/perf", tool, "test/peer test/scale internal/vfs/objstore/objstoretest"},
 	{"test/perf/null", tool, ""},
 	{"test/peer/vectors/kmsgcheck", tool, ""},
 }

@@ -43,7 +43,7 @@ var brokerKeys = []*Key{
 	{Name: "remote.log.reader.threads", Type: Int, Default: "10", Check: atLeast(1), Importance: Medium, Update: ClusterWide,
 		Effect: InForce, Doc: "Number of threads that read from remote storage."},
 	{Name: "remote.log.reader.max.pending.tasks", Type: Int, Default: "100", Check: atLeast(1), Importance: Medium, Update: ReadOnly,
-		Effect: InForce, Doc: "Maximum number of queued reads from remote storage; further ones are rejected."},
+		Effect: InForce, Doc: "Maximum number of reads that wait for remote storage at a time; further ones wait for their turn."},
 	{Name: "log.local.retention.ms", Type: Long, Default: "-2", Check: atLeast(-2), Importance: Medium, Update: ClusterWide,
 		Effect: InForce, Doc: "How long to keep segments locally after copying them to remote storage; -2 means log.retention.ms."},
 	{Name: "log.local.retention.bytes", Type: Long, Default: "-2", Check: atLeast(-2), Importance: Medium, Update: ClusterWide,

@@ -17,6 +17,35 @@ func TestKeysOfTiers(t *testing.T) {
 	}
 }
 
+func TestRemoteCache(t *testing.T) {
+	f := func(keys, want string) {
+		t.Helper()
+		lines := []string{"remote.log.storage.system.enable", "true"}
+		for _, line := range strings.Fields(keys) {
+			key, value, _ := strings.Cut(line, "=")
+			lines = append(lines, "rsm.config."+cachePrefix+key, value)
+		}
+		b := base(t, lines...)
+		c := b.RemoteCache()
+		got := fmt.Sprintf("%d %d%s %.0f %d", c.MemoryBytes>>20, c.DiskBytes>>20, c.Path, c.Retention.Seconds(), c.PrefetchBytes>>20)
+		for _, unused := range b.WithoutEffect() {
+			got += " -" + strings.TrimPrefix(unused.Key, "rsm.config."+cachePrefix)
+		}
+		if got != want || len(b.RemoteStoreKeys()) > 0 {
+			t.Errorf("%s: got %q, want %q; the store gets %v", keys, got, want, b.RemoteStoreKeys())
+		}
+	}
+	const memory, disk = "class=" + memoryCache, "class=" + diskCache
+	f("", "96 0 60 32")
+	f(memory+" size=1073741824 retention.ms=5000 prefetch.max.size=0", "1024 0 5 0")
+	f(memory+" size=5 retention.ms=0 path=/c", "32 0 1 32 -path")
+	f(memory+" size=-1 retention.ms=-1", "96 0 9223372037 32 -size")
+	f(disk+" size=1073741824 path=/c prefetch.max.size=16777216 thread.pool.size=4", "96 1024/c 600 16 -thread.pool.size")
+	f(disk+" size=1G path=/c", "96 16384/c 600 32 -size")
+	f(disk+" size=17179869184", "96 0 60 32 -class -size")
+	f("class=com.example.Cache prefetch.size=1 retention.ms=soon", "96 0 60 32 -class -prefetch.size -retention.ms")
+}
+
 func TestSecretsOfTiersAreHidden(t *testing.T) {
 	for _, key := range strings.Fields(`aws.access.key.id aws.secret.access.key aws.session.token gcs.credentials.json
 		azure.account.key azure.sas.token azure.connection.string proxy.password`) {

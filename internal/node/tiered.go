@@ -67,6 +67,7 @@ func (t *tiers) create(n *Node) error {
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
 	o.RecoveryEpochStep = raft.RecoveryEpochStep
+	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
 	return nil

@@ -76,6 +76,7 @@ func (t *remoteTier) newManager(b *broker) *remote.Manager {
 	t.clients[b.n] = k
 	m := remote.New(remote.Options{
 		ID: b.n.id, Config: t.c.data.config, Store: storeClient{k}, Topic: catalogClient{k}, Partitions: 1,
+		Reads: t.readOptions(), Await: t.awaitEnd,
 		Now: b.n.clock, Info: log.Info, Warn: log.Warn, RecoveryEpochStep: raft.RecoveryEpochStep,
 		Replicas:       func() *replica.Set { return b.replicas },
 		HoldsDeletions: func(*metadata.Image) bool { return t.held },

@@ -27,6 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
+	"github.com/highwater/highwater/internal/partition/readcache"
 	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -373,6 +374,17 @@ func growth(live uint64) int {
 	return int(min(max(garbageBytes*100/live, leastGrowth), mostGrowth))
 }
 
+// growthBeside is growth for a heap of which some bytes are reused buffers. Those make no garbage
+// and need no scan, so only the rest may grow. The two figures aren't from the same moment, so a
+// tenth of the heap always counts as the rest.
+func growthBeside(live, buffers uint64) int {
+	if live == 0 {
+		return mostGrowth
+	}
+	rest := max(live-min(buffers, live), live/10)
+	return int(uint64(growth(rest)) * rest / live)
+}
+
 // paceCollector adjusts the heap's growth to the live heap after each garbage collection. To detect
 // a collection, it attaches a cleanup to an unreachable object, which runs after the next
 // collection.
@@ -386,7 +398,7 @@ func paceCollector() {
 		runtime.AddCleanup(sentinel, func(struct{}) {
 			metrics.Read(sample)
 			// A change briefly stops the world, so ignore small differences.
-			if want := growth(sample[0].Value.Uint64()); want < set*9/10 || want > set*11/10 {
+			if want := growthBeside(sample[0].Value.Uint64(), uint64(readcache.BufferBytes())); want < set*9/10 || want > set*11/10 {
 				set = want
 				debug.SetGCPercent(want)
 			}

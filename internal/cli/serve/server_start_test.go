@@ -213,6 +213,14 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
+func TestBuffersDontRaiseGrowth(t *testing.T) {
+	for buffers, want := range map[uint64]int{0: 80, 120 << 20: 50, 200 << 20: 20} {
+		if got := growthBeside(160<<20, buffers); got != want {
+			t.Errorf("%d MB of buffers: %d %%, want %d", buffers>>20, got, want)
+		}
+	}
+}
+
 // TestServerStartZooKeeperMode verifies that the file of a broker in ZooKeeper mode is rejected,
 // with an explanation of how to migrate to KRaft.
 func TestServerStartZooKeeperMode(t *testing.T) {

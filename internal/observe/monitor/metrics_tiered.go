@@ -36,6 +36,10 @@ func writeTiered(w *observe.Writer, s *remote.Stats, timeouts *api.RemoteTimeout
 	writeWindow(b, "remote-fetch-throttle-time", s.FetchPauses)
 	w.Gauge("highwater_remote_copy_stalled_seconds", "Longest time for which a partition has had a segment to upload, and finished none.").Float(s.Stalled.Seconds())
 	w.Gauge("highwater_remote_incomplete_partitions", "Partitions of this leader with records that are neither local nor in the catalogue.").Int(incomplete)
+	w.Gauge("highwater_remote_cache_memory_bytes", "Chunks of remote segments that are cached in memory, or being downloaded.").Int(s.Reads.Cache.Memory)
+	w.Gauge("highwater_remote_cache_disk_bytes", "Chunks of remote segments in the cache's directory.").Int(s.Reads.Cache.Disk)
+	w.Counter("highwater_remote_cache_downloaded_bytes_total", "Size of the chunks that were downloaded for consumers, after decompression.").Int(s.Reads.Cache.Downloaded)
+	w.Gauge("highwater_remote_responses_disk_bytes", "Remote records that wait in a log directory for slow consumers.").Int(s.Reads.ResponseDisk)
 	w.Counter("highwater_remote_catalog_bad_records_total", "Records of __remote_log_metadata that were skipped, because they are invalid.").Int(s.BadRecords)
 }
 

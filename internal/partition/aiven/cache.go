@@ -7,8 +7,7 @@ import (
 
 // cache keeps the most recently used values up to a total size, and always the newest one.
 type cache[K comparable, V any] struct {
-	limit   int
-	evicted func(V) // may be nil
+	limit int
 
 	mu      sync.Mutex
 	size    int
@@ -65,9 +64,6 @@ func (c *cache[K, V]) evict(e *list.Element) {
 	old := c.order.Remove(e).(entry[K, V])
 	delete(c.entries, old.key)
 	c.size -= old.size
-	if c.evicted != nil {
-		c.evicted(old.value)
-	}
 }
 
 // buffer is reused memory for chunks. As garbage, they would double the heap of a busy node.

@@ -94,8 +94,7 @@ func (m manifest) encode(seg *tiered.Segment) []byte {
 // layout is a manifest that has been checked. It never changes.
 type layout struct {
 	logKey, indexesKey string
-	serial             uint64 // names the layout in the cache of chunks
-	size               int64  // of the segment file
+	size               int64 // of the segment file
 	chunkSize          int64
 	starts             []int64 // of the compressed chunks in the object, and its end; otherwise nil
 	sealer             *sealer

@@ -3,7 +3,7 @@ package aiven
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"runtime"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -15,13 +15,6 @@ type segmentID struct {
 }
 
 func idOf(seg *tiered.Segment) segmentID { return segmentID{seg.Partition, seg.ID} }
-
-type chunkID struct {
-	layout uint64
-	index  int64
-}
-
-var layoutSerial atomic.Uint64
 
 // maxRequest bounds the bytes for which small chunks are fetched together.
 const maxRequest = 4 << 20
@@ -41,11 +34,25 @@ func (s *Store) layout(ctx context.Context, seg *tiered.Segment) (l *layout, err
 	if err != nil {
 		return nil, s.failed("read", stem+manifestSuffix, err)
 	}
-	l.logKey, l.indexesKey, l.serial = stem+logSuffix, stem+indexesSuffix, layoutSerial.Add(1)
+	l.logKey, l.indexesKey = stem+logSuffix, stem+indexesSuffix
 	const keysAndCipher = 2048
 	s.layouts.put(idOf(seg), l, keysAndCipher+8*len(l.starts))
 	return l, nil
 }
+
+// ChunkSize implements tiered.ChunkedStore. Small chunks are read together.
+func (s *Store) ChunkSize(ctx context.Context, seg *tiered.Segment) (int, error) {
+	l, err := s.layout(ctx, seg)
+	if err != nil {
+		return 0, err
+	}
+	if l.plain() {
+		return tiered.PlainChunkSize, nil
+	}
+	return int(max(1, tiered.PlainChunkSize/l.chunkSize) * l.chunkSize), nil
+}
+
+func (l *layout) plain() bool { return l.starts == nil && l.sealer == nil }
 
 // Read implements tiered.Store.
 func (s *Store) Read(ctx context.Context, seg *tiered.Segment, position int64, into []byte) error {
@@ -55,20 +62,48 @@ func (s *Store) Read(ctx context.Context, seg *tiered.Segment, position int64, i
 		return err
 	case position < 0 || position > l.size-int64(len(into)):
 		err = fmt.Errorf("%d bytes at %d are outside of the segment", len(into), position)
-	case l.starts == nil && l.sealer == nil:
+	case l.plain():
 		err = s.bucket.Read(ctx, l.logKey, position, into)
+	case len(into) > 0 && l.fitsInPlace(position, into):
+		err = s.readInPlace(ctx, l, position/l.chunkSize, into)
 	default:
 		for n := 0; len(into) > 0 && err == nil; position, into = position+int64(n), into[n:] {
-			if !s.chunks.use(chunkID{l.serial, position / l.chunkSize}, func(c *buffer) { n = copy(into, c.b[position%l.chunkSize:]) }) {
-				n, err = s.readChunks(ctx, l, position, into)
-			}
+			n, err = s.readChunks(ctx, l, position, into)
 		}
 	}
 	return s.failed("read", l.logKey, err)
 }
 
-// readChunks fills the first n bytes of into with one request. It caches a chunk whose end wasn't
-// needed, because the consumer asks for that next.
+// fitsInPlace reports whether into is for one whole chunk, and can also hold its stored form.
+func (l *layout) fitsInPlace(position int64, into []byte) bool {
+	i := position / l.chunkSize
+	return position%l.chunkSize == 0 && len(into) == l.length(i) && l.start(i+1)-l.start(i) <= int64(cap(into))
+}
+
+// decoding has a value for each chunk that readInPlace has in memory twice.
+var decoding = make(chan struct{}, min(runtime.GOMAXPROCS(0), 4))
+
+// readInPlace reads a chunk. It needs no memory of its own while it waits for the bucket.
+func (s *Store) readInPlace(ctx context.Context, l *layout, i int64, into []byte) error {
+	stored := into[:l.start(i+1)-l.start(i)]
+	if err := s.bucket.Read(ctx, l.logKey, l.start(i), stored); err != nil {
+		return err
+	}
+	if l.starts != nil { // zstd can't overwrite its input
+		decoding <- struct{}{}
+		defer func() { <-decoding }()
+		moved := newBuffer(len(stored))
+		defer moved.release()
+		copy(moved.b, stored)
+		stored = moved.b
+	}
+	if err := l.decode(into, stored); err != nil {
+		return fmt.Errorf("chunk %d: %w", i, err)
+	}
+	return nil
+}
+
+// readChunks fills the first n bytes of into with one request.
 func (s *Store) readChunks(ctx context.Context, l *layout, position int64, into []byte) (n int, err error) {
 	first := position / l.chunkSize
 	from, end := l.start(first), first+1
@@ -86,12 +121,8 @@ func (s *Store) readChunks(ctx context.Context, l *layout, position int64, into 
 		if err := l.decode(chunk.b, stored.b[l.start(i)-from:l.start(i+1)-from]); err != nil {
 			return 0, fmt.Errorf("chunk %d: %w", i, err)
 		}
-		used := copy(into[n:], chunk.b[skip:])
-		if n += used; skip+used < len(chunk.b) {
-			s.chunks.put(chunkID{l.serial, i}, chunk, cap(chunk.b))
-		} else {
-			chunk.release()
-		}
+		n += copy(into[n:], chunk.b[skip:])
+		chunk.release()
 	}
 	return n, nil
 }

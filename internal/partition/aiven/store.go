@@ -33,7 +33,6 @@ type Store struct {
 	opt     Options
 	pace    pace
 	layouts cache[segmentID, *layout]
-	chunks  cache[chunkID, *buffer]
 }
 
 // The suffixes of a segment's objects.
@@ -43,17 +42,13 @@ const (
 	manifestSuffix = ".rsm-manifest"
 )
 
-const (
-	layoutCacheBytes = 8 << 20  // some thousand segments
-	chunkCacheBytes  = 40 << 20 // at the advised 4 MiB, nearly one chunk for each reader thread
-)
+const layoutCacheBytes = 8 << 20 // some thousand segments
 
 // New returns a store. It does no I/O.
 func New(bucket objstore.Bucket, opt Options) *Store {
 	s := &Store{bucket: bucket, opt: opt}
 	s.pace.rate = opt.UploadRate
 	s.layouts.limit = layoutCacheBytes
-	s.chunks.limit, s.chunks.evicted = chunkCacheBytes, (*buffer).release
 	return s
 }
 
@@ -101,7 +96,7 @@ func (s *Store) Delete(ctx context.Context, seg *tiered.Segment) error {
 			return s.failed("delete", key, err)
 		}
 	}
-	s.layouts.remove(idOf(seg)) // its chunks can't be found without it
+	s.layouts.remove(idOf(seg))
 	return err
 }
 

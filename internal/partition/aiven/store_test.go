@@ -43,7 +43,6 @@ func TestRanges(t *testing.T) {
 	for mode, opt := range modes(t, 512) {
 		for _, size := range []int{0, 1, 511, 512, 513, 5120, 9000} {
 			s := New(new(objstoretest.Faulty), opt)
-			s.chunks.limit = 4000
 			seg, log, u := sample(size)
 			must(s.Copy(t.Context(), seg, u))
 			if _, got := download(t, s, seg); !reflect.DeepEqual(got, u) {
@@ -56,8 +55,8 @@ func TestRanges(t *testing.T) {
 					t.Fatalf("%s: %d of %d bytes at %d differ: %v", mode, len(got), size, position, err)
 				}
 			}
-			if s.chunks.size > s.chunks.limit && s.chunks.order.Len() > 1 || s.Read(t.Context(), seg, int64(size), make([]byte, 1)) == nil {
-				t.Errorf("%s: the cache has %d bytes, or a read beyond the end succeeded", mode, s.chunks.size)
+			if s.Read(t.Context(), seg, int64(size), make([]byte, 1)) == nil {
+				t.Errorf("%s: a read beyond the end succeeded", mode)
 			}
 			if seg.Size++; !fails(s.Copy(t.Context(), seg, u)) {
 				t.Errorf("%s: a file that ends early was uploaded", mode)
@@ -68,18 +67,25 @@ func TestRanges(t *testing.T) {
 
 func fails(_ []byte, err error) bool { return err != nil }
 
-func TestSequentialReadsFetchEachChunkOnce(t *testing.T) {
-	var bucket objstoretest.Faulty
-	s := New(&bucket, modes(t, 1000)["both"])
-	seg, _, u := sample(9000)
-	must(s.Copy(t.Context(), seg, u))
-	requests := 0
-	bucket.Decide = func(string, string) objstoretest.Fault { requests++; return objstoretest.None }
-	for position := int64(0); position < 9000; position += 300 {
-		must(0, s.Read(t.Context(), seg, position, make([]byte, 300)))
-	}
-	if requests != 1+9 {
-		t.Errorf("%d requests", requests)
+func TestEachChunkTakesOneRequest(t *testing.T) {
+	seg, log, u := sample(2_500_000)
+	for _, chunkSize := range []int{100_000, 1_100_000} {
+		for mode, opt := range modes(t, chunkSize) {
+			var bucket objstoretest.Faulty
+			s := New(&bucket, opt)
+			must(s.Copy(t.Context(), seg, u))
+			size, requests := must(s.ChunkSize(t.Context(), seg)), 0
+			bucket.Decide = func(string, string) objstoretest.Fault { requests++; return objstoretest.None }
+			for position := 0; position < len(log); position += size {
+				got := make([]byte, min(size, len(log)-position), maxStored(size))
+				if must(0, s.Read(t.Context(), seg, int64(position), got)); !bytes.HasPrefix(log[position:], got) {
+					t.Errorf("%s: the chunk at %d differs", mode, position)
+				}
+			}
+			if requests != 3 || mode != "plain" && size%chunkSize != 0 {
+				t.Errorf("%s: %d requests of %d bytes for chunks of %d", mode, requests, size, chunkSize)
+			}
+		}
 	}
 }
 
@@ -156,12 +162,12 @@ func BenchmarkRead(b *testing.B) {
 		b.Run(mode, func(b *testing.B) {
 			root := b.TempDir()
 			must(0, os.Mkdir(root+"/.highwater", 0o777))
-			s, into := New(objstore.NewDir(root), opt), make([]byte, 1<<20)
+			s, into := New(objstore.NewDir(root), opt), make([]byte, 4<<20, maxStored(4<<20))
 			must(s.Copy(b.Context(), seg, u))
-			b.SetBytes(1 << 20)
+			b.SetBytes(4 << 20)
 			b.ReportAllocs()
 			for i := int64(0); b.Loop(); i++ {
-				must(0, s.Read(b.Context(), seg, i%64<<20, into))
+				must(0, s.Read(b.Context(), seg, i%16<<22, into))
 			}
 		})
 	}

@@ -6,5 +6,5 @@
 // can run them as goroutines, and the simulator one step at a time.
 //
 // Start reading at manager.go, then round.go, upload.go and delete.go. Requests enter at read.go,
-// search.go and prefix.go, and wait in downloads.go.
+// search.go and prefix.go, and wait in downloads.go. readers.go joins reads with package readcache.
 package remote

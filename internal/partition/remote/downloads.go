@@ -6,40 +6,36 @@ package remote
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/readcache"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // These values are guesses.
 const (
-	// downloadBudget limits the memory for records, including those that responses still hold. A
-	// larger batch is downloaded alone.
-	downloadBudget = 64 << 20
-	// sizeStep is the unit of that memory, and the least that any answer counts for.
-	sizeStep = 64 << 10
-	// claimTime is how long an answer is safe from other downloads, unless it was used.
-	claimTime = 2 * time.Second
-	// keepTime is how long an answer stays if nothing needs its memory.
-	keepTime = 20 * time.Second
+	keepTime      = 20 * time.Second // of an answer
+	keepErrorTime = 2 * time.Second
+	maxAnswers    = 2048
+	// maxQueued bounds the questions that have not begun. It is high, because those that are turned
+	// away lose their order, and some would starve.
+	maxQueued = 2048
 )
 
-// downloads has the questions that are waiting, running or answered.
+// downloads has the questions of one kind that are waiting, running or answered. Each kind has its
+// own threads and its own queue.
 type downloads struct {
-	o       *Options
-	buffers [8]sync.Pool // of *[]byte; pool i has sizeStep<<i bytes
-	times   meter.Histogram
+	o     *Options
+	times meter.Histogram
 
-	mu              sync.Mutex  // also guards each download's fields, except the answer while it runs
+	mu              sync.Mutex  // also guards each download's fields, except its results while it runs
 	all             []*download // oldest first
 	queued, running int
-	used, held      int           // bytes of all that have begun, and of those that responses refer to
+	begun           [origins]int  // they run, or wait without a thread
 	turn            *replica.Wait // for questions that were turned away
 }
 
@@ -47,37 +43,35 @@ type downloads struct {
 type download struct {
 	question any // comparable
 	run      func(context.Context, *download) error
-	size     int // of the buffer that run needs, or 0
+	origin   origin
 
-	wait          replica.Wait
-	begun, served bool
-	done          time.Time // zero until run has returned
-	holders       int
-	buffer        *[]byte
-	answer        any
-	err           error
+	wait    replica.Wait
+	begun   bool
+	done    time.Time // zero until run has returned
+	answer  any
+	payload *readcache.Payload // the answer's records, or nil
+	err     error
 }
 
-// needsBuffer is returned by a run that must be repeated with a buffer of this size.
-type needsBuffer int
+// origin says from where a download will probably get its bytes.
+type origin int
 
-func (n needsBuffer) Error() string { return fmt.Sprintf("the batch has %d bytes", int(n)) }
+const (
+	fromStore origin = iota
+	fromCache
+	origins
+)
 
-// class returns the index of the pool for a buffer, and the buffer's capacity.
-func (ds *downloads) class(size int) (i, capacity int) {
-	for i = range ds.buffers {
-		if size <= sizeStep<<i {
-			return i, sizeStep << i
-		}
-	}
-	return -1, size
-}
+func newDownloads(o *Options) *downloads { return &downloads{o: o, turn: new(replica.Wait)} }
 
-// ask returns the answer to a question that needs no buffer, once.
+// ask returns the answer to a question, once.
 func (ds *downloads) ask(question any, run func(context.Context) (any, error)) (any, error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	i := slices.IndexFunc(ds.all, func(d *download) bool { return d.question == question })
+	if i < 0 && ds.fullLocked() {
+		return nil, ds.turn
+	}
 	if i < 0 {
 		return nil, ds.beginLocked(&download{question: question, run: func(ctx context.Context, d *download) (err error) {
 			d.answer, err = run(ctx)
@@ -92,62 +86,61 @@ func (ds *downloads) ask(question any, run func(context.Context) (any, error)) (
 	return d.answer, d.err
 }
 
-func (ds *downloads) fullLocked() bool {
-	return ds.queued >= ds.o.Config().RemoteLogReaderMaxPendingTasks()
-}
+func (ds *downloads) fullLocked() bool { return ds.queued >= maxQueued }
 
-// beginLocked queues a download if it can, and returns what to wait for.
+// beginLocked queues a download, and returns what to wait for.
 func (ds *downloads) beginLocked(d *download) *replica.Wait {
-	if ds.fullLocked() {
-		return ds.turn
-	}
 	ds.all, ds.queued = append(ds.all, d), ds.queued+1
 	ds.fillLocked()
 	return &d.wait
 }
 
-// fillLocked starts the oldest downloads, as far as there are readers and memory.
+// fillLocked starts the oldest downloads, as far as there are threads. Cached ones have
+// their own places: behind the others, their chunks might be evicted before their turn.
 func (ds *downloads) fillLocked() {
-	for ds.queued > 0 && ds.running < ds.o.Config().RemoteLogReaderThreads() {
-		d := ds.all[slices.IndexFunc(ds.all, func(d *download) bool { return !d.begun })]
-		_, need := ds.class(d.size)
-		// A slow client may hold its records for long, and must not keep a large batch waiting.
-		fits := func() bool { return ds.used+need <= downloadBudget || ds.used == ds.held && ds.used < downloadBudget }
-		now := ds.o.Now()
-		if ds.dropLocked(func(o *download) bool { return !fits() && (o.served || now.Sub(o.done).Abs() > claimTime) }); !fits() {
+	c := ds.o.Config()
+	places := c.RemoteLogReaderThreads() + c.RemoteLogReaderMaxPendingTasks()
+	for ds.queued > 0 && ds.running < c.RemoteLogReaderThreads() {
+		i := slices.IndexFunc(ds.all, func(d *download) bool { return !d.begun && ds.begun[d.origin] < places })
+		if i < 0 {
 			return
 		}
-		d.begun, ds.queued, ds.running, ds.used = true, ds.queued-1, ds.running+1, ds.used+need
+		d := ds.all[i]
+		ds.begun[d.origin]++
+		d.begun, ds.queued, ds.running = true, ds.queued-1, ds.running+1
 		ds.o.Go(func(ctx context.Context) { ds.run(ctx, d) })
 	}
 }
 
 func (ds *downloads) run(ctx context.Context, d *download) {
-	if i, capacity := ds.class(d.size); d.size > 0 {
-		if i >= 0 {
-			d.buffer, _ = ds.buffers[i].Get().(*[]byte)
-		}
-		if d.buffer == nil {
-			d.buffer = new(make([]byte, capacity))
-		}
-	}
 	began := ds.o.Now()
 	err := d.run(ctx, d)
-	size, again := errors.AsType[needsBuffer](err)
 	ds.mu.Lock()
-	if ds.running--; again {
-		ds.freeLocked(d)
-		d.size, d.begun, ds.queued = int(size), false, ds.queued+1
-	} else {
-		d.done, d.err = ds.o.Now(), forClient(err)
-		ds.times.Add(d.done.Sub(began), 1)
-	}
+	ds.running--
+	ds.begun[d.origin]--
+	d.done, d.err = ds.o.Now(), forClient(err)
+	ds.times.Add(d.done.Sub(began), 1)
 	ds.fillLocked()
+	full := ds.fullLocked()
 	ds.mu.Unlock()
-	if !again {
-		d.wait.End()
+	if d.wait.End(); !full {
 		ds.nextTurn()
 	}
+}
+
+// await lets a download wait without its thread. So a read whose records are cached doesn't queue
+// behind those that wait for the store.
+func (ds *downloads) await(ctx context.Context, w *replica.Wait) error {
+	ds.addRunning(-1)
+	defer ds.addRunning(1)
+	return ds.o.Await(ctx, w)
+}
+
+func (ds *downloads) addRunning(n int) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	ds.running += n
+	ds.fillLocked()
 }
 
 // forClient gives an error its code. A fault of the store must not look like one of the disk.
@@ -161,39 +154,15 @@ func forClient(err error) error {
 	return kerr.UnknownServerError.With("%v", err)
 }
 
-// dropLocked forgets the answers for which drop returns true, unless a response refers to them.
+// dropLocked forgets the answers for which drop returns true.
 func (ds *downloads) dropLocked(drop func(*download) bool) {
 	ds.all = slices.DeleteFunc(ds.all, func(d *download) bool {
-		gone := !d.done.IsZero() && d.holders == 0 && drop(d)
+		gone := !d.done.IsZero() && drop(d)
 		if gone {
-			ds.freeLocked(d)
+			d.payload.Discard()
 		}
 		return gone
 	})
-}
-
-func (ds *downloads) freeLocked(d *download) {
-	i, capacity := ds.class(d.size)
-	if i >= 0 && d.buffer != nil {
-		ds.buffers[i].Put(d.buffer)
-	}
-	d.buffer, ds.used = nil, ds.used-capacity
-}
-
-// holdLocked keeps a download's buffer until the result is called.
-func (ds *downloads) holdLocked(d *download) (release func()) {
-	_, capacity := ds.class(d.size)
-	if d.served, d.holders = true, d.holders+1; d.holders == 1 {
-		ds.held += capacity
-	}
-	return func() {
-		ds.mu.Lock()
-		defer ds.mu.Unlock()
-		if d.holders--; d.holders == 0 {
-			ds.held -= capacity
-		}
-		ds.fillLocked()
-	}
 }
 
 // nextTurn lets the questions that were turned away try again.
@@ -209,9 +178,23 @@ func (ds *downloads) tick(now time.Time) {
 	ds.mu.Lock()
 	ds.dropLocked(func(d *download) bool {
 		age := now.Sub(d.done).Abs()
-		return age > keepTime || d.err != nil && age > claimTime
+		return age > keepTime || d.err != nil && age > keepErrorTime || d.payload != nil && d.payload.Gone()
+	})
+	excess := len(ds.all) - ds.queued - maxAnswers
+	ds.dropLocked(func(*download) bool {
+		excess--
+		return excess >= 0
 	})
 	ds.fillLocked()
 	ds.mu.Unlock()
 	ds.nextTurn()
+}
+
+// load returns the length of the queue, and the unused share of the threads, as if waiting
+// downloads needed threads too.
+func (ds *downloads) load() (queued int, idle float64) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	threads, begun := ds.o.Config().RemoteLogReaderThreads(), ds.begun[fromStore]+ds.begun[fromCache]
+	return ds.queued + max(0, begun-threads), max(0, 1-float64(begun)/float64(threads))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/readcache"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -23,6 +24,7 @@ type Options struct {
 	Replicas   func() *replica.Set
 	Config     func() *config.Broker
 	Store      tiered.Store
+	Reads      ReadOptions
 	Topic      Topic
 	Partitions int32 // of Topic
 	// AwaitMetadata waits until Replicas has all metadata that was committed before the call.
@@ -34,6 +36,7 @@ type Options struct {
 
 	Go         func(func(context.Context)) // must not wait for the function
 	Sleep      func(context.Context, time.Duration) error
+	Await      readcache.Await
 	Now        func() time.Time
 	NewID      func() kafka.UUID
 	Info, Warn func(msg string, args ...any)
@@ -49,7 +52,8 @@ type Manager struct {
 	copiers, deleters     pool
 	confirmers            pool
 	copyQuota, fetchQuota limiter
-	downloads             downloads
+	consumers, repairs    *readers
+	followers, searches   *downloads
 	source                source
 	meters                meters
 
@@ -86,8 +90,16 @@ func New(o Options) *Manager {
 	m.deleters.start, m.deleters.size = o.Go, func() int { return o.Config().RemoteLogManagerExpirationThreadPoolSize() }
 	m.confirmers.start, m.confirmers.size = o.Go, m.deleters.size
 	m.copyQuota.limit, m.fetchQuota.limit = copyLimit, fetchLimit
-	m.downloads.o, m.downloads.turn, m.source.store = &m.o, new(replica.Wait), watchedStore{o.Store, m.downloadFailed}
+	m.source.store = watchedStore{o.Store, m.downloadFailed}
+	m.consumers, m.repairs = newReaders(&m.o, m.source.store, o.Reads), newReaders(&m.o, m.source.store, o.Reads.forRepairs())
+	m.followers, m.searches = newDownloads(&m.o), newDownloads(&m.o)
 	return m
+}
+
+// Close frees the records that were kept for readers. Call it after the work has ended.
+func (m *Manager) Close() {
+	m.consumers.close()
+	m.repairs.close()
 }
 
 // Wake makes the next Tick begin a round. Call it when a tiered replica has changed its role.
@@ -103,7 +115,10 @@ const (
 // Tick begins the work that is due.
 func (m *Manager) Tick() {
 	now := m.o.Now()
-	m.downloads.tick(now)
+	m.consumers.tick(now)
+	m.repairs.tick(now)
+	m.followers.tick(now)
+	m.searches.tick(now)
 	if !m.o.Replicas().Serving() { // in a pair of clusters, only the primary can use its catalogue
 		return
 	}

@@ -66,6 +66,14 @@ type watchedStore struct {
 	failed func(*tiered.Segment, error)
 }
 
+func (w watchedStore) ChunkSize(ctx context.Context, s *tiered.Segment) (int, error) {
+	size, err := tiered.ChunkSize(ctx, w.Store, s)
+	if err != nil {
+		w.failed(s, err)
+	}
+	return size, err
+}
+
 func (w watchedStore) Read(ctx context.Context, s *tiered.Segment, position int64, into []byte) error {
 	err := w.Store.Read(ctx, s, position, into)
 	if err != nil {

@@ -28,7 +28,7 @@ func (m *Manager) Prefix(q replica.PrefixQuery) (*storage.Prefix, error) {
 		return nil, nil
 	}
 	id := partitionOf(q.Partition, q.TopicID)
-	answer, err := m.downloads.ask(prefixQuestion{id, q.At}, func(ctx context.Context) (any, error) {
+	answer, err := m.followers.ask(prefixQuestion{id, q.At}, func(ctx context.Context) (any, error) {
 		p, err := m.prefix(ctx, id, q, q.Uploaded)
 		if m.warn("could not skip the uploaded records; copying those that the leader has", id, err); p != nil {
 			return p, nil

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/readcache"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -28,11 +30,14 @@ type readQuestion struct {
 	bytes     int
 }
 
-// batches is the answer to a readQuestion. It has no bytes if the segment has no further record.
+// batches is the answer to a readQuestion. Its size is 0 if the segment has no further record.
 type batches struct {
-	bytes   []byte
-	next    kafka.Offset // after the last whole batch
-	aborted []logfile.AbortedEntry
+	size, firstSize int          // the last batch may be cut off
+	firstEnd, next  kafka.Offset // after the first and after the last whole batch
+	// position and nextPosition enclose the whole batches in the segment file.
+	position, nextPosition int64
+	transactional          bool // any of them is
+	aborted                []logfile.AbortedEntry
 }
 
 // Read implements replica.Remote.
@@ -47,14 +52,13 @@ func (m *Manager) Read(log *storage.Log, q replica.ReadRequest, committed bool, 
 	if err != nil {
 		return storage.Slice{}, err
 	}
-	b, release, err := m.batchesFor(k, q, readQuestion{log, k.revision, committed, q.Offset, cmp.Or(q.Download, defaultDownload)}, end)
-	if b == nil {
-		return storage.Slice{FirstEntryIncomplete: err == nil}, err
+	b, payload, err := m.batchesFor(k, q, readQuestion{log, k.revision, committed, q.Offset, cmp.Or(q.Download, defaultDownload)}, end)
+	if err != nil {
+		return storage.Slice{}, err
 	}
-	if len(b.bytes) > 0 {
-		return b.slice(q, release), nil
+	if b.size > 0 {
+		return b.slice(q, payload)
 	}
-	release()
 	if q.Offset = b.next; q.Offset >= k.uploaded() {
 		s, err := log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, end)
 		if err != storage.ErrRemote {
@@ -64,39 +68,58 @@ func (m *Manager) Read(log *storage.Log, q replica.ReadRequest, committed bool, 
 	return m.Read(log, q, committed, end)
 }
 
-// batchesFor returns the answer to a question, or begins its download. It does neither if memory
-// is short and the response has other records.
-func (m *Manager) batchesFor(k *outlook, r replica.ReadRequest, q readQuestion, end kafka.Offset) (_ *batches, release func(), _ error) {
-	ds := &m.downloads
-	ds.mu.Lock()
-	defer ds.mu.Unlock()
-	i := slices.IndexFunc(ds.all, func(d *download) bool { return d.question == q || r.Download == 0 && d.contains(q) })
-	switch {
-	case !r.MinOneBatch && ds.held > downloadBudget/2:
-		return nil, nil, nil
-	case i >= 0 && ds.all[i].done.IsZero():
-		return nil, nil, &ds.all[i].wait
-	case i >= 0:
-		d := ds.all[i]
-		if d.err == nil {
-			return d.answer.(*batches), ds.holdLocked(d), nil
-		}
-		ds.dropLocked(func(o *download) bool { return o == d })
-		return nil, nil, d.err
+// batchesFor returns the answer to a question and holds its payload, or begins its download.
+func (m *Manager) batchesFor(k *outlook, r replica.ReadRequest, q readQuestion, end kafka.Offset) (*batches, *readcache.Payload, error) {
+	rs := m.consumers
+	if r.Repairing {
+		rs = m.repairs
 	}
-	size := max(q.bytes, record.HeaderSize)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for {
+		i := slices.IndexFunc(rs.all, func(d *download) bool { return d.question == q || r.Download == 0 && d.contains(q) })
+		if i < 0 {
+			return nil, nil, m.beginReadLocked(rs, k, q, end)
+		}
+		d := rs.all[i]
+		if d.done.IsZero() {
+			return nil, nil, &d.wait
+		}
+		if d.err == nil && (d.payload == nil || d.payload.Hold()) {
+			return d.answer.(*batches), d.payload, nil
+		}
+		rs.dropLocked(func(o *download) bool { return o == d })
+		if d.err != nil {
+			return nil, nil, d.err
+		}
+	}
+}
+
+// beginReadLocked queues a read if it can, and returns what to wait for.
+func (m *Manager) beginReadLocked(rs *readers, k *outlook, q readQuestion, end kafka.Offset) *replica.Wait {
+	size, from := max(q.bytes, record.HeaderSize), fromStore
 	if p, ok := k.Find(q.offset); ok {
 		size = max(min(size, int(p.Size)), 1)
+		position, known := m.source.ends.get(place{p.ID, q.offset})
+		if known && rs.chunks.Has(p.Segment, position, position+int64(size)) {
+			from = fromCache
+		}
 	}
-	if ds.fullLocked() || m.fetchQuota.take(&m.o, int64(size)) > 0 {
-		return nil, nil, ds.turn
+	if rs.fullLocked() || m.fetchQuota.take(&m.o, int64(size)) > 0 {
+		return rs.turn
 	}
 	m.meters.count(k.id, FetchRequests, 1)
-	return nil, nil, ds.beginLocked(&download{question: q, size: size, run: func(ctx context.Context, d *download) error {
-		b, err := m.read(ctx, k, q, end, (*d.buffer)[:d.size])
-		if d.answer = b; err == nil {
-			m.meters.count(k.id, FetchBytes, int64(len(b.bytes)))
+	asked := m.o.Now()
+	return rs.beginLocked(&download{question: q, origin: from, run: func(ctx context.Context, d *download) error {
+		r := &cachedReader{of: rs}
+		b, err := m.read(ctx, r, k, q, end, asked)
+		if err == nil && b.size > 0 {
+			m.meters.count(k.id, FetchBytes, int64(b.size))
+			r.payload.Publish()
+		} else {
+			r.discard()
 		}
+		d.answer, d.payload = b, r.payload
 		return m.readFailed(ctx, k, q.offset, err)
 	}})
 }
@@ -109,29 +132,37 @@ func (d *download) contains(q readQuestion) bool {
 }
 
 // slice cuts the batches to what a reader has asked for.
-func (b *batches) slice(q replica.ReadRequest, release func()) storage.Slice {
-	rest := b.bytes
-	for record.Batch(rest).LastOffset() < q.Offset {
-		rest = rest[record.Batch(rest).Size():]
+func (b *batches) slice(q replica.ReadRequest, payload *readcache.Payload) (storage.Slice, error) {
+	from, first := 0, b.firstSize
+	if q.Offset >= b.firstEnd {
+		err := payload.View(0, b.size, func(all []byte) {
+			for record.Batch(all[from:]).LastOffset() < q.Offset {
+				from += first
+				first = record.Batch(all[from:]).Size()
+			}
+		})
+		if err != nil {
+			payload.Release()
+			return storage.Slice{}, kerr.ReplicaNotAvailable.With("%v", err)
+		}
 	}
-	first := record.Batch(rest).Size()
 	if first > q.MaxBytes && !q.MinOneBatch {
-		release()
-		return storage.Slice{FirstEntryIncomplete: true}
+		payload.Release()
+		return storage.Slice{FirstEntryIncomplete: true}, nil
 	}
-	d := &storage.Downloaded{Bytes: rest[:min(len(rest), max(q.MaxBytes, first))], Release: release}
+	d := &storage.Downloaded{Bytes: payload}
 	for _, e := range b.aborted {
 		if e.LastOffset >= q.Offset {
 			d.Aborted = append(d.Aborted, storage.AbortedTxn{ProducerID: e.ProducerID, FirstOffset: e.FirstOffset})
 		}
 	}
-	return d.Slice()
+	return d.Slice(from, min(b.size-from, max(q.MaxBytes, first))), nil
 }
 
 // readFailed reports an error, unless the segment was merely deleted during the read.
 func (m *Manager) readFailed(ctx context.Context, k *outlook, offset kafka.Offset, err error) error {
-	if err == nil || errors.As(err, new(needsBuffer)) {
-		return err
+	if err == nil {
+		return nil
 	}
 	if errors.Is(err, tiered.ErrMissing) {
 		if now, _ := m.lookAgain(ctx, k); now != nil && now.Listing != k.Listing {
@@ -146,8 +177,8 @@ func (m *Manager) readFailed(ctx context.Context, k *outlook, offset kafka.Offse
 	return err
 }
 
-// read downloads the batches below end into buf, and checks them.
-func (m *Manager) read(ctx context.Context, k *outlook, q readQuestion, end kafka.Offset, buf []byte) (_ *batches, err error) {
+// read downloads the batches below end with r, and checks them.
+func (m *Manager) read(ctx context.Context, r *cachedReader, k *outlook, q readQuestion, end kafka.Offset, asked time.Time) (_ *batches, err error) {
 	// Only a catalogue that is up to date may say that records are gone.
 	if k.Covered(q.offset) < max(k.LocalStart, q.offset+1) {
 		if k, err = m.lookAgain(ctx, k); err != nil {
@@ -158,8 +189,16 @@ func (m *Manager) read(ctx context.Context, k *outlook, q readQuestion, end kafk
 	if !ok {
 		return nil, k.lacks(q.offset)
 	}
-	b, transactional, err := m.source.read(ctx, p, q.offset, min(end, p.End), buf)
-	if err == nil && q.committed && transactional {
+	size := max(q.bytes, record.HeaderSize)
+	b, err := m.source.read(ctx, r, p, q.offset, min(end, p.End), size)
+	if err != nil && r.forgetDamage() {
+		b, err = m.source.read(ctx, r, p, q.offset, min(end, p.End), size)
+	}
+	if err != nil || b.size == 0 {
+		return b, err
+	}
+	r.of.readAhead(k, p, q.offset, b, asked)
+	if q.committed && b.transactional {
 		b.aborted, err = m.aborted(ctx, k, q.offset, b.next)
 	}
 	return b, err

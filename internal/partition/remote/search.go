@@ -41,7 +41,7 @@ func (m *Manager) Offset(log *storage.Log, timestamp, floor int64) (t segment.Ti
 	if err != nil || k.complete() && len(k.reaching(floor)) == 0 {
 		return t, false, err
 	}
-	answer, err := m.downloads.ask(timeQuestion{log, k.revision, k.Start, k.LocalStart, timestamp}, func(ctx context.Context) (any, error) {
+	answer, err := m.searches.ask(timeQuestion{log, k.revision, k.Start, k.LocalStart, timestamp}, func(ctx context.Context) (any, error) {
 		t, err := m.search(ctx, k, timestamp)
 		return t, m.readFailed(ctx, k, k.Start, err)
 	})

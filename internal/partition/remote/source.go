@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -31,7 +30,7 @@ type place struct {
 const (
 	// indexStep is the distance between the entries of an offset index that are kept in memory.
 	indexStep = 64 << 10
-	// scanBytes is how much a search downloads at a time.
+	// scanBytes is how much a search reads at a time.
 	scanBytes = 256 << 10
 	// maxBatch bounds the memory for a batch whose length is damaged. It is above Kafka's default
 	// for socket.request.max.bytes.
@@ -45,36 +44,32 @@ func failed(s *tiered.Segment, err error) error {
 	return fmt.Errorf("remote segment %d (%v): %w", s.Start, s.ID, err)
 }
 
-// read downloads the batches of a span in [offset, end) into buf. It leaves out a damaged batch and
-// all after it. transactional is set if any of the batches is.
-func (s *source) read(ctx context.Context, p tiered.Span, offset, end kafka.Offset, buf []byte) (_ *batches, transactional bool, _ error) {
-	position, floor, err := s.locate(ctx, p.Segment, offset)
+// needsBuffer says that a batch was cut off, and how many bytes its check needs.
+type needsBuffer int
+
+func (n needsBuffer) Error() string { return fmt.Sprintf("the batch has %d bytes", int(n)) }
+
+// read reads size bytes of a span's batches in [offset, end), or more for a large first batch. They
+// are at the start of r's last result. It leaves out a damaged batch and all after it.
+func (s *source) read(ctx context.Context, r segmentReader, p tiered.Span, offset, end kafka.Offset, size int) (*batches, error) {
+	position, floor, err := s.locate(ctx, r, p.Segment, offset)
 	if err != nil || position == int64(p.Size) {
-		return &batches{next: end}, false, err
+		return &batches{next: end}, err
 	}
-	buf = buf[:min(int64(len(buf)), int64(p.Size)-position)]
-	if err := s.store.Read(ctx, p.Segment, position, buf); err != nil {
-		return nil, false, failed(p.Segment, err)
-	}
-	c, out := cursor{segment: p.Segment, position: position, rest: buf, floor: floor}, &batches{bytes: buf}
 	for {
-		whole := c.position - position
-		b, err := c.next()
-		switch cut := errors.As(err, new(needsBuffer)); {
-		case err != nil && whole == 0:
-			return nil, false, err
-		case b != nil && b.LastOffset() < offset:
-			return nil, false, failed(p.Segment, fmt.Errorf("the batch for offset %d ends at %d", offset, b.LastOffset()))
-		case b != nil && b.LastOffset() < end:
-			out.next, transactional = b.NextOffset(), transactional || b.Transactional()
-			continue
-		case whole == 0:
-			return &batches{next: end}, false, nil
-		case !cut || out.next >= end || isWhole(c.rest):
-			out.bytes = buf[:whole]
+		c := cursor{segment: p.Segment, position: position, floor: floor}
+		if c.rest, err = r.bytes(ctx, p.Segment, position, min(size, int(int64(p.Size)-position))); err != nil {
+			return nil, failed(p.Segment, err)
 		}
-		s.ends.put(place{p.ID, out.next}, position+whole, 0)
-		return out, transactional, nil
+		b, err := c.batches(offset, end)
+		if need, ok := errors.AsType[needsBuffer](err); ok {
+			size = int(need)
+			continue
+		}
+		if err == nil && b.size > 0 {
+			s.ends.put(place{p.ID, b.next}, b.nextPosition, 0)
+		}
+		return b, err
 	}
 }
 
@@ -89,6 +84,33 @@ type cursor struct {
 	position int64
 	rest     []byte       // from position on
 	floor    kafka.Offset // after the last batch
+}
+
+// batches checks and describes the batches in [offset, end).
+func (c *cursor) batches(offset, end kafka.Offset) (*batches, error) {
+	out := &batches{size: len(c.rest), position: c.position}
+	for {
+		out.nextPosition = c.position
+		whole := int(c.position - out.position)
+		b, err := c.next()
+		switch _, cut := errors.AsType[needsBuffer](err); {
+		case err != nil && whole == 0:
+			return nil, err
+		case b != nil && b.LastOffset() < offset:
+			return nil, failed(c.segment, fmt.Errorf("the batch for offset %d ends at %d", offset, b.LastOffset()))
+		case b != nil && b.LastOffset() < end:
+			if whole == 0 {
+				out.firstSize, out.firstEnd = len(b), b.NextOffset()
+			}
+			out.next, out.transactional = b.NextOffset(), out.transactional || b.Transactional()
+			continue
+		case whole == 0:
+			return &batches{next: end}, nil
+		case !cut || out.next >= end || isWhole(c.rest):
+			out.size = whole
+		}
+		return out, nil
+	}
 }
 
 // next returns the next batch, or nil at the end of the segment. The error is needsBuffer if rest
@@ -148,11 +170,16 @@ func (c *cursor) check(b record.Batch) error {
 
 // scan passes the batches that end at or after an offset to f, until that returns false.
 func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Offset, f func(b record.Batch, position int64) bool) error {
+	r := &directReader{store: s.store}
+	defer r.close()
+	return s.scanWith(ctx, r, seg, offset, f)
+}
+
+func (s *source) scanWith(ctx context.Context, r segmentReader, seg *tiered.Segment, offset kafka.Offset, f func(b record.Batch, position int64) bool) error {
 	position, err := s.indexed(ctx, seg, offset)
 	if err != nil {
 		return err
 	}
-	var buf []byte
 	var damage error // before the first batch for f
 	for c, begun := (cursor{segment: seg, position: position}), false; ; {
 		at := c.position
@@ -161,8 +188,7 @@ func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Off
 		switch {
 		case more:
 			n := min(max(int(size), scanBytes), int(seg.Size)-int(at))
-			buf = slices.Grow(buf[:0], n)[:n]
-			if c.rest, err = buf, s.store.Read(ctx, seg, at, buf); err != nil {
+			if c.rest, err = r.bytes(ctx, seg, at, n); err != nil {
 				return failed(seg, err)
 			}
 		case at == position && at > 0 && (b == nil || b.BaseOffset() > offset): // the index is wrong
@@ -183,13 +209,13 @@ func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Off
 
 // locate returns the position of the first batch that ends at or after an offset, or the size. The
 // batch must not begin below floor.
-func (s *source) locate(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (position int64, floor kafka.Offset, err error) {
+func (s *source) locate(ctx context.Context, r segmentReader, seg *tiered.Segment, offset kafka.Offset) (position int64, floor kafka.Offset, err error) {
 	position, ok := s.ends.get(place{seg.ID, offset})
 	if ok || offset <= seg.Start {
 		return position, offset, nil
 	}
 	position = int64(seg.Size)
-	err = s.scan(ctx, seg, offset, func(b record.Batch, at int64) bool {
+	err = s.scanWith(ctx, r, seg, offset, func(b record.Batch, at int64) bool {
 		position, floor = at, b.BaseOffset()
 		return false
 	})

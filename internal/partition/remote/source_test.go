@@ -19,11 +19,17 @@ type oneSegment struct {
 	tiered.Store
 	log, index []byte
 	read       int
+	last       []byte // the result of bytes
 }
 
 func (s *oneSegment) Read(_ context.Context, _ *tiered.Segment, position int64, into []byte) error {
 	s.read += copy(into, s.log[position:])
 	return nil
+}
+
+func (s *oneSegment) bytes(ctx context.Context, seg *tiered.Segment, position int64, n int) ([]byte, error) {
+	s.last = make([]byte, n)
+	return s.last, s.Read(ctx, seg, position, s.last)
 }
 
 func (s *oneSegment) Part(context.Context, *tiered.Segment, tiered.Part) ([]byte, error) {
@@ -49,8 +55,8 @@ func TestFlippedBits(t *testing.T) {
 		for n := int64(1); n <= 4; n++ {
 			s := source{store: store}
 			for offset := range p.End {
-				b, _, err := s.read(t.Context(), p, offset, p.End, make([]byte, n*size))
-				if err == nil && (b.next <= offset || !bytes.HasPrefix(b.bytes, good[offset/2*size:b.next/2*size])) || err != nil && int64(bit/8)/size > offset/2 {
+				b, err := s.read(t.Context(), store, p, offset, p.End, int(n*size))
+				if err == nil && (b.next <= offset || !bytes.HasPrefix(store.last[:b.size], good[offset/2*size:b.next/2*size])) || err != nil && int64(bit/8)/size > offset/2 {
 					t.Fatalf("bit %d, %d batches from offset %d: %+v, %v", bit, n, offset, b, err)
 				}
 			}
@@ -64,7 +70,7 @@ func TestIndex(t *testing.T) {
 	f := func(s *source, offset kafka.Offset, most int) {
 		t.Helper()
 		store.read = 0
-		if b, _, err := s.read(t.Context(), p, offset, p.End, make([]byte, 15_000)); err != nil || b.next != offset+2 || store.read > most {
+		if b, err := s.read(t.Context(), store, p, offset, p.End, 15_000); err != nil || b.next != offset+2 || store.read > most {
 			t.Errorf("offset %d: %v, after %d bytes", offset, err, store.read)
 		}
 	}
@@ -84,7 +90,7 @@ func TestEpochDiffersFromCatalogue(t *testing.T) {
 		want := slices.Clone(store.log)
 		record.Batch(store.log).SetPartitionLeaderEpoch(epoch)
 		s := source{store: store}
-		if b, _, err := s.read(t.Context(), p, 0, p.End, make([]byte, len(want))); err != nil || !bytes.Equal(b.bytes, want) {
+		if b, err := s.read(t.Context(), store, p, 0, p.End, len(want)); err != nil || !bytes.Equal(store.last[:b.size], want) {
 			t.Errorf("epoch %d: got %+v, %v", epoch, b, err)
 		}
 	}

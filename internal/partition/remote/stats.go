@@ -83,20 +83,20 @@ type Stats struct {
 	Stalled                  time.Duration
 	Queued                   int     // downloads
 	IdleCopiers, IdleReaders float64 // from 0 to 1
+	Reads                    ReadStats
 	ReadTimes                *meter.Histogram
 	CopyPauses, FetchPauses  *meter.Window
 }
 
 // Stats returns the current state.
 func (m *Manager) Stats() *Stats {
-	ds := &m.downloads
+	ds := m.consumers
 	s := &Stats{
 		Topics: map[string]Counts{}, BadRecords: m.meters.badRecords.Load(), IdleCopiers: m.copiers.idle(),
 		ReadTimes: &ds.times, CopyPauses: &m.copyQuota.pauses, FetchPauses: &m.fetchQuota.pauses,
 	}
-	ds.mu.Lock()
-	s.Queued, s.IdleReaders = ds.queued, max(0, 1-float64(ds.running)/float64(m.o.Config().RemoteLogReaderThreads()))
-	ds.mu.Unlock()
+	s.Queued, s.IdleReaders = ds.load()
+	s.Reads = ds.stats()
 	m.locked(func() {
 		for _, t := range m.tasks {
 			if _, leads := t.leading(); leads {

@@ -41,6 +41,8 @@ type ReadRequest struct {
 	// Download is how many remote bytes a reader wants that will consume all it gets. With 0, it
 	// takes whatever is at hand.
 	Download int
+	// Repairing is Reader.Repairing. The replica sets it for Remote.Read.
+	Repairing bool
 }
 
 // Read is a partition's response to a fetch. The caller must release Records.

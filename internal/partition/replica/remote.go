@@ -123,6 +123,7 @@ func (r *Replica) readRemote(log *storage.Log, reader Reader, q ReadRequest, end
 	case reader.Follower >= 0 && gone:
 		return storage.Slice{}, kerr.OffsetMovedToTieredStorage
 	case reader.Follower < 0 && (gone || damaged && log.Tier().MayBeUploaded(q.Offset)):
+		q.Repairing = reader.Repairing
 		return r.set.Remote().Read(log, q, reader.Committed, end)
 	}
 	return storage.Slice{}, err

@@ -89,7 +89,9 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 	}
 	n, err := len(p), error(nil)
 	if s.remote != nil {
-		copy(p, s.remote.Bytes[s.pos+off:])
+		if err := s.remote.Bytes.View(int(s.pos+off), n, func(b []byte) { copy(p, b) }); err != nil {
+			return 0, err
+		}
 	} else if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
 		stream := s.stream()
 		stream.Load(s.pos+off, s.pos+off+int64(len(p)))
@@ -109,7 +111,7 @@ func (s *Slice) Release() {
 	if s.f != nil {
 		s.seg.File.Release()
 	} else if s.remote != nil {
-		s.remote.Release()
+		s.remote.Bytes.Release()
 	}
 	*s = Slice{}
 }

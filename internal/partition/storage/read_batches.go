@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"cmp"
+
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
@@ -13,12 +15,16 @@ func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
 		return nil
 	}
 	if s.remote != nil {
-		for rest := s.remote.Bytes[s.pos:][:s.n]; ; {
-			b, after, err := record.Next(rest)
-			if rest = after; b == nil || !f(b, len(b)) {
-				return err
+		var bad error
+		err := s.remote.Bytes.View(int(s.pos), s.n, func(rest []byte) {
+			for {
+				var b record.Batch
+				if b, rest, bad = record.Next(rest); b == nil || !f(b, len(b)) {
+					return
+				}
 			}
-		}
+		})
+		return cmp.Or(err, bad)
 	}
 	scan := segment.ScanHeaders(new(s.stream()), s.pos, s.seg.Size())
 	defer scan.Close()

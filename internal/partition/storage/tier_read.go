@@ -11,15 +11,23 @@ import (
 
 // Downloaded are checked batches from remote storage. The last one may be cut off.
 type Downloaded struct {
-	Bytes   []byte
+	Bytes   DownloadedBytes
 	Aborted []AbortedTxn
-	Release func()
 }
 
-// Slice returns the batches as if they were in a local file.
-func (d *Downloaded) Slice() Slice { return Slice{remote: d, n: len(d.Bytes)} }
+// DownloadedBytes may move from memory to a disk while a client is slow to take them.
+type DownloadedBytes interface {
+	// View calls f with n bytes from a position on. f must not block, nor keep them.
+	View(position, n int, f func([]byte)) error
+	Release()
+}
 
-// Remote reports whether the slice is in memory, because it came from remote storage.
+// Slice returns n bytes from a position on, as if they were in a local file.
+func (d *Downloaded) Slice(position, n int) Slice {
+	return Slice{remote: d, pos: int64(position), n: n}
+}
+
+// Remote reports whether the slice came from remote storage.
 func (s *Slice) Remote() bool { return s.remote != nil }
 
 // EachAborted passes the aborted transactions whose markers lie at or after an offset to f, until

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Options configures a Loop.
@@ -25,6 +26,8 @@ type Options struct {
 	Config            func() *config.Broker
 	Replicas          func() *replica.Set
 	Store             tiered.Store
+	Cache             config.RemoteCache
+	FS                vfs.FS
 	Catalog           CatalogSettings
 	HoldsDeletions    func(*metadata.Image) bool
 	RecoveryEpochStep kafka.LeaderEpoch
@@ -52,6 +55,7 @@ func New(o Options) *Loop {
 	l.Manager = remote.New(remote.Options{
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
+		Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})
 	return l
@@ -83,6 +87,7 @@ func (l *Loop) Stop() {
 	done := make(chan struct{})
 	go func() {
 		l.wait.Wait()
+		l.Close()
 		close(done)
 	}()
 	select {
@@ -104,6 +109,17 @@ func sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 	}
 	return ctx.Err()
+}
+
+func awaitEnd(ctx context.Context, w *replica.Wait) error {
+	over := make(chan struct{})
+	w.Then(func() { close(over) })
+	select {
+	case <-over:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // await sends a request, and waits for its response.

@@ -33,6 +33,12 @@ func (t timedStore) Read(ctx context.Context, s *tiered.Segment, position int64,
 	return t.store.Read(ctx, s, position, into)
 }
 
+func (t timedStore) ChunkSize(ctx context.Context, s *tiered.Segment) (int, error) {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return tiered.ChunkSize(ctx, t.store, s)
+}
+
 func (t timedStore) Part(ctx context.Context, s *tiered.Segment, p tiered.Part) ([]byte, error) {
 	ctx, cancel := within(ctx, 0)
 	defer cancel()

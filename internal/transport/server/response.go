@@ -193,6 +193,10 @@ func (c *conn) putBytes(b []byte) error {
 	return nil
 }
 
+// remoteChunk replaces chunk for records from remote storage. They are always copied, and each
+// client that pauses keeps this much memory.
+const remoteChunk = 64 << 10
+
 // putRange sends a file range. Large ranges go from the page cache to the socket without being
 // copied, if the file and the connection support it. Otherwise putRange reads the range into out.
 func (c *conn) putRange(p *rpc.Part) error {
@@ -216,8 +220,12 @@ func (c *conn) putRange(p *rpc.Part) error {
 			}
 		}
 	}
+	step := chunk
+	if s, ok := p.Source.(interface{ Remote() bool }); ok && s.Remote() {
+		step = remoteChunk
+	}
 	for left := size - int(off); left > 0; {
-		n := min(left, chunk)
+		n := min(left, step)
 		if err := c.space(n); err != nil {
 			return err
 		}
