@@ -237,7 +237,10 @@ func acknowledged(addr, topic string) error {
 // recordBatch builds a batch of about size bytes before compression. Its values look like JSON and
 // compress by about 3 to 1.
 func recordBatch(size, record int, codec string) ([]byte, error) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	return randomBatch(rand.New(rand.NewPCG(1, 2)), size, record, codec)
+}
+
+func randomBatch(rng *rand.Rand, size, record int, codec string) ([]byte, error) {
 	var body []byte
 	n := 0
 	for n == 0 || len(body)+record < size {
@@ -383,14 +386,20 @@ func nextOffset(answer []byte, topic string) (next int64, size int, err error) {
 	}
 	p += 4 + 4
 	size = int(int32(be.Uint32(answer[p:])))
-	next = -1
-	for data := answer[p+4:]; len(data) >= 61; {
+	next, _ = wholeBatches(answer[p+4:])
+	return next, max(size, 0), nil
+}
+
+// wholeBatches returns the offset after the last complete batch, or −1, and the size up to there.
+func wholeBatches(data []byte) (next int64, size int) {
+	be := binary.BigEndian
+	for next = -1; len(data) >= 61; {
 		n := 12 + int(be.Uint32(data[8:]))
 		if n > len(data) {
 			break
 		}
 		next = int64(be.Uint64(data)) + int64(be.Uint32(data[23:])) + 1
-		data = data[n:]
+		data, size = data[n:], size+n
 	}
-	return next, max(size, 0), nil
+	return next, size
 }

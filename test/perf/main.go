@@ -18,26 +18,27 @@ import (
 )
 
 type options struct {
-	short  bool
-	kafka  string // auto, yes, no
-	rounds int
-	only   string
-	scale  float64
-	warm   time.Duration
-	dir    string
-	json   string
-	starts string
-	noNode bool // omits Highwater, to test the benchmark itself
-	nodes  int
-	mirror bool
-	tiered bool
-	apps   bool
-	steady bool
-	rate   int
-	rates  string
-	chart  string
-	noOld  bool
-	older  string
+	short    bool
+	kafka    string // auto, yes, no
+	rounds   int
+	only     string
+	scale    float64
+	warm     time.Duration
+	dir      string
+	json     string
+	starts   string
+	noNode   bool // omits Highwater, to test the benchmark itself
+	nodes    int
+	mirror   bool
+	tiered   bool
+	s3Plugin string
+	apps     bool
+	steady   bool
+	rate     int
+	rates    string
+	chart    string
+	noOld    bool
+	older    string
 
 	modelled bool
 	load     time.Duration
@@ -58,7 +59,8 @@ func main() {
 	flag.BoolVar(&o.noNode, "no-highwater", false, "measure the null broker (and Kafka) alone")
 	flag.IntVar(&o.nodes, "nodes", 1, "3: clusters of three nodes, with acks=all")
 	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
-	flag.BoolVar(&o.tiered, "tiered", false, "measure tiered storage in a directory instead; -only old or -only move chooses a part")
+	flag.BoolVar(&o.tiered, "tiered", false, "measure tiered storage instead; -only chooses from old, move, s3-plain, s3-sealed and s3-disk")
+	flag.StringVar(&o.s3Plugin, "s3-plugin", "", "with -tiered: a directory with the jars of Aiven's plug-in for S3; without it, Kafka skips the parts with S3")
 	flag.BoolVar(&o.apps, "apps", false, "run applications' loads with real clients on three nodes instead")
 	flag.BoolVar(&o.steady, "steady", false, "measure the latency in rounds of a minute instead, and find the highest rate with a p99 below 100 ms")
 	flag.IntVar(&o.rate, "rate", 15, "with -steady: the MB/s of the loads steady, wide and upkeep")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -32,7 +33,7 @@ const (
 	earliestLocal, latestTiered = -4, -5 // timestamps of ListOffsets
 )
 
-// tiers measures tiered storage, with a directory as the store. Kafka has Aiven's plug-in.
+// tiers measures tiered storage. Kafka has Aiven's plug-in.
 func tiers(o *options, out io.Writer) (*report, error) {
 	rep := &report{Machine: machine(), Rounds: o.rounds}
 	defer rep.printTrials(out)
@@ -42,10 +43,15 @@ func tiers(o *options, out io.Writer) (*report, error) {
 		put := func(row string, value float64) { rep.put(string(s), row, value) }
 		var err error
 		if chosen(o.only, "old") {
-			err = withTiers(s, 1, o, func(r *rival) error { return readOld(r, o, put) })
+			err = withTiers(s, 1, o, inDirectory(s), func(r *rival) error { return readOld(r, o, put) })
 		}
 		if err == nil && s == peer.Highwater && chosen(o.only, "move") {
-			err = withTiers(s, 2, o, func(r *rival) error { return moveTiered(r, o, put) })
+			err = withTiers(s, 2, o, inDirectory(s), func(r *rival) error { return moveTiered(r, o, put) })
+		}
+		for _, setup := range storeSetups {
+			if err == nil && chosen(o.only, "s3-"+setup.name) && (s != peer.Kafka || o.s3Plugin != "") {
+				err = distantStore(s, setup, o, put)
+			}
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s, err)
@@ -54,7 +60,22 @@ func tiers(o *options, out io.Writer) (*report, error) {
 	return rep, rep.save(o.json)
 }
 
-func withTiers(s peer.Software, n int, o *options, use func(*rival) error) error {
+// inDirectory returns the function that configures a directory as the store.
+func inDirectory(s peer.Software) func(home string) ([]string, error) {
+	return func(home string) ([]string, error) {
+		lines := []string{"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage", "rsm.config.storage.root=" + home + "/remote"}
+		if s != peer.Kafka {
+			return lines, nil
+		}
+		// Without a cache, the plug-in downloads a chunk again for each fetch.
+		plugin, err := peer.AivenPlugin()
+		return append(lines, plugin, "rsm.config.fetch.chunk.cache.size=67108864",
+			"rsm.config.fetch.chunk.cache.class=io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache"), err
+	}
+}
+
+// withTiers runs n nodes. configure returns the properties of their store.
+func withTiers(s peer.Software, n int, o *options, configure func(home string) ([]string, error), use func(*rival) error) error {
 	home := filepath.Join(o.dir, "tiered")
 	if err := errors.Join(os.MkdirAll(o.dir, 0o755), os.Mkdir(home, 0o755)); err != nil {
 		return err
@@ -62,15 +83,12 @@ func withTiers(s peer.Software, n int, o *options, use func(*rival) error) error
 	defer os.RemoveAll(home)
 	properties := append(peer.TieredInDir(home+"/remote", n), "log.retention.ms=-1", "log.segment.delete.delay.ms=1000",
 		"follower.fetch.last.tiered.offset.enable=true", fmt.Sprint("log.segment.bytes=", int(min(o.scale, 1)*(1<<30))))
-	if s == peer.Kafka {
-		plugin, err := peer.AivenPlugin()
-		if err != nil {
-			return err
-		}
-		// Without a cache, the plug-in downloads a chunk again for each fetch.
-		properties = append(properties, plugin, "rsm.config.fetch.chunk.cache.size=67108864",
-			"rsm.config.fetch.chunk.cache.class=io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache")
+	properties = slices.DeleteFunc(properties, func(line string) bool { return strings.HasPrefix(line, "rsm.config.storage.") })
+	store, err := configure(home)
+	if err != nil {
+		return err
 	}
+	properties = append(properties, store...)
 	nodes, err := peer.CreateCluster(n, peer.Options{Software: s, Version: peer.TieredKafka, Home: home, Properties: properties})
 	if err != nil {
 		return err
@@ -133,7 +151,8 @@ func moveTiered(r *rival, o *options, put func(string, float64)) error {
 // oldRecords is a partition whose offsets below end are only in the store.
 type oldRecords struct {
 	*rival
-	end int64
+	topic string
+	end   int64
 }
 
 func readOld(r *rival, o *options, put func(string, float64)) error {
@@ -147,7 +166,7 @@ func readOld(r *rival, o *options, put func(string, float64)) error {
 		if err != nil {
 			return err
 		}
-		return oldRecords{r, end}.trials(o, put)
+		return oldRecords{r, oldTopic, end}.trials(o, put)
 	})
 }
 
@@ -196,12 +215,12 @@ func every(interval, total time.Duration) func() bool {
 
 // read fetches the old records in a circle, 1 MiB at a time.
 func (r oldRecords) read(offset int64, more func() bool) (bytes int64, lat []time.Duration, err error) {
-	lat, err = shallow(r.addr, 1, more, fetchFrame(oldTopic, offset, 1<<20), func(answer []byte) ([]byte, error) {
-		next, size, err := nextOffset(answer, oldTopic)
+	lat, err = shallow(r.addr, 1, more, fetchFrame(r.topic, offset, 1<<20), func(answer []byte) ([]byte, error) {
+		next, size, err := nextOffset(answer, r.topic)
 		if bytes += int64(size); next >= 0 {
 			offset = next % r.end
 		}
-		return fetchFrame(oldTopic, offset, 1<<20), err
+		return fetchFrame(r.topic, offset, 1<<20), err
 	})
 	if err == nil && bytes == 0 {
 		err = errStarved

@@ -77,6 +77,7 @@ var goals = map[string]goal{
 // units maps prefixes of row names to units. The first match counts.
 var units = [][2]string{
 	{oldCPURow, "CPU-s/GB"}, {oldRateRow, "GB/s"}, {aloneRow, "ms"}, {pacedRow, "%"}, {unpacedRow, "%"}, {oldMemoryRow, "MB"},
+	{storeRateRow, "MB/s"}, {storeMemoryRow, "MB"},
 	{commitRow, "µs CPU"}, {txnRow, "s"}, {txnCostRow, "µs CPU"}, {"join", "s"}, {"CPU: join", "CPU-s"}, {loadOffsetsRow, "s"}, {groupMemoryRow, "MB"},
 	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"}, {"copy", "s"}, {"reassign", "s"},
 	{"create", "s"}, {"idle", "% of a core, MB"}, {"clean", "s"}, {compactRow, "CPU-s/GB"}, {compactWall, "s/GB"}, {"memory", "MB"}, {"descriptors", ""}, {uncleanRow, ""}, {"start", "s"}, {"reading", "s"},
