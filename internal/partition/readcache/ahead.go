@@ -52,8 +52,8 @@ const maxSpansAhead = 32
 func (c *Chunks) ReadAhead(spans []tiered.Span, position, bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A reader may be as far ahead as there is space left, so all readers get equal shares. Otherwise
-	// a few partitions would take all, and each response would still wait for the others.
+	// A reader may be as far ahead as there is space left, so all readers get equal shares.
+	// Otherwise a few partitions would take all, and each response would still wait for the others.
 	bytes = min(bytes, c.spaceAheadLocked())
 	end := position + bytes // from the start of the current segment
 	for _, p := range spans[:min(len(spans), maxSpansAhead)] {
@@ -104,8 +104,8 @@ func (c *Chunks) prefetchLocked(seg *tiered.Segment, chunkSize int, from, end in
 	return true
 }
 
-// spaceAheadLocked returns the memory that read-ahead may still take. It leaves a third to reads that
-// wait.
+// spaceAheadLocked returns the memory that read-ahead may still take. It leaves a third to reads
+// that wait.
 func (c *Chunks) spaceAheadLocked() int64 { return c.memory.limit/3*2 - c.memory.wantedBytes }
 
 // mayPrefetchLocked also leaves a quarter of the requests to reads that wait.

@@ -17,7 +17,8 @@ const (
 	patience = 500 * time.Millisecond
 	// idleTime is how long a chunk stays wanted without a read.
 	idleTime = 2 * time.Second
-	// Each reader thread allows bytesPerThread under way. A request counts for at least leastRequest.
+	// Each reader thread allows bytesPerThread under way. A request counts for at least
+	// leastRequest.
 	bytesPerThread = 4 << 20
 	leastRequest   = 1 << 20
 	// maxSegments bounds the segments whose chunk size is remembered.
@@ -254,7 +255,8 @@ func (c *Chunks) admitLocked(r *Range) {
 		} else {
 			r.Cached = true
 		}
-		// Repeating a read doesn't keep a chunk. Otherwise a health check would never reach the store.
+		// Repeating a read doesn't keep a chunk. Otherwise a health check would never reach the
+		// store.
 		if k.lastRead != r.from {
 			k.lastRead, k.used = r.from, c.o.Now()
 			k.move(k.shelf, wanted)
