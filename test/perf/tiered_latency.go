@@ -44,7 +44,7 @@ var storeSetups = []storeSetup{{name: "plain"}, {name: "sealed", sealed: true}, 
 
 // distantStore measures reads from an S3 server that lets each request wait.
 func distantStore(s peer.Software, setup storeSetup, o *options, put func(string, float64)) error {
-	store := objstoretest.StartS3(objstoretest.S3Options{})
+	store := objstoretest.StartS3(objstoretest.S3Options{IgnoreChecksums: true})
 	defer store.Close()
 	configure := func(home string) ([]string, error) {
 		own, err := setup.properties(s, home, o)

@@ -45,6 +45,7 @@ type S3Options struct {
 	PrivateAuthority bool   // HTTPS, with a certificate that no system trusts
 	HostStyleOnly    bool   // refuse requests that have the bucket in their path
 	Versioned        bool   // keep what is deleted or replaced
+	IgnoreChecksums  bool   // for Java's client, which sends a kind that the server doesn't know
 	ExpiryRule       string // the id of a lifecycle rule that will expire the objects
 	KMSKey           string // the ARN of the key for SSE-KMS, which the policy must then allow
 	PageSize         int    // entries in a page of a listing; 0 means 3

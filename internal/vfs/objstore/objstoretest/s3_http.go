@@ -1,6 +1,7 @@
 package objstoretest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/md5"
@@ -13,6 +14,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httputil"
 	"net/url"
 	"strconv"
 	"strings"
@@ -55,6 +57,12 @@ func (s *S3) ServeHTTP(w http.ResponseWriter, raw *http.Request) {
 	}
 	if _, err := io.ReadFull(raw.Body, r.body); err != nil || fault == ResetRequest {
 		panic(http.ErrAbortHandler)
+	}
+	if strings.HasPrefix(raw.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") { // from Java's client
+		var err error
+		if r.body, err = io.ReadAll(httputil.NewChunkedReader(bytes.NewReader(r.body))); err != nil {
+			panic(http.ErrAbortHandler)
+		}
 	}
 	pause(raw.Context(), latency)
 
@@ -155,7 +163,7 @@ func (s *S3) refusal(r *request) *response {
 		return failure(http.StatusNotImplemented, "NotImplemented", "A directory bucket takes no Content-MD5.")
 	case s.isDirectoryBucket() && prefix != "" && !strings.HasSuffix(prefix, "/"):
 		return failure(http.StatusBadRequest, "NotSupported", "The prefix must end with a slash.")
-	case (r.Operation == PutObject || r.Operation == UploadPart) && !r.hasRightChecksum():
+	case (r.Operation == PutObject || r.Operation == UploadPart) && !s.opt.IgnoreChecksums && !r.hasRightChecksum():
 		return failure(http.StatusBadRequest, "BadDigest", "The checksum is missing or wrong.")
 	}
 	s.mu.Lock()
