@@ -106,6 +106,7 @@ func tasks() []task {
 			{Name: "tiered", Summary: "recover tiered topics from their bucket (preview)", Run: maintain.RunTiered, Own: true, Commands: []Command{
 				{"rebuild", "write the catalogue's lost entries again"},
 				{"resume", "let a partition without logs go on after its uploads"},
+				{"diverged", "save the uploaded records that an election has lost"},
 			}},
 			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},

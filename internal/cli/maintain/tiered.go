@@ -26,6 +26,7 @@ const aboutTiered = `Recovers tiered topics from the bucket. Each command shows 
 
   rebuild   writes the lost entries of the catalogue again
   resume    lets partitions that have lost all their logs go on after their uploaded records
+  diverged  saves and releases the uploaded records that an unclean election has lost
 `
 
 const tieredExitStatus = "The exit status is 1 if something is left for you to decide or to repair, and 2 for an error.\n"
@@ -43,12 +44,18 @@ The user needs Describe and DescribeConfigs on the topics, and Read and Write on
 
 The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_metadata, and Alter on the cluster.
 `,
+	"diverged": `Lists the uploaded records that an unclean election has lost. It saves them for highwater recover-records, or releases them to retention.
+
+  highwater tiered diverged --bootstrap-server HOST:PORT --config server.properties --save DIRECTORY
+
+The user needs Describe on the topics, and Read on __remote_log_metadata. --release also needs Write on it.
+`,
 }
 
 // RunTiered implements highwater tiered.
 func RunTiered(e *tool.Env) int { return runMaintenance(e, tieredCommand) }
 
-// tieredTool has what rebuild and resume know of the cluster and the bucket.
+// tieredTool has what the commands know of the cluster and the bucket.
 type tieredTool struct {
 	*maintenance
 	topic     string // or "" for all
@@ -73,11 +80,19 @@ func tieredCommand(m *maintenance) error {
 	leaveOut := m.Value("leave-out", "id,…", "Segments without an entry that must not get one, by the ids in their keys.")
 	offsets := m.Value("offsets", "all|none|first-last", "For resume: the uploaded records that consumers should get. A range needs --partition.")
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
+	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
+	release := m.Flag("release", "For diverged: stop keeping the records, so that retention deletes them.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
 	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
 		offsets.Hide()
 		epoch.Hide()
+	}
+	if m.Command() == "diverged" {
+		leaveOut.Hide()
+	} else if tieredHelps[m.Command()] != "" {
+		save.Hide()
+		release.Hide()
 	}
 	if err := m.parseArgs(cmp.Or(tieredHelps[m.Command()], aboutTiered) + tieredExitStatus); err != nil {
 		return err
@@ -88,6 +103,17 @@ func tieredCommand(m *maintenance) error {
 	}
 	run := t.rebuild
 	switch verb := strings.Join(m.Rest, " "); {
+	case verb != "diverged" && (m.Has(save) || m.Has(release)):
+		return errors.New("--save and --release are only for diverged")
+	case verb == "diverged":
+		dir, err := m.Get(save)
+		if err != nil || m.Has(save) && dir == "" {
+			return errors.New("name one directory with --save")
+		}
+		if m.Has(offsets) || m.Has(epoch) || m.Has(leaveOut) {
+			return errors.New("diverged takes neither --offsets, --leader-epoch nor --leave-out; choose with --topic and --partition")
+		}
+		run = func() error { return t.diverged(dir, m.Has(release)) }
 	case verb == "resume":
 		r, err := newResumer(t, offsets, epoch)
 		if err != nil {
@@ -95,7 +121,7 @@ func tieredCommand(m *maintenance) error {
 		}
 		run = r.run
 	case verb != "rebuild":
-		return errors.New("name one of the commands rebuild and resume; --help explains them")
+		return errors.New("name one of the commands rebuild, resume and diverged; --help explains them")
 	case m.Has(offsets) || m.Has(epoch):
 		return errors.New("--offsets and --leader-epoch are only for resume")
 	}

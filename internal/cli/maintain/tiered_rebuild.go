@@ -202,6 +202,15 @@ func (t *tieredTool) endOfEpoch(p *tieredPartition, epoch kafka.LeaderEpoch) (en
 
 // writeEntries writes the records that the uploads once wrote.
 func (t *tieredTool) writeEntries(entries []*tiered.Segment) error {
+	err := t.writeCatalog(entries, t.catalog.Relisting)
+	if err == nil {
+		t.Env.Printf("Wrote the entries of %s.\n", tool.Many(len(entries), "segment"))
+	}
+	return err
+}
+
+// writeCatalog writes records about segments.
+func (t *tieredTool) writeCatalog(entries []*tiered.Segment, valuesOf func(*tiered.Segment) ([][]byte, error)) error {
 	const perRequest = 1000
 	options, err := t.Admin.Config.ConnectionOptions()
 	if err != nil {
@@ -218,7 +227,7 @@ func (t *tieredTool) writeEntries(entries []*tiered.Segment) error {
 	for some := range slices.Chunk(entries, perRequest) {
 		var records []*kgo.Record
 		for _, s := range some {
-			values, err := t.catalog.Relisting(s)
+			values, err := valuesOf(s)
 			if err != nil {
 				return err
 			}
@@ -233,6 +242,5 @@ func (t *tieredTool) writeEntries(entries []*tiered.Segment) error {
 			return err
 		}
 	}
-	t.Env.Printf("Wrote the entries of %s.\n", tool.Many(len(entries), "segment"))
 	return nil
 }

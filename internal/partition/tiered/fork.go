@@ -6,7 +6,9 @@ package tiered
 // So the leader writes it into the catalogue, before it applies retention.
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -108,4 +110,37 @@ func (l *Listing) Diverged() (out []Span) {
 		}
 	}
 	return out
+}
+
+// Branch is a run of lost records that one log has had.
+type Branch struct {
+	Range
+	Epoch kafka.LeaderEpoch // of the last record
+	Spans []Span            // without gaps or overlaps
+}
+
+// Branches returns the lost records of the kept segments that belong to a history. others are the
+// segments that have further records.
+func (h History) Branches(kept []*Segment) (all []Branch, others []*Segment) {
+	var spans []Span
+	for _, s := range kept {
+		p := h.spanOf(s)
+		if !p.Whole() {
+			others = append(others, s)
+		}
+		if p.From = s.Fork.From; p.From < p.End {
+			spans = append(spans, p)
+		}
+	}
+	slices.SortStableFunc(spans, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
+	for _, p := range outermost(spans) {
+		if n := len(all); n == 0 || p.From > all[n-1].Last+1 {
+			all = append(all, Branch{Range: Range{p.From, p.From - 1}})
+		}
+		b := &all[len(all)-1]
+		b.Spans = append(b.Spans, Span{p.Segment, b.Last + 1, p.End})
+		b.Last = p.End - 1
+		b.Epoch, _ = h.At(b.Last)
+	}
+	return all, others
 }

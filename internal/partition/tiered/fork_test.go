@@ -1,6 +1,7 @@
 package tiered
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -34,4 +35,19 @@ func TestForks(t *testing.T) {
 		c.Apply(Record{Segment: late})
 	}
 	lead("", Epoch{}, Epoch{6, 25})
+}
+
+func TestBranches(t *testing.T) {
+	kept := func(start, end kafka.Offset, epoch kafka.LeaderEpoch) *Segment {
+		return &Segment{Start: start, Last: end - 1, Epochs: []Epoch{{epoch, start}}, Fork: Fork{From: max(start, 5)}}
+	}
+	s := []*Segment{kept(0, 10, 0), kept(8, 30, 0), kept(20, 25, 1), kept(20, 40, 2), kept(50, 60, 2)}
+	got, others := History{[]Epoch{{}, {2, 20}}, 60}.Branches(s)
+	want := []Branch{
+		{Range{5, 39}, 2, []Span{{s[0], 5, 10}, {s[1], 10, 20}, {s[3], 20, 40}}},
+		{Range{50, 59}, 2, []Span{{s[4], 50, 60}}},
+	}
+	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(others, s[1:3]) {
+		t.Errorf("got %v and %v", got, others)
+	}
 }

@@ -1,0 +1,167 @@
+package maintain
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+// divergedPartition is a partition that has lost uploaded records.
+type divergedPartition struct {
+	tiered.Partition
+	lost []tiered.Span
+}
+
+// diverged lists the segments that leaders have kept. It saves them below dir unless that is "",
+// and then releases them if asked to.
+func (t *tieredTool) diverged(dir string, release bool) error {
+	partitions := t.divergedPartitions()
+	if partitions == nil {
+		t.Env.Println("Remote storage keeps no records that a leader lacks.")
+		return nil
+	}
+	var lines []string
+	for _, p := range partitions {
+		var size int64
+		for _, s := range p.lost {
+			size += int64(s.Size)
+		}
+		lines = append(lines, fmt.Sprintf("%v: the offsets %v, in %s with %s", p.Partition, tiered.RangesOf(p.lost), tool.Many(len(p.lost), "segment"), clusterview.SizeText(size)))
+	}
+	t.section("Remote storage keeps these records, which their leaders lack:", lines)
+	if dir == "" && !release {
+		t.Env.Println("Nothing was changed. Save them with --save DIRECTORY, and then give them up with --release.")
+		return tool.Exit(1)
+	}
+	if dir != "" && !t.Has(t.dryRun) {
+		if err := t.saveDiverged(dir, partitions); err != nil {
+			return err
+		}
+	}
+	if release {
+		return t.release(partitions)
+	}
+	return nil
+}
+
+func (t *tieredTool) divergedPartitions() (all []divergedPartition) {
+	for _, p := range t.catalog.Partitions() {
+		name, lost := t.topics[p.TopicID].Topic, t.catalog.List(p).Diverged()
+		if name == nil || lost == nil {
+			continue
+		}
+		p.Topic = *name // undelete may have renamed it
+		if (t.topic == "" || p.Topic == t.topic) && (t.partition < 0 || p.Index == t.partition) {
+			all = append(all, divergedPartition{p, lost})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b divergedPartition) int { return cmp.Compare(a.Topic, b.Topic) })
+	return all
+}
+
+// saveDiverged saves all that the store has, and fails afterwards if it lacks some.
+func (t *tieredTool) saveDiverged(dir string, partitions []divergedPartition) error {
+	var unsaved []string
+	for _, p := range partitions {
+		missing, err := t.findMissing(p)
+		if err != nil {
+			return err
+		}
+		if missing != nil {
+			unsaved = append(unsaved, fmt.Sprintf("%v: %v", p.Partition, tiered.RangesOf(missing)))
+		}
+		branches, err := t.reader.Branches(t.Env.Context, t.catalog.List(p.Partition))
+		if err != nil {
+			return fmt.Errorf("%v: %w", p.Partition, err)
+		}
+		for _, b := range branches {
+			name := filepath.Join(dir, p.String(), logfile.SegmentName(b.First, fmt.Sprintf(".to-%d.epoch-%d%s", b.Last, b.Epoch, storage.DivergedSuffix)))
+			if err := t.saveBranch(name, b); err != nil {
+				return fmt.Errorf("save %s: %w", name, err)
+			}
+			t.Env.Printf("Saved %s.\n", name)
+		}
+	}
+	if unsaved != nil {
+		t.section("These offsets were not saved, because their objects can't be read. highwater fsck --remote says why. Nothing was released:", unsaved)
+		return tool.Exit(1)
+	}
+	return nil
+}
+
+// findMissing notes the segments that the store lacks, and returns those that no other replaces.
+func (t *tieredTool) findMissing(p divergedPartition) (missing []tiered.Span, _ error) {
+	for _, s := range p.lost {
+		switch err := t.store.Verify(t.Env.Context, s.Segment); {
+		case errors.Is(err, tiered.ErrMissing), errors.Is(err, tiered.ErrUnreadable):
+			t.catalog.SetMissing(p.Partition, s.ID, true)
+		case err != nil:
+			return nil, err
+		}
+	}
+	listing := t.catalog.List(p.Partition)
+	for _, s := range listing.Diverged() {
+		if s.Missing && !listing.Replaces(s.Segment) {
+			missing = append(missing, s)
+		}
+	}
+	return missing, nil
+}
+
+// saveBranch gives the file its name only when it is complete and synced.
+func (t *tieredTool) saveBranch(name string, b tiered.Branch) error {
+	dir := filepath.Dir(name)
+	if err := os.MkdirAll(dir, 0o777); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, "*.tmp")
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriter(f)
+	if err := cmp.Or(t.reader.WriteBranch(t.Env.Context, w, b), w.Flush(), f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return cmp.Or(os.Rename(f.Name(), name), syncDir(dir), syncDir(filepath.Dir(dir)))
+}
+
+func syncDir(name string) error {
+	dir, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(dir.Sync(), dir.Close())
+}
+
+func (t *tieredTool) release(partitions []divergedPartition) error {
+	var segments []*tiered.Segment
+	for _, p := range partitions {
+		for _, s := range p.lost {
+			segments = append(segments, s.Segment)
+		}
+	}
+	t.Env.Println("Plan: release them. You can't save them afterwards. The leaders delete each segment when the log start has passed it.")
+	if err := t.confirm(); err != nil {
+		return err
+	}
+	err := t.writeCatalog(segments, func(s *tiered.Segment) ([][]byte, error) {
+		value, err := tiered.Encode(new(tiered.ReleaseRecord(s)))
+		return [][]byte{value}, err
+	})
+	if err != nil {
+		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
+	}
+	t.Env.Printf("Released %s.\n", tool.Many(len(segments), "segment"))
+	return nil
+}

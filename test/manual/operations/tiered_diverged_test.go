@@ -1,0 +1,60 @@
+//go:build integration
+
+package operations
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+)
+
+// TestTieredDivergedGuide elects a replica that lacks uploaded records. Then it follows the runbook
+// for an object that is lost for good.
+func TestTieredDivergedGuide(t *testing.T) {
+	c := newCluster(t)
+	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
+	c.add(firstController, properties[0])
+	c.add(1, properties...)
+	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.add(2, properties...)
+	c.add(3, properties...)
+	c.create("clicks", "2:3", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
+	client := c.client()
+	write := func(count int) {
+		for range count {
+			c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
+		}
+	}
+	write(15)
+	c.stop(3)
+	write(30)
+	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	c.stop(2)
+	c.start(3)
+	c.settle()
+	c.on(1)
+	doctorSays := func(text string) { c.await("(highwater doctor $CONNECT --watch 1ms || true) | grep '" + text + "'") }
+	doctorSays("Offline partitions that are tiered: clicks-0")
+	c.run("highwater leader-election $CONNECT --election-type unclean --topic clicks --partition 0 2>&1 | grep 'tiered diverged'")
+	c.start(2)
+	doctorSays("leader lacks.*offsets 15-39")
+
+	page := c.page("operations/tiered-storage-diverged")
+	page.Await("tiered diverged", fails, shows("15-39"))
+	page.Once("--save", shows("Saved"), vary(`epoch-\d+`))
+	page.Once("recover-records", shows("Wrote 25 records"))
+	page.Once("--release", shows("Released 3"))
+	page.Await("tiered diverged", shows("keeps no records"))
+	c.awaitHealth()
+
+	keys := s3.Contents().Keys
+	s3.Lose(keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".indexes") })])
+	doctorSays("neither in the store nor on its disk.*offsets 0-9")
+	c.run(`echo '{"version": 1, "partitions": [{"topic": "clicks", "partition": 0, "offset": 10}]}' > lost.json`)
+	c.run("highwater delete-records $CONNECT --offset-json-file lost.json")
+	c.awaitHealth()
+}
