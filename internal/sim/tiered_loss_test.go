@@ -21,6 +21,12 @@ func TestTieredLoss(t *testing.T) {
 		"uploaded segment again, because the store has lost its records")
 }
 
+func TestRareTieredLoss(t *testing.T) {
+	run := playTiered(OperationsConfig{}, (*tiering).stormWithLoss)
+	checkSeed(t, run, 53)  // a search meets a missing segment that reads have passed by
+	checkSeed(t, run, 314) // a new replica needs a segment that only another follower has
+}
+
 func TestTieredLossEndings(t *testing.T) {
 	for _, ending := range lossEndings {
 		checkSeed(t, tieredEnding(ending), 1)
@@ -108,6 +114,12 @@ func (m *tiering) giveUpLost() {
 			m.deleteRecords(m.leader(), b.NextOffset())
 			break
 		}
+	}
+	// A new replica may need a segment that only another follower can upload again. That one
+	// notices the loss when its copy is due, and an open transaction holds its upload back.
+	m.set("local.retention.bytes", 0)
+	for id := range int64(plainProducer) {
+		m.produce(m.leader(), id, true)
 	}
 	m.producePlain(12) // a follower must find an upload before it replaces one
 }

@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -42,7 +43,7 @@ func (m *Manager) Offset(log *storage.Log, timestamp, floor int64) (t segment.Ti
 		return t, false, err
 	}
 	answer, err := m.searches.ask(timeQuestion{log, k.revision, k.Start, k.LocalStart, timestamp}, func(ctx context.Context) (any, error) {
-		t, err := m.search(ctx, k, timestamp)
+		t, err := m.searchAnyUpload(ctx, k, timestamp)
 		return t, m.readFailed(ctx, k, k.Start, err)
 	})
 	t, _ = answer.(segment.Timestamped)
@@ -63,6 +64,21 @@ func (k *outlook) reaching(timestamp int64) (spans []tiered.Span) {
 }
 
 var notFound = segment.Timestamped{Offset: kafka.NoOffset, Timestamp: -1}
+
+// searchAnyUpload is like search, but turns to another upload of the records if one is missing.
+func (m *Manager) searchAnyUpload(ctx context.Context, k *outlook, timestamp int64) (segment.Timestamped, error) {
+	for {
+		t, err := m.search(ctx, k, timestamp)
+		if !errors.Is(err, tiered.ErrMissing) {
+			return t, err
+		}
+		now, _ := m.look(k.log)
+		if now == nil || now.Listing == k.Listing || now.revision != k.revision {
+			return t, err
+		}
+		k = now
+	}
+}
 
 func (m *Manager) search(ctx context.Context, k *outlook, timestamp int64) (t segment.Timestamped, err error) {
 	if !k.complete() {
