@@ -22,11 +22,13 @@ import (
 
 const aboutTiered = `Recovers tiered topics from the bucket. Each command shows its plan first.
 
-  highwater tiered COMMAND --bootstrap-server HOST:PORT --config server.properties
+  highwater tiered rebuild --bootstrap-server HOST:PORT --config FILE
+      Writes the lost entries of the catalogue again.
+  highwater tiered resume --bootstrap-server HOST:PORT --config FILE
+      Lets partitions that have lost all their logs go on after their uploaded records.
+  highwater tiered diverged --bootstrap-server HOST:PORT --config FILE
+      Lists, saves or releases the uploaded records that an unclean election has lost.
 
-  rebuild   writes the lost entries of the catalogue again
-  resume    lets partitions that have lost all their logs go on after their uploaded records
-  diverged  saves and releases the uploaded records that an unclean election has lost
 `
 
 const tieredExitStatus = "The exit status is 1 if something is left for you to decide or to repair, and 2 for an error.\n"
