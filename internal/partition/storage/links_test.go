@@ -142,3 +142,13 @@ func TestAliasFreesItsName(t *testing.T) {
 		t.Errorf("the other log: %v, %v", info, err)
 	}
 }
+
+func TestShortenedLogIsNotKeptAsIntact(t *testing.T) {
+	k := newLinkedLog(t)
+	l := k.openWhole()
+	k.must(os.Truncate(k.target+"/"+logfile.SegmentName(0, logfile.LogSuffix), 0))
+	k.must(k.dir.Kept().Keep(l, logfile.Kept{Intact: true}, [16]byte{1}))
+	if k.dir.Kept().Of(kafka.TopicID{1})[0].Intact {
+		t.Error("the log counts as intact")
+	}
+}
