@@ -25,6 +25,8 @@ import (
 //   - A fetch from an earlier process of a broker is refused (D4).
 //   - Once the faults end, all replicas become equal (D18).
 type partitionCheck struct {
+	droppedEnds map[kafka.TopicPartition]bool // by a failed directory; may be nil
+
 	c         *RaftCluster
 	delta     *metadata.Delta // all committed records of the metadata log
 	newest    *metadata.Image // the image of delta
@@ -104,6 +106,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	k.newest, _ = k.delta.Apply()
 	k.checkRegistrations(b)
 	k.whole()
+	k.noteLastResorts(old)
 	if k.watch != nil {
 		k.watch(old)
 	}
@@ -132,6 +135,26 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.electable(id, &p)
 			}
 			k.checkState(id, &p)
+		}
+	}
+}
+
+// noteLastResorts finds the elections that need not keep all records, in Kafka either. The last
+// leader has lost its unsynced end with its directory, and can't know that. No replica is eligible,
+// because the others have crashed, and one of them isn't there for the comparison.
+func (k *partitionCheck) noteLastResorts(old *metadata.Image) {
+	failed := k.c.nodes[len(k.c.nodes)-1].id
+	absent := func(id kafka.BrokerID) bool {
+		b := old.Broker(id)
+		return b == nil || !b.Active() || !k.c.node(id).serves()
+	}
+	for t := range old.Topics() {
+		for id, was := range t.Partitions() {
+			dropped := k.droppedEnds[kafka.TopicPartition{Topic: t.Name, Partition: id}] && !was.Incomplete(failed)
+			awaited := was.Leader == kafka.NoBroker && len(was.ISR)+len(was.ELR) == 0 && slices.Contains(was.LastKnownELR, failed)
+			if dropped && awaited && k.c.stateOf(t.Name, id).Leader != kafka.NoBroker && slices.ContainsFunc(was.Replicas, absent) {
+				k.c.w.waiveLosses("a failed directory and a crash have left no eligible replica, and another copy was away")
+			}
 		}
 	}
 }

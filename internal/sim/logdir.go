@@ -659,14 +659,15 @@ func (d *partitions) failDir(r *rand.Rand) {
 		d.c.w.Log("n%d: DIRECTORY FAULT", n.id)
 		b.offline, n.lostEnds = b.dir(), true
 		errs := []error{logdirs.Fail(b.replicas, b.offline.Dir, why, "data", b.dirsFailed), b.offline.Abandon()}
+		if d.droppedEnds == nil {
+			d.droppedEnds = map[kafka.TopicPartition]bool{}
+		}
 		for _, l := range logs {
 			errs = append(errs, d.dropUnsynced(n, l))
 		}
 		for _, l := range logs {
 			if d.hadLastCopy(n, l) {
-				for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3"} {
-					d.c.w.waived[invariant] = "a failed disk and a lost file have taken both copies of a committed record"
-				}
+				d.c.w.waiveLosses("a failed disk and a lost file have taken both copies of a committed record")
 			}
 		}
 		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })
@@ -707,6 +708,7 @@ func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
 		for at, batch := range s.batches() {
 			if batch.BaseOffset() >= l.RecoveryPoint() {
 				d.c.Stats["unsynced ends dropped"]++
+				d.droppedEnds[l.Partition()] = true
 				return truncateFile(n.disk, s.name, at)
 			}
 		}

@@ -5,6 +5,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/standbyagent"
@@ -130,7 +132,13 @@ func (s *side) takeOver() {
 		if s.state.Role == pair.Primary {
 			return ""
 		}
-		return fmt.Sprintf("%s; %+v", s.order(standby.Order{Verb: standby.Switch, Force: true}), s.state)
+		refusal := s.order(standby.Order{Verb: standby.Switch, Force: true})
+		if strings.Contains(refusal, "run highwater undelete --purge here") {
+			for t := range kept.All(s.image()) {
+				s.decide(kept.Command{Deletion: t.Deletion(), Purge: true}.Request())
+			}
+		}
+		return fmt.Sprintf("%s; %+v", refusal, s.state)
 	})
 }
 

@@ -182,6 +182,13 @@ func (w *World) failWith(p any) {
 	}
 }
 
+// waiveLosses lets the run go on. It is abandoned if a committed record turns out to be lost.
+func (w *World) waiveLosses(why string) {
+	for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3", "G1"} {
+		w.waived[invariant] = why
+	}
+}
+
 // Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
 func (w *World) Abandon(why string) {
 	w.Log("abandoned: %s", why)
