@@ -35,7 +35,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("name-taken", "transactions are aborted if the name was taken", control, "t.Untracked = true", "")
 	f("other-name", "transactions are aborted under another name", control, "name != t.Name || ", "")
 	f("too-old", "transactions are aborted after the longest timeout", control, " || k.mayLackOutcomes(x.Now, t)", "")
-	f("mixed", "an entry remembers a node that saves no outcomes", control, "t.Mixed || mixed", "t.Mixed && mixed")
+	f("mixed", "an entry remembers a node that saves no outcomes", control, "t.Unmixed && !mixed", "t.Unmixed || !mixed")
 	f("sync-markers", "the markers are synced", "partition/replica/inherited.go", "err = log.Flush(log.EndOffset())", "")
 	f("entry-stays", "the entry stays until the source has led", control, " && !recovers(img.TopicByID(t.ID))", "")
 	f("save-offsets", "offsets are saved from a new topic of the name", offsets, "m.write(&m.saves, saved, n, &o)", "")

@@ -76,7 +76,7 @@ func (d *deletions) add(t *metadata.Topic) error {
 	}
 	if keeps {
 		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
-		k.Retention, k.Mixed = d.keep.Milliseconds(), safeguard.Ignoring(img) != nil
+		k.Retention, k.Unmixed = d.keep.Milliseconds(), safeguard.Ignoring(img) == nil
 		d.Records = appendConfigs(d.Records, k.Write(layout)...)
 		d.Notices = append(d.Notices, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
 	}
@@ -237,7 +237,7 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 // Time alone proves nothing: its coordinator may have been down with a commit under way.
 func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
 	allTimedOut := k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
-	return t.Mixed && allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
+	return !t.Unmixed && allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
 }
 
 // keptInterval is how often the entries are checked while there are any. The value is a guess.
@@ -270,7 +270,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
 			before := t
-			t.Retention, t.Mixed = keep.Milliseconds(), t.Mixed || mixed
+			t.Retention, t.Unmixed = keep.Milliseconds(), t.Unmixed && !mixed
 			if t != before {
 				res.Records = appendConfigs(res.Records, t.Record())
 			}

@@ -44,8 +44,8 @@ type Topic struct {
 	BrokerEpoch kafka.BrokerEpoch `json:"BrokerEpoch"`
 	// Untracked is set once a transaction may end without an Outcome, and without a marker.
 	Untracked bool `json:"Untracked,omitempty"`
-	// Mixed is set once the cluster has had a node that saves no outcomes, such as Kafka.
-	Mixed bool `json:"Mixed,omitempty"`
+	// Unmixed is set until the cluster has a node that saves no outcomes, such as Kafka.
+	Unmixed bool `json:"Unmixed,omitempty"`
 	// Restoring is set from the restoration until every partition has had a leader.
 	Restoring bool `json:"Restoring,omitempty"`
 }
