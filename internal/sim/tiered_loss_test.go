@@ -213,16 +213,16 @@ func (m *tiering) dropWhileDown() {
 }
 
 // refuseOne lets a working store fail for one segment, as S3 does for a missing object if the
-// broker may not list the bucket.
+// broker may not list the bucket. Or it refuses all of them.
 func (m *tiering) refuseOne() {
 	batches := m.uploadAndKeep()
-	m.tier.refused = m.stored(batches[0])
+	m.tier.refused, m.tier.bucketGone = m.stored(batches[0]), m.oneIn(2)
 	m.set("local.retention.bytes", 0)
 	m.sleep(20 * time.Second)
 	for _, n := range m.brokers {
 		require(m.hasLocally(n, batches[0]) && len(m.findings(n).Unverified) > 0, "T9: n%d takes one refused object for an outage", n.id)
 	}
-	m.tier.refused = nil
+	m.tier.refused, m.tier.bucketGone = nil, false
 	m.requireRemote(batches)
 }
 
@@ -331,6 +331,7 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f("brief", "a short failure is no outage", confirm, ">= downAfter", ">= 0")
 
 	f = caughtBy(tieredEnding((*tiering).refuseOne))
+	f("bucket-gone", "a refusal of all objects is no outage", confirm, "errors.Is(err, tiered.ErrRefused)", "errors.Is(nil, tiered.ErrRefused)")
 	f("refused", "one refused object is no outage", confirm, "q.final && m.answersOthers", "false && m.answersOthers")
 
 	f = caughtBy(tieredEnding((*tiering).restoreObject))

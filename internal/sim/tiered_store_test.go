@@ -28,14 +28,15 @@ type remoteTier struct {
 	held          bool      // the metadata may be too old for deletions
 	slowDeletions bool      // their first records time out, and arrive later
 
-	objects   map[kafka.UUID]*object
-	uploads   map[kafka.UUID][]record.Batch // also the failed and the deleted ones
-	lost      map[kafka.UUID]bool           // the store has lost their objects
-	refused   *tiered.Segment               // each request for it fails
-	catalog   [][]byte
-	catalogID kafka.TopicID
-	listed    tiered.Catalog
-	clients   map[*raftNode]*tierClient
+	objects    map[kafka.UUID]*object
+	uploads    map[kafka.UUID][]record.Batch // also the failed and the deleted ones
+	lost       map[kafka.UUID]bool           // the store has lost their objects
+	bucketGone bool
+	refused    *tiered.Segment // each request for it fails
+	catalog    [][]byte
+	catalogID  kafka.TopicID
+	listed     tiered.Catalog
+	clients    map[*raftNode]*tierClient
 	// changed is called after each record of the catalogue. A segment is nil if it isn't listed.
 	changed func(before, after *tiered.Segment)
 }
@@ -171,6 +172,9 @@ func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload)
 }
 
 func (k storeClient) get(s *tiered.Segment) (o *object, err error) {
+	if k.bucketGone {
+		return nil, tiered.ErrRefused
+	}
 	if k.refused != nil && k.refused.ID == s.ID {
 		return nil, errRefused
 	}

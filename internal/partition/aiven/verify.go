@@ -16,6 +16,9 @@ func (s *Store) Verify(ctx context.Context, seg *tiered.Segment) error {
 		return fmt.Errorf("%w: %w", tiered.ErrUnreadable, err)
 	}
 	b, err := s.bucket.ReadAll(ctx, stem+manifestSuffix, maxManifestSize)
+	if errors.Is(err, objstore.ErrRefused) {
+		err = fmt.Errorf("%w: %w", tiered.ErrRefused, err)
+	}
 	if err != nil {
 		return s.failed("read", stem+manifestSuffix, err)
 	}

@@ -13,6 +13,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -119,12 +120,15 @@ func (m *Manager) ask(ctx context.Context, t *task, k *outlook, questions []veri
 			m.meters.count(t.id, FetchErrors, 1)
 			m.warn("could not find uploaded segment; keeping any local copy. Do all brokers use the same store?", t.id, err)
 		}
-		works := isAnswer(err) || q.final && m.answersOthers(ctx, k, q.Segment)
+		refused := errors.Is(err, tiered.ErrRefused)
+		works := isAnswer(err) || refused || q.final && m.answersOthers(ctx, k, q.Segment)
 		m.locked(func() {
 			if err == nil {
 				c.answers[q.ID] = sighting{m.o.Now(), q.final}
 			} else if isAnswer(err) {
 				delete(c.answers, q.ID)
+			} else if refused { // the whole bucket may be gone
+				clear(c.answers)
 			}
 			if works {
 				c.unanswered = time.Time{}

@@ -30,6 +30,9 @@ var ErrMissing = errors.New("the object does not exist")
 // ErrUnreadable means that the store has answered, and this broker can't use a segment's objects.
 var ErrUnreadable = errors.New("the object can't be used")
 
+// ErrRefused means that the store works, but doesn't say whether it has a segment.
+var ErrRefused = errors.New("refused")
+
 // ErrOtherPrefix means that a deletion has left a segment's objects, because they may belong to the
 // cluster from which this one's disks were copied.
 var ErrOtherPrefix = errors.New("the objects were uploaded with another rsm.config.key.prefix; delete them yourself if no other cluster uses them")

@@ -24,6 +24,15 @@ type Bucket interface {
 	List(ctx context.Context, prefix string, each func(Object)) error
 }
 
+// ErrRefused is in an error if the store has answered, and would answer a repetition alike. The
+// bucket may be gone, or a permission or a key.
+var ErrRefused = errors.New("the store has refused the request")
+
+// refusal adds ErrRefused to an error, and keeps its text.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() []error { return []error{r.error, ErrRefused} }
+
 // Object describes a stored object.
 type Object struct {
 	Key      string

@@ -140,9 +140,10 @@ func (d *Dir) open(ctx context.Context, key string) (*os.File, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.mounted(); err == nil {
-			err = ErrMissing
+		if err := d.mounted(); err != nil {
+			return nil, refusal{err} // someone may also have removed all files
 		}
+		return nil, ErrMissing
 	}
 	return f, err
 }

@@ -92,6 +92,9 @@ func (s *S3) explain(op operation, err error) error {
 		return errShort
 	}
 	err = fmt.Errorf("%s (HTTP %d): %w", e.Code, e.StatusCode, err)
+	if isFinal(err) {
+		err = refusal{err}
+	}
 	if e.Code != minio.AccessDenied {
 		return err
 	}
