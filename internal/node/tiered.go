@@ -12,7 +12,9 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/remote"
@@ -66,11 +68,17 @@ func (t *tiers) create(n *Node) error {
 	}
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
-	o.RecoveryEpochStep = raft.RecoveryEpochStep
+	o.RecoveryEpochStep, o.DeletesRepeatedUploads = raft.RecoveryEpochStep, runsRelease040
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
 	return nil
+}
+
+// runsRelease040 goes by two features that came with that release and with the next.
+func runsRelease040(b *metadata.Broker) bool {
+	hasHints := slices.ContainsFunc(b.Features, func(f metadata.SupportedFeature) bool { return f.Name == extension.HintsFeature })
+	return safeguard.Obeys(b.Features) && !hasHints
 }
 
 // update must be called after a replica's role has changed.

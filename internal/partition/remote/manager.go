@@ -31,6 +31,8 @@ type Options struct {
 	AwaitMetadata func(context.Context) error
 	// HoldsDeletions reports whether nothing may be deleted, as when the metadata may be too old.
 	HoldsDeletions func(*metadata.Image) bool
+	// DeletesRepeatedUploads recognizes a broker of release 0.4.0. It may be nil.
+	DeletesRepeatedUploads func(*metadata.Broker) bool
 	// RecoveryEpochStep is by how much a recovery raises the epoch of the quorum.
 	RecoveryEpochStep kafka.LeaderEpoch
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -28,6 +29,8 @@ type losses struct {
 	suspect   *tiered.Segment // a download from it has failed
 	rechecked time.Time
 	next      int // of the missing segments, for the next search
+	// tried is set if the last new upload of lost records has failed. Other uploads then go first.
+	tried atomic.Bool
 }
 
 // isAnswer reports whether the result of a verification says if the segment can be read.
@@ -145,6 +148,23 @@ func (m *Manager) mustReplace(t *task, k *outlook, leads bool) bool {
 		l.since = now
 	}
 	return leads || now.Sub(l.since).Abs() >= m.rounds(followerRounds)
+}
+
+// checkReleases returns an error if a leader might take a new upload of lost records for an
+// abandoned one. Its deletion could arrive after the local copy has gone.
+func (m *Manager) checkReleases(id tiered.Partition) error {
+	image := m.o.Replicas().Image()
+	t := image.TopicByID(id.TopicID)
+	if t == nil || m.o.DeletesRepeatedUploads == nil {
+		return nil
+	}
+	p, _ := t.Partition(id.Index)
+	for _, replica := range p.Replicas {
+		if b := image.Broker(replica); b != nil && m.o.DeletesRepeatedUploads(b) {
+			return fmt.Errorf("the store has lost its records, and broker %d would delete a new upload; upgrade that broker", replica)
+		}
+	}
+	return nil
 }
 
 // maxWitnesses bounds the questions of sharesStore.

@@ -77,7 +77,10 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 	backlog := tier.Backlog(from, m.o.Now())
 	m.noteBacklog(t, backlog)
 	ready := backlog.Due && backlog.Stable
-	if lost := k.onlyLocal(); len(lost) > 0 && k.log.Config().Tier.Copies() {
+	_, leads := t.leading()
+	backlogFirst := leads && ready && t.losses.tried.Load()
+	if lost := k.onlyLocal(); len(lost) > 0 && k.log.Config().Tier.Copies() && !backlogFirst {
+		defer func() { t.losses.tried.Store(!done) }()
 		u.again, from = true, lost[0].From
 		ready, err = m.prepareAgain(ctx, u, lost[0])
 	}
@@ -108,6 +111,9 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 
 // prepareAgain reports whether the local segment with the first record of lost can be uploaded.
 func (m *Manager) prepareAgain(ctx context.Context, u *upload, lost tiered.Span) (ready bool, _ error) {
+	if err := m.checkReleases(u.id); err != nil {
+		return false, err
+	}
 	if _, leads := u.task.leading(); !leads {
 		if err := m.sharesStore(ctx, u.outlook, lost.Segment); err != nil {
 			return false, err
