@@ -115,7 +115,6 @@ func (m *Manager) beginReadLocked(rs *readers, k *outlook, q readQuestion, end k
 		b, err := m.read(ctx, r, k, q, end, asked)
 		if err == nil && b.size > 0 {
 			m.meters.count(k.id, FetchBytes, int64(b.size))
-			r.payload.Publish()
 		} else {
 			r.discard()
 		}
@@ -197,6 +196,7 @@ func (m *Manager) read(ctx context.Context, r *cachedReader, k *outlook, q readQ
 	if err != nil || b.size == 0 {
 		return b, err
 	}
+	r.payload.Publish() // others may need its memory while the store is asked for indexes
 	r.of.readAhead(k, p, q.offset, b, asked)
 	if q.committed && b.transactional {
 		b.aborted, err = m.aborted(ctx, k, q.offset, b.next)
