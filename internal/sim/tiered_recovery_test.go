@@ -18,7 +18,7 @@ func TestTieredRecovery(t *testing.T) {
 	sweep(t, 12, runTiered((*tiering).rebuildCatalog, (*tiering).loseAllDisks), "entries rebuilt", "partition goes on after its uploaded records")
 }
 
-// rebuildCatalog loses the beginning of the catalogue, or all of it (T9).
+// rebuildCatalog loses the beginning of the catalogue, or all of it (T12).
 func (m *tiering) rebuildCatalog() {
 	log := m.leader().tiered().Log()
 	h, err := tiered.AskHistory(m.state().LeaderEpoch, func(asked kafka.LeaderEpoch) (a kafka.OffsetAndEpoch, _ error) {
@@ -57,7 +57,7 @@ func (m *tiering) loseAndRebuild(leader *tiered.LeaderLog) {
 	}
 	for i, verdict := range t.listed.List(m.id).Judge(found, leader) {
 		if verdict == tiered.Relist {
-			require(leader == nil || found[i].Last >= leader.Start, "T9: the deleted %+v is listed again", found[i])
+			require(leader == nil || found[i].Last >= leader.Start, "T12: the deleted %+v is listed again", found[i])
 			values, err := t.listed.Relisting(found[i])
 			must(err)
 			write(values)
@@ -66,7 +66,7 @@ func (m *tiering) loseAndRebuild(leader *tiered.LeaderLog) {
 	}
 }
 
-// loseAllDisks lets the partition go on within a transaction whose marker wasn't uploaded (T10).
+// loseAllDisks lets the partition go on within a transaction whose marker wasn't uploaded (T13).
 func (m *tiering) loseAllDisks() {
 	for range 12 {
 		m.produce(m.leader(), 0, false)
@@ -96,7 +96,7 @@ func (m *tiering) loseAllDisks() {
 	m.sleep(2 * time.Second)
 
 	uploaded := m.uploadedLogs()[0]
-	require(uploaded.Start <= start && uploaded.Tip.LastEpoch() == epoch, "T10: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
+	require(uploaded.Start <= start && uploaded.Tip.LastEpoch() == epoch, "T13: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
 	at := tiered.ResumePoint{Start: start, Last: uploaded.Tip.Last, LastEpoch: epoch}
 	m.resume(at)
 	if m.oneIn(2) {
@@ -111,8 +111,10 @@ func (m *tiering) loseAllDisks() {
 }
 
 func (m *tiering) uploadedLogs() []tiered.UploadedLog {
-	stored := func(s *tiered.Segment) bool { return m.tier.objects[s.ID] != nil }
-	logs, err := m.tier.listed.List(m.id).UploadedLogs(stored, func(s *tiered.Segment) (tiered.History, error) {
+	for _, s := range m.segments() {
+		m.tier.listed.SetMissing(m.id, s.ID, m.tier.objects[s.ID] == nil)
+	}
+	logs, err := m.tier.listed.List(m.id).UploadedLogs(func(s *tiered.Segment) (tiered.History, error) {
 		h := tiered.History{End: s.Last + 1}
 		epochs, err := logfile.DecodeEpochs(m.tier.objects[s.ID].parts[tiered.EpochHistory])
 		for _, e := range epochs {
@@ -127,13 +129,13 @@ func (m *tiering) uploadedLogs() []tiered.UploadedLog {
 // resume takes the steps of the command.
 func (m *tiering) resume(at tiered.ResumePoint) {
 	n := m.anyBroker()
-	m.until("a leader with the uploaded records (T10)", func() bool {
+	m.until("a leader with the uploaded records (T13)", func() bool {
 		p := m.state()
 		if p.Leader != kafka.NoBroker {
 			n = m.c.node(p.Leader)
 		}
 		a := n.broker.replicas.Resume(m.Now, tiered.Resume{TopicID: m.id.TopicID, LeaderEpoch: p.LeaderEpoch, After: &at})
-		require(a.Error == "", "T10: n%d refuses: %s", n.id, a.Error)
+		require(a.Error == "", "T13: n%d refuses: %s", n.id, a.Error)
 		if !a.Done {
 			return false
 		}
@@ -154,5 +156,5 @@ func tieredRecoveryMutants(caughtBy mutantAdder) {
 	f("partly-local", "a segment is listed again if the leader lacks its first record", "partition/tiered/rebuild.go", "covered >= log.LocalStart", "end >= log.LocalStart")
 	f = caughtBy(runTiered((*tiering).loseAllDisks))
 	f("resume-aborts", "a resumed log ends its open transactions", "partition/replica/resume.go", "p.CurrentTxnFirstOffset < 0", "true")
-	f("resume-stored", "a log doesn't resume after a segment without objects", "partition/tiered/resume.go", " || !stored(s)", "")
+	f("resume-stored", "a log doesn't resume after a segment without objects", "partition/tiered/rebuild.go", " || s.Missing", "")
 }

@@ -50,7 +50,7 @@ The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_
 
   highwater tiered diverged --bootstrap-server HOST:PORT --config server.properties --save DIRECTORY
 
-The user needs Describe on the topics, and Read on __remote_log_metadata. --release also needs Write on it.
+The user needs Describe and DescribeConfigs on the topics, and Read on __remote_log_metadata. --release also needs Write on it.
 `,
 }
 
@@ -279,35 +279,29 @@ func (p *tieredPartition) name() kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Index}
 }
 
-// partitions returns the chosen partitions that have segments in the bucket. foreign counts the
-// segments without an entry whose topic is gone or isn't tiered, by the name in their keys.
+// partitions returns the chosen partitions of tiered topics. foreign counts the segments without an
+// entry that belong to none, by the name in their keys.
 func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]int, _ error) {
 	isTiered, err := t.tieredTopics()
 	if err != nil {
 		return nil, nil, err
 	}
 	byKey, foreign := map[kafka.TopicIDPartition]*tieredPartition{}, map[string]int{}
-	for _, f := range t.stored { // any order: sorted below
-		id, topic := f.Partition, t.topics[f.Partition.TopicID]
-		if topic.Topic != nil {
-			id.Topic = *topic.Topic // undelete may have renamed it
-		}
-		if t.topic != "" && id.Topic != t.topic || t.partition >= 0 && id.Index != t.partition {
-			continue
-		}
-		if !isTiered[id.TopicID] || int(id.Index) >= len(topic.Partitions) {
-			if t.lacksEntry(f) {
-				foreign[fmt.Sprintf("%s-%v", f.Partition.Topic, id.TopicID)]++
+	for id, topic := range t.topics { // any order: sorted below
+		for _, state := range topic.Partitions {
+			p := &tieredPartition{Partition: tiered.Partition{Topic: *topic.Topic, TopicID: id, Index: state.Partition}, state: state}
+			if isTiered[p.Topic] && t.chooses(p.Partition) {
+				byKey[p.Key()], all = p, append(all, p)
 			}
-			continue
 		}
-		p := byKey[id.Key()]
-		if p == nil {
-			p = &tieredPartition{Partition: id, state: topic.Partitions[id.Index]}
-			byKey[id.Key()], all = p, append(all, p)
-		}
-		if t.lacksEntry(f) {
+	}
+	for _, f := range t.stored { // any order
+		switch p := byKey[f.Partition.Key()]; {
+		case !t.lacksEntry(f):
+		case p != nil:
 			p.unlisted = append(p.unlisted, f)
+		case t.chooses(f.Partition):
+			foreign[fmt.Sprintf("%s-%v", f.Partition.Topic, f.Partition.TopicID)]++
 		}
 	}
 	slices.SortFunc(all, func(a, b *tieredPartition) int {
@@ -316,26 +310,49 @@ func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]in
 	return all, foreign, nil
 }
 
+func (t *tieredTool) chooses(p tiered.Partition) bool {
+	return (t.topic == "" || p.Topic == t.topic) && (t.partition < 0 || p.Index == t.partition)
+}
+
+// listing returns a partition's entries, and marks those without objects as missing. It asks for
+// the objects that weren't listed, because they may be newer, or have another prefix.
+func (t *tieredTool) listing(p *tieredPartition) (*tiered.Listing, error) {
+	for _, s := range t.catalog.List(p.Partition).Segments {
+		if f := t.stored[s.ID]; s.State != tiered.CopyFinished || s.Missing || f != nil && f.Complete() {
+			continue
+		}
+		if err := t.store.Verify(t.Env.Context, s); errors.Is(err, tiered.ErrMissing) {
+			t.catalog.SetMissing(p.Partition, s.ID, true)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return t.catalog.List(p.Partition), nil
+}
+
 func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {
 	entry := t.catalog.Segment(f.Partition, f.ID)
 	unfinished := entry == nil || entry.State == tiered.CopyStarted && !entry.Doomed
 	return unfinished && f.Complete() && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
 }
 
-// tieredTopics reads the configs of the chosen topics that have segments in the bucket.
-func (t *tieredTool) tieredTopics() (map[kafka.TopicID]bool, error) {
-	isTiered := map[kafka.TopicID]bool{}
+// tieredTopics reads the configs of the chosen topics. The user need not see those of a topic
+// without segments in the bucket.
+func (t *tieredTool) tieredTopics() (map[string]bool, error) {
+	hasSegments, isTiered := map[kafka.TopicID]bool{}, map[string]bool{}
 	for _, f := range t.stored { // any order
-		id := f.Partition.TopicID
-		name := t.topics[id].Topic
-		if _, asked := isTiered[id]; asked || name == nil || t.topic != "" && *name != t.topic {
+		hasSegments[f.Partition.TopicID] = true
+	}
+	for id, topic := range t.topics { // any order
+		name := *topic.Topic
+		if t.topic != "" && name != t.topic || isBrokersTopic(name) {
 			continue
 		}
-		configs, err := t.configsOf(*name)
-		if err != nil {
-			return nil, fmt.Errorf("describe the configs of topic %s: %w", *name, err)
+		configs, err := t.configsOf(name)
+		if err != nil && (hasSegments[id] || t.topic != "" || !client.Denied(err)) {
+			return nil, fmt.Errorf("describe the configs of topic %s: %w", name, err)
 		}
-		isTiered[id] = configs["remote.storage.enable"] == "true"
+		isTiered[name] = configs["remote.storage.enable"] == "true"
 	}
 	return isTiered, nil
 }

@@ -26,6 +26,10 @@ type divergedPartition struct {
 // diverged lists the segments that leaders have kept. It saves them below dir unless that is "",
 // and then releases them if asked to.
 func (t *tieredTool) diverged(dir string, release bool) error {
+	unlisted, err := t.findForks()
+	if err != nil {
+		return err
+	}
 	partitions := t.divergedPartitions()
 	if partitions == nil {
 		t.Env.Println("Remote storage keeps no records that a leader lacks.")
@@ -40,6 +44,7 @@ func (t *tieredTool) diverged(dir string, release bool) error {
 		lines = append(lines, fmt.Sprintf("%v: the offsets %v, in %s with %s", p.Partition, tiered.RangesOf(p.lost), tool.Many(len(p.lost), "segment"), clusterview.SizeText(size)))
 	}
 	t.section("Remote storage keeps these records, which their leaders lack:", lines)
+	t.section("These have no entry, so a copy of the cluster may have uploaded them. They stay until you delete their objects:", unlisted)
 	if dir == "" && !release {
 		t.Env.Println("Nothing was changed. Save them with --save DIRECTORY, and then give them up with --release.")
 		return tool.Exit(1)
@@ -55,6 +60,45 @@ func (t *tieredTool) diverged(dir string, release bool) error {
 	return nil
 }
 
+// findForks completes the tool's copy of the catalogue. A leader may have yet to write its marks,
+// Kafka writes none, and they can be lost together with the entries.
+func (t *tieredTool) findForks() (unlisted []string, _ error) {
+	partitions, _, err := t.partitions()
+	for _, p := range partitions {
+		added, err := t.findForksOf(p)
+		if err != nil {
+			return nil, fmt.Errorf("%v: %w", p.Partition, err)
+		}
+		if added != nil {
+			unlisted = append(unlisted, describeSegments(p, added))
+		}
+	}
+	return unlisted, err
+}
+
+func (t *tieredTool) findForksOf(p *tieredPartition) (added []*tiered.Segment, _ error) {
+	log, err := t.leaderLog(p)
+	if log == nil {
+		return nil, err
+	}
+	found, err := t.readManifests(new(rebuildPlan), p)
+	if err != nil {
+		return nil, err
+	}
+	view := tiered.NewView(t.catalog.List(p.Partition).With(found), log.History, nil)
+	for _, s := range view.NewForks(log.Start, kafka.LeaderEpoch(p.state.LeaderEpoch)) {
+		if t.catalog.Segment(s.Partition, s.ID) == nil {
+			started := s
+			started.State = tiered.CopyStarted
+			t.catalog.Apply(tiered.Record{Segment: started})
+			t.catalog.Apply(tiered.Record{Segment: s})
+			added = append(added, &s)
+		}
+		t.catalog.Apply(tiered.Record{Segment: tiered.ForkRecord(&s, s.Fork)})
+	}
+	return added, nil
+}
+
 func (t *tieredTool) divergedPartitions() (all []divergedPartition) {
 	for _, p := range t.catalog.Partitions() {
 		name, lost := t.topics[p.TopicID].Topic, t.catalog.List(p).Diverged()
@@ -62,7 +106,7 @@ func (t *tieredTool) divergedPartitions() (all []divergedPartition) {
 			continue
 		}
 		p.Topic = *name // undelete may have renamed it
-		if (t.topic == "" || p.Topic == t.topic) && (t.partition < 0 || p.Index == t.partition) {
+		if t.chooses(p) {
 			all = append(all, divergedPartition{p, lost})
 		}
 	}

@@ -25,6 +25,7 @@ import (
 type rebuildPlan struct {
 	entries                                 []*tiered.Segment
 	steps, left, unusable, conflicts, holes []string
+	endangered                              []string
 }
 
 var whyLeft = map[tiered.Verdict]string{
@@ -52,7 +53,8 @@ func (t *tieredTool) rebuild() error {
 	t.section("These stay in the bucket without an entry:", plan.left)
 	t.section("These can't be used. Restore their objects, or list their key pair in --config:", plan.unusable)
 	t.section("These partitions get no entries, because the bucket has two histories. Name the wrong segments with --leave-out:", plan.conflicts)
-	t.section("These offsets stay unreadable, because the bucket has no usable segment for them:", plan.holes)
+	t.section("These partitions get no entries yet, because they have no leader with records:", plan.endangered)
+	t.section("These offsets stay unreadable, because the bucket and prefix in --config have no usable segment for them:", plan.holes)
 	if plan.entries == nil {
 		t.Env.Println("There is no entry to write. Nothing was changed.")
 	} else if err := t.confirm(); err != nil {
@@ -61,7 +63,7 @@ func (t *tieredTool) rebuild() error {
 		t.resume = "The command can be repeated."
 		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
 	}
-	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil {
+	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil || plan.endangered != nil {
 		return tool.Exit(1)
 	}
 	return nil
@@ -72,11 +74,23 @@ func (t *tieredTool) planRebuild(plan *rebuildPlan, p *tieredPartition) error {
 	if err != nil {
 		return err
 	}
+	listing, err := t.listing(p)
+	if err != nil {
+		return err
+	}
 	log, err := t.leaderLog(p)
 	if err != nil {
 		return fmt.Errorf("ask its leader: %w", err)
 	}
-	listing := t.catalog.List(p.Partition)
+	if log != nil && log.History.End == 0 { // it has started empty, and may be resumed
+		log = nil
+	}
+	if log == nil && found != nil {
+		if err := t.checkNoKafka(p); err != nil {
+			plan.endangered = append(plan.endangered, fmt.Sprintf("%v: %v", p.Partition, err))
+			return nil
+		}
+	}
 	verdicts := listing.Judge(found, log)
 	conflicts, err := t.conflicts(p, listing.Overlaps(found, verdicts))
 	if err != nil || conflicts != nil {
@@ -162,7 +176,7 @@ func (t *tieredTool) conflicts(p *tieredPartition, overlaps []tiered.Overlap) (l
 	return lines, nil
 }
 
-// leaderLog returns nil if the partition has no leader, or one that has never had a record.
+// leaderLog returns nil if the partition has no leader.
 func (t *tieredTool) leaderLog(p *tieredPartition) (*tiered.LeaderLog, error) {
 	const earliest, earliestLocal = -2, -4
 	if p.state.Leader < 0 {
@@ -175,7 +189,7 @@ func (t *tieredTool) leaderLog(p *tieredPartition) (*tiered.LeaderLog, error) {
 		return nil, err
 	}
 	h, err := tiered.AskHistory(kafka.LeaderEpoch(p.state.LeaderEpoch), func(epoch kafka.LeaderEpoch) (kafka.OffsetAndEpoch, error) { return t.endOfEpoch(p, epoch) })
-	if err != nil || h.End == 0 {
+	if err != nil {
 		return nil, err
 	}
 	return &tiered.LeaderLog{Start: start.Offset, LocalStart: local.Offset, History: h}, nil

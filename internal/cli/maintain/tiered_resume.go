@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
@@ -121,6 +122,9 @@ func (r *resumer) plan(p *tieredPartition) error {
 	if log == nil {
 		return err
 	}
+	if err := r.checkNoKafka(p); err != nil {
+		return err
+	}
 	if s.at, err = r.choosePoint(log, max(log.Start, deleted)); err != nil {
 		return err
 	}
@@ -168,22 +172,12 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	if err := r.planRebuild(&pending, p); err != nil {
 		return nil, err
 	}
-	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil {
+	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil || pending.endangered != nil {
 		return nil, obstacle("the catalogue lacks some of its segments; run highwater tiered rebuild first, or name them with --leave-out")
 	}
-	var failed error
-	stored := func(s *tiered.Segment) bool {
-		if f := r.stored[s.ID]; f != nil {
-			return f.Complete()
-		}
-		err := r.store.Verify(r.Env.Context, s) // it may have another prefix
-		if err != nil && !errors.Is(err, tiered.ErrMissing) {
-			failed = err
-		}
-		return err == nil
-	}
-	logs, err := r.catalog.List(p.Partition).UploadedLogs(stored, func(s *tiered.Segment) (tiered.History, error) { return r.reader.History(r.Env.Context, s) })
-	if err := errors.Join(err, failed); err != nil {
+	// planRebuild has marked the missing segments.
+	logs, err := r.catalog.List(p.Partition).UploadedLogs(func(s *tiered.Segment) (tiered.History, error) { return r.reader.History(r.Env.Context, s) })
+	if err != nil {
 		return nil, err
 	}
 	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
@@ -198,7 +192,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	case len(logs) > 0:
 		return nil, obstaclef("choose one of the bucket's histories. After an unclean election, the highest epoch is normally right:%s", choices)
 	case p.state.Leader < 0:
-		return nil, obstacle("none of its records is in the bucket; an unclean election starts it empty")
+		return nil, obstacle("none of its records is in the bucket and prefix of --config; if those are right, an unclean election starts it empty")
 	}
 	return nil, nil
 }
@@ -228,6 +222,9 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 	}
 	if at.Start > 0 {
 		say("The records below offset %d count as deleted. The leader will remove what the bucket still has of them.", at.Start)
+		if slices.ContainsFunc(log.Diverged(), func(p tiered.Span) bool { return p.From < at.Start }) {
+			say("Some of those were kept after an election. They go only after highwater tiered diverged --release.")
+		}
 	}
 	if holes := log.Gaps(tiered.Marks{Start: at.Start, LocalStart: at.Last + 1}); holes != nil {
 		say("The bucket lacks the offsets %s. Consumers will stop there.", offsetRanges(holes))
@@ -242,9 +239,10 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 // carryOut returns when the partition's leader has the uploaded records. If an empty replica wins
 // the election, that one gets the order next.
 func (r *resumer) carryOut(s resumeStep) error {
+	var election error
 	return r.poll(func(waited time.Duration) (bool, error) {
 		if waited > resumeTimeout {
-			return false, fmt.Errorf("broker %d has not become its leader in time; run highwater doctor", s.broker)
+			return false, errors.Join(fmt.Errorf("broker %d has not become its leader in time; run highwater doctor", s.broker), election)
 		}
 		all, err := r.Admin.DescribeTopic(s.Topic)
 		i := slices.IndexFunc(all, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == s.Index })
@@ -263,7 +261,7 @@ func (r *resumer) carryOut(s resumeStep) error {
 			r.Env.Printf("%v: broker %d leads, and goes on at offset %d.\n", s.Partition, s.broker, s.at.Last+1)
 			return true, nil
 		case a.Done && !slices.Contains(s.state.OfflineReplicas, s.broker):
-			return false, r.elect(s.tieredPartition)
+			election = r.elect(s.tieredPartition)
 		}
 		return false, nil
 	})
@@ -274,23 +272,43 @@ func (r *resumer) elect(p *tieredPartition) error {
 	const unclean = 1
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType, req.Topics = unclean, []kmsg.ElectLeadersRequestTopic{{Topic: p.Topic, Partitions: []int32{p.Index}}}
-	_, err := r.Admin.Controller("electLeaders", req)
-	return err
+	resp, err := r.Admin.Controller("electLeaders", req)
+	if err != nil {
+		return err
+	}
+	result := resp.(*kmsg.ElectLeadersResponse)
+	if len(result.Topics) == 1 && len(result.Topics[0].Partitions) == 1 {
+		return kerr.ForCode(result.Topics[0].Partitions[0].ErrorCode)
+	}
+	return kerr.ForCode(result.ErrorCode)
+}
+
+var errOtherSoftware = errors.New("it runs Kafka or an older release")
+
+// checkNoKafka is for a partition that may get an empty leader. If that runs Kafka, it deletes all
+// listed segments of earlier leader epochs.
+func (t *tieredTool) checkNoKafka(p *tieredPartition) error {
+	for _, id := range p.state.Replicas {
+		if _, err := t.ask(id, p, nil); errors.Is(err, errOtherSoftware) {
+			return obstaclef("broker %d runs Kafka or an older release, and may delete the segments if it leads with an empty log; stop or upgrade it", id)
+		}
+	}
+	return nil
 }
 
 // ask asks a broker about its replica. With a point, the replica is to go on after that.
-func (r *resumer) ask(broker int32, p *tieredPartition, after *tiered.ResumePoint) (a tiered.Resumption, _ error) {
-	if !r.running[broker] && broker != p.state.Leader {
+func (t *tieredTool) ask(broker int32, p *tieredPartition, after *tiered.ResumePoint) (a tiered.Resumption, _ error) {
+	if !t.running[broker] && broker != p.state.Leader {
 		return a, errors.New("it isn't running")
 	}
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 	extension.ResumeTiered.SetJSON(&req.UnknownTags, tiered.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after})
-	resp, err := r.Admin.Broker("alterReplicaLogDirs", broker, r.Admin.Timeout, req)
+	resp, err := t.Admin.Broker("alterReplicaLogDirs", broker, t.Admin.Timeout, req)
 	switch {
 	case err != nil:
 		return a, err
 	case !extension.ResumeTiered.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &a):
-		return a, errors.New("it runs Kafka or an older release")
+		return a, errOtherSoftware
 	case a.Error != "":
 		return a, errors.New(a.Error)
 	}

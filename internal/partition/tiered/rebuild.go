@@ -98,8 +98,9 @@ func (l *Listing) With(more []*Segment) *Listing {
 	return out
 }
 
+// finished leaves out the segments that are known to be missing.
 func (l *Listing) finished() []*Segment {
-	return slices.DeleteFunc(slices.Clone(l.Segments), func(s *Segment) bool { return s.State != CopyFinished })
+	return slices.DeleteFunc(slices.Clone(l.Segments), func(s *Segment) bool { return s.State != CopyFinished || s.Missing })
 }
 
 // first returns the first offset that wasn't deleted yet when the segment was uploaded.
@@ -123,7 +124,8 @@ func (l *LeaderLog) Holes(listing *Listing) []Span {
 	if len(l.History.Epochs) == 0 {
 		return nil
 	}
-	return NewView(listing, l.History, nil).Gaps(Marks{Start: max(l.Start, l.History.Epochs[0].Start), LocalStart: l.LocalStart})
+	v, m := NewView(listing, l.History, nil), Marks{Start: max(l.Start, l.History.Epochs[0].Start), LocalStart: l.LocalStart}
+	return append(v.Gaps(m), v.Unreadable(m.Start, m.LocalStart)...)
 }
 
 // AskHistory finds a leader's epochs, from its current one back. ask is OffsetForLeaderEpoch, which

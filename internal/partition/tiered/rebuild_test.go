@@ -27,6 +27,8 @@ func TestJudge(t *testing.T) {
 	f(nil, 1, Relist, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Relist)
 	// The leader has lost its older epochs too.
 	f(&LeaderLog{15, 60, History{[]Epoch{{2, 60}}, 80}}, 1, BelowStart, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Superfluous)
+	c.SetMissing(Partition{}, kafka.UUID{20, 30}, true)
+	f(nil, 1, Relist, Relist, Superfluous, Relist, Relist, Relist, Relist, Relist)
 }
 
 func TestUploadedLogs(t *testing.T) {
@@ -34,7 +36,7 @@ func TestUploadedLogs(t *testing.T) {
 	epochs := map[kafka.LeaderEpoch][]Epoch{0: {{0, 0}}}
 	f := func(want string) {
 		t.Helper()
-		logs, err := c.List(Partition{}).UploadedLogs(func(s *Segment) bool { return s.Start != 40 }, func(s *Segment) (History, error) {
+		logs, err := c.List(Partition{}).UploadedLogs(func(s *Segment) (History, error) {
 			return History{epochs[s.LastEpoch()], s.Last + 1}, nil
 		})
 		got := ""
@@ -48,7 +50,8 @@ func TestUploadedLogs(t *testing.T) {
 	for start := int64(0); start <= 40; start += 10 {
 		upload(&c, start, start+10, 0, CopyFinished)
 	}
-	f("0-39 in 0;") // the last one has no objects
+	c.SetMissing(Partition{}, kafka.UUID{40, 50}, true)
+	f("0-39 in 0;")
 	upload(&c, 10, 20, 0, DeleteStarted)
 	f("20-39 in 0;")
 	epochs[0] = []Epoch{{0, 23}} // a DeleteRecords before the last upload

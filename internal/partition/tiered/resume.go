@@ -36,10 +36,10 @@ func (s *Segment) LastEpoch() kafka.LeaderEpoch {
 }
 
 // UploadedLogs returns the histories of a partition, the one with the latest leader epoch first.
-// stored reports whether a segment has its objects, and epochs reads its part EpochHistory.
-func (l *Listing) UploadedLogs(stored func(*Segment) bool, epochs func(*Segment) (History, error)) (all []UploadedLog, _ error) {
+// epochs reads a segment's part EpochHistory.
+func (l *Listing) UploadedLogs(epochs func(*Segment) (History, error)) (all []UploadedLog, _ error) {
 	usable := &Listing{deleted: l.deleted, end: l.end}
-	usable.Segments = slices.DeleteFunc(l.finished(), func(s *Segment) bool { return s.Doomed || !stored(s) })
+	usable.Segments = slices.DeleteFunc(l.finished(), func(s *Segment) bool { return s.Doomed })
 	for left := slices.Clone(usable.Segments); len(left) > 0; {
 		tip := slices.MaxFunc(left, func(a, b *Segment) int {
 			return cmp.Or(cmp.Compare(a.LastEpoch(), b.LastEpoch()), cmp.Compare(a.Last, b.Last))
