@@ -51,8 +51,6 @@ func TestRunbooks(t *testing.T) {
 var withoutOutput = []string{
 	// Overviews and references have no main command.
 	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md", "strimzi-oauth.md",
-	// Tiered storage is a preview.
-	"remote-storage.md",
 }
 
 // TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package

@@ -79,7 +79,7 @@ func tieredCommand(m *maintenance) error {
 	file := m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
 	topic := m.Value("topic", "name", "Only this topic.")
 	partition := m.Value("partition", "number", "Only this partition of the topic.")
-	leaveOut := m.Value("leave-out", "id,…", "Segments without an entry that must not get one, by the ids in their keys.")
+	leaveOut := m.Value("leave-out", "id,…", "Segments to treat as missing, by the ids in their keys.")
 	offsets := m.Value("offsets", "all|none|first-last", "For resume: the uploaded records that consumers should get. A range needs --partition.")
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
 	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
@@ -90,9 +90,7 @@ func tieredCommand(m *maintenance) error {
 		offsets.Hide()
 		epoch.Hide()
 	}
-	if m.Command() == "diverged" {
-		leaveOut.Hide()
-	} else if tieredHelps[m.Command()] != "" {
+	if tieredHelps[m.Command()] != "" && m.Command() != "diverged" {
 		save.Hide()
 		release.Hide()
 	}
@@ -107,13 +105,12 @@ func tieredCommand(m *maintenance) error {
 	switch verb := strings.Join(m.Rest, " "); {
 	case verb != "diverged" && (m.Has(save) || m.Has(release)):
 		return errors.New("--save and --release are only for diverged")
+	case verb != "resume" && (m.Has(offsets) || m.Has(epoch)):
+		return errors.New("--offsets and --leader-epoch are only for resume")
 	case verb == "diverged":
 		dir, err := m.Get(save)
 		if err != nil || m.Has(save) && dir == "" {
 			return errors.New("name one directory with --save")
-		}
-		if m.Has(offsets) || m.Has(epoch) || m.Has(leaveOut) {
-			return errors.New("diverged takes neither --offsets, --leader-epoch nor --leave-out; choose with --topic and --partition")
 		}
 		run = func() error { return t.diverged(dir, m.Has(release)) }
 	case verb == "resume":
@@ -124,8 +121,6 @@ func tieredCommand(m *maintenance) error {
 		run = r.run
 	case verb != "rebuild":
 		return errors.New("name one of the commands rebuild, resume and diverged; --help explains them")
-	case m.Has(offsets) || m.Has(epoch):
-		return errors.New("--offsets and --leader-epoch are only for resume")
 	}
 	if err := t.openStore(file); err != nil {
 		return err
@@ -260,6 +255,9 @@ func (t *tieredTool) replay(b record.Batch) bool {
 		}
 		if r, err := tiered.Decode(rec.Value); err == nil {
 			t.catalog.Apply(r)
+			if slices.Contains(t.leftOut, r.ID) {
+				t.catalog.SetMissing(r.Partition, r.ID, true)
+			}
 			if r.State >= tiered.DeleteStarted && t.stored[r.ID] != nil {
 				t.deleted[r.ID] = true
 			}
@@ -271,8 +269,9 @@ func (t *tieredTool) replay(b record.Batch) bool {
 // tieredPartition is a partition of a tiered topic.
 type tieredPartition struct {
 	tiered.Partition
-	state    kmsg.MetadataResponseTopicPartition
-	unlisted []*aiven.Stored // complete, and neither finished nor deleted in the catalogue
+	state      kmsg.MetadataResponseTopicPartition
+	unlisted   []*aiven.Stored // complete, and neither finished nor deleted in the catalogue
+	incomplete []*aiven.Stored // likewise, but an object is absent
 }
 
 func (p *tieredPartition) name() kafka.TopicPartition {
@@ -298,8 +297,10 @@ func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]in
 	for _, f := range t.stored { // any order
 		switch p := byKey[f.Partition.Key()]; {
 		case !t.lacksEntry(f):
-		case p != nil:
+		case p != nil && f.Complete():
 			p.unlisted = append(p.unlisted, f)
+		case p != nil:
+			p.incomplete = append(p.incomplete, f)
 		case t.chooses(f.Partition):
 			foreign[fmt.Sprintf("%s-%v", f.Partition.Topic, f.Partition.TopicID)]++
 		}
@@ -333,7 +334,7 @@ func (t *tieredTool) listing(p *tieredPartition) (*tiered.Listing, error) {
 func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {
 	entry := t.catalog.Segment(f.Partition, f.ID)
 	unfinished := entry == nil || entry.State == tiered.CopyStarted && !entry.Doomed
-	return unfinished && f.Complete() && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
+	return unfinished && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
 }
 
 // tieredTopics reads the configs of the chosen topics. The user need not see those of a topic
@@ -355,6 +356,13 @@ func (t *tieredTool) tieredTopics() (map[string]bool, error) {
 		isTiered[name] = configs["remote.storage.enable"] == "true"
 	}
 	return isTiered, nil
+}
+
+// unreadableAdvice follows an error of a download.
+const unreadableAdvice = "restore its objects, or name its id with --leave-out"
+
+func segmentName(start kafka.Offset, id kafka.UUID) string {
+	return fmt.Sprintf("segment %d (%v)", start, id)
 }
 
 // offsetRanges joins spans, as in "0-99, 150-199".

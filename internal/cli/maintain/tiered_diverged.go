@@ -127,18 +127,19 @@ func (t *tieredTool) saveDiverged(dir string, partitions []divergedPartition) er
 		}
 		branches, err := t.reader.Branches(t.Env.Context, t.catalog.List(p.Partition))
 		if err != nil {
-			return fmt.Errorf("%v: %w", p.Partition, err)
+			unsaved = append(unsaved, fmt.Sprintf("%v: %v", p.Partition, err))
 		}
 		for _, b := range branches {
 			name := filepath.Join(dir, p.String(), logfile.SegmentName(b.First, fmt.Sprintf(".to-%d.epoch-%d%s", b.Last, b.Epoch, storage.DivergedSuffix)))
 			if err := t.saveBranch(name, b); err != nil {
-				return fmt.Errorf("save %s: %w", name, err)
+				unsaved = append(unsaved, fmt.Sprintf("%v: %d-%d: %v", p.Partition, b.First, b.Last, err))
+				continue
 			}
 			t.Env.Printf("Saved %s.\n", name)
 		}
 	}
 	if unsaved != nil {
-		t.section("These offsets were not saved, because their objects can't be read. highwater fsck --remote says why. Nothing was released:", unsaved)
+		t.section("These offsets were not saved, so nothing was released. highwater fsck --remote names missing objects, and --leave-out passes over a damaged segment:", unsaved)
 		return tool.Exit(1)
 	}
 	return nil

@@ -25,12 +25,12 @@ import (
 type rebuildPlan struct {
 	entries                                 []*tiered.Segment
 	steps, left, unusable, conflicts, holes []string
-	endangered                              []string
+	failed                                  []string
 }
 
 var whyLeft = map[tiered.Verdict]string{
 	tiered.BelowStart:  "they were deleted, and lie below the log start",
-	tiered.Truncated:   "the log doesn't have these records, as after an unclean election or a loss of all disks",
+	tiered.Truncated:   "the log doesn't have these records, and highwater tiered diverged saves them",
 	tiered.Superfluous: "other segments or the leader's disk have these records",
 }
 
@@ -42,18 +42,22 @@ func (t *tieredTool) rebuild() error {
 	var plan rebuildPlan
 	for _, p := range partitions {
 		if err := t.planRebuild(&plan, p); err != nil {
-			return fmt.Errorf("%v: %w", p.Partition, err)
+			plan.failed = append(plan.failed, fmt.Sprintf("%v: %v", p.Partition, err))
+		}
+		for _, f := range p.incomplete {
+			plan.left = append(plan.left, fmt.Sprintf("%v: %s lacks an object; it was lost, or its upload or deletion hasn't finished", p.Partition, segmentName(f.Start, f.ID)))
 		}
 	}
+	slices.Sort(plan.left)
 	for _, name := range slices.Sorted(maps.Keys(foreign)) {
-		plan.left = append(plan.left, fmt.Sprintf("%s: %s; the topic is deleted, isn't tiered, or belongs to another cluster", name, tool.Many(foreign[name], "segment")))
+		plan.left = append(plan.left, fmt.Sprintf("%s: %s; the topic is deleted, isn't tiered, is hidden from this user, or belongs to another cluster", name, tool.Many(foreign[name], "segment")))
 	}
 	t.Env.Printf("The bucket has %s.\n", tool.Many(len(t.stored), "segment"))
 	t.section("Plan: write these entries to "+kafka.RemoteLogMetadata+":", plan.steps)
 	t.section("These stay in the bucket without an entry:", plan.left)
 	t.section("These can't be used. Restore their objects, or list their key pair in --config:", plan.unusable)
-	t.section("These partitions get no entries, because the bucket has two histories. Name the wrong segments with --leave-out:", plan.conflicts)
-	t.section("These partitions get no entries yet, because they have no leader with records:", plan.endangered)
+	t.section("These partitions get no entries, because the bucket has two histories. Name all segments of the wrong one with --leave-out:", plan.conflicts)
+	t.section("These partitions get no entries yet:", plan.failed)
 	t.section("These offsets stay unreadable, because the bucket and prefix in --config have no usable segment for them:", plan.holes)
 	if plan.entries == nil {
 		t.Env.Println("There is no entry to write. Nothing was changed.")
@@ -63,7 +67,7 @@ func (t *tieredTool) rebuild() error {
 		t.resume = "The command can be repeated."
 		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
 	}
-	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil || plan.endangered != nil {
+	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil || plan.failed != nil {
 		return tool.Exit(1)
 	}
 	return nil
@@ -87,15 +91,20 @@ func (t *tieredTool) planRebuild(plan *rebuildPlan, p *tieredPartition) error {
 	}
 	if log == nil && found != nil {
 		if err := t.checkNoKafka(p); err != nil {
-			plan.endangered = append(plan.endangered, fmt.Sprintf("%v: %v", p.Partition, err))
-			return nil
+			return err
 		}
 	}
 	verdicts := listing.Judge(found, log)
 	conflicts, err := t.conflicts(p, listing.Overlaps(found, verdicts))
-	if err != nil || conflicts != nil {
-		plan.conflicts = append(plan.conflicts, conflicts...)
+	if err != nil {
 		return err
+	}
+	if conflicts != nil {
+		plan.conflicts = append(plan.conflicts, conflicts...)
+		for _, s := range found {
+			plan.conflicts = append(plan.conflicts, fmt.Sprintf("  without an entry: %s, uploaded at %s", segmentName(s.Start, s.ID), moment(s.EventTime)))
+		}
+		return nil
 	}
 	judged := map[tiered.Verdict][]*tiered.Segment{}
 	for i, s := range found {
@@ -159,18 +168,15 @@ func (t *tieredTool) readManifests(plan *rebuildPlan, p *tieredPartition) (found
 
 // conflicts describes the pairs of segments that have different records where they overlap.
 func (t *tieredTool) conflicts(p *tieredPartition, overlaps []tiered.Overlap) (lines []string, _ error) {
-	name := func(s *tiered.Segment) string {
-		return fmt.Sprintf("%v (broker %d, %s)", s.ID, s.Broker, moment(s.EventTime))
-	}
 	for _, o := range overlaps {
 		a, errA := t.reader.Batch(t.Env.Context, o.A, o.Offset)
 		b, errB := t.reader.Batch(t.Env.Context, o.B, o.Offset)
 		switch err := cmp.Or(errA, errB); {
 		case errors.Is(err, tiered.ErrMissing):
 		case err != nil:
-			return nil, fmt.Errorf("compare two segments: %w; if this one is damaged, name it with --leave-out", err)
+			return nil, fmt.Errorf("compare two segments: %w; %s", err, unreadableAdvice)
 		case a != nil && b != nil && a.CRC() != b.CRC():
-			lines = append(lines, fmt.Sprintf("%v: offset %d differs between %s and %s", p.Partition, o.Offset, name(o.A), name(o.B)))
+			lines = append(lines, fmt.Sprintf("%v: offset %d differs between %s and %s", p.Partition, o.Offset, segmentName(o.A.Start, o.A.ID), segmentName(o.B.Start, o.B.ID)))
 		}
 	}
 	return lines, nil

@@ -37,13 +37,6 @@ type resumeStep struct {
 	notes  []string
 }
 
-// obstacle is why one partition can't go on. The others still can.
-type obstacle string
-
-func (o obstacle) Error() string { return string(o) }
-
-func obstaclef(format string, args ...any) error { return obstacle(fmt.Sprintf(format, args...)) }
-
 func newResumer(t *tieredTool, offsets, epoch *tool.Option) (*resumer, error) {
 	n, err := t.number(epoch)
 	if err != nil {
@@ -72,10 +65,8 @@ func (r *resumer) run() error {
 		return err
 	}
 	for _, p := range partitions {
-		if err := r.plan(p); errors.As(err, new(obstacle)) {
+		if err := r.plan(p); err != nil {
 			r.obstacles = append(r.obstacles, fmt.Sprintf("%v: %v", p.Partition, err))
-		} else if err != nil {
-			return fmt.Errorf("%v: %w", p.Partition, err)
 		}
 	}
 	if err := r.showPlan(); err != nil {
@@ -101,7 +92,7 @@ func (r *resumer) showPlan() error {
 	r.section("These partitions can't go on yet:", r.obstacles)
 	switch {
 	case r.steps == nil && r.obstacles == nil:
-		r.Env.Println("No partition with segments in the bucket has lost all its logs. Nothing was changed.")
+		r.Env.Println("No tiered partition is left to resume. If one has gone on without its uploads, highwater tiered diverged saves them.")
 	case r.steps != nil && r.offsets == "":
 		r.Env.Println("The bucket doesn't show whether records were deleted or truncated on purpose after the last upload.")
 		r.Env.Println("Nothing was changed. Choose the records with --offsets all, --offsets none, or --offsets FIRST-LAST.")
@@ -119,7 +110,7 @@ func (r *resumer) plan(p *tieredPartition) error {
 		return err
 	}
 	log, err := r.chooseLog(p, deleted)
-	if log == nil {
+	if log == nil || err != nil {
 		return err
 	}
 	if err := r.checkNoKafka(p); err != nil {
@@ -129,9 +120,31 @@ func (r *resumer) plan(p *tieredPartition) error {
 		return err
 	}
 	notes, err := r.describe(log, s.at)
+	if err != nil {
+		return fmt.Errorf("%w; if a segment is damaged, %s", err, unreadableAdvice)
+	}
 	s.notes = append(notes, s.notes...)
 	r.steps = append(r.steps, s)
-	return err
+	return nil
+}
+
+// checkEnd returns an error if restoring an object might let the partition go on at a later offset.
+func (r *resumer) checkEnd(p *tieredPartition, end kafka.Offset) error {
+	var names []string
+	for _, s := range r.catalog.List(p.Partition).Segments {
+		if s.State == tiered.CopyFinished && s.Missing && s.Last >= end && !slices.Contains(r.leftOut, s.ID) {
+			names = append(names, segmentName(s.Start, s.ID))
+		}
+	}
+	for _, f := range p.incomplete {
+		if f.Start >= end && r.catalog.Segment(p.Partition, f.ID) == nil { // or it never finished
+			names = append(names, segmentName(f.Start, f.ID))
+		}
+	}
+	if slices.Sort(names); names == nil || r.hasRange() {
+		return nil
+	}
+	return fmt.Errorf("the bucket and prefix of --config lack objects of %s; for each, %s", r.someOf(names), unreadableAdvice)
 }
 
 // examineReplicas reports whether no replica has a record, and chooses the one that will lead.
@@ -144,7 +157,7 @@ func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost boo
 		}
 		log := logs[s.name()]
 		if log.Start < log.End && r.partition >= 0 {
-			return 0, false, obstaclef("it has a leader with the offsets %d-%d, which this command doesn't replace", log.Start, log.End-1)
+			return 0, false, fmt.Errorf("it has a leader with the offsets %d-%d, which this command doesn't replace", log.Start, log.End-1)
 		}
 		return log.Start, log.Start == log.End, nil
 	}
@@ -154,14 +167,14 @@ func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost boo
 		case err != nil:
 			s.notes = append(s.notes, fmt.Sprintf("Broker %d may still have the log, and would then lose less (%v).", id, err))
 		case a.Start < a.End:
-			return 0, false, obstaclef("broker %d still has the offsets %d-%d; hold an unclean election, or stop that broker to go on without them", id, a.Start, a.End-1)
+			return 0, false, fmt.Errorf("broker %d still has the offsets %d-%d; an unclean election goes on after those. The bucket may have more: stop that broker to see the plan", id, a.Start, a.End-1)
 		case s.broker < 0:
 			s.broker = id
 		}
 		deleted = max(deleted, a.Start)
 	}
 	if s.broker < 0 {
-		return 0, false, obstaclef("none of its brokers can take it. %s", s.notes[0])
+		return 0, false, fmt.Errorf("none of its brokers can take it. %s", s.notes[0])
 	}
 	return deleted, true, nil
 }
@@ -172,36 +185,36 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	if err := r.planRebuild(&pending, p); err != nil {
 		return nil, err
 	}
-	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil || pending.endangered != nil {
-		return nil, obstacle("the catalogue lacks some of its segments; run highwater tiered rebuild first, or name them with --leave-out")
+	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil {
+		return nil, errors.New("the catalogue lacks some of its segments; run highwater tiered rebuild first, or name them with --leave-out")
 	}
 	// planRebuild has marked the missing segments.
 	logs, err := r.catalog.List(p.Partition).UploadedLogs(func(s *tiered.Segment) (tiered.History, error) { return r.reader.History(r.Env.Context, s) })
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; %s", err, unreadableAdvice)
 	}
 	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
 	var choices string
 	for i, l := range logs {
 		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && len(logs) == 1 {
-			return &logs[i], nil
+			return &logs[i], r.checkEnd(p, l.Tip.Last+1)
 		}
 		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, moment(l.Tip.EventTime))
 	}
 	switch {
 	case len(logs) > 0:
-		return nil, obstaclef("choose one of the bucket's histories. After an unclean election, the highest epoch is normally right:%s", choices)
+		return nil, fmt.Errorf("choose one of the bucket's histories. After an unclean election, the highest epoch is normally right:%s", choices)
 	case p.state.Leader < 0:
-		return nil, obstacle("none of its records is in the bucket and prefix of --config; if those are right, an unclean election starts it empty")
+		return nil, errors.New("none of its records is in the bucket and prefix of --config; if those are right, an unclean election starts it empty")
 	}
-	return nil, nil
+	return nil, r.checkEnd(p, deleted)
 }
 
 func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tiered.ResumePoint, error) {
 	at := tiered.ResumePoint{Start: start, Last: log.Tip.Last}
 	switch {
 	case r.hasRange() && (r.first < at.Start || r.last > at.Last):
-		return at, obstaclef("--offsets must lie within %d-%d; the other records were deleted, or never uploaded", at.Start, at.Last)
+		return at, fmt.Errorf("--offsets must lie within %d-%d; the other records were deleted, or never uploaded", at.Start, at.Last)
 	case r.hasRange():
 		at.Start, at.Last = r.first, r.last
 	case r.offsets == "none":
@@ -217,8 +230,8 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 		say("Serve the offsets %d-%d from the bucket. The last upload was at %s.", at.Start, at.Last, moment(log.Tip.EventTime))
 	}
 	say("The first lost offset is %d. New records will reuse the offsets from there on.", at.Last+1)
-	if dropped := log.DroppedFrom(); 0 <= dropped && dropped <= at.Last {
-		say("A later leader has gone on without the records from offset %d on. This brings them back.", dropped)
+	if dropped := log.DroppedFrom(); 0 <= dropped && max(dropped, at.Start) <= at.Last {
+		say("A later leader has gone on without the records from offset %d on. This brings them back.", max(dropped, at.Start))
 	}
 	if at.Start > 0 {
 		say("The records below offset %d count as deleted. The leader will remove what the bucket still has of them.", at.Start)
@@ -290,7 +303,7 @@ var errOtherSoftware = errors.New("it runs Kafka or an older release")
 func (t *tieredTool) checkNoKafka(p *tieredPartition) error {
 	for _, id := range p.state.Replicas {
 		if _, err := t.ask(id, p, nil); errors.Is(err, errOtherSoftware) {
-			return obstaclef("broker %d runs Kafka or an older release, and may delete the segments if it leads with an empty log; stop or upgrade it", id)
+			return fmt.Errorf("broker %d runs Kafka or an older release, and may delete the segments if it leads with an empty log; stop or upgrade it", id)
 		}
 	}
 	return nil

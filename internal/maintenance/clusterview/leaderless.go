@@ -21,12 +21,17 @@ func electionCommand(p kafka.TopicPartition) string {
 // ElectionAdvice names the one command that elects leaders for all offline partitions.
 func (v *View) ElectionAdvice() string {
 	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.State(p) != Offline })
+	if slices.ContainsFunc(offline, v.isTiered) {
+		return "Before you elect a leader for a tiered partition, run `highwater tiered resume`. For any other, run `" + uncleanElection + "` with --topic and --partition."
+	}
 	if len(offline) == 1 {
 		return fmt.Sprintf("The command for that election is `%s`.", electionCommand(KeyOf(offline[0].ID)))
 	}
 	return "Only if every offline partition needs an unclean election, run `" + uncleanElection + " --all-topic-partitions`. " +
 		"A partition without a running copy may then start empty. Otherwise name one partition with --topic and --partition."
 }
+
+func (v *View) isTiered(p safety.Partition) bool { return v.tiered(p.ID.Topic) }
 
 // awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.
 func awaitsBetterCopy(d Damage) string {
@@ -52,6 +57,8 @@ func (x *Diagnosis) awaitsOldDisk(id kafka.BrokerID, list func([]string) string)
 	for _, p := range x.Partitions {
 		switch {
 		case p.Leader != kafka.NoBroker:
+		case x.isTiered(p): // an empty start would leave its uploads behind; TierNotices has the advice
+			othersOffline = true
 		case slices.Contains(p.Replicas, id) && r.lacks(KeyOf(p.ID)):
 			waiting, names = append(waiting, p), append(names, p.ID.String())
 		default:

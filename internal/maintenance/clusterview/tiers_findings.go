@@ -28,7 +28,9 @@ func (v *View) remoteNotices() (all notices) {
 	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
 		"The broker keeps these and all later records on its disk. Its log has the store's error. Test the permissions with highwater config check --remote FILE.")
 	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
-		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. Save them, and then release them, with "+tieredCommand("diverged")+".")
+		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. "+
+			"If the partition has started empty, stop its producers at once, and run "+tieredCommand("resume")+". "+
+			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
 	var offline []string
 	for _, p := range v.Partitions {
 		if p.Leader == kafka.NoBroker && v.tiered(p.ID.Topic) {
@@ -36,7 +38,8 @@ func (v *View) remoteNotices() (all notices) {
 		}
 	}
 	all.add(offline, "Offline partitions that are tiered",
-		"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
+		"If a broker has a new disk, first try to mount the old one again. "+
+			"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
 	return all
 }
 

@@ -77,11 +77,12 @@ func (v *View) NewForks(start kafka.Offset, leader kafka.LeaderEpoch) (out []Seg
 		}
 		p, wasForked := v.History.spanOf(s), s.Fork.State != NotForked
 		from := max(p.From, p.End, start)
+		regained := s.Kept() && p.End > s.Fork.From
 		switch changed := *s; {
 		case p.Whole() && wasForked:
 			changed.Fork = Fork{Leader: leader}
 			out = append(out, changed)
-		case !p.Whole() && (!wasForked || from < s.Fork.From):
+		case !p.Whole() && (!wasForked || from < s.Fork.From || regained):
 			changed.Fork = Fork{ForkKept, from, leader}
 			out = append(out, changed)
 		}

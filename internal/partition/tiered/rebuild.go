@@ -72,11 +72,15 @@ type Overlap struct {
 }
 
 // Overlaps returns the records that must be compared before segments are listed again. A copy of a
-// cluster can upload other records with the same offsets and epochs.
+// cluster can upload other records with the same offsets and epochs. Its only segments that overlap
+// with the original's may be those that seem superfluous.
 func (l *Listing) Overlaps(found []*Segment, verdicts []Verdict) (all []Overlap) {
+	if !slices.Contains(verdicts, Relist) {
+		return nil
+	}
 	others := slices.Concat(l.finished(), found)
 	for i, s := range found {
-		if verdicts[i] != Relist {
+		if verdicts[i] != Relist && verdicts[i] != Superfluous {
 			continue
 		}
 		others = slices.DeleteFunc(others, func(o *Segment) bool { return o == s })

@@ -23,10 +23,10 @@ func TestJudge(t *testing.T) {
 			t.Errorf("got %v with %d overlaps, want %v", got, len(l.Overlaps(found, got)), want)
 		}
 	}
-	f(&LeaderLog{15, 60, History{[]Epoch{{0, 15}, {2, 40}}, 80}}, 1, BelowStart, Relist, Superfluous, Superfluous, Relist, Truncated, Relist, Superfluous)
-	f(nil, 1, Relist, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Relist)
+	f(&LeaderLog{15, 60, History{[]Epoch{{0, 15}, {2, 40}}, 80}}, 2, BelowStart, Relist, Superfluous, Superfluous, Relist, Truncated, Relist, Superfluous)
+	f(nil, 2, Relist, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Relist)
 	// The leader has lost its older epochs too.
-	f(&LeaderLog{15, 60, History{[]Epoch{{2, 60}}, 80}}, 1, BelowStart, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Superfluous)
+	f(&LeaderLog{15, 60, History{[]Epoch{{2, 60}}, 80}}, 2, BelowStart, Relist, Superfluous, Superfluous, Relist, Relist, Relist, Superfluous)
 	c.SetMissing(Partition{}, kafka.UUID{20, 30}, true)
 	f(nil, 1, Relist, Relist, Superfluous, Relist, Relist, Relist, Relist, Relist)
 }

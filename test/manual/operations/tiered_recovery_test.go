@@ -3,6 +3,8 @@
 package operations
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,7 +15,7 @@ import (
 // TestTieredRecoveryGuides loses the disk with the catalogue, and then the one with the topic.
 func TestTieredRecoveryGuides(t *testing.T) {
 	c := newCluster(t)
-	_, properties := startGuideBucket(t, objstoretest.S3Options{})
+	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
 	c.add(firstController, properties[0])
 	c.add(1, properties...)
 	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
@@ -38,12 +40,25 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	page.Await("--dry-run", fails, shows("no leader"))
 	page.Await("leader-election", shows("Successfully"))
 	c.settle()
+	c.page("runbooks/remote-storage", sizes).Await("doctor", fails, shows("0-39"))
 	page.Once("tiered rebuild", shows("Wrote"))
 	page.Once("console-consumer", shows("Offset:0"))
 
 	loseDisk(2)
+	if advice := c.run("highwater doctor $CONNECT --watch 1ms || true"); strings.Contains(advice, "--topic clicks --partition 0") {
+		t.Errorf("doctor advises an empty start:\n%s", advice)
+	}
 	page = c.page("operations/tiered-storage-resume")
 	page.Await("tiered resume", fails, shows("first lost offset is 40"))
 	page.Once("--offsets all", shows("leads"))
 	page.Await("get-offsets", shows(":40"))
+
+	// The operator must decide on a last segment that lacks an object.
+	loseDisk(2)
+	last := slices.Max(s3.Contents().Keys)
+	s3.Lose(last)
+	stem := strings.TrimSuffix(last, ".rsm-manifest")
+	const resume = "highwater tiered resume $CONNECT --config /etc/highwater/server.properties --offsets all"
+	c.await("(" + resume + " || true) | grep 'lack objects of segment 30'")
+	c.run(resume + " --leave-out=" + stem[len(stem)-22:] + " | grep 'goes on at offset 30'")
 }
