@@ -23,8 +23,9 @@ func TestTieredLoss(t *testing.T) {
 
 func TestRareTieredLoss(t *testing.T) {
 	run := playTiered(OperationsConfig{}, (*tiering).stormWithLoss)
-	checkSeed(t, run, 53)  // a search meets a missing segment that reads have passed by
-	checkSeed(t, run, 314) // a new replica needs a segment that only another follower has
+	checkSeed(t, run, 53)     // a search meets a missing segment that reads have passed by
+	checkSeed(t, run, 314)    // a new replica needs a segment that only another follower has
+	checkSeed(t, run, 101728) // the last upload is from a former leader with a later log start
 }
 
 func TestTieredLossEndings(t *testing.T) {

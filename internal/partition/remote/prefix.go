@@ -50,7 +50,7 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 			m.meters.count(id, PrefixErrors, 1)
 		}
 	}()
-	v, err := m.leaderView(ctx, id, last)
+	v, err := m.leaderView(ctx, id, q.Start, last)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 }
 
 // leaderView returns the view of a log that ends with a record.
-func (m *Manager) leaderView(ctx context.Context, id tiered.Partition, last kafka.OffsetAndEpoch) (*tiered.View, error) {
+func (m *Manager) leaderView(ctx context.Context, id tiered.Partition, start kafka.Offset, last kafka.OffsetAndEpoch) (*tiered.View, error) {
 	s := m.shardOf(id)
 	if err := s.sync(ctx, 0); err != nil {
 		return nil, err
@@ -92,7 +92,25 @@ func (m *Manager) leaderView(ctx context.Context, id tiered.Partition, last kafk
 	if own, _ := h.At(last.Offset); err == nil && own != epoch {
 		err = failed(seg, errors.New("its leader epochs contradict the catalogue"))
 	}
+	if err == nil && h.Epochs[0].Start > start {
+		h, err = m.extendBack(ctx, listing, h)
+	}
 	return tiered.NewView(listing, h, nil), err
+}
+
+// extendBack adds older epochs to the history of a former leader, whose log started later than its
+// successor's. A segment that ends in the same epoch has the same history.
+func (m *Manager) extendBack(ctx context.Context, listing *tiered.Listing, h tiered.History) (tiered.History, error) {
+	first := h.Epochs[0]
+	before, epoch := listing.Holding(kafka.OffsetAndEpoch{Offset: first.Start - 1, Epoch: first.Epoch})
+	if before == nil || before.Missing || epoch != first.Epoch {
+		return h, nil
+	}
+	older, err := m.source.history(ctx, before, first.Start)
+	if own, _ := older.At(first.Start - 1); err == nil && own == epoch {
+		h.Epochs = append(older.Between(0, first.Start), h.Epochs[1:]...)
+	}
+	return h, err
 }
 
 // producers returns the producers at the end of a view.
