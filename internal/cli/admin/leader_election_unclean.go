@@ -153,6 +153,7 @@ func (u *uncleanElection) report(tp kafka.TopicPartition) {
 	u.e.Errorf("%v: broker %d leads now.\n  %s", tp, loss.Leader, strings.Join(loss.Lines(), "\n  "))
 	if u.isTiered(tp) {
 		u.e.Errorf("  The topic is tiered. Lost records that were uploaded stay in remote storage, and highwater tiered diverged saves them.")
+		u.e.Errorf("  If the partition has started empty, highwater tiered resume brings them back, but only until its first write.")
 	}
 }
 

@@ -79,7 +79,7 @@ func tieredCommand(m *maintenance) error {
 	file := m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
 	topic := m.Value("topic", "name", "Only this topic.")
 	partition := m.Value("partition", "number", "Only this partition of the topic.")
-	leaveOut := m.Value("leave-out", "id,…", "Segments to treat as missing, by the ids in their keys.")
+	leaveOut := m.Value("leave-out", "id,…", "Segments to pass over, by the ids in their keys. One that has an entry keeps it.")
 	offsets := m.Value("offsets", "all|none|first-last", "For resume: the uploaded records that consumers should get. A range needs --partition.")
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
 	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
@@ -255,9 +255,6 @@ func (t *tieredTool) replay(b record.Batch) bool {
 		}
 		if r, err := tiered.Decode(rec.Value); err == nil {
 			t.catalog.Apply(r)
-			if slices.Contains(t.leftOut, r.ID) {
-				t.catalog.SetMissing(r.Partition, r.ID, true)
-			}
 			if r.State >= tiered.DeleteStarted && t.stored[r.ID] != nil {
 				t.deleted[r.ID] = true
 			}
@@ -271,7 +268,7 @@ type tieredPartition struct {
 	tiered.Partition
 	state      kmsg.MetadataResponseTopicPartition
 	unlisted   []*aiven.Stored // complete, and neither finished nor deleted in the catalogue
-	incomplete []*aiven.Stored // likewise, but an object is absent
+	incomplete []*aiven.Stored // without any entry, and an object is absent
 }
 
 func (p *tieredPartition) name() kafka.TopicPartition {
@@ -299,6 +296,7 @@ func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]in
 		case !t.lacksEntry(f):
 		case p != nil && f.Complete():
 			p.unlisted = append(p.unlisted, f)
+		case p != nil && t.catalog.Segment(f.Partition, f.ID) != nil: // its upload never finished
 		case p != nil:
 			p.incomplete = append(p.incomplete, f)
 		case t.chooses(f.Partition):
@@ -329,6 +327,16 @@ func (t *tieredTool) listing(p *tieredPartition) (*tiered.Listing, error) {
 		}
 	}
 	return t.catalog.List(p.Partition), nil
+}
+
+func (t *tieredTool) leavesOut(s *tiered.Segment) bool { return slices.Contains(t.leftOut, s.ID) }
+
+// forgetLeftOut marks listed segments as missing. A rebuild must not do that, because brokers would
+// go on serving them beside the new entries.
+func (t *tieredTool) forgetLeftOut(p tiered.Partition) {
+	for _, id := range t.leftOut {
+		t.catalog.SetMissing(p, id, true)
+	}
 }
 
 func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {

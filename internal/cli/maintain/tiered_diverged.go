@@ -26,15 +26,30 @@ type divergedPartition struct {
 // diverged lists the segments that leaders have kept. It saves them below dir unless that is "",
 // and then releases them if asked to.
 func (t *tieredTool) diverged(dir string, release bool) error {
-	unlisted, err := t.findForks()
+	forks, err := t.findForks()
 	if err != nil {
 		return err
 	}
-	partitions := t.divergedPartitions()
-	if partitions == nil {
+	if partitions := t.divergedPartitions(); partitions != nil {
+		err = t.handleDiverged(partitions, forks, dir, release)
+	} else if forks.unknown == nil {
 		t.Env.Println("Remote storage keeps no records that a leader lacks.")
-		return nil
 	}
+	if forks.unknown != nil {
+		t.section("These could not be examined, and may have further lost records:", forks.unknown)
+		return cmp.Or[error](err, tool.Exit(1))
+	}
+	return err
+}
+
+// forkSearch is what the tool has found beyond the catalogue's marks.
+type forkSearch struct {
+	withoutEntry map[kafka.UUID]bool
+	unlisted     []string // describes those
+	unknown      []string
+}
+
+func (t *tieredTool) handleDiverged(partitions []divergedPartition, forks *forkSearch, dir string, release bool) error {
 	var lines []string
 	for _, p := range partitions {
 		var size int64
@@ -44,7 +59,7 @@ func (t *tieredTool) diverged(dir string, release bool) error {
 		lines = append(lines, fmt.Sprintf("%v: the offsets %v, in %s with %s", p.Partition, tiered.RangesOf(p.lost), tool.Many(len(p.lost), "segment"), clusterview.SizeText(size)))
 	}
 	t.section("Remote storage keeps these records, which their leaders lack:", lines)
-	t.section("These have no entry, so a copy of the cluster may have uploaded them. They stay until you delete their objects:", unlisted)
+	t.section("These have no entry, so a copy of the cluster may have uploaded them. They can't be released, and stay until you delete their objects:", forks.unlisted)
 	if dir == "" && !release {
 		t.Env.Println("Nothing was changed. Save them with --save DIRECTORY, and then give them up with --release.")
 		return tool.Exit(1)
@@ -55,36 +70,35 @@ func (t *tieredTool) diverged(dir string, release bool) error {
 		}
 	}
 	if release {
-		return t.release(partitions)
+		return t.release(partitions, forks)
 	}
 	return nil
 }
 
 // findForks completes the tool's copy of the catalogue. A leader may have yet to write its marks,
 // Kafka writes none, and they can be lost together with the entries.
-func (t *tieredTool) findForks() (unlisted []string, _ error) {
+func (t *tieredTool) findForks() (*forkSearch, error) {
+	forks := &forkSearch{withoutEntry: map[kafka.UUID]bool{}}
 	partitions, _, err := t.partitions()
 	for _, p := range partitions {
-		added, err := t.findForksOf(p)
-		if err != nil {
-			return nil, fmt.Errorf("%v: %w", p.Partition, err)
-		}
-		if added != nil {
-			unlisted = append(unlisted, describeSegments(p, added))
+		if err := t.findForksOf(p, forks); err != nil {
+			forks.unknown = append(forks.unknown, fmt.Sprintf("%v: %v", p.Partition, err))
 		}
 	}
-	return unlisted, err
+	return forks, err
 }
 
-func (t *tieredTool) findForksOf(p *tieredPartition) (added []*tiered.Segment, _ error) {
+func (t *tieredTool) findForksOf(p *tieredPartition, forks *forkSearch) error {
 	log, err := t.leaderLog(p)
 	if log == nil {
-		return nil, err
+		return err
 	}
-	found, err := t.readManifests(new(rebuildPlan), p)
+	var manifests rebuildPlan
+	found, err := t.readManifests(&manifests, p)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	forks.unknown = slices.Concat(forks.unknown, manifests.unusable, p.describeIncomplete())
 	view := tiered.NewView(t.catalog.List(p.Partition).With(found), log.History, nil)
 	for _, s := range view.NewForks(log.Start, kafka.LeaderEpoch(p.state.LeaderEpoch)) {
 		if t.catalog.Segment(s.Partition, s.ID) == nil {
@@ -92,11 +106,12 @@ func (t *tieredTool) findForksOf(p *tieredPartition) (added []*tiered.Segment, _
 			started.State = tiered.CopyStarted
 			t.catalog.Apply(tiered.Record{Segment: started})
 			t.catalog.Apply(tiered.Record{Segment: s})
-			added = append(added, &s)
+			forks.withoutEntry[s.ID] = true
+			forks.unlisted = append(forks.unlisted, fmt.Sprintf("%v: %s", p.Partition, segmentName(s.Start, s.ID)))
 		}
 		t.catalog.Apply(tiered.Record{Segment: tiered.ForkRecord(&s, s.Fork)})
 	}
-	return added, nil
+	return nil
 }
 
 func (t *tieredTool) divergedPartitions() (all []divergedPartition) {
@@ -120,7 +135,8 @@ func (t *tieredTool) saveDiverged(dir string, partitions []divergedPartition) er
 	for _, p := range partitions {
 		missing, err := t.findMissing(p)
 		if err != nil {
-			return err
+			unsaved = append(unsaved, fmt.Sprintf("%v: %v", p.Partition, err))
+			continue
 		}
 		if missing != nil {
 			unsaved = append(unsaved, fmt.Sprintf("%v: %v", p.Partition, tiered.RangesOf(missing)))
@@ -147,17 +163,18 @@ func (t *tieredTool) saveDiverged(dir string, partitions []divergedPartition) er
 
 // findMissing notes the segments that the store lacks, and returns those that no other replaces.
 func (t *tieredTool) findMissing(p divergedPartition) (missing []tiered.Span, _ error) {
+	t.forgetLeftOut(p.Partition)
 	for _, s := range p.lost {
 		switch err := t.store.Verify(t.Env.Context, s.Segment); {
 		case errors.Is(err, tiered.ErrMissing), errors.Is(err, tiered.ErrUnreadable):
 			t.catalog.SetMissing(p.Partition, s.ID, true)
-		case err != nil:
+		case err != nil && !t.leavesOut(s.Segment):
 			return nil, err
 		}
 	}
 	listing := t.catalog.List(p.Partition)
 	for _, s := range listing.Diverged() {
-		if s.Missing && !listing.Replaces(s.Segment) {
+		if s.Missing && !t.leavesOut(s.Segment) && !listing.Replaces(s.Segment) {
 			missing = append(missing, s)
 		}
 	}
@@ -189,11 +206,13 @@ func syncDir(name string) error {
 	return cmp.Or(dir.Sync(), dir.Close())
 }
 
-func (t *tieredTool) release(partitions []divergedPartition) error {
+func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) error {
 	var segments []*tiered.Segment
 	for _, p := range partitions {
 		for _, s := range p.lost {
-			segments = append(segments, s.Segment)
+			if !forks.withoutEntry[s.ID] && !t.leavesOut(s.Segment) {
+				segments = append(segments, s.Segment)
+			}
 		}
 	}
 	t.Env.Println("Plan: release them. You can't save them afterwards. The leaders delete each segment when the log start has passed it.")

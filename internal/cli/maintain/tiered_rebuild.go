@@ -44,9 +44,7 @@ func (t *tieredTool) rebuild() error {
 		if err := t.planRebuild(&plan, p); err != nil {
 			plan.failed = append(plan.failed, fmt.Sprintf("%v: %v", p.Partition, err))
 		}
-		for _, f := range p.incomplete {
-			plan.left = append(plan.left, fmt.Sprintf("%v: %s lacks an object; it was lost, or its upload or deletion hasn't finished", p.Partition, segmentName(f.Start, f.ID)))
-		}
+		plan.left = append(plan.left, p.describeIncomplete()...)
 	}
 	slices.Sort(plan.left)
 	for _, name := range slices.Sorted(maps.Keys(foreign)) {
@@ -56,7 +54,7 @@ func (t *tieredTool) rebuild() error {
 	t.section("Plan: write these entries to "+kafka.RemoteLogMetadata+":", plan.steps)
 	t.section("These stay in the bucket without an entry:", plan.left)
 	t.section("These can't be used. Restore their objects, or list their key pair in --config:", plan.unusable)
-	t.section("These partitions get no entries, because the bucket has two histories. Name all segments of the wrong one with --leave-out:", plan.conflicts)
+	t.section("These partitions get no entries, because the bucket has two histories. One that has entries stays. Name all segments of the other with --leave-out:", plan.conflicts)
 	t.section("These partitions get no entries yet:", plan.failed)
 	t.section("These offsets stay unreadable, because the bucket and prefix in --config have no usable segment for them:", plan.holes)
 	if plan.entries == nil {
@@ -128,6 +126,13 @@ func (t *tieredTool) planRebuild(plan *rebuildPlan, p *tieredPartition) error {
 	return nil
 }
 
+func (p *tieredPartition) describeIncomplete() (lines []string) {
+	for _, f := range p.incomplete {
+		lines = append(lines, fmt.Sprintf("%v: %s lacks an object; it was lost, or its upload or deletion hasn't finished", p.Partition, segmentName(f.Start, f.ID)))
+	}
+	return lines
+}
+
 func describeSegments(p *tieredPartition, segments []*tiered.Segment) string {
 	var spans []tiered.Span
 	for _, s := range segments {
@@ -172,7 +177,7 @@ func (t *tieredTool) conflicts(p *tieredPartition, overlaps []tiered.Overlap) (l
 		a, errA := t.reader.Batch(t.Env.Context, o.A, o.Offset)
 		b, errB := t.reader.Batch(t.Env.Context, o.B, o.Offset)
 		switch err := cmp.Or(errA, errB); {
-		case errors.Is(err, tiered.ErrMissing):
+		case errors.Is(err, tiered.ErrMissing), errB != nil && t.leavesOut(o.B):
 		case err != nil:
 			return nil, fmt.Errorf("compare two segments: %w; %s", err, unreadableAdvice)
 		case a != nil && b != nil && a.CRC() != b.CRC():

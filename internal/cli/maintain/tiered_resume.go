@@ -72,11 +72,15 @@ func (r *resumer) run() error {
 	if err := r.showPlan(); err != nil {
 		return err
 	}
+	var failures []error
 	for _, s := range r.steps {
 		if err := r.carryOut(s); err != nil {
-			r.resume = "The command can be repeated."
-			return fmt.Errorf("%v: %w", s.Partition, err)
+			failures = append(failures, fmt.Errorf("%v: %w", s.Partition, err))
 		}
+	}
+	if failures != nil {
+		r.resume = "The command can be repeated."
+		return errors.Join(failures...)
 	}
 	if r.obstacles != nil {
 		return tool.Exit(1)
@@ -128,20 +132,25 @@ func (r *resumer) plan(p *tieredPartition) error {
 	return nil
 }
 
-// checkEnd returns an error if restoring an object might let the partition go on at a later offset.
-func (r *resumer) checkEnd(p *tieredPartition, end kafka.Offset) error {
+// checkEdges returns an error if restoring an object might make the log longer than [start, end).
+// The records below deleted are known to be gone on purpose.
+func (r *resumer) checkEdges(p *tieredPartition, deleted, start, end kafka.Offset) error {
+	outside := func(first, last kafka.Offset) bool {
+		before := last >= deleted && max(first, deleted) < start
+		return before || last >= end && !r.hasRange()
+	}
 	var names []string
 	for _, s := range r.catalog.List(p.Partition).Segments {
-		if s.State == tiered.CopyFinished && s.Missing && s.Last >= end && !slices.Contains(r.leftOut, s.ID) {
+		if s.State == tiered.CopyFinished && s.Missing && !s.Doomed && outside(s.Start, s.Last) && !r.leavesOut(s) {
 			names = append(names, segmentName(s.Start, s.ID))
 		}
 	}
 	for _, f := range p.incomplete {
-		if f.Start >= end && r.catalog.Segment(p.Partition, f.ID) == nil { // or it never finished
+		if outside(f.Start, f.Start) {
 			names = append(names, segmentName(f.Start, f.ID))
 		}
 	}
-	if slices.Sort(names); names == nil || r.hasRange() {
+	if slices.Sort(names); names == nil {
 		return nil
 	}
 	return fmt.Errorf("the bucket and prefix of --config lack objects of %s; for each, %s", r.someOf(names), unreadableAdvice)
@@ -188,7 +197,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	if pending.entries != nil || pending.conflicts != nil || pending.unusable != nil {
 		return nil, errors.New("the catalogue lacks some of its segments; run highwater tiered rebuild first, or name them with --leave-out")
 	}
-	// planRebuild has marked the missing segments.
+	r.forgetLeftOut(p.Partition) // planRebuild has marked the segments that really are missing
 	logs, err := r.catalog.List(p.Partition).UploadedLogs(func(s *tiered.Segment) (tiered.History, error) { return r.reader.History(r.Env.Context, s) })
 	if err != nil {
 		return nil, fmt.Errorf("%w; %s", err, unreadableAdvice)
@@ -197,7 +206,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	var choices string
 	for i, l := range logs {
 		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && len(logs) == 1 {
-			return &logs[i], r.checkEnd(p, l.Tip.Last+1)
+			return &logs[i], r.checkEdges(p, max(deleted, l.History.Epochs[0].Start), l.Start, l.Tip.Last+1)
 		}
 		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, moment(l.Tip.EventTime))
 	}
@@ -207,7 +216,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	case p.state.Leader < 0:
 		return nil, errors.New("none of its records is in the bucket and prefix of --config; if those are right, an unclean election starts it empty")
 	}
-	return nil, r.checkEnd(p, deleted)
+	return nil, r.checkEdges(p, deleted, deleted, deleted)
 }
 
 func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tiered.ResumePoint, error) {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -28,9 +27,8 @@ type losses struct {
 	since     time.Time       // local records have lacked their upload since then, or zero
 	suspect   *tiered.Segment // a download from it has failed
 	rechecked time.Time
-	next      int // of the missing segments, for the next search
-	// tried is set if the last new upload of lost records has failed. Other uploads then go first.
-	tried atomic.Bool
+	next      int       // of the missing segments, for the next search
+	failed    time.Time // of the last new upload of lost records, unless that has finished
 }
 
 // isAnswer reports whether the result of a verification says if the segment can be read.
@@ -148,6 +146,23 @@ func (m *Manager) mustReplace(t *task, k *outlook, leads bool) bool {
 		l.since = now
 	}
 	return leads || now.Sub(l.since).Abs() >= m.rounds(followerRounds)
+}
+
+func (m *Manager) noteReplacement(t *task, done bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t.losses.failed = time.Time{}
+	if !done {
+		t.losses.failed = m.o.Now()
+	}
+}
+
+// replacementPauses reports whether other uploads go first. The pause outlasts the longest one
+// after a failure, so that they get their turn.
+func (m *Manager) replacementPauses(t *task) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.o.Now().Sub(t.losses.failed).Abs() < m.rounds(2*maxRetryRounds)
 }
 
 // checkReleases returns an error if a leader might take a new upload of lost records for an

@@ -78,9 +78,9 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 	m.noteBacklog(t, backlog)
 	ready := backlog.Due && backlog.Stable
 	_, leads := t.leading()
-	backlogFirst := leads && ready && t.losses.tried.Load()
+	backlogFirst := leads && ready && m.replacementPauses(t)
 	if lost := k.onlyLocal(); len(lost) > 0 && k.log.Config().Tier.Copies() && !backlogFirst {
-		defer func() { t.losses.tried.Store(!done) }()
+		defer func() { m.noteReplacement(t, done) }()
 		u.again, from = true, lost[0].From
 		ready, err = m.prepareAgain(ctx, u, lost[0])
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // Dir is a Bucket in a directory, with keys as paths. Several processes may share it. A context
@@ -144,6 +145,9 @@ func (d *Dir) open(ctx context.Context, key string) (*os.File, error) {
 			return nil, refusal{err} // someone may also have removed all files
 		}
 		return nil, ErrMissing
+	}
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ESTALE) { // an export may be gone
+		return nil, refusal{err}
 	}
 	return f, err
 }

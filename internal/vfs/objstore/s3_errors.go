@@ -85,16 +85,13 @@ func (s *S3) explain(op operation, err error) error {
 	case e.StatusCode == 0:
 		return err
 	case e.XMLName.Local == "":
-		return fmt.Errorf("the server answered HTTP %d without an S3 error", e.StatusCode)
+		return markIfFinal(err, fmt.Errorf("the server answered HTTP %d without an S3 error", e.StatusCode))
 	case isNoSuchKey(err):
 		return ErrMissing
 	case e.Code == "InvalidRange":
 		return errShort
 	}
-	err = fmt.Errorf("%s (HTTP %d): %w", e.Code, e.StatusCode, err)
-	if isFinal(err) {
-		err = refusal{err}
-	}
+	err = markIfFinal(err, fmt.Errorf("%s (HTTP %d): %w", e.Code, e.StatusCode, err))
 	if e.Code != minio.AccessDenied {
 		return err
 	}
@@ -102,4 +99,12 @@ func (s *S3) explain(op operation, err error) error {
 		op.permission = "s3express:CreateSession" // it stands for all others
 	}
 	return &deniedError{err, cmp.Or(kmsPermission.FindString(e.Message), op.permission)}
+}
+
+// markIfFinal makes a refusal of an explained error, if its cause is final.
+func markIfFinal(cause, explained error) error {
+	if isFinal(cause) {
+		return refusal{explained}
+	}
+	return explained
 }

@@ -53,12 +53,16 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	page.Once("--offsets all", shows("leads"))
 	page.Await("get-offsets", shows(":40"))
 
-	// The operator must decide on a last segment that lacks an object.
+	// The operator must decide on a first and a last segment that lack an object.
 	loseDisk(2)
-	last := slices.Max(s3.Contents().Keys)
-	s3.Lose(last)
-	stem := strings.TrimSuffix(last, ".rsm-manifest")
+	var leaveOut string
+	keys := s3.Contents().Keys
+	for _, key := range []string{slices.Min(keys), slices.Max(keys)} {
+		s3.Lose(key)
+		stem, _, _ := strings.Cut(key, ".")
+		leaveOut += " --leave-out=" + stem[len(stem)-22:]
+	}
 	const resume = "highwater tiered resume $CONNECT --config /etc/highwater/server.properties --offsets all"
-	c.await("(" + resume + " || true) | grep 'lack objects of segment 30'")
-	c.run(resume + " --leave-out=" + stem[len(stem)-22:] + " | grep 'goes on at offset 30'")
+	c.await("(" + resume + " || true) | grep 'lack objects of segment 0 .*segment 30'")
+	c.run(resume + leaveOut + " | grep 'goes on at offset 30'")
 }
