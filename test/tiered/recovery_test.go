@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -86,14 +87,27 @@ func TestRebuiltCatalog(t *testing.T) {
 		c.awaitRemote(n, "a", written[0])
 		c.Stop()
 	}
+	first := catalog(c.Nodes[0])[0].Segment
+	parts, _ := filepath.Glob(c.Nodes[0].Data() + "/__remote_log_metadata-*")
 	c.remove("__remote_log_metadata-*")
 	c.Start()
+	c.writeForkMark(&first, int32(len(parts))) // Kafka must get past it to find any segment
 	c.awaitTiered("Wrote the entries", "rebuild")
 	c.awaitTiered("There is no entry to write", "rebuild")
 	c.consume("a", kgo.ReadCommitted(), committed)
 	c.Stop()
 	c.Start(c.assign(0, peer.Kafka))
 	c.consume("a", kgo.ReadCommitted(), committed)
+}
+
+func (c *cluster) writeForkMark(s *tiered.Segment, catalogPartitions int32) {
+	value, err := tiered.Encode(new(tiered.ForkRecord(s, tiered.Fork{State: tiered.ForkKept})))
+	must(c.t, err)
+	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
+	must(c.t, err)
+	defer p.Close()
+	mark := &kgo.Record{Topic: "__remote_log_metadata", Partition: tiered.CatalogPartition(s.Partition, catalogPartitions), Value: value}
+	must(c.t, p.ProduceSync(c.t.Context(), mark).FirstErr())
 }
 
 // TestResumedPartition replaces the only log directory of each of three brokers.
@@ -120,7 +134,10 @@ func TestResumedPartition(t *testing.T) {
 	c.consume("a", kgo.ReadUncommitted(), aborted, committed, torn, later)
 	c.consume("a", kgo.ReadCommitted(), committed, later)
 
-	c.awaitOutput("Isr: 1,", "topics", "--describe", "--topic", "a", "--bootstrap-server", c.Nodes[0].Addr())
+	wait.Until(t, "a full ISR", func() bool {
+		out, _ := peer.Tool(peer.Highwater, "topics", "--describe", "--topic", "a", "--bootstrap-server", c.Nodes[0].Addr()).Output()
+		return regexp.MustCompile(`Isr: \d,\d,\d`).Match(out)
+	})
 	c.Stop(c.Nodes[0])
 	c.consume("a", kgo.ReadCommitted(), committed, later)
 }
