@@ -26,6 +26,7 @@ func TestRareTieredLoss(t *testing.T) {
 	checkSeed(t, run, 53)     // a search meets a missing segment that reads have passed by
 	checkSeed(t, run, 314)    // a new replica needs a segment that only another follower has
 	checkSeed(t, run, 101728) // the last upload is from a former leader with a later log start
+	checkSeed(t, run, 200495) // only a doomed segment has the records of a missing one
 }
 
 func TestTieredLossEndings(t *testing.T) {

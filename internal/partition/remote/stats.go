@@ -167,7 +167,8 @@ func (m *Manager) noteFindings(t *task) {
 	if err != nil {
 		return
 	}
-	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.Unreadable(k.Start, k.LocalStart))}
+	served := &tiered.View{Spans: k.Spans} // a doomed segment may still stand in for a missing one
+	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(served.Unreadable(k.Start, k.LocalStart))}
 	if _, leads := t.leading(); leads {
 		f.Unlisted, f.Diverged = tiered.RangesOf(k.Gaps(k.Marks)), tiered.RangesOf(k.Diverged())
 	}
