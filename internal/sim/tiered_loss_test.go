@@ -27,6 +27,7 @@ func TestRareTieredLoss(t *testing.T) {
 	checkSeed(t, run, 314)    // a new replica needs a segment that only another follower has
 	checkSeed(t, run, 101728) // the last upload is from a former leader with a later log start
 	checkSeed(t, run, 200495) // only a doomed segment has the records of a missing one
+	checkSeed(t, run, 203170) // a follower that lags and has lost its indexes uploads records again
 }
 
 func TestTieredLossEndings(t *testing.T) {

@@ -50,7 +50,9 @@ func (m *tiering) loseAndRebuild(leader *tiered.LeaderLog) {
 	seen := map[kafka.UUID]bool{}
 	for _, value := range old {
 		r, err := tiered.Decode(value)
-		if err == nil && r.State == tiered.CopyStarted && t.objects[r.ID] != nil && !seen[r.ID] && t.listed.Segment(m.id, r.ID) == nil {
+		entry := t.listed.Segment(m.id, r.ID)
+		unfinished := entry == nil || entry.State == tiered.CopyStarted
+		if err == nil && r.State == tiered.CopyStarted && t.objects[r.ID] != nil && !seen[r.ID] && unfinished {
 			r.State, seen[r.ID] = tiered.CopyFinished, true
 			found = slices.Insert(found, 0, &r.Segment)
 		}

@@ -76,7 +76,11 @@ func (c *txnIndexCheck) add(n offsetRange) {
 // in [from, to), below the last stable offset. It reads the current segments. Those that compaction
 // has replaced were checked before that. The caller must not hold the log's locks.
 func (l *Log) checkAborted(by disk.Reader, from, to kafka.Offset) error {
-	stable := l.LastStableOffset(l.checkedTxns.inherited)
+	return l.checkAbortedBelow(by, from, to, l.LastStableOffset(l.checkedTxns.inherited))
+}
+
+// checkAbortedBelow is checkAborted for a caller that knows another stable offset.
+func (l *Log) checkAbortedBelow(by disk.Reader, from, to, stable kafka.Offset) error {
 	if to = min(to, stable); from >= to {
 		return nil
 	}
@@ -86,7 +90,7 @@ func (l *Log) checkAborted(by disk.Reader, from, to kafka.Offset) error {
 	generation, v := l.generation.Load(), l.view.Load()
 	end, wrong, err := l.compareMarkers(by, v, from, to, stable)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
-		return l.checkAborted(by, from, to) // a segment was removed in the meantime
+		return l.checkAbortedBelow(by, from, to, stable) // a segment was removed in the meantime
 	}
 	if err != nil {
 		if logfile.UnlessCorrupt(err) != nil {

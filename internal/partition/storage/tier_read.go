@@ -70,7 +70,10 @@ func (t Tier) checkOutcomes(base, end kafka.Offset) error {
 	if err := t.checkCarried(base); err != nil {
 		return err
 	}
-	return t.log.checkAborted(disk.Upkeep, base, end)
+	// A follower that lags may not know that records are stable, although they were uploaded once.
+	inherited := t.log.checkedTxns.inherited
+	stable := max(t.log.LastStableOffset(inherited), min(end, inherited))
+	return t.log.checkAbortedBelow(disk.Upkeep, base, end, stable)
 }
 
 // carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows
