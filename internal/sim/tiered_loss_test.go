@@ -83,7 +83,8 @@ func (m *tiering) uploadHas(id kafka.UUID, b *linkedBatch) bool {
 // stored returns a finished segment with a batch whose objects exist, or nil.
 func (m *tiering) stored(b *linkedBatch) *tiered.Segment {
 	for _, s := range m.finishedFrom(b.LastOffset()) {
-		if m.tier.objects[s.ID] != nil && m.uploadHas(s.ID, b) {
+		deletedBefore := b.LastOffset() < s.Epochs[0].Start // no reader gets it from this upload
+		if m.tier.objects[s.ID] != nil && m.uploadHas(s.ID, b) && !deletedBefore {
 			return s
 		}
 	}
