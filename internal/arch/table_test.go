@@ -152,6 +152,9 @@ var packages = []row{
 	{"internal/node/addressee", pure, "internal/coordinator/share"},
 	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
+	{"internal/maintenance/backup", pure, "internal/cluster/standby"},
+	{"internal/maintenance/backup/archive", live, "internal/maintenance/backup internal/vfs/objstore internal/partition/cutlog"},
+	{"internal/maintenance/backup/capture", live, "internal/maintenance/backup/archive internal/maintenance/backup/settings"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},
 	{"internal/maintenance/saved", deterministic, "internal/partition/storage"},
 	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},

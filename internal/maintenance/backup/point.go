@@ -1,0 +1,110 @@
+package backup
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// The JSON forms of this package's types are stored. docs/format/backup.md describes them.
+
+// Point is a state of a cluster that can be restored.
+type Point struct {
+	Summary
+	Settings
+	// Logs has an entry for each partition of the catalog's topics, in their order.
+	Logs []Log `json:"Logs"`
+	// Offsets has the groups' offsets if the catalog lacks __consumer_offsets.
+	Offsets []GroupOffset `json:"Offsets,omitempty"`
+	// HighestProducer is the highest producer ID in any batch or transaction that was copied.
+	HighestProducer kafka.ProducerID `json:"HighestProducer"`
+}
+
+// Summary is what a list shows of a point.
+type Summary struct {
+	ID      string `json:"ID"` // unique among all stores
+	Cluster string `json:"Cluster"`
+	// Time is by the clock of the backup. The point has nothing that happened later.
+	Time time.Time `json:"Time"`
+	// Began is earlier. The point has everything that was committed by then, except for its Lacks.
+	Began time.Time `json:"Began"`
+	// Topics and Partitions don't count the internal topics.
+	Topics     int    `json:"Topics"`
+	Partitions int    `json:"Partitions"`
+	Lacks      []Lack `json:"Lacks,omitempty"`
+}
+
+// Lack is something that the source had, and a point doesn't have.
+type Lack struct {
+	Kind LackKind `json:"Kind"`
+	Text string   `json:"Text"` // whole sentences, which don't repeat Names
+	// Names has the topics, partitions or groups that it is about. There may be thousands.
+	Names []string `json:"Names,omitempty"`
+}
+
+// LackKind sorts the lacks.
+type LackKind string
+
+// The kinds of lacks.
+const (
+	Behind  LackKind = "behind"  // partitions are offline, or could not be copied for another reason
+	Expired LackKind = "expired" // records were deleted before they were copied
+	Denied  LackKind = "denied"  // the login may not read something
+	Torn    LackKind = "torn"    // transactions may be torn
+	Omitted LackKind = "omitted" // the operator's choice of topics leaves some out
+)
+
+// Has reports whether the point has a lack of a kind.
+func (s *Summary) Has(kind LackKind) bool {
+	return slices.ContainsFunc(s.Lacks, func(l Lack) bool { return l.Kind == kind })
+}
+
+// Log is the copy of one partition.
+type Log struct {
+	Topic     string        `json:"Topic"`
+	TopicID   kafka.TopicID `json:"TopicID"`
+	Partition int32         `json:"Partition"`
+	// Start is the log start offset. It may lie within the first batch, or in a gap before it.
+	Start kafka.Offset `json:"Start"`
+	// End is the offset after the last batch that was copied. It equals Start if there is none.
+	End kafka.Offset `json:"End"`
+	// LastEpoch is the leader epoch of that batch, or -1. It isn't above the epoch in the catalog.
+	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"`
+	// Last leads to the batches.
+	Last Link `json:"Last,omitzero"`
+	Edits
+}
+
+// Link names an entry of an index. Each entry has some batches of a log, and a Link to the earlier.
+type Link struct {
+	Index string `json:"Index"`
+	Entry int    `json:"Entry"`
+}
+
+// Edits says how the point's cut changes a log when it is read.
+type Edits struct {
+	// Undone has the offsets of the commit markers that become abort markers. In
+	// __transaction_state it has the records about those commits, which are left out. It is sorted.
+	Undone []kafka.Offset `json:"Undone,omitempty"`
+	// Late counts the last offsets of a log of groups. What the groups have committed there outside
+	// transactions is left out.
+	Late int64 `json:"Late,omitempty"`
+	// Open has the transactions that lack a marker. Each gets one, from End on.
+	Open []Open `json:"Open,omitempty"`
+}
+
+// Open is a transaction that has records in a log, but no marker.
+type Open struct {
+	Producer kafka.ProducerID    `json:"Producer"`
+	Epoch    kafka.ProducerEpoch `json:"Epoch"`
+	Commits  bool                `json:"Commits,omitempty"`
+}
+
+// Name returns the log's partition.
+func (l *Log) Name() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: l.Topic, Partition: l.Partition}
+}
+
+// RestoredEnd returns the log end offset after a restore.
+func (l *Log) RestoredEnd() kafka.Offset { return l.End + int64(len(l.Open)) }

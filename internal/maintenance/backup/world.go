@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Network reaches the brokers of one cluster. It is safe for concurrent use.
+type Network interface {
+	// Request sends a request once to host:port, in the highest version that both sides know.
+	// The response belongs to the caller.
+	Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error)
+}
+
+// Runtime has the clock and the goroutines, so that the simulator can replace them.
+type Runtime interface {
+	Now() time.Time
+	// Sleep returns early if the command is stopped.
+	Sleep(time.Duration)
+	// Go starts f. The caller must call wait once.
+	Go(f func()) (wait func())
+}
+
+// Each calls f with 0 to n-1, with at most limit calls at a time, and waits for all.
+func Each(rt Runtime, n, limit int, f func(int)) {
+	var waits []func()
+	for i := range n {
+		if len(waits) == limit {
+			waits[0]()
+			waits = waits[1:]
+		}
+		waits = append(waits, rt.Go(func() { f(i) }))
+	}
+	for _, wait := range waits {
+		wait()
+	}
+}
+
+// Logger is the part of slog.Logger that a backup uses.
+type Logger interface {
+	Info(msg string, args ...any)
+	Warn(msg string, args ...any)
+}
