@@ -83,6 +83,7 @@ var packages = []row{
 	{"internal/metadata/safeguard", pure, "internal/metadata/kept"},
 	{"internal/metadata/pair", pure, "internal/metadata"},
 	{"internal/cluster/standby", pure, "internal/record/cut internal/metadata/kept internal/metadata/pair internal/metadata/safeguard"},
+	{"internal/cluster/describe", pure, "internal/cluster/standby"},
 	{"internal/cluster/liveness", pure, "internal/metadata"},
 	{"internal/cluster/hints", pure, "internal/metadata/safeguard"},
 	{"internal/cluster/balance", pure, ""},
@@ -144,7 +145,7 @@ var packages = []row{
 		"internal/partition/fetchloop internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/format", live, "internal/metadata internal/record internal/partition/logfile"},
-	{"internal/node/standbyagent", deterministic, "internal/cluster/standby internal/partition/replica internal/partition/wire"},
+	{"internal/node/standbyagent", deterministic, "internal/cluster/describe internal/partition/replica internal/partition/wire"},
 	{"internal/node/standbyloop", live, "internal/node/standbyagent internal/transport/peer internal/client/clientconf"},
 	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft internal/partition/scrub"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
@@ -153,6 +154,7 @@ var packages = []row{
 	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/backup", pure, "internal/cluster/standby"},
+	{"internal/maintenance/backup/settings", pure, "internal/maintenance/backup internal/cluster/describe"},
 	{"internal/maintenance/backup/archive", live, "internal/maintenance/backup internal/vfs/objstore internal/partition/cutlog"},
 	{"internal/maintenance/backup/capture", live, "internal/maintenance/backup/archive internal/maintenance/backup/settings"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},

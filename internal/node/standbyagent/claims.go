@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -56,7 +57,7 @@ func (a *Agent) readClock(k *known, address string) int64 {
 	}
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
-	for _, t := range call[*kmsg.DescribeQuorumResponse](&kafkaReader{net: a.o.Network, address: address, timeout: quick}, req).Topics {
+	for _, t := range describe.Call[*kmsg.DescribeQuorumResponse](a.reader(address, quick), req).Topics {
 		for _, p := range t.Partitions {
 			for _, voter := range p.CurrentVoters {
 				if voter.ReplicaID == p.LeaderID {
@@ -189,7 +190,7 @@ func (c *Copier) askNewLeaders(address string) {
 	if len(asked) == 0 {
 		return
 	}
-	resp := call[*kmsg.ListOffsetsResponse](&kafkaReader{net: c.a.o.Network, address: address, timeout: quick}, req)
+	resp := describe.Call[*kmsg.ListOffsetsResponse](c.a.reader(address, quick), req)
 	now := c.a.o.Now()
 	for _, t := range resp.Topics {
 		for _, q := range t.Partitions {

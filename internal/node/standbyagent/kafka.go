@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -26,48 +27,28 @@ const detailsInterval = 5 * time.Second
 // probeTopic is a name that no ACL mentions. It shows whether the link may describe every topic.
 const probeTopic = "0.highwater.standby.probe"
 
-// kafkaReader asks one broker that knows nothing of pairs. After an error it sends nothing.
-type kafkaReader struct {
-	net     Network
-	address string
-	timeout time.Duration
-	err     error
-}
+// kafkaReader asks one broker that knows nothing of pairs.
+type kafkaReader struct{ *describe.Reader }
 
-func call[R kmsg.Response](r *kafkaReader, req kmsg.Request) R {
-	if r.err == nil {
-		var resp kmsg.Response
-		if resp, r.err = r.net.Peer(r.address, req, r.timeout); r.err == nil {
-			return resp.(R)
-		}
-	}
-	return req.ResponseKind().(R)
+func (a *Agent) reader(address string, timeout time.Duration) *describe.Reader {
+	return &describe.Reader{Send: a.o.Network.Peer, Address: address, Timeout: timeout}
 }
-
-// features also returns the broker's metadata offset, as their epoch.
-func (r *kafkaReader) features() *kmsg.ApiVersionsResponse {
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", "0"
-	return call[*kmsg.ApiVersionsResponse](r, req)
-}
-
-func text(s *string) string { return *cmp.Or(s, new("")) }
 
 // readKafka puts an answer together from Kafka's admin requests.
 func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answer, error) {
-	r := &kafkaReader{net: a.o.Network, address: at, timeout: quick}
-	before, req := r.features(), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
+	r := &kafkaReader{a.reader(at, quick)}
+	before, req := r.Features(), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 	if withCatalog {
-		req.Topics, r.timeout = nil, slow
+		req.Topics, r.Timeout = nil, slow
 	}
-	m := call[*kmsg.MetadataResponse](r, req)
-	out := &standby.Answer{Cluster: text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
+	m := describe.Call[*kmsg.MetadataResponse](r.Reader, req)
+	out := &standby.Answer{Cluster: describe.Text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
 	for _, b := range m.Brokers {
 		out.Brokers = append(out.Brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: address(b.Host, b.Port)})
 	}
 	slices.SortFunc(out.Brokers, func(a, b standby.Broker) int { return cmp.Compare(a.ID, b.ID) })
-	if out.Newest = out.Oldest; !withCatalog || r.err != nil {
-		return out, r.err
+	if out.Newest = out.Oldest; !withCatalog || r.Err != nil {
+		return out, r.Err
 	}
 	if len(m.Brokers) == 0 { // in ZooKeeper mode, it would call every topic unknown
 		return nil, errors.New("it has no metadata yet")
@@ -75,7 +56,9 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	if m.Version < 12 {
 		return nil, errors.New("it is too old to be a source; upgrade it to Kafka 3.9")
 	}
-	slices.SortFunc(m.Topics, func(a, b kmsg.MetadataResponseTopic) int { return cmp.Compare(text(a.Topic), text(b.Topic)) })
+	slices.SortFunc(m.Topics, func(a, b kmsg.MetadataResponseTopic) int {
+		return cmp.Compare(describe.Text(a.Topic), describe.Text(b.Topic))
+	})
 	// The digest says when the details must be read again.
 	h := sha256.New()
 	for _, t := range m.Topics {
@@ -88,8 +71,8 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 		out.Catalog = r.details(k, m, before)
 	}
 	r.topics(k, m, out.Catalog)
-	out.Newest = max(r.features().FinalizedFeaturesEpoch, 1)
-	return out, r.err
+	out.Newest = max(r.Features().FinalizedFeaturesEpoch, 1)
+	return out, r.Err
 }
 
 // topics sets the topics, and asks about those that only the standby has.
@@ -100,7 +83,7 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *standby.Cata
 	}
 	c.Topics, c.Gone = nil, nil
 	for _, t := range m.Topics {
-		name := text(t.Topic)
+		name := describe.Text(t.Topic)
 		if t.ErrorCode != 0 || standby.Local(name) || c.Hidden && kafka.IsInternalTopic(name) {
 			continue
 		}
@@ -124,7 +107,7 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *standby.Cata
 	if req.Topics == nil {
 		return
 	}
-	for _, t := range call[*kmsg.MetadataResponse](r, req).Topics {
+	for _, t := range describe.Call[*kmsg.MetadataResponse](r.Reader, req).Topics {
 		if t.ErrorCode == kerr.UnknownTopicID.Code {
 			c.Gone = append(c.Gone, t.TopicID)
 		}
@@ -143,132 +126,83 @@ func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVer
 	for _, name := range []string{probeTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic} {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	for _, t := range call[*kmsg.MetadataResponse](r, req).Topics {
+	for _, t := range describe.Call[*kmsg.MetadataResponse](r.Reader, req).Topics {
 		switch denied := t.ErrorCode == kerr.TopicAuthorizationFailed.Code || t.ErrorCode == 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0; {
 		case !denied:
-		case text(t.Topic) == probeTopic:
+		case describe.Text(t.Topic) == probeTopic:
 			c.Notes = append(c.Notes, "The link may not describe every topic. Those that it can't see are not copied.")
 		case k.state.Role == pair.None:
 			c.Hidden = true
 		case !c.Hidden:
-			c.Problems = append(c.Problems, "The link needs Read on "+text(t.Topic)+".")
+			c.Problems = append(c.Problems, "The link needs Read on "+describe.Text(t.Topic)+".")
 		}
 	}
 	// A service may deny that the topic exists, although it has groups.
-	if !c.Hidden && !slices.ContainsFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool { return text(t.Topic) == kafka.ConsumerOffsetsTopic }) {
+	if !c.Hidden && !slices.ContainsFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool { return describe.Text(t.Topic) == kafka.ConsumerOffsetsTopic }) {
 		c.Notes = append(c.Notes, "The source shows no __consumer_offsets. If it has groups all the same, their offsets are only copied with follow --poll-offsets.")
 	}
 	r.defaults(m, c)
 	r.configs(m, c)
 	r.acls(c)
-	r.quotas(c)
+	if r.AddQuotas(c) != nil {
+		c.Notes = append(c.Notes, "Quotas are not copied. That needs DescribeConfigs on the cluster.")
+	}
 	return c
 }
 
 // defaults asks a broker at its own address. It only describes itself, and r may have an alias.
 func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
-	same := func(b kmsg.MetadataResponseBroker) bool { return address(b.Host, b.Port) == r.address }
+	same := func(b kmsg.MetadataResponseBroker) bool { return address(b.Host, b.Port) == r.Address }
 	b := m.Brokers[max(0, slices.IndexFunc(m.Brokers, same))]
-	req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID),
-	}}}
+	own := describe.Reader{Send: r.Send, Address: address(b.Host, b.Port), Timeout: quick, Err: r.Err}
 	c.Settings = standby.Settings{}
-	for _, x := range call[*kmsg.DescribeConfigsResponse](&kafkaReader{r.net, address(b.Host, b.Port), quick, r.err}, req).Resources {
-		for _, e := range x.Configs {
-			if e.IsSensitive { // hidden, which is not the same as empty
-				continue
-			}
-			if slices.Contains(standby.ComparedKeys, e.Name) {
-				c.Defaults[e.Name] = text(e.Value)
-			}
-			if e.Value != nil && e.Source != kmsg.ConfigSourceDefaultConfig {
-				c.Settings.Add(e.Name, *e.Value)
-			}
-		}
-	}
+	own.Configs([]metadata.Resource{{Type: metadata.ResourceBroker, Name: fmt.Sprint(b.NodeID)}}, func(x *kmsg.DescribeConfigsResponseResource) {
+		describe.AddDefaults(c, x)
+	})
 	if len(c.Defaults) == 0 {
 		c.Notes = append(c.Notes, "The source's brokers don't show their defaults, such as log.retention.hours. Compare them yourself.")
 	}
 }
 
 func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
-	all := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
+	all := []metadata.Resource{standby.ClusterDefaults}
 	for _, t := range m.Topics {
-		if name := text(t.Topic); !c.Hidden || !kafka.IsInternalTopic(name) {
-			all = append(all, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+		if name := describe.Text(t.Topic); !c.Hidden || !kafka.IsInternalTopic(name) {
+			all = append(all, metadata.Resource{Type: metadata.ResourceTopic, Name: name})
 		}
 	}
 	if c.Hidden {
 		c.Configs = append(c.Configs, ownOffsetsConfig)
 	}
-	for some := range slices.Chunk(all, 500) {
-		for _, x := range call[*kmsg.DescribeConfigsResponse](r, &kmsg.DescribeConfigsRequest{Resources: some}).Resources {
-			addConfig(c, x)
-		}
-	}
+	r.Configs(all, func(x *kmsg.DescribeConfigsResponseResource) { addConfig(c, x) })
 }
 
-func addConfig(c *standby.Catalog, x kmsg.DescribeConfigsResponseResource) {
-	of := metadata.Config{Resource: metadata.Resource{Type: metadata.ResourceType(x.ResourceType), Name: x.ResourceName}}
-	switch topic := of.Resource.Type == metadata.ResourceTopic; {
+func addConfig(c *standby.Catalog, x *kmsg.DescribeConfigsResponseResource) {
+	switch topic := x.ResourceType == kmsg.ConfigResourceTypeTopic; {
 	case x.ErrorCode == kerr.UnknownTopicOrPartition.Code:
 	case x.ErrorCode != 0 && topic:
 		c.Problems = append(c.Problems, "The link needs DescribeConfigs on "+x.ResourceName+".")
 	case x.ErrorCode != 0:
 		c.Notes = append(c.Notes, "The cluster's defaults for topics are not copied. That needs DescribeConfigs on the cluster.")
 	default:
-		for _, e := range x.Configs {
-			if e.Value != nil && (!topic || e.Source == kmsg.ConfigSourceDynamicTopicConfig) {
-				of.Entries = append(of.Entries, metadata.ConfigEntry{Name: e.Name, Value: *e.Value})
-			}
-		}
-		slices.SortFunc(of.Entries, func(a, b metadata.ConfigEntry) int { return cmp.Compare(a.Name, b.Name) })
-		c.Configs = append(c.Configs, of)
+		c.Configs = append(c.Configs, describe.Overrides(x))
 	}
 }
 
 func (r *kafkaReader) acls(c *standby.Catalog) {
-	resp := call[*kmsg.DescribeACLsResponse](r, &kmsg.DescribeACLsRequest{
-		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
-	})
-	if c.NoACLs = resp.ErrorCode != 0; c.NoACLs && resp.ErrorCode != kerr.SecurityDisabled.Code {
+	var err error
+	c.ACLs, err = r.ACLs()
+	if c.NoACLs = err != nil; c.NoACLs && !errors.Is(err, kerr.SecurityDisabled) {
 		c.Notes = append(c.Notes, "ACLs are not copied. That needs Describe on the cluster.")
 	}
 	var denied []string
-	for _, x := range resp.Resources {
-		for _, a := range x.ACLs {
-			hides := a.Operation == kmsg.ACLOperationDescribe || a.Operation == kmsg.ACLOperationAll
-			if hides && x.ResourceType == kmsg.ACLResourceTypeTopic && a.PermissionType == kmsg.ACLPermissionTypeDeny {
-				denied = append(denied, x.ResourceName+" from "+a.Principal)
-			}
-			c.ACLs = append(c.ACLs, metadata.ACL{
-				ResourceType: int8(x.ResourceType), ResourceName: x.ResourceName, PatternType: int8(x.ResourcePatternType),
-				Principal: a.Principal, Host: a.Host, Operation: int8(a.Operation), Permission: int8(a.PermissionType),
-			})
+	for _, a := range c.ACLs {
+		hides := a.Operation == int8(kmsg.ACLOperationDescribe) || a.Operation == int8(kmsg.ACLOperationAll)
+		if hides && a.ResourceType == int8(kmsg.ACLResourceTypeTopic) && a.Permission == int8(kmsg.ACLPermissionTypeDeny) {
+			denied = append(denied, a.ResourceName+" from "+a.Principal)
 		}
 	}
 	if slices.Sort(denied); denied != nil {
 		c.Notes = append(c.Notes, "Topics that the link can't see are not copied. ACLs hide "+strings.Join(slices.Compact(denied), ", ")+".")
-	}
-}
-
-// quotas asks twice, because Kafka keeps those of addresses apart.
-func (r *kafkaReader) quotas(c *standby.Catalog) {
-	for _, filter := range [][]kmsg.DescribeClientQuotasRequestComponent{nil, {{EntityType: "ip", MatchType: kmsg.QuotasMatchTypeAny}}} {
-		resp := call[*kmsg.DescribeClientQuotasResponse](r, &kmsg.DescribeClientQuotasRequest{Components: filter})
-		if c.NoQuotas = resp.ErrorCode != 0; c.NoQuotas {
-			c.Notes = append(c.Notes, "Quotas are not copied. That needs DescribeConfigs on the cluster.")
-			return
-		}
-		for _, x := range resp.Entries {
-			var q metadata.ClientQuota
-			for _, e := range x.Entity {
-				q.Entity = append(q.Entity, metadata.QuotaEntity{Type: e.Type, Name: e.Name})
-			}
-			for _, v := range x.Values {
-				q.Values = append(q.Values, metadata.QuotaValue{Key: v.Key, Value: v.Value})
-			}
-			c.AddQuota(q)
-		}
 	}
 }

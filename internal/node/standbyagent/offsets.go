@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -65,25 +66,17 @@ func (a *Agent) PollOffsets() {
 }
 
 func (a *Agent) pollBroker(k *known, address string, led []*replica.Replica) error {
-	r := &kafkaReader{net: a.o.Network, address: address, timeout: slow}
+	r := a.reader(address, slow)
 	of := func(group string) *replica.Replica { return led[kafka.CoordinatorPartition(group, int32(len(led)))] }
-	list, req := call[*kmsg.ListGroupsResponse](r, kmsg.NewPtrListGroupsRequest()), kmsg.NewPtrOffsetFetchRequest()
-	for _, g := range list.Groups {
-		if of(g.Group) != nil && g.ProtocolType != "share" {
-			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1})
+	groups, _, err := r.Groups()
+	for _, g := range r.Offsets(slices.DeleteFunc(groups, func(group string) bool { return of(group) == nil })) {
+		if g.ErrorCode != 0 {
+			err = fmt.Errorf("read the offsets of group %s: %w", g.Group, kerr.ForCode(g.ErrorCode))
+		} else if to := of(g.Group); to != nil {
+			err = cmp.Or(err, a.writeOffsets(k, replica.Copy{Replica: to}, &g))
 		}
 	}
-	err := kerr.ForCode(list.ErrorCode)
-	if req.Groups != nil {
-		for _, g := range call[*kmsg.OffsetFetchResponse](r, req).Groups {
-			if g.ErrorCode != 0 {
-				err = fmt.Errorf("read the offsets of group %s: %w", g.Group, kerr.ForCode(g.ErrorCode))
-			} else if to := of(g.Group); to != nil {
-				err = cmp.Or(err, a.writeOffsets(k, replica.Copy{Replica: to}, &g))
-			}
-		}
-	}
-	if r.err != nil {
+	if r.Err != nil {
 		return fmt.Errorf("%w at %s", errUnreached, address)
 	}
 	return err
@@ -97,7 +90,7 @@ func (a *Agent) writeOffsets(k *known, to replica.Copy, g *kmsg.OffsetFetchRespo
 				continue
 			}
 			err := a.writeOffset(to, &schema.OffsetCommitKey{Group: g.Group, Topic: topic.Name, Partition: p.Partition},
-				&schema.OffsetCommitValue{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: text(p.Metadata), ExpireTimestamp: -1, TopicID: topic.ID})
+				&schema.OffsetCommitValue{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: describe.Text(p.Metadata), ExpireTimestamp: -1, TopicID: topic.ID})
 			if err != nil {
 				return err
 			}
