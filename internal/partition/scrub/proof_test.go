@@ -95,3 +95,26 @@ func TestNoSkipFillsInTransaction(t *testing.T) {
 		}
 	})
 }
+
+// No checksum covers a batch's offset. If a neighbor moves onto the offset of a corrupt batch, that
+// one must not be dropped as bytes without offsets.
+func TestNeighborTakesDamagedOffset(t *testing.T) {
+	f := func(corrupt, moved int) {
+		t.Helper()
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a b c d e f | g", "", "", "")
+			w.setISR(2, 3)
+			batches := n.batches()
+			n.flip(batches[corrupt], 40, 0)
+			n.flip(batches[moved], 7, 0)
+			n.check()
+			n.steps(8 * stuckAttempts)
+			if got := strings.Join(n.keys(), " "); got != "a b c d e f g" || n.log().Damage() != nil {
+				w.failf("batch %d moves: the log has %q, and the damage %v", moved, got, n.log().Damage())
+			}
+		})
+	}
+	f(5, 4)
+	f(3, 2)
+	f(2, 3)
+}

@@ -215,6 +215,9 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 	if fault := v.checkOverlap(b); fault != "" {
 		return fault
 	}
+	if followsDamage := v.last == nil && v.found != nil; followsDamage && b.First == v.next && v.damageHadOffsets() {
+		return fmt.Sprintf("the batch begins at offset %d, which leaves none for the damaged bytes before it", b.First)
+	}
 	if fault := v.checkGap(b); fault != "" {
 		return fault
 	}
@@ -325,10 +328,19 @@ func (v *scanner) firstOffset(b *segment.IntactBatch) kafka.Offset {
 
 // damaged adds the bytes between two positions to the result.
 func (v *scanner) damaged(from, to int64, reason string) {
-	if v.last != nil && v.last.AfterGap() {
+	afterGap := v.last != nil && v.last.AfterGap()
+	if afterGap && v.next == v.end && v.damageHadOffsets() {
+		v.dropLast("the batch leaves no offset for the damaged bytes after it")
+	} else if afterGap {
 		v.rejectLast()
 	}
 	v.add(from, to, reason)
+}
+
+// damageHadOffsets reports whether all damaged bytes of a compacted segment were batches. If their
+// neighbors leave them no offset, one of those has moved, and a repair must not just drop them.
+func (v *scanner) damageHadOffsets() bool {
+	return v.compacted && (!v.sealed || v.listed.Size == v.size && !v.listed.Adopted)
 }
 
 // rejectLast counts the last batch as damaged, because it has damage on one side and a gap on the
