@@ -59,7 +59,7 @@ func (r Reader) findChanges(e *Edit) error {
 			began[id] = beginning{b.BaseOffset(), b.BaseSequence() == 0}
 		}
 		if b.Control() {
-			if _, commits := commitMarker(b); !markers.Keeps(id, stampOf(b)) && commits {
+			if _, commits := commitMarker(b); !markers.Keeps(id, StampOf(b)) && commits {
 				e.abortFrom(id, began[id].offset)
 				if !began[id].certain {
 					mayBeOlder = append(mayBeOlder, id)
@@ -123,21 +123,29 @@ func (e *Edit) Apply(b record.Batch) (record.Batch, error) {
 func (e *Edit) change(b record.Batch) (record.Batch, error) {
 	switch {
 	case b.Control():
-		m, commits := commitMarker(b)
-		if !commits || !e.Aborts(b) {
+		if !e.Aborts(b) {
 			return nil, nil
 		}
-		m.Type = record.Abort
-		return record.MarkerBatch(b.BaseOffset(), b.PartitionLeaderEpoch(), stampOf(b).Time, b.ProducerID(), b.ProducerEpoch(), m), nil
+		return AsAbort(b), nil
 	case b.Transactional() || !kafka.IsInternalTopic(e.partition.Topic):
 		return nil, nil
 	}
-	return e.withoutLateRecords(b)
+	return Keep(b, e.keeps)
 }
 
-// withoutLateRecords returns a coordinator's batch without the records that the cut takes back, or
-// nil if it has none. An empty batch remains, as after compaction.
-func (e *Edit) withoutLateRecords(b record.Batch) (record.Batch, error) {
+// AsAbort returns the abort marker that replaces a control batch, or nil if that commits nothing.
+func AsAbort(b record.Batch) record.Batch {
+	m, commits := commitMarker(b)
+	if !commits {
+		return nil
+	}
+	m.Type = record.Abort
+	return record.MarkerBatch(b.BaseOffset(), b.PartitionLeaderEpoch(), StampOf(b).Time, b.ProducerID(), b.ProducerEpoch(), m)
+}
+
+// Keep returns a coordinator's batch with only some of its records, or nil if all stay. An empty
+// batch remains, as after compaction.
+func Keep(b record.Batch, keeps func(*record.Record) bool) (record.Batch, error) {
 	if b.Magic() < 2 {
 		return nil, nil
 	}
@@ -146,7 +154,7 @@ func (e *Edit) withoutLateRecords(b record.Batch) (record.Batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if e.keeps(rec) {
+		if keeps(rec) {
 			out.AppendRecord(rec)
 		}
 	}
@@ -159,18 +167,22 @@ func (e *Edit) withoutLateRecords(b record.Batch) (record.Batch, error) {
 }
 
 func (e *Edit) keeps(rec *record.Record) bool {
-	switch {
-	case rec.Value == nil:
-		return true
-	case e.partition.Topic == kafka.TransactionStateTopic:
-		_, v := transactionOf(rec)
+	if e.partition.Topic == kafka.TransactionStateTopic {
+		_, v := TransactionOf(rec)
 		return v == nil || e.cut.KeepsRecord(v)
-	case e.cut.KeepsOffsets(rec.Timestamp):
-		return true
-	case e.partition.Topic == kafka.ConsumerOffsetsTopic:
+	}
+	return e.cut.KeepsOffsets(rec.Timestamp) || !IsProgress(e.partition.Topic, rec)
+}
+
+// IsProgress reports whether a coordinator's record says how far a group has come.
+func IsProgress(topic string, rec *record.Record) bool {
+	if rec.Value == nil {
+		return false
+	}
+	if topic == kafka.ConsumerOffsetsTopic {
 		key, _ := schema.ReadKey(schema.LogGroup, rec.Key)
 		_, isOffset := key.(*schema.OffsetCommitKey)
-		return !isOffset
+		return isOffset
 	}
-	return e.partition.Topic != kafka.ShareGroupStateTopic
+	return topic == kafka.ShareGroupStateTopic
 }

@@ -58,9 +58,9 @@ func (r Reader) scan(from kafka.Offset, f func(record.Batch) error) error {
 	}
 }
 
-// stampOf returns a marker's stamp. LogAppendTime replaces only a batch's highest timestamp, and
+// StampOf returns a marker's stamp. LogAppendTime replaces only a batch's highest timestamp, and
 // compaction only its first.
-func stampOf(b record.Batch) cut.Stamp {
+func StampOf(b record.Batch) cut.Stamp {
 	if b.HasDeleteHorizon() || b.Count() == 0 {
 		return cut.Stamp{Epoch: int32(b.ProducerEpoch()), Time: b.MaxTimestamp()}
 	}
@@ -96,8 +96,8 @@ func (r Reader) Survey(w cut.Window) (cut.Ends, error) {
 		return ends, err
 	}
 	return ends, r.scan(from, func(b record.Batch) error {
-		if b.Control() && w.Has(stampOf(b).Time) {
-			ends.Markers[b.ProducerID()] = stampOf(b)
+		if b.Control() && w.Has(StampOf(b).Time) {
+			ends.Markers[b.ProducerID()] = StampOf(b)
 		}
 		return nil
 	})
@@ -116,7 +116,7 @@ func (r Reader) Review(q *cut.Question, own *cut.Log) (_ cut.Verdict, err error)
 			if err != nil {
 				return err
 			}
-			if id, value := transactionOf(rec); value != nil {
+			if id, value := TransactionOf(rec); value != nil {
 				reviewer.Add(id, value, rec.Timestamp)
 			}
 		}
@@ -125,13 +125,16 @@ func (r Reader) Review(q *cut.Question, own *cut.Log) (_ cut.Verdict, err error)
 	return reviewer.Finish(), err
 }
 
-// transactionOf decodes a record of __transaction_state. The value is nil for a tombstone, and for
+// TransactionOf decodes a record of __transaction_state. The value is nil for a tombstone, and for
 // a record that no coordinator could read.
-func transactionOf(rec *record.Record) (transactionalID string, _ *schema.TransactionLogValue) {
+func TransactionOf(rec *record.Record) (transactionalID string, _ *schema.TransactionLogValue) {
 	anyKey, _ := schema.ReadKey(schema.LogTransaction, rec.Key)
 	key, known := anyKey.(*schema.TransactionLogKey)
-	if !known || rec.Value == nil {
+	if !known {
 		return "", nil
+	}
+	if rec.Value == nil {
+		return key.TransactionalID, nil
 	}
 	anyValue, _, _ := schema.ReadValue(schema.LogTransaction, key.Info().ID, rec.Value)
 	value, _ := anyValue.(*schema.TransactionLogValue)

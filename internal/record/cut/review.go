@@ -96,15 +96,7 @@ func (r *Reviewer) Add(transactionalID string, v *schema.TransactionLogValue, wr
 
 // begin judges the previous decision of a transactional id, and remembers the next.
 func (r *Reviewer) begin(transactionalID string, v *schema.TransactionLogValue) *decision {
-	d := &decision{
-		producer: v.ProducerID, commits: isCommit(v), ownEpoch: v.ClientTransactionVersion >= 2,
-		time: v.TransactionLastUpdateTimestampMs, completed: Never, from: Stamp{Epoch: int32(v.ProducerEpoch)},
-	}
-	for _, t := range v.TransactionPartitions {
-		for _, p := range t.PartitionIDs {
-			d.partitions = append(d.partitions, kafka.TopicPartition{Topic: t.Topic, Partition: p})
-		}
-	}
+	d := new(newDecision(v))
 	quietSince := v.TransactionStartTimestampMs
 	if previous := r.last[transactionalID]; previous != nil {
 		if previous.completed == Never { // compaction has removed that record
@@ -120,6 +112,19 @@ func (r *Reviewer) begin(transactionalID string, v *schema.TransactionLogValue) 
 		d.from.Time = between(quietSince, d.time)
 	}
 	r.last[transactionalID] = d
+	return d
+}
+
+func newDecision(v *schema.TransactionLogValue) decision {
+	d := decision{
+		producer: v.ProducerID, commits: isCommit(v), ownEpoch: v.ClientTransactionVersion >= 2,
+		time: v.TransactionLastUpdateTimestampMs, completed: Never, from: Stamp{Epoch: int32(v.ProducerEpoch)},
+	}
+	for _, t := range v.TransactionPartitions {
+		for _, p := range t.PartitionIDs {
+			d.partitions = append(d.partitions, kafka.TopicPartition{Topic: t.Topic, Partition: p})
+		}
+	}
 	return d
 }
 
