@@ -24,17 +24,11 @@ type Runtime interface {
 
 // Each calls f with 0 to n-1, with at most limit calls at a time, and waits for all.
 func Each(rt Runtime, n, limit int, f func(int)) {
-	var waits []func()
+	q := NewQueue(rt, limit)
 	for i := range n {
-		if len(waits) == limit {
-			waits[0]()
-			waits = waits[1:]
-		}
-		waits = append(waits, rt.Go(func() { f(i) }))
+		q.Add(func() { f(i) }, func() error { return nil })
 	}
-	for _, wait := range waits {
-		wait()
-	}
+	_ = q.Wait() // no job fails
 }
 
 // Logger is the part of slog.Logger that a backup uses.

@@ -1,0 +1,83 @@
+package archive
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// State is a point, with what a run needs to go on from it.
+type State struct {
+	backup.Point
+	// Cursors has an entry for each of the point's logs.
+	Cursors []Cursor `json:"Cursors"`
+	// Renewals are new copies that will replace some of the logs.
+	Renewals []Renewal `json:"Renewals,omitempty"`
+	// MetadataOffset is the source's, if it shows one.
+	MetadataOffset kafka.Offset `json:"MetadataOffset"`
+	// Transactional is set once a batch of a transaction has been copied.
+	Transactional bool `json:"Transactional,omitempty"`
+	// Skipped names the records that have expired since the last point, and weren't copied.
+	Skipped []string `json:"Skipped,omitempty"`
+}
+
+// Cursor describes how a log was copied.
+type Cursor struct {
+	Began      int64 `json:"Began,omitempty"` // in milliseconds; 0 until the source has answered
+	Bytes      int64 `json:"Bytes,omitempty"`
+	FirstBytes int64 `json:"FirstBytes,omitempty"` // when the copy first reached the source's end
+	// Stopped says why the copy can't be continued.
+	Stopped    string                    `json:"Stopped,omitempty"`
+	Unfinished map[string]cut.Unfinished `json:"Unfinished,omitempty"`
+}
+
+// Renewal is an unfinished copy.
+type Renewal struct {
+	backup.Log
+	Cursor
+}
+
+// index describes some packs.
+type index struct {
+	Packs   []pack  `json:"Packs"`
+	Entries []entry `json:"Entries"`
+}
+
+type pack struct {
+	Name string `json:"Name"`
+	Size int64  `json:"Size"` // of its content
+}
+
+// entry has the batches of one log, from the end of the previous entry on.
+type entry struct {
+	Previous backup.Link  `json:"Previous,omitzero"`
+	From     kafka.Offset `json:"From"`
+	Slices   []slice      `json:"Slices"`
+}
+
+// slice locates the batches that one pack has of a log.
+type slice struct {
+	Pack     int          `json:"Pack"`
+	Position int64        `json:"Position"`
+	Size     int64        `json:"Size"`
+	End      kafka.Offset `json:"End"`
+}
+
+func (e *entry) end() kafka.Offset { return e.Slices[len(e.Slices)-1].End }
+
+// check keeps a made-up index from crashing its reader, or from leading it in a circle.
+func (x *index) check(name string) error {
+	for i, e := range x.Entries {
+		valid := len(e.Slices) > 0 && e.Previous.Index < name
+		for _, s := range e.Slices {
+			hasPack := s.Pack >= 0 && s.Pack < len(x.Packs)
+			valid = valid && hasPack && s.Position >= 0 && s.Size > 0 && s.Size <= x.Packs[s.Pack].Size-s.Position
+		}
+		if !valid {
+			return fmt.Errorf("%w: entry %d is invalid", ErrDamaged, i)
+		}
+	}
+	return nil
+}

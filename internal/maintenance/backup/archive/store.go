@@ -1,0 +1,229 @@
+package archive
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/vfs/objstore"
+)
+
+// Options says where the objects are.
+type Options struct {
+	Bucket  objstore.Bucket
+	Prefix  string // empty, or ends with a slash
+	Key     []byte // nil, or 32 bytes
+	Runtime backup.Runtime
+}
+
+// Store has the points of one cluster. It is safe for concurrent use.
+type Store struct {
+	o       Options
+	cluster string
+}
+
+// The values are guesses.
+const (
+	// inFlight objects of packBytes allow 640 MB/s if a request takes 100 ms.
+	inFlight = 8
+	// smallInFlight is the same for indexes and deletions.
+	smallInFlight = 16
+	maxJSON       = 1 << 30
+	// A request is tried so often, with pauses that grow from firstPause on.
+	attempts   = 4
+	firstPause = 250 * time.Millisecond
+)
+
+// Open returns the store of a cluster, without a request.
+func Open(o Options, cluster string) *Store { return &Store{o, cluster} }
+
+// Clusters returns the IDs of the clusters that have points or an unfinished first copy.
+func Clusters(ctx context.Context, o Options) ([]string, error) {
+	s, found := Open(o, ""), map[string]bool{}
+	for _, k := range []kind{points, progress} {
+		sizes, err := s.listBelow(ctx, string(k)+"/")
+		if err != nil {
+			return nil, err
+		}
+		for name := range sizes {
+			escaped, id, _ := strings.Cut(name, "/")
+			if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) {
+				found[cluster] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(found)), nil
+}
+
+// Points returns the points that have not expired, with the oldest first.
+func (s *Store) Points(ctx context.Context) ([]Listed, error) {
+	all, _, err := s.unexpired(ctx, points)
+	return all, err
+}
+
+// At returns the last point at or before a time. For the zero time it returns the newest.
+func At(points []Listed, t time.Time) (Listed, bool) {
+	for _, p := range slices.Backward(points) {
+		if t.IsZero() || !p.Time.After(t) {
+			return p, true
+		}
+	}
+	return Listed{}, false
+}
+
+// Summary reads the summary of a point.
+func (s *Store) Summary(ctx context.Context, id string) (*backup.Summary, error) {
+	return getJSON[backup.Summary](ctx, s, points, id)
+}
+
+// Point reads a point.
+func (s *Store) Point(ctx context.Context, id string) (*backup.Point, error) {
+	if _, err := s.Summary(ctx, id); err != nil { // a state alone has no valid cut
+		return nil, err
+	}
+	return getJSON[backup.Point](ctx, s, states, id)
+}
+
+// unexpired returns the IDs of some kinds from the horizon on, in their order, and the horizon.
+func (s *Store) unexpired(ctx context.Context, kinds ...kind) (all []Listed, horizon serial, err error) {
+	for _, k := range kinds {
+		sizes, err := s.list(ctx, k)
+		if err != nil {
+			return nil, 0, err
+		}
+		for id := range sizes {
+			if l, ok := parseID(id); ok {
+				all = append(all, l)
+			}
+		}
+	}
+	if horizon, err = s.horizon(ctx); err != nil {
+		return nil, 0, err
+	}
+	slices.SortFunc(all, func(a, b Listed) int { return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID)) })
+	return slices.DeleteFunc(all, func(l Listed) bool { return l.serial < horizon }), horizon, nil
+}
+
+// horizon returns the serial below which all states have expired.
+func (s *Store) horizon(ctx context.Context) (highest serial, _ error) {
+	sizes, err := s.list(ctx, horizons)
+	for name := range sizes {
+		if h, ok := serialIn(name); ok {
+			highest = max(highest, h)
+		}
+	}
+	return highest, err
+}
+
+// path returns the key of an object, without the prefix.
+func (s *Store) path(k kind, name string) string {
+	return string(k) + "/" + url.PathEscape(s.cluster) + "/" + name
+}
+
+func (s *Store) envelope(k kind, name string) *envelope { return newEnvelope(s.path(k, name), s.o.Key) }
+
+// about names an object in an error, unless that is nil.
+func (s *Store) about(k kind, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("object %s%s: %w", s.o.Prefix, s.path(k, name), err)
+}
+
+// IsLoss reports whether an error proves that an object is missing or damaged.
+func IsLoss(err error) bool { return errors.Is(err, objstore.ErrMissing) || errors.Is(err, ErrDamaged) }
+
+// try repeats a request that may succeed later.
+func (s *Store) try(ctx context.Context, request func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := request()
+		if err == nil || IsLoss(err) || errors.Is(err, objstore.ErrRefused) || ctx.Err() != nil || attempt == attempts {
+			return err
+		}
+		s.o.Runtime.Sleep(firstPause << (attempt - 1))
+	}
+}
+
+// list returns the sizes of the objects of a kind, by their names.
+func (s *Store) list(ctx context.Context, k kind) (map[string]int64, error) {
+	return s.listBelow(ctx, s.path(k, ""))
+}
+
+func (s *Store) listBelow(ctx context.Context, path string) (map[string]int64, error) {
+	prefix, sizes := s.o.Prefix+path, map[string]int64{}
+	err := s.try(ctx, func() error {
+		return s.o.Bucket.List(ctx, prefix, func(o objstore.Object) { sizes[strings.TrimPrefix(o.Key, prefix)] = o.Size })
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", prefix, err)
+	}
+	return sizes, nil
+}
+
+// put stores a sealed object. An attempt that lands late has the same bytes.
+func (s *Store) put(ctx context.Context, k kind, name string, sealed []byte) error {
+	key := s.o.Prefix + s.path(k, name)
+	if err := s.try(ctx, func() error { return s.o.Bucket.Put(ctx, key, objstore.Bytes(sealed)) }); err != nil {
+		return fmt.Errorf("write %s: %w", key, err)
+	}
+	return nil
+}
+
+var compressors = sync.Pool{New: func() any {
+	w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return w
+}}
+
+func (s *Store) putJSON(ctx context.Context, k kind, name string, v any) error {
+	var b bytes.Buffer
+	w := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(w)
+	w.Reset(&b)
+	if err := errors.Join(json.NewEncoder(w).Encode(v), w.Close()); err != nil {
+		return s.about(k, name, err)
+	}
+	return s.put(ctx, k, name, s.envelope(k, name).seal(nil, b.Bytes()))
+}
+
+func getJSON[T any](ctx context.Context, s *Store, k kind, name string) (*T, error) {
+	var b []byte
+	err := s.try(ctx, func() (err error) {
+		b, err = s.o.Bucket.ReadAll(ctx, s.o.Prefix+s.path(k, name), maxJSON)
+		return err
+	})
+	if err == nil {
+		b, err = s.envelope(k, name).open(b)
+	}
+	if err != nil {
+		return nil, s.about(k, name, err)
+	}
+	v := new(T)
+	r, err := gzip.NewReader(bytes.NewReader(b))
+	if err == nil {
+		err = json.NewDecoder(io.LimitReader(r, maxJSON)).Decode(v)
+	}
+	if err != nil {
+		return nil, s.about(k, name, fmt.Errorf("%w: %w", ErrDamaged, err))
+	}
+	return v, nil
+}
+
+func (s *Store) index(ctx context.Context, name string) (*index, error) {
+	x, err := getJSON[index](ctx, s, indexes, name)
+	if err != nil {
+		return nil, err
+	}
+	return x, s.about(indexes, name, x.check(name))
+}
