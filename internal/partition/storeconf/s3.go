@@ -16,9 +16,6 @@ import (
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-// storageClasses has S3's classes whose objects can be read without restoring them first.
-var storageClasses = []string{"STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "REDUCED_REDUNDANCY", "EXPRESS_ONEZONE", "OUTPOSTS", "SNOW"}
-
 func (k *keys) s3() objstore.Bucket {
 	const bucketKey, regionKey, classKey, styleKey = "storage.s3.bucket.name", "storage.s3.region", "storage.s3.storage.class", "storage.s3.path.style.access.enabled"
 	timeout := func(key string) time.Duration {
@@ -46,8 +43,8 @@ func (k *keys) s3() objstore.Bucket {
 	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(opt.Region) {
 		k.fail(regionKey, fmt.Sprintf("is %q", opt.Region), "Use a name such as eu-west-1.")
 	}
-	if opt.StorageClass != "" && !slices.Contains(storageClasses, opt.StorageClass) {
-		k.fail(classKey, "is "+opt.StorageClass+", which is no class that consumers can read from", "Choose from "+strings.Join(storageClasses, ", ")+".")
+	if opt.StorageClass != "" && !slices.Contains(objstore.StorageClasses, opt.StorageClass) {
+		k.fail(classKey, "is "+opt.StorageClass+", which is no class that consumers can read from", "Choose from "+strings.Join(objstore.StorageClasses, ", ")+".")
 	}
 	if k.err != nil {
 		return nil
@@ -76,8 +73,8 @@ func (k *keys) endpoint() *url.URL {
 	if !set {
 		return nil
 	}
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RequestURI() != "/" {
+	u, ok := objstore.ParseEndpoint(text)
+	if !ok {
 		k.fail(endpointKey, origin+"is not the URL of a server", endpointHint)
 	}
 	return u

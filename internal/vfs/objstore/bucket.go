@@ -50,8 +50,12 @@ func Bytes(b []byte) *io.SectionReader {
 
 var errTooLarge = errors.New("the object is too large")
 
-func readAtMost(r io.Reader, limit int64) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, limit+1))
+// readAtMost allocates once if the announced size is right. -1 means that there is none.
+func readAtMost(r io.Reader, announced, limit int64) ([]byte, error) {
+	const mostBelieved = 64 << 20
+	buffer := bytes.NewBuffer(make([]byte, 0, max(0, min(announced, limit, mostBelieved))+bytes.MinRead))
+	_, err := buffer.ReadFrom(io.LimitReader(r, limit+1))
+	b := buffer.Bytes()
 	if int64(len(b)) > limit {
 		return nil, fmt.Errorf("%w: it has more than %d bytes", errTooLarge, limit)
 	}

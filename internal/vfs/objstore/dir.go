@@ -2,6 +2,7 @@ package objstore
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -18,7 +19,12 @@ import (
 // A mount point without its file system is an empty directory, so every call refuses an empty root.
 // Only the operator knows that a store is new, and says so by creating the directory .highwater in
 // it. Every change creates that too, so that a store from Kafka never becomes empty.
-type Dir struct{ root string }
+type Dir struct {
+	root string
+	mode fs.FileMode // of new directories; files get it without the right to execute
+	// identity is a directory with a random name below the marker, or "". See Create.
+	identity string
+}
 
 const (
 	marker     = ".highwater"
@@ -27,8 +33,43 @@ const (
 	syncEvery = 32 << 20
 )
 
-// NewDir returns the store in a directory, which it never creates.
-func NewDir(root string) *Dir { return &Dir{root: filepath.Clean(root)} }
+// NewDir returns the store in a directory, which it doesn't create.
+func NewDir(root string) *Dir { return &Dir{root: filepath.Clean(root), mode: 0o777} }
+
+// NewPrivateDir is like NewDir, but only the process's user can read what it writes.
+func NewPrivateDir(root string) *Dir { return &Dir{root: filepath.Clean(root), mode: 0o700} }
+
+// Create makes a store of a root that is absent or empty. Call it before other methods.
+//
+// An earlier call may have made a store of the bare mount point. That store would reappear when the
+// file system vanishes. So Create gives a store an identity, and d refuses any other from then on.
+func (d *Dir) Create() error {
+	dir := filepath.Join(d.root, marker)
+	entries, err := os.ReadDir(dir)
+	if unlessAbsent(err) != nil {
+		return err
+	}
+	name := rand.Text()
+	if len(entries) > 0 {
+		name = entries[0].Name()
+	}
+	d.identity = filepath.Join(dir, name)
+	return d.makeDurably(d.identity)
+}
+
+// makeDurably is like os.MkdirAll, but syncs the parent of each directory that it creates.
+func (d *Dir) makeDurably(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := d.makeDurably(filepath.Dir(path)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(path, d.mode); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
 
 func (d *Dir) path(ctx context.Context, key string) (string, error) {
 	if !filepath.IsLocal(key) {
@@ -37,8 +78,15 @@ func (d *Dir) path(ctx context.Context, key string) (string, error) {
 	return filepath.Join(d.root, key), ctx.Err()
 }
 
-// mounted returns an error unless the root exists and has an entry.
+// mounted returns an error unless the root has its identity, or without one any entry.
 func (d *Dir) mounted() error {
+	if d.identity != "" {
+		_, err := os.Stat(d.identity)
+		if errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("the store in %s has vanished: mount its file system again", d.root)
+		}
+		return err
+	}
 	f, err := os.Open(d.root)
 	if err != nil {
 		return fmt.Errorf("the store is not available: %w", err)
@@ -55,7 +103,7 @@ func (d *Dir) mark() error {
 	if err := d.mounted(); err != nil {
 		return err
 	}
-	if err := os.Mkdir(filepath.Join(d.root, marker), 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(filepath.Join(d.root, marker), d.mode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("the store is not available: %w", err)
 	}
 	return nil
@@ -70,7 +118,7 @@ func (d *Dir) Put(ctx context.Context, key string, content io.Reader) error {
 	if err := d.mark(); err != nil {
 		return err
 	}
-	f, err := create(path + unfinished)
+	f, err := d.create(path + unfinished)
 	if err != nil {
 		return err
 	}
@@ -90,10 +138,10 @@ func (d *Dir) Put(ctx context.Context, key string, content io.Reader) error {
 
 // create creates a file with its directories, which a concurrent Delete removes while they are
 // empty.
-func create(path string) (f *os.File, err error) {
+func (d *Dir) create(path string) (f *os.File, err error) {
 	for range 5 {
-		if err = os.MkdirAll(filepath.Dir(path), 0o777); err == nil {
-			f, err = os.Create(path)
+		if err = os.MkdirAll(filepath.Dir(path), d.mode); err == nil {
+			f, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, d.mode&0o666)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -172,7 +220,11 @@ func (d *Dir) ReadAll(ctx context.Context, key string, limit int64) ([]byte, err
 		return nil, err
 	}
 	defer f.Close()
-	return readAtMost(f, limit)
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return readAtMost(f, info.Size(), limit)
 }
 
 // Delete implements Bucket. It also removes the directories that become empty.

@@ -57,6 +57,18 @@ const (
 	idleConnections = 64
 )
 
+// StorageClasses has S3's classes whose objects can be read without restoring them first.
+var StorageClasses = []string{"STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "REDUCED_REDUNDANCY", "EXPRESS_ONEZONE", "OUTPOSTS", "SNOW"}
+
+// ParseEndpoint reports false unless the text is the URL of a server, without a user or a path.
+func ParseEndpoint(text string) (*url.URL, bool) {
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, false
+	}
+	return u, u.Hostname() != "" && u.User == nil && u.RequestURI() == "/"
+}
+
 // CheckBucketName returns an error for a name that S3 doesn't allow.
 func CheckBucketName(name string) error { return s3utils.CheckValidBucketName(name) }
 
@@ -162,12 +174,12 @@ func (s *S3) readRange(ctx context.Context, key string, position int64, into []b
 // ReadAll implements Bucket.
 func (s *S3) ReadAll(ctx context.Context, key string, limit int64) (content []byte, err error) {
 	err = s.call(ctx, getObject, func(ctx context.Context, client *minio.Core) error {
-		body, _, _, err := client.GetObject(ctx, s.opt.Bucket, key, minio.GetObjectOptions{})
+		body, info, _, err := client.GetObject(ctx, s.opt.Bucket, key, minio.GetObjectOptions{})
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		content, err = readAtMost(body, limit)
+		content, err = readAtMost(body, info.Size, limit)
 		return err
 	})
 	return content, err
