@@ -153,6 +153,7 @@ var packages = []row{
 	{"internal/node/addressee", pure, "internal/coordinator/share"},
 	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
+	{"internal/maintenance/backup/backuploop", live, "internal/maintenance/backup internal/vfs/objstore internal/transport/peer internal/client/clientconf"},
 	{"internal/maintenance/backup", pure, "internal/cluster/standby"},
 	{"internal/maintenance/backup/settings", pure, "internal/maintenance/backup internal/cluster/describe"},
 	{"internal/maintenance/backup/archive", live, "internal/maintenance/backup internal/vfs/objstore internal/partition/cutlog"},
@@ -244,7 +245,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/partition/storeconf", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
+	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

@@ -1,0 +1,104 @@
+package backuploop
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func fails(t *testing.T, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}
+
+// startS3 also replaces the machine's settings for AWS.
+func startS3(t *testing.T) *objstoretest.S3 {
+	server := objstoretest.StartS3(objstoretest.S3Options{PrivateAuthority: true})
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", objstoretest.AccessKeyID)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", objstoretest.SecretKey)
+	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL())
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_CA_BUNDLE", "")
+	return server
+}
+
+func TestBadLocations(t *testing.T) {
+	server := startS3(t)
+	f := func(location string, o S3Options, want string) {
+		t.Helper()
+		_, err := NewStore(location, o)
+		fails(t, err, want)
+	}
+	f("/mnt/backup", S3Options{}, "write file:///mnt/backup")
+	f("file://mnt/backup", S3Options{}, "three slashes")
+	f("file:///", S3Options{}, "no directory")
+	f("file:///a", S3Options{Region: "r"}, "begins with s3://")
+	f("gs://bucket", S3Options{}, "--s3-endpoint")
+	f("s3://id:hidden/x@bucket", S3Options{}, "AWS_ACCESS_KEY_ID")
+	f("s3://bucket/a?secret=hidden", S3Options{}, "--s3-region")
+	f("s3:///a", S3Options{}, "names the bucket")
+	f("s3://bucket/../a", S3Options{}, "prefix")
+	f("s3://bucket", S3Options{Endpoint: server.URL() + "/hidden"}, "--s3-endpoint must")
+	f("s3://bucket", S3Options{Region: "EU (Ireland)"}, "eu-west-1")
+	f("s3://bucket", S3Options{StorageClass: "glacier"}, "read at once")
+	f("s3://bucket", S3Options{CAFile: "doc.go"}, "no certificate")
+}
+
+// The server demands a checksum, as a bucket with object lock does.
+func TestObjectTakesOneRequest(t *testing.T) {
+	server, authority := startS3(t), filepath.Join(t.TempDir(), "ca.pem")
+	must(t, os.WriteFile(authority, server.Authority(), 0o600))
+	s, err := NewStore("S3://bucket//a/b/", S3Options{CAFile: authority})
+	must(t, err)
+	defer s.Close()
+	must(t, s.Bucket.Put(t.Context(), s.Prefix+"c", objstore.Bytes(make([]byte, 17<<20))))
+	if !maps.Equal(server.Calls(), map[objstoretest.Operation]int{objstoretest.PutObject: 1}) || server.Contents().Keys[0] != "a/b/c" {
+		t.Errorf("%v, %v", server.Calls(), server.Contents())
+	}
+}
+
+func TestDirectory(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "new", "my store")
+	s, err := NewStore("file://"+strings.ReplaceAll(root, " ", "%20"), S3Options{})
+	must(t, err)
+	put := func() error { return s.Bucket.Put(t.Context(), "a/b", objstore.Bytes([]byte("x"))) }
+	fails(t, s.CheckExists(), "doesn't exist")
+	must(t, s.Create())
+	must(t, put())
+	must(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode()&0o077 != 0 {
+			t.Errorf("%s has mode %v", path, info.Mode())
+		}
+		return err
+	}))
+
+	// The file system vanishes. Below it there is nothing, a mount point, or another store.
+	must(t, os.Rename(root, root+".away"))
+	fails(t, put(), "has vanished")
+	must(t, os.Mkdir(root, 0o700))
+	fails(t, put(), "has vanished")
+	fails(t, s.CheckExists(), "is empty")
+	must(t, objstore.NewPrivateDir(root).Create())
+	fails(t, put(), "has vanished")
+	fails(t, s.Bucket.List(t.Context(), "", nil), "has vanished")
+
+	must(t, os.RemoveAll(root))
+	must(t, os.Rename(root+".away", root))
+	must(t, put())
+}
