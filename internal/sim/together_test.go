@@ -97,6 +97,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1799503368) // a commit is still under way long after its topic's deletion
 	checkSeed(t, together, 1799906174) // a topic is deleted and restored during a standby's first copy
 	checkSeed(t, together, 1800000055) // a batch moves onto the offsets of a corrupt one
+	checkSeed(t, together, 1800002076) // a leader epoch begins within a gap of a standby
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

@@ -112,29 +112,30 @@ func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) 
 		return errors.Is(a.Err, kerr.OffsetOutOfRange)
 	}
 	first := a.Batches[0]
-	if epoch, known := l.EpochAt(first.Last); first.Last >= end || known && epoch != first.Epoch {
+	if first.Last >= end {
 		return true
 	}
 	// The topic may have been compacted before this log was copied, from another replica.
 	if compacted, err := others.WasCompacted(repair.Primary); compacted || err != nil {
 		return compacted
 	}
-	if fills, err := primaryFills(others.Fetch, offset, end); !fills {
+	if fills, err := primaryFills(others.Fetch, l.EpochAt, offset, end); !fills {
 		return err == nil
 	}
 	return l.Health().RefuteGap(first.Last, r.unpaced) == nil
 }
 
-// primaryFills reports whether the primary has no gap of its own at the start of a range.
-// Such a gap shows a compaction that its leader has only copied. A repair would call it a loss.
-func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, next, end kafka.Offset) (bool, error) {
+// primaryFills reports whether the primary has all offsets at the start of a range, in this log's
+// leader epochs. A gap there shows a compaction that its leader has only copied. Another epoch
+// shows that this log never had the records. A repair would call either a loss.
+func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, epochAt func(kafka.Offset) (kafka.LeaderEpoch, bool), next, end kafka.Offset) (bool, error) {
 	for range fetchesPerGap {
 		a := fetch(repair.Primary, next)
 		if len(a.Batches) == 0 {
 			return false, a.Err
 		}
 		for _, b := range a.Batches {
-			if b.First > next {
+			if epoch, known := epochAt(b.Last); b.First > next || (known && epoch != b.Epoch) {
 				return false, nil
 			}
 			if next = b.Last + 1; next >= end {

@@ -15,8 +15,9 @@ func TestPrimaryMustFillTheWholeGap(t *testing.T) {
 		}
 		return repair.Answer{Batches: []repair.Batch{{First: offset, Last: offset}}}
 	}
+	sameEpoch := func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true }
 	for end, want := range map[kafka.Offset]bool{compactedAway: true, compactedAway + 1: false} {
-		if got, err := primaryFills(fetch, 0, end); got != want || err != nil {
+		if got, err := primaryFills(fetch, sameEpoch, 0, end); got != want || err != nil {
 			t.Errorf("up to %d: got %v, %v", end, got, err)
 		}
 	}
