@@ -156,6 +156,7 @@ var packages = []row{
 	{"internal/maintenance/backup/backuploop", live, "internal/maintenance/backup internal/vfs/objstore internal/transport/peer internal/client/clientconf"},
 	{"internal/maintenance/backup", pure, "internal/cluster/standby"},
 	{"internal/maintenance/backup/settings", pure, "internal/maintenance/backup internal/cluster/describe"},
+	{"internal/maintenance/backup/replay", live, "internal/maintenance/backup/archive internal/maintenance/backup/settings internal/security/auth"},
 	{"internal/maintenance/backup/archive", live, "internal/maintenance/backup internal/vfs/objstore internal/partition/cutlog"},
 	{"internal/maintenance/backup/capture", live, "internal/maintenance/backup/archive internal/maintenance/backup/settings"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},
