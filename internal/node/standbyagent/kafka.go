@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -87,12 +86,8 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *standby.Cata
 		if t.ErrorCode != 0 || standby.Local(name) || c.Hidden && kafka.IsInternalTopic(name) {
 			continue
 		}
-		topic := standby.Topic{ID: t.TopicID, Name: name, Factor: math.MaxInt16, Tiered: tiered[name], Leaders: make([]standby.Leader, len(t.Partitions))}
-		for _, p := range t.Partitions {
-			if p.Partition >= 0 && int(p.Partition) < len(topic.Leaders) {
-				topic.Factor, topic.Leaders[p.Partition] = min(topic.Factor, len(p.Replicas)), standby.Leader{ID: kafka.BrokerID(p.Leader), Epoch: kafka.LeaderEpoch(p.LeaderEpoch)}
-			}
-		}
+		topic := describe.TopicOf(t)
+		topic.Tiered = tiered[name]
 		c.Topics = append(c.Topics, topic)
 	}
 	if c.Hidden {

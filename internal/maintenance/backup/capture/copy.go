@@ -1,0 +1,140 @@
+package capture
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/partition/cutlog"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// A gap in the source may have held the tombstone or the marker for a record that the copy has. So
+// a copy takes gaps only during its first pass, from one leader. That leader still had each copied
+// record when the pass began, so the tombstones for them stay for delete.retention.ms. A pass that
+// takes longer is only trusted if the pass before it had the same batches up to its last gap.
+//
+// After that, any gap stops the copy, and a new one replaces it. A running backup is ahead of the
+// cleaner, and after a pause nothing says how low delete.retention.ms has been.
+
+// Why a copy can't go on.
+const (
+	stoppedByGap  = "the source has compacted records before they were copied"
+	stoppedByFork = "the source's log was truncated"
+	stoppedByTime = "a copy takes longer than delete.retention.ms, so it may miss tombstones; raise that config"
+)
+
+// logCopy is a copy of one partition, which only grows.
+type logCopy struct {
+	archive.Cursor
+	chain      *archive.Chain
+	start, end kafka.Offset
+	lastEpoch  kafka.LeaderEpoch
+	open       map[kafka.ProducerID]kafka.ProducerEpoch
+	ledger     *cut.Ledger // only for __transaction_state
+
+	// matched is the last leader epoch in which the source's log was seen to begin with this one.
+	matched kafka.LeaderEpoch
+	whole   bool  // it has reached the source's end in this process
+	pass    *pass // nil once a point has judged it, and after a restart
+}
+
+// pass describes the first pass of a copy. Times are in milliseconds.
+type pass struct {
+	leader    kafka.LeaderEpoch
+	began     time.Time
+	retention int64 // the lowest delete.retention.ms that was seen since
+	digest    uint64
+	// These are about the last gap that the first response didn't have.
+	hasGap    bool
+	gapAfter  int64
+	gapDigest uint64
+}
+
+func newCopy(topic string, start kafka.Offset) *logCopy {
+	return resumeCopy(backup.Log{Topic: topic, Start: start, End: start, LastEpoch: kafka.NoLeaderEpoch}, archive.Cursor{})
+}
+
+func resumeCopy(l backup.Log, at archive.Cursor) *logCopy {
+	c := &logCopy{
+		Cursor: at, chain: &archive.Chain{Topic: l.Topic, Last: l.Last}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
+		open: map[kafka.ProducerID]kafka.ProducerEpoch{}, matched: kafka.NoLeaderEpoch,
+	}
+	for _, o := range l.Open {
+		c.open[o.Producer] = o.Epoch
+	}
+	if l.Topic == kafka.TransactionStateTopic {
+		c.ledger = cut.NewLedger(at.Unfinished)
+	}
+	return c
+}
+
+func (c *logCopy) empty() bool { return c.start == c.end }
+
+// followsGap reports whether the source has removed records before a batch, or within it.
+func (c *logCopy) followsGap(b record.Batch, compacted bool) bool {
+	if b.Magic() < 2 { // the header doesn't say
+		return compacted
+	}
+	return b.NextOffset()-min(c.end, b.BaseOffset()) > int64(b.Count())
+}
+
+func (c *logCopy) takesGaps(leader kafka.LeaderEpoch) bool {
+	return c.pass != nil && !c.whole && c.pass.leader == leader
+}
+
+// add notes the next batch. It returns the highest producer ID that the batch names.
+func (c *logCopy) add(b record.Batch) kafka.ProducerID {
+	c.end, c.lastEpoch = b.NextOffset(), b.PartitionLeaderEpoch()
+	c.Bytes += int64(len(b))
+	if c.pass != nil {
+		c.pass.digest += b.Digest()
+	}
+	switch {
+	case b.Control():
+		delete(c.open, b.ProducerID())
+	case b.Transactional():
+		c.open[b.ProducerID()] = b.ProducerEpoch()
+	case c.ledger != nil:
+		return c.addDecisions(b)
+	}
+	return b.ProducerID()
+}
+
+func (c *logCopy) addDecisions(b record.Batch) (highest kafka.ProducerID) {
+	for rec, err := range b.All() {
+		if err != nil { // no coordinator could read the rest either
+			break
+		}
+		id, v := cutlog.TransactionOf(rec)
+		c.ledger.Add(id, v, rec.Offset, rec.Timestamp)
+		if v != nil {
+			highest = max(highest, v.ProducerID, v.NextProducerID)
+		}
+	}
+	return highest
+}
+
+// describe returns the copy as a state has it. It must follow a Flush.
+func (c *logCopy) describe(p *partition) (backup.Log, archive.Cursor) {
+	l := backup.Log{Topic: p.topic, TopicID: p.id.TopicID, Partition: p.id.Partition, Start: c.start, End: c.end, LastEpoch: c.lastEpoch}
+	if !c.empty() {
+		l.Last = c.chain.Last
+		for _, producer := range slices.Sorted(maps.Keys(c.open)) {
+			l.Open = append(l.Open, backup.Open{Producer: producer, Epoch: c.open[producer]})
+		}
+	}
+	at := c.Cursor
+	if p.doubts(c) {
+		at.Stopped = cmp.Or(at.Stopped, stoppedByTime)
+	}
+	if c.ledger != nil {
+		at.Unfinished = c.ledger.Unfinished()
+	}
+	return l, at
+}

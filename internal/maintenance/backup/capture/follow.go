@@ -1,0 +1,152 @@
+package capture
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// The source's metadata is read so often, and more often while a partition fails.
+const (
+	refreshEvery   = 10 * time.Second
+	refreshFailing = time.Second
+)
+
+// follow copies all partitions until a time.
+func (r *runner) follow(until time.Time) error {
+	for r.rt.Now().Before(until) {
+		if err := r.tend(); err != nil {
+			return err
+		}
+		if _, err := r.fetch(r.partitions, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tend prepares a round between the points.
+func (r *runner) tend() error {
+	if err := r.refreshIfDue(); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(r.partitions, func(p *partition) bool { return !p.described }) {
+		if _, _, err := r.readSettings(); err != nil {
+			return err
+		}
+	}
+	now := r.rt.Now()
+	for _, p := range r.partitions {
+		if why := p.renew(now); why != "" {
+			r.o.Log.Info("copying a partition again", "partition", p.name().String(), "reason", why)
+		}
+	}
+	return nil
+}
+
+func (r *runner) refreshIfDue() error {
+	age := r.rt.Now().Sub(r.refreshed)
+	newlyFailing := func(p *partition) bool { return p.problem != "" && !p.wasBehind }
+	if age >= refreshEvery || (age >= refreshFailing && slices.ContainsFunc(r.partitions, newlyFailing)) {
+		return r.refresh()
+	}
+	return nil
+}
+
+// noteOffsets returns the start or the end of the partitions that only selects. An end is above all
+// that was committed before the call. It gives up the partitions that keep failing.
+func (r *runner) noteOffsets(timestamp int64, only func(*partition) bool) (map[*partition]position, error) {
+	found := map[*partition]position{}
+	for _, p := range r.partitions {
+		p.problem = ""
+	}
+	missing := func(p *partition) bool {
+		_, has := found[p]
+		return !has && p.behind == "" && only(p)
+	}
+	for {
+		if err := r.refresh(); err != nil {
+			return nil, err
+		}
+		maps.Copy(found, r.listOffsets(r.selected(missing), timestamp))
+		r.giveUpHopeless(r.selected(missing))
+		if !slices.ContainsFunc(r.partitions, missing) {
+			return found, nil
+		}
+		r.rt.Sleep(retryAfter)
+	}
+}
+
+func (r *runner) selected(only func(*partition) bool) (some []*partition) {
+	for _, p := range r.partitions {
+		if only(p) {
+			some = append(some, p)
+		}
+	}
+	return some
+}
+
+func (r *runner) giveUpHopeless(some []*partition) {
+	now := r.rt.Now()
+	for _, p := range some {
+		if p.isHopeless(now, r.o.Patience) {
+			p.giveUp(p.problem)
+		}
+	}
+}
+
+func (p *partition) giveUp(why string) { p.behind, p.wasBehind = why, true }
+
+// reach copies until each partition has its goal, or is given up. It waits for as long as any moves.
+func (r *runner) reach(goals map[*partition]position, a *attempt) error {
+	moved := r.rt.Now()
+	saved := moved
+	for p, goal := range goals { // in any order
+		p.problem, p.sourceEnd, p.due = "", goal.offset, moved
+	}
+	awaited := func(p *partition) bool {
+		goal, has := goals[p]
+		return has && p.behind == "" && !p.has(goal)
+	}
+	for {
+		if err := r.prepareRound(a, awaited); err != nil {
+			return err
+		}
+		some := r.selected(awaited)
+		if some == nil {
+			return nil
+		}
+		progressed, err := r.fetch(some, a)
+		now := r.rt.Now()
+		if err == nil && progressed && now.Sub(saved) >= r.o.Interval {
+			saved, err = now, r.saveProgress()
+		}
+		if err != nil {
+			return err
+		}
+		r.giveUpHopeless(some)
+		if progressed {
+			moved = r.rt.Now()
+		} else if now.Sub(moved) >= 2*r.o.Patience {
+			for _, p := range some {
+				p.giveUp(cmp.Or(p.problem, "the leader sends no records"))
+			}
+		}
+	}
+}
+
+// prepareRound also gives up the partitions that have no copy which could reach a goal.
+func (r *runner) prepareRound(a *attempt, awaited func(*partition) bool) error {
+	if a != nil {
+		a.abandonSpoiled(r.selected(awaited))
+		return r.refreshIfDue()
+	}
+	err := r.tend()
+	for _, p := range r.selected(awaited) {
+		if p.current.Stopped != "" && p.next == nil {
+			p.giveUp(p.current.Stopped)
+		}
+	}
+	return err
+}

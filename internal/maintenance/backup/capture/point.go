@@ -1,0 +1,266 @@
+package capture
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/partition/cutlog"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// A point takes these steps:
+//
+//  1. The copies catch up. What the source has compacted by then, it did for earlier commits.
+//  2. It notes the log starts, and the ends of the groups' logs. An application deletes its input,
+//     and commits its offsets, only after its output. That output is below the ends of step 3.
+//  3. It notes the ends of all logs, in the order that cut.FindLive needs.
+//  4. It copies up to those ends. If the source has removed any of these records, it may have done
+//     so for a commit that the point lacks. The attempt is then repeated.
+//  5. It reads the configs and ACLs, finds the cut, and stores the result.
+
+// The values are guesses. The pause lets the commits from before an attempt write their markers,
+// and doubles with each attempt.
+const (
+	firstPause = 250 * time.Millisecond
+	// strictAttempts are repeated for any flaw. After them, a point names its flaws.
+	strictAttempts = 3
+	allAttempts    = 6
+)
+
+// attempt is one try at a point.
+type attempt struct {
+	began                          time.Time
+	groups, floors, ceilings, ends map[*partition]position
+	markers                        map[*partition][]cut.Marker
+	offsets                        []backup.GroupOffset
+	lacks                          []backup.Lack
+	flawed                         bool // another attempt may have fewer lacks
+}
+
+func anyPartition(*partition) bool     { return true }
+func ofTransactions(p *partition) bool { return p.topic == kafka.TransactionStateTopic }
+func ofOthers(p *partition) bool       { return !ofTransactions(p) }
+func ofGroups(p *partition) bool       { return kafka.IsInternalTopic(p.topic) && !ofTransactions(p) }
+
+var errHasty = errors.New("the source's commits take too long to write their markers")
+
+// completePoint stores a point that has all that was committed before the call.
+func (r *runner) completePoint() error {
+	for n := range allAttempts {
+		if err := r.catchUp(); err != nil {
+			return err
+		}
+		a := &attempt{began: r.rt.Now(), markers: map[*partition][]cut.Marker{}}
+		state, err := r.try(a, firstPause<<n)
+		switch {
+		case errors.Is(err, errHasty):
+		case err != nil:
+			return err
+		case !a.flawed || n >= strictAttempts:
+			return r.commit(state)
+		}
+	}
+	return errHasty
+}
+
+// catchUp is step 1. After a long first copy it takes several passes.
+func (r *runner) catchUp() error {
+	const passes, quick = 4, 5 * time.Second
+	for _, p := range r.partitions {
+		p.behind = ""
+	}
+	for range passes {
+		ends, err := r.noteOffsets(latest, anyPartition)
+		if err != nil {
+			return err
+		}
+		began := r.rt.Now()
+		if err := r.reach(ends, nil); err != nil || r.rt.Now().Sub(began) < quick {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) try(a *attempt, pause time.Duration) (*archive.State, error) {
+	clear(r.unheard)
+	if err := r.noteProgress(a); err != nil {
+		return nil, err
+	}
+	if err := r.noteEnds(a, pause); err != nil {
+		return nil, err
+	}
+	if len(r.unheard) > 0 {
+		a.doubt(silentBrokers, slices.Sorted(maps.Keys(r.unheard))...)
+	}
+	r.holdDecisions(true)
+	defer r.holdDecisions(false)
+	if err := r.reach(a.ends, a); err != nil {
+		return nil, err
+	}
+	return r.assemble(a)
+}
+
+// noteProgress is step 2.
+func (r *runner) noteProgress(a *attempt) error {
+	starts, err := r.noteOffsets(earliest, anyPartition)
+	if err != nil {
+		return err
+	}
+	for p, start := range starts { // in any order
+		p.followStart(p.current, start.offset)
+	}
+	if !r.copiesTopic(kafka.ConsumerOffsetsTopic) {
+		if a.offsets, a.lacks, err = r.settings().Offsets(r.chosen); err != nil {
+			return err
+		}
+	}
+	a.groups, err = r.noteOffsets(latest, ofGroups)
+	return err
+}
+
+// noteEnds is step 3. A partition that is created meanwhile counts as empty in the earlier results.
+func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
+	if a.floors, err = r.noteOffsets(latest, ofTransactions); err != nil {
+		return err
+	}
+	if len(a.floors) > 0 {
+		r.rt.Sleep(pause)
+	}
+	if a.ceilings, err = r.noteOffsets(latest, ofTransactions); err != nil {
+		return err
+	}
+	if a.ends, err = r.noteOffsets(latest, ofOthers); err != nil {
+		return err
+	}
+	last, err := r.noteOffsets(latest, ofTransactions)
+	maps.Copy(a.ends, last)
+	return err
+}
+
+func (r *runner) holdDecisions(hold bool) {
+	for _, p := range r.selected(ofTransactions) {
+		p.current.ledger.Holds = hold
+	}
+}
+
+// admit reports whether step 4 may copy a batch.
+func (a *attempt) admit(p *partition, b record.Batch, afterGap bool) bool {
+	switch {
+	case afterGap:
+		a.abandon(p, stoppedByGap)
+	case b.PartitionLeaderEpoch() > a.ends[p].epoch:
+		a.abandon(p, stoppedByFork)
+	case b.Control():
+		a.markers[p] = append(a.markers[p], cut.Marker{Stamp: cutlog.StampOf(b), Producer: b.ProducerID(), Offset: b.BaseOffset()})
+	}
+	return p.behind == ""
+}
+
+// abandon leaves a partition as it is for this attempt.
+func (a *attempt) abandon(p *partition, why string) { p.behind, a.flawed = why, true }
+
+func (a *attempt) abandonSpoiled(some []*partition) {
+	for _, p := range some {
+		if p.current.Stopped != "" {
+			a.abandon(p, p.current.Stopped)
+		} else if p.doubts(p.current) {
+			a.abandon(p, stoppedByTime)
+		}
+	}
+}
+
+func (a *attempt) doubt(text string, names ...string) {
+	a.lacks, a.flawed = append(a.lacks, backup.Lack{Kind: backup.Torn, Text: text, Names: names}), true
+}
+
+// assemble is step 5.
+func (r *runner) assemble(a *attempt) (*archive.State, error) {
+	settings, lacks, err := r.readSettings()
+	if err != nil {
+		return nil, err
+	}
+	more, err := r.lacksOfTopics()
+	if err != nil {
+		return nil, err
+	}
+	if vanished := r.withoutConfigs(settings, lacks); vanished != nil {
+		more, a.flawed = append(more, backup.Lack{Kind: backup.Expired, Text: deletedTopics, Names: vanished}), true
+	}
+	a.abandonSpoiled(r.selected(func(p *partition) bool { return p.behind == "" })) // by the new configs
+	state := r.state()
+	if err := r.applyCut(a, state); err != nil {
+		return nil, err
+	}
+	state.Settings, state.Began = *settings, a.began.UTC()
+	if !r.copiesTopic(kafka.ConsumerOffsetsTopic) {
+		state.Offsets = a.offsets
+	}
+	state.Lacks, state.Skipped = slices.Concat(r.lacksOfPartitions(state.Skipped), a.lacks, more, lacks), nil
+	return state, nil
+}
+
+// applyCut sets the edits of a state's logs, which are in the order of the partitions.
+func (r *runner) applyCut(a *attempt, state *archive.State) error {
+	var coordinators []cut.Coordinator
+	var theirLogs []*backup.Log
+	var markers []cut.Marker
+	for i, p := range r.partitions {
+		markers = append(markers, a.markers[p]...)
+		if ofTransactions(p) && p.behind == "" {
+			coordinators = append(coordinators, cut.Coordinator{Ledger: p.current.ledger, Floor: a.floors[p].offset, Ceiling: a.ceilings[p].offset})
+			theirLogs = append(theirLogs, &state.Logs[i])
+		}
+	}
+	found := cut.FindLive(coordinators, markers)
+	if found.Hasty {
+		return errHasty
+	}
+	if found.Unsure {
+		a.doubt(unsureClocks)
+	}
+	for i, log := range theirLogs {
+		log.Undone = found.Records[i]
+	}
+	for i, p := range r.partitions {
+		a.edit(&state.Logs[i], p, found)
+	}
+	return nil
+}
+
+func (a *attempt) edit(log *backup.Log, p *partition, found *cut.Live) {
+	for _, m := range a.markers[p] {
+		if found.Undoes(m) {
+			log.Undone = append(log.Undone, m.Offset)
+		}
+	}
+	for i, open := range log.Open {
+		log.Open[i].Commits = p.behind == "" && found.Completes(p.name(), open.Producer)
+	}
+	if _, copied := a.ends[p]; copied && ofGroups(p) {
+		log.Late = max(log.End-a.groups[p].offset, 0)
+	}
+}
+
+func (r *runner) commit(state *archive.State) error {
+	if err := r.writer.CommitPoint(state); err != nil {
+		return err
+	}
+	r.o.Full, r.skipped = false, nil
+	for _, p := range r.partitions {
+		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}
+		if p.behind == "" && p.current.whole {
+			p.current.pass = nil
+		}
+	}
+	if r.o.Completed != nil {
+		r.o.Completed(&state.Summary)
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package capture
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/vfs/objstore"
+)
+
+// Options configures a run.
+type Options struct {
+	Store     archive.Options
+	Network   backup.Network
+	Bootstrap []string
+	Log       backup.Logger
+	// Run has random hexadecimal digits. They keep the objects of two runs apart.
+	Run string
+	// Topics chooses among the topics that aren't internal. nil takes all.
+	Topics         func(string) bool
+	Interval       time.Duration // 0 means a minute
+	Once           bool
+	BytesPerSecond int64 // 0 means no limit
+	// Full copies everything again, and uses no older object.
+	Full bool
+	// Patience is how long a point waits for a partition that fails. 0 means 15 s.
+	Patience time.Duration
+	// PackBytes and IndexSlices replace those of archive.Writer, unless they are 0.
+	PackBytes, IndexSlices int
+
+	// These may be nil. Resumed gets the store's newest point at the start, and Completed each new
+	// one. Copied gets the bytes of each round of fetches. Failed gets the errors that are retried.
+	Resumed, Completed func(*backup.Summary)
+	Copied             func(bytes, offsetsBehind int64)
+	Failed             func(error)
+}
+
+// runner has the state of a run.
+type runner struct {
+	o   Options
+	ctx context.Context
+	source
+	refreshed  time.Time
+	lastOffset kafka.Offset    // of the source's metadata, also from an earlier run
+	unheard    map[string]bool // the brokers that have been silent during an attempt
+
+	store   *archive.Store
+	writer  *archive.Writer
+	resumed bool // the copies are those of the writer
+	checked time.Time
+
+	chosen     []standby.Topic // sorted by name
+	partitions []*partition    // in their order
+	byID       map[kafka.TopicIDPartition]*partition
+	rounds     int64
+
+	// These are as in archive.State.
+	highestProducer kafka.ProducerID
+	transactional   bool
+	skipped         []string
+}
+
+// failuresOfOnce is how many errors end a run with Once. It is a guess.
+const failuresOfOnce = 5
+
+// Run copies until the context ends, or with Once until it has completed a point. It fails if the
+// source or the store can't be used at its start. Later errors are logged and retried.
+func Run(ctx context.Context, o Options) error {
+	r, err := open(ctx, o)
+	if err != nil {
+		return err
+	}
+	r.writer = r.store.NewWriter(ctx, o.Run)
+	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
+	defer r.writer.Close()
+
+	var due time.Time
+	for failures := 0; ctx.Err() == nil; {
+		began, err := r.cycle(due)
+		switch {
+		case err == nil && o.Once:
+			return nil
+		case err == nil:
+			failures, due = 0, began.Add(r.o.Interval)
+			continue
+		case ctx.Err() != nil:
+			continue
+		}
+		failures++
+		needsOperator := errors.Is(err, errOtherCluster) || errors.Is(err, archive.ErrKey) || errors.Is(err, objstore.ErrRefused)
+		if (needsOperator && due.IsZero()) || (o.Once && failures == failuresOfOnce) {
+			return err
+		}
+		r.resumed = r.resumed && r.writer.Err() == nil
+		r.pauseAfter(err, failures)
+	}
+	return ctx.Err()
+}
+
+// cycle copies until a point is due, and completes it. It returns when it has begun that.
+func (r *runner) cycle(due time.Time) (began time.Time, err error) {
+	if !r.resumed {
+		err = r.resume()
+		r.resumed = err == nil
+	}
+	if err == nil {
+		err = r.follow(due)
+	}
+	if began = r.rt.Now(); err == nil {
+		err = r.completePoint()
+	}
+	if err == nil && !r.o.Once && r.rt.Now().Sub(r.checked) >= checkEvery {
+		err = r.checkObjects()
+	}
+	return began, err
+}
+
+func (r *runner) pauseAfter(err error, failures int) {
+	r.o.Log.Warn("could not complete a point; retrying", "error", err)
+	if r.o.Failed != nil {
+		r.o.Failed(err)
+	}
+	r.rt.Sleep(retryAfter << min(failures, 6))
+}
+
+// open reaches the source and the store, and checks that they belong together.
+func open(ctx context.Context, o Options) (*runner, error) {
+	o.Interval, o.Patience = cmp.Or(o.Interval, time.Minute), cmp.Or(o.Patience, 15*time.Second)
+	r := &runner{o: o, ctx: ctx, source: source{net: o.Network, rt: o.Store.Runtime, bootstrap: o.Bootstrap}, unheard: map[string]bool{}}
+	if err := r.refresh(); err != nil {
+		return nil, err
+	}
+	clusters, err := archive.Clusters(ctx, o.Store)
+	if err != nil {
+		return nil, err
+	}
+	if clusters != nil && !slices.Contains(clusters, r.cluster) {
+		return nil, fmt.Errorf("the store has the backup of cluster %s, but this is cluster %s: %w", strings.Join(clusters, " and "), r.cluster, errOtherCluster)
+	}
+	r.store = archive.Open(o.Store, r.cluster)
+	points, err := r.store.Points(ctx)
+	if err != nil || len(points) == 0 {
+		return r, err
+	}
+	newest, err := r.store.Summary(ctx, points[len(points)-1].ID)
+	if err != nil && !archive.IsLoss(err) {
+		return nil, err
+	}
+	if err == nil && o.Resumed != nil {
+		o.Resumed(newest)
+	}
+	return r, nil
+}
+
+// Preview says what a point would have, and lists its topics. It writes nothing.
+func Preview(ctx context.Context, o Options) (*backup.Summary, []string, error) {
+	r, err := open(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, ofSettings, err := r.readSettings()
+	if err != nil {
+		return nil, nil, err
+	}
+	ofTopics, err := r.lacksOfTopics()
+	r.listOffsets(r.partitions, latest)
+	for _, p := range r.partitions {
+		p.behind = p.problem
+	}
+	var names []string
+	for _, t := range r.chosen {
+		names = append(names, t.Name)
+	}
+	s := r.summary()
+	s.Lacks = slices.Concat(r.lacksOfPartitions(nil), ofTopics, ofSettings)
+	return &s, names, err
+}

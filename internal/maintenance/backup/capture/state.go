@@ -1,0 +1,193 @@
+package capture
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/settings"
+)
+
+// checkEvery is how often a run looks whether the objects that it builds on still exist.
+const checkEvery = 24 * time.Hour
+
+var errOtherCluster = errors.New("give each cluster a store of its own")
+
+// resume goes on from the newest state in the store.
+func (r *runner) resume() error {
+	state, err := r.writer.Resume(r.o.Log)
+	if err != nil {
+		return err
+	}
+	if r.o.Full {
+		state = new(archive.State)
+	}
+	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
+	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
+	r.lastOffset = state.MetadataOffset
+	for i, log := range state.Logs {
+		p := &partition{id: idOf(&log), topic: log.Topic, current: resumeCopy(log, state.Cursors[i])}
+		r.partitions, r.byID[p.id] = append(r.partitions, p), p
+	}
+	for _, renewal := range state.Renewals {
+		if p := r.byID[idOf(&renewal.Log)]; p != nil {
+			p.next = resumeCopy(renewal.Log, renewal.Cursor)
+		}
+	}
+	if err := r.refresh(); err != nil {
+		return err
+	}
+	return r.checkObjects()
+}
+
+func idOf(l *backup.Log) kafka.TopicIDPartition {
+	return kafka.TopicIDPartition{TopicID: l.TopicID, Partition: l.Partition}
+}
+
+// checkObjects empties the copies that need a lost object, or no later point could be restored.
+// All batches must have been committed.
+func (r *runner) checkObjects() error {
+	var logs []*backup.Log
+	copies := map[*backup.Log]*logCopy{}
+	for _, p := range r.partitions {
+		for _, c := range p.copies() {
+			log, _ := c.describe(p)
+			logs, copies[&log] = append(logs, &log), c
+		}
+	}
+	r.checked = r.rt.Now()
+	return r.store.Check(r.ctx, logs, func(log *backup.Log, err error) {
+		if c := copies[log]; !c.empty() {
+			r.o.Log.Warn("an object is missing or damaged; copying its partition again", "partition", log.Name().String(), "error", err)
+			*c = *newCopy(log.Topic, 0)
+		}
+	})
+}
+
+// state describes the copies as they are now.
+func (r *runner) state() *archive.State {
+	r.writer.Flush()
+	s := &archive.State{MetadataOffset: r.lastOffset, Transactional: r.transactional, Skipped: slices.Clone(r.skipped)}
+	s.Summary, s.HighestProducer = r.summary(), r.highestProducer
+	for _, p := range r.partitions {
+		log, cursor := p.current.describe(p)
+		s.Logs, s.Cursors = append(s.Logs, log), append(s.Cursors, cursor)
+		if p.next != nil {
+			log, cursor := p.next.describe(p)
+			s.Renewals = append(s.Renewals, archive.Renewal{Log: log, Cursor: cursor})
+		}
+		if p.skipped[1] > 0 {
+			s.Skipped = append(s.Skipped, p.describeSkipped())
+		}
+	}
+	return s
+}
+
+func (r *runner) summary() backup.Summary {
+	s := backup.Summary{Cluster: r.cluster, Time: r.rt.Now()}
+	for _, t := range r.chosen {
+		if !kafka.IsInternalTopic(t.Name) {
+			s.Topics, s.Partitions = s.Topics+1, s.Partitions+len(t.Leaders)
+		}
+	}
+	return s
+}
+
+// saveProgress lets a long copy survive a restart.
+func (r *runner) saveProgress() error {
+	if err := r.writer.CommitProgress(r.state()); err != nil {
+		return err
+	}
+	r.o.Full = false
+	r.o.Log.Info("still copying; the next point follows once the copy has caught up", "offsetsBehind", r.offsetsBehind())
+	return nil
+}
+
+// refresh reads the source's metadata, and makes the partitions agree with it.
+func (r *runner) refresh() error {
+	v, err := r.look()
+	if err = cmp.Or(r.ctx.Err(), err); err != nil {
+		return err
+	}
+	if err := r.checkHistory(&v); err != nil {
+		return err
+	}
+	r.view, r.refreshed, r.lastOffset = v, r.rt.Now(), v.offset
+	for _, b := range v.silent {
+		r.unheard[fmt.Sprintf("broker %d at %s", b.ID, b.Address)] = true
+	}
+	known := r.byID
+	r.chosen, r.partitions, r.byID = nil, nil, make(map[kafka.TopicIDPartition]*partition, len(known))
+	for _, t := range v.topics {
+		// A topic that has become unreadable stays, so that it is behind, and the alert fires.
+		wasCopied := known[kafka.TopicIDPartition{TopicID: t.ID}] != nil
+		if r.wants(t.Name) && (wasCopied || !v.unreadable[t.Name]) {
+			r.choose(t, known)
+		}
+	}
+	return nil
+}
+
+func (r *runner) choose(t standby.Topic, known map[kafka.TopicIDPartition]*partition) {
+	for n, leader := range t.Leaders {
+		id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
+		p := known[id]
+		if p == nil {
+			p = &partition{id: id, current: newCopy(t.Name, 0)}
+		}
+		if p.leader != leader {
+			p.due = time.Time{}
+		}
+		p.topic, p.leader = t.Name, leader // highwater undelete can change the name
+		r.partitions, r.byID[id] = append(r.partitions, p), p
+		t.Leaders[n].Epoch = max(leader.Epoch, p.current.lastEpoch)
+	}
+	r.chosen = append(r.chosen, t)
+}
+
+// checkHistory refuses a view that doesn't follow the last one. A cluster that was formatted again
+// with its old ID would otherwise add empty points, and expire would remove the good ones.
+func (r *runner) checkHistory(v *view) error {
+	if r.cluster != "" && v.cluster != r.cluster {
+		return fmt.Errorf("the brokers now belong to cluster %s instead of %s: %w", v.cluster, r.cluster, errOtherCluster)
+	}
+	wentBack := v.offset < r.lastOffset
+	shared := slices.ContainsFunc(v.topics, func(t standby.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
+	hadInternal := slices.ContainsFunc(r.partitions, func(p *partition) bool { return kafka.IsInternalTopic(p.topic) })
+	switch {
+	case len(r.partitions) > 0 && !shared && (wentBack || hadInternal):
+		return fmt.Errorf("cluster %s shows none of the topics of its last point, so it may be a new cluster with the same ID: %w, "+
+			"or use --full if it is the same", v.cluster, errOtherCluster)
+	case wentBack && v.silent != nil:
+		return fmt.Errorf("broker %d doesn't answer, and the others have older metadata than before", v.silent[0].ID)
+	}
+	return nil
+}
+
+func (r *runner) wants(topic string) bool {
+	return r.o.Topics == nil || kafka.IsInternalTopic(topic) || r.o.Topics(topic)
+}
+
+func (r *runner) copiesTopic(name string) bool {
+	_, found := slices.BinarySearchFunc(r.chosen, name, func(t standby.Topic, name string) int { return strings.Compare(t.Name, name) })
+	return found
+}
+
+func (r *runner) readSettings() (*backup.Settings, []backup.Lack, error) {
+	s, lacks, err := r.settings().Read(r.chosen, r.o.Store.Key != nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	policies := settings.Policies(s)
+	for _, p := range r.partitions {
+		p.setPolicy(policies[p.topic])
+	}
+	return s, lacks, nil
+}
