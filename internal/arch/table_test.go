@@ -176,7 +176,8 @@ var packages = []row{
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
 	{"internal/cli/bundle", live, "internal/partition/logfile internal/cli/tool"},
-	{"internal/cli", live, "internal/cli/bundle internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
+	{"internal/cli/backups", live, "internal/cli/tool internal/maintenance/backup/backuploop internal/maintenance/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging"},
+	{"internal/cli", live, "internal/cli/backups internal/cli/bundle internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -247,7 +248,7 @@ var packages = []row{
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/backups"
 	"github.com/highwater/highwater/internal/cli/bundle"
 	"github.com/highwater/highwater/internal/cli/dev"
 	"github.com/highwater/highwater/internal/cli/groups"
@@ -72,6 +73,13 @@ func tasks() []task {
 			{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
 			{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},
 			{Name: "undelete", Summary: "bring a deleted topic back", Run: maintain.RunUndelete, Own: true},
+			{Name: "backup", Summary: "back up a cluster, and restore it to a point in time (preview)", Run: backups.Run, Own: true, Commands: []Command{
+				{"run", "copy a cluster to a store, and complete points"},
+				{"list", "show the points, and what they lack"},
+				{"verify", "read a point through"},
+				{"restore", "restore a cluster, or one topic"},
+				{"expire", "remove old points"},
+			}},
 			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true, Commands: []Command{
 				{"follow", "make an empty cluster the standby"},
 				{"status", "show the role and the lag"},

@@ -1,0 +1,170 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/cli/traffic"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
+)
+
+// session runs commands on one store. In their lines, B stands for the options that name a node.
+type session struct {
+	*testing.T
+	dir, address string
+}
+
+func newSession(t *testing.T, address string) *session {
+	return &session{t, filepath.Join(t.TempDir(), "store"), address}
+}
+
+func (s *session) args(line string) []string {
+	return append(strings.Fields(strings.Replace(line, " B", " --bootstrap-server "+s.address, 1)), "--store", "file://"+s.dir)
+}
+
+func (s *session) expect(line string, status int, pattern string) string {
+	s.Helper()
+	got, out, errs := tooltest.Call(s.T, Run, s.args(line)...)
+	if got != status || !regexp.MustCompile("(?s)"+pattern).MatchString(out+errs) {
+		s.Errorf("%s ended with %d, and printed\n%s%s\nwant %d and %s", line, got, out, errs, status, pattern)
+	}
+	return out
+}
+
+func (s *session) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	s := newSession(t, "")
+	for line, want := range map[string]string{
+		"lsit":                         "must be a command",
+		"list":                         "doesn't exist.*mounted",
+		"expire --keep 7d":             "doesn't exist",
+		"expire":                       "--keep 7d",
+		"expire --keep 1d --keep 2d":   "more than once",
+		"verify --at 2027-01-05 14:30": "needs quotes",
+		"verify --at now --point a":    "only one of",
+		"run":                          "name a broker",
+		"run --encryption-key-file=":   "needs a value",
+		"run --topics --once":          "--topics needs a value",
+		"run --interval 0s":            "must be positive",
+		"restore --topic=":             "needs a value",
+		"restore --as a":               "needs --topic",
+		"restore --yes=false":          "takes no value",
+	} {
+		s.expect(line, 2, want)
+	}
+}
+
+func TestLifeOfAStore(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Create("b")
+	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
+	s := newSession(t, v.Addr)
+	s.expect("run B --dry-run --exclude-topics b", 0, "copy:\n  a\n.*omitted")
+	s.expect("run B --once --cluster-id other", 2, "names cluster")
+	s.expect("list", 2, "doesn't exist")
+	s.expect("run B --once --topics a --topics typo", 1, "Created a new store.*typo in --topics")
+	s.expect("run B --once --strict", 0, "2 topics")
+	s.expect("run B --once", 0, "Copied 0 B")
+	s.expect("list --limit 1", 0, "2 older points")
+	s.expect("list --cluster-id other", 2, "but of")
+	s.expect("list --encryption-key-file "+tooltest.WriteIn(t, t.TempDir(), "key", strings.Repeat("ab", 32)), 2, "--encryption-key-file")
+
+	var list struct{ Points []pointRow }
+	s.must(json.Unmarshal([]byte(s.expect("list --json --verbose", 0, `"names": \[\s+"b"`)), &list))
+	for _, p := range list.Points {
+		s.expect("verify --at "+p.Time, 0, p.ID+".*"+p.Time+".*10 records")
+		s.expect("list --limit 1 --point "+p.ID, 0, p.Time+" +"+p.ID)
+	}
+	s.expect("verify --at -1d", 2, "the oldest is from "+list.Points[0].Time)
+	s.expect("verify --at 2200-01-01T00:00Z", 2, "check the date")
+
+	damage := func(pattern string) (name string) {
+		files, err := filepath.Glob(filepath.Join(s.dir, pattern))
+		s.must(err)
+		s.must(os.Truncate(files[0], 20))
+		return filepath.Base(files[0])
+	}
+	s.expect("list", 1, "unreadable.*"+list.Points[2].ID+".*"+damage("points/*/*"))
+	s.expect("verify", 1, damage("packs/*/*/*")+".*--full")
+	s.expect("run B --once --full", 0, "")
+	s.expect("expire --keep 0s --dry-run", 0, "Would remove 3 points")
+	s.expect("expire --keep 0s", 0, "Removed 3 points.*Kept 1 point")
+	s.expect("verify", 0, "10 records")
+}
+
+func TestOfflinePartitionIsNoSuccess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a point waits 15 seconds for the partition")
+	}
+	t.Parallel()
+	v := clitest.Start(t)
+	v.CreateHalfOffline("a")
+	s := newSession(t, v.Addr)
+	s.expect("run B --once", 1, "behind: .*a-1")
+
+	// After a restart, the metrics describe the stored point.
+	s.awaitMetrics(`lacks\{kind="behind"\} 1\n`)
+}
+
+func TestLogin(t *testing.T) {
+	t.Parallel()
+	s := newSession(t, clitest.StartSecured(t).Addr)
+	run := func(user string) string {
+		return "run B --once --strict --command-config " + tooltest.WriteIn(t, t.TempDir(), "client.properties",
+			"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+tooltest.PlainModule+"username="+user+" password=p;")
+	}
+	s.expect("run B --once", 2, "for TLS or SASL")
+	s.expect(run("nobody"), 2, "SASL login")
+	s.expect(run("ops"), 1, "denied: .*--strict")
+	s.expect(run("admin"), 0, "")
+}
+
+// awaitMetrics runs a backup until its metrics match, and returns them.
+func (s *session) awaitMetrics(pattern string) (body []byte) {
+	ports, err := freeport.Find(1)
+	s.must(err)
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	ctx, stop := context.WithCancel(s.Context())
+	var service sync.WaitGroup
+	defer service.Wait()
+	defer stop()
+	service.Go(func() {
+		e := &tool.Env{Args: s.args("run B --metrics-listener " + address), Stdout: s.Output(), Stderr: s.Output(), Context: ctx, Stoppable: func() {}}
+		if status := Run(e); status != 0 {
+			s.Errorf("the backup ended with %d", status)
+		}
+	})
+	wait.For(s.T, pattern, func() error {
+		resp, err := http.Get("http://" + address + "/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if body, err = io.ReadAll(resp.Body); err == nil && !regexp.MustCompile("(?s)"+pattern).Match(body) {
+			return fmt.Errorf("got %s", body)
+		}
+		return err
+	})
+	return body
+}

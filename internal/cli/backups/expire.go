@@ -1,0 +1,64 @@
+package backups
+
+import (
+	"errors"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+)
+
+const aboutExpire = `Removes old points, and the objects that no other point needs. It never removes the newest point, and may run beside a backup.
+
+  highwater backup expire --store s3://backups/east --keep 7d --dry-run
+  highwater backup expire --store s3://backups/east --keep 7d
+
+It doesn't ask. It can be repeated after an interruption. The exit status is 2 for an error.
+`
+
+func expireCommand(c *command) error {
+	keepOption := c.Value("keep", "duration", "REQUIRED: Keep the points of this long a time, such as 36h, 7d or 4w.")
+	dryRun := c.Flag("dry-run", "Show what would be removed, and change nothing.")
+	if err := c.parse(aboutExpire); err != nil {
+		return err
+	}
+	if !c.Has(keepOption) {
+		return errors.New("say how long points are kept, for example with --keep 7d")
+	}
+	keep, err := valueOf(c, keepOption, parseKeep)
+	if err != nil {
+		return err
+	}
+	if err := c.openStore(); err != nil {
+		return err
+	}
+	c.Env.Stoppable()
+	e, err := c.store.Expire(c.ctx, time.Now().Add(-keep), c.Has(dryRun))
+	if err != nil {
+		return err
+	}
+	removed, kept := "Removed", "Kept"
+	if c.Has(dryRun) {
+		removed, kept = "Would remove", "Would keep"
+	}
+	c.Env.Printf("%s %s.\n", removed, spanOf(e.Points))
+	c.Env.Printf("%s %s with %s.\n", removed, tool.Many(e.Objects, "object"), clusterview.SizeText(e.Bytes))
+	c.Env.Printf("%s %s.\n", kept, spanOf(e.Kept))
+	if c.Has(dryRun) {
+		c.Env.Println("Nothing was changed (--dry-run).")
+	}
+	return nil
+}
+
+// spanOf describes points that are sorted by time.
+func spanOf(points []archive.Listed) string {
+	text := tool.Many(len(points), "point")
+	if len(points) > 0 {
+		text += ", from " + formatTime(points[0].Time)
+	}
+	if len(points) > 1 {
+		text += " to " + formatTime(points[len(points)-1].Time)
+	}
+	return text
+}

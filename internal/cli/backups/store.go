@@ -1,0 +1,77 @@
+package backups
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
+)
+
+// storeOptions has the options that name a store. All commands take all of them, so that a script
+// can keep them in one variable.
+type storeOptions struct {
+	url, keyFile, cluster                             *tool.Option
+	endpoint, region, pathStyle, caFile, storageClass *tool.Option
+}
+
+func newStoreOptions(c *command) storeOptions {
+	return storeOptions{
+		url:          c.Value("store", "URL", "REQUIRED: file:///DIRECTORY or s3://BUCKET/PREFIX. Credentials come from AWS's variables, profiles or roles."),
+		keyFile:      c.Value("encryption-key-file", "file", "The key that encrypts the store: 32 random bytes, raw, in hex or in base64."),
+		cluster:      c.Value("cluster-id", "id", "The cluster that is backed up. Needed only if the store has several."),
+		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL."),
+		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION or AWS_DEFAULT_REGION."),
+		pathStyle:    c.Value("s3-path-style", "true|false", "Name the bucket in the path instead of the host name. The default is what the server takes."),
+		caFile:       c.Value("s3-ca-file", "file", "More authorities to trust, in PEM format. The default is AWS_CA_BUNDLE."),
+		storageClass: c.Value("s3-storage-class", "class", "The class of new objects, such as STANDARD_IA."),
+	}
+}
+
+// findStore reads the options and their files. It doesn't touch the store.
+func (c *command) findStore() (*backuploop.Store, archive.Options, error) {
+	w := c.where
+	if !c.Has(w.url) {
+		return nil, archive.Options{}, errors.New("name the store with --store file:///DIRECTORY or --store s3://BUCKET/PREFIX")
+	}
+	place, err := backuploop.NewStore(c.text(w.url), backuploop.S3Options{
+		Endpoint: c.text(w.endpoint), Region: c.text(w.region), PathStyle: c.text(w.pathStyle),
+		CAFile: c.text(w.caFile), StorageClass: c.text(w.storageClass),
+	})
+	if err != nil {
+		return nil, archive.Options{}, err
+	}
+	c.closers = append(c.closers, place.Close)
+	key, err := valueOf(c, w.keyFile, backuploop.ReadKey)
+	return place, archive.Options{Bucket: place.Bucket, Prefix: place.Prefix, Key: key, Runtime: c.runtime}, err
+}
+
+// openStore opens a store in which a backup has run.
+func (c *command) openStore() error {
+	place, options, err := c.findStore()
+	if err != nil {
+		return err
+	}
+	if err := place.CheckExists(); err != nil {
+		return err
+	}
+	url, wanted := c.text(c.where.url), c.text(c.where.cluster)
+	clusters, err := archive.Clusters(c.ctx, options)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s: %w", url, err)
+	case len(clusters) == 0:
+		return fmt.Errorf("%s has no backup; use the same --store as highwater backup run, with its whole path", url)
+	case wanted == "" && len(clusters) > 1:
+		return fmt.Errorf("%s has the clusters %s; choose one with --cluster-id", url, strings.Join(clusters, ", "))
+	case wanted == "":
+		wanted = clusters[0]
+	case !slices.Contains(clusters, wanted):
+		return fmt.Errorf("%s has no backup of cluster %s, but of %s", url, wanted, strings.Join(clusters, ", "))
+	}
+	c.store = archive.Open(options, wanted)
+	return nil
+}
