@@ -780,7 +780,8 @@ func (b *broker) serve() {
 		RemoteTimeouts: new(api.RemoteTimeouts),
 		Hints:          new(api.Hints),
 	}, r)
-	v := &api.APIVersions{ClusterID: b.n.c.id(), NodeID: b.n.id, Compare: true, Greet: h.Greet, Features: func() api.Features { return api.Features{Epoch: -1} }}
+	v := &api.APIVersions{ClusterID: b.n.c.id(), NodeID: b.n.id, Compare: true, Greet: h.Greet}
+	v.Features = func() api.Features { return api.Features{Epoch: h.Image().Provenance().Offset} }
 	groups := &api.Groups{Broker: h, Shards: b.groups}
 	txns := &api.Transactions{Broker: h, Shards: b.txns, Groups: b.groups}
 	routes := slices.Concat(h.Routes(v.Handle), groups.Routes(), txns.Routes())

@@ -28,6 +28,7 @@ func TestMutants(t *testing.T) {
 	}
 	undeleteMutants(of("undelete"))
 	tieredMutants(of("tiered"))
+	backupMutants(of("backup"))
 	standbyMutants(t, of("standby"))
 	checkStandbyDeletions(t, runs)
 	for _, m := range raftMutants {

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -199,7 +200,7 @@ func (s *cutScript) losePrimary() map[kafka.TopicPartition][]record.Batch {
 	s.until("the standby's replicas", s.west.inSync)
 	if s.compactsCopy {
 		for _, n := range s.west.brokers {
-			s.compact(n)
+			compactLog(n, n.replicaOf(balances, 0).Log())
 		}
 	}
 	arrived := map[kafka.TopicPartition][]record.Batch{}
@@ -210,8 +211,7 @@ func (s *cutScript) losePrimary() map[kafka.TopicPartition][]record.Batch {
 	return arrived
 }
 
-func (s *cutScript) compact(n *raftNode) {
-	log := n.replicaOf(balances, 0).Log()
+func compactLog(n *raftNode, log *storage.Log) {
 	_, err := log.Seal(n.clock())
 	must(err)
 	dirty, err := log.CleanRange(n.clock())

@@ -197,6 +197,8 @@ func (s *Store) putJSON(ctx context.Context, k kind, name string, v any) error {
 	return s.put(ctx, k, name, s.envelope(k, name).seal(nil, b.Bytes()))
 }
 
+var decompressors = sync.Pool{New: func() any { return new(gzip.Reader) }}
+
 func getJSON[T any](ctx context.Context, s *Store, k kind, name string) (*T, error) {
 	var b []byte
 	err := s.try(ctx, func() (err error) {
@@ -210,8 +212,9 @@ func getJSON[T any](ctx context.Context, s *Store, k kind, name string) (*T, err
 		return nil, s.about(k, name, err)
 	}
 	v := new(T)
-	r, err := gzip.NewReader(bytes.NewReader(b))
-	if err == nil {
+	r := decompressors.Get().(*gzip.Reader)
+	defer decompressors.Put(r)
+	if err = r.Reset(bytes.NewReader(b)); err == nil {
 		err = json.NewDecoder(io.LimitReader(r, maxJSON)).Decode(v)
 	}
 	if err != nil {

@@ -31,6 +31,7 @@ type schedule struct {
 	due    time.Time
 	pause  time.Duration
 	served int64 // the last round in which it had its turn
+	moved  int64 // and in which it got records
 	// nextsTurn alternates, because a request can name a partition only once.
 	nextsTurn bool
 }
@@ -43,13 +44,12 @@ type round struct {
 	asked   map[*partition]*logCopy
 
 	bytes      int64
-	progressed bool
 	throttle   time.Duration
 	outOfRange []*partition
 }
 
-// fetch runs a round for those of some partitions that are due. It reports whether any has moved.
-func (r *runner) fetch(some []*partition, a *attempt) (progressed bool, _ error) {
+// fetch runs a round for those of some partitions that are due.
+func (r *runner) fetch(some []*partition, a *attempt) error {
 	r.rounds++
 	d := &round{runner: r, attempt: a, sent: r.rt.Now(), asked: map[*partition]*logCopy{}}
 	q := backup.NewQueue(r.rt, fetchesAtOnce)
@@ -67,14 +67,14 @@ func (r *runner) fetch(some []*partition, a *attempt) (progressed bool, _ error)
 		})
 	}
 	if err := q.Wait(); err != nil {
-		return false, err
+		return err
 	}
 	d.findStarts()
 	if r.o.Copied != nil && len(d.asked) > 0 {
 		r.o.Copied(d.bytes, r.offsetsBehind())
 	}
 	r.rt.Sleep(d.pauseAfter())
-	return d.progressed || d.throttle > 0, r.ctx.Err()
+	return r.ctx.Err()
 }
 
 // choose returns the partitions that are due, with those first that have waited longest.
@@ -170,7 +170,6 @@ func (d *round) take(p *partition, c *logCopy, q *kmsg.FetchResponseTopicPartiti
 		c.Stopped = stoppedByFork
 		return nil
 	}
-	d.progressed = d.progressed || c.matched != p.leader.Epoch
 	c.matched, c.Began, p.sourceEnd = p.leader.Epoch, cmp.Or(c.Began, now.UnixMilli()), q.HighWatermark
 	if err := d.takeBatches(p, c, q.RecordBatches, now); err != nil {
 		return err
@@ -206,7 +205,7 @@ func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, now time.T
 		}
 		d.writer.Append(c.chain, lane, c.end, b)
 		d.highestProducer, d.transactional = max(d.highestProducer, c.add(b)), d.transactional || b.Transactional()
-		d.bytes, d.progressed = d.bytes+int64(len(b)), true
+		d.bytes, p.moved = d.bytes+int64(len(b)), d.rounds
 		if gap && !begins {
 			c.pass.hasGap, c.pass.gapAfter, c.pass.gapDigest = true, now.Sub(c.pass.began).Milliseconds(), c.pass.digest
 		}
@@ -238,7 +237,7 @@ func (d *round) findStarts() {
 			d.attempt.abandon(p, "the source has deleted records while the point was being completed")
 		default:
 			p.followStart(d.asked[p], start.offset)
-			p.due, d.progressed = d.sent, true
+			p.due = d.sent
 		}
 	}
 }
@@ -248,7 +247,7 @@ func (d *round) pauseAfter() time.Duration {
 	if limit := d.o.BytesPerSecond; limit > 0 {
 		pause = max(pause, time.Duration(float64(d.bytes)/float64(limit)*float64(time.Second))-d.rt.Now().Sub(d.sent))
 	}
-	if !d.progressed {
+	if d.bytes == 0 {
 		pause = max(pause, shortestPause/2)
 	}
 	return pause

@@ -19,7 +19,7 @@ func (r *runner) follow(until time.Time) error {
 		if err := r.tend(); err != nil {
 			return err
 		}
-		if _, err := r.fetch(r.partitions, nil); err != nil {
+		if err := r.fetch(r.partitions, nil); err != nil {
 			return err
 		}
 	}
@@ -98,12 +98,12 @@ func (r *runner) giveUpHopeless(some []*partition) {
 
 func (p *partition) giveUp(why string) { p.behind, p.wasBehind = why, true }
 
-// reach copies until each partition has its goal, or is given up. It waits for as long as any moves.
+// reach copies until each partition has its goal, or is given up.
 func (r *runner) reach(goals map[*partition]position, a *attempt) error {
-	moved := r.rt.Now()
-	saved := moved
+	saved := r.rt.Now()
+	stall := stall{goals: goals, since: saved, round: r.rounds}
 	for p, goal := range goals { // in any order
-		p.problem, p.sourceEnd, p.due = "", goal.offset, moved
+		p.problem, p.sourceEnd, p.due = "", goal.offset, saved
 	}
 	awaited := func(p *partition) bool {
 		goal, has := goals[p]
@@ -117,21 +117,43 @@ func (r *runner) reach(goals map[*partition]position, a *attempt) error {
 		if some == nil {
 			return nil
 		}
-		progressed, err := r.fetch(some, a)
-		now := r.rt.Now()
-		if err == nil && progressed && now.Sub(saved) >= r.o.Interval {
-			saved, err = now, r.saveProgress()
+		fetched := some
+		if a == nil { // a long copy must not let the cleaner overtake the others
+			fetched = r.partitions
 		}
-		if err != nil {
+		if err := r.fetch(fetched, a); err != nil {
 			return err
 		}
 		r.giveUpHopeless(some)
-		if progressed {
-			moved = r.rt.Now()
-		} else if now.Sub(moved) >= 2*r.o.Patience {
-			for _, p := range some {
-				p.giveUp(cmp.Or(p.problem, "the leader sends no records"))
+		r.giveUpStalled(some, &stall)
+		if stall.since.Sub(saved) >= r.o.Interval {
+			if err := r.saveProgress(); err != nil {
+				return err
 			}
+			saved = r.rt.Now()
+		}
+	}
+}
+
+// stall says when an awaited partition has last got records.
+type stall struct {
+	goals map[*partition]position
+	since time.Time
+	round int64
+}
+
+// giveUpStalled waits for as long as any partition moves, because they may share a slow disk.
+func (r *runner) giveUpStalled(awaited []*partition, s *stall) {
+	const turns = 3 // a single round may take long, as under a quota
+	if slices.ContainsFunc(awaited, func(p *partition) bool { return p.moved == r.rounds }) {
+		s.since, s.round = r.rt.Now(), r.rounds
+	}
+	if r.rt.Now().Sub(s.since) < 2*r.o.Patience {
+		return
+	}
+	for _, p := range awaited {
+		if p.served > s.round+turns && !p.has(s.goals[p]) {
+			p.giveUp(cmp.Or(p.problem, "the leader sends no records"))
 		}
 	}
 }

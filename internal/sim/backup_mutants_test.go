@@ -1,0 +1,22 @@
+package sim
+
+func backupMutants(caughtBy mutantAdder) {
+	const (
+		live      = "record/cut/live.go"
+		point     = "maintenance/backup/capture/point.go"
+		fetch     = "maintenance/backup/capture/fetch.go"
+		partition = "maintenance/backup/capture/partition.go"
+		expire    = "maintenance/backup/archive/expire.go"
+	)
+	f := caughtBy(backUp)
+	f("markers", "B1: an undone commit loses its markers", live, "return bounded && !m.Before(bound)", "return bounded && !m.Before(bound) && false")
+	f("completes", "B1: a commit that stays gets its missing markers", live, "c.completes[e.producer] = e.partitions", "")
+	f("decisions", "B1: the coordinator forgets an undone commit", point, "log.Undone = found.Records[i]", "log.Undone = found.Records[i][:0]")
+	f("groups", "B2: groups go back before the ends are noted", point, "copied && ofGroups(p)", "copied && false")
+	f("gap", "B4: a gap stops a copy", fetch, "return stoppedByGap", "c.pass = &pass{retention: 1<<63 - 1}")
+	f("slow-pass", "B4: so does a slow first pass", partition, "return tooSlow && ", "return false && tooSlow && ")
+	f("fork", "B4: and a truncation", fetch, "c.end, int32(c.lastEpoch)", "c.end, -1")
+	f("needed", "B6: a pack stays while a point needs it", expire, "e.needed[x.Packs[s.Pack].Name] = true", "_ = s")
+	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")
+	f("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "if horizon > w.base {", "if horizon < 0 {")
+}

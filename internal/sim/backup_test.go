@@ -1,0 +1,300 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/capture"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+)
+
+// TestBackup backs up the applications of TestCut, while the backup, its store and the brokers
+// fail, the cleaner works, and points expire. backup_check_test.go has the rules.
+func TestBackup(t *testing.T) {
+	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copying a partition again")
+	if all, unchecked := stats["points"], stats["points that may be torn"]; all > 100 && unchecked > all/10 {
+		t.Errorf("%d of %d points say that they may be torn", unchecked, all)
+	}
+}
+
+const (
+	backupPrefix = "backups/"
+	// scratch has one replica. It is created again, goes offline, and loses its end.
+	scratch = "scratch"
+)
+
+var compactedTopics = []string{balances, table, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic}
+
+// backupScript is one run of TestBackup.
+type backupScript struct {
+	*cutScript
+	backupCheck
+	bucket  objstoretest.Faulty
+	written map[string][]byte
+	key     []byte
+	outage  time.Time
+	runs    map[string]*backupProcess
+
+	storeFails, crashes, slowRequests bool
+	fetchBytes                        int32
+	rivals bool // two runs and two expiries work at the same time
+	ending                            bool
+	busy                              int // tasks that must end before the last point
+}
+
+func backUp(w *World) (*RaftCluster, error) {
+	d := director{w, w.Rand("backup")}
+	g := newRig(d, 0, 3, DataConfig{SegmentBytes: 4000, PartitionBytes: 1 << 20, Properties: map[string]string{}})
+	link := &pairLink{director: d}
+	s := &backupScript{
+		cutScript: &cutScript{pairLink: link, east: &side{rig: g, link: link}, skewed: d.oneIn(6), brokersFail: d.oneIn(2)},
+		written:   map[string][]byte{}, runs: map[string]*backupProcess{}, backupCheck: newBackupCheck(),
+		storeFails: d.oneIn(2), crashes: !d.oneIn(3), slowRequests: d.oneIn(2), fetchBytes: 800 << d.rand.IntN(6),
+	}
+	if d.oneIn(2) {
+		s.key = make([]byte, 32)
+	}
+	return g.c, d.play(s.script)
+}
+
+func (s *backupScript) script() {
+	s.startSource()
+	s.repeat(2*time.Second<<s.rand.IntN(3), s.compactSource)
+	s.repeat(6*time.Second, s.purgeInput)
+	s.repeat(12*time.Second, s.createScratch)
+	s.sleep(s.upTo(2 * time.Second))
+	s.startTools()
+	if s.rivals = s.oneIn(4); s.rivals {
+		s.startTools()
+	}
+	s.repeat(8*time.Second, s.strikeSource)
+	s.repeat(10*time.Second, s.readListed)
+	s.sleep(11 * time.Second)
+
+	s.ending, s.paused = true, true
+	for _, p := range s.runs { // in any order
+		p.kill()
+	}
+	s.until("the end of the faults", func() bool { return s.busy == 0 })
+	s.storeFails, s.crashes = false, false
+	s.readListed()
+	s.until("the last markers", s.isSettled)
+	must(s.run(true))
+	s.expire(-time.Hour)
+	s.readListed()
+	s.checkAll()
+}
+
+func (s *backupScript) startTools() {
+	s.repeat(3*time.Second, func() { _ = s.run(s.oneIn(4)) })
+	s.repeat(4*time.Second, func() { s.expire(s.upTo(4 * time.Second)) })
+}
+
+// repeat calls f with random pauses, until the script ends.
+func (s *backupScript) repeat(longestPause time.Duration, f func()) {
+	s.begin(s.forever(longestPause, func() {
+		if !s.ending {
+			s.busy++
+			f()
+			s.busy--
+		}
+	}))
+}
+
+func (s *backupScript) startSource() {
+	g := s.east
+	for _, n := range g.c.nodes {
+		if s.skewed {
+			n.offset = s.upTo(time.Second)
+		}
+	}
+	g.boot(g.c.nodes...)
+	for _, topic := range []string{ledger, kafka.TransactionStateTopic, kafka.ConsumerOffsetsTopic} {
+		require(g.createTopic(topic, coordinatorPartitions), "no topic")
+	}
+	for _, topic := range []string{balances, table, input, output} {
+		require(g.createTopic(topic, 1), "no topic")
+	}
+	for _, topic := range compactedTopics {
+		g.decide(topicConfigRequest(topic, policyKey, "compact"))
+		g.decide(topicConfigRequest(topic, "delete.retention.ms", []string{"0", "1500", "1500", "86400000"}[s.rand.IntN(4)]))
+	}
+	for i := range 3 {
+		a := s.newClient(g, fmt.Sprint("app", i))
+		a.modern = s.skewed || s.oneIn(2) // an old client's markers are matched by their times
+		s.begin(s.forever(200*time.Millisecond<<s.rand.IntN(4), a.transact))
+	}
+	s.begin(s.forever(500*time.Millisecond, s.newClient(g, "copier").copyOne))
+	s.repeat(300*time.Millisecond, s.writePlain)
+}
+
+// writePlain sets or deletes a key in a topic without transactions.
+func (s *backupScript) writePlain() {
+	topic := []string{table, table, table, input, scratch}[s.rand.IntN(5)]
+	key, value := fmt.Append(nil, s.rand.IntN(12)), fmt.Append(nil, s.Now.UnixMicro())
+	if s.oneIn(3) {
+		value = nil
+	}
+	if s.east.image().Topic(topic) == nil {
+		return
+	}
+	if r := s.east.leaderOf(topic, 0); r != nil {
+		_, _ = s.appendTo(r, batchOf(recordtest.Plain(), s.Now, key, value), record.Client, nil)
+		s.noteScratch(r.Log())
+	}
+}
+
+// compactSource leaves the logs alone while a replica is behind. It could miss tombstones itself.
+func (s *backupScript) compactSource() {
+	s.noteHistory()
+	for _, p := range s.allPartitions() {
+		if !s.isLevel(p) || s.oneIn(2) {
+			continue
+		}
+		for _, n := range s.east.brokers {
+			if log := n.replicaOf(p.Topic, p.Partition).Log(); log.Config().Compact && !s.oneIn(4) {
+				compactLog(n, log)
+			}
+		}
+	}
+}
+
+// isLevel reports whether all brokers have a partition, and have synced its committed records.
+func (s *backupScript) isLevel(p kafka.TopicPartition) bool {
+	for _, n := range s.east.brokers {
+		state, r := s.east.c.stateOf(p.Topic, p.Partition), n.replicaOf(p.Topic, p.Partition)
+		if !n.serves() || r == nil || !state.InISR(n.id) {
+			return false
+		}
+		must(r.Log().Flush(r.Log().EndOffset()))
+	}
+	return true
+}
+
+func (s *backupScript) purgeInput() {
+	s.noteHistory()
+	if r := s.east.leaderOf(input, 0); r != nil && r.HighWatermark() > r.Log().LogStartOffset() {
+		_, err := r.Log().AdvanceStartOffset(r.HighWatermark())
+		must(err)
+		if _, again := s.purges[r.HighWatermark()]; !again {
+			s.purges[r.HighWatermark()] = s.Now
+		}
+	}
+}
+
+func (s *backupScript) createScratch() {
+	if t := s.east.image().Topic(scratch); t != nil {
+		s.east.delete(t.ID)
+	}
+	s.east.create(scratch, 1, s.east.anyBroker())
+}
+
+func (s *backupScript) strikeSource() {
+	g, n, lasts := s.east, s.east.anyBroker(), s.upTo(5*time.Second)
+	if s.oneIn(4) {
+		s.delayMarkers(lasts / 2)
+		return
+	}
+	if !s.brokersFail || !s.strikes("source") {
+		return
+	}
+	switch s.rand.IntN(4) {
+	case 0:
+		g.failController()
+	case 1: // it is replaced, and doesn't know
+		n.stallMetadata(true)
+		g.expel(n)
+		s.sleep(lasts)
+		n.stallMetadata(false)
+	case 2:
+		g.decide(&kmsg.ElectLeadersRequest{})
+	default:
+		g.cutPower(n)
+		s.sleep(lasts)
+		g.boot(n)
+	}
+	s.until("full ISRs", s.hasFullISRs)
+}
+
+// delayMarkers keeps one topic from committing anything.
+func (s *backupScript) delayMarkers(lasts time.Duration) {
+	n := s.east.anyBroker()
+	n.holdFetches(ledger, true)
+	s.sleep(lasts)
+	n.holdFetches(ledger, false)
+}
+
+func (s *backupScript) hasFullISRs() bool {
+	for _, p := range s.allPartitions() {
+		if state := s.east.c.stateOf(p.Topic, p.Partition); len(state.ISR) < len(state.Replicas) || s.east.leaderOf(p.Topic, p.Partition) == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// isSettled reports whether each decided transaction has its markers.
+func (s *backupScript) isSettled() bool {
+	req := &kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareCommit"}, DurationFilterMillis: -1}
+	for _, n := range s.east.brokers {
+		m, err := s.requestOnce(n.visitor(), req, time.Second)
+		if resp, _ := m.(*kmsg.ListTransactionsResponse); err != nil || resp.ErrorCode != 0 || len(resp.TransactionStates) > 0 {
+			return false
+		}
+	}
+	return s.hasFullISRs()
+}
+
+func (s *backupScript) newProcess(name string) *backupProcess {
+	p := &backupProcess{toolRuntime: toolRuntime{d: s.director}, s: s, name: name, idle: map[*raftNode][]*client{}}
+	if s.crashes && s.oneIn(4) {
+		p.ahead = s.upTo(20*time.Second) - 10*time.Second
+	}
+	p.ctx, p.kill = context.WithCancel(context.Background())
+	return p
+}
+
+func (s *backupScript) run(once bool) error {
+	p := s.newProcess(fmt.Sprintf("%04x", len(s.runs)))
+	s.runs[p.name] = p
+	p.Info("runs", once)
+	o := capture.Options{
+		Store: p.store(), Network: p, Log: p, Run: p.name, Once: once, Interval: s.upTo(3 * time.Second), Patience: 2 * time.Second,
+		PackBytes: 1000 << s.rand.IntN(4), IndexSlices: 15 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
+	}
+	started := p.Now()
+	o.Completed = func(point *backup.Summary) {
+		s.Log("backup %s: point %s lacks %v", p.name, point.ID, point.Lacks)
+		require(!point.Began.Before(started), "B3: point %s is older than its run", point.ID)
+		calm := s.ending && p.ctx.Err() == nil
+		require(!calm || !point.Has(backup.Behind), "B7: the last point lacks %v", point.Lacks)
+		s.readNew()
+	}
+	for _, n := range s.east.brokers {
+		o.Bootstrap = append(o.Bootstrap, n.address())
+	}
+	err := capture.Run(p.ctx, o)
+	s.Log("backup %s ends: %v", p.name, err)
+	return err
+}
+
+func (s *backupScript) expire(keep time.Duration) {
+	p := s.newProcess("expire")
+	before := p.Now().Add(-keep)
+	if before.After(s.expiredBefore) {
+		s.expiredBefore = before
+	}
+	done, err := archive.Open(p.store(), s.east.c.id()).Expire(p.ctx, before, false)
+	s.Log("expired %v and %d objects: %v", done.Points, done.Objects, err)
+	s.east.c.Stats["points expired"] += len(done.Points)
+	require(err == nil || keep > 0, "B6: the last expiry has failed: %v", err)
+}
