@@ -20,7 +20,7 @@ With --topic it produces one topic's committed records to a new topic of a runni
   highwater backup restore --store s3://backups/east --bootstrap-server new:9092 --at 2027-01-05T14:30Z
   highwater backup restore --store s3://backups/east --bootstrap-server east:9092 --topic orders --as orders-restored
 
-It shows its plan, and asks. It can be repeated after an interruption.
+It shows its plan, and asks. It can be repeated after an interruption; with --topic, delete the incomplete topic first.
 The exit status is 1 for a refusal, and 2 for an error.
 `
 
@@ -68,7 +68,7 @@ func restoreCommand(c *command) error {
 	defer r.admin.Close()
 	r.admin.PlainTimeouts = true
 	if r.topic != "" {
-		return errors.New("this version can't restore a topic") // restoreTopic(r)
+		return restoreTopic(r)
 	}
 
 	return errors.New("this version can't restore a cluster") // restoreCluster(r)
