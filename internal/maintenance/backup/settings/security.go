@@ -24,7 +24,11 @@ const (
 const probe = "0.highwater.backup.probe"
 
 func (r *reading) acls() error {
-	all, err := r.first.ACLs()
+	var all []metadata.ACL
+	var err error = kerr.ClusterAuthorizationFailed
+	if r.cluster.ClusterAuthorizedOperations != 0 { // Kafka logs each refusal as an error
+		all, err = r.first.ACLs()
+	}
 	slices.SortFunc(all, compareACLs) // Kafka's order changes
 	r.Catalog.ACLs, r.Catalog.NoACLs = all, err != nil
 	switch {
@@ -101,7 +105,9 @@ func (r *reading) users() error {
 			r.Secrets = append(r.Secrets, "SCRAM user "+u.User)
 		}
 	case r.supports(kmsg.DescribeUserSCRAMCredentials):
-		resp := describe.Call[*kmsg.DescribeUserSCRAMCredentialsResponse](r.first, new(kmsg.DescribeUserSCRAMCredentialsRequest))
+		// A null list means all users too, but Kafka never answers if it has to refuse that.
+		all := &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{}}
+		resp := describe.Call[*kmsg.DescribeUserSCRAMCredentialsResponse](r.first, all)
 		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
 			r.Secrets = append(r.Secrets, "any SCRAM users (the login may not list them)")
 			return nil

@@ -45,6 +45,7 @@ func (s Source) Read(topics []standby.Topic, withSecrets bool) (*backup.Settings
 		read func() error
 	}{
 		{"features", r.features},
+		{"permissions", r.permissions},
 		{"catalog", r.highwaterCatalog},
 		{"brokers' configs", r.brokerConfigs},
 		{"topics' configs", r.topicConfigs},
@@ -76,6 +77,7 @@ type reading struct {
 	withSecrets bool
 
 	apis      []kmsg.ApiVersionsResponseApiKey
+	cluster   *kmsg.DescribeClusterResponse
 	highwater *standby.Catalog // nil if the source is Kafka, or has refused
 	hasTokens bool             // delegation tokens are enabled
 
@@ -92,6 +94,11 @@ func (r *reading) features() error {
 	return kerr.ForCode(resp.ErrorCode)
 }
 
+func (r *reading) permissions() error {
+	r.cluster = describeCluster(r.first)
+	return kerr.ForCode(r.cluster.ErrorCode)
+}
+
 func (r *reading) supports(key kmsg.Key) bool {
 	return slices.ContainsFunc(r.apis, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }
@@ -99,7 +106,7 @@ func (r *reading) supports(key kmsg.Key) bool {
 // highwaterCatalog adds what Kafka's requests don't show. The query names no pair and no term, so
 // a cluster that is part of a pair learns nothing from it.
 func (r *reading) highwaterCatalog() error {
-	if c := describeCluster(r.first); may(c, kmsg.ACLOperationDescribe) && !may(c, kmsg.ACLOperationClusterAction) {
+	if may(r.cluster, kmsg.ACLOperationDescribe) && !may(r.cluster, kmsg.ACLOperationClusterAction) {
 		return nil // each refusal would be in the source's audit log
 	}
 	resp := describe.Call[kmsg.Response](r.first, standby.Query{Kind: standby.AskCatalog}.Request())
