@@ -125,11 +125,14 @@ func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) 
 	return l.Health().RefuteGap(first.Last, r.unpaced) == nil
 }
 
-// primaryFills reports whether the primary has all offsets at the start of a range, in this log's
+// primaryFills reports whether the primary has all offsets at the ends of a range, in this log's
 // leader epochs. A gap there shows a compaction that its leader has only copied. Another epoch
 // shows that this log never had the records. A repair would call either a loss.
 func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, epochAt func(kafka.Offset) (kafka.LeaderEpoch, bool), next, end kafka.Offset) (bool, error) {
-	for range fetchesPerGap {
+	for i := range fetchesPerGap {
+		if i == fetchesPerGap-1 { // an epoch that begins in the rest shows at its end
+			next = end - 1
+		}
 		a := fetch(repair.Primary, next)
 		if len(a.Batches) == 0 {
 			return false, a.Err
