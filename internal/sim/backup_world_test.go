@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -66,6 +67,7 @@ func (p *backupProcess) Info(msg string, args ...any) {
 
 func (p *backupProcess) Warn(msg string, args ...any) {
 	p.Info(msg, args...)
+	require(!strings.Contains(msg, "missing"), "B7: %s %v", msg, args)
 	require(p.s.storeFails || p.s.brokersFail || p.s.crashes || p.s.rivals, "B7: a warning without a fault: %s %v", msg, args)
 }
 
@@ -128,6 +130,9 @@ func (p *backupProcess) call(changes bool, effect func(context.Context) error) e
 	}
 	if changes && s.oneIn(2) {
 		s.After(s.upTo(10*time.Second), func() { must(effect(ctx)) })
+	}
+	if s.oneIn(5) { // it isn't repeated
+		return objstore.ErrRefused
 	}
 	return objstoretest.ErrInjected
 }

@@ -1,10 +1,14 @@
 package archive
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/big"
 	"slices"
 	"strings"
@@ -45,14 +49,22 @@ func (s *Store) Contents(ctx context.Context, p *backup.Point, only func(*backup
 	return c, nil
 }
 
-// Check reports the logs that need a missing object or a damaged index. It reads no packs.
-func (s *Store) Check(ctx context.Context, logs []*backup.Log, lost func(*backup.Log, error)) error {
-	_, err := s.survey(ctx, logs, lost)
-	return err
+// Check returns those logs of a state that need a missing object or a damaged index. It reads no
+// packs. It returns none if the state expires meanwhile.
+func (s *Store) Check(ctx context.Context, id string, logs []*backup.Log) (map[*backup.Log]error, error) {
+	lost := map[*backup.Log]error{}
+	if _, err := s.survey(ctx, logs, func(log *backup.Log, err error) { lost[log] = err }); err != nil || len(lost) == 0 {
+		return nil, err
+	}
+	horizon, err := s.horizon(ctx)
+	if state, _ := parseID(id); err != nil || state.serial < horizon {
+		return nil, err
+	}
+	return lost, nil
 }
 
 func (s *Store) survey(ctx context.Context, logs []*backup.Log, lost func(*backup.Log, error)) (*Contents, error) {
-	sizes, err := s.list(ctx, packs)
+	sizes, err := s.listPacks(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -89,11 +101,31 @@ func (s *Store) survey(ctx context.Context, logs []*backup.Log, lost func(*backu
 	return c, w.finish()
 }
 
-func (s *Store) checkSize(p pack, sizes map[string]int64) error {
-	size, exists := sizes[p.Name]
+// packSizes has a sorted entry for each pack. A large store has millions, so an entry is small:
+// a hash of the name, and the size.
+type packSizes [][12]byte
+
+func sizeEntry(name string, size int64) (e [12]byte) {
+	hash := sha256.Sum256([]byte(name))
+	copy(e[:], hash[:8])
+	binary.BigEndian.PutUint32(e[8:], uint32(min(size, math.MaxUint32)))
+	return e
+}
+
+func byHash(a, b [12]byte) int { return bytes.Compare(a[:8], b[:8]) }
+
+func (s *Store) listPacks(ctx context.Context) (all packSizes, err error) {
+	err = s.each(ctx, s.path(packs, ""), func(name string, size int64) { all = append(all, sizeEntry(name, size)) })
+	slices.SortFunc(all, byHash)
+	return all, err
+}
+
+func (s *Store) checkSize(p pack, sizes packSizes) error {
+	i, exists := slices.BinarySearchFunc(sizes, sizeEntry(p.Name, 0), byHash)
 	if !exists {
 		return s.about(packs, p.Name, objstore.ErrMissing)
 	}
+	size := int64(binary.BigEndian.Uint32(sizes[i][8:]))
 	if want := s.envelope(packs, p.Name).storedSize(p.Size); size != want {
 		return s.about(packs, p.Name, fmt.Errorf("%w: it has %d bytes instead of %d", ErrDamaged, size, want))
 	}

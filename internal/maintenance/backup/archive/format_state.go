@@ -27,7 +27,7 @@ type State struct {
 type Cursor struct {
 	Began      int64 `json:"Began,omitempty"` // in milliseconds; 0 until the source has answered
 	Bytes      int64 `json:"Bytes,omitempty"`
-	FirstBytes int64 `json:"FirstBytes,omitempty"` // when the copy first reached the source's end
+	FirstBytes int64 `json:"FirstBytes,omitempty"` // when it first reached the end; then at least 1
 	// Stopped says why the copy can't be continued.
 	Stopped    string                    `json:"Stopped,omitempty"`
 	Unfinished map[string]cut.Unfinished `json:"Unfinished,omitempty"`

@@ -147,6 +147,7 @@ func (r *reader) readPacks(name string, x *index) {
 		var err error
 		r.packs.Add(func() { chunks, err = r.readPack(p, portions[i], &buffer) }, func() error {
 			r.spare = append(r.spare, buffer)
+			r.s.works.Store(err == nil)
 			if err != nil {
 				return r.failed(portions[i], r.s.about(packs, p.Name, err))
 			}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -32,6 +33,7 @@ type Options struct {
 type Store struct {
 	o       Options
 	cluster string
+	works   atomic.Bool // it has moved a pack, so an error is probably no mistake in its options
 }
 
 // The values are guesses.
@@ -41,27 +43,27 @@ const (
 	// smallInFlight is the same for indexes and deletions.
 	smallInFlight = 16
 	maxJSON       = 1 << 30
-	// A request is tried so often, with pauses that grow from firstPause on.
-	attempts   = 4
-	firstPause = 250 * time.Millisecond
+	// A request is tried so often, with pauses that double. A long copy outlasts half a minute.
+	firstAttempts = 4
+	laterAttempts = 8
+	firstPause    = 250 * time.Millisecond
 )
 
 // Open returns the store of a cluster, without a request.
-func Open(o Options, cluster string) *Store { return &Store{o, cluster} }
+func Open(o Options, cluster string) *Store { return &Store{o: o, cluster: cluster} }
 
 // Clusters returns the IDs of the clusters that have points or an unfinished first copy.
 func Clusters(ctx context.Context, o Options) ([]string, error) {
 	s, found := Open(o, ""), map[string]bool{}
 	for _, k := range []kind{points, progress} {
-		sizes, err := s.listBelow(ctx, string(k)+"/")
-		if err != nil {
-			return nil, err
-		}
-		for name := range sizes {
+		err := s.each(ctx, string(k)+"/", func(name string, _ int64) {
 			escaped, id, _ := strings.Cut(name, "/")
 			if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) {
 				found[cluster] = true
 			}
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
 	return slices.Sorted(maps.Keys(found)), nil
@@ -147,6 +149,10 @@ func IsLoss(err error) bool { return errors.Is(err, objstore.ErrMissing) || erro
 
 // try repeats a request that may succeed later.
 func (s *Store) try(ctx context.Context, request func() error) error {
+	attempts := firstAttempts
+	if s.works.Load() {
+		attempts = laterAttempts
+	}
 	for attempt := 1; ; attempt++ {
 		err := request()
 		if err == nil || IsLoss(err) || errors.Is(err, objstore.ErrRefused) || ctx.Err() != nil || attempt == attempts {
@@ -158,18 +164,20 @@ func (s *Store) try(ctx context.Context, request func() error) error {
 
 // list returns the sizes of the objects of a kind, by their names.
 func (s *Store) list(ctx context.Context, k kind) (map[string]int64, error) {
-	return s.listBelow(ctx, s.path(k, ""))
+	sizes := map[string]int64{}
+	return sizes, s.each(ctx, s.path(k, ""), func(name string, size int64) { sizes[name] = size })
 }
 
-func (s *Store) listBelow(ctx context.Context, path string) (map[string]int64, error) {
-	prefix, sizes := s.o.Prefix+path, map[string]int64{}
+// each calls f for the objects below a path. After a failure, it may repeat some.
+func (s *Store) each(ctx context.Context, path string, f func(name string, size int64)) error {
+	prefix := s.o.Prefix + path
 	err := s.try(ctx, func() error {
-		return s.o.Bucket.List(ctx, prefix, func(o objstore.Object) { sizes[strings.TrimPrefix(o.Key, prefix)] = o.Size })
+		return s.o.Bucket.List(ctx, prefix, func(o objstore.Object) { f(strings.TrimPrefix(o.Key, prefix), o.Size) })
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", prefix, err)
+		return fmt.Errorf("list %s: %w", prefix, err)
 	}
-	return sizes, nil
+	return nil
 }
 
 // put stores a sealed object. An attempt that lands late has the same bytes.

@@ -146,6 +146,7 @@ func (w *Writer) upload(l *lane) {
 	var err error
 	w.uploads.Add(func() { err = w.s.put(w.ctx, packs, name, sealed) }, func() error {
 		w.spare = append(w.spare, sealed)
+		w.s.works.Store(err == nil)
 		return err
 	})
 	if w.slices >= w.IndexSlices {

@@ -32,6 +32,8 @@ type schedule struct {
 	pause  time.Duration
 	served int64 // the last round in which it had its turn
 	moved  int64 // and in which it got records
+	// halvings shrinks its fetches. Kafka drops a read from remote storage that takes too long.
+	halvings int
 	// nextsTurn alternates, because a request can name a partition only once.
 	nextsTurn bool
 }
@@ -106,7 +108,7 @@ func (d *round) request(led []*partition) *kmsg.FetchRequest {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.id.TopicID})
 		}
 		c, t, q := d.asked[p], &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch, q.PartitionMaxBytes = p.id.Partition, int32(p.leader.Epoch), req.MaxBytes
+		q.Partition, q.CurrentLeaderEpoch, q.PartitionMaxBytes = p.id.Partition, int32(p.leader.Epoch), responseBytes>>p.halvings
 		q.FetchOffset, q.LastFetchedEpoch = c.end, int32(c.lastEpoch)
 		t.Partitions = append(t.Partitions, q)
 		if c.end < p.sourceEnd { // the records may have to come from a disk, or from remote storage
@@ -137,14 +139,23 @@ func (d *round) takeResponse(led []*partition, resp *kmsg.FetchResponse, failure
 		if q := answers[p.id]; q != nil {
 			err = d.take(p, c, q, now)
 		}
-		if crowdedOut := i > 0 && err == nil && c.end == end && end < p.sourceEnd; !crowdedOut {
-			p.served, p.nextsTurn = d.rounds, !p.nextsTurn
+		unserved := err == nil && c.end == end && end < p.sourceEnd && answers[p.id].ErrorCode == 0
+		if crowdedOut := unserved && i > 0; !crowdedOut {
+			p.noteTurn(d.rounds, unserved)
 		}
 		if err != nil {
 			p.fail(now, err)
 		} else {
 			p.reschedule(now, c.end > end)
 		}
+	}
+}
+
+func (p *partition) noteTurn(round int64, inVain bool) {
+	const mostHalvings = 4
+	p.served, p.nextsTurn = round, !p.nextsTurn
+	if inVain {
+		p.halvings = min(p.halvings+1, mostHalvings)
 	}
 }
 
@@ -155,6 +166,8 @@ func (p *partition) reschedule(now time.Time, grown bool) {
 	p.problem, p.due = "", now.Add(p.pause)
 	if p.next != nil || p.current.end < p.sourceEnd {
 		p.due = now
+	} else {
+		p.halvings = 0
 	}
 }
 
@@ -175,7 +188,7 @@ func (d *round) take(p *partition, c *logCopy, q *kmsg.FetchResponseTopicPartiti
 		return err
 	}
 	if c.end >= q.HighWatermark && !c.whole {
-		c.whole, c.FirstBytes = true, cmp.Or(c.FirstBytes, c.Bytes)
+		c.whole, c.FirstBytes = true, cmp.Or(c.FirstBytes, c.Bytes, 1)
 	}
 	return nil
 }
@@ -185,7 +198,7 @@ func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, now time.T
 	if begins {
 		c.whole, c.pass = false, &pass{leader: p.leader.Epoch, began: d.sent, retention: p.policy.DeleteRetentionMs, digest: uint64(p.leader.Epoch)}
 	}
-	for d.attempt == nil || c.end < d.attempt.ends[p].offset {
+	for d.attempt == nil || c.end < d.attempt.endOf(p).offset {
 		b, rest, err := record.Next(batches)
 		if b != nil {
 			err = b.Check()

@@ -13,6 +13,10 @@ const (
 	refreshFailing = time.Second
 )
 
+// describeEvery is how often delete.retention.ms is read during a first pass with gaps. The cleaner
+// needs two passes to remove a tombstone, and pauses for 15 s between them.
+const describeEvery = 15 * time.Second
+
 // follow copies all partitions until a time.
 func (r *runner) follow(until time.Time) error {
 	for r.rt.Now().Before(until) {
@@ -31,7 +35,8 @@ func (r *runner) tend() error {
 	if err := r.refreshIfDue(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(r.partitions, func(p *partition) bool { return !p.described }) {
+	old := r.rt.Now().Sub(r.described) >= describeEvery
+	if slices.ContainsFunc(r.partitions, func(p *partition) bool { return !p.described || (old && p.readsGaps()) }) {
 		if _, _, err := r.readSettings(); err != nil {
 			return err
 		}
@@ -168,7 +173,21 @@ func (r *runner) prepareRound(a *attempt, awaited func(*partition) bool) error {
 	for _, p := range r.selected(awaited) {
 		if p.current.Stopped != "" && p.next == nil {
 			p.giveUp(p.current.Stopped)
+		} else if r.delaysPoints(p) {
+			p.giveUp(cmp.Or(p.current.Stopped, "the first copy is still running"))
 		}
 	}
 	return err
+}
+
+// delaysPoints reports whether a new copy of a partition has kept the others waiting long enough.
+// The first point, and that of a single run, wait for any time.
+func (r *runner) delaysPoints(p *partition) bool {
+	const intervals = 3 // a guess
+	c := p.current
+	if c.Stopped != "" {
+		c = p.next
+	}
+	unfinished := c.Began != 0 && c.FirstBytes == 0
+	return r.hasPoint && !r.o.Once && unfinished && r.rt.Now().Sub(time.UnixMilli(c.Began)) > max(intervals*r.o.Interval, r.o.Patience)
 }

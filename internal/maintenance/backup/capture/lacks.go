@@ -48,7 +48,7 @@ func (r *runner) lacksOfTopics() (all []backup.Lack, _ error) {
 	for _, t := range r.topics {
 		if !r.wants(t.Name) {
 			omitted = append(omitted, t.Name)
-		} else if !r.copiesTopic(t.Name) {
+		} else if r.unreadable[t.Name] && !r.copiesTopic(t.Name) {
 			unreadable = append(unreadable, t.Name)
 		}
 	}

@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"time"
@@ -69,6 +70,12 @@ func (p *partition) setPolicy(policy settings.Policy) {
 	}
 }
 
+// readsGaps reports whether a copy relies on delete.retention.ms now.
+func (p *partition) readsGaps() bool {
+	c := cmp.Or(p.next, p.current)
+	return c.Stopped == "" && !c.whole && c.pass != nil && c.pass.hasGap
+}
+
 // doubts reports whether a copy's first pass may have missed tombstones.
 func (p *partition) doubts(c *logCopy) bool {
 	tooSlow := c.pass != nil && c.pass.hasGap && c.pass.gapAfter >= c.pass.retention
@@ -132,9 +139,9 @@ func (p *partition) followStart(c *logCopy, start kafka.Offset) {
 	if c == p.current {
 		p.noteSkipped(start)
 	}
-	began := c.Began
+	kept := archive.Cursor{Began: c.Began, FirstBytes: min(c.FirstBytes, 1)}
 	*c = *newCopy(p.topic, start)
-	c.Began = began
+	c.Cursor = kept
 }
 
 func (p *partition) noteSkipped(start kafka.Offset) {

@@ -3,6 +3,7 @@ package capture
 import (
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ import (
 //  5. It reads the configs and ACLs, finds the cut, and stores the result.
 
 // The values are guesses. The pause lets the commits from before an attempt write their markers,
-// and doubles with each attempt.
+// and doubles when it was too short.
 const (
 	firstPause = 250 * time.Millisecond
 	// strictAttempts are repeated for any flaw. After them, a point names its flaws.
@@ -41,6 +42,7 @@ type attempt struct {
 	offsets                        []backup.GroupOffset
 	lacks                          []backup.Lack
 	flawed                         bool // another attempt may have fewer lacks
+	needsPause                     bool
 }
 
 func anyPartition(*partition) bool     { return true }
@@ -52,12 +54,16 @@ var errHasty = errors.New("the source's commits take too long to write their mar
 
 // completePoint stores a point that has all that was committed before the call.
 func (r *runner) completePoint() error {
+	pause := firstPause
 	for n := range allAttempts {
 		if err := r.catchUp(); err != nil {
 			return err
 		}
 		a := &attempt{began: r.rt.Now(), markers: map[*partition][]cut.Marker{}}
-		state, err := r.try(a, firstPause<<n)
+		state, err := r.try(a, pause)
+		if a.needsPause {
+			pause *= 2
+		}
 		switch {
 		case errors.Is(err, errHasty):
 		case err != nil:
@@ -72,10 +78,10 @@ func (r *runner) completePoint() error {
 // catchUp is step 1. After a long first copy it takes several passes.
 func (r *runner) catchUp() error {
 	const passes, quick = 4, 5 * time.Second
-	for _, p := range r.partitions {
-		p.behind = ""
-	}
 	for range passes {
+		for _, p := range r.partitions {
+			p.behind = ""
+		}
 		ends, err := r.noteOffsets(latest, anyPartition)
 		if err != nil {
 			return err
@@ -90,6 +96,7 @@ func (r *runner) catchUp() error {
 
 func (r *runner) try(a *attempt, pause time.Duration) (*archive.State, error) {
 	clear(r.unheard)
+	defer func() { r.closed = false }()
 	if err := r.noteProgress(a); err != nil {
 		return nil, err
 	}
@@ -130,8 +137,12 @@ func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
 	if a.floors, err = r.noteOffsets(latest, ofTransactions); err != nil {
 		return err
 	}
-	if len(a.floors) > 0 {
-		r.rt.Sleep(pause)
+	// Applications may delete their input soon after they have written it, so the copy goes on.
+	ofApplications := func(p *partition) bool { return p.behind == "" && !kafka.IsInternalTopic(p.topic) }
+	for end := r.rt.Now().Add(pause); len(a.floors) > 0 && r.rt.Now().Before(end); {
+		if err := r.fetch(r.selected(ofApplications), a); err != nil {
+			return err
+		}
 	}
 	if a.ceilings, err = r.noteOffsets(latest, ofTransactions); err != nil {
 		return err
@@ -139,6 +150,7 @@ func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
 	if a.ends, err = r.noteOffsets(latest, ofOthers); err != nil {
 		return err
 	}
+	r.closed = true
 	last, err := r.noteOffsets(latest, ofTransactions)
 	maps.Copy(a.ends, last)
 	return err
@@ -150,12 +162,20 @@ func (r *runner) holdDecisions(hold bool) {
 	}
 }
 
-// admit reports whether step 4 may copy a batch.
+// endOf returns how far a partition may be copied.
+func (a *attempt) endOf(p *partition) position {
+	if a.ends == nil {
+		return position{math.MaxInt64, p.leader.Epoch}
+	}
+	return a.ends[p]
+}
+
+// admit reports whether the attempt may copy a batch.
 func (a *attempt) admit(p *partition, b record.Batch, afterGap bool) bool {
 	switch {
 	case afterGap:
 		a.abandon(p, stoppedByGap)
-	case b.PartitionLeaderEpoch() > a.ends[p].epoch:
+	case b.PartitionLeaderEpoch() > a.endOf(p).epoch:
 		a.abandon(p, stoppedByFork)
 	case b.Control():
 		a.markers[p] = append(a.markers[p], cut.Marker{Stamp: cutlog.StampOf(b), Producer: b.ProducerID(), Offset: b.BaseOffset()})
@@ -219,6 +239,7 @@ func (r *runner) applyCut(a *attempt, state *archive.State) error {
 		}
 	}
 	found := cut.FindLive(coordinators, markers)
+	a.needsPause = found.Hasty || found.Unsure
 	if found.Hasty {
 		return errHasty
 	}
@@ -252,7 +273,8 @@ func (r *runner) commit(state *archive.State) error {
 	if err := r.writer.CommitPoint(state); err != nil {
 		return err
 	}
-	r.o.Full, r.skipped = false, nil
+	r.o.Full, r.hasPoint, r.skipped = false, true, nil
+	r.beginCheck(state.ID)
 	for _, p := range r.partitions {
 		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}
 		if p.behind == "" && p.current.whole {

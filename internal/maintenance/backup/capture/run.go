@@ -52,14 +52,18 @@ type runner struct {
 	lastOffset kafka.Offset    // of the source's metadata, also from an earlier run
 	unheard    map[string]bool // the brokers that have been silent during an attempt
 
-	store   *archive.Store
-	writer  *archive.Writer
-	resumed bool // the copies are those of the writer
-	checked time.Time
+	store    *archive.Store
+	writer   *archive.Writer
+	resumed  bool // the copies are those of the writer
+	hasPoint bool // and have been in a point
+	checked  time.Time
+	check    *objectCheck // nil unless one has begun
 
 	chosen     []standby.Topic // sorted by name
 	partitions []*partition    // in their order
 	byID       map[kafka.TopicIDPartition]*partition
+	closed     bool      // an attempt has noted its ends, and takes no new topics
+	described  time.Time // when the configs were read
 	rounds     int64
 
 	// These are as in archive.State.
@@ -81,6 +85,7 @@ func Run(ctx context.Context, o Options) error {
 	r.writer = r.store.NewWriter(ctx, o.Run)
 	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
 	defer r.writer.Close()
+	defer r.cancelCheck()
 
 	var due time.Time
 	for failures := 0; ctx.Err() == nil; {
@@ -115,10 +120,8 @@ func (r *runner) cycle(due time.Time) (began time.Time, err error) {
 		err = r.follow(due)
 	}
 	if began = r.rt.Now(); err == nil {
+		r.finishCheck()
 		err = r.completePoint()
-	}
-	if err == nil && !r.o.Once && r.rt.Now().Sub(r.checked) >= checkEvery {
-		err = r.checkObjects()
 	}
 	return began, err
 }

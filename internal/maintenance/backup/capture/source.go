@@ -40,8 +40,9 @@ type view struct {
 
 // probe is a broker's metadata offset, or the reason why it hasn't answered.
 type probe struct {
-	offset kafka.Offset
-	err    error
+	offset    kafka.Offset
+	zooKeeper bool // the offset says nothing then
+	err       error
 }
 
 // source sends requests to the cluster that is copied.
@@ -86,11 +87,44 @@ func (s *source) look() (view, error) {
 			continue
 		}
 		s.probe(probes, addressesOf(v.brokers))
+		if probes[address].zooKeeper {
+			v = s.newerOfTwo(v, address, probes)
+		}
 		if best, _ := newest(probes); probes[best].offset <= probes[address].offset {
 			v.offset = probes[address].offset
 			return v, v.sortBrokers(probes)
 		}
 	}
+}
+
+// newerOfTwo compares a view with that of a second broker, in case the first one is cut off from
+// its controller. Asking all brokers would cost too much.
+func (s *source) newerOfTwo(v view, from string, probes map[string]probe) view {
+	i := slices.IndexFunc(v.brokers, func(b standby.Broker) bool { return b.Address != from && probes[b.Address].err == nil })
+	if i < 0 {
+		return v
+	}
+	other, err := s.readView(v.brokers[i].Address)
+	if err != nil {
+		probes[v.brokers[i].Address] = probe{err: err}
+	}
+	if err != nil || !other.hasLaterLeader(&v) {
+		return v
+	}
+	s.probe(probes, addressesOf(other.brokers))
+	return other
+}
+
+func (v *view) hasLaterLeader(than *view) bool {
+	earlier := (&standby.Catalog{Topics: than.topics}).ByID()
+	for _, t := range v.topics {
+		for n, leader := range t.Leaders {
+			if e := earlier[t.ID]; e != nil && n < len(e.Leaders) && leader.Epoch > e.Leaders[n].Epoch {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // probe asks the addresses that weren't asked yet. Kafka sends its metadata offset as the epoch of
@@ -108,6 +142,7 @@ func (s *source) probe(probes map[string]probe, addresses []string) {
 			resp, err := request[*kmsg.ApiVersionsResponse](s, address, req, probeTimeout)
 			if p.err = err; err == nil {
 				p.offset = resp.FinalizedFeaturesEpoch
+				p.zooKeeper = slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.LeaderAndISR.Int16() })
 			}
 		}, func() error {
 			probes[address] = p
@@ -176,8 +211,34 @@ func (s *source) readView(address string) (view, error) {
 			v.unreadable[name] = t.AuthorizedOperations != math.MinInt32 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
 		}
 	}
-	slices.SortFunc(v.topics, func(a, b standby.Topic) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(v.topics, byName)
 	return v, nil
+}
+
+func byName(a, b standby.Topic) int { return strings.Compare(a.Name, b.Name) }
+
+// addHidden adds those of some topics that a view lacks only because the login may not see them.
+func (s *source) addHidden(v *view, known []standby.Topic) error {
+	req, vanished := new(kmsg.MetadataRequest), map[kafka.TopicID]standby.Topic{}
+	for _, t := range known {
+		if _, listed := slices.BinarySearchFunc(v.topics, t, byName); !listed {
+			req.Topics, vanished[t.ID] = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: t.ID}), t
+		}
+	}
+	if req.Topics == nil {
+		return nil
+	}
+	m, err := request[*kmsg.MetadataResponse](s, v.brokers[0].Address, req, requestTimeout)
+	if err != nil {
+		return err
+	}
+	for _, answer := range m.Topics {
+		if t, asked := vanished[answer.TopicID]; asked && answer.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			v.topics, v.unreadable[t.Name] = append(v.topics, t), true
+		}
+	}
+	slices.SortFunc(v.topics, byName)
+	return nil
 }
 
 // hides reports whether the login may not even describe a topic.
@@ -191,7 +252,10 @@ func (s *source) settings() settings.Source {
 	return settings.Source{Network: s.net, Brokers: s.brokers}
 }
 
-var errOffline = errors.New("no leader is elected")
+var (
+	errOffline    = errors.New("no leader is elected")
+	errUnreadable = errors.New("the login has lost Read on the topic; grant it again, or use --exclude-topics")
+)
 
 // byLeader returns the partitions of each broker of the view. The others fail.
 func (s *source) byLeader(all []*partition) [][]*partition {
@@ -201,11 +265,14 @@ func (s *source) byLeader(all []*partition) [][]*partition {
 	}
 	led, now := make([][]*partition, len(s.brokers)), s.rt.Now()
 	for _, p := range all {
-		if i, reached := index[p.leader.ID]; reached {
+		switch i, reached := index[p.leader.ID]; {
+		case s.unreadable[p.topic]:
+			p.fail(now, errUnreadable)
+		case reached:
 			led[i] = append(led[i], p)
-		} else if p.leader.ID == kafka.NoBroker {
+		case p.leader.ID == kafka.NoBroker:
 			p.fail(now, errOffline)
-		} else {
+		default:
 			p.fail(now, fmt.Errorf("the leader, broker %d, doesn't answer", p.leader.ID))
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
@@ -14,9 +13,6 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/backup/settings"
 )
-
-// checkEvery is how often a run looks whether the objects that it builds on still exist.
-const checkEvery = 24 * time.Hour
 
 var errOtherCluster = errors.New("give each cluster a store of its own")
 
@@ -31,7 +27,7 @@ func (r *runner) resume() error {
 	}
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
-	r.lastOffset = state.MetadataOffset
+	r.lastOffset, r.chosen, r.hasPoint = state.MetadataOffset, state.Catalog.Topics, !state.Began.IsZero()
 	for i, log := range state.Logs {
 		p := &partition{id: idOf(&log), topic: log.Topic, current: resumeCopy(log, state.Cursors[i])}
 		r.partitions, r.byID[p.id] = append(r.partitions, p), p
@@ -44,38 +40,20 @@ func (r *runner) resume() error {
 	if err := r.refresh(); err != nil {
 		return err
 	}
-	return r.checkObjects()
+	r.cancelCheck()
+	r.beginCheck(state.ID)
+	return nil
 }
 
 func idOf(l *backup.Log) kafka.TopicIDPartition {
 	return kafka.TopicIDPartition{TopicID: l.TopicID, Partition: l.Partition}
 }
 
-// checkObjects empties the copies that need a lost object, or no later point could be restored.
-// All batches must have been committed.
-func (r *runner) checkObjects() error {
-	var logs []*backup.Log
-	copies := map[*backup.Log]*logCopy{}
-	for _, p := range r.partitions {
-		for _, c := range p.copies() {
-			log, _ := c.describe(p)
-			logs, copies[&log] = append(logs, &log), c
-		}
-	}
-	r.checked = r.rt.Now()
-	return r.store.Check(r.ctx, logs, func(log *backup.Log, err error) {
-		if c := copies[log]; !c.empty() {
-			r.o.Log.Warn("an object is missing or damaged; copying its partition again", "partition", log.Name().String(), "error", err)
-			*c = *newCopy(log.Topic, 0)
-		}
-	})
-}
-
 // state describes the copies as they are now.
 func (r *runner) state() *archive.State {
 	r.writer.Flush()
 	s := &archive.State{MetadataOffset: r.lastOffset, Transactional: r.transactional, Skipped: slices.Clone(r.skipped)}
-	s.Summary, s.HighestProducer = r.summary(), r.highestProducer
+	s.Summary, s.HighestProducer, s.Catalog.Topics = r.summary(), r.highestProducer, r.chosen
 	for _, p := range r.partitions {
 		log, cursor := p.current.describe(p)
 		s.Logs, s.Cursors = append(s.Logs, log), append(s.Cursors, cursor)
@@ -116,6 +94,9 @@ func (r *runner) refresh() error {
 	if err = cmp.Or(r.ctx.Err(), err); err != nil {
 		return err
 	}
+	if err := r.addHidden(&v, r.chosen); err != nil {
+		return err
+	}
 	if err := r.checkHistory(&v); err != nil {
 		return err
 	}
@@ -128,7 +109,8 @@ func (r *runner) refresh() error {
 	for _, t := range v.topics {
 		// A topic that has become unreadable stays, so that it is behind, and the alert fires.
 		wasCopied := known[kafka.TopicIDPartition{TopicID: t.ID}] != nil
-		if r.wants(t.Name) && (wasCopied || !v.unreadable[t.Name]) {
+		mayBegin := !r.closed && !v.unreadable[t.Name]
+		if r.wants(t.Name) && (wasCopied || mayBegin) {
 			r.choose(t, known)
 		}
 	}
@@ -156,7 +138,7 @@ func (r *runner) choose(t standby.Topic, known map[kafka.TopicIDPartition]*parti
 // with its old ID would otherwise add empty points, and expire would remove the good ones.
 func (r *runner) checkHistory(v *view) error {
 	if r.cluster != "" && v.cluster != r.cluster {
-		return fmt.Errorf("the brokers now belong to cluster %s instead of %s: %w", v.cluster, r.cluster, errOtherCluster)
+		return fmt.Errorf("the brokers now belong to cluster %s instead of %s, as after a switch to a standby: %w", v.cluster, r.cluster, errOtherCluster)
 	}
 	wentBack := v.offset < r.lastOffset
 	shared := slices.ContainsFunc(v.topics, func(t standby.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
@@ -176,7 +158,7 @@ func (r *runner) wants(topic string) bool {
 }
 
 func (r *runner) copiesTopic(name string) bool {
-	_, found := slices.BinarySearchFunc(r.chosen, name, func(t standby.Topic, name string) int { return strings.Compare(t.Name, name) })
+	_, found := slices.BinarySearchFunc(r.chosen, standby.Topic{Name: name}, byName)
 	return found
 }
 
@@ -185,6 +167,7 @@ func (r *runner) readSettings() (*backup.Settings, []backup.Lack, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	r.described = r.rt.Now()
 	policies := settings.Policies(s)
 	for _, p := range r.partitions {
 		p.setPolicy(policies[p.topic])
