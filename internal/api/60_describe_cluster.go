@@ -62,7 +62,7 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	if query := extension.StandbyQuery.Get(&req.UnknownTags); query != nil && b.Pair != nil {
-		return b.standbyQuery(r, query)
+		return b.standbyQuery(r, query, extension.RestoreBatches.Get(&req.UnknownTags))
 	}
 	return describeCluster(r, b.Authorize, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		image := b.Image()

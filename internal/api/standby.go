@@ -29,14 +29,15 @@ type Pair interface {
 }
 
 // maxQuery limits the bytes of a standby.Query, which may contain a client's Metadata request.
-// maxLogsQuery is for a broker's question about a cut, which describes all logs.
+// maxLogsQuery is for a broker's question about a cut, or the order of a restore. Both describe
+// all logs.
 const (
 	maxQuery     = 4 << 20
 	maxLogsQuery = 96 << 20
 )
 
 // standbyQuery answers the query in a DescribeCluster request.
-func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
+func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pending {
 	var answer *standby.Answer
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
 		resp := kmsg.NewPtrDescribeClusterResponse()
@@ -47,7 +48,7 @@ func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
 	var head struct{ Kind standby.Kind }
 	var q standby.Query
 	limit := maxQuery
-	if len(query) > limit && b.Authorize.quietly(r, kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster, clusterName) {
+	if len(query) > limit && (b.Authorize.isBroker(r) || b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName)) {
 		limit = maxLogsQuery
 	}
 	valid, op := len(query) <= limit && json.Unmarshal(query, &head) == nil, kmsg.ACLOperationClusterAction
@@ -55,7 +56,7 @@ func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
 	switch head.Kind {
 	case standby.AskStatus:
 		op, may = kmsg.ACLOperationDescribe, b.Authorize.quietly // the console asks for every user
-	case standby.AskOrder:
+	case standby.AskOrder, standby.RestoreState, standby.RestoreStep, standby.RestoreEnds, standby.RestoreAppend, standby.RestoreLag:
 		op = kmsg.ACLOperationAlter
 	}
 	switch {
@@ -65,6 +66,11 @@ func (b *Broker) standbyQuery(r *rpc.Request, query []byte) *rpc.Pending {
 		done(&standby.Answer{Error: "the query is malformed or too large"})
 	case q.Kind == standby.AskSignpost:
 		done(b.answerSignpost(r, q.Client))
+	case q.Kind.OfRestore():
+		r.TimeQuota = nil // the restored quotas are for the applications
+		q.Restore.Sender = standby.Login{Principal: r.Conn.Principal, Host: r.Conn.Remote.Addr()}
+		q.Restore.Appends = slices.Clone(batches)
+		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
 	default:
 		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
 	}

@@ -229,7 +229,7 @@ func (n *Node) serveClients(ctx context.Context) error {
 		n.log.Warn("the controller has not recorded the replicas that lack records; staying fenced", "fix", "check that there is an active controller")
 	}
 	if controller.HoldsDeletions(n.Image()) {
-		n.log.Warn("retention and compaction are off since the recovery of the quorum", "fix", "check the configs; highwater doctor prints the command that confirms them")
+		n.log.Warn("retention and compaction are off since the recovery of the quorum, or the restore of a backup", "fix", "check the configs; highwater doctor prints the command that confirms them")
 	}
 	n.broker.uplink.Ready()
 	if err := n.broker.uplink.Await(ctx, lifecycle.Running); err != nil {

@@ -29,6 +29,7 @@ func TestMutants(t *testing.T) {
 	undeleteMutants(of("undelete"))
 	tieredMutants(of("tiered"))
 	backupMutants(of("backup"))
+	restoreMutants(of("restore"))
 	standbyMutants(t, of("standby"))
 	checkStandbyDeletions(t, runs)
 	for _, m := range raftMutants {

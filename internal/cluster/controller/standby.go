@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -49,6 +50,9 @@ func (p *pairing) handle(x *Context, req kmsg.Request) (Result, bool) {
 	}
 	var res Result
 	outcome := standby.Outcome{State: *p.state()}
+	if command.Restore != nil {
+		command, outcome.Sender = *command.Restore, &standby.Login{Principal: x.Principal}
+	}
 	if command.State != nil {
 		var err error
 		if res, err = p.run(x, &command); err != nil {
@@ -160,9 +164,15 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.Version++; command.Release {
 		s.Released = p.c.next
 	}
-	if command.Catalog != nil {
-		err = p.copyCatalog(x, command.Catalog, &res)
-	} else {
+	switch was := p.state().Role; {
+	case was != pair.Restoring && s.Role == pair.Restoring:
+		err = standby.CheckEmpty(img) // a client may have created a topic since the plan
+	case was == pair.Restoring && s.Role == pair.None && command.Catalog != nil:
+		err = errors.Join(p.raiseEpochs(command, &res), p.copyCatalog(x, command, &res))
+		s.Promotion.Epoch = s.Epoch
+	case command.Catalog != nil:
+		err = p.copyCatalog(x, command, &res)
+	default:
 		err = p.raiseEpochs(command, &res)
 	}
 	if s.FirstProducer > max(img.NextProducerID(), 0) {
@@ -232,9 +242,9 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 	return nil
 }
 
-func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result) error {
+func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result) error {
 	c, img := p.c, p.c.Image()
-	d := standby.Diff(img, *p.state(), catalog)
+	d := standby.Diff(img, *p.state(), command.Catalog)
 	if internal := d.Internal(); internal != nil {
 		d, res.Atomic = internal, true
 	}
@@ -256,7 +266,8 @@ func (p *pairing) copyCatalog(x *Context, catalog *standby.Catalog, res *Result)
 			res.Records = append(res.Records, c.version(&schema.TopicRecord{Name: t.Name, TopicID: t.ID}))
 		}
 		place := newPlacer(c.opt.Rand, c.usableBrokers())
-		factor := max(1, min(max(t.Factor, int(c.opt.DefaultReplicationFactor)), place.total))
+		wanted := cmp.Or(command.Factor, max(t.Factor, int(c.opt.DefaultReplicationFactor)))
+		factor := max(1, min(wanted, place.total))
 		added, err := c.place(nil, t.ID, int32(have), len(t.Leaders)-have, factor, place)
 		if err != nil {
 			return fmt.Errorf("create %s: %w", t.Name, err)

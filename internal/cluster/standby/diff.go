@@ -30,6 +30,9 @@ func (d *Changes) Empty() bool { return len(d.Remove)+len(d.Grow)+len(d.Raise)+l
 
 // Diff compares a standby with its source.
 func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
+	if s.Role == pair.Restoring {
+		return diffForRestore(img, s, c)
+	}
 	d, topics, deleted := new(Changes), c.ByID(), c.goneSet()
 	for t := range img.Topics() {
 		source := topics[t.ID]

@@ -6,4 +6,6 @@
 //
 // next.go has the steps that follow by themselves, orders.go those that a person asks for, and
 // diff.go the copy of the metadata. docs/decisions has the reasons.
+//
+// A cluster that is restored from a backup is like a standby without a peer; see restore.go.
 package standby

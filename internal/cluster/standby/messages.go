@@ -45,6 +45,7 @@ type Query struct {
 	Order   Order          `json:",omitzero"`
 	Client  *ClientRequest `json:",omitempty"`
 	Logs    *ReadLogs      `json:",omitempty"`
+	Restore RestoreQuery   `json:",omitzero"`
 }
 
 // ReadLogs asks a leader for one of the two methods of cut.Copy.
@@ -109,6 +110,8 @@ type Answer struct {
 	Status   *Status     `json:",omitempty"`
 	Plan     *Plan       `json:",omitempty"`
 	Response []byte      `json:",omitempty"` // to a ClientRequest
+
+	Restore RestoreAnswer `json:",omitzero"`
 
 	Readings []LogReading `json:",omitempty"`
 	// These are as in a View.
@@ -188,6 +191,10 @@ type Command struct {
 	Receipt, Rewinds, Reached []pair.Fork
 	Catalog                   *Catalog // to be copied
 	Cut                       *Cutting `json:",omitempty"`
+	// Factor, unless it is 0, is the number of replicas of the topics that Catalog creates.
+	Factor int `json:",omitempty"`
+	// Restore comes alone, and has a command of a restore. A controller of 0.4.0 thus only reads.
+	Restore *Command `json:",omitempty"`
 }
 
 // Lists returns the argument of pair.State.WriteValues.
@@ -222,6 +229,7 @@ func MayRun(err error) bool {
 func (q Query) Request() kmsg.Request {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	extension.StandbyQuery.SetJSON(&req.UnknownTags, q)
+	extension.RestoreBatches.Set(&req.UnknownTags, q.Restore.Appends)
 	return req
 }
 
@@ -245,6 +253,8 @@ func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
 type Outcome struct {
 	State pair.State
 	Error string
+	// Sender is set if the controller has understood Command.Restore.
+	Sender *Login `json:",omitempty"`
 }
 
 // ErrChanged refuses a Command that was decided on an older state.

@@ -69,6 +69,8 @@ func Decide(v *View, o Order, id kafka.UUID) (*Plan, *Command) {
 	p := &planner{View: v, order: o}
 	var c *Command
 	switch {
+	case v.State.Role == pair.Restoring:
+		p.refuse("%s %s", DescribeRestore(v.State.Restore), unfinishedAdvice)
 	case o.Verb == Follow:
 		c = p.follow(id)
 	case v.State.Version == 0:

@@ -32,7 +32,8 @@ type Status struct {
 	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
 	Receipt         []Line   `json:",omitempty"`
 	// Cut describes the cut of that promotion, and Doubts what it may have torn.
-	Cut, Doubts []string `json:",omitempty"`
+	Cut, Doubts []string     `json:",omitempty"`
+	Restore     pair.Restore `json:",omitzero"` // only while the role is pair.Restoring
 }
 
 // Line is a line of a receipt.
@@ -49,6 +50,8 @@ func (s *Status) Summary() string {
 	switch s.Role {
 	case pair.None:
 		return "This cluster is not part of a pair."
+	case pair.Restoring:
+		return DescribeRestore(s.Restore)
 	case pair.Standby:
 		return fmt.Sprintf("This cluster is the standby of cluster %s in term %d, and %d ms behind.", s.Peer, s.Term, s.Lag)
 	case pair.Primary:
@@ -62,6 +65,9 @@ func (s *Status) Summary() string {
 func (s *Status) ToolWarning() string {
 	if s == nil || s.Role.Serves() {
 		return ""
+	}
+	if s.Role == pair.Restoring {
+		return "During the restore, Kafka's tools need client.id=" + extension.LocalClient + " in their --command-config."
 	}
 	return "Kafka's tools act on the primary, also at this address. For this cluster, put client.id=" + extension.LocalClient + " into their --command-config."
 }
@@ -79,6 +85,9 @@ func (s *Status) Loss() string {
 
 // Findings returns the problems and warnings, and the lag if it is one.
 func (s *Status) Findings() []string {
+	if s.Role == pair.Restoring { // not in Problems, because the alerts of a pair count those
+		return []string{unfinishedAdvice}
+	}
 	if s.Lag > LagLimit.Milliseconds() {
 		return append(slices.Concat(s.Problems, s.Warnings), "The standby is far behind. "+s.Loss())
 	}
@@ -90,6 +99,10 @@ func Describe(v *View) *Status {
 	s := v.State
 	out := &Status{Role: s.Role, Term: s.Term, Peer: s.Peer, PeerRole: pair.Unknown, Waiting: s.Role == pair.Primary && !v.Serving}
 	if s.Role == pair.None {
+		return out
+	}
+	if s.Role == pair.Restoring {
+		out.Restore = s.Restore
 		return out
 	}
 	if v.Peer != nil {

@@ -26,13 +26,14 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 // that then have neither offsets nor members. Share groups never expire.
 func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 	keep := time.Duration(s.opts.Config().OffsetsRetentionMinutes()) * time.Minute
+	held := s.holdsRestoredOffsets(now, keep)
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[name]
 		since := g.retention()
 		topics, left := s.offsets.groups[name], false
 		for i := range topics {
 			topic := topics[i].name
-			used := since.never || g.subscribed(topic)
+			used := held || since.never || g.subscribed(topic)
 			for n, p := range topics[i].all() {
 				if s.isKept(topic, p) {
 					left = true

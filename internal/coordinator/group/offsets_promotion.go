@@ -1,9 +1,13 @@
 package group
 
 import (
+	"strings"
+	"time"
+
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
@@ -34,6 +38,17 @@ func (s *Shard) clampToForks() (out []coordinator.Record) {
 		}
 	}
 	return out
+}
+
+// holdsRestoredOffsets reports whether no offset may expire, because the cluster was restored from
+// a backup. The point may be older than the offsets' retention, so that begins again.
+func (s *Shard) holdsRestoredOffsets(now time.Time, retention time.Duration) bool {
+	finished := pair.Of(s.image).Restore.Finished
+	if finished == 0 {
+		return false
+	}
+	hold, _ := s.image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, "highwater.recovery.hold.deletions")
+	return strings.EqualFold(hold, "true") || now.Sub(time.UnixMilli(finished)) < retention
 }
 
 // missingGroup is the error for a member whose group doesn't exist. A promotion may have lost the

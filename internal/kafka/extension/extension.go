@@ -41,6 +41,7 @@ var (
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
+	RestoreBatches  = field("DescribeCluster", 18611)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)

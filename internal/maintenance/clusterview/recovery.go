@@ -9,7 +9,7 @@ import (
 
 // HeldDeletionsAdvice says how to end the hold that highwater quorum-recover puts on deletions.
 var HeldDeletionsAdvice = []string{
-	"Retention and compaction are off, because the recovered metadata may be outdated. Check the topics' retention, cleanup.policy and remote.storage.enable, and confirm them before the disks fill up:",
+	"Retention and compaction are off, because the recovered or restored metadata may be outdated. Check the topics' retention, cleanup.policy and remote.storage.enable, and confirm them before the disks fill up:",
 	"  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions",
 }
 

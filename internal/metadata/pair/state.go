@@ -29,6 +29,7 @@ const (
 	Standby   Role = "standby"
 	Promoting Role = "promoting" // it has stopped copying, and ends the source's transactions
 	Fenced    Role = "fenced"    // a former primary, which may have records that the new one lacks
+	Restoring Role = "restoring" // it has no peer, and highwater backup restore fills it
 	Unknown   Role = "unknown"   // this release can't read the state, so it serves nobody
 )
 
@@ -84,12 +85,27 @@ type State struct {
 	// OwnACLs are those that a new standby had and its source lacked. Its nodes may need them.
 	OwnACLs []kafka.UUID `json:"OwnACLs,omitempty"`
 
+	Restore Restore `json:"Restore,omitzero"`
+
 	// Lists locates the lists that are not empty. Only Write sets it.
 	Lists map[List]Pieces `json:"Lists,omitempty"`
 }
 
 // Cutting reports whether a promotion has yet to apply its cut. Until then no leader appends.
 func (s *State) Cutting() bool { return s.Role == Promoting && s.Promotion.Cutting }
+
+// Restore describes the last restore from a backup. It is zero if there was none.
+type Restore struct {
+	Point   string `json:"Point"`   // its ID
+	Cluster string `json:"Cluster"` // that the point was taken from
+	// Finished is when the cluster began to serve, or 0.
+	Finished int64 `json:"Finished,omitempty"`
+}
+
+// PromotedByRestore reports whether Promotion and the Receipt are from the end of a restore.
+func (s *State) PromotedByRestore() bool {
+	return s.Restore.Finished != 0 && s.Restore.Finished == s.Promotion.Time
+}
 
 // Through has times up to which a standby's copies are complete and committed, by the source's
 // clocks. It is zero under a controller of 0.4.0.

@@ -243,6 +243,10 @@ func (k *known) query(kind standby.Kind) standby.Query {
 // Drive carries out this broker's rewinds and cuts. On the first active broker, and on any that has
 // heard of a later term or of a fork, it then takes the cluster's next step.
 func (a *Agent) Drive() {
+	if k := a.snapshot(); k.state.Role == pair.Restoring {
+		a.renewResigned(&k)
+		return
+	}
 	a.rewind()
 	a.cutLogs(new(a.snapshot()))
 	k := a.snapshot()
@@ -300,6 +304,11 @@ func (a *Agent) addReports(k *known, v *standby.View, limit time.Duration) {
 
 // command returns the state after a command.
 func (a *Agent) command(c *standby.Command) (pair.State, error) {
+	out, err := a.send(c)
+	return out.State, err
+}
+
+func (a *Agent) send(c *standby.Command) (standby.Outcome, error) {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.BrokerID, req.BrokerEpoch = int32(a.o.ID), int64(a.o.Registered())
 	extension.StandbyCommand.SetJSON(&req.UnknownTags, c)
@@ -313,11 +322,11 @@ func (a *Agent) command(c *standby.Command) (pair.State, error) {
 	}
 	switch {
 	case err != nil:
-		return out.State, fmt.Errorf("ask the active controller: %w", err)
+		return out, fmt.Errorf("ask the active controller: %w", err)
 	case out.Error == standby.ErrChanged.Error():
-		return out.State, standby.ErrChanged
+		return out, standby.ErrChanged
 	case out.Error != "":
-		return out.State, errors.New(out.Error)
+		return out, errors.New(out.Error)
 	}
-	return out.State, nil
+	return out, nil
 }

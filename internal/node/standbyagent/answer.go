@@ -14,6 +14,9 @@ import (
 
 // Answer answers a query that came in by a listener. The caller has checked its permission.
 func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Answer {
+	if q.Kind.OfRestore() {
+		return a.answerRestore(listener, q.Kind, &q.Restore)
+	}
 	if q.Kind != standby.AskStatus && q.Kind != standby.AskOrder {
 		a.hear(q.Pair, q.Term)
 	}
@@ -83,7 +86,7 @@ func address(host string, port int32) string {
 
 func (a *Agent) status(k *known, details bool) *standby.Answer {
 	v, all := a.view(k), new(standby.Answer)
-	if k.state.Role != pair.None {
+	if k.state.Role != pair.None && k.state.Role != pair.Restoring {
 		all = a.gather(k, details)
 	}
 	v.Reports, v.OldBrokers = all.Reports, all.OldBrokers
@@ -91,7 +94,7 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 	if v.Peer != nil {
 		s.Problems = append(s.Problems, all.Problems...)
 	}
-	if details && k.state.Role != pair.Fenced {
+	if details && k.state.Role != pair.Fenced && !k.state.PromotedByRestore() {
 		for _, f := range pair.Receipt.Read(k.image) {
 			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
@@ -162,6 +165,8 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 		fresh.state.Addresses, fresh.state.Brokers = o.Source, nil
 	}
 	switch {
+	case k.state.Role == pair.Restoring:
+		return contact{unreached: errNotAsked}
 	case k.state.Role != pair.None:
 		return a.reach(&fresh, standby.AskReceipt)
 	case o.Verb != standby.Follow:

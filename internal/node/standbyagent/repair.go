@@ -14,11 +14,15 @@ import (
 
 var errNoFeed = errors.New("the standby doesn't copy it now; see highwater standby status")
 
-// HasPartition implements scrub.Primary. A source that doesn't answer may have any partition.
+var errOnlyInBackup = errors.New("the cluster is being restored, and brokers can't read the backup")
+
+// HasPartition implements scrub.Primary. A source that doesn't answer may have any partition. So
+// no records are given up during a restore, which would then finish without them.
 func (a *Agent) HasPartition(id kafka.TopicIDPartition) bool {
 	k := a.snapshot()
 	t := k.image.TopicByID(id.TopicID)
-	if k.state.Role != pair.Standby || t == nil || standby.Local(t.Name) {
+	hasSource := k.state.Role == pair.Standby || k.state.Role == pair.Restoring
+	if !hasSource || t == nil || standby.Local(t.Name) {
 		return false
 	}
 	if !standby.Feeds(k.peer, k.state) {
@@ -31,6 +35,9 @@ func (a *Agent) HasPartition(id kafka.TopicIDPartition) bool {
 // AskLeader implements scrub.Primary.
 func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Response, error) {
 	k := a.snapshot()
+	if k.state.Role == pair.Restoring {
+		return nil, errOnlyInBackup
+	}
 	if !standby.Feeds(k.peer, k.state) {
 		return nil, cmp.Or(k.unreached, errNoFeed)
 	}

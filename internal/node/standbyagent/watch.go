@@ -20,7 +20,7 @@ const staleAfter = 3 * time.Second
 func (a *Agent) Watch() (changed bool) {
 	k := a.snapshot()
 	s, kind := k.state, standby.AskState
-	if s.Role == pair.None {
+	if s.Role == pair.None || s.Role == pair.Restoring {
 		return false
 	}
 	if a.Withheld(&s) {

@@ -118,7 +118,9 @@ func clusterView(query url.Values) (view, error) {
 		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Pair != nil {
 			page.Pair = strings.TrimSpace(x.Pair.Summary() + " " + x.Pair.ToolWarning())
-			if found := x.Pair.Findings(); len(found) > 0 {
+			if found := x.Pair.Findings(); x.Pair.Restore.Point != "" {
+				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
+			} else if len(found) > 0 {
 				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: "highwater standby status has the details."})
 			}
 		}

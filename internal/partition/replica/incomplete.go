@@ -61,7 +61,8 @@ func MustSkipRecovery(image *metadata.Image, id kafka.BrokerID, tp kafka.TopicPa
 func RecoveryConfig(c storage.Config, image *metadata.Image, tp kafka.TopicPartition) storage.Config {
 	if image != nil && image.Topic(tp.Topic) != nil {
 		p, _ := image.Topic(tp.Topic).Partition(tp.Partition)
-		c.OnlyReplica = len(p.Replicas) == 1
+		// A restore sends a lost end again, but would never fill a gap.
+		c.OnlyReplica = len(p.Replicas) == 1 && pair.Of(image).Role != pair.Restoring
 	}
 	return c
 }
@@ -79,8 +80,8 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		return
 	}
 	// The missing segments of a tiered log may be uploaded, and a standby's are on its primary. A
-	// repair fetches them or gives them up.
-	elsewhere := log.Tier().On() || s.pairing.Load().Role == pair.Standby
+	// repair fetches them or gives them up. A restore must not finish without them.
+	elsewhere := log.Tier().On() || s.pairing.Load().Role == pair.Standby || s.pairing.Load().Role == pair.Restoring
 	if log.EndOffset() > 0 && (!elsewhere || log.Health().MissingEnd() > 0) { // noteMissing has the others
 		s.opts.Note("the only replica lacks records, and goes on without them", r.partition,
 			errors.New("to get them back, stop the node and restore the files from a backup; a missing end can only be restored before the next write"))

@@ -56,7 +56,7 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 		pair.Cut.Decode(image, &next.cut)
 	}
 	switch {
-	case next.Role == pair.Standby:
+	case next.Role == pair.Standby, next.Role == pair.Restoring:
 		next.mode = copying
 	case next.Role == pair.Promoting && !next.Cutting():
 		next.mode = promoting
@@ -162,7 +162,7 @@ func (ro *role) endOfEpoch(log *storage.Log, asked kafka.LeaderEpoch) (kafka.Lea
 // source's log start. A fenced cluster may have the only copy of some records.
 func HoldForPair(c storage.Config, role pair.Role) storage.Config {
 	c.HasStandby = role == pair.Primary || role == pair.Frozen
-	c.HoldCleaner = role == pair.Standby || role == pair.Promoting
+	c.HoldCleaner = role == pair.Standby || role == pair.Promoting || role == pair.Restoring
 	if !role.Serves() {
 		c.RetentionTime, c.RetentionBytes = -1, -1
 	}

@@ -1,0 +1,201 @@
+package standby
+
+// A restore from a backup takes these steps. The tool orders each, and may repeat any:
+//
+//  1. The empty cluster takes the role pair.Restoring, for one point. It serves no clients.
+//  2. It gets the hold on deletions, and the point's ACLs, users, configs and topics.
+//  3. The tool sends the batches to the leaders.
+//  4. All brokers sync their logs. If each ISR has exactly the point's offsets, one command adds the
+//     quotas, and does what a promotion does. It needs no cut, because the point has had one.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// StartOverAdvice is the way out of a restore that can't be finished.
+const StartOverAdvice = "To restore another point, stop this cluster's nodes, erase their log directories, and format them again."
+
+const unfinishedAdvice = "The cluster serves no clients until highwater backup restore has finished. If that command has ended, repeat it."
+
+// DescribeRestore says in a sentence which point a cluster is or was restored to.
+func DescribeRestore(r pair.Restore) string {
+	verb := "is being"
+	if r.Finished != 0 {
+		verb = "was"
+	}
+	return fmt.Sprintf("This cluster %s restored to point %s of cluster %s.", verb, r.Point, r.Cluster)
+}
+
+// RestoreView is what a broker knows when it decides on a RestoreOrder.
+type RestoreView struct {
+	*View
+	Operator Login
+	Surveys  []Survey // of the unfenced brokers
+	// Synced has their answers to RestoreSync. Only FinishRestore needs them.
+	Synced map[kafka.BrokerID][]ReplicaLog
+}
+
+// RestoreDecision is the result of a RestoreOrder.
+type RestoreDecision struct {
+	Plan    // its Risks are all about wider access
+	Command *Command
+	Waiting string // as in a RestoreAnswer
+}
+
+type restorer struct {
+	*RestoreView
+	RestoreDecision
+	order   *RestoreOrder
+	catalog *Catalog // the order's, as this cluster gets it
+}
+
+// DecideRestore returns the plan of a restore, and the next command for an order.
+func DecideRestore(v *RestoreView, o *RestoreOrder) RestoreDecision {
+	r := &restorer{RestoreView: v, order: o}
+	finished := v.State.Restore.Point == o.Point.Point && v.State.Restore.Finished != 0
+	if finished && v.State.Version != o.Version {
+		return r.RestoreDecision // the order was repeated, or a second tool was faster
+	}
+	r.plan()
+	refused := r.Obstacles != nil || r.Risks != nil && !o.AllowWiderAccess
+	switch {
+	case refused, o.Verb == PlanRestore:
+	case o.Verb != PrepareRestore && o.Verb != FinishRestore:
+		add(&r.Obstacles, "This release doesn't know the step %q.", o.Verb)
+	case v.State.Role != pair.Restoring:
+		r.begin()
+	case !Diff(v.Image, v.State, r.withoutQuotas()).Empty():
+		r.Command = &Command{State: new(v.State), Catalog: r.withoutQuotas(), Factor: o.Factor}
+		r.Waiting = "the topics are being created"
+	case o.Verb == FinishRestore:
+		r.finish()
+	}
+	return r.RestoreDecision
+}
+
+func (r *restorer) begin() {
+	if r.State.Version != r.order.Version {
+		add(&r.Obstacles, "The cluster's role has changed since the plan was shown.")
+		return
+	}
+	s := pair.State{Version: r.State.Version, Role: pair.Restoring, Restore: r.order.Point}
+	s.Restore.Finished, s.OwnUsers = 0, r.ownUsers()
+	r.Command = &Command{State: &s, Receipt: []pair.Fork{}, Cut: &Cutting{}, Why: "restore by " + r.Operator.Principal}
+	r.Waiting = "the restore begins"
+}
+
+func (r *restorer) withoutQuotas() *Catalog {
+	c := *r.catalog
+	c.Quotas = nil
+	return &c
+}
+
+// diffForRestore is Diff for a cluster that is being restored. It removes nothing, because the
+// cluster's nodes and operators may need their own ACLs, users and configs.
+func diffForRestore(img *metadata.Image, s pair.State, c *Catalog) *Changes {
+	d, topics := new(Changes), map[string]bool{}
+	for _, t := range c.Topics {
+		topics[t.Name] = true
+		d.topic(img.Topic(t.Name), t)
+	}
+	d.setFlag(img, ClusterDefaults, holdKey, true)
+	d.configs(img, c, topics)
+	d.acls(img, s, c)
+	d.users(img, s, c)
+	d.quotas(img, c)
+	d.Records = slices.DeleteFunc(d.Records, removes)
+	return d
+}
+
+func removes(r schema.Record) bool {
+	switch r := r.(type) {
+	case *schema.ConfigRecord:
+		return r.Value == nil
+	case *schema.ClientQuotaRecord:
+		return r.Remove
+	case *schema.RemoveAccessControlEntryRecord, *schema.RemoveUserScramCredentialRecord:
+		return true
+	}
+	return false
+}
+
+// MaxRestoredProducer limits the producer IDs that a restore stays above. A client can make one up.
+const MaxRestoredProducer = 1 << 62
+
+// finish is step 4.
+func (r *restorer) finish() {
+	receipt, unfinished := r.compareLogs()
+	if len(unfinished) > 0 {
+		why := slices.Min(slices.Collect(maps.Keys(unfinished)))
+		r.Waiting = fmt.Sprintf("%s: %s", why, few(unfinished[why]))
+		return
+	}
+	s, now := r.State, r.Now.UnixMilli()
+	s.Role, s.Restore.Finished, s.OwnUsers = pair.None, now, nil
+	s.FirstProducer = baseAbove(max(min(r.catalog.NextProducer, MaxRestoredProducer), r.Image.NextProducerID()))
+	s.Promotion = pair.Promotion{Time: now, Producer: s.FirstProducer}
+	r.Command = &Command{
+		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &Catalog{Quotas: r.catalog.Quotas},
+		Why: "the restore is complete",
+	}
+}
+
+// replicaLogs has the logs of one partition by broker.
+type replicaLogs map[kafka.BrokerID]ReplicaLog
+
+// compareLogs returns the ends of the logs, and the names of the unfinished ones by the reason.
+func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]string) {
+	goals, logs := map[kafka.TopicIDPartition]Extent{}, map[kafka.TopicIDPartition]replicaLogs{}
+	for _, goal := range r.order.Goals {
+		goals[goal.TopicIDPartition], logs[goal.TopicIDPartition] = goal, replicaLogs{}
+	}
+	for broker, all := range r.Synced { // in any order
+		for _, l := range all {
+			if replicas := logs[l.TopicIDPartition]; replicas != nil {
+				replicas[broker] = l
+			}
+		}
+	}
+	unfinished = map[string][]string{}
+	for t := range r.Image.Topics() {
+		if Local(t.Name) {
+			continue
+		}
+		for n, p := range t.Partitions() {
+			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
+			if why := logs[id].whyUnfinished(&p, goals[id]); why != "" {
+				unfinished[why] = append(unfinished[why], Name(r.Image, id))
+			}
+			leader := logs[id][p.Leader]
+			ends = append(ends, pair.Fork{TopicIDPartition: id, End: leader.End, SourceEnd: leader.End, LastEpoch: leader.LastEpoch})
+		}
+	}
+	return ends, unfinished
+}
+
+// whyUnfinished returns "" if no clean election can take a part of the goal away.
+func (logs replicaLogs) whyUnfinished(p *metadata.Partition, goal Extent) string {
+	leader, answered := logs[p.Leader]
+	if !answered || leader.Epoch != p.LeaderEpoch {
+		return "no leader answers for"
+	}
+	for _, id := range p.ISR {
+		switch l := logs[id]; {
+		case l.Damaged:
+			return fmt.Sprintf("broker %d has damaged records; if no other replica repairs them, stop it, and remove its directories of", id)
+		case l.Extent != goal:
+			return fmt.Sprintf("broker %d doesn't have the point's offsets in", id)
+		}
+	}
+	if !leader.Settled {
+		return "too few replicas are in sync for"
+	}
+	return ""
+}

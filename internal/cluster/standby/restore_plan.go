@@ -1,0 +1,183 @@
+package standby
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// SurveyOf returns a broker's survey, without its logins. static is its file.
+func SurveyOf(id kafka.BrokerID, img *metadata.Image, static map[string]string) Survey {
+	return Survey{Broker: id, Defaults: defaultsOf(img, static), SuperUsers: Settings(static).superUsers()}
+}
+
+// CheckEmpty returns an error if a cluster has topics.
+func CheckEmpty(img *metadata.Image) error {
+	var names []string
+	for t := range img.Topics() {
+		if !Local(t.Name) {
+			names = append(names, t.Name)
+		}
+	}
+	if names != nil {
+		return fmt.Errorf("this cluster has topics: %s", few(names))
+	}
+	return nil
+}
+
+// plan sets the catalog and the Plan.
+func (r *restorer) plan() {
+	switch s := r.State; {
+	case s.Role == pair.None:
+		r.checkTarget()
+	case s.Role != pair.Restoring:
+		add(&r.Obstacles, "This cluster is part of a pair, as %s. Restore into a new cluster.", s.Role)
+	case s.Restore.Point != r.order.Point.Point:
+		add(&r.Obstacles, "%s To continue, repeat the command with that store, and without --at and --point. %s", DescribeRestore(s.Restore), StartOverAdvice)
+	}
+	r.checkCatalog()
+	r.adaptCatalog()
+	r.checkLogins()
+	r.checkAccess()
+	r.noteDifferences()
+}
+
+func (r *restorer) checkTarget() {
+	img, c := r.Image, &r.order.Catalog
+	if err := CheckEmpty(img); err != nil {
+		add(&r.Obstacles, "A restore needs an empty cluster, but %v. Format a new cluster, and keep clients away from it. To restore one topic here, use --topic.", err)
+		return // the advice below would harm a cluster that is in use
+	}
+	if r.Cluster == r.order.Point.Cluster {
+		add(&r.Obstacles, "This cluster has the original's cluster id %s, so the original's nodes and backups couldn't tell the two apart. Format a new cluster with another id.", r.Cluster)
+	}
+	if slices.ContainsFunc(c.Topics, func(t Topic) bool { return kept.Has(img, t.ID) }) {
+		add(&r.Obstacles, "This cluster keeps deleted topics of the point for highwater undelete. Restore into a new cluster.")
+	}
+	if err := CheckNodes(img); err != nil {
+		add(&r.Obstacles, "In this cluster, %v. Run this release on all nodes.", err)
+	}
+	for b := range img.Brokers() {
+		if b.Fenced {
+			add(&r.Obstacles, "Broker %d is not running. Start it, or unregister it with kafka-cluster.sh.", b.ID)
+		}
+	}
+	if brokers := len(slices.Collect(img.Brokers())); r.order.Factor > brokers {
+		add(&r.Obstacles, "--replication-factor is %d, but the number of brokers is %d.", r.order.Factor, brokers)
+	}
+	for _, name := range clientFeatures {
+		if level := c.Features[name]; level > img.FeatureLevel(name) {
+			add(&r.Obstacles, "The point has a higher %s. Run kafka-features.sh upgrade --feature %s=%d here.", name, name, level)
+		}
+	}
+	if len(r.ownUsers()) > maxOwn {
+		add(&r.Obstacles, "This cluster has more than %d of the point's SCRAM users. Keep only those that its nodes and operators need.", maxOwn)
+	}
+}
+
+// checkCatalog refuses topics that no cluster can have had.
+func (r *restorer) checkCatalog() {
+	if id := r.order.Point.Point; id == "" {
+		add(&r.Obstacles, "The point has no ID.")
+	}
+	ids, names := map[kafka.TopicID]bool{}, map[string]bool{}
+	for _, t := range r.order.Catalog.Topics {
+		repeated := ids[t.ID] || names[t.Name]
+		badEpoch := slices.ContainsFunc(t.Leaders, func(l Leader) bool { return l.Epoch > math.MaxInt32-3*promotionStep })
+		if repeated || badEpoch || t.ID.IsZero() || len(t.Leaders) == 0 || Local(t.Name) {
+			add(&r.Obstacles, "The point's description of topic %q is not valid.", t.Name)
+		}
+		ids[t.ID], names[t.Name] = true, true
+	}
+}
+
+// adaptCatalog adds the configs without which this cluster would treat the records differently.
+func (r *restorer) adaptCatalog() {
+	r.catalog = new(r.order.Catalog)
+	r.catalog.Configs = slices.Clone(r.catalog.Configs)
+	for _, t := range r.catalog.Topics {
+		if t.Name == kafka.ConsumerOffsetsTopic || t.Name == kafka.TransactionStateTopic {
+			r.catalog.addConfig(topicResource(t.Name), "cleanup.policy", "compact")
+		}
+	}
+	var added []string
+	source := defaults(r.catalog.Defaults).forLogs()
+	for _, key := range slices.Sorted(maps.Keys(source)) {
+		differs := slices.ContainsFunc(r.Surveys, func(s Survey) bool { return defaults(s.Defaults).forLogs()[key] != source[key] })
+		if differs && r.catalog.addConfig(ClusterDefaults, key, source[key]) {
+			added = append(added, key+"="+source[key])
+		}
+	}
+	if added != nil {
+		add(&r.Notes, "This cluster's defaults for topics differ from the original's. It gets these cluster-wide configs, which override its files: %s.", strings.Join(added, ", "))
+	}
+	if source[policyKey] == "" {
+		add(&r.Notes, "The point lacks the original's defaults, so this cluster's apply. Check cleanup.policy and retention.ms of each topic before you confirm the retention.")
+	}
+}
+
+// forLogs returns the known defaults that topics inherit, as cluster-wide configs.
+func (d defaults) forLogs() map[string]string {
+	out := map[string]string{}
+	for _, key := range []string{policyKey, defaultTombstones, "log.message.timestamp.type", "log.retention.bytes", "message.max.bytes"} {
+		if d[key] != "" {
+			out[key] = d[key]
+		}
+	}
+	if ms := math.Round(d.retention() * 1000); ms >= math.MaxInt64 {
+		out["log.retention.ms"] = "-1"
+	} else if ms > 0 {
+		out["log.retention.ms"] = strconv.FormatInt(int64(ms), 10)
+	}
+	return out
+}
+
+// addConfig reports whether the catalog has lacked the key. It changes no existing Entries.
+func (c *Catalog) addConfig(to metadata.Resource, key, value string) bool {
+	i := slices.IndexFunc(c.Configs, func(of metadata.Config) bool { return of.Resource == to })
+	if i < 0 {
+		i, c.Configs = len(c.Configs), append(c.Configs, metadata.Config{Resource: to})
+	}
+	of := &c.Configs[i]
+	if slices.ContainsFunc(of.Entries, func(e metadata.ConfigEntry) bool { return e.Name == key }) {
+		return false
+	}
+	of.Entries = append(slices.Clone(of.Entries), metadata.ConfigEntry{Name: key, Value: value})
+	slices.SortFunc(of.Entries, func(a, b metadata.ConfigEntry) int { return strings.Compare(a.Name, b.Name) })
+	return true
+}
+
+// noteDifferences names what the restored cluster won't have like the original.
+func (r *restorer) noteDifferences() {
+	c, brokers := r.catalog, len(slices.Collect(r.Image.Brokers()))
+	var fewer []string
+	for _, t := range c.Topics {
+		if t.Factor > brokers && r.order.Factor == 0 {
+			fewer = append(fewer, t.Name)
+		}
+	}
+	if fewer != nil {
+		add(&r.Notes, "These topics get fewer replicas than they had, one on each broker: %s.", few(fewer))
+	}
+	if names := c.tiered(); names != nil {
+		add(&r.Notes, "These tiered topics become local ones, with all their records on the brokers' disks: %s.", few(names))
+	}
+	if names := r.ownUsers(); names != nil {
+		add(&r.Notes, "These SCRAM users keep the passwords that they have in this cluster: %s.", few(names))
+	}
+	own := defaultsOf(r.Image, r.Static)
+	for _, key := range []string{"min.insync.replicas", "offsets.retention.minutes"} {
+		if value := c.Defaults[key]; value != "" && value != own[key] {
+			add(&r.Notes, "%s was %s in the original, but is %s here.", key, value, own[key])
+		}
+	}
+	r.Notes = append(r.Notes, differentSettings(r.View, c)...)
+}

@@ -1,0 +1,132 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// The values are guesses.
+const (
+	queryTimeout  = 15 * time.Second
+	appendTimeout = time.Minute
+	stepTimeout   = time.Minute
+	shortestPause = 5 * time.Millisecond
+	longestPause  = 2 * time.Second
+	// explainAfter is how long an obstacle lasts before the operator hears of it.
+	explainAfter = 10 * time.Second
+	// Before the plan, a mistake is more likely than a fault. Later a broker may be restarting.
+	planPatience = 15 * time.Second
+	patience     = 10 * time.Minute
+)
+
+// Options says how to reach the cluster that is restored.
+type Options struct {
+	Network   backup.Network
+	Runtime   backup.Runtime
+	Bootstrap []string
+	// Waiting is called now and then while an obstacle lasts. It may be nil.
+	Waiting func(why error)
+}
+
+// Target is the cluster that is restored. Its fields are as of the last answer.
+type Target struct {
+	Cluster string
+	State   pair.State
+	Empty   bool
+	Holds   bool             // retention and compaction are off
+	Brokers []standby.Broker // those that run
+
+	o       Options
+	address string    // of the broker that has given that answer
+	moved   time.Time // when there was last progress
+}
+
+// Connect asks a cluster for its state.
+func Connect(ctx context.Context, o Options) (*Target, error) {
+	t := &Target{o: o}
+	return t, t.retry(ctx, planPatience, t.refresh)
+}
+
+// refresh takes the state from the first broker that has the current one.
+func (t *Target) refresh() error {
+	var addresses []string
+	if t.address != "" {
+		addresses = append(addresses, t.address)
+	}
+	for _, b := range t.Brokers {
+		addresses = append(addresses, b.Address)
+	}
+	addresses = append(addresses, t.o.Bootstrap...)
+	failure := errors.New("the cluster has no address")
+	for i, address := range addresses {
+		if slices.Index(addresses, address) < i {
+			continue
+		}
+		a, err := t.ask(address, standby.RestoreState, standby.RestoreQuery{}, queryTimeout)
+		if err == nil {
+			t.Cluster, t.State, t.Brokers, t.address = a.Cluster, a.State, a.Brokers, address
+			t.Empty, t.Holds = a.Restore.Empty, a.Restore.Holds
+			return nil
+		}
+		if !isFinal(failure) {
+			failure = err
+		}
+	}
+	return failure
+}
+
+func (t *Target) ask(address string, kind standby.Kind, q standby.RestoreQuery, timeout time.Duration) (*standby.Answer, error) {
+	q.Target = t.Cluster
+	a, err := standby.RestoreAnswerOf(t.o.Network.Request(address, standby.Query{Kind: kind, Restore: q}.Request(), timeout))
+	if err != nil {
+		return nil, fmt.Errorf("the broker at %s: %w", address, err)
+	}
+	return a, nil
+}
+
+// askAll returns an answer or an error for each of the Brokers.
+func (t *Target) askAll(kind standby.Kind, point string) ([]*standby.Answer, []error) {
+	n := len(t.Brokers)
+	answers, errs := make([]*standby.Answer, n), make([]error, n)
+	backup.Each(t.o.Runtime, n, n, func(i int) {
+		answers[i], errs[i] = t.ask(t.Brokers[i].Address, kind, standby.RestoreQuery{Point: point}, queryTimeout)
+	})
+	return answers, errs
+}
+
+// final is an error that waiting doesn't end.
+type final struct{ error }
+
+func (f final) Unwrap() error { return f.error }
+
+func isFinal(err error) bool {
+	return errors.As(err, new(final)) || errors.Is(err, standby.ErrDenied) || strings.HasSuffix(err.Error(), standby.ErrCannotRestore.Error())
+}
+
+// retry repeats attempt until it succeeds, or until there was no progress for a time.
+func (t *Target) retry(ctx context.Context, limit time.Duration, attempt func() error) error {
+	rt := t.o.Runtime
+	t.moved = rt.Now()
+	var explained time.Time
+	for ctx.Err() == nil {
+		err := attempt()
+		stalled := rt.Now().Sub(t.moved)
+		if err == nil || isFinal(err) || stalled >= limit {
+			return err
+		}
+		if t.o.Waiting != nil && stalled >= explainAfter && rt.Now().Sub(explained) >= time.Minute {
+			explained = rt.Now()
+			t.o.Waiting(err)
+		}
+		rt.Sleep(min(shortestPause+stalled/4, longestPause))
+	}
+	return ctx.Err()
+}
