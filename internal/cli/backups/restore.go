@@ -70,8 +70,7 @@ func restoreCommand(c *command) error {
 	if r.topic != "" {
 		return restoreTopic(r)
 	}
-
-	return errors.New("this version can't restore a cluster") // restoreCluster(r)
+	return restoreCluster(r)
 }
 
 func (r *restoring) readOptions() error {

@@ -1,0 +1,144 @@
+package backups
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/restore"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/metadata/pair"
+)
+
+// clusterRestore is the restore of a whole point into an empty cluster.
+type clusterRestore struct {
+	*restoring
+	target   *restore.Target
+	contents *archive.Contents
+}
+
+func restoreCluster(r *restoring) (err error) {
+	c := &clusterRestore{restoring: r}
+	c.target, err = restore.Connect(r.ctx, restore.Options{Network: r.newNetwork(""), Runtime: r.runtime, Bootstrap: r.bootstrap, Waiting: c.printWaiting})
+	if err != nil {
+		return err
+	}
+	earlier := c.target.State.Restore
+	meansEarlier := earlier.Point == r.point.ID || !r.chosen && earlier.Cluster == r.point.Cluster
+	if meansEarlier && earlier.Finished != 0 && !c.target.Empty {
+		r.Env.Printf("%s That restore is done, so nothing was changed.\n", standby.DescribeRestore(earlier))
+		c.printNextSteps()
+		return nil
+	}
+	if meansEarlier && c.hasBegun() && earlier.Point != r.point.ID {
+		err = c.loadBegunPoint()
+	}
+	if err == nil {
+		err = c.run()
+	}
+	if archive.IsLoss(err) && c.hasBegun() {
+		r.resume = "The cluster serves no clients. If the store can get that object back, repeat the command then. " + standby.StartOverAdvice
+	}
+	return err
+}
+
+func (c *clusterRestore) hasBegun() bool { return c.target.State.Role == pair.Restoring }
+
+// loadBegunPoint replaces the newest point with the one that the cluster has a part of.
+func (c *clusterRestore) loadBegunPoint() error {
+	id := c.target.State.Restore.Point
+	points, err := c.store.Points(c.ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(points, func(p archive.Listed) bool { return p.ID == id }) {
+		return c.refuse(fmt.Sprintf("%s This store doesn't have that point, so it has expired or is in another store.", standby.DescribeRestore(c.target.State.Restore)), standby.StartOverAdvice)
+	}
+	if c.point, err = c.store.Point(c.ctx, id); err != nil {
+		return err
+	}
+	c.Env.Println("The restore of an earlier point has begun, so this command continues that one instead:")
+	c.printPoint(&c.point.Summary)
+	return nil
+}
+
+func (c *clusterRestore) refuse(obstacles ...string) error {
+	c.section("It is not possible to restore into cluster "+c.target.Cluster+":", obstacles)
+	return tool.Exit(1)
+}
+
+func (c *clusterRestore) run() error {
+	job, err := restore.New(c.target, c.point, restore.Choices{
+		AllowWiderAccess: c.allowWiderAccess, ReplicationFactor: int(c.replicationFactor), BytesPerSecond: c.bytesPerSecond,
+	})
+	if err != nil {
+		return err
+	}
+	plan, err := job.Plan(c.ctx)
+	if err != nil {
+		return err
+	}
+	if plan.Obstacles != nil {
+		return c.refuse(plan.Obstacles...)
+	}
+	if c.contents, err = c.store.Contents(c.ctx, c.point, nil); err != nil {
+		return err
+	}
+	c.printPlan(plan)
+	if plan.Risks != nil && !c.allowWiderAccess {
+		c.Env.Println("Refused. Remove the cause, or accept it with --allow-wider-access.")
+		return tool.Exit(1)
+	}
+	if err := c.confirm(); err != nil {
+		return err
+	}
+	c.resume = "Repeat the command to continue. Once a restore has begun, the cluster serves no clients until it has finished."
+	var sent int64
+	job.Sent = func(bytes int64) {
+		sent += bytes
+		c.progress("sent %s; the cluster has %d%% of the offsets", clusterview.SizeText(sent), job.Percent())
+	}
+	if err := job.Run(c.ctx, c.contents.Read); err != nil {
+		return err
+	}
+	c.Env.Printf("The restore is done. Cluster %s serves clients.\n", c.target.Cluster)
+	c.printNextSteps()
+	return nil
+}
+
+func (c *clusterRestore) printPlan(plan *standby.Plan) {
+	catalog, first := &c.point.Catalog, "Close the cluster to clients."
+	if c.hasBegun() {
+		first = "Continue the restore that has begun. The cluster keeps what it has."
+	}
+	c.section(fmt.Sprintf("Plan for cluster %s, which has %s:", c.target.Cluster, tool.Many(len(c.target.Brokers), "broker")), []string{
+		first,
+		fmt.Sprintf("Create the topics with their configs, and %s, %s and %s.",
+			tool.Many(len(catalog.ACLs), "ACL"), tool.Many(len(catalog.Quotas), "quota"), tool.Many(len(catalog.Users), "SCRAM credential")),
+		fmt.Sprintf("Copy %s of records, at their original offsets.", clusterview.SizeText(c.contents.Bytes)),
+		"Open the cluster. Retention and compaction stay off until you confirm them.",
+	})
+	c.section("Notes:", plan.Notes)
+	c.section("The point lacks these secrets. Set them again after the restore:", c.point.Secrets)
+	c.section("Topics that ACLs had closed may be open after the restore:", plan.Risks)
+}
+
+func (c *clusterRestore) printWaiting(why error) {
+	c.Env.Printf("  waiting: %s\n", tool.Printable(why.Error()))
+	c.Env.Flush()
+}
+
+func (c *clusterRestore) printNextSteps() {
+	if !c.target.Holds {
+		return
+	}
+	connect := "--bootstrap-server " + strings.Join(c.bootstrap, ",")
+	if c.Has(c.brokers.config) {
+		connect += " --command-config " + c.text(c.brokers.config)
+	}
+	c.Env.Println("Retention and compaction are off, so that old records don't expire at once. Check the topics' retention, and confirm it before the disks fill up:")
+	c.Env.Printf("  highwater configs %s --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions\n", connect)
+}
