@@ -19,7 +19,7 @@ const (
 	notAllGroups   = "The offsets of groups that the login can't see are missing. It needs Describe on the cluster to list all groups."
 	noOffsets      = "The offsets of these groups are missing. The login needs Describe on them."
 	noShareOffsets = "The offsets of these share groups are missing. The login needs Read on the internal topics."
-	noCoordinator  = "The offsets of the groups on these brokers are missing, because the brokers can't be reached."
+	noCoordinator  = "These coordinators can't be reached, so the offsets of their groups are missing."
 )
 
 // Offsets returns what the groups have committed in these topics, sorted. It is for a login that
@@ -35,7 +35,7 @@ func (s Source) Offsets(topics []standby.Topic) ([]backup.GroupOffset, []backup.
 	for i, b := range s.Brokers {
 		r := s.reader(b)
 		if i == 0 {
-			p.checkCoverage(describeCluster(r), s.Brokers)
+			p.checkCoverage(r, s.Brokers)
 		}
 		err := p.broker(r)
 		if err = cmp.Or(r.Err, err); err != nil {
@@ -58,13 +58,23 @@ type polling struct {
 }
 
 // checkCoverage adds a lack if the lists of these brokers may not have all groups.
-func (p *polling) checkCoverage(c *kmsg.DescribeClusterResponse, reached []standby.Broker) {
+func (p *polling) checkCoverage(first *describe.Reader, reached []standby.Broker) {
+	c := describeCluster(first)
 	if !may(c, kmsg.ACLOperationDescribe) {
 		p.lacks.add(backup.Denied, notAllGroups)
 	}
 	for _, b := range c.Brokers {
 		if !slices.ContainsFunc(reached, func(r standby.Broker) bool { return r.ID == kafka.BrokerID(b.NodeID) }) {
 			p.lacks.add(backup.Behind, noCoordinator, fmt.Sprint("broker ", b.NodeID))
+		}
+	}
+	// No broker lists the groups of an offline partition. Only a login with Describe can see that.
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.ConsumerOffsetsTopic)}}}
+	for _, t := range describe.Call[*kmsg.MetadataResponse](first, req).Topics {
+		for _, x := range t.Partitions {
+			if x.Leader < 0 {
+				p.lacks.add(backup.Behind, noCoordinator, fmt.Sprint(kafka.ConsumerOffsetsTopic, "-", x.Partition))
+			}
 		}
 	}
 }

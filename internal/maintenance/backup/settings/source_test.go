@@ -121,6 +121,17 @@ func (f *failing) Request(address string, req kmsg.Request, timeout time.Duratio
 	return f.Network.Request(address, req, timeout)
 }
 
+// leaderless shows every partition as offline.
+type leaderless struct{ backup.Network }
+
+func (l leaderless) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	resp, err := l.Network.Request(address, req, timeout)
+	if m, ok := resp.(*kmsg.MetadataResponse); ok {
+		m.Topics[0].Partitions[0].Leader = -1
+	}
+	return resp, err
+}
+
 func TestSource(t *testing.T) {
 	c, topics := startSource(t)
 	state := Policy{Compacts: true, RetentionMs: 3_600_000, RetentionBytes: 7_000_000, DeleteRetentionMs: 86_400_000}
@@ -173,6 +184,12 @@ func TestSource(t *testing.T) {
 		f("root", topics[1:], nil)
 		f("most", topics, nil, denied(noOffsets, "billing"))
 		f("few", topics, nil, denied(notAllGroups))
+	})
+	t.Run("offline coordinator", func(t *testing.T) {
+		root := login(t, c, "root")
+		_, lacks, err := Source{leaderless{root.Network}, root.Brokers}.Offsets(topics)
+		must(t, err)
+		equal(t, lacks, []backup.Lack{{Kind: backup.Behind, Text: noCoordinator, Names: []string{"__consumer_offsets-0"}}})
 	})
 	t.Run("each lost request is an error", func(t *testing.T) {
 		root := login(t, c, "root")
