@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -118,10 +117,7 @@ func (t *target) describe(topic string) (_ *kmsg.MetadataResponseTopic, err erro
 func (t *target) setBrokers(m *kmsg.MetadataResponse) {
 	t.cluster, t.brokers = describe.Text(m.ClusterID), map[int32]string{}
 	for i, b := range m.Brokers {
-		if strings.Contains(b.Host, ":") {
-			b.Host = "[" + b.Host + "]"
-		}
-		t.brokers[b.NodeID] = fmt.Sprintf("%s:%d", b.Host, b.Port)
+		t.brokers[b.NodeID] = describe.Address(b.Host, b.Port)
 		if i == 0 || b.NodeID == m.ControllerID {
 			t.controller = standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: t.brokers[b.NodeID]}
 		}
