@@ -159,8 +159,8 @@ func (p *Plan) Run(ctx context.Context, progress func(records int64)) error {
 		}
 		return w.flush(ctx, progress)
 	})
-	if err == nil && w.records != p.Records {
-		return fmt.Errorf("the store gave %d records at first, and now %d", p.Records, w.records)
+	if records, _ := w.acknowledged(); err == nil && records != p.Records {
+		return fmt.Errorf("the store gave %d records at first, and now %d", p.Records, records)
 	}
 	return err
 }

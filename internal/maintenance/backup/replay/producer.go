@@ -35,7 +35,6 @@ type producer struct {
 	builder    record.Builder
 
 	knowsLeaders bool
-	records      int64 // acknowledged
 }
 
 // partition is a partition of the new topic.
@@ -46,6 +45,7 @@ type partition struct {
 	queued kafka.Offset   // the offset after the queue
 	next   kafka.Offset   // the offset of queue[0]
 	sent   bool           // queue[0] may have arrived
+	bytes  int64          // acknowledged
 }
 
 // maxRequestBytes is well below the default of socket.request.max.bytes.
@@ -128,17 +128,31 @@ func (w *producer) enqueue(p *partition) error {
 
 // flush returns when all queues are empty.
 func (w *producer) flush(ctx context.Context, progress func(records int64)) error {
+	o := &w.plan.o
 	for slices.ContainsFunc(w.partitions, func(p partition) bool { return len(p.queue) > 0 }) {
-		if err := cmp.Or(w.plan.target.retry(ctx, w.round), ctx.Err()); err != nil {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-		w.records = 0
-		for _, p := range w.partitions {
-			w.records += p.next
+		began := o.Runtime.Now()
+		_, before := w.acknowledged()
+		if err := w.plan.target.retry(ctx, w.round); err != nil {
+			return err
 		}
-		progress(w.records)
+		records, bytes := w.acknowledged()
+		progress(records)
+		if o.BytesPerSecond > 0 {
+			due := began.Add(time.Duration(bytes-before) * time.Second / time.Duration(o.BytesPerSecond))
+			o.Runtime.Sleep(max(0, due.Sub(o.Runtime.Now())))
+		}
 	}
 	return nil
+}
+
+func (w *producer) acknowledged() (records, bytes int64) {
+	for _, p := range w.partitions {
+		records, bytes = records+p.next, bytes+p.bytes
+	}
+	return records, bytes
 }
 
 // round sends one request to each leader that has batches waiting.
@@ -148,20 +162,16 @@ func (w *producer) round() error {
 			return err
 		}
 	}
-	led, sizes, total := map[string][]*partition{}, map[string]int{}, 0
+	led, sizes := map[string][]*partition{}, map[string]int{}
 	for i := range w.partitions {
 		if p := &w.partitions[i]; len(p.queue) > 0 && sizes[p.leader] < maxRequestBytes {
 			led[p.leader] = append(led[p.leader], p)
 			sizes[p.leader] += len(p.queue[0])
-			total += len(p.queue[0])
 		}
 	}
 	rt, leaders := w.plan.o.Runtime, slices.Sorted(maps.Keys(led))
-	began, errs := rt.Now(), make([]error, len(leaders))
+	errs := make([]error, len(leaders))
 	backup.Each(rt, len(leaders), len(leaders), func(i int) { errs[i] = w.send(leaders[i], led[leaders[i]]) })
-	if rate := w.plan.o.BytesPerSecond; rate > 0 {
-		rt.Sleep(max(0, time.Duration(total)*time.Second/time.Duration(rate)-rt.Now().Sub(began)))
-	}
 	err := worst(errs)
 	w.knowsLeaders = err == nil
 	return err
@@ -248,6 +258,7 @@ func (w *producer) acknowledge(p *partition, result *kmsg.ProduceResponseTopicPa
 
 func (p *partition) advance() {
 	p.next += int64(p.queue[0].Count())
+	p.bytes += int64(len(p.queue[0]))
 	p.queue, p.sent = slices.Delete(p.queue, 0, 1), false
 }
 
