@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -132,6 +132,10 @@ tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS,
 standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, 50,000 partitions, Kafka as the source, and the lag; an hour
 	$(long) ./internal/sim -run 'TestStandby$$|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
+
+backup: ## backups: the simulator, ten restored points of each of four banks, and Kafka 3.9 and 4.4 as the source
+	$(long) ./internal/sim -run 'TestBackup$$|TestRestoreCluster$$' -first $(SEED) -seeds 5000
+	$(long) ./test/backup -parallel 2 -points 10
 
 together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
