@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
@@ -28,13 +27,13 @@ var bankPoints = flag.Int("points", 1, "how many points of each source TestBank 
 func TestBank(t *testing.T) {
 	t.Parallel()
 	for _, software := range []peer.Software{peer.Highwater, peer.Kafka} {
-		for _, protocol := range []string{"transaction.version=2", "transaction.version=1"} {
-			t.Run(fmt.Sprint(software, "-", protocol), func(t *testing.T) {
-				if testing.Short() && (software != peer.Highwater || protocol != "transaction.version=2") {
+		for _, protocol := range []string{"2", "1"} {
+			t.Run(fmt.Sprint(software, "-v", protocol), func(t *testing.T) {
+				if testing.Short() && (software != peer.Highwater || protocol != "2") {
 					t.Skip("make backup runs it")
 				}
 				store := newStore(t)
-				for _, point := range backUpBank(t, store, peer.Options{Software: software, FormatArgs: []string{"--feature", protocol}}) {
+				for _, point := range backUpBank(t, store, peer.Options{Software: software, FormatArgs: []string{"--feature", "transaction.version=" + protocol}}) {
 					t.Run("point", func(t *testing.T) {
 						t.Parallel()
 						restoreBank(t, store, point)
@@ -91,10 +90,9 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 
 	s.feedTransfers("new")()
 	transfers = s.values("transfers")
-	s.removeMembers()
 	bank := s.startBank()
 	wait.For(t, "all transfers", func() error {
-		if strings.Contains(bank.output(), " fatal ") {
+		if out := bank.output(); strings.Contains(out, " fatal ") || strings.Contains(out, `Exception in thread "main"`) {
 			return wait.Final(errors.New("an application has failed"))
 		}
 		credits, debits = s.ledger("credits"), s.ledger("debits")
@@ -115,25 +113,6 @@ func (s *site) startBank() *process {
 		"repartition.purge.interval.ms=100", "transaction.timeout.ms=60000")
 	must(s.t, err)
 	return launch(s.t, bank)
-}
-
-// removeMembers saves the wait for the sessions of the source's applications to end.
-func (s *site) removeMembers() {
-	c, ctx := s.client(), s.patient()
-	classic, err := (&kmsg.DescribeGroupsRequest{Groups: []string{"debit"}}).RequestWith(ctx, c)
-	must(s.t, err)
-	for _, m := range classic.Groups[0].Members {
-		_, err := c.Request(ctx, &kmsg.LeaveGroupRequest{Group: "debit", Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.MemberID}}})
-		must(s.t, err)
-	}
-	streams, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{"credit"}}).RequestWith(ctx, c)
-	must(s.t, err)
-	for _, m := range streams.Groups[0].Members {
-		leave := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-		leave.Group, leave.MemberID, leave.MemberEpoch = "credit", m.MemberID, -1
-		_, err := c.Request(ctx, leave)
-		must(s.t, err)
-	}
 }
 
 // feedTransfers writes 100 transfers a second until stop, and at least one for each pair of accounts.
