@@ -93,8 +93,18 @@ func archive(b *build) ([]file, error) {
 	if b.os == "linux" {
 		files = append(files, file{name: top + "/config/highwater.service", mode: 0o644,
 			body: text("highwater.service", "@HOME@", "/opt/highwater", "@CONFIG@", "/opt/highwater/config/server.properties")})
+		files = append(files, backupUnits(top+"/config", "/opt/highwater", "/opt/highwater/config")...)
+		files = append(files, file{name: top + "/config/backup.env", mode: 0o600, body: text("backup.env", "@ETC@", "/opt/highwater/config")})
 	}
 	return slices.Concat(files, links, shells), nil
+}
+
+// backupUnits returns the units of a backup, in dir. etc is the directory of their settings.
+func backupUnits(dir, home, etc string) (units []file) {
+	for _, name := range []string{"highwater-backup.service", "highwater-backup-expire.service", "highwater-backup-expire.timer"} {
+		units = append(units, file{name: dir + "/" + name, mode: 0o644, body: text(name, "@HOME@", home, "@ETC@", etc)})
+	}
+	return units
 }
 
 func makeArchive(dir string, b *build) (string, error) {
@@ -132,12 +142,13 @@ func makeDeb(dir, work string, b *build) (string, error) {
 	files = append(files,
 		file{name: "usr/bin/highwater", body: b.binary, mode: 0o755},
 		file{name: "usr/lib/systemd/system/highwater.service", mode: 0o644, body: text("highwater.service", "@HOME@", "/usr", "@CONFIG@", "/etc/highwater/server.properties")})
+	files = append(files, backupUnits("usr/lib/systemd/system", "/usr", "/etc/highwater")...)
 	if err := writeTree(filepath.Join(root, "tree"), slices.Concat(files, links, shells)); err != nil {
 		return "", err
 	}
 	config := file{name: "server.properties", mode: 0o644, body: text("server.properties",
 		"@DATA@", "log.dirs=/var/lib/highwater/data", "@LOG@", "highwater.server.log.file=/var/log/highwater/server.log")}
-	scripts := []file{config}
+	scripts := []file{config, {name: "backup.env", mode: 0o600, body: text("backup.env", "@ETC@", "/etc/highwater")}}
 	for _, s := range []string{"postinst", "prerm", "postrm"} {
 		scripts = append(scripts, file{name: s, body: text(s), mode: 0o755})
 	}
@@ -160,6 +171,7 @@ depends: [passwd, util-linux, init-system-helpers]
 contents:
   - {type: tree, src: %[4]s/tree, dst: /}
   - {type: config|noreplace, src: %[4]s/server.properties, dst: /etc/highwater/server.properties, file_info: {mode: 0640}}
+  - {type: config|noreplace, src: %[4]s/backup.env, dst: /etc/highwater/backup.env, file_info: {mode: 0600}}
 scripts:
   postinstall: %[4]s/postinst
   preremove: %[4]s/prerm

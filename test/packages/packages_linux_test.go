@@ -79,6 +79,18 @@ func TestArchive(t *testing.T) {
 	stop()
 }
 
+// checkBackupUnits runs their commands in a shell, which expands these variables as systemd does.
+func checkBackupUnits(t *testing.T, m *machine) {
+	out := m.run("", "sh", "-ec", `stat --format=%a /etc/highwater/backup.env; . /etc/highwater/backup.env
+		STORE="--store file:///var/lib/highwater/backup" CONNECT="--bootstrap-server localhost:9092 --once" KEEP=7d
+		for unit in backup backup-expire; do
+			eval "setpriv --reuid=highwater --regid=highwater --clear-groups $(sed -n s/^ExecStart=//p /usr/lib/systemd/system/highwater-$unit.service)"
+		done`)
+	if !strings.HasPrefix(out, "600\n") || !strings.Contains(out, "Kept 1 point") {
+		t.Errorf("the units of a backup:\n%s", out)
+	}
+}
+
 // TestDebianPackage runs in a copy of this machine's root directory because the Debian package's
 // scripts need a shell and other programs. Only the package is new there.
 func TestDebianPackage(t *testing.T) {
@@ -146,6 +158,7 @@ func TestDebianPackage(t *testing.T) {
 	page.Once("producer")
 	page.Once("consumer", manual.Shows("(?m)^Hello$"))
 	page.Done()
+	checkBackupUnits(t, m)
 	stop()
 	if b, err := os.ReadFile(filepath.Join(m.root, "var/log/highwater/server.log")); !strings.Contains(string(b), "shut down completed") {
 		t.Errorf("server.log has no end: %v\n%s", err, b)
