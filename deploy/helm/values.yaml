@@ -38,6 +38,28 @@ tieredStorage:
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, AWS's default chain applies.
   secret: ""
 
+backup:
+  # s3://BUCKET/PREFIX runs highwater backup beside the nodes. This is a preview.
+  # docs/operations/backup-service.md explains these values.
+  store: ""
+  region: ""
+  endpoint: "" # a URL, unless the bucket is on AWS
+  caSecret: "" # a secret with the ca.crt of that server, if its authority is private
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, AWS's default chain applies.
+  secret: ""
+  serviceAccountAnnotations: {}
+  keySecret: "" # a secret whose entry "key" encrypts the store
+  # Required with tls or sasl: a secret with client.properties. It is mounted at /etc/highwater-client.
+  clientSecret: ""
+  extraArgs: [] # more options of highwater backup run, such as --throttle=50MB
+  resources: {} # with {}, the pods request 100m and 256Mi
+  expire:
+    keep: "" # such as 7d; without it, points stay for ever
+    schedule: "@daily"
+    # For credentials that may delete. The defaults are those of the backup.
+    secret: ""
+    serviceAccountAnnotations: {}
+
 serviceAccount:
   # For the account of the nodes, such as eks.amazonaws.com/role-arn. The jobs' accounts don't get them.
   annotations: {}

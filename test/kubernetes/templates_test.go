@@ -56,6 +56,21 @@ func TestTemplates(t *testing.T) {
 		}
 	}
 
+	const backup = "backup.store=s3://b/east backup.region=r "
+	const fullBackup = backup + "backup.secret=put backup.keySecret=k backup.caSecret=ca backup.clientSecret=c " +
+		"backup.extraArgs={--throttle=5MB} backup.expire.keep=7d backup.expire.secret=delete " + all
+	f("lint --strict", fullBackup, true, "0 chart(s) failed")
+	run, _, _ := strings.Cut(f("template a -n n1 -s templates/backup.yaml", fullBackup, true, "kind: PodMonitor", `name: "put"`, `name: "delete"`,
+		`["run","--bootstrap-server","a-highwater.n1.svc.cluster.local:9092"`, `"--throttle=5MB"`, "mountPath: /etc/highwater-client",
+		`["expire","--keep","7d","--store","s3://b/east"`, `"/etc/highwater-key/key"]`), "kind: CronJob")
+	if strings.Contains(run, `"delete"`) || strings.Contains(f("template a", backup+"backup.expire=null", true, "kind: Deployment"), "CronJob") {
+		t.Error("something can delete points, although the values don't say so")
+	}
+	f("template a", "backup=null", true, "kind: StatefulSet")
+	f("template a", "backup.store=s3://b", false, "needs backup.region")
+	f("template a", backup+"sasl.secret=b", false, "needs backup.clientSecret")
+	f("template a", backup+"backup.expire.keep=6m", false, "schema", "keep")
+
 	// Argo CD runs check before anything else exists.
 	f("template a -s templates/jobs.yaml", "", true, "serviceAccountName: a-highwater-check", "activeDeadlineSeconds: 600", "activeDeadlineSeconds: 4200",
 		"action: Ignore, onPodConditions: [{type: DisruptionTarget", "backoffLimit: 6")
