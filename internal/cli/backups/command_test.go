@@ -13,10 +13,15 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
+	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
@@ -140,6 +145,27 @@ func TestLogin(t *testing.T) {
 	s.expect(run("admin"), 0, "")
 }
 
+func TestRenewedCertificate(t *testing.T) {
+	t.Parallel()
+	ca := tlstest.Authority(t, "ca")
+	v := clitest.Start(t, "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"ssl.client.auth=required", "ssl.keystore.type=PEM", "ssl.keystore.location="+ca.Issue(t, "node").File,
+		"ssl.truststore.type=PEM", "ssl.truststore.certificates="+ca.CertPEM)
+	s, file := newSession(t, v.Addr), ca.Issue(t, "old", tlstest.Expired).File
+	s.expect("run B --once", 2, "for TLS or SASL")
+	login, err := backuploop.NewLogin(map[string]string{"security.protocol": "SSL", "ssl.keystore.type": "PEM", "ssl.keystore.location": file,
+		"ssl.truststore.type": "PEM", "ssl.truststore.certificates": ca.CertPEM})
+	s.must(err)
+	n := backuploop.NewNetwork(t.Context(), login, "")
+	defer n.Close()
+	if _, err := n.Request(v.Addr, kmsg.NewPtrMetadataRequest(), wait.Patience); err == nil {
+		t.Error("the node has taken an expired certificate")
+	}
+	s.must(os.Rename(ca.Issue(t, "new").File, file))
+	_, err = n.Request(v.Addr, kmsg.NewPtrMetadataRequest(), wait.Patience)
+	s.must(err)
+}
+
 // awaitMetrics runs a backup until its metrics match, and returns them.
 func (s *session) awaitMetrics(pattern string) (body []byte) {
 	ports, err := freeport.Find(1)
@@ -167,4 +193,17 @@ func (s *session) awaitMetrics(pattern string) (body []byte) {
 		return err
 	})
 	return body
+}
+
+func TestMetricsOfAlertsExist(t *testing.T) {
+	t.Parallel()
+	s := newSession(t, clitest.Start(t).Addr)
+	body := s.awaitMetrics(`timestamp_seconds \d{10}\n.*points_total [1-9]`)
+	rules, err := os.ReadFile(tree.Path("deploy/prometheus/backup-alerts.yaml"))
+	s.must(err)
+	for _, name := range regexp.MustCompile(`highwater_\w+`).FindAllString(string(rules), -1) {
+		if !strings.Contains(string(body), "# TYPE "+name+" ") {
+			t.Errorf("there is no %s", name)
+		}
+	}
 }

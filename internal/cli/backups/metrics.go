@@ -22,14 +22,21 @@ type metrics struct {
 	started  time.Time
 	interval time.Duration
 
-	point                      atomic.Pointer[backup.Summary] // the store's newest, or nil
-	points, bytes, lag, errors atomic.Int64
+	point                            atomic.Pointer[backup.Summary] // the store's newest, or nil
+	points, bytes, lag, gaps, errors atomic.Int64
 }
 
 var lackKinds = []backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted}
 
 func newMetrics(interval time.Duration) *metrics {
 	return &metrics{started: time.Now(), interval: interval}
+}
+
+// completed counts the gaps, because only one point names each, and a scrape may miss that point.
+func (m *metrics) completed(s *backup.Summary) {
+	m.point.Store(s)
+	m.points.Add(1)
+	m.gaps.Add(int64(countLacks(s.Lacks, backup.Expired)))
 }
 
 func parseListener(text string) (*config.HTTP, error) {
@@ -65,6 +72,7 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Gauge("highwater_backup_lag_offsets", "Offsets that were left to copy after the last round of fetches.").Int(m.lag.Load())
 	w.Counter("highwater_backup_points_total", "Points that this process has completed.").Int(m.points.Load())
 	w.Counter("highwater_backup_copied_bytes_total", "Bytes of batches that this process has copied.").Int(m.bytes.Load())
+	w.Counter("highwater_backup_gaps_total", "Ranges of offsets that the source deleted before they were copied.").Int(m.gaps.Load())
 	w.Counter("highwater_backup_errors_total", "Errors that this process has logged and retried.").Int(m.errors.Load())
 	w.Process(w.Beans("kafka.server", "KafkaServer"))
 }

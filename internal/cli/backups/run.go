@@ -151,8 +151,7 @@ func (r *running) copy(log *slog.Logger) error {
 	o.Resumed = m.point.Store
 	o.Failed = func(error) { m.errors.Add(1) }
 	o.Completed = func(s *backup.Summary) {
-		m.point.Store(s)
-		m.points.Add(1)
+		m.completed(s)
 		if !o.Once {
 			checkPatterns()
 		}
