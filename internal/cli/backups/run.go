@@ -150,9 +150,12 @@ func (r *running) copy(log *slog.Logger) error {
 	})
 	o.Resumed = m.point.Store
 	o.Failed = func(error) { m.errors.Add(1) }
+	var logged []backup.Lack
 	o.Completed = func(s *backup.Summary) {
 		m.completed(s)
 		if !o.Once {
+			r.logPoint(log, s, logged)
+			logged = s.Lacks
 			checkPatterns()
 		}
 	}
@@ -179,6 +182,17 @@ func (r *running) copy(log *slog.Logger) error {
 	r.Env.Printf("Copied %s.\n", clusterview.SizeText(m.bytes.Load()))
 	r.printPoint(m.point.Load())
 	return r.judge(m.point.Load())
+}
+
+// logPoint warns only about the lacks that the previous point didn't have.
+func (r *running) logPoint(log *slog.Logger, s *backup.Summary, previous []backup.Lack) {
+	log.Info("completed a point", "point", s.ID, "partitions", s.Partitions, "lacks", len(s.Lacks))
+	for _, l := range s.Lacks {
+		same := func(p backup.Lack) bool { return p.Text == l.Text && slices.Equal(p.Names, l.Names) }
+		if l.Kind != backup.Omitted && !slices.ContainsFunc(previous, same) {
+			log.Warn("the point lacks something", "point", s.ID, "kind", string(l.Kind), "reason", l.Text, "names", r.someOf(l.Names))
+		}
+	}
 }
 
 // judge compares a point with what the operator has asked for.

@@ -64,7 +64,7 @@ func (c *command) openStore() error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", url, err)
 	case len(clusters) == 0:
-		return fmt.Errorf("%s has no backup; use the same --store as highwater backup run, with its whole path", url)
+		return fmt.Errorf("%s has no backup yet; check that highwater backup run has the same --store, and has completed its first point", url)
 	case wanted == "" && len(clusters) > 1:
 		return fmt.Errorf("%s has the clusters %s; choose one with --cluster-id", url, strings.Join(clusters, ", "))
 	case wanted == "":
