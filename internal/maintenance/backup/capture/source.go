@@ -268,6 +268,7 @@ func (s *source) byLeader(all []*partition) [][]*partition {
 		switch i, reached := index[p.leader.ID]; {
 		case s.unreadable[p.topic]:
 			p.fail(now, errUnreadable)
+			p.wasBehind = true // waiting would not help
 		case reached:
 			led[i] = append(led[i], p)
 		case p.leader.ID == kafka.NoBroker:

@@ -1,0 +1,61 @@
+//go:build integration
+
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+func TestRunReplacesBadObjects(t *testing.T) {
+	t.Parallel()
+	s, dir := startSite(t, 1, peer.Options{}), t.TempDir()
+	store := " --store file://" + dir
+	onlyPack := func() string {
+		packs, err := filepath.Glob(dir + "/packs/*/*/*")
+		if len(packs) != 1 {
+			t.Fatalf("the packs are %v, %v", packs, err)
+		}
+		return packs[0]
+	}
+	s.create("orders", 1)
+	s.produce("orders", 0, "a", "b")
+	s.run("backup run --once"+store, 0)
+	must(t, os.Remove(onlyPack()))
+	s.run("backup run --once"+store, 0, "an object is missing")
+	run(t, "backup verify"+store, 0, "2 records")
+
+	damaged := onlyPack()
+	b, err := os.ReadFile(damaged)
+	must(t, err)
+	b[len(b)/2] ^= 1
+	must(t, os.WriteFile(damaged, b, 0o600))
+	run(t, "backup verify"+store, 1, filepath.Base(damaged), "--full")
+	s.run("backup run --once --full"+store, 0)
+	run(t, "backup expire --keep 1ms"+store, 0)
+	run(t, "backup verify"+store, 0, "2 records")
+	if onlyPack() == damaged {
+		t.Error("the damaged pack has stayed")
+	}
+}
+
+// Without Read, the login can't see the topic. It must not count as deleted.
+func TestTopicStaysWithoutItsACL(t *testing.T) {
+	eachSoftware(t, func(t *testing.T, o peer.Options) {
+		const acl = "--allow-principal User:backup --operation Read --topic orders"
+		s, store := startGuarded(t, o, "backup"), newStore(t)
+		once := "backup run --once" + store + s.as("backup")
+		s.create("orders", 1)
+		s.produce("orders", 0, "a", "b")
+		s.addACL(acl)
+		run(t, once, 0)
+		s.run("acls --remove --force "+acl, 0)
+		s.Settle()
+		run(t, once, 1, "has lost Read", "orders-0")
+		run(t, "backup verify"+store, 0, "2 records")
+		run(t, once+" --exclude-topics orders", 0)
+	})
+}
