@@ -29,6 +29,9 @@ type S3Options struct {
 	Authorities    []*x509.Certificate // trusted besides the system's, also for STS
 	StorageClass   string
 	PartSize       int64
+	// TryCRC sends CRC-32C with whole objects, unless the server refuses or ignores it. MD5 takes
+	// as much CPU time as all the rest of an upload.
+	TryCRC bool
 
 	CallTimeout    time.Duration // for a request with its repetitions; 0 means none
 	AttemptTimeout time.Duration // for one of them; 0 means none
@@ -44,6 +47,7 @@ type S3 struct {
 
 	byPath, byHost *minio.Core                // they differ in where a request names the bucket
 	client         atomic.Pointer[minio.Core] // one of the two, or nil while the style is unknown
+	lacksCRC       atomic.Bool
 
 	partsLeft     func(permission string, err error)
 	partsReported atomic.Pointer[time.Time]

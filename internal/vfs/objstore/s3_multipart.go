@@ -74,7 +74,7 @@ func (s *S3) finish(ctx context.Context, upload multipart, part *io.SectionReade
 }
 
 func (s *S3) putPart(ctx context.Context, upload multipart, number int, part *io.SectionReader) (minio.CompletePart, error) {
-	sum, err := s.checksumOf(part)
+	sum, err := checksumOf(part, s.isDirectoryBucket())
 	if err != nil {
 		return minio.CompletePart{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -144,4 +145,27 @@ func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
 	f("https", "localhost", "my.logs", "localhost/my.logs/a")
 	f("https", "localhost", "My_Logs", "localhost/My_Logs/a")
 	f("http", "127.0.0.1:1", "logs", "127.0.0.1:1/logs/a")
+}
+
+func TestCRCFallsBackToMD5(t *testing.T) {
+	f := func(wantMD5 int32, withCRC http.HandlerFunc) {
+		t.Helper()
+		var withMD5 atomic.Int32
+		s := connect(t, S3Options{TryCRC: true}, func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Content-Md5") != "" {
+				withMD5.Add(1)
+			} else {
+				withCRC(w, r)
+			}
+		})
+		for range 2 {
+			must(t, s.Put(t.Context(), "a", Bytes([]byte("x"))))
+		}
+		if got := withMD5.Load(); got != wantMD5 {
+			t.Errorf("%d requests have MD5, want %d", got, wantMD5)
+		}
+	}
+	f(0, func(w http.ResponseWriter, r *http.Request) { w.Header()[crcHeader] = r.Header[crcHeader] })
+	f(1, func(http.ResponseWriter, *http.Request) {})
+	f(2, func(w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "InvalidRequest") })
 }

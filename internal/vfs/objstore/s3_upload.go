@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
 	"hash/crc32"
 	"io"
 
@@ -57,8 +58,22 @@ func (s *S3) put(ctx context.Context, key string, next nextPart) error {
 }
 
 // putWhole stores an object with one request.
-func (s *S3) putWhole(ctx context.Context, key string, content *io.SectionReader) (info minio.UploadInfo, _ error) {
-	sum, err := s.checksumOf(content)
+func (s *S3) putWhole(ctx context.Context, key string, content *io.SectionReader) (minio.UploadInfo, error) {
+	if s.opt.TryCRC && !s.lacksCRC.Load() {
+		info, err := s.putChecked(ctx, key, content, true)
+		refused := errors.Is(err, ErrRefused) && missingPermission(err) == ""
+		if ignored := err == nil && info.ChecksumCRC32C == ""; refused || ignored {
+			s.lacksCRC.Store(true)
+		}
+		if !refused {
+			return info, err
+		}
+	}
+	return s.putChecked(ctx, key, content, s.isDirectoryBucket())
+}
+
+func (s *S3) putChecked(ctx context.Context, key string, content *io.SectionReader, withCRC bool) (info minio.UploadInfo, _ error) {
+	sum, err := checksumOf(content, withCRC)
 	if err != nil {
 		return info, err
 	}
@@ -85,9 +100,9 @@ type checksum struct{ md5, crc string }
 
 const crcHeader = "X-Amz-Checksum-Crc32c"
 
-func (s *S3) checksumOf(content *io.SectionReader) (sum checksum, err error) {
+func checksumOf(content *io.SectionReader, withCRC bool) (sum checksum, err error) {
 	hash, field := md5.New(), &sum.md5
-	if s.isDirectoryBucket() {
+	if withCRC {
 		hash, field = crc32.New(crc32.MakeTable(crc32.Castagnoli)), &sum.crc
 	}
 	_, err = io.Copy(hash, fromStart(content))

@@ -51,7 +51,7 @@ func newS3(path string, given S3Options) (*Store, error) {
 }
 
 func (o S3Options) resolve() (opt objstore.S3Options, err error) {
-	opt.PartSize = partSize
+	opt.PartSize, opt.TryCRC = partSize, true
 	region, regionFrom := setting(o.Region, "--s3-region", "AWS_REGION", "AWS_DEFAULT_REGION")
 	if endpoint, from := setting(o.Endpoint, "--s3-endpoint", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"); endpoint != "" {
 		var ok bool

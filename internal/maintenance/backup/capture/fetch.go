@@ -103,12 +103,14 @@ func (d *round) request(led []*partition) *kmsg.FetchRequest {
 	if limit := d.o.BytesPerSecond; limit > 0 {
 		req.MaxBytes = int32(min(responseBytes, limit/int64(len(d.brokers))+1))
 	}
+	// A pack with several partitions can be restored with several requests at a time.
+	share := int32(responseBytes / min(len(led), 8))
 	for _, p := range led {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].TopicID != p.id.TopicID {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.id.TopicID})
 		}
 		c, t, q := d.asked[p], &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch, q.PartitionMaxBytes = p.id.Partition, int32(p.leader.Epoch), responseBytes>>p.halvings
+		q.Partition, q.CurrentLeaderEpoch, q.PartitionMaxBytes = p.id.Partition, int32(p.leader.Epoch), min(share, responseBytes>>p.halvings)
 		q.FetchOffset, q.LastFetchedEpoch = c.end, int32(c.lastEpoch)
 		t.Partitions = append(t.Partitions, q)
 		if c.end < p.sourceEnd { // the records may have to come from a disk, or from remote storage

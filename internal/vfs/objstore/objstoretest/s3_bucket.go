@@ -46,7 +46,9 @@ func (s *S3) apply(r *request) *response {
 	uploadID := r.query.Get("uploadId")
 	switch r.Operation {
 	case PutObject:
-		return s.put(r.Key, r.body, r.metadata())
+		answer := s.put(r.Key, r.body, r.metadata())
+		answer.header[crcHeader] = r.header[crcHeader]
+		return answer
 	case GetObject:
 		return s.get(r)
 	case DeleteObject:
