@@ -98,6 +98,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1799906174) // a topic is deleted and restored during a standby's first copy
 	checkSeed(t, together, 1800000055) // a batch moves onto the offsets of a corrupt one
 	checkSeed(t, together, 1800002076) // a leader epoch begins within a gap of a standby
+	checkSeed(t, together, 1800102462) // a segment with a marker is lost right after a corrupt batch
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

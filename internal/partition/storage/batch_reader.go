@@ -54,6 +54,9 @@ func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 	if h.LastOffset() < r.seg.Base || h.LastOffset() >= r.seg.Next() {
 		return nil, logfile.CorruptAt(r.File(), r.pos, "the batch ends at offset %d, outside its segment", h.LastOffset())
 	}
+	if d := r.hiddenLoss(h); inTxn && d != nil && !r.log.Health().beyondRepair() {
+		return nil, d.Err()
+	}
 	if inTxn && r.size == markerBatchSize {
 		b, err := r.Whole()
 		if err != nil {
@@ -64,6 +67,17 @@ func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 		}
 	}
 	return h, nil
+}
+
+// hiddenLoss returns the corrupt range that ends with the current batch, if it has more offsets.
+// Lost batches right after corrupt ones count as a part of their range, and may include markers.
+func (r *BatchReader) hiddenLoss(h record.Batch) *segment.Damage {
+	for _, d := range r.seg.Damages() {
+		if d.Kind == segment.Corrupt && d.To == r.pos+int64(r.size) && h.NextOffset() < d.End {
+			return &d
+		}
+	}
+	return nil
 }
 
 func (r *BatchReader) nextFrom(offset kafka.Offset) (record.Batch, error) {
