@@ -23,7 +23,7 @@ import (
 var bankPoints = flag.Int("points", 1, "how many points of each source TestBank restores")
 
 // TestBank moves money with a chain of two exactly-once Streams applications, while a backup runs.
-// Each point is restored into a new cluster, where the applications go on without their local state.
+// Each point is restored into a new cluster, where they go on without their local state.
 func TestBank(t *testing.T) {
 	t.Parallel()
 	for _, software := range []peer.Software{peer.Highwater, peer.Kafka} {
@@ -108,14 +108,14 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 }
 
 func (s *site) startBank() *process {
-	// Streams deletes what it has read from a repartition topic. A point must have all that is unread.
+	// Streams deletes what it has read from a repartition topic. A point must have the rest.
 	bank, err := peer.Java("../standby/clients/Bank.java", "bootstrap.servers="+s.servers(), "state.dir="+s.t.TempDir(),
 		"repartition.purge.interval.ms=100", "transaction.timeout.ms=60000")
 	must(s.t, err)
 	return launch(s.t, bank)
 }
 
-// feedTransfers writes 100 transfers a second until stop, and at least one for each pair of accounts.
+// feedTransfers writes 100 transfers a second until stop, at least one for each pair of accounts.
 func (s *site) feedTransfers(series string) (stop func()) {
 	const payers, payees = 7, 5
 	c := s.client(kgo.DefaultProduceTopic("transfers"))

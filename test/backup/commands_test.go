@@ -89,7 +89,7 @@ func restoredFrom(t *testing.T, store string, texts ...string) *site {
 	return s
 }
 
-// eachSoftware runs a test with Highwater and, without -short, with the oldest and the newest Kafka.
+// eachSoftware runs a test with Highwater and, without -short, with two releases of Kafka.
 func eachSoftware(t *testing.T, test func(*testing.T, peer.Options)) {
 	t.Parallel()
 	t.Run("highwater", func(t *testing.T) { test(t, peer.Options{Software: peer.Highwater}) })

@@ -94,7 +94,7 @@ func TestTopic(t *testing.T) {
 	})
 }
 
-// TestTopicWithTrouble interrupts one restore, kills a leader during the next, and damages the store.
+// TestTopicWithTrouble interrupts a restore, kills a leader during the next, and damages a pack.
 func TestTopicWithTrouble(t *testing.T) {
 	t.Parallel()
 	s, dir := startSite(t, 3, peer.Options{}), t.TempDir()

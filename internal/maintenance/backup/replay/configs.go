@@ -139,7 +139,7 @@ func (p *Plan) holdRecords(knowsOriginal bool) {
 			p.Configs.Held[key] = "-1"
 		}
 	}
-	// Compaction goes on, unless it would remove more than the original's did. It refuses and removes
+	// Compaction goes on, unless it would remove more than the original's did. It removes
 	// records without a key, and its lag counts from the records' times.
 	hasLag := cmp.Or(p.final("min.compaction.lag.ms"), "0") != "0"
 	if p.final("cleanup.policy") != "delete" && (!knowsOriginal || p.found.keyless || hasLag) {
