@@ -12,8 +12,10 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -67,7 +69,7 @@ func (t *tiers) create(n *Node) error {
 		t.log.Warn("this broker deletes no remote segments, because highwater.remote.deletions.enable is false")
 	}
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
-	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, randomUUID, t.log
+	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, func() kafka.UUID { return newSegmentID(n) }, t.log
 	o.RecoveryEpochStep, o.DeletesRepeatedUploads = raft.RecoveryEpochStep, runsRelease040
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
 	t.loop = tieredloop.New(o)
@@ -156,4 +158,11 @@ func (n *Node) refuseStoredTiered() error {
 		return n.refuseTiered(image)
 	}
 	return nil // opening the metadata log reports it
+}
+
+func newSegmentID(n *Node) kafka.UUID {
+	if pair.Of(n.Image()).Restore.Finished != 0 {
+		return tiered.SignID(randomUUID(), n.dirs.identity.clusterID)
+	}
+	return randomUUID()
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/partition/remote"
@@ -69,6 +71,8 @@ type tieredTool struct {
 	stored  map[kafka.UUID]*aiven.Stored
 	topics  map[kafka.TopicID]kmsg.MetadataResponseTopic
 	running map[int32]bool // by broker
+	// restored is the cluster's ID if it was restored from a backup.
+	restored string
 
 	catalog      tiered.Catalog
 	catalogParts int32
@@ -191,7 +195,36 @@ func (t *tieredTool) survey() (err error) {
 	if found := t.named(t.topic); t.topic != "" && int32(len(found.Partitions)) <= max(t.partition, 0) {
 		return fmt.Errorf("the topic %q doesn't exist, lacks that partition, or is hidden from this user", t.topic)
 	}
+	if err := t.askIfRestored(); err != nil {
+		return fmt.Errorf("ask whether the cluster was restored from a backup: %w", err)
+	}
 	return t.readCatalog()
+}
+
+// askIfRestored needs Describe on the cluster, so it only asks if the answer matters.
+func (t *tieredTool) askIfRestored() error {
+	if !slices.ContainsFunc(slices.Collect(maps.Values(t.stored)), t.mayBeOriginals) {
+		return nil
+	}
+	a, err := standby.AnswerOf(t.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus}.Request()))
+	if errors.Is(err, standby.ErrUnsupported) {
+		return nil
+	}
+	if err == nil && a.State.Restore.Finished != 0 {
+		t.restored = a.Cluster
+	}
+	return err
+}
+
+// mayBeOriginals reports whether a segment's topic may have been restored from a backup.
+func (t *tieredTool) mayBeOriginals(f *aiven.Stored) bool {
+	partitions := t.topics[f.Partition.TopicID].Partitions
+	return len(partitions) > 0 && partitions[0].LeaderEpoch >= standby.MinRestoredEpoch
+}
+
+// isOriginals reports whether a segment belongs to the cluster that this one was restored from.
+func (t *tieredTool) isOriginals(f *aiven.Stored) bool {
+	return t.restored != "" && t.mayBeOriginals(f) && !tiered.SignedBy(f.ID, t.restored)
 }
 
 func (t *tieredTool) readMetadata() error {
@@ -292,7 +325,11 @@ func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]in
 		}
 	}
 	for _, f := range t.stored { // any order
-		switch p := byKey[f.Partition.Key()]; {
+		p := byKey[f.Partition.Key()]
+		if t.isOriginals(f) {
+			p = nil
+		}
+		switch {
 		case !t.lacksEntry(f):
 		case p != nil && f.Complete():
 			p.unlisted = append(p.unlisted, f)

@@ -126,6 +126,9 @@ func removes(r schema.Record) bool {
 	return false
 }
 
+// MinRestoredEpoch is the lowest leader epoch of a partition after a restore.
+const MinRestoredEpoch = promotionStep
+
 // MaxRestoredProducer limits the producer IDs that a restore stays above. A client can make one up.
 const MaxRestoredProducer = 1 << 62
 
