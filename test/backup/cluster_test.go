@@ -1,0 +1,209 @@
+//go:build integration
+
+package backup
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// startShop returns a source whose topic orders starts within a batch, and ends with an open
+// transaction. Its committed values are b, c and d. The group billing reads c next.
+func startShop(t *testing.T) *site {
+	s := startSite(t, 1, peer.Options{})
+	s.create("orders", 1)
+	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"), kgo.TransactionTimeout(wait.Patience))
+	must(t, c.BeginTransaction())
+	must(t, c.ProduceSync(s.patient(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c"), kgo.StringRecord("d")).FirstErr())
+	must(t, c.EndTransaction(s.patient(), kgo.TryCommit))
+	s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
+	s.await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
+	must(t, c.BeginTransaction())
+	must(t, c.ProduceSync(s.patient(), kgo.StringRecord("open")).FirstErr())
+	return s
+}
+
+// continueShop checks that the group and the transactional producer of startShop can go on.
+func (s *site) continueShop() {
+	s.t.Helper()
+	s.expect("orders", "b", "c", "d")
+	s.run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
+	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"))
+	must(s.t, c.BeginTransaction())
+	must(s.t, c.ProduceSync(s.patient(), kgo.StringRecord("e")).FirstErr())
+	must(s.t, c.EndTransaction(s.patient(), kgo.TryCommit))
+	wait.Until(s.t, "the commit", func() bool { return len(s.values("orders")) > 3 })
+	s.expect("orders", "b", "c", "d", "e")
+}
+
+// beginRestore kills a restore once the cluster has the topic orders.
+func (s *site) beginRestore(store string) {
+	p := launch(s.t, tool("backup restore --yes --throttle 1 --bootstrap-server "+s.servers()+store))
+	s.await("topics --list --command-config "+file(s.t, "client.id=highwater-local"), 0, "orders")
+	p.end(os.Kill)
+}
+
+func TestInterruptedRestore(t *testing.T) {
+	t.Parallel()
+	source, store := startShop(t), newStore(t)
+	source.run("backup run --once"+store, 0)
+	restore := "backup restore --yes" + store
+	source.run(restore, 1, "needs an empty cluster")
+
+	s := startSite(t, 3, peer.Options{Properties: []string{"log.cleanup.policy=compact", "default.replication.factor=3"}})
+	s.await(restore+" --dry-run", 0, "3 brokers", "log.cleanup.policy=delete", "Nothing was changed")
+	s.beginRestore(store)
+	s.Kill()
+	s.Start()
+	s.await("standby status", 1, "is being restored", "repeat it")
+	s.await("doctor", 1, "is being restored")
+	for _, verb := range []string{"promote", "detach", "follow --source " + source.servers()} {
+		s.await("standby "+verb+" --yes --force", 1, "is being restored")
+	}
+
+	source.produce("orders", 0, "later")
+	source.run("backup run --once"+store, 0)
+	s.await(restore+" --point "+pointsOf(t, store)[1], 1, "without --at and --point", "format them again")
+	out := s.run(restore, 0, "continues that one", "The restore is done")
+	t.Log(out)
+	s.continueShop()
+	s.run(restore, 0, "That restore is done", "hold.deletions")
+	follow(t, out)
+	s.await("doctor", 0)
+	if out := s.run("standby status", 0); out != "This cluster is not part of a pair.\n" {
+		t.Errorf("standby status prints:\n%s", out)
+	}
+}
+
+func TestPointIsLostDuringRestore(t *testing.T) {
+	t.Parallel()
+	source, s, dir := startShop(t), startSite(t, 1, peer.Options{}), t.TempDir()
+	store := " --store file://" + dir
+	source.run("backup run --once"+store, 0)
+	var packs []string
+	for _, name := range filesBelow(t, dir) {
+		if strings.Contains(strings.TrimPrefix(name, dir), "pack") {
+			content, err := os.ReadFile(name)
+			must(t, err)
+			content[len(content)/2]++
+			must(t, os.WriteFile(name, content, 0o600))
+			packs = append(packs, filepath.Base(name))
+		}
+	}
+	s.run("backup restore --yes"+store, 2, packs[0], "damaged", "format them again")
+
+	other := newStore(t)
+	source.run("backup run --once"+other, 0)
+	s.run("backup restore --yes"+other, 1, "has expired or is in another store", "format them again")
+}
+
+func filesBelow(t *testing.T, dir string) (names []string) {
+	must(t, filepath.WalkDir(dir, func(name string, e os.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			names = append(names, name)
+		}
+		return err
+	}))
+	return names
+}
+
+func TestRestoreKeepsTopicsClosed(t *testing.T) {
+	t.Parallel()
+	source, store := startGuarded(t, peer.Options{}), newStore(t)
+	source.create("orders", 1)
+	source.produce("orders", 0, "a")
+	source.addACL("--allow-principal User:ann --operation Read --topic orders")
+	source.addACL("--deny-principal User:bob --operation All --cluster")
+	source.run("configs --alter --user operator --add-config request_percentage=0.001", 0)
+	source.run("backup run --once"+store, 0)
+	restore := "backup restore --yes" + store
+
+	open := startSite(t, 1, peer.Options{})
+	open.run(restore, 1, "Everybody could read all topics", "--allow-wider-access")
+	open.run(restore+" --allow-wider-access", 0)
+
+	s := startGuarded(t, peer.Options{}, "operator", "bob")
+	s.Settle()
+	run(t, restore+s.as("operator"), 2, "needs ALTER")
+	s.addACL("--allow-principal User:operator --allow-principal User:bob --operation Alter --cluster")
+	run(t, restore+s.as("bob"), 1, "would lock out", "User:bob")
+	run(t, restore+s.as("operator"), 0, "--command-config")
+	s.run("acls --list", 0, "User:ann", "User:operator")
+	s.run("configs --describe --user operator", 0, "request_percentage")
+}
+
+// The restored cluster gets the original's bucket and prefix, and its topic has the same id.
+func TestOriginalKeepsItsTieredObjects(t *testing.T) {
+	t.Parallel()
+	bucket, store := t.TempDir(), newStore(t)
+	o := peer.Options{Properties: peer.TieredInDir(bucket, 1)}
+	awaitUpload := func(s *site) {
+		wait.Until(t, "the upload of all closed segments", func() bool {
+			segments, _ := filepath.Glob(filepath.Join(s.Nodes[0].Data(), "events-0", "*.log"))
+			return len(segments) == 1 && filepath.Base(segments[0]) != "00000000000000000000.log"
+		})
+	}
+	source := startSite(t, 1, o)
+	source.create("events", 1, "remote.storage.enable=true", "local.retention.bytes=1", smallSegments)
+	source.roll("events")
+	awaitUpload(source)
+	source.run("backup run --once"+store, 0)
+	source.Kill()
+	originals := filesBelow(t, bucket)
+
+	s := startSite(t, 1, o)
+	follow(t, s.run("backup restore --yes"+store, 0, "become local ones"))
+	s.run("configs --alter --topic events --add-config remote.storage.enable=true", 0)
+	awaitUpload(s)
+	rebuild := "tiered rebuild --yes --config " + s.Nodes[0].Config()
+	s.run(rebuild, 0, "belongs to another cluster", "no entry to write")
+
+	s.Stop()
+	catalogue, err := filepath.Glob(filepath.Join(s.Nodes[0].Data(), "__remote_log_metadata-*"))
+	must(t, err)
+	for _, dir := range catalogue {
+		must(t, os.RemoveAll(dir))
+	}
+	s.Start()
+	s.await(rebuild, 0, "write these entries", "belongs to another cluster")
+	s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"events","partition":0,"offset":-1}]}`), 0)
+	wait.For(t, "only the original's objects", func() error {
+		if left, _ := filepath.Glob(filepath.Join(bucket, "*", "*", "*")); !slices.Equal(left, originals) {
+			return fmt.Errorf("the bucket has %q, want %q", left, originals)
+		}
+		return nil
+	})
+}
+
+func TestKafkaTakesRestoredClusterOver(t *testing.T) {
+	onlyInCampaign(t)
+	source, store := startShop(t), newStore(t)
+	source.run("backup run --once"+store, 0)
+	s := restoredFrom(t, store)
+	s.Stop()
+	n, port := s.Nodes[0], func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
+	s.Start(s.Open(peer.Existing{Software: peer.Kafka, Version: "4.4.0", ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())}))
+	s.continueShop()
+	s.run("backup restore --yes"+store, 2, "doesn't run a release of Highwater that can restore")
+}
+
+func TestRestoreIntoSmallerCluster(t *testing.T) {
+	onlyInCampaign(t)
+	source, store := startSite(t, 3, peer.Options{}), newStore(t)
+	source.create("orders", 1, "min.insync.replicas=3")
+	source.produce("orders", 0, "a")
+	source.run("backup run --once"+store, 0)
+	s := restoredFrom(t, store, "fewer replicas")
+	s.produce("orders", 0, "b")
+	s.expect("orders", "a", "b")
+}
