@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -67,14 +68,26 @@ func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pendin
 	case q.Kind == standby.AskSignpost:
 		done(b.answerSignpost(r, q.Client))
 	case q.Kind.OfRestore():
-		r.TimeQuota = nil // the restored quotas are for the applications
-		q.Restore.Sender = standby.Login{Principal: r.Conn.Principal, Host: r.Conn.Remote.Addr()}
-		q.Restore.Appends = slices.Clone(batches)
-		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
+		b.restoreQuery(r, q, batches, done)
 	default:
 		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
 	}
 	return p
+}
+
+// restoreBuffers has the memory for a restore's batches, which outlive the request's body.
+var restoreBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+func (b *Broker) restoreQuery(r *rpc.Request, q standby.Query, batches []byte, done func(*standby.Answer)) {
+	r.TimeQuota = nil // the restored quotas are for the applications
+	buffer := restoreBuffers.Get().(*[]byte)
+	*buffer = append((*buffer)[:0], batches...)
+	q.Restore.Appends = *buffer
+	q.Restore.Sender = standby.Login{Principal: r.Conn.Principal, Host: r.Conn.Remote.Addr()}
+	b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, func(a *standby.Answer) {
+		restoreBuffers.Put(buffer)
+		done(a)
+	})
 }
 
 // answerSignpost handles a request as if the signpost's client had sent it here.

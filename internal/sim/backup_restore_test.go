@@ -246,9 +246,11 @@ func (m *restoreScript) Request(address string, req kmsg.Request, timeout time.D
 		}
 	}
 	if s.link.rough && s.oneIn(15) && s.strikes("repeated-request") {
+		again := &kmsg.DescribeClusterRequest{} // the tool reuses the memory of req
+		must(again.ReadFrom(body))
 		s.begin(func() {
 			s.sleep(s.upTo(20 * time.Second))
-			_, _ = s.requestOnce(n.visitor(), req, timeout)
+			_, _ = s.requestOnce(n.visitor(), again, timeout)
 		})
 	}
 	resp, err := s.requestOnce(n.visitor(), req, timeout)

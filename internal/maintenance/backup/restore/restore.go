@@ -38,6 +38,9 @@ type Restore struct {
 	byID    map[kafka.TopicIDPartition]*log
 	offsets []archive.Chunk // the logs that are made from Point.Offsets
 	pace    pace
+
+	sumOfEnds kafka.Offset // at the last progress
+	buffers   [parallelRequests][]byte
 }
 
 // log is a partition of the point.

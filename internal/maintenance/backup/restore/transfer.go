@@ -28,6 +28,7 @@ func (r *Restore) transfer(ctx context.Context, read Read) error {
 	if err := r.findLeaders(); err != nil {
 		return err
 	}
+	r.noteProgress()
 	if misplaced := r.logsWith(func(l *log) bool { return !l.goal.Admits(l.has.Start, l.has.End) }); misplaced != nil {
 		return cmp.Or(r.setStarts(misplaced), errors.New("the logs are getting their start offsets"))
 	}
@@ -36,6 +37,17 @@ func (r *Restore) transfer(ctx context.Context, read Read) error {
 	}
 	// A first batch that begins before the log start offset has lowered it.
 	return r.setStarts(r.logsWith(func(l *log) bool { return l.goal.Start > 0 }))
+}
+
+// noteProgress goes by the logs, because a request that has timed out may have done its work.
+func (r *Restore) noteProgress() {
+	var ends kafka.Offset
+	for _, l := range r.logs {
+		ends += l.has.End
+	}
+	if ends != r.sumOfEnds {
+		r.sumOfEnds, r.target.moved = ends, r.target.o.Runtime.Now()
+	}
 }
 
 func (r *Restore) logsWith(match func(*log) bool) (logs []*log) {
@@ -135,9 +147,8 @@ func (r *Restore) sendChunks(ctx context.Context, chunks []archive.Chunk) error 
 	if r.Sent != nil {
 		r.Sent(bytes)
 	}
-	err := r.keepPace(ctx, bytes)
-	r.target.moved = r.target.o.Runtime.Now()
-	return err
+	defer r.noteProgress()
+	return r.keepPace(ctx, bytes)
 }
 
 // missingPart leaves out the batches that the leader has.
@@ -174,13 +185,17 @@ func (r *Restore) send(parts []part) error {
 		}
 		q.parts, q.size = append(q.parts, p), q.size+standby.AppendOverhead+len(p.batches)
 	}
-	errs := make([]error, len(requests))
-	backup.Each(r.target.o.Runtime, len(requests), parallelRequests, func(i int) { errs[i] = r.sendRequest(requests[i]) })
-	return cmp.Or(errs...)
+	queue := backup.NewQueue(r.target.o.Runtime, parallelRequests)
+	for i, q := range requests {
+		var err error
+		queue.Add(func() { err = r.sendRequest(q, &r.buffers[i%parallelRequests]) }, func() error { return err })
+	}
+	return queue.Wait()
 }
 
-func (r *Restore) sendRequest(q *request) error {
-	encoded := make([]byte, 0, q.size)
+func (r *Restore) sendRequest(q *request, buffer *[]byte) error {
+	*buffer = slices.Grow((*buffer)[:0], q.size)
+	encoded := *buffer
 	for _, p := range q.parts {
 		a := standby.Append{Extent: p.goal, Batches: p.batches}
 		a.End = p.has.End
