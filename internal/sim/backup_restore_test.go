@@ -65,7 +65,7 @@ func restoreWithFaults(w *World) (*RaftCluster, error) {
 	return m.target.c, d.play(m.script)
 }
 
-// restoreWithLostSegment takes a segment from an only replica, just before the restore would finish.
+// restoreWithLostSegment takes a segment from an only replica, just before the restore ends.
 func restoreWithLostSegment(w *World) (*RaftCluster, error) {
 	d := director{w, w.Rand("restore")}
 	m := newRestoreScript(d, 1)
@@ -124,7 +124,7 @@ func (m *restoreScript) makePoint() {
 	}
 }
 
-// makeLog returns batches with gaps. The log may be empty, or start in its first batch or before it.
+// makeLog returns batches with gaps. The log may be empty, or start in or before a batch.
 func (m *restoreScript) makeLog(l *backup.Log) (batches []record.Batch) {
 	s := m.target
 	l.Start = []kafka.Offset{0, 50, 1 << 33}[s.rand.IntN(3)]
@@ -368,7 +368,7 @@ func (m *restoreScript) compare() string {
 				return why
 			}
 		}
-		// A replica that has joined the ISR late may forget a start within its first batch, as in Kafka.
+		// A replica that joins the ISR late may forget a start within a batch, as in Kafka.
 		require(exact == len(p.Replicas) || exact > 0 && m.struck, "only %d replicas of %v start at %d", exact, want.Name(), want.Start)
 	}
 	return ""

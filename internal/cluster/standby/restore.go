@@ -5,8 +5,8 @@ package standby
 //  1. The empty cluster takes the role pair.Restoring, for one point. It serves no clients.
 //  2. It gets the hold on deletions, and the point's ACLs, users, configs and topics.
 //  3. The tool sends the batches to the leaders.
-//  4. All brokers sync their logs. If each ISR has exactly the point's offsets, one command adds the
-//     quotas, and does what a promotion does. It needs no cut, because the point has had one.
+//  4. All brokers sync their logs. If each ISR has exactly the point's offsets, one command adds
+//     the quotas, and does what a promotion does. It needs no cut, because the point has had one.
 
 import (
 	"fmt"
@@ -136,7 +136,7 @@ const MaxRestoredProducer = 1 << 62
 func (r *restorer) finish() {
 	receipt, unfinished := r.compareLogs()
 	if len(unfinished) > 0 {
-		why := slices.Min(slices.Collect(maps.Keys(unfinished)))
+		why := slices.Sorted(maps.Keys(unfinished))[0]
 		r.Waiting = fmt.Sprintf("%s: %s", why, few(unfinished[why]))
 		return
 	}

@@ -198,6 +198,8 @@ func (a *Agent) appendRestored(q *standby.Append) error {
 	switch {
 	case !leads:
 		return errors.New("its leader has changed")
+	case len(r.Log().Damage()) > 0:
+		return errors.New("it has damaged records; if no other replica repairs them, stop this broker, and remove the partition's directory")
 	case at.Offset != q.End:
 		return fmt.Errorf("its log ends at %d, not at %d", at.Offset, q.End)
 	case q.Admits(at.LogStart, at.Offset):
