@@ -52,6 +52,9 @@ func (c *command) notVerified(err error) error {
 	}
 	c.Env.Stdout = c.Env.Stderr
 	c.section("The point is damaged:", strings.Split(err.Error(), "\n"))
+	if c.Has(c.verbose) {
+		c.section("These topics need those objects:", archive.LostTopics(err))
+	}
 	c.Env.Println("Later points may need these objects too. Stop the running backup. Then highwater backup run --once --full makes a point that doesn't.")
 	return tool.Exit(1)
 }

@@ -148,14 +148,30 @@ func (l losses) add(log *backup.Log, err error) {
 }
 
 func (l losses) join() error {
+	if len(l) == 0 {
+		return nil
+	}
 	const named = 5
 	var all []error
+	affected := map[string]bool{}
 	for _, text := range slices.Sorted(maps.Keys(l)) {
+		maps.Copy(affected, l[text].topics)
 		topics := slices.Sorted(maps.Keys(l[text].topics))
 		if len(topics) > named {
 			topics = append(topics[:named], fmt.Sprintf("and %d more", len(topics)-named))
 		}
 		all = append(all, fmt.Errorf("%w (needed for %s)", l[text].err, strings.Join(topics, ", ")))
 	}
-	return errors.Join(all...)
+	return &loss{errors.Join(all...), affected}
+}
+
+func (l *loss) Error() string { return l.err.Error() }
+func (l *loss) Unwrap() error { return l.err }
+
+// LostTopics returns all topics that need the bad objects in an error of Contents, Read or Verify.
+func LostTopics(err error) []string {
+	if l, ok := errors.AsType[*loss](err); ok {
+		return slices.Sorted(maps.Keys(l.topics))
+	}
+	return nil
 }

@@ -23,7 +23,17 @@ type Chunk struct {
 // the open transactions. The chunks are valid during that call. from may be nil. Otherwise the
 // batches before the offset that it returns for a log are left out.
 func (c *Contents) Read(ctx context.Context, from func(*backup.Log) kafka.Offset, each func([]Chunk) error) error {
-	r := &reader{Contents: c, ctx: ctx, each: each, failed: func(_ []portion, err error) error { return err }}
+	r := &reader{Contents: c, ctx: ctx, each: each}
+	r.failed = func(portions []portion, err error) error {
+		if !IsLoss(err) {
+			return err
+		}
+		lost := losses{}
+		for _, p := range portions {
+			lost.add(p.log, err)
+		}
+		return lost.join()
+	}
 	return r.read(from)
 }
 
