@@ -65,6 +65,7 @@ type tieredTool struct {
 	topic     string // or "" for all
 	partition int32  // or -1 for all
 	leftOut   []kafka.UUID
+	readOnly  bool // the command neither adopts nor releases segments
 
 	store   *aiven.Store
 	reader  *remote.Inspector
@@ -106,6 +107,7 @@ func tieredCommand(m *maintenance) error {
 		return err
 	}
 	run := t.rebuild
+	t.readOnly = m.Has(m.dryRun)
 	switch verb := strings.Join(m.Rest, " "); {
 	case verb != "diverged" && (m.Has(save) || m.Has(release)):
 		return errors.New("--save and --release are only for diverged")
@@ -116,6 +118,7 @@ func tieredCommand(m *maintenance) error {
 		if err != nil || m.Has(save) && dir == "" {
 			return errors.New("name one directory with --save")
 		}
+		t.readOnly = t.readOnly || !m.Has(release)
 		run = func() error { return t.diverged(dir, m.Has(release)) }
 	case verb == "resume":
 		r, err := newResumer(t, offsets, epoch)
@@ -208,6 +211,10 @@ func (t *tieredTool) askIfRestored() error {
 	}
 	a, err := standby.AnswerOf(t.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus}.Request()))
 	if errors.Is(err, standby.ErrUnsupported) {
+		return nil
+	}
+	if errors.Is(err, standby.ErrDenied) && t.readOnly {
+		t.Env.Errorf("The user lacks Describe on the cluster. If this cluster was restored from a backup, the output may include segments of the original.")
 		return nil
 	}
 	if err == nil && a.State.Restore.Finished != 0 {
