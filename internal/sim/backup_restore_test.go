@@ -112,6 +112,8 @@ func (m *restoreScript) makePoint() {
 	m.point, p.Access = p, backup.AccessOpen
 	p.Catalog.Configs = []metadata.Config{{
 		Resource: metadata.Resource{Type: metadata.ResourceTopic, Name: table}, Entries: []metadata.ConfigEntry{{Name: policyKey, Value: "compact"}},
+	}, {
+		Resource: metadata.Resource{Type: metadata.ResourceTopic, Name: stream},
 	}}
 	for _, name := range []string{stream, table} {
 		t := standby.Topic{ID: s.UUID("topic"), Name: name, Factor: 1 + s.rand.IntN(3)}

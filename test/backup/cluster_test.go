@@ -73,11 +73,12 @@ func TestInterruptedRestore(t *testing.T) {
 
 	source.produce("orders", 0, "later")
 	source.run("backup run --once"+store, 0)
-	s.await(restore+" --point "+pointsOf(t, store)[1], 1, "without --at and --point", "format them again")
+	s.await(restore+" --point "+pointsOf(t, store)[1], 1, "with --point "+pointsOf(t, store)[0], "format them again")
 	out := s.run(restore, 0, "continues that one", "The restore is done")
 	t.Log(out)
 	s.continueShop()
-	s.run(restore, 0, "That restore is done", "hold.deletions")
+	s.run(restore, 1, "That restore has finished", "was not restored")
+	s.run(restore+" --point "+pointsOf(t, store)[0], 0, "That restore is done", "hold.deletions")
 	follow(t, out)
 	s.await("doctor", 0)
 	if out := s.run("standby status", 0); out != "This cluster is not part of a pair.\n" {
@@ -100,11 +101,49 @@ func TestPointIsLostDuringRestore(t *testing.T) {
 			packs = append(packs, filepath.Base(name))
 		}
 	}
-	s.run("backup restore --yes"+store, 2, packs[0], "damaged", "format them again")
+	s.run("backup restore --yes"+store, 2, packs[0], "damaged", "an internal topic is affected", "format them again")
 
 	other := newStore(t)
 	source.run("backup run --once"+other, 0)
 	s.run("backup restore --yes"+other, 1, "has expired or is in another store", "format them again")
+}
+
+func TestRestoreWithoutLostTopic(t *testing.T) {
+	t.Parallel()
+	source, dir := startSite(t, 1, peer.Options{}), t.TempDir()
+	store := " --store file://" + dir
+	source.run("configs --alter --entity-type brokers --entity-default --add-config highwater.protected.topics=.*,highwater.deleted.topics.retention.ms=-1", 0)
+	source.create("clicks", 1)
+	source.produce("clicks", 0, "lost")
+	source.run("backup run --once"+store, 0)
+	pack := filesBelow(t, dir+"/packs")[0]
+	source.create("orders", 1)
+	source.produce("orders", 0, "a")
+	source.run("backup run --once"+store, 0)
+
+	const exclude = " --exclude-topics clicks"
+	restore, point := "backup restore --yes"+store, " --point "+pointsOf(t, store)[1]
+	followAdvice := func(state string) {
+		s := startSite(t, 1, peer.Options{})
+		s.run(restore, 2, state, point, exclude, "backup verify")
+		s.run(restore+exclude+",__consumer_offsets", 2, "internal topics can't be excluded")
+		s.run(restore+point+exclude, 0, "removed:\n  clicks\n")
+		s.expect("orders", "a")
+		s.run("topics --delete --topic orders", 1, "is protected")
+		if out := s.run("topics --list", 0) + s.run("undelete --list", 0); strings.Contains(out, "clicks") {
+			t.Errorf("the excluded topic has stayed:\n%s", out)
+		}
+		s.run("backup restore --yes --topic orders --as clicks"+store, 0)
+		s.expect("clicks", "a")
+	}
+	content, err := os.ReadFile(pack)
+	must(t, err)
+	content[len(content)/2]++
+	must(t, os.WriteFile(pack, content, 0o600))
+	run(t, "backup verify --verbose"+store, 1, "objects:\n  clicks\n")
+	followAdvice("serves no clients")
+	must(t, os.Remove(pack))
+	followAdvice("Nothing was changed")
 }
 
 func filesBelow(t *testing.T, dir string) (names []string) {
@@ -161,12 +200,17 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 	source.Kill()
 	originals := filesBelow(t, bucket)
 
-	s := startSite(t, 1, o)
+	s := startGuarded(t, o, "ann")
 	follow(t, s.run("backup restore --yes"+store, 0, "become local ones"))
 	s.run("configs --alter --topic events --add-config remote.storage.enable=true", 0)
-	awaitUpload(s)
+	awaitUpload(s.site)
 	rebuild := "tiered rebuild --yes --config " + s.Nodes[0].Config()
 	s.run(rebuild, 0, "belongs to another cluster", "no entry to write")
+	s.addACL("--allow-principal User:ann --operation All --topic *")
+	run(t, rebuild+s.as("ann"), 2, "whether the cluster was restored")
+	diverged := "tiered diverged --config " + s.Nodes[0].Config() + s.as("ann")
+	run(t, diverged, 0, "lacks Describe on the cluster")
+	run(t, diverged+" --release --yes", 2, "whether the cluster was restored")
 
 	s.Stop()
 	catalogue, err := filepath.Glob(filepath.Join(s.Nodes[0].Data(), "__remote_log_metadata-*"))

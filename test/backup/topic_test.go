@@ -70,13 +70,14 @@ func TestTopic(t *testing.T) {
 		s.run("backup run --once --strict"+store, 0)
 
 		restore := "backup restore --yes" + store + " --topic "
-		s.run(restore+"orders", 1, "has a topic orders")
+		s.run(restore+"orders", 1, "has a topic orders", "keep it")
 		s.run(restore+"__transaction_state --as state", 1, "internal topic")
 		s.run(restore+"odrers", 1, "no other point")
 		s.run(restore+"stamped --as copy --replication-factor 2", 2, "INVALID_REPLICATION_FACTOR")
 		s.run(restore+"stamped --as copy --dry-run", 0, "2 committed records")
 		follow(t, s.run(restore+"stamped --as copy", 0))
 		s.expectContent("copy", s.content("stamped"))
+		s.run(restore+"stamped --as copy", 1, "Applications may have written")
 
 		s.run("topics --delete --topic orders", 0)
 		s.Settle()

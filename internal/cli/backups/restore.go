@@ -37,7 +37,8 @@ type restoring struct {
 	// admin is not sent on by a standby.
 	admin *client.Admin
 
-	topic, as         string // both are empty for a cluster; as is topic by default
+	topic, as         string   // both are empty for a cluster; as is topic by default
+	exclude           patterns // only for a cluster
 	dryRun, yes       bool
 	allowWiderAccess  bool
 	replicationFactor int16 // 0 if the operator has named none
@@ -76,6 +77,8 @@ func restoreCommand(c *command) error {
 func (r *restoring) readOptions() error {
 	topic := r.Value("topic", "name", "Restore only this topic, into a running cluster.")
 	as := r.Value("as", "name", "The name of the restored topic. It must be free. The default is the old name.")
+	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost.")
+	r.repeatable = append(r.repeatable, exclude)
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")
 	throttle := r.addThrottle()
@@ -87,6 +90,8 @@ func (r *restoring) readOptions() error {
 	r.topic, r.as = r.text(topic), cmp.Or(r.text(as), r.text(topic))
 	r.dryRun, r.yes, r.allowWiderAccess = r.Has(dryRun), r.Has(yes), r.Has(wider)
 	switch {
+	case r.Has(exclude) && r.Has(topic):
+		return errors.New("use only one of --topic and --exclude-topics")
 	case r.Has(as) && !r.Has(topic):
 		return errors.New("--as needs --topic")
 	case r.Has(as) && kafka.CheckTopicName(r.as) != "":
@@ -99,9 +104,15 @@ func (r *restoring) readOptions() error {
 		return errors.New("--replication-factor needs a positive number, such as 3")
 	}
 	r.replicationFactor = int16(n)
+	if r.exclude, err = valueOf(r.command, exclude, parsePatterns); err != nil {
+		return err
+	}
 	r.bytesPerSecond, err = valueOf(r.command, throttle, parseRate)
 	return err
 }
+
+// samePoint says how a repeated command gets this point. A time such as "2h ago" would move on.
+func (r *restoring) samePoint() string { return "with --point " + r.point.ID + " and without --at" }
 
 // confirm is the last step before a restore changes the cluster. Its error ends the command, after
 // --dry-run with status 0. From here on, a signal ends ctx instead of the process.

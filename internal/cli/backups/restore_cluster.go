@@ -2,11 +2,14 @@ package backups
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/backup/restore"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
@@ -18,6 +21,7 @@ type clusterRestore struct {
 	*restoring
 	target   *restore.Target
 	contents *archive.Contents
+	excluded map[string]bool // by the topic's name
 }
 
 func restoreCluster(r *restoring) (err error) {
@@ -29,6 +33,10 @@ func restoreCluster(r *restoring) (err error) {
 	earlier := c.target.State.Restore
 	meansEarlier := earlier.Point == r.point.ID || !r.chosen && earlier.Cluster == r.point.Cluster
 	if meansEarlier && earlier.Finished != 0 && !c.target.Empty {
+		if earlier.Point != r.point.ID {
+			return c.refuse(standby.DescribeRestore(earlier)+" That restore has finished.",
+				"The store's newest point is another one, and was not restored. It needs a new, empty cluster.")
+		}
 		r.Env.Printf("%s That restore is done, so nothing was changed.\n", standby.DescribeRestore(earlier))
 		c.printNextSteps()
 		return nil
@@ -39,10 +47,44 @@ func restoreCluster(r *restoring) (err error) {
 	if err == nil {
 		err = c.run()
 	}
-	if archive.IsLoss(err) && c.hasBegun() {
-		r.resume = "The cluster serves no clients. If the store can get that object back, repeat the command then. " + standby.StartOverAdvice
+	if archive.IsLoss(err) {
+		r.resume = c.adviceAfterLoss(archive.LostTopics(err))
 	}
 	return err
+}
+
+// adviceAfterLoss lists the ways out if some topics need a missing or damaged object.
+func (c *clusterRestore) adviceAfterLoss(topics []string) string {
+	state, another := "Nothing was changed.", "To restore another point, first check it with highwater backup verify --point ID."
+	if c.hasBegun() {
+		state, another = "The cluster serves no clients.", standby.StartOverAdvice
+	}
+	if c.point == nil { // the begun point itself can't be read
+		return state + " " + another
+	}
+	lines := []string{state, "If the store can get its objects back, repeat the command then, " + c.samePoint() + "."}
+	if slices.ContainsFunc(topics, kafka.IsInternalTopic) {
+		lines = append(lines, "--exclude-topics doesn't help, because an internal topic is affected. --topic can still restore each intact topic into a running cluster.")
+	} else if topics != nil {
+		lines = append(lines, "To restore this point without the affected topics, also add --exclude-topics "+strings.Join(topics, ","))
+	}
+	return strings.Join(append(lines, another), "\n")
+}
+
+// excludedTopics refuses an entry without effect, because a finished restore can't be corrected.
+func excludedTopics(list patterns, topics []standby.Topic) (map[string]bool, error) {
+	excluded := map[string]bool{}
+	for _, t := range topics {
+		if !kafka.IsInternalTopic(t.Name) && list.match(t.Name) {
+			excluded[t.Name] = true
+		}
+	}
+	for _, p := range list {
+		if !p.matched.Load() {
+			return nil, fmt.Errorf("%s in --exclude-topics matches none of the point's topics; internal topics can't be excluded", p.text)
+		}
+	}
+	return excluded, nil
 }
 
 func (c *clusterRestore) hasBegun() bool { return c.target.State.Role == pair.Restoring }
@@ -70,9 +112,12 @@ func (c *clusterRestore) refuse(obstacles ...string) error {
 	return tool.Exit(1)
 }
 
-func (c *clusterRestore) run() error {
+func (c *clusterRestore) run() (err error) {
+	if c.excluded, err = excludedTopics(c.exclude, c.point.Catalog.Topics); err != nil {
+		return err
+	}
 	job, err := restore.New(c.target, c.point, restore.Choices{
-		AllowWiderAccess: c.allowWiderAccess, ReplicationFactor: int(c.replicationFactor), BytesPerSecond: c.bytesPerSecond,
+		AllowWiderAccess: c.allowWiderAccess, ReplicationFactor: int(c.replicationFactor), BytesPerSecond: c.bytesPerSecond, Excluded: c.excluded,
 	})
 	if err != nil {
 		return err
@@ -84,7 +129,7 @@ func (c *clusterRestore) run() error {
 	if plan.Obstacles != nil {
 		return c.refuse(plan.Obstacles...)
 	}
-	if c.contents, err = c.store.Contents(c.ctx, c.point, nil); err != nil {
+	if c.contents, err = c.store.Contents(c.ctx, c.point, func(l *backup.Log) bool { return !c.excluded[l.Topic] }); err != nil {
 		return err
 	}
 	c.printPlan(plan)
@@ -95,7 +140,7 @@ func (c *clusterRestore) run() error {
 	if err := c.confirm(); err != nil {
 		return err
 	}
-	c.resume = "Repeat the command to continue. Once a restore has begun, the cluster serves no clients until it has finished."
+	c.resume = "To continue, repeat the command " + c.samePoint() + ". Once a restore has begun, the cluster serves no clients until it has finished."
 	var sent int64
 	job.Sent = func(bytes int64) {
 		sent += bytes
@@ -114,13 +159,19 @@ func (c *clusterRestore) printPlan(plan *standby.Plan) {
 	if c.hasBegun() {
 		first = "Continue the restore that has begun. The cluster keeps what it has."
 	}
+	replicas := "Give each new topic its old replication factor, or the controller's default.replication.factor if that is higher."
+	if c.replicationFactor != 0 {
+		replicas = fmt.Sprintf("Give each new topic the replication factor %d.", c.replicationFactor)
+	}
 	c.section(fmt.Sprintf("Plan for cluster %s, which has %s:", c.target.Cluster, tool.Many(len(c.target.Brokers), "broker")), []string{
 		first,
 		fmt.Sprintf("Create the topics with their configs, and %s, %s and %s.",
 			tool.Many(len(catalog.ACLs), "ACL"), tool.Many(len(catalog.Quotas), "quota"), tool.Many(len(catalog.Users), "SCRAM credential")),
-		fmt.Sprintf("Copy %s of records, at their original offsets.", clusterview.SizeText(c.contents.Bytes)),
+		replicas,
+		fmt.Sprintf("Copy %s of records, at their original offsets. The disks need that much times the replication factor.", clusterview.SizeText(c.contents.Bytes)),
 		"Open the cluster. Retention and compaction stay off until you confirm them.",
 	})
+	c.section("These topics are left out, and anything that the restore has copied of them is removed:", slices.Sorted(maps.Keys(c.excluded)))
 	c.section("Notes:", plan.Notes)
 	c.section("The point lacks these secrets. Set them again after the restore:", c.point.Secrets)
 	c.section("Topics that ACLs had closed may be open after the restore:", plan.Risks)

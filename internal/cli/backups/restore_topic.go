@@ -32,9 +32,11 @@ func restoreTopic(r *restoring) error {
 		return t.nameLastPoint()
 	case errors.Is(err, replay.ErrInternal):
 		r.Env.Errorf("Refused: %v.", err)
+	case errors.Is(err, replay.ErrOriginal):
+		r.Env.Errorf("Refused: the cluster has a topic %s. It is the one that was backed up, and may have newer records, so keep it. Choose a free name with --as.", r.as)
 	case errors.Is(err, replay.ErrExists):
 		r.Env.Errorf("Refused: the cluster has a topic %s, and a restore changes nothing that exists. Choose a free name with --as.", r.as)
-		r.Env.Errorf("If an interrupted restore has left that topic, it is incomplete. Delete it, and run the restore again.")
+		r.Env.Errorf("Applications may have written to that topic, and it may have the only copy of their records. Delete it only if an interrupted restore has left it, and nothing else has written to it.")
 	default:
 		return err
 	}
@@ -108,7 +110,7 @@ func (t *topicRestore) produce() error {
 		created = true
 		t.progress("%d of %d records produced%s", done, t.plan.Records, clusterview.TimeLeft(time.Since(began), done, t.plan.Records-done))
 	})
-	again := fmt.Sprintf("and run the restore again with --point %s", t.point.ID)
+	again := "and run the restore again " + t.samePoint()
 	remove := again + ". This command deletes it:\n  " + t.commandFor("topics", "--delete")
 	switch {
 	case err == nil:

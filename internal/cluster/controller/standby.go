@@ -249,7 +249,11 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 		d, res.Atomic = internal, true
 	}
 	for _, t := range d.Remove {
-		p.keep(x, t, res)
+		if p.state().Role == pair.Restoring { // it may be incomplete, so undelete must not bring it back
+			res.Records = append(res.Records, c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
+		} else {
+			p.keep(x, t, res)
+		}
 	}
 	var partitions []Record // they follow the configs, so that no log begins without them
 	for _, t := range d.Grow {

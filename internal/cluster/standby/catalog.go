@@ -162,11 +162,15 @@ func rule(a *metadata.ACL) metadata.ACL {
 func defaultsOf(img *metadata.Image, static map[string]string) map[string]string {
 	values := map[string]string{}
 	for _, key := range ComparedKeys {
-		dynamic, _ := img.ConfigValue(ClusterDefaults, key)
-		values[key] = strings.TrimSpace(cmp.Or(dynamic, static[key], builtInDefault(key)))
+		values[key] = defaultOf(img, static, key)
 	}
 	values[everyoneKey] = strconv.FormatBool(isTrue(static[everyoneKey])) // the authorizer only reads the file
 	return values
+}
+
+func defaultOf(img *metadata.Image, static map[string]string, key string) string {
+	dynamic, _ := img.ConfigValue(ClusterDefaults, key)
+	return strings.TrimSpace(cmp.Or(dynamic, static[key], builtInDefault(key)))
 }
 
 func listeners(img *metadata.Image) (names []string) {

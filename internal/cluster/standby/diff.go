@@ -17,7 +17,7 @@ const EpochMargin = 20
 
 // Changes bring a standby's metadata closer to its source's.
 type Changes struct {
-	// Remove comes alone, because it may free a name.
+	// On a standby Remove comes alone, because it may free a name.
 	Remove []*metadata.Topic
 	Grow   []Topic  // topics that are missing, or lack partitions
 	Raise  []Report // partitions, each with its new Epoch

@@ -122,6 +122,8 @@ func (p *planner) follow(id kafka.UUID) *Command {
 		ProducerBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
 	}}
 	s.Through.Tracked = true
+	// The copies of restored topics have the original's IDs too, so they need the same guards.
+	s.Restore.Finished = source.State.Restore.Finished
 	for a := range p.Image.ACLs() {
 		if !slices.Contains(c.ACLs, rule(a)) {
 			s.OwnACLs = append(s.OwnACLs, a.ID)

@@ -6,7 +6,8 @@ package standby
 //  2. It gets the hold on deletions, and the point's ACLs, users, configs and topics.
 //  3. The tool sends the batches to the leaders.
 //  4. All brokers sync their logs. If each ISR has exactly the point's offsets, one command adds
-//     the quotas, and does what a promotion does. It needs no cut, because the point has had one.
+//     the quotas, removes the excluded topics, and does what a promotion does. It needs no cut,
+//     because the point has had one.
 
 import (
 	"fmt"
@@ -16,13 +17,14 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
 // StartOverAdvice is the way out of a restore that can't be finished.
-const StartOverAdvice = "To restore another point, stop this cluster's nodes, erase their log directories, and format them again."
+const StartOverAdvice = "To restore another point, first check it with highwater backup verify --point ID. Only then stop this cluster's nodes, erase their log directories, and format them again."
 
-const unfinishedAdvice = "The cluster serves no clients until highwater backup restore has finished. If that command has ended, repeat it."
+const unfinishedAdvice = "The cluster serves no clients until highwater backup restore has finished. If that command has ended, repeat it, and name this point with --point instead of --at."
 
 // DescribeRestore says in a sentence which point a cluster is or was restored to.
 func DescribeRestore(r pair.Restore) string {
@@ -97,21 +99,38 @@ func (r *restorer) withoutQuotas() *Catalog {
 	return &c
 }
 
-// diffForRestore is Diff for a cluster that is being restored. It removes nothing, because the
-// cluster's nodes and operators may need their own ACLs, users and configs.
+// diffForRestore is Diff for a cluster that is being restored. It removes only the topics in Gone,
+// because the cluster's nodes and operators may need their own ACLs, users and configs.
 func diffForRestore(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	d, topics := new(Changes), map[string]bool{}
 	for _, t := range c.Topics {
 		topics[t.Name] = true
 		d.topic(img.Topic(t.Name), t)
 	}
+	for _, id := range c.Gone {
+		if t := img.TopicByID(id); t != nil {
+			d.Remove = append(d.Remove, t)
+		}
+	}
 	d.setFlag(img, ClusterDefaults, holdKey, true)
+	for _, e := range c.clusterConfigs() {
+		if restoresSafeguard(img, e.Name) {
+			d.Records = append(d.Records, &schema.ConfigRecord{ResourceType: int8(ClusterDefaults.Type), Name: e.Name, Value: &e.Value})
+		}
+	}
 	d.configs(img, c, topics)
 	d.acls(img, s, c)
 	d.users(img, s, c)
 	d.quotas(img, c)
 	d.Records = slices.DeleteFunc(d.Records, removes)
 	return d
+}
+
+// restoresSafeguard reports whether a cluster gets a config although it isn't Copied. These two
+// don't depend on the brokers or their racks. A value that the cluster has already stays.
+func restoresSafeguard(img *metadata.Image, key string) bool {
+	_, isSet := img.ConfigValue(ClusterDefaults, key)
+	return !isSet && (key == safeguard.ProtectedTopicsKey || key == safeguard.KeepDeletedKey)
 }
 
 func removes(r schema.Record) bool {
@@ -145,7 +164,7 @@ func (r *restorer) finish() {
 	s.FirstProducer = baseAbove(max(min(r.catalog.NextProducer, MaxRestoredProducer), r.Image.NextProducerID()))
 	s.Promotion = pair.Promotion{Time: now, Producer: s.FirstProducer}
 	r.Command = &Command{
-		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &Catalog{Quotas: r.catalog.Quotas},
+		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &Catalog{Quotas: r.catalog.Quotas, Gone: r.order.Excluded},
 		Why: "the restore is complete",
 	}
 }
@@ -168,7 +187,7 @@ func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]stri
 	}
 	unfinished = map[string][]string{}
 	for t := range r.Image.Topics() {
-		if Local(t.Name) {
+		if Local(t.Name) || slices.Contains(r.order.Excluded, t.ID) {
 			continue
 		}
 		for n, p := range t.Partitions() {

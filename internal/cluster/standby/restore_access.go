@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/security/auth"
@@ -37,6 +38,14 @@ func (s *Survey) policy() *auth.Policy {
 	return &auth.Policy{SuperUsers: s.SuperUsers, AllowEveryone: isTrue(s.Defaults[everyoneKey])}
 }
 
+// plainAuthorizers decide by nothing but ACLs. "" stands for a class that the login may not see.
+var plainAuthorizers = []string{"", config.StandardAuthorizer, "kafka.security.authorizer.AclAuthorizer"}
+
+// HasCustomAuthorizer reports whether the source is known to have rules that its ACLs may not show.
+func (c *Catalog) HasCustomAuthorizer() bool {
+	return !slices.Contains(plainAuthorizers, c.Defaults[authorizerKey])
+}
+
 // checkAccess adds a risk for each way in which a topic that was closed may be open here.
 func (r *restorer) checkAccess() {
 	var unguarded, lenient []string
@@ -51,7 +60,9 @@ func (r *restorer) checkAccess() {
 	if strict := unguarded == nil && lenient == nil; strict && len(c.ACLs) == 0 {
 		add(&r.Notes, "The point has no ACLs, and this cluster has an authorizer. Give the applications their ACLs after the restore.")
 	}
-	if r.order.WasOpen {
+	if c.HasCustomAuthorizer() {
+		add(&r.Risks, "The original had the authorizer %s, which may have closed topics by rules that the point lacks.", c.Defaults[authorizerKey])
+	} else if r.order.WasOpen {
 		return
 	}
 	if unguarded != nil {
@@ -61,9 +72,36 @@ func (r *restorer) checkAccess() {
 	if lenient != nil && !wasAsLenient {
 		add(&r.Risks, "Everybody could read the topics without ACLs, because these brokers have %s=true: %s.", everyoneKey, few(lenient))
 	}
+	if names := r.newSuperUsers(); len(names) > 0 {
+		add(&r.Risks, "These principals could read all topics, because only this cluster has them in %s: %s.", superUsersKey, few(names))
+	}
 	if names := r.openedByOwnACLs(); names != nil {
 		add(&r.Risks, "This cluster has ACLs that the point lacks, and that open restored topics: %s.", few(names))
 	}
+}
+
+// newSuperUsers returns the super users that the original is known to have lacked. The operator and
+// the brokers have the records anyway, but anybody can be anonymous.
+func (r *restorer) newSuperUsers() (names []string) {
+	if _, known := r.catalog.Settings[superUsersKey]; !known {
+		return nil
+	}
+	logins := map[string]bool{r.Operator.Principal: true}
+	for _, s := range r.Surveys {
+		names = append(names, s.SuperUsers...)
+		for _, l := range s.Logins {
+			logins[l.Principal] = true
+		}
+	}
+	// A fenced broker's login must not stop a restore. All brokers were surveyed before it began.
+	lacksLogins := len(r.Surveys) < len(slices.Collect(r.Image.Brokers()))
+	original := r.catalog.Settings.superUsers()
+	names = slices.DeleteFunc(names, func(user string) bool {
+		exempt := user != "User:ANONYMOUS" && (logins[user] || lacksLogins)
+		return exempt || slices.Contains(original, user)
+	})
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func (r *restorer) openedByOwnACLs() (names []string) {

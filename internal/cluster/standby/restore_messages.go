@@ -51,6 +51,8 @@ type RestoreOrder struct {
 	Version int64
 	// Catalog has a NextProducer above all producer IDs of the point.
 	Catalog Catalog
+	// Excluded has the topics that Catalog leaves out. An earlier order may have created them.
+	Excluded []kafka.TopicID `json:",omitempty"`
 	// WasOpen means that the source is known to have had no authorizer.
 	WasOpen          bool
 	AllowWiderAccess bool
@@ -116,7 +118,7 @@ type Login struct {
 // Survey has what the plan of a restore must know about each broker.
 type Survey struct {
 	Broker     kafka.BrokerID
-	Defaults   map[string]string // of ComparedKeys
+	Defaults   map[string]string // of ComparedKeys and defaultCompactionLag
 	SuperUsers []string
 	Logins     []Login // its own, at brokers and at controllers
 }

@@ -14,9 +14,14 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
+// defaultCompactionLag is among a point's defaults, but a standby doesn't compare it.
+const defaultCompactionLag = "log.cleaner.min.compaction.lag.ms"
+
 // SurveyOf returns a broker's survey, without its logins. static is its file.
 func SurveyOf(id kafka.BrokerID, img *metadata.Image, static map[string]string) Survey {
-	return Survey{Broker: id, Defaults: defaultsOf(img, static), SuperUsers: Settings(static).superUsers()}
+	s := Survey{Broker: id, Defaults: defaultsOf(img, static), SuperUsers: Settings(static).superUsers()}
+	s.Defaults[defaultCompactionLag] = defaultOf(img, static, defaultCompactionLag)
+	return s
 }
 
 // CheckEmpty returns an error if a cluster has topics.
@@ -41,12 +46,14 @@ func (r *restorer) plan() {
 	case s.Role != pair.Restoring:
 		add(&r.Obstacles, "This cluster is part of a pair, as %s. Restore into a new cluster.", s.Role)
 	case s.Restore.Point != r.order.Point.Point:
-		add(&r.Obstacles, "%s To continue, repeat the command with that store, and without --at and --point. %s", DescribeRestore(s.Restore), StartOverAdvice)
+		add(&r.Obstacles, "%s To continue, repeat the command with that store, with --point %s, and without --at. %s", DescribeRestore(s.Restore), s.Restore.Point, StartOverAdvice)
 	}
 	r.checkCatalog()
 	r.adaptCatalog()
 	r.checkLogins()
 	r.checkAccess()
+	r.noteReplicas()
+	r.noteClusterConfigs()
 	r.noteDifferences()
 }
 
@@ -108,6 +115,7 @@ func (r *restorer) adaptCatalog() {
 			r.catalog.addConfig(topicResource(t.Name), "cleanup.policy", "compact")
 		}
 	}
+	r.keepUnknownTopics()
 	var added []string
 	source := defaults(r.catalog.Defaults).forLogs()
 	for _, key := range slices.Sorted(maps.Keys(source)) {
@@ -124,10 +132,30 @@ func (r *restorer) adaptCatalog() {
 	}
 }
 
+// keepUnknownTopics lets no record expire in a topic whose configs the point lacks. With the
+// defaults, a compacted topic would lose its old keys.
+func (r *restorer) keepUnknownTopics() {
+	known := map[metadata.Resource]bool{}
+	for _, of := range r.catalog.Configs {
+		known[of.Resource] = true
+	}
+	keepAll := []metadata.ConfigEntry{{Name: "cleanup.policy", Value: "delete"}, {Name: "retention.bytes", Value: "-1"}, {Name: "retention.ms", Value: "-1"}}
+	var names []string
+	for _, t := range r.catalog.Topics {
+		if of := topicResource(t.Name); !known[of] {
+			r.catalog.Configs = append(r.catalog.Configs, metadata.Config{Resource: of, Entries: keepAll})
+			names = append(names, t.Name)
+		}
+	}
+	if names != nil {
+		add(&r.Notes, "The point lacks the configs of these topics, so they get cleanup.policy=delete and an unlimited retention. Set their configs after the restore: %s.", few(names))
+	}
+}
+
 // forLogs returns the known defaults that topics inherit, as cluster-wide configs.
 func (d defaults) forLogs() map[string]string {
 	out := map[string]string{}
-	for _, key := range []string{policyKey, defaultTombstones, "log.message.timestamp.type", "log.retention.bytes", "message.max.bytes"} {
+	for _, key := range []string{policyKey, defaultTombstones, defaultCompactionLag, "log.message.timestamp.type", "log.retention.bytes", "message.max.bytes"} {
 		if d[key] != "" {
 			out[key] = d[key]
 		}
@@ -155,18 +183,82 @@ func (c *Catalog) addConfig(to metadata.Resource, key, value string) bool {
 	return true
 }
 
-// noteDifferences names what the restored cluster won't have like the original.
-func (r *restorer) noteDifferences() {
-	c, brokers := r.catalog, len(slices.Collect(r.Image.Brokers()))
-	var fewer []string
-	for _, t := range c.Topics {
-		if t.Factor > brokers && r.order.Factor == 0 {
+// noteReplicas names the topics that won't have the number of replicas that the operator expects.
+func (r *restorer) noteReplicas() {
+	brokers := len(slices.Collect(r.Image.Brokers()))
+	usual, _ := strconv.Atoi(defaultOf(r.Image, r.Static, "default.replication.factor")) // checked at the start
+	usual = min(usual, brokers)
+	var unchanged, fewer, more []string
+	for _, t := range r.catalog.Topics {
+		switch own := r.Image.TopicByID(t.ID); {
+		case own != nil:
+			if r.order.Factor != 0 && !hasFactor(own, r.order.Factor) {
+				unchanged = append(unchanged, t.Name)
+			}
+		case r.order.Factor != 0:
+		case t.Factor > brokers:
 			fewer = append(fewer, t.Name)
+		case t.Factor < usual:
+			more = append(more, t.Name)
 		}
+	}
+	if unchanged != nil {
+		add(&r.Notes, "--replication-factor %d doesn't apply to these topics, because they exist already. Reassign their partitions after the restore: %s.", r.order.Factor, few(unchanged))
+	}
+	if more != nil {
+		add(&r.Notes, "With this cluster's default.replication.factor, these topics get %d replicas, which is more than they had: %s.", usual, few(more))
 	}
 	if fewer != nil {
 		add(&r.Notes, "These topics get fewer replicas than they had, one on each broker: %s.", few(fewer))
 	}
+}
+
+func hasFactor(t *metadata.Topic, factor int) bool {
+	for _, p := range t.Partitions() {
+		if len(p.Replicas) != factor {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *Catalog) clusterConfigs() []metadata.ConfigEntry {
+	for _, of := range c.Configs {
+		if of.Resource == ClusterDefaults {
+			return of.Entries
+		}
+	}
+	return nil
+}
+
+// noteClusterConfigs names the original's cluster-wide configs that aren't Copied.
+func (r *restorer) noteClusterConfigs() {
+	var restored, dropped []string
+	for _, e := range r.catalog.clusterConfigs() {
+		assignment := e.Name + "=" + e.Value
+		if e.Value == "" || strings.Contains(e.Value, ",") { // the syntax of --add-config
+			assignment = e.Name + "=[" + e.Value + "]"
+		}
+		switch {
+		case Copied(ClusterDefaults, e.Name), e.Name == holdKey:
+		case restoresSafeguard(r.Image, e.Name):
+			restored = append(restored, assignment)
+		case defaultOf(r.Image, r.Static, e.Name) != strings.TrimSpace(e.Value):
+			dropped = append(dropped, assignment)
+		}
+	}
+	if restored != nil {
+		add(&r.Notes, "This cluster gets the original's %s.", strings.Join(restored, " and "))
+	}
+	if dropped != nil {
+		add(&r.Notes, "These cluster-wide configs of the original are not restored: %s. After the restore, set those that suit this cluster "+
+			"with highwater configs --alter --entity-type brokers --entity-default --add-config KEY=VALUE.", strings.Join(dropped, ", "))
+	}
+}
+
+// noteDifferences names what else the restored cluster won't have like the original.
+func (r *restorer) noteDifferences() {
+	c := r.catalog
 	if names := c.tiered(); names != nil {
 		add(&r.Notes, "These tiered topics become local ones, with all their records on the brokers' disks: %s.", few(names))
 	}

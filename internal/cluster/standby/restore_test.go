@@ -10,21 +10,25 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
 
 // restoreCase begins as a restore between two clusters with authorizers, which has no objection.
 type restoreCase struct {
 	RestoreOrder
-	static  map[string]string
-	records []schema.Record
+	operator string
+	static   map[string]string
+	records  []schema.Record
 }
 
 func decideRestore(t *testing.T, change func(*restoreCase)) (*View, RestoreDecision) {
-	c := &restoreCase{static: map[string]string{authorizerKey: "standard"}}
+	c := &restoreCase{operator: "User:admin", static: map[string]string{authorizerKey: config.StandardAuthorizer}}
 	c.Verb, c.Point = PrepareRestore, pair.Restore{Point: "first", Cluster: "east"}
 	c.Catalog = *CatalogOf(metadata.Empty(), c.static)
 	c.Catalog.Topics = []Topic{{ID: kafka.TopicID{1}, Name: "orders", Leaders: make([]Leader, 1)}}
@@ -39,13 +43,19 @@ func decideRestore(t *testing.T, change func(*restoreCase)) (*View, RestoreDecis
 	v := &View{Now: time.Unix(1, 0), Cluster: "west", Image: img, State: pair.Of(img), Static: c.static}
 	survey := SurveyOf(1, img, c.static)
 	survey.Logins = []Login{{Principal: "User:broker"}}
-	return v, DecideRestore(&RestoreView{View: v, Operator: Login{Principal: "User:admin"}, Surveys: []Survey{survey}}, &c.RestoreOrder)
+	return v, DecideRestore(&RestoreView{View: v, Operator: Login{Principal: c.operator}, Surveys: []Survey{survey}}, &c.RestoreOrder)
 }
 
 func (c *restoreCase) has(r schema.Record) { c.records = append(c.records, r) }
 
 func (c *restoreCase) hasBegun() {
 	c.has(pair.State{Version: 1, Role: pair.Restoring, Restore: c.Point}.Record())
+}
+
+func (c *restoreCase) hasBrokers(n int32) {
+	for id := range n {
+		c.has(&schema.RegisterBrokerRecord{BrokerID: id + 1})
+	}
 }
 
 func (c *restoreCase) letsRead(prefix string) {
@@ -95,6 +105,15 @@ func TestRestoreRefusals(t *testing.T) {
 	f("", (*restoreCase).bothLenient)
 	f("READ on ord for User:guest", func(c *restoreCase) { c.letsRead("ord") })
 	f("", func(c *restoreCase) { c.letsRead("other") })
+	f("the authorizer com.example.Rules", func(c *restoreCase) { c.Catalog.Defaults[authorizerKey] = "com.example.Rules" })
+
+	f("super.users: User:eve.", func(c *restoreCase) { c.static[superUsersKey] = "User:admin;User:broker;User:eve" })
+	f("super.users: User:ANONYMOUS.", func(c *restoreCase) { c.static[superUsersKey], c.operator = "User:ANONYMOUS", "User:ANONYMOUS" })
+	f("", func(c *restoreCase) {
+		c.static[superUsersKey], c.Catalog.Settings[superUsersKey] = "User:eve", "User:eve"
+	})
+	f("", func(c *restoreCase) { c.static[superUsersKey], c.Catalog.Settings = "User:eve", nil })
+	f("", func(c *restoreCase) { c.static[superUsersKey] = "User:fenced"; c.hasBegun(); c.hasBrokers(2) })
 
 	f("log in as: User:admin.", func(c *restoreCase) { c.closesClusterTo("User:broker") })
 	f("log in as: User:broker.", func(c *restoreCase) { c.closesClusterTo("User:admin") })
@@ -119,6 +138,45 @@ func TestRestoreMetadata(t *testing.T) {
 	}
 	if want := holdKey + "=true log.cleanup.policy=delete log.retention.ms=604800000 "; got != want || len(changes.Grow) != 1 {
 		t.Errorf("got %q and the topics %v, want %q", got, changes.Grow, want)
+	}
+}
+
+func TestRestoreNotes(t *testing.T) {
+	f := func(note, configs string, change func(*restoreCase)) {
+		t.Helper()
+		v, d := decideRestore(t, func(c *restoreCase) { c.hasBegun(); change(c) })
+		got := ""
+		for _, r := range Diff(v.Image, v.State, d.Command.Catalog).Records {
+			config := r.(*schema.ConfigRecord)
+			got += fmt.Sprintf("%s=%s ", config.Name, *config.Value)
+		}
+		if !strings.Contains(fmt.Sprint(d.Notes), note) || !strings.Contains(got, configs) {
+			t.Errorf("got %q and the configs %q, want %q and %q", d.Notes, got, note, configs)
+		}
+	}
+	f("Set their configs after the restore: orders.", "cleanup.policy=delete retention.bytes=-1 retention.ms=-1", func(*restoreCase) {})
+	f(defaultCompactionLag+"=5", defaultCompactionLag+"=5", func(c *restoreCase) { c.Catalog.Defaults[defaultCompactionLag] = "5" })
+	f("not restored: highwater.leader.racks=[a,b], min.insync.replicas=2.", safeguard.ProtectedTopicsKey+"=orders", func(c *restoreCase) {
+		c.Catalog.addConfig(ClusterDefaults, safeguard.ProtectedTopicsKey, "orders")
+		c.Catalog.addConfig(ClusterDefaults, safeguard.LeaderRacksKey, "a,b")
+		c.Catalog.addConfig(ClusterDefaults, "min.insync.replicas", "2")
+	})
+	f("not restored: "+safeguard.KeepDeletedKey+"=5.", "", func(c *restoreCase) {
+		c.Catalog.addConfig(ClusterDefaults, safeguard.KeepDeletedKey, "5")
+		c.has(&schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), Name: safeguard.KeepDeletedKey, Value: new("7")})
+	})
+	f("get 2 replicas", "", func(c *restoreCase) { c.hasBrokers(2); c.static["default.replication.factor"] = "3" })
+	f("--replication-factor 2 doesn't apply", "", func(c *restoreCase) {
+		c.has(metadatatest.Topic(1, "orders"))
+		c.has(metadatatest.Partition(1, 0, 1))
+		c.Factor, c.Catalog.Topics[0].ID = 2, metadatatest.TopicID(1)
+	})
+}
+
+func TestStandbyOfRestoredCluster(t *testing.T) {
+	source := imageOf(t, pair.State{Restore: pair.Restore{Point: "first", Cluster: "east", Finished: 5}}.Record())
+	if p, c := follow(metadata.Empty(), source); c == nil || c.State.Restore != (pair.Restore{Finished: 5}) {
+		t.Errorf("got %v and the command %v", p, c)
 	}
 }
 

@@ -94,7 +94,8 @@ type State struct {
 // Cutting reports whether a promotion has yet to apply its cut. Until then no leader appends.
 func (s *State) Cutting() bool { return s.Role == Promoting && s.Promotion.Cutting }
 
-// Restore describes the last restore from a backup. It is zero if there was none.
+// Restore describes the last restore from a backup. It is zero if there was none. A standby takes
+// only Finished from its source.
 type Restore struct {
 	Point   string `json:"Point"`   // its ID
 	Cluster string `json:"Cluster"` // that the point was taken from

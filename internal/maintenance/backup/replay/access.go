@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/security/auth"
@@ -26,13 +25,10 @@ type access struct {
 
 const everyoneKey = "allow.everyone.if.no.acl.found"
 
-// plainAuthorizers decide by nothing but ACLs. "" stands for a class that the login may not see.
-var plainAuthorizers = []string{"", config.StandardAuthorizer, "kafka.security.authorizer.AclAuthorizer"}
-
 func accessTo(topic string, s *backup.Settings) access {
 	c := &s.Catalog
 	a := access{topic: topic, kind: s.Access, everyone: c.Defaults[everyoneKey]}
-	if !slices.Contains(plainAuthorizers, c.Defaults["authorizer.class.name"]) {
+	if c.HasCustomAuthorizer() {
 		a.kind = backup.AccessUnknown
 	}
 	applies := auth.Filter{

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -64,6 +66,7 @@ var (
 	ErrInternal = errors.New("an internal topic can only be restored with its whole cluster")
 	ErrAbsent   = errors.New("the point doesn't have the topic")
 	ErrExists   = errors.New("the name is in use")
+	ErrOriginal = errors.New("the name belongs to a topic that the point has")
 )
 
 // NewPlan makes the checks that need no records.
@@ -76,9 +79,13 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, ErrAbsent
 	}
 	t := &target{network: o.Network, runtime: o.Runtime, bootstrap: o.Bootstrap, retrying: o.Retrying}
-	err := t.retry(ctx, func() error { _, err := t.describe(o.As); return err })
+	var existing *kmsg.MetadataResponseTopic
+	err := t.retry(ctx, func() (err error) { existing, err = t.describe(o.As); return err })
 	if err != nil {
 		return nil, err
+	}
+	if id := kafka.TopicID(existing.TopicID); !id.IsZero() && o.Point.Catalog.ByID()[id] != nil {
+		return nil, ErrOriginal
 	}
 	p := &Plan{o: o, target: t, Cluster: t.cluster, Partitions: int32(len(original.Leaders))}
 	p.Factor = cmp.Or(o.Factor, int16(min(original.Factor, len(t.brokers))))

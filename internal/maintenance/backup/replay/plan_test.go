@@ -204,7 +204,7 @@ func TestNameIsTakenAfterThePlan(t *testing.T) {
 func TestConfigs(t *testing.T) {
 	f := newFixture(t, "cleanup.policy=compact", "max.message.bytes=200", "min.insync.replicas=2", "message.timestamp.before.max.ms=3600000",
 		"message.format.version=3.0", "remote.storage.enable=true", "leader.replication.throttled.replicas=*")
-	f.point.Catalog.Defaults = map[string]string{"log.retention.ms": "5", "log.retention.bytes": "-1"}
+	f.point.Catalog.Defaults = map[string]string{"log.retention.ms": "5", "log.retention.bytes": "-1", "log.cleaner.min.compaction.lag.ms": "7"}
 	var large strings.Builder
 	for i := range 1000 {
 		fmt.Fprint(&large, i*i)
@@ -216,6 +216,7 @@ func TestConfigs(t *testing.T) {
 	f.expect("no key", large.String())
 	want := map[string]string{
 		"cleanup.policy": "compact", "max.message.bytes": "200", "min.insync.replicas": "1", "message.timestamp.before.max.ms": "3600000", "retention.ms": "5",
+		"min.compaction.lag.ms": "7",
 	}
 	if !maps.Equal(p.Configs.Final, want) || len(p.Notes) != 4 {
 		t.Errorf("configs %v, notes %q", p.Configs.Final, p.Notes)

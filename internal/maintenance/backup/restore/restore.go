@@ -24,6 +24,8 @@ type Choices struct {
 	ReplicationFactor int // 0 keeps each topic's
 	// BytesPerSecond limits the rate, unless it is 0.
 	BytesPerSecond int64
+	// Excluded names the topics to leave out. None may be internal, and Read must skip them.
+	Excluded map[string]bool
 }
 
 // Restore takes a Target to a point.
@@ -62,8 +64,18 @@ func New(t *Target, p *backup.Point, choices Choices) (*Restore, error) {
 	c := &r.order.Catalog
 	c.NoACLs = p.Access != backup.AccessByACLs
 	c.NextProducer = max(c.NextProducer, min(p.HighestProducer, standby.MaxRestoredProducer)+1)
+	c.Topics = nil
+	for _, topic := range p.Catalog.Topics {
+		if choices.Excluded[topic.Name] {
+			r.order.Excluded = append(r.order.Excluded, topic.ID)
+		} else {
+			c.Topics = append(c.Topics, topic)
+		}
+	}
 	for i := range p.Logs {
-		r.addLog(&p.Logs[i])
+		if !choices.Excluded[p.Logs[i].Topic] {
+			r.addLog(&p.Logs[i])
+		}
 	}
 	var err error
 	if r.offsets, err = addOffsetsTopic(c, p); err != nil {

@@ -22,6 +22,7 @@ var defaultKeys = map[string]string{
 	"delete.retention.ms":    "log.cleaner.delete.retention.ms",
 	"max.message.bytes":      "message.max.bytes",
 	"message.timestamp.type": "log.message.timestamp.type",
+	"min.compaction.lag.ms":  "log.cleaner.min.compaction.lag.ms",
 	"min.insync.replicas":    "min.insync.replicas",
 	"retention.bytes":        "log.retention.bytes",
 	"retention.ms":           "log.retention.ms",

@@ -150,6 +150,7 @@ func TestSource(t *testing.T) {
 			"config listener.name.client.ssl.key.password of broker 1", "delegation tokens of User:root",
 		})
 		equal(t, s.Catalog.Defaults["allow.everyone.if.no.acl.found"], "false")
+		equal(t, s.Catalog.Defaults["log.cleaner.min.compaction.lag.ms"], "0")
 		equal(t, fmt.Sprint(s.Catalog.Configs[1:]),
 			"[{{2 orders} []} {{2 state} [{cleanup.policy compact}]} {{16 all} [{interval.ms 5000}]} {{32 billing} [{share.auto.offset.reset earliest}]}]")
 		stored, err := json.Marshal(s)
