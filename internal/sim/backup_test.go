@@ -46,7 +46,7 @@ type backupScript struct {
 
 	storeFails, crashes, slowRequests bool
 	fetchBytes                        int32
-	rivals bool // two runs and two expiries work at the same time
+	rivals                            bool // two runs and two expiries work at the same time
 	ending                            bool
 	busy                              int // tasks that must end before the last point
 }
@@ -70,13 +70,13 @@ func (s *backupScript) script() {
 	s.startSource()
 	s.repeat(2*time.Second<<s.rand.IntN(3), s.compactSource)
 	s.repeat(6*time.Second, s.purgeInput)
-	s.repeat(12*time.Second, s.createScratch)
+	s.repeat(20*time.Second, s.createScratch)
 	s.sleep(s.upTo(2 * time.Second))
 	s.startTools()
 	if s.rivals = s.oneIn(4); s.rivals {
 		s.startTools()
 	}
-	s.repeat(8*time.Second, s.strikeSource)
+	s.After(s.upTo(4*time.Second), func() { s.repeat(7*time.Second, s.strikeSource) })
 	s.repeat(10*time.Second, s.readListed)
 	s.sleep(11 * time.Second)
 
@@ -126,30 +126,51 @@ func (s *backupScript) startSource() {
 	}
 	for _, topic := range compactedTopics {
 		g.decide(topicConfigRequest(topic, policyKey, "compact"))
-		g.decide(topicConfigRequest(topic, "delete.retention.ms", []string{"0", "1500", "1500", "86400000"}[s.rand.IntN(4)]))
+		g.decide(topicConfigRequest(topic, "delete.retention.ms", []string{"0", "150", "1500", "86400000"}[s.rand.IntN(4)]))
 	}
 	for i := range 3 {
 		a := s.newClient(g, fmt.Sprint("app", i))
 		a.modern = s.skewed || s.oneIn(2) // an old client's markers are matched by their times
 		s.begin(s.forever(200*time.Millisecond<<s.rand.IntN(4), a.transact))
 	}
-	s.begin(s.forever(500*time.Millisecond, s.newClient(g, "copier").copyOne))
-	s.repeat(300*time.Millisecond, s.writePlain)
+	s.begin(s.forever(50*time.Millisecond<<s.rand.IntN(5), s.newClient(g, "copier").copyOne))
+	s.writePlain(table, tableKeys, false)
+	s.repeat(400*time.Millisecond, s.writeAny)
 }
 
-// writePlain sets or deletes a key in a topic without transactions.
-func (s *backupScript) writePlain() {
-	topic := []string{table, table, table, input, scratch}[s.rand.IntN(5)]
-	key, value := fmt.Append(nil, s.rand.IntN(12)), fmt.Append(nil, s.Now.UnixMicro())
-	if s.oneIn(3) {
-		value = nil
-	}
-	if s.east.image().Topic(topic) == nil {
+const tableKeys = 40
+
+func (s *backupScript) writeAny() {
+	s.writePlain([]string{table, input, scratch}[s.rand.IntN(3)], 1, s.oneIn(4))
+}
+
+// writePlain sets or deletes some keys in a topic without transactions.
+func (s *backupScript) writePlain(topic string, keys int, deletes bool) {
+	if s.east.image().Topic(topic) == nil || s.east.leaderOf(topic, 0) == nil {
 		return
 	}
-	if r := s.east.leaderOf(topic, 0); r != nil {
-		_, _ = s.appendTo(r, batchOf(recordtest.Plain(), s.Now, key, value), record.Client, nil)
+	for range keys {
+		r, value := s.east.leaderOf(topic, 0), fmt.Append(nil, s.Now.UnixMicro())
+		if deletes {
+			value = nil
+		}
+		_, _ = s.appendTo(r, batchOf(recordtest.Plain(), s.Now, fmt.Append(nil, s.rand.IntN(tableKeys)), value), record.Client, nil)
 		s.noteScratch(r.Log())
+	}
+}
+
+// eraseKeys deletes keys of the table, and removes their tombstones if the topic allows that.
+func (s *backupScript) eraseKeys() {
+	for _, deletes := range []bool{true, false} {
+		s.writePlain(table, 6, deletes)
+		s.sleep(200 * time.Millisecond)
+		s.noteHistory()
+		if !s.isLevel(kafka.TopicPartition{Topic: table}) {
+			return
+		}
+		for _, n := range s.east.brokers {
+			compactLog(n, n.replicaOf(table, 0).Log())
+		}
 	}
 }
 
@@ -157,7 +178,7 @@ func (s *backupScript) writePlain() {
 func (s *backupScript) compactSource() {
 	s.noteHistory()
 	for _, p := range s.allPartitions() {
-		if !s.isLevel(p) || s.oneIn(2) {
+		if p.Topic == scratch || s.oneIn(2) || !s.isLevel(p) {
 			continue
 		}
 		for _, n := range s.east.brokers {
@@ -207,7 +228,7 @@ func (s *backupScript) strikeSource() {
 	if !s.brokersFail || !s.strikes("source") {
 		return
 	}
-	switch s.rand.IntN(4) {
+	switch s.rand.IntN(5) {
 	case 0:
 		g.failController()
 	case 1: // it is replaced, and doesn't know
@@ -218,9 +239,14 @@ func (s *backupScript) strikeSource() {
 	case 2:
 		g.decide(&kmsg.ElectLeadersRequest{})
 	default:
+		if g.image().Topic(scratch) != nil {
+			n = g.c.node(g.c.stateOf(scratch, 0).Replicas[0])
+		}
 		g.cutPower(n)
 		s.sleep(lasts)
 		g.boot(n)
+		s.until("the only replica", func() bool { return g.image().Topic(scratch) == nil || g.leaderOf(scratch, 0) != nil })
+		s.writePlain(scratch, 15, false)
 	}
 	s.until("full ISRs", s.hasFullISRs)
 }

@@ -92,11 +92,15 @@ func (p *backupProcess) Request(address string, req kmsg.Request, timeout time.D
 	if err := p.step(400); err != nil {
 		return nil, err
 	}
-	if s.slowRequests && s.oneIn(20) {
+	if notesEnds := req.Key() == kmsg.ListOffsets.Int16(); s.slowRequests && (s.oneIn(50) || notesEnds && s.oneIn(4)) {
 		p.Sleep(s.upTo(500 * time.Millisecond))
 	}
 	if fetch, ok := req.(*kmsg.FetchRequest); ok {
 		fetch.MaxBytes = s.fetchBytes
+		withinTable := func(t kmsg.FetchRequestTopic) bool { return t.Topic == table && t.Partitions[0].FetchOffset > 0 }
+		if slices.ContainsFunc(fetch.Topics, withinTable) && !s.ending && s.oneIn(15) {
+			s.eraseKeys()
+		}
 	}
 	if configs, ok := req.(*kmsg.DescribeConfigsRequest); ok {
 		for i := range configs.Resources { // all keys would take a tenth of the run's time
