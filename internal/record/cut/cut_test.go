@@ -110,3 +110,19 @@ func TestLastCommitOfAProducerID(t *testing.T) {
 		t.Error("the record of an aborted commit stays, because it has the next id")
 	}
 }
+
+// Highwater gives an old client's markers the time of their decision. A copy that is complete at a
+// later time lacks that decision if it wasn't replicated yet.
+func TestFirstDecisionIsMissing(t *testing.T) {
+	q := &Question{Window: Window{Until: Never}, Logs: []Log{{Through: 202}}, Limit: Limit{Time: 202}}
+	r := NewReviewer(q, &q.Logs[0])
+	r.Add("app", &schema.TransactionLogValue{TransactionStatus: ongoing, TransactionLastUpdateTimestampMs: 150}, 150)
+	c := Cut{Window: q.Window, Transactions: q.Limit, Bounds: r.Finish().Bounds}
+	markers := c.MarkersOf(kafka.TopicPartition{})
+	if !markers.Keeps(0, Stamp{Time: 100}) {
+		t.Error("a commit is aborted because compaction has removed its decision")
+	}
+	if markers.Keeps(0, Stamp{Time: 200}) {
+		t.Error("a commit stays although nothing shows that it is whole")
+	}
+}

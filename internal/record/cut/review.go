@@ -25,9 +25,10 @@ func (q *Question) newVerdict() Verdict {
 	return Verdict{Limit: q.Limit, Since: q.Since, Known: map[kafka.ProducerID]bool{}, Bounds: map[kafka.ProducerID]Bound{}}
 }
 
-// The states in __transaction_state that end a transaction.
+// The states in __transaction_state.
 const (
-	prepareCommit = iota + 2
+	ongoing = iota + 1
+	prepareCommit
 	prepareAbort
 	completeCommit
 	completeAbort
@@ -54,17 +55,20 @@ type decision struct {
 // Reviewer reads one partition of __transaction_state. It keeps one decision for each
 // transactional id.
 type Reviewer struct {
-	q       *Question
-	logs    map[kafka.TopicPartition]*Log
-	own     *Log
-	oldest  Limit // of all logs
-	last    map[string]*decision
-	verdict Verdict
+	q      *Question
+	logs   map[kafka.TopicPartition]*Log
+	own    *Log
+	oldest Limit // of all logs
+	last   map[string]*decision
+	// undecided has a stamp within each transaction that is open at the end of the log.
+	undecided map[kafka.ProducerID]Stamp
+	verdict   Verdict
 }
 
 // NewReviewer returns the Reviewer for one of the question's logs.
 func NewReviewer(q *Question, own *Log) *Reviewer {
 	r := &Reviewer{q: q, own: own, oldest: q.oldest(anyTopic), last: map[string]*decision{}, verdict: q.newVerdict()}
+	r.undecided = map[kafka.ProducerID]Stamp{}
 	r.logs = make(map[kafka.TopicPartition]*Log, len(q.Logs))
 	for i := range q.Logs {
 		r.logs[q.Logs[i].Partition] = &q.Logs[i]
@@ -81,7 +85,10 @@ func (r *Reviewer) Add(transactionalID string, v *schema.TransactionLogValue, wr
 	if written >= r.q.Since {
 		r.verdict.Known[v.ProducerID] = true
 	}
+	delete(r.undecided, v.ProducerID)
 	switch v.TransactionStatus {
+	case ongoing:
+		r.undecided[v.ProducerID] = Stamp{int32(v.ProducerEpoch), v.TransactionLastUpdateTimestampMs + 1}
 	case prepareCommit, prepareAbort:
 		r.begin(transactionalID, v)
 	case completeCommit, completeAbort:
@@ -137,6 +144,12 @@ func (r *Reviewer) Finish() Verdict {
 	for _, id := range slices.Sorted(maps.Keys(r.last)) {
 		r.judge(r.last[id])
 		r.closeAfter(r.last[id])
+	}
+	// A decision that the copy lacks may be a little older than the limit, and so may its markers.
+	for producer, from := range r.undecided { // in any order
+		if _, closed := r.verdict.Bounds[producer]; !closed && !r.own.LeftOut {
+			r.verdict.Bounds[producer] = Bound{From: from}
+		}
 	}
 	return r.verdict
 }
