@@ -134,7 +134,7 @@ standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotion
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
 
 backup: ## backups: the simulator, its mutants, ten restored points of each of four banks, and Kafka 3.9 and 4.4 as the source
-	$(long) ./internal/sim -run 'TestBackup$$|TestRestoreCluster$$|TestMutants/^(backup|restore)-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./internal/sim -run 'TestBackup$$|TestRestoreCluster$$|TestRestoreLostSegment$$|TestMutants/^(backup|restore)-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/backup -parallel 2 -points 10
 
 together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
