@@ -64,7 +64,7 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
 			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
 	{Name: "highwater.recovery.hold.deletions", Type: Boolean, Default: "false", Importance: Low, Update: ClusterWide, Ours: true,
-		Effect: InForce, Doc: "Set by highwater quorum-recover if the metadata may be outdated: brokers apply neither retention nor compaction. Delete it when you have checked the configs. Only the cluster's dynamic default counts."},
+		Effect: InForce, Doc: "Set by highwater quorum-recover if the metadata may be outdated, and by highwater backup restore: brokers apply neither retention nor compaction. Delete it when you have checked the configs. Only the cluster's dynamic default counts."},
 	{Name: "highwater.recovery.leader.epoch", Type: Int, Default: "-1", Importance: Low, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Set by highwater quorum-recover --lost, and not by hand: partitions with this leader epoch wait for the reports of their replicas."},
 	{Name: "highwater.recovery.lost.brokers", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,

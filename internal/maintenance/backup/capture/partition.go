@@ -159,7 +159,8 @@ func (p *partition) describeSkipped() string {
 
 // The lanes. Those from byTime on have the topics whose retention differs less than eightfold.
 const (
-	compacted archive.Lane = iota
+	internal archive.Lane = iota // no restore of a cluster can do without these
+	compacted
 	forever
 	trimmed // by size, or by an application
 	byTime
@@ -167,6 +168,8 @@ const (
 
 func (p *partition) lane() archive.Lane {
 	switch hours := p.policy.RetentionMs / time.Hour.Milliseconds(); {
+	case kafka.IsInternalTopic(p.topic):
+		return internal
 	case p.policy.Compacts:
 		return compacted
 	case p.policy.RetentionMs >= 0:
