@@ -24,6 +24,7 @@ func TestRunReplacesBadObjects(t *testing.T) {
 	s.create("orders", 1)
 	s.produce("orders", 0, "a", "b")
 	s.run("backup run --once"+store, 0)
+	s.run("backup run --once --topics order"+store, 2, "no point is stored")
 	must(t, os.Remove(onlyPack()))
 	s.run("backup run --once"+store, 0, "an object is missing")
 	run(t, "backup verify"+store, 0, "2 records")

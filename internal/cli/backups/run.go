@@ -59,6 +59,7 @@ func runCommand(c *command) error {
 	log, o := r.newLog(), &r.options
 	o.Store, o.Network, o.Bootstrap = store, r.source.newNetwork(""), r.source.bootstrap
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
+	o.NeedsTopic = len(r.include) > 0
 
 	isNew := errors.Is(place.CheckExists(), backuploop.ErrNoStore)
 	if r.dryRun {

@@ -55,6 +55,6 @@ func (c *command) notVerified(err error) error {
 	if c.Has(c.verbose) {
 		c.section("These topics need those objects:", archive.LostTopics(err))
 	}
-	c.Env.Println("Later points may need these objects too. Stop the running backup. Then highwater backup run --once --full makes a point that doesn't.")
+	c.Env.Println("Later points may need these objects too. highwater backup run --once --full makes a point that doesn't.")
 	return tool.Exit(1)
 }

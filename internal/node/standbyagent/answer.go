@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -71,17 +71,10 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 func brokersOn(image *metadata.Image, listener string) (all []standby.Broker) {
 	for b := range image.Brokers() {
 		if e, ok := b.Endpoint(listener); ok {
-			all = append(all, standby.Broker{ID: b.ID, Address: address(e.Host, int32(e.Port))})
+			all = append(all, standby.Broker{ID: b.ID, Address: describe.Address(e.Host, int32(e.Port))})
 		}
 	}
 	return all
-}
-
-func address(host string, port int32) string {
-	if strings.Contains(host, ":") {
-		host = "[" + host + "]"
-	}
-	return fmt.Sprintf("%s:%d", host, port)
 }
 
 func (a *Agent) status(k *known, details bool) *standby.Answer {

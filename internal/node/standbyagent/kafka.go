@@ -43,7 +43,7 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	m := describe.Call[*kmsg.MetadataResponse](r.Reader, req)
 	out := &standby.Answer{Cluster: describe.Text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
 	for _, b := range m.Brokers {
-		out.Brokers = append(out.Brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: address(b.Host, b.Port)})
+		out.Brokers = append(out.Brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
 	}
 	slices.SortFunc(out.Brokers, func(a, b standby.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	if out.Newest = out.Oldest; !withCatalog || r.Err != nil {
@@ -147,9 +147,9 @@ func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVer
 
 // defaults asks a broker at its own address. It only describes itself, and r may have an alias.
 func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
-	same := func(b kmsg.MetadataResponseBroker) bool { return address(b.Host, b.Port) == r.Address }
+	same := func(b kmsg.MetadataResponseBroker) bool { return describe.Address(b.Host, b.Port) == r.Address }
 	b := m.Brokers[max(0, slices.IndexFunc(m.Brokers, same))]
-	own := describe.Reader{Send: r.Send, Address: address(b.Host, b.Port), Timeout: quick, Err: r.Err}
+	own := describe.Reader{Send: r.Send, Address: describe.Address(b.Host, b.Port), Timeout: quick, Err: r.Err}
 	c.Settings = standby.Settings{}
 	own.Configs([]metadata.Resource{{Type: metadata.ResourceBroker, Name: fmt.Sprint(b.NodeID)}}, func(x *kmsg.DescribeConfigsResponseResource) {
 		describe.AddDefaults(c, x)

@@ -29,7 +29,7 @@ type Expiry struct {
 	Bytes        int64
 }
 
-// keptHorizons lets a listing find one horizon, even if it misses a new one.
+// keptHorizons lets a listing find one horizon or origin, even if it misses a new one.
 const keptHorizons = 10
 
 // Expire removes the points before a time, but never the newest, and the objects that only they
@@ -46,14 +46,15 @@ func (s *Store) Expire(ctx context.Context, before time.Time, dryRun bool) (Expi
 		return Expiry{}, err
 	}
 	if !dryRun && horizon > stored {
-		if err := s.put(ctx, horizons, horizon.String(), []byte(magic)); err != nil {
+		// It is empty, so that it fits on a full disk.
+		if err := s.put(ctx, horizons, horizon.String(), nil); err != nil {
 			return Expiry{}, err
 		}
 	}
 	if err := e.markNeeded(); err != nil {
 		return e.Expiry, err
 	}
-	for _, k := range []kind{points, progress, states, indexes, packs, horizons} {
+	for _, k := range []kind{points, progress, states, indexes, packs, horizons, origins} {
 		if err := e.sweep(k, dryRun); err != nil {
 			return e.Expiry, err
 		}
@@ -175,7 +176,7 @@ func (e *expiring) sweep(k kind, dryRun bool) error {
 		return err
 	}
 	names := slices.Sorted(maps.Keys(sizes))
-	if k == horizons {
+	if k == horizons || k == origins {
 		names = names[:max(len(names)-keptHorizons, 0)]
 	}
 	q := backup.NewQueue(e.s.o.Runtime, smallInFlight)

@@ -17,6 +17,7 @@ const (
 	indexes  kind = "indexes"
 	packs    kind = "packs"
 	horizons kind = "expired"
+	origins  kind = "full"
 )
 
 // serial orders the states. It is a state's time in milliseconds, unless a clock was set back. It

@@ -15,6 +15,8 @@ type State struct {
 	Cursors []Cursor `json:"Cursors"`
 	// Renewals are new copies that will replace some of the logs.
 	Renewals []Renewal `json:"Renewals,omitempty"`
+	// Origin names the last run with --full that the state descends from. The Writer sets it.
+	Origin serial `json:"Origin,omitempty"`
 	// MetadataOffset is the source's, if it shows one.
 	MetadataOffset kafka.Offset `json:"MetadataOffset"`
 	// Transactional is set once a batch of a transaction has been copied.

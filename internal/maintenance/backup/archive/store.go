@@ -119,8 +119,10 @@ func (s *Store) unexpired(ctx context.Context, kinds ...kind) (all []Listed, hor
 }
 
 // horizon returns the serial below which all states have expired.
-func (s *Store) horizon(ctx context.Context) (highest serial, _ error) {
-	sizes, err := s.list(ctx, horizons)
+func (s *Store) horizon(ctx context.Context) (serial, error) { return s.highest(ctx, horizons) }
+
+func (s *Store) highest(ctx context.Context, k kind) (highest serial, _ error) {
+	sizes, err := s.list(ctx, k)
 	for name := range sizes {
 		if h, ok := serialIn(name); ok {
 			highest = max(highest, h)

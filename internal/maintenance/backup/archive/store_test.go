@@ -196,3 +196,20 @@ func TestClockGoesBack(t *testing.T) {
 		t.Errorf("the newest of %v is %v, %v", all, newest, err)
 	}
 }
+
+func TestOtherRunsGoOnFromFullCopy(t *testing.T) {
+	service, full := newTestStore(t, nil), newTestStore(t, nil)
+	service.addPoint(1, 10)
+	full.w = service.NewWriter(t.Context(), "02")
+	_, err := full.w.Resume(slog.Default())
+	full.must(err)
+	full.w.BeginFull()
+	service.addPoint(1, 10) // it stays the newest
+	id := full.addPoint(1, 10)
+	if err := service.w.CommitPoint(new(State)); !errors.Is(err, errReplaced) {
+		t.Errorf("a point builds on the old objects: %v", err)
+	}
+	if state, err := service.w.Resume(slog.Default()); err != nil || state.ID != id {
+		t.Errorf("it goes on from %+v, %v", state, err)
+	}
+}

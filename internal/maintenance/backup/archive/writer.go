@@ -22,6 +22,7 @@ type Writer struct {
 	ctx     context.Context
 	run     string
 	base    serial
+	origin  serial // see State.Origin
 	issued  serial // of its last state, which may have failed
 	objects int64  // counts its packs and indexes
 	err     error
@@ -63,7 +64,10 @@ type Chain struct {
 	entry int   // in the open index, plus one
 }
 
-var errOvertaken = errors.New("the point that this run went on from has expired, so it goes on from the newest one")
+var (
+	errOvertaken = errors.New("the point that this run went on from has expired, so it goes on from the newest one")
+	errReplaced  = errors.New("another run has made a full copy, so this one goes on from that")
+)
 
 // NewWriter returns the Writer of a run. No other run may have its name, which is hexadecimal.
 func (s *Store) NewWriter(ctx context.Context, run string) *Writer {
@@ -79,20 +83,32 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
+	if w.origin, err = w.s.highest(w.ctx, origins); err != nil {
+		return nil, err
+	}
 	for _, l := range slices.Backward(all) {
 		w.base, w.issued = l.serial, max(w.issued, l.serial)
 		state, err := getJSON[State](w.ctx, w.s, states, l.ID)
 		if err == nil && len(state.Cursors) != len(state.Logs) {
 			err = w.s.about(states, l.ID, ErrDamaged)
 		}
-		if !IsLoss(err) {
-			return state, err
+		switch {
+		case IsLoss(err):
+			log.Warn("could not read the last point; going on from an earlier one", "error", err)
+		case err != nil:
+			return nil, err
+		case state.Origin >= w.origin:
+			w.origin = state.Origin
+			return state, nil
 		}
-		log.Warn("could not read the last point; going on from an earlier one", "error", err)
 	}
 	w.base = horizon
 	return new(State), nil
 }
+
+// BeginFull follows Resume if the run drops that state. After its first point, all other runs drop
+// theirs too. Their points would otherwise keep needing the damaged or unwanted objects.
+func (w *Writer) BeginFull() { w.origin = max(w.origin, w.issued) + 1 }
 
 // Close waits for the uploads.
 func (w *Writer) Close() { _ = w.uploads.Wait() } // no state names them
@@ -218,17 +234,30 @@ func (w *Writer) commit(as kind, s *State) error {
 	}
 	s.Time = s.Time.UTC().Truncate(time.Millisecond)
 	w.issued = max(serial(s.Time.UnixMilli()), w.issued+1, w.base+1)
-	s.ID, s.Cluster = newID(s.Time, w.issued, w.run), w.s.cluster
+	s.ID, s.Cluster, s.Origin = newID(s.Time, w.issued, w.run), w.s.cluster, w.origin
 	if err := w.s.putJSON(w.ctx, states, s.ID, s); err != nil {
 		return err
 	}
+	var origin serial
+	var unlisted error
+	wait := w.s.o.Runtime.Go(func() { origin, unlisted = w.s.highest(w.ctx, origins) })
 	horizon, err := w.s.horizon(w.ctx)
-	if err != nil {
+	wait()
+	if err := cmp.Or(err, unlisted); err != nil {
 		return err
+	}
+	if origin > w.origin {
+		return errReplaced
 	}
 	if horizon > w.base {
 		return errOvertaken
 	}
 	w.base, w.spare = w.issued, nil
-	return w.s.putJSON(w.ctx, as, s.ID, s.Summary)
+	if err := w.s.putJSON(w.ctx, as, s.ID, s.Summary); err != nil {
+		return err
+	}
+	if as == points && w.origin > origin {
+		return w.s.put(w.ctx, origins, w.origin.String(), nil)
+	}
+	return nil
 }

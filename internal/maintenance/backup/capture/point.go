@@ -50,7 +50,10 @@ func ofTransactions(p *partition) bool { return p.topic == kafka.TransactionStat
 func ofOthers(p *partition) bool       { return !ofTransactions(p) }
 func ofGroups(p *partition) bool       { return kafka.IsInternalTopic(p.topic) && !ofTransactions(p) }
 
-var errHasty = errors.New("the source's commits take too long to write their markers")
+var (
+	errHasty   = errors.New("the source's commits take too long to write their markers")
+	errNoTopic = errors.New("--topics matches no topic that the login may read, so no point is stored")
+)
 
 // completePoint stores a point that has all that was committed before the call.
 func (r *runner) completePoint() error {
@@ -58,6 +61,9 @@ func (r *runner) completePoint() error {
 	for n := range allAttempts {
 		if err := r.catchUp(); err != nil {
 			return err
+		}
+		if r.o.NeedsTopic && r.summary().Topics == 0 {
+			return errNoTopic
 		}
 		a := &attempt{began: r.rt.Now(), markers: map[*partition][]cut.Marker{}}
 		state, err := r.try(a, pause)

@@ -25,7 +25,9 @@ type Options struct {
 	// Run has random hexadecimal digits. They keep the objects of two runs apart.
 	Run string
 	// Topics chooses among the topics that aren't internal. nil takes all.
-	Topics         func(string) bool
+	Topics func(string) bool
+	// NeedsTopic refuses a point for which Topics has chosen none. It would displace the good ones.
+	NeedsTopic     bool
 	Interval       time.Duration // 0 means a minute
 	Once           bool
 	BytesPerSecond int64 // 0 means no limit
@@ -82,7 +84,6 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	r.writer = r.store.NewWriter(ctx, o.Run)
 	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
 	defer r.writer.Close()
 	defer r.cancelCheck()
@@ -100,7 +101,7 @@ func Run(ctx context.Context, o Options) error {
 			continue
 		}
 		failures++
-		needsOperator := errors.Is(err, errOtherCluster) || errors.Is(err, archive.ErrKey) || errors.Is(err, objstore.ErrRefused)
+		needsOperator := errors.Is(err, errNoTopic) || errors.Is(err, errOtherCluster) || errors.Is(err, archive.ErrKey) || errors.Is(err, objstore.ErrRefused)
 		if (needsOperator && due.IsZero()) || (o.Once && failures == failuresOfOnce) {
 			return err
 		}
@@ -149,6 +150,7 @@ func open(ctx context.Context, o Options) (*runner, error) {
 		return nil, fmt.Errorf("the store has the backup of cluster %s, but this is cluster %s: %w", strings.Join(clusters, " and "), r.cluster, errOtherCluster)
 	}
 	r.store = archive.Open(o.Store, r.cluster)
+	r.writer = r.store.NewWriter(ctx, o.Run)
 	points, err := r.store.Points(ctx)
 	if err != nil || len(points) == 0 {
 		return r, err
@@ -169,6 +171,10 @@ func Preview(ctx context.Context, o Options) (*backup.Summary, []string, error) 
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := r.resume(); err != nil { // it may refuse the source
+		return nil, nil, err
+	}
+	r.cancelCheck()
 	_, ofSettings, err := r.readSettings()
 	if err != nil {
 		return nil, nil, err

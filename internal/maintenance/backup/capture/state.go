@@ -24,6 +24,7 @@ func (r *runner) resume() error {
 	}
 	if r.o.Full {
 		state = new(archive.State)
+		r.writer.BeginFull()
 	}
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped

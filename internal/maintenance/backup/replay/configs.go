@@ -92,6 +92,7 @@ func (p *Plan) originalConfigs() (wanted map[string]string, known bool) {
 			wanted[e.Name] = e.Value
 		}
 	}
+	delete(wanted, "message.format.version") // an old format takes no idempotent producer
 	if n, _ := strconv.Atoi(wanted[minISRKey]); n > int(p.Factor) {
 		wanted[minISRKey] = fmt.Sprint(p.Factor)
 		p.Notes = append(p.Notes, fmt.Sprintf("The original had %s=%d.", minISRKey, n))
@@ -153,6 +154,9 @@ func (p *Plan) admitRecords() {
 	c.Temporary["message.timestamp.type"] = "CreateTime"
 	c.Temporary["message.timestamp.before.max.ms"] = unlimited
 	c.Temporary["message.timestamp.after.max.ms"] = unlimited
+	if key := "message.timestamp.difference.max.ms"; p.final(key) != "" { // only Kafka 3.9 has it
+		c.Temporary[key] = unlimited
+	}
 	maps.DeleteFunc(c.Temporary, func(key, value string) bool { return c.Final[key] == value })
 
 	// A record may have fitted only with better compression, or under an earlier limit. The margins

@@ -203,7 +203,7 @@ func TestNameIsTakenAfterThePlan(t *testing.T) {
 
 func TestConfigs(t *testing.T) {
 	f := newFixture(t, "cleanup.policy=compact", "max.message.bytes=200", "min.insync.replicas=2", "message.timestamp.before.max.ms=3600000",
-		"message.format.version=3.0", "remote.storage.enable=true", "leader.replication.throttled.replicas=*")
+		"message.downconversion.enable=3.0", "remote.storage.enable=true", "leader.replication.throttled.replicas=*")
 	f.point.Catalog.Defaults = map[string]string{"log.retention.ms": "5", "log.retention.bytes": "-1", "log.cleaner.min.compaction.lag.ms": "7"}
 	var large strings.Builder
 	for i := range 1000 {
