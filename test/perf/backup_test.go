@@ -160,12 +160,18 @@ func BenchmarkBackupPartitions(tb *testing.B) {
 // BenchmarkBackupLatency completes a point in each round, which is far more often than by default.
 func BenchmarkBackupLatency(tb *testing.B) {
 	b := newBackupBed(tb)
-	var withConsumer, withBackup []time.Duration
+	// The S3 server is a part of the producer's process, and delays it too. A directory doesn't.
+	dir, err := os.MkdirTemp("/dev/shm", "backup")
+	b.check(err)
+	defer os.RemoveAll(dir)
+	var withConsumer, withBackup, withDirectory []time.Duration
 	for range 3 {
 		withConsumer = append(withConsumer, b.p99Beside(b.consumer(1e9)))
 		withBackup = append(withBackup, b.p99Beside(b.backup(b.source, "run", "--interval", backupRound.String())))
+		withDirectory = append(withDirectory, b.p99Beside(peer.Tool(peer.Highwater, "backup", "run",
+			"--interval", backupRound.String(), "--bootstrap-server", b.source.Addr(), "--store", "file://"+dir)))
 	}
-	b.Logf("p99 of a write at 10 MB/s: %v beside a consumer, %v beside a backup", withConsumer, withBackup)
+	b.Logf("p99 of a write at 10 MB/s: %v beside a consumer, %v beside a backup to S3, %v to a directory", withConsumer, withBackup, withDirectory)
 	if slices.Sort(withBackup); withBackup[1] > slices.Max(withConsumer) {
 		b.Error("the backup's median is above every round of the consumer")
 	}

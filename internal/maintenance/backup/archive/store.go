@@ -55,15 +55,14 @@ func Open(o Options, cluster string) *Store { return &Store{o: o, cluster: clust
 // Clusters returns the IDs of the clusters that have points or an unfinished first copy.
 func Clusters(ctx context.Context, o Options) ([]string, error) {
 	s, found := Open(o, ""), map[string]bool{}
-	for _, k := range []kind{points, progress} {
-		err := s.each(ctx, string(k)+"/", func(name string, _ int64) {
-			escaped, id, _ := strings.Cut(name, "/")
-			if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) {
-				found[cluster] = true
-			}
-		})
-		if err != nil {
-			return nil, err
+	lists, err := s.listAll(ctx, string(points)+"/", string(progress)+"/")
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Concat(lists...) {
+		escaped, id, _ := strings.Cut(name, "/")
+		if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) {
+			found[cluster] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(found)), nil
@@ -100,35 +99,43 @@ func (s *Store) Point(ctx context.Context, id string) (*backup.Point, error) {
 
 // unexpired returns the IDs of some kinds from the horizon on, in their order, and the horizon.
 func (s *Store) unexpired(ctx context.Context, kinds ...kind) (all []Listed, horizon serial, err error) {
+	paths := []string{s.path(horizons, "")}
 	for _, k := range kinds {
-		sizes, err := s.list(ctx, k)
-		if err != nil {
-			return nil, 0, err
-		}
-		for id := range sizes {
-			if l, ok := parseID(id); ok {
-				all = append(all, l)
-			}
-		}
+		paths = append(paths, s.path(k, ""))
 	}
-	if horizon, err = s.horizon(ctx); err != nil {
+	lists, err := s.listAll(ctx, paths...)
+	if err != nil {
 		return nil, 0, err
 	}
+	for _, id := range slices.Concat(lists[1:]...) {
+		if l, ok := parseID(id); ok {
+			all = append(all, l)
+		}
+	}
+	horizon = highest(lists[0])
 	slices.SortFunc(all, func(a, b Listed) int { return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID)) })
 	return slices.DeleteFunc(all, func(l Listed) bool { return l.serial < horizon }), horizon, nil
 }
 
 // horizon returns the serial below which all states have expired.
-func (s *Store) horizon(ctx context.Context) (serial, error) { return s.highest(ctx, horizons) }
+func (s *Store) horizon(ctx context.Context) (serial, error) {
+	lists, err := s.listAll(ctx, s.path(horizons, ""))
+	return highest(lists[0]), err
+}
 
-func (s *Store) highest(ctx context.Context, k kind) (highest serial, _ error) {
-	sizes, err := s.list(ctx, k)
-	for name := range sizes {
-		if h, ok := serialIn(name); ok {
-			highest = max(highest, h)
+// limits returns the horizon, and the lowest origin that a run may go on from.
+func (s *Store) limits(ctx context.Context) (horizon, origin serial, _ error) {
+	lists, err := s.listAll(ctx, s.path(horizons, ""), s.path(origins, ""))
+	return highest(lists[0]), highest(lists[1]), err
+}
+
+func highest(names []string) (most serial) {
+	for _, name := range names {
+		if s, ok := serialIn(name); ok {
+			most = max(most, s)
 		}
 	}
-	return highest, err
+	return most
 }
 
 // path returns the key of an object, without the prefix.
@@ -168,6 +175,17 @@ func (s *Store) try(ctx context.Context, request func() error) error {
 func (s *Store) list(ctx context.Context, k kind) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	return sizes, s.each(ctx, s.path(k, ""), func(name string, size int64) { sizes[name] = size })
+}
+
+// listAll returns the sorted names below each of some paths. It lists them at the same time.
+func (s *Store) listAll(ctx context.Context, paths ...string) ([][]string, error) {
+	lists, errs := make([][]string, len(paths)), make([]error, len(paths))
+	backup.Each(s.o.Runtime, len(paths), len(paths), func(i int) {
+		errs[i] = s.each(ctx, paths[i], func(name string, _ int64) { lists[i] = append(lists[i], name) })
+		slices.Sort(lists[i])
+		lists[i] = slices.Compact(lists[i])
+	})
+	return lists, cmp.Or(errs...)
 }
 
 // each calls f for the objects below a path. After a failure, it may repeat some.

@@ -83,7 +83,7 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w.origin, err = w.s.highest(w.ctx, origins); err != nil {
+	if _, w.origin, err = w.s.limits(w.ctx); err != nil {
 		return nil, err
 	}
 	for _, l := range slices.Backward(all) {
@@ -238,12 +238,8 @@ func (w *Writer) commit(as kind, s *State) error {
 	if err := w.s.putJSON(w.ctx, states, s.ID, s); err != nil {
 		return err
 	}
-	var origin serial
-	var unlisted error
-	wait := w.s.o.Runtime.Go(func() { origin, unlisted = w.s.highest(w.ctx, origins) })
-	horizon, err := w.s.horizon(w.ctx)
-	wait()
-	if err := cmp.Or(err, unlisted); err != nil {
+	horizon, origin, err := w.s.limits(w.ctx)
+	if err != nil {
 		return err
 	}
 	if origin > w.origin {

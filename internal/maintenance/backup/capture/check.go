@@ -28,6 +28,9 @@ func (r *runner) beginCheck(id string) {
 	if r.check != nil || r.rt.Now().Sub(r.checked) < checkEvery {
 		return
 	}
+	if r.checked = r.rt.Now(); id == "" { // the store is new
+		return
+	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	k := &objectCheck{logs: map[*archive.Chain]*backup.Log{}, cancel: cancel}
 	var logs []*backup.Log
@@ -37,7 +40,7 @@ func (r *runner) beginCheck(id string) {
 			logs, k.logs[c.chain] = append(logs, &log), &log
 		}
 	}
-	r.check, r.checked = k, r.rt.Now()
+	r.check = k
 	k.wait = r.rt.Go(func() {
 		k.lost, k.err = r.store.Check(ctx, id, logs)
 		k.done.Store(true)
