@@ -205,7 +205,10 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 	s.run("configs --alter --topic events --add-config remote.storage.enable=true", 0)
 	awaitUpload(s.site)
 	rebuild := "tiered rebuild --yes --config " + s.Nodes[0].Config()
-	s.run(rebuild, 0, "belongs to another cluster", "no entry to write")
+	s.run(rebuild, 0, "belongs to another cluster", "no entry to write", "--own-prefix")
+	if out, _ := tool(rebuild + " --own-prefix --dry-run --bootstrap-server " + s.servers()).CombinedOutput(); !strings.Contains(string(out), "The bucket has") || strings.Contains(string(out), "another cluster") {
+		t.Errorf("with --own-prefix: %s", out)
+	}
 	s.addACL("--allow-principal User:ann --operation All --topic *")
 	run(t, rebuild+s.as("ann"), 2, "whether the cluster was restored")
 	diverged := "tiered diverged --config " + s.Nodes[0].Config() + s.as("ann")

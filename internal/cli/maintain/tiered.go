@@ -66,6 +66,7 @@ type tieredTool struct {
 	partition int32  // or -1 for all
 	leftOut   []kafka.UUID
 	readOnly  bool // the command neither adopts nor releases segments
+	ownPrefix bool // the operator says that no other cluster has uploaded there
 
 	store   *aiven.Store
 	reader  *remote.Inspector
@@ -89,6 +90,7 @@ func tieredCommand(m *maintenance) error {
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
 	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
 	release := m.Flag("release", "For diverged: stop keeping the records, so that retention deletes them.")
+	ownPrefix := m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
 	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
@@ -107,7 +109,7 @@ func tieredCommand(m *maintenance) error {
 		return err
 	}
 	run := t.rebuild
-	t.readOnly = m.Has(m.dryRun)
+	t.readOnly, t.ownPrefix = m.Has(m.dryRun), m.Has(ownPrefix)
 	switch verb := strings.Join(m.Rest, " "); {
 	case verb != "diverged" && (m.Has(save) || m.Has(release)):
 		return errors.New("--save and --release are only for diverged")
@@ -206,7 +208,7 @@ func (t *tieredTool) survey() (err error) {
 
 // askIfRestored needs Describe on the cluster, so it only asks if the answer matters.
 func (t *tieredTool) askIfRestored() error {
-	if !slices.ContainsFunc(slices.Collect(maps.Values(t.stored)), t.mayBeOriginals) {
+	if t.ownPrefix || !slices.ContainsFunc(slices.Collect(maps.Values(t.stored)), t.mayBeOriginals) {
 		return nil
 	}
 	a, err := standby.AnswerOf(t.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus}.Request()))

@@ -50,6 +50,9 @@ func (t *tieredTool) rebuild() error {
 	for _, name := range slices.Sorted(maps.Keys(foreign)) {
 		plan.left = append(plan.left, fmt.Sprintf("%s: %s; the topic is deleted, isn't tiered, is hidden from this user, or belongs to another cluster", name, tool.Many(foreign[name], "segment")))
 	}
+	if t.restored != "" && len(foreign) > 0 {
+		plan.left = append(plan.left, "This cluster was restored from a backup. If the original has never used this prefix, --own-prefix also takes what Kafka or Highwater 0.4.0 has uploaded here.")
+	}
 	t.Env.Printf("The bucket has %s.\n", tool.Many(len(t.stored), "segment"))
 	t.section("Plan: write these entries to "+kafka.RemoteLogMetadata+":", plan.steps)
 	t.section("These stay in the bucket without an entry:", plan.left)

@@ -117,12 +117,13 @@ func TestFirstDecisionIsMissing(t *testing.T) {
 	q := &Question{Window: Window{Until: Never}, Logs: []Log{{Through: 202}}, Limit: Limit{Time: 202}}
 	r := NewReviewer(q, &q.Logs[0])
 	r.Add("app", &schema.TransactionLogValue{TransactionStatus: ongoing, TransactionLastUpdateTimestampMs: 150}, 150)
+	r.Add("later", &schema.TransactionLogValue{ProducerID: 1, TransactionStatus: ongoing, TransactionLastUpdateTimestampMs: 400}, 400)
 	c := Cut{Window: q.Window, Transactions: q.Limit, Bounds: r.Finish().Bounds}
 	markers := c.MarkersOf(kafka.TopicPartition{})
 	if !markers.Keeps(0, Stamp{Time: 100}) {
 		t.Error("a commit is aborted because compaction has removed its decision")
 	}
-	if markers.Keeps(0, Stamp{Time: 200}) {
+	if markers.Keeps(0, Stamp{Time: 200}) || markers.Keeps(1, Stamp{Time: 300}) {
 		t.Error("a commit stays although nothing shows that it is whole")
 	}
 }

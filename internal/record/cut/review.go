@@ -147,7 +147,7 @@ func (r *Reviewer) Finish() Verdict {
 	}
 	// A decision that the copy lacks may be a little older than the limit, and so may its markers.
 	for producer, from := range r.undecided { // in any order
-		if _, closed := r.verdict.Bounds[producer]; !closed && !r.own.LeftOut {
+		if _, closed := r.verdict.Bounds[producer]; !closed && !r.own.LeftOut && from.Time <= r.q.Limit.Time {
 			r.verdict.Bounds[producer] = Bound{From: from}
 		}
 	}

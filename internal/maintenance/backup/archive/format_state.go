@@ -17,6 +17,8 @@ type State struct {
 	Renewals []Renewal `json:"Renewals,omitempty"`
 	// Origin names the last run with --full that the state descends from. The Writer sets it.
 	Origin serial `json:"Origin,omitempty"`
+	// FollowsPoint means that the first copy is done.
+	FollowsPoint bool `json:"FollowsPoint,omitempty"`
 	// MetadataOffset is the source's, if it shows one.
 	MetadataOffset kafka.Offset `json:"MetadataOffset"`
 	// Transactional is set once a batch of a transaction has been copied.

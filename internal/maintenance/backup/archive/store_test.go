@@ -204,6 +204,9 @@ func TestOtherRunsGoOnFromFullCopy(t *testing.T) {
 	_, err := full.w.Resume(slog.Default())
 	full.must(err)
 	full.w.BeginFull()
+	if state, err := full.w.Resume(slog.Default()); err != nil || state.Logs != nil {
+		t.Errorf("after an error, the full copy goes on from %+v, %v", state, err)
+	}
 	service.addPoint(1, 10) // it stays the newest
 	id := full.addPoint(1, 10)
 	if err := service.w.CommitPoint(new(State)); !errors.Is(err, errReplaced) {

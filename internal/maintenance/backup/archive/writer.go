@@ -83,9 +83,11 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, w.origin, err = w.s.limits(w.ctx); err != nil {
+	_, origin, err := w.s.limits(w.ctx)
+	if err != nil {
 		return nil, err
 	}
+	w.origin = max(w.origin, origin) // its own full copy may be unfinished
 	for _, l := range slices.Backward(all) {
 		w.base, w.issued = l.serial, max(w.issued, l.serial)
 		state, err := getJSON[State](w.ctx, w.s, states, l.ID)

@@ -13,7 +13,7 @@ const (
 	refreshFailing = time.Second
 )
 
-// describeEvery is how often delete.retention.ms is read during a first pass with gaps. The cleaner
+// describeEvery is how often delete.retention.ms is read during a first pass. The cleaner
 // needs two passes to remove a tombstone, and pauses for 15 s between them.
 const describeEvery = 15 * time.Second
 

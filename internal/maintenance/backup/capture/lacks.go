@@ -18,6 +18,7 @@ const (
 	unreadableTopics = "These topics are missing. The login needs Read on them."
 	omittedTopics    = "These topics are left out by the choice of topics. Transactions that also wrote to them lack those records."
 	noDecisions      = "Transactions may be torn, because the backup can't read __transaction_state. The login needs Read on that topic."
+	polledOffsets    = "The groups' offsets may be older than the transactions that have committed them. The login needs Read on __consumer_offsets."
 	silentBrokers    = "These brokers didn't answer. If they had just taken over partitions, the last records may be missing, and the last transactions may be torn."
 	unsureClocks     = "The last transactions may be torn or out of order, because their times don't show their order. Synchronize the clocks of the source's brokers."
 )

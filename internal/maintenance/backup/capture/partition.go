@@ -73,7 +73,7 @@ func (p *partition) setPolicy(policy settings.Policy) {
 // readsGaps reports whether a copy relies on delete.retention.ms now.
 func (p *partition) readsGaps() bool {
 	c := cmp.Or(p.next, p.current)
-	return c.Stopped == "" && !c.whole && c.pass != nil && c.pass.hasGap
+	return c.Stopped == "" && !c.whole && c.pass != nil && (c.pass.hasGap || p.policy.Compacts)
 }
 
 // doubts reports whether a copy's first pass may have missed tombstones.

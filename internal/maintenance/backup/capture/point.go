@@ -42,6 +42,7 @@ type attempt struct {
 	offsets                        []backup.GroupOffset
 	lacks                          []backup.Lack
 	flawed                         bool // another attempt may have fewer lacks
+	polled                         bool // the offsets were asked for
 	needsPause                     bool
 }
 
@@ -62,8 +63,8 @@ func (r *runner) completePoint() error {
 		if err := r.catchUp(); err != nil {
 			return err
 		}
-		if r.o.NeedsTopic && r.summary().Topics == 0 {
-			return errNoTopic
+		if err := r.checkChoice(); err != nil {
+			return err
 		}
 		a := &attempt{began: r.rt.Now(), markers: map[*partition][]cut.Marker{}}
 		state, err := r.try(a, pause)
@@ -129,7 +130,7 @@ func (r *runner) noteProgress(a *attempt) error {
 	for p, start := range starts { // in any order
 		p.followStart(p.current, start.offset)
 	}
-	if !r.copiesTopic(kafka.ConsumerOffsetsTopic) {
+	if a.polled = !r.copiesTopic(kafka.ConsumerOffsetsTopic); a.polled {
 		if a.offsets, a.lacks, err = r.settings().Offsets(r.chosen); err != nil {
 			return err
 		}
@@ -226,7 +227,10 @@ func (r *runner) assemble(a *attempt) (*archive.State, error) {
 	}
 	state.Settings, state.Began = *settings, a.began.UTC()
 	if !r.copiesTopic(kafka.ConsumerOffsetsTopic) {
-		state.Offsets = a.offsets
+		state.Offsets, a.flawed = a.offsets, a.flawed || !a.polled
+		if r.transactional && r.copiesTopic(kafka.TransactionStateTopic) && a.offsets != nil {
+			more = append(more, backup.Lack{Kind: backup.Torn, Text: polledOffsets})
+		}
 	}
 	state.Lacks, state.Skipped = slices.Concat(r.lacksOfPartitions(state.Skipped), a.lacks, more, lacks), nil
 	return state, nil

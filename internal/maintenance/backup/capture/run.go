@@ -171,10 +171,10 @@ func Preview(ctx context.Context, o Options) (*backup.Summary, []string, error) 
 	if err != nil {
 		return nil, nil, err
 	}
+	defer r.cancelCheck()
 	if err := r.resume(); err != nil { // it may refuse the source
 		return nil, nil, err
 	}
-	r.cancelCheck()
 	_, ofSettings, err := r.readSettings()
 	if err != nil {
 		return nil, nil, err

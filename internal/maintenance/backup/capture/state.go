@@ -28,7 +28,7 @@ func (r *runner) resume() error {
 	}
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
-	r.lastOffset, r.chosen, r.hasPoint = state.MetadataOffset, state.Catalog.Topics, !state.Began.IsZero()
+	r.lastOffset, r.chosen, r.hasPoint = state.MetadataOffset, state.Catalog.Topics, state.FollowsPoint || !state.Began.IsZero()
 	for i, log := range state.Logs {
 		p := &partition{id: idOf(&log), topic: log.Topic, current: resumeCopy(log, state.Cursors[i])}
 		r.partitions, r.byID[p.id] = append(r.partitions, p), p
@@ -43,7 +43,7 @@ func (r *runner) resume() error {
 	}
 	r.cancelCheck()
 	r.beginCheck(state.ID)
-	return nil
+	return r.checkChoice()
 }
 
 func idOf(l *backup.Log) kafka.TopicIDPartition {
@@ -53,7 +53,7 @@ func idOf(l *backup.Log) kafka.TopicIDPartition {
 // state describes the copies as they are now.
 func (r *runner) state() *archive.State {
 	r.writer.Flush()
-	s := &archive.State{MetadataOffset: r.lastOffset, Transactional: r.transactional, Skipped: slices.Clone(r.skipped)}
+	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Skipped: slices.Clone(r.skipped)}
 	s.Summary, s.HighestProducer, s.Catalog.Topics = r.summary(), r.highestProducer, r.chosen
 	for _, p := range r.partitions {
 		log, cursor := p.current.describe(p)
@@ -108,12 +108,30 @@ func (r *runner) refresh() error {
 	known := r.byID
 	r.chosen, r.partitions, r.byID = nil, nil, make(map[kafka.TopicIDPartition]*partition, len(known))
 	for _, t := range v.topics {
-		// A topic that has become unreadable stays, so that it is behind, and the alert fires.
-		wasCopied := known[kafka.TopicIDPartition{TopicID: t.ID}] != nil
-		mayBegin := !r.closed && !v.unreadable[t.Name]
-		if r.wants(t.Name) && (wasCopied || mayBegin) {
+		if r.takes(t.Name, known[kafka.TopicIDPartition{TopicID: t.ID}] != nil) {
 			r.choose(t, known)
 		}
+	}
+	return nil
+}
+
+// takes reports whether a topic of the view is copied. One that has become unreadable stays, so
+// that it is behind, and the alert fires. An old copy of an internal topic is worse than none.
+func (r *runner) takes(topic string, wasCopied bool) bool {
+	switch {
+	case !r.wants(topic):
+		return false
+	case r.closed:
+		return wasCopied
+	case r.unreadable[topic]:
+		return wasCopied && !kafka.IsInternalTopic(topic)
+	}
+	return true
+}
+
+func (r *runner) checkChoice() error {
+	if r.o.NeedsTopic && r.summary().Topics == 0 {
+		return errNoTopic
 	}
 	return nil
 }
