@@ -152,7 +152,8 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 	p, _ := d.partition(id)
 	return slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool {
 		end := d.copied[rotPlace{n.id, id}]
-		return 0 < end && end < offset && (p.HasReplica(n.id) || n.broker == nil || n.broker.replicas == nil || n.logOf(id) != nil)
+		hasSome := end > 0 || d.c.w.Now.Before(n.paused) // its first response may be waiting
+		return hasSome && end < offset && (p.HasReplica(n.id) || n.broker == nil || n.broker.replicas == nil || n.logOf(id) != nil)
 	})
 }
 

@@ -54,7 +54,22 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now ti
 	if err != nil {
 		return nil, err
 	}
+	if !ds[0].Kind.Readable() && m.keepListedDigest() {
+		defer l.Health().Suspect(s.Base)
+	}
 	return m.commit(now)
+}
+
+// keepListedDigest reports whether the patched segment has its listed size, but other batches. One
+// outside the ranges may then have a wrong offset, which only the listed digest still shows.
+func (m *replacement) keepListedDigest() bool {
+	want, patched := m.old.Expected(0), m.out[0]
+	sameSize := len(m.out) == 1 && patched.Size() == want.Size
+	if !sameSize || want.Digest == 0 || want.Digest == patched.Segment.Expected(0).Digest {
+		return false
+	}
+	patched.Segment.Expect(logfile.ListedSegment{Digest: want.Digest, Adopted: want.Adopted})
+	return true
 }
 
 // indexAborted makes the transaction indexes of a patch. If it has no further markers, it takes the
