@@ -20,11 +20,14 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestRestoreCluster restores a point while the tool, brokers, disks and controllers fail. At the
 // end all brokers lose power, and must still have exactly the point.
 func TestRestoreCluster(t *testing.T) {
+	// Most of its logs start above 0, so their leaders empty them.
+	fixture.CompareRows(t, "internals/deletions.md", map[string]simulation{"A leader empties its log.": restoreWithFaults}, "A restore from a backup")
 	sweep(t, 20, restoreWithFaults, "failed controllers", "lossy crashes", "interrupted restores")
 }
 

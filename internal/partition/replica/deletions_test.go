@@ -433,7 +433,7 @@ func TestDeletions(t *testing.T) {
 	}
 	maps.Copy(rows, keptDeletions())
 	fixture.CompareRows(t, "internals/deletions.md", rows, "Directories of partitions")
-	headings := []string{"A log directory that returns", "A standby", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
+	headings := []string{"A log directory that returns", "A restore from a backup", "A standby", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
 	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "internals/deletions.md"))); !slices.Equal(got, headings) {
 		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage, sim and node know %q", got, headings)
 	}
