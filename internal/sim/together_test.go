@@ -100,6 +100,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800002076) // a leader epoch begins within a gap of a standby
 	checkSeed(t, together, 1800102462) // a segment with a marker is lost right after a corrupt batch
 	checkSeed(t, together, 1800105243) // a segment with a moved batch is patched at another place
+	checkSeed(t, together, 1800107751) // an abort marker moves within a gap
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

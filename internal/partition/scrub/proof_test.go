@@ -118,3 +118,26 @@ func TestNeighborTakesDamagedOffset(t *testing.T) {
 	f(3, 2)
 	f(2, 3)
 }
+
+// A consumer that begins after a moved marker would never see the end of that transaction.
+func TestMovedMarker(t *testing.T) {
+	f := func(name string, damaged int) {
+		t.Helper()
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a txn x abort b | c", "x", "x", "x")
+			for _, o := range w.nodes[:damaged] {
+				o.flip(o.batches()[2], 7, 0)
+			}
+			n.check()
+			if aborted, err := n.abortedAtStart(); err == nil {
+				w.failf("%s: read_committed gets %v before the repair", name, aborted)
+			}
+			w.settle()
+			if aborted, err := n.abortedAtStart(); len(aborted) != 1 {
+				w.failf("%s: read_committed gets %v, %v after the repair", name, aborted, err)
+			}
+		})
+	}
+	f("patched", 1)
+	f("kept", 3)
+}

@@ -94,6 +94,13 @@ func (s *Segment) MissingEnd() *Damage {
 	return nil
 }
 
+// MayHaveMovedBatch reports whether the segment has its listed size, but not its listed digest. A
+// batch may then have a wrong offset, which no checksum covers.
+func (s *Segment) MayHaveMovedBatch() bool {
+	ds := s.AllDamages()
+	return len(ds) > 0 && ds[0].Kind == Differs && ds[0].Size == ds[0].To
+}
+
 // at returns the range that contains a position, or nil.
 func (ds Damages) at(pos int64) *Damage {
 	for i := range ds {

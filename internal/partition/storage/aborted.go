@@ -200,6 +200,30 @@ func (h Health) awaitMarker(err error, missing *segment.Damage) error {
 	return kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", err)
 }
 
+// awaitOffsets returns an error if a batch of s may have moved into an aborted transaction, or out
+// of one. The indexes still have the right offsets, so consumers would filter the wrong records.
+func (v *view) awaitOffsets(s *segment.Segment) error {
+	if !s.MayHaveMovedBatch() {
+		return nil
+	}
+	end := v.baseAfter(s)
+	for _, later := range v.segments[v.floor(s.Base):] {
+		entries, err := later.AbortedFrom(s.Base)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.FirstOffset < end {
+				return kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair of %s", s.File.Path())
+			}
+			if e.LastStableOffset >= end {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
 // compareMarker compares the current batch of r, a control batch, with its segment's transaction
 // index. Its producer has a transaction with a batch at the offset first.
 func (r *BatchReader) compareMarker(first kafka.Offset) (ends, right bool, err error) {

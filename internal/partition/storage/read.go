@@ -281,6 +281,9 @@ func (l *Log) AbortedTxns(dst []AbortedTxn, s *Slice) ([]AbortedTxn, error) {
 }
 
 func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
+	if err := v.awaitOffsets(s.seg); err != nil {
+		return dst, err
+	}
 	upper, err := s.upperBound(v)
 	if err != nil {
 		return dst, err
