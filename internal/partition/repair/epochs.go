@@ -29,22 +29,31 @@ func (r *Replicas) contradictsEpochs(id kafka.BrokerID, b Batch) bool {
 	return next.First <= b.Last || b.Epoch > nextEpoch
 }
 
-// WrongEpoch decides about an intact batch that ends at the offset last, and has a higher leader
-// epoch than the one that its log's history lists. The first rule that applies decides:
+// Doubt is an intact batch with a higher leader epoch than the one that its log's history lists.
+type Doubt struct {
+	Last          kafka.Offset
+	Epoch, Listed kafka.LeaderEpoch
+	WillCompact   bool // a cleaner works on this log
+	// Overdue is set if other replicas have waited long for the answer. One of them may have the
+	// same doubt, and then doesn't send the batch either.
+	Overdue bool
+}
+
+// WrongEpoch decides about a doubt. The first rule that applies decides:
 //
 //  1. A replica has the batch in the listed epoch: the higher one is wrong.
-//  2. A replica hasn't answered: that is returned as unknown.
+//  2. A replica hasn't answered: that is returned as unknown. If overdue, rule 3 comes first.
 //  3. A replica has it in the same epoch: that is right.
 //  4. A replica has compacted it away, and no cleaner will do so here: it counts as wrong, since a
 //     repair can do without it.
 //  5. Nothing speaks against it, so it stays.
-func (r *Replicas) WrongEpoch(last kafka.Offset, epoch, listed kafka.LeaderEpoch, willCompact bool) (wrong bool, unknown error) {
+func (r *Replicas) WrongEpoch(d Doubt) (wrong bool, unknown error) {
 	confirmed, compacted := false, false
 	for _, id := range r.Others {
-		a := r.Fetch(id, last)
+		a := r.Fetch(id, d.Last)
 		if len(a.Batches) == 0 {
 			if a.Err == nil { // its log may end right there
-				a = r.Fetch(id, last+1)
+				a = r.Fetch(id, d.Last+1)
 			}
 			if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
 				unknown = errors.Join(errUnanswered, a.Err)
@@ -52,14 +61,17 @@ func (r *Replicas) WrongEpoch(last kafka.Offset, epoch, listed kafka.LeaderEpoch
 			continue
 		}
 		switch b := a.Batches[0]; {
-		case b.Last == last && b.Epoch == listed:
+		case b.Last == d.Last && b.Epoch == d.Listed:
 			return true, nil
-		case b.Last == last && b.Epoch == epoch:
+		case b.Last == d.Last && b.Epoch == d.Epoch:
 			confirmed = true
-		case b.First > last && !willCompact:
+		case b.First > d.Last && !d.WillCompact:
 			was, err := r.WasCompacted(id)
 			compacted, unknown = compacted || was, errors.Join(unknown, err)
 		}
+	}
+	if confirmed && d.Overdue {
+		return false, nil
 	}
 	if unknown != nil {
 		return false, unknown

@@ -15,6 +15,7 @@ func TestWrongEpoch(t *testing.T) {
 		"short":     {Err: kerr.OffsetOutOfRange},
 		"offline":   {Err: kerr.KafkaStorageError},
 	}
+	overdue := false
 	f := func(want string, willCompact bool, others ...string) {
 		t.Helper()
 		r := Replicas{
@@ -22,7 +23,7 @@ func TestWrongEpoch(t *testing.T) {
 			Fetch:        func(id kafka.BrokerID, _ kafka.Offset) Answer { return answers[others[id]] },
 			WasCompacted: func(kafka.BrokerID) (bool, error) { return true, nil },
 		}
-		if wrong, unknown := r.WrongEpoch(10, 4, 2, willCompact); wrong != (want == "wrong") || (unknown != nil) != (want == "unknown") {
+		if wrong, unknown := r.WrongEpoch(Doubt{Last: 10, Epoch: 4, Listed: 2, WillCompact: willCompact, Overdue: overdue}); wrong != (want == "wrong") || (unknown != nil) != (want == "unknown") {
 			t.Errorf("%v: got %v, %v, want %s", others, wrong, unknown, want)
 		}
 	}
@@ -34,6 +35,10 @@ func TestWrongEpoch(t *testing.T) {
 	f("wrong", false, "same", "listed")
 	f("wrong", false, "offline", "listed")
 	f("unknown", false, "same", "offline")
+	overdue = true
+	f("stays", false, "same", "offline")
+	f("wrong", false, "same", "listed")
+	f("unknown", false, "short", "offline")
 }
 
 // This log is damaged at offset 10, and has copied a gap from 20 to 29. Its epoch 2 begins at 30.

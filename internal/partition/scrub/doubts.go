@@ -24,7 +24,8 @@ func (r *Repairer) settleDoubts(j *job) {
 	if j.doubting.since.IsZero() {
 		j.doubting.since = now
 	}
-	if now.Sub(j.doubting.since).Abs() >= doubtPatience {
+	late := now.Sub(j.doubting.since).Abs() >= doubtPatience
+	if late {
 		if j.log.Damage() == nil { // otherwise a flipped bit is too likely
 			health.ReleaseDoubted()
 		}
@@ -38,7 +39,7 @@ func (r *Repairer) settleDoubts(j *job) {
 		return
 	}
 	for _, d := range doubts {
-		if r.decide(j.log, others, d) {
+		if r.decide(j.log, others, d, late) {
 			health.EndDoubt(d)
 		}
 	}
@@ -48,12 +49,14 @@ func (r *Repairer) settleDoubts(j *job) {
 }
 
 // decide reports whether a doubt is over. A batch with a wrong epoch is then known as damaged.
-func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.EpochDoubt) bool {
+func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.EpochDoubt, late bool) bool {
 	if d.LastOffset < l.LocalStartOffset() || d.LastOffset >= l.EndOffset() {
 		return true
 	}
-	willCompact := l.Config().Compact && l.Damage() == nil
-	wrong, unknown := others.WrongEpoch(d.LastOffset, d.Epoch, d.Listed, willCompact)
+	damaged := l.Damage() != nil
+	wrong, unknown := others.WrongEpoch(repair.Doubt{
+		Last: d.LastOffset, Epoch: d.Epoch, Listed: d.Listed, WillCompact: l.Config().Compact && !damaged, Overdue: late && damaged,
+	})
 	if !wrong {
 		return unknown == nil
 	}
