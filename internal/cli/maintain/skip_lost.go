@@ -49,7 +49,7 @@ func skipLostCommand(m *maintenance) error {
 	if err := m.connect(); err != nil {
 		return err
 	}
-	view, lost, err := m.damageWithin(skip, true)
+	view, lost, err := m.damageAt(skip, lostWithin)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func skipLostCommand(m *maintenance) error {
 	}
 	explained := false
 	err = m.poll(func(waited time.Duration) (bool, error) {
-		_, left, err := m.damageWithin(skip, false)
+		_, left, err := m.damageAt(skip, blocksReaders)
 		if !explained && waited > skipExplain {
 			explained = true
 			for _, id := range slices.Sorted(maps.Keys(left)) {
@@ -131,9 +131,17 @@ func (m *maintenance) parseOffsets(offsets *tool.Option) (_, _ kafka.Offset, _ e
 	return int64(first), int64(last), nil
 }
 
-// damageWithin returns the damaged ranges within a skip, by broker. With onlyLost, it leaves out
-// those that another replica may have.
-func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
+func lostWithin(s repair.Skip, f repair.Finding) bool {
+	return f.Lost && s.First <= f.First && f.Last <= s.Last
+}
+
+// blocksReaders also covers a leader whose larger range stays until a follower has passed it.
+func blocksReaders(s repair.Skip, f repair.Finding) bool {
+	return lostWithin(s, f) || !f.Lost && s.First <= f.Last && f.Last <= s.Last
+}
+
+// damageAt returns some of the damaged ranges in the partition of a skip, by broker.
+func (m *maintenance) damageAt(s repair.Skip, wanted func(repair.Skip, repair.Finding) bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
 	view, err := m.view(false)
 	if err != nil {
 		return nil, nil, err
@@ -141,7 +149,7 @@ func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, 
 	lost := map[kafka.BrokerID][]clusterview.Damage{}
 	for id, r := range view.Reports {
 		for _, d := range r.Damage() {
-			if (d.Lost || !onlyLost) && d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && s.First <= d.First && d.Last <= s.Last {
+			if d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && wanted(s, d.Finding) {
 				lost[id] = append(lost[id], d)
 			}
 		}

@@ -14,6 +14,8 @@ type loss struct {
 	spans []Span
 	rest  Fill  // the other batches of the range, or nil if only a copy can keep them
 	why   error // the answers
+	// inTransaction is set if the follower that would skip the offsets waits for a marker.
+	inTransaction bool
 }
 
 func (l loss) within(s Span) bool {
@@ -39,15 +41,16 @@ func (q *inquiry) findLoss() (loss, error) {
 	if q.held.contradicting != nil && q.held.holders == nil {
 		return loss{}, q.held.contradicting
 	}
-	l, err := loss{q.all.lost, q.all.fill, q.all.why}, q.all.err
+	l, err := loss{spans: q.all.lost, rest: q.all.fill, why: q.all.why}, q.all.err
 	// A part of the range could lack its tombstones or markers in this log.
 	markerMayBeInGap := !q.gapless && q.all.transactional && q.held.holders != nil
 	if q.Compacted || markerMayBeInGap || q.all.complete() {
 		whole := Span{max(q.d.First, q.Start), q.d.End}
-		l, err = loss{[]Span{whole}, nothing, cmp.Or(q.all.err, joined(q.held.refusals))}, q.heldInPart(whole)
+		l, err = loss{spans: []Span{whole}, rest: nothing, why: cmp.Or(q.all.err, joined(q.held.refusals))}, q.heldInPart(whole)
 	}
 	if err != nil && q.followerAwaitsLostEnd() {
-		l, err = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}, nil
+		l = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}
+		l.inTransaction, err = q.mayEndInTransaction(q.held.furthest, q.held.reached)
 	}
 	if err == nil {
 		err = q.confirmLost(l.spans)
@@ -68,6 +71,16 @@ func (q *inquiry) followerAwaitsLostEnd() bool {
 	}
 	endsThere := errors.Is(q.Fetch(q.held.furthest, q.held.reached+1).Err, kerr.OffsetOutOfRange)
 	return endsThere && q.heldInPart(Span{q.held.reached, q.d.End}) == nil
+}
+
+// mayEndInTransaction reads a replica's log up to its end. Damage there may hide a transaction.
+func (r *Replicas) mayEndInTransaction(id kafka.BrokerID, end kafka.Offset) (_ bool, unknown error) {
+	open := openTxns{}
+	err := r.copyFrom(id, Span{0, end}, func(b Batch) error { open.add(b); return nil })
+	if err != nil && IsFinal(err) {
+		return true, nil
+	}
+	return len(open) > 0, err
 }
 
 // confirmLost returns an error if the records may still turn up.
@@ -92,7 +105,10 @@ func (r *Replicas) confirmLost(lost []Span) error {
 // lossIsHarmless reports whether a missing range can be given up without an operator. It has no
 // bytes that one could save, and may be gone on purpose. But a holder's gap may stand for an
 // expired tombstone. Its cleaner has then also removed an earlier record, which would stay here.
-func (q *inquiry) lossIsHarmless() bool {
+func (q *inquiry) lossIsHarmless(l loss) bool {
+	if l.rest == nil { // there is no holder
+		return !l.inTransaction
+	}
 	if q.compaction && q.d.First <= q.Start { // the log start would move, although nothing is lost
 		return false
 	}

@@ -169,7 +169,7 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	// In a gapless log that nobody has compacted, a copy would only hide a loss from the operator.
 	needsCopy := q.compaction || !q.gapless || q.d.MayBeIntact
 	switch {
-	case lost && q.d.Missing && (loss.rest == nil || q.lossIsHarmless()): // row 6
+	case lost && q.d.Missing && q.lossIsHarmless(loss): // row 6
 		return q.planLoss(GiveUp, loss), nil
 	case sources != nil && needsCopy: // row 7
 		why := errors.New("no replica provably has the same batches; " + CopyAgain)

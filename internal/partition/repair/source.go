@@ -30,8 +30,18 @@ type comparison struct {
 	// record with their key explains.
 	lacking int
 	keys    map[uint64]bool // of those records, while the holder is read
-	// open has the producers whose records in the holder still need a marker.
-	open map[kafka.ProducerID]bool
+	open    openTxns        // in the holder
+}
+
+// openTxns has the producers whose records still need a marker.
+type openTxns map[kafka.ProducerID]bool
+
+func (o openTxns) add(b Batch) {
+	if b.Marker {
+		delete(o, b.Producer)
+	} else if b.Transactional && b.Records > 0 {
+		o[b.Producer] = true
+	}
 }
 
 // maxKeys limits the memory of a comparison to about 40 MB. Further records count as lacking.
@@ -182,7 +192,7 @@ func (q *inquiry) compare(id kafka.BrokerID) comparison {
 	if known, ok := q.Memory.sources[id]; ok {
 		return known
 	}
-	c := comparison{id: id, end: q.Start, lacks: NoEnd, keys: map[uint64]bool{}, open: map[kafka.ProducerID]bool{}}
+	c := comparison{id: id, end: q.Start, lacks: NoEnd, keys: map[uint64]bool{}, open: openTxns{}}
 	cursor, end := Cursor{From: id, Next: q.Start}, max(q.HighWatermark, q.d.End)
 	for c.end < end && c.err == nil {
 		c.err = cursor.Read(q.Replicas, NoEnd, func(b Batch) error { return c.add(b, q.Replicas) })
@@ -213,11 +223,7 @@ func (c *comparison) add(b Batch, r *Replicas) error {
 			c.lacks = own.First
 		}
 	}
-	if b.Marker {
-		delete(c.open, b.Producer)
-	} else if b.Transactional && b.Records > 0 {
-		c.open[b.Producer] = true
-	}
+	c.open.add(b)
 	if len(c.keys) > 0 {
 		for _, key := range r.Keys(b.Bytes) {
 			c.explain(key)

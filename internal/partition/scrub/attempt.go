@@ -67,7 +67,8 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		}
 		a.transactional = a.transactional || p.Transactional
 		a.stepDown(d, p)
-		if p.Verdict == repair.Pass {
+		if p.Verdict == repair.Pass && a.passed != p.Lost[0] {
+			a.passed = p.Lost[0]
 			a.noteGivenUp(p.Lost...)
 		}
 		if p.Verdict == repair.Copy && a.copyFailed != nil {
@@ -177,7 +178,7 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	resized := d.Kind == segment.Differs && d.Size != d.To
 	return repair.Range{
 		Span: span(d), Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
-		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: a.skip,
+		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: cmp.Or(a.skip, a.passed),
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
 }

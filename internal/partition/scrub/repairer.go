@@ -34,6 +34,8 @@ type job struct {
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
 	doubting    doubting
+	// passed has the lost offsets that followers may skip. That can take them many attempts.
+	passed repair.Span
 	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
@@ -159,6 +161,7 @@ func (r *Repairer) examine(j *job) {
 		}
 	}
 	j.known, j.pause, j.stuck, j.memory = damage, 0, 0, repair.Memory{}
+	j.passed = repair.Span{}
 	j.replica.SetFindings(findings, false)
 }
 

@@ -73,8 +73,33 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("a corrupt record is skipped without an operator")
 		}
 		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
-		n.steps(1)
+		n.steps(4) // the follower may be slow
 		n.wantPassed()
+	},
+	"the followers end within a transaction": func(w *world, n *node) {
+		w.script("a | b txn abort | d", "", "abort d", "abort d")
+		w.setISR(1)
+		n.purge(false, 1)
+		if n.steps(1); n.servesFollower(3) {
+			w.failf("a marker is skipped without an operator")
+		}
+		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
+		if n.steps(1); !n.servesFollower(3) {
+			w.failf("the follower still waits: %+v", n.replica().Findings())
+		}
+	},
+	"the followers end within the last file of a leader that can't append": func(w *world, n *node) {
+		w.script("a | txn abort lost |", "", "lost", "lost")
+		w.setISR(1)
+		n.purge(false, 1)
+		n.whileStopped(func() { n.removeAll(".snapshot") })
+		if n.steps(1); !n.log().Health().AwaitsRepair() {
+			w.failf("the leader can append")
+		}
+		n.servesFollower(3)
+		if n.replica().Tick(w.now); !n.servesFollower(3) {
+			w.failf("the follower can't reach the log's end: %+v", n.replica().Findings())
+		}
 	},
 	"the followers end within the leader's last file": func(w *world, n *node) {
 		w.script("a | b lost |", "", "lost", "lost")

@@ -147,8 +147,12 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.activateLocked(); err != nil {
 		return Appended{}, err
 	}
-	if err := l.Health().resumeProducersLocked(a.Now); err != nil {
-		return Appended{}, err
+	// An empty batch lets a follower pass the very damage that hides the producers.
+	onlyClosesGap := len(v.Bytes) == record.HeaderSize && v.Batch(0).Magic() >= 2 && v.Batches[0].ProducerID == kafka.NoProducerID
+	if !onlyClosesGap {
+		if err := l.Health().resumeProducersLocked(a.Now); err != nil {
+			return Appended{}, err
+		}
 	}
 	if err := l.admitLocked(v, a); err != nil {
 		return Appended{}, err
