@@ -266,3 +266,23 @@ func TestIncompleteMemberOfISRNeedsTxnRepair(t *testing.T) {
 		}
 	}
 }
+
+// A broker reports its replica as whole if no election follows its rank. It has still lost records.
+func TestUnreportedLastLeaderNeedsTxnRepair(t *testing.T) {
+	k, _ := stopAndReturn(t, 33, map[int32]copyOf{1: {5, 10}})
+	p, id := k.partition("t", 0), k.c.Image().Topic("t").ID
+	if !slices.Contains(p.LastKnownELR, 1) || !p.Incomplete(1) {
+		t.Fatalf("%+v", p)
+	}
+	for _, dir := range []kafka.DirectoryID{extension.RankedDir, k.c.registration(1).LogDirs[0]} {
+		report := schema.NewPartitionChangeRecord()
+		report.TopicID, report.PartitionID = id, 0
+		report.Directories = append(report.Directories, dir, p.Directory(2), p.Directory(3))
+		k.apply(Result{Records: []Record{{Message: report, Version: 2}}})
+	}
+	election := schema.NewPartitionChangeRecord()
+	election.TopicID, election.PartitionID, election.Leader = id, 0, 1
+	if got := k.c.UncleanElections([]Record{{Message: election}}); len(got) != 1 {
+		t.Errorf("got %v for %+v", got, k.partition("t", 0))
+	}
+}

@@ -205,7 +205,8 @@ func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPa
 		if t := c.Image().TopicByID(x.TopicID); t != nil {
 			p, _ := t.Partition(x.PartitionID)
 			after, err := p.Changed(x)
-			returns := slices.Contains(p.LastKnownELR, after.Leader) && !p.Incomplete(after.Leader)
+			knownLoss := p.Incomplete(after.Leader) || p.CleanSince > p.LeaderEpoch
+			returns := slices.Contains(p.LastKnownELR, after.Leader) && !knownLoss
 			if err == nil && after.CleanSince > p.LeaderEpoch && !returns {
 				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
 			}
