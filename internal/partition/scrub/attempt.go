@@ -294,15 +294,22 @@ func (a *attempt) skipWhileStopped() bool {
 	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, a.stopped)
 	// A failed attempt must not make readers skip what the next one will copy.
 	skip = skip && !slices.ContainsFunc(a.standing.Whole, func(id kafka.BrokerID) bool {
-		return slices.ContainsFunc(missing, func(d segment.Damage) bool {
-			return !a.others.LacksAll(id, repair.Span{First: d.End - 1, End: d.End})
-		})
+		return slices.ContainsFunc(missing, func(d segment.Damage) bool { return a.mayHold(id, d) })
 	})
 	if a.log.Health().SkipMissing(skip) && skip {
 		a.o.Log.Warn("consumers skip missing records until a broker with them returns; followers wait for them", "partition", a.log.Partition(),
 			"offsets", text(span(missing[0])), "fix", repair.ReturnOrRetire)
 	}
 	return skip
+}
+
+// mayHold reports whether a replica may have records of a range, and doesn't end within it.
+func (a *attempt) mayHold(id kafka.BrokerID, d segment.Damage) bool {
+	mayHave := func(first, end kafka.Offset) bool { return !a.others.LacksAll(id, repair.Span{First: first, End: end}) }
+	if a.log.Compacted() { // its cleaner may have removed the last offset
+		return mayHave(d.First, d.End) && mayHave(d.End-1, a.log.EndOffset())
+	}
+	return mayHave(d.End-1, d.End)
 }
 
 func (a *attempt) stopped(id kafka.BrokerID) bool {

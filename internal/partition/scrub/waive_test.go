@@ -82,16 +82,11 @@ func TestSkipProbesEachGap(t *testing.T) {
 		t.Helper()
 		inWorld(t, false, func(w *world, n *node) {
 			w.script("a | b | c | d | e", "", "", "")
-			w.setISR(1)
-			delta := metadata.NewDelta(w.image)
-			metadatatest.Replay(t, delta, &schema.FenceBrokerRecord{ID: 3, Epoch: 103})
-			w.image, _ = delta.Apply()
+			w.leadWithoutThird()
 			n.loseSegment(3)
 			n.loseSegment(1)
 			w.nodes[1].purge(false, followerLacks...)
-			a, err := n.repairer.newAttempt(&job{log: n.log(), replica: n.replica()}, repair.Span{})
-			w.must(err)
-			if got := a.skipWhileStopped(); got != wantSkip {
+			if got := n.consumersSkip(); got != wantSkip {
 				w.failf("broker 2 lacks the segments %v, and consumers skip: %t", followerLacks, got)
 			}
 		})
@@ -99,4 +94,35 @@ func TestSkipProbesEachGap(t *testing.T) {
 	f(false, 1)
 	f(false, 3)
 	f(true, 1, 3)
+}
+
+// This leader lacks the second segment, and broker 3 is away.
+func TestSkipTakesNoCompactionForLoss(t *testing.T) {
+	f := func(wantSkip bool, followerLacks string) {
+		t.Helper()
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a | b c | d", "", followerLacks, "")
+			w.leadWithoutThird()
+			n.loseSegment(1)
+			if got := n.consumersSkip(); got != wantSkip {
+				w.failf("broker 2 lacks %s, and consumers skip: %t", followerLacks, got)
+			}
+		})
+	}
+	f(false, "c")
+	f(true, "b c")
+	f(true, "c d")
+}
+
+func (w *world) leadWithoutThird() {
+	w.setISR(1)
+	delta := metadata.NewDelta(w.image)
+	metadatatest.Replay(w.t, delta, &schema.FenceBrokerRecord{ID: 3, Epoch: 103})
+	w.image, _ = delta.Apply()
+}
+
+func (n *node) consumersSkip() bool {
+	a, err := n.repairer.newAttempt(&job{log: n.log(), replica: n.replica()}, repair.Span{})
+	n.must(err)
+	return a.skipWhileStopped()
 }
