@@ -121,7 +121,7 @@ func (r *Repairer) probeGap(l *storage.Log, offset kafka.Offset) (decided bool) 
 	}
 	if fills, err := primaryFills(others.Fetch, l.EpochAt, offset, end); !fills {
 		if err == nil {
-			r.o.Log.Warn("the primary has records in a gap of this replica, but they don't fill it; readers skip the gap after a switch", "partition", l.Partition(),
+			r.o.Log.Info("the primary has records in a gap of this replica, but they don't fill it; readers skip the gap after a switch", "partition", l.Partition(),
 				"offsets", text(repair.Span{First: offset, End: end}), "fix", "none if the topic was ever compacted; otherwise see docs/reference/standby.md")
 		}
 		return err == nil
