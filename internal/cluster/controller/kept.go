@@ -118,6 +118,18 @@ func (k *keeper) takeName(name string, id kafka.TopicID) (records []Record) {
 	return records
 }
 
+// stopTracking returns the records that go with becoming a standby. From then on, the coordinators
+// of the other cluster end the transactions, and save no outcomes here.
+func (k *keeper) stopTracking() (records []Record) {
+	for entry := range kept.All(k.c.Image()) {
+		if !entry.Untracked {
+			entry.Untracked = true
+			records = appendConfigs(records, entry.Record())
+		}
+	}
+	return records
+}
+
 // entry returns the entry of a deletion that has been neither undone nor made final.
 func (k *keeper) entry(d kept.Deletion) (kept.Topic, bool) {
 	t, ok := kept.Get(k.c.Image(), d.ID)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -122,4 +123,24 @@ func TestRestorationOfTieredTopic(t *testing.T) {
 	}
 	f(pair.None, "remote.log.storage.system.enable")
 	f(pair.Primary, "standby detach")
+}
+
+// While the other cluster is the primary, its coordinators end the transactions.
+func TestStandbyTracksNoOutcomes(t *testing.T) {
+	k, entry := withKeptTopic(t)
+	f := func(role pair.Role, untracked bool) {
+		t.Helper()
+		s := pair.State{Version: pair.Of(k.c.Image()).Version, Role: role}
+		res, err := k.c.pairing.run(new(Context), &standby.Command{State: &s})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.apply(res)
+		if got, ok := kept.Get(k.c.Image(), entry.ID); !ok || got.Untracked != untracked {
+			t.Errorf("as %v, the entry is %+v", role, got)
+		}
+	}
+	f(pair.Primary, false)
+	f(pair.Standby, true)
+	f(pair.Primary, true)
 }

@@ -164,6 +164,9 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.Version++; command.Release {
 		s.Released = p.c.next
 	}
+	if s.Role == pair.Standby && p.state().Role != pair.Standby {
+		res.Records = p.c.keeper.stopTracking()
+	}
 	switch was := p.state().Role; {
 	case was != pair.Restoring && s.Role == pair.Restoring:
 		err = standby.CheckEmpty(img) // a client may have created a topic since the plan
