@@ -55,7 +55,7 @@ func (s *Shard) add(now time.Time, call coordinator.Call, p Producer, partitions
 		next.TransactionStartTimestampMs = now.UnixMilli()
 	}
 	next.TransactionStatus, next.ClientTransactionVersion = int8(Ongoing), clientVersion
-	next.TransactionPartitions, next.TransactionLastUpdateTimestampMs = union(next.TransactionPartitions, partitions), now.UnixMilli()
+	next.TransactionPartitions, next.TransactionLastUpdateTimestampMs = union(next.TransactionPartitions, partitions), s.updateTime(now, t, &next)
 	r := s.write(now, t, &next, t.lastEpoch)
 	r.Replies = []coordinator.Reply{{To: call}}
 	return r

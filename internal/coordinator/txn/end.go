@@ -152,7 +152,8 @@ func (s *Shard) raise(now time.Time, t *transaction, to State, version int16, fr
 
 // decide writes the outcome of a transaction. The markers are sent once it is committed.
 func (s *Shard) decide(now time.Time, t *transaction, next *schema.TransactionLogValue, to State, lastEpoch kafka.ProducerEpoch) coordinator.Result {
-	next.TransactionStatus, next.TransactionLastUpdateTimestampMs = int8(to), s.decisionTime(now, t, next)
+	next.TransactionStatus = int8(to)
+	next.TransactionLastUpdateTimestampMs = s.updateTime(now, t, next)
 	if next.TransactionPartitions == nil {
 		next.TransactionPartitions = []topicPartitions{}
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 // begin creates a transactional id with a producer and puts it into the given state.
@@ -302,5 +304,38 @@ func TestLateProducerID(t *testing.T) {
 	})
 	if w.state("x") != Ongoing {
 		t.Errorf("the state is %v", w.state("x"))
+	}
+}
+
+// A standby's cut takes the markers after an Ongoing record's time for those of that transaction.
+func TestOngoingLiesBetweenDecisions(t *testing.T) {
+	w := newWorld(t, 1)
+	metadatatest.Replay(t, w.delta, (&pair.State{Version: 1, Role: pair.Primary}).Record())
+	w.SetImage(w.delta.Apply())
+	p := w.begin("x", Ongoing, 3)
+	stamp := func(err error) int64 {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return w.Shard.byID["x"].value.TransactionLastUpdateTimestampMs
+	}
+	commit := func() int64 {
+		defer w.mark(nil)
+		_, err := w.end("x", p, 3, true)
+		return stamp(err)
+	}
+	for range 3 { // in one millisecond
+		ongoing, decided, next := stamp(nil), commit(), stamp(w.add("x", p, 0, 0))
+		if decided <= ongoing || next < decided {
+			t.Errorf("ongoing at %d, decided at %d, ongoing again at %d", ongoing, decided, next)
+		}
+	}
+	v := *w.Shard.byID["x"].value
+	previous := v.TransactionLastUpdateTimestampMs
+	v.TransactionLastUpdateTimestampMs += time.Hour.Milliseconds()
+	w.put("x", v)
+	if got := commit(); got != previous+1 {
+		t.Errorf("after a clock that was far ahead, decided at %d, want %d", got, previous+1)
 	}
 }

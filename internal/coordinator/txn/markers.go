@@ -75,12 +75,24 @@ func (s *Shard) stampsMarkers(v *schema.TransactionLogValue) bool {
 	return v.ClientTransactionVersion < 2 && pair.Text(s.image) != ""
 }
 
-// decisionTime returns a time after the producer's previous decision, unless a clock was far ahead.
-func (s *Shard) decisionTime(now time.Time, t *transaction, next *schema.TransactionLogValue) int64 {
-	if s.stampsMarkers(next) && t.decided < now.Add(time.Minute).UnixMilli() {
-		return max(now.UnixMilli(), t.decided+1)
+// updateTime returns the time for a transaction's next record. If markers get these times, they
+// never go back, and a decision is later than the records before it. A standby's cut relies on
+// both. Times from a clock that was far ahead are ignored.
+func (s *Shard) updateTime(now time.Time, t *transaction, next *schema.TransactionLogValue) int64 {
+	at := now.UnixMilli()
+	if !s.stampsMarkers(next) {
+		return at
 	}
-	return now.UnixMilli()
+	var gap int64
+	if State(next.TransactionStatus).preparing() {
+		gap = 1
+	}
+	for _, earlier := range [...]int64{t.decided, t.value.TransactionLastUpdateTimestampMs} {
+		if earlier < now.Add(time.Minute).UnixMilli() {
+			at = max(at, earlier+gap)
+		}
+	}
+	return at
 }
 
 func (s *Shard) send(t *transaction, partitions []kafka.TopicPartition) {
