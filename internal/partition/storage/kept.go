@@ -131,7 +131,6 @@ func (k *KeptLogs) Keep(l *Log, about logfile.Kept, unique [16]byte) error {
 		return ErrFull
 	}
 	about.Intact = about.Intact && !l.Incomplete() && l.Damage() == nil
-	written := l.Size()
 	l.Health().markUntrusted()
 	if err := cmp.Or(l.Close(), l.Err()); err != nil {
 		return err
@@ -143,7 +142,7 @@ func (k *KeptLogs) Keep(l *Log, about logfile.Kept, unique [16]byte) error {
 	}
 	var err error
 	if about.Bytes, err = k.size(l.Path()); err == nil {
-		about.Intact = about.Intact && about.Bytes >= written // no read may have met a short file yet
+		about.Intact = about.Intact && about.Bytes >= l.Size() // no read may have met a short file yet
 		err = vfs.WriteFileAtomic(d.o.FS, l.Path(), logfile.KeptFile, logfile.EncodeKept(about))
 	}
 	if err != nil {
