@@ -244,7 +244,7 @@ func tendCopies(v *View) *Command {
 		switch {
 		case rewinding && !finished:
 			c.Rewinds = append(c.Rewinds, f)
-		case !rewinding && r.OnlySource && v.allBrokersRun(r):
+		case !rewinding && r.OnlySource && v.allOnline(r):
 			f := restart(r)
 			f.Damaged = true
 			c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"
@@ -269,11 +269,13 @@ func tendCopies(v *View) *Command {
 	return c
 }
 
-// allBrokersRun reports whether a rewind can reach all replicas. Damage may keep some out of sync.
-func (v *View) allBrokersRun(r Report) bool {
-	return !slices.ContainsFunc(v.placement(r).Replicas, func(id kafka.BrokerID) bool {
+// allOnline reports whether a rewind can reach all replicas. Damage may keep some out of sync.
+func (v *View) allOnline(r Report) bool {
+	p := v.placement(r)
+	return !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
 		b := v.Image.Broker(id)
-		return b == nil || b.Fenced
+		online := b != nil && !b.Fenced && (b.HasDirectory(p.Directory(id)) || p.Incomplete(id))
+		return !online
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -91,4 +92,24 @@ func TestEmptyCopyEqualsSourceWithOlderRecords(t *testing.T) {
 	if !equalsFrozen(own, Report{Fork: pair.Fork{End: 5, LastEpoch: 3}, Settled: true}) {
 		t.Error("a forced switch would never end")
 	}
+}
+
+func TestDamagedCopyIsEmptiedOnlyWithAllReplicas(t *testing.T) {
+	f := func(dir kafka.DirectoryID, want bool) {
+		t.Helper()
+		d, p := metadatatest.NewDelta(t), metadatatest.Partition(1, 0, 1, 2)
+		p.Directories = []kafka.UUID{metadatatest.Directory, dir}
+		metadatatest.Replay(t, d, metadatatest.Topic(1, "orders"), p)
+		img, _ := d.Apply()
+		r := Report{OnlySource: true}
+		r.TopicID = metadatatest.TopicID(1)
+		c := tendCopies(&View{Image: img, State: pair.State{Role: pair.Standby}, Reports: []Report{r}})
+		if got := c != nil && len(c.Rewinds) > 0; got != want {
+			t.Errorf("with directory %v, it rewinds: %t", dir, got)
+		}
+	}
+	f(metadatatest.Directory, true)
+	f(extension.IncompleteDir(5), true)
+	f(kafka.DirLost, false)
+	f(kafka.DirectoryID{0xfa, 0x11}, false)
 }
