@@ -159,6 +159,7 @@ type Report struct {
 	Problem     string         `json:",omitempty"`
 	Claim       Claim          `json:",omitzero"`
 	Cut         bool           `json:",omitempty"` // the log obeys the promotion's cut
+	Retrying    bool           `json:",omitempty"` // the cut has failed, but not yet for CutLimit
 	Leader      kafka.BrokerID `json:"-"`          // set by the broker that receives this
 	// Forked is the fork of the last promotion, while the primary's log still shows it.
 	Forked *pair.Fork `json:",omitempty"`

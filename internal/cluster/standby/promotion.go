@@ -22,9 +22,9 @@ import (
 //
 // A cluster with nodes of 0.4.0 leaves out steps 2 and 3.
 
-// cutLimit is how long steps 2 and 3 wait for a partition that fails during the promotion. It lets
+// CutLimit is how long steps 2 and 3 wait for a partition that fails during the promotion. It lets
 // the controller notice a silent broker, and elect other leaders.
-const cutLimit = 30 * time.Second
+const CutLimit = 30 * time.Second
 
 // Cutting is what the metadata has about a promotion's cut, in the list pair.Cut.
 type Cutting struct {
@@ -292,7 +292,8 @@ func (c *Cutting) mustWait(v *View, kind failureKind, fails func(Report) bool) (
 		if v.Failures[id].IsZero() {
 			v.Failures[id] = v.Now
 		}
-		givenUp := accepted[Name(v.Image, id.partition)] || v.Now.Sub(v.Failures[id]) >= cutLimit
+		lasting := v.Now.Sub(v.Failures[id]) >= CutLimit && !r.Retrying
+		givenUp := accepted[Name(v.Image, id.partition)] || lasting
 		waits = waits || !givenUp
 	}
 	return waits
@@ -348,7 +349,7 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 // describeCutting says what steps 2 and 3 wait for.
 func describeCutting(v *View) (out []string) {
 	if names := v.partitions(func(r Report) bool { return !r.Cut || !r.Level }); names != nil {
-		add(&out, "The promotion is cutting the logs, and waits for the replicas of: %s. It gives up a partition that fails for %v.", few(names), cutLimit)
+		add(&out, "The promotion is cutting the logs, and waits for the replicas of: %s. It gives up a partition that fails for %v.", few(names), CutLimit)
 	}
 	return out
 }

@@ -71,8 +71,25 @@ func TestCutGivesUpOnlyWhatFails(t *testing.T) {
 	}
 	f("", time.Hour, nil, false)
 	f("the disk is full", time.Second, nil, false)
-	f("the disk is full", cutLimit, nil, true)
+	f("the disk is full", CutLimit, nil, true)
 	f("the disk is full", 0, []string{"orders-0"}, true)
+}
+
+func TestCutAwaitsRetry(t *testing.T) {
+	v := lostSource(t)
+	v.Reports[0].Problem, v.Reports[0].Retrying, v.Failures = "the disk is full", true, Failures{}
+	new(Cutting).awaitRewrites(v)
+	v.Now = v.Now.Add(time.Hour)
+	if new(Cutting).awaitRewrites(v) != nil {
+		t.Error("it gave up during the retry")
+	}
+	if (&Cutting{Failed: []string{"orders-0"}}).awaitRewrites(v) == nil {
+		t.Error("it waits for a partition that had failed before")
+	}
+	v.Reports[0].Retrying = false
+	if new(Cutting).awaitRewrites(v) == nil {
+		t.Error("it waits although the retry has failed")
+	}
 }
 
 func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {

@@ -152,8 +152,23 @@ type rewrite struct {
 	busy      bool
 	doneIn    kafka.LeaderEpoch
 	failures  int
-	problem   string
-	retry     time.Time
+	problem   string // of the last attempt
+	// All attempts that ended between these times have failed, if there is a problem.
+	firstFailed, lastFailed time.Time
+}
+
+// noteAttempt takes the result of an attempt. problem is empty unless it has failed.
+func (w *rewrite) noteAttempt(now time.Time, problem string) {
+	if w.problem == "" {
+		w.firstFailed = now
+	}
+	w.busy, w.problem, w.lastFailed = false, problem, now
+}
+
+// retrying reports whether the promotion must await another attempt. Only the time between failures
+// counts, because an attempt that works may take any time.
+func (w *rewrite) retrying() bool {
+	return w.problem != "" && w.failures < maxFailedRewrites && w.lastFailed.Sub(w.firstFailed) < standby.CutLimit
 }
 
 func (a *Agent) rewriteOf(k *known, r *replica.Replica) rewrite {
@@ -171,7 +186,7 @@ func (a *Agent) cutLogs(k *known) {
 	all, version := a.o.Replicas().Standings()
 	all = slices.DeleteFunc(all, func(s replica.Standing) bool {
 		w := a.rewriteOf(k, s.Replica)
-		pauses := w.failures >= maxFailedRewrites || a.o.Now().Before(w.retry)
+		pauses := w.failures >= maxFailedRewrites || w.problem != "" && a.o.Now().Sub(w.lastFailed) < slow
 		return s.Resigned || w.doneIn == s.LeaderEpoch || pauses || standby.Local(s.Partition().Topic)
 	})
 	if len(all) == 0 || version != k.state.Version {
@@ -184,23 +199,23 @@ func (a *Agent) cutLogs(k *known) {
 
 func (a *Agent) cutLog(k *known, s replica.Standing) {
 	w := a.rewriteOf(k, s.Replica)
-	before := w.problem
 	w.busy = true
 	a.track(idOf(s.Replica), func(p *progress) { p.rewrite = w })
 	done, err := s.Cut(a.o.Now(), s.Position)
-	w.busy, w.problem = false, ""
+	var problem string
 	if done {
 		w.doneIn = s.LeaderEpoch
 	}
 	if err != nil && !errors.Is(err, replica.ErrSuperseded) {
-		w.problem, w.retry = err.Error(), a.o.Now().Add(slow)
+		problem = err.Error()
 		if leads, _ := s.Leads(); !leads {
 			w.failures++
 		}
 	}
-	if w.problem != "" && w.problem != before {
+	if problem != "" && problem != w.problem {
 		a.o.Log.Warn("could not apply the promotion's cut to a partition", "partition", s.Partition().String(), "error", err)
 	}
+	w.noteAttempt(a.o.Now(), problem)
 	a.track(idOf(s.Replica), func(p *progress) { p.rewrite = w })
 }
 
@@ -214,6 +229,7 @@ func (a *Agent) reportCut(k *known, s replica.Standing, source *standby.Topic, r
 	if k.state.Cutting() {
 		w := a.rewriteOf(k, s.Replica)
 		r.Cut, r.Problem, r.Resigned = w.doneIn == s.LeaderEpoch, w.problem, s.Resigned && !w.busy
+		r.Retrying = w.retrying()
 		if s.Resigned && w.busy { // this attempt has saved the records, and must not be given up
 			r.Problem = ""
 		}
