@@ -66,7 +66,7 @@ var livenessMutants = []mutantOf[simulation]{
 		{"cluster/liveness/disks.go", `d.impaired && d.proof >= d.needed:`, `d.impaired:`},
 	}, tried((*trial).slowDisk)},
 	{"SlowLeaderAcknowledges", "a leader with an impaired directory treats acks=1 like acks=all", []mutant.Edit{
-		{"partition/replica/liveness.go", `r.impaired() || `, ``},
+		{"partition/replica/liveness.go", `case r.impaired():`, `case false:`},
 	}, tried((*trial).staleLeader)},
 	{"BusyIsBroken", "a loaded disk is not compared with idle ones", []mutant.Edit{
 		{"cluster/liveness/load.go", ` && reaches(o.Load, own.Load)`, ``},

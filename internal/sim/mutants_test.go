@@ -246,7 +246,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 		{"quorum/raft/response.go", `r.awaitSnapshot = r.fetchingAt == p.Size`, `r.awaitSnapshot = r.fetchingAt > 0`},
 	}, snapshots},
 	{"ReadBelowLogStart", "a follower that needs deleted records gets a snapshot", []mutant.Edit{
-		{"quorum/raft/log.go", `(offset < l.start || offset == l.start`, `(offset == l.start`},
+		{"quorum/raft/log.go", `beforeStart := offset < l.start ||`, `beforeStart :=`},
 	}, snapshots},
 
 	// Disks.

@@ -80,7 +80,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"partition/replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
 	}, stalling},
 	{"NoDivergence", "a leader compares the epoch of a follower's last record with its own log", []mutant.Edit{
-		{"partition/replica/read.go", `if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {`, `if false {`},
+		{"partition/replica/read.go", `epoch < q.LastFetchedEpoch || epochEnd < q.Offset`, `false`},
 	}, churning},
 	{"IgnoreUnknownEpoch", "a follower's records from an epoch that the leader lacks diverge", []mutant.Edit{
 		{"partition/replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
@@ -95,7 +95,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 			c.truncateDiverging(now,`},
 	}, churning},
 	{"CountDivergingFetch", "a diverging follower confirms no records", []mutant.Edit{
-		{"partition/replica/read.go", `out.Diverging, out.DivergingEpoch,`, `_ = r.followerFetched(now, ro.epoch, reader, q, end); out.Diverging, out.DivergingEpoch,`},
+		{"partition/replica/read.go", `err != nil || out.Diverging {`, `err != nil || out.Diverging { _ = r.followerFetched(now, ro.epoch, reader, q, end)`},
 	}, churning},
 	{"KeepTruncatedProducers", "a truncation rebuilds the state of the producers", []mutant.Edit{
 		{"partition/storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},

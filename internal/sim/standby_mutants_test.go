@@ -155,7 +155,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("abort-first", "and before any write", "partition/replica/append.go", "r.endInheritedLocked(s, now)", "nil")
 	f("hole", "a standby asks its primary before it gives records up", "partition/scrub/attempt.go", "if a.primaryMayHave(d) {", "if false {")
 	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby", "Role == pair.Unknown")
-	f("hole-in-table", "or copies the whole partition again", next, "!rewinding && r.OnlySource", "false")
+	f("hole-in-table", "or copies the whole partition again", next, "r.OnlySource && v.allOnline(r)", "false")
 	f("old-gap", "records that were given up earlier come back from the primary", "partition/scrub/repairer.go", "r.searchGaps()", "")
 	f("skipped-gap", "also inside a segment", "partition/storage/scan.go", "followsGap && v.passGap(b.First, b.Pos)", "followsGap")
 	f("other-source", "a first copy trusts the gaps of only one leader", "cluster/standby/tombstones.go", "g.Leaders == e.emptyUnder", "true")

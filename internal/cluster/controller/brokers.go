@@ -141,7 +141,12 @@ func (c *Controller) supersedes(old *metadata.Broker, req *kmsg.BrokerRegistrati
 	if p := c.heart.get(old.ID); !own && (p == nil || !p.suspect.Disconnected) {
 		return false
 	}
-	return own && len(old.LogDirs) == 0 || slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) })
+	directoriesUnknown := len(old.LogDirs) == 0
+	return (own && directoriesUnknown) || sharesDirectory(old, req)
+}
+
+func sharesDirectory(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) bool {
+	return slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) })
 }
 
 // firstHeartbeat is how long a new controller waits for a broker's heartbeat before a successor at
@@ -159,10 +164,13 @@ const reconnectTime = time.Second
 // a new disk, the old one's connections must have stayed closed.
 func (c *Controller) restarted(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest, now time.Time) bool {
 	p := c.heart.get(old.ID)
-	unheard := p.presumed && !now.Before(p.last.Add(firstHeartbeat)) &&
-		slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) })
-	return (unheard || p.suspect.Disconnected && now.Sub(p.disconnected) >= reconnectTime) &&
-		len(req.Listeners) == len(old.Endpoints) &&
+	unheard := p.presumed && !now.Before(p.last.Add(firstHeartbeat)) && sharesDirectory(old, req)
+	stayedClosed := p.suspect.Disconnected && now.Sub(p.disconnected) >= reconnectTime
+	return (unheard || stayedClosed) && sameAddresses(old, req)
+}
+
+func sameAddresses(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) bool {
+	return len(req.Listeners) == len(old.Endpoints) &&
 		!slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool {
 			e, ok := old.Endpoint(l.Name)
 			return !ok || e.Host != l.Host || e.Port != l.Port

@@ -51,7 +51,10 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 	ch := c.change(t, id, p)
 	ch.acceptable = func(b kafka.BrokerID) bool {
 		r := c.registration(b)
-		return r != nil && b != u.remove && b != u.unclean && (b == u.add || r.Active()) && r.HasDirectory(p.Directory(b))
+		if r == nil || b == u.remove || b == u.unclean {
+			return false
+		}
+		return (b == u.add || r.Active()) && r.HasDirectory(p.Directory(b))
 	}
 	ch.starting = func(b kafka.BrokerID) bool {
 		if b == u.remove || b == u.unclean {

@@ -249,7 +249,8 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 // Time alone proves nothing: its coordinator may have been down with a commit under way.
 func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
 	allTimedOut := k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
-	return !t.Unmixed && allTimedOut || safeguard.Ignoring(k.c.Image()) != nil
+	mayHaveEndedUnnoted := !t.Unmixed && allTimedOut
+	return mayHaveEndedUnnoted || safeguard.Ignoring(k.c.Image()) != nil
 }
 
 // keptInterval is how often the entries are checked while there are any. The value is a guess.

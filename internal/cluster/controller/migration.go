@@ -102,7 +102,9 @@ func (m *Migration) Renew(partitions []kafka.TopicIDPartition) (res Result) {
 // so does any other ISR that can still grow. Its leader then ignores the AlterPartition response,
 // and learns the state only once; see zkbroker.Sender.Repeats.
 func zkModeNeedsEpoch(r *schema.PartitionChangeRecord, replicas int) bool {
-	return r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil || r.ISR != nil && len(r.ISR) < replicas
+	changesReplicas := r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil
+	isrCanGrow := r.ISR != nil && len(r.ISR) < replicas
+	return changesReplicas || isrCanGrow
 }
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster

@@ -196,22 +196,18 @@ func keepsLostReplica(img *metadata.Image, t *metadata.Topic, id int32, p *metad
 // them. If the decision switches the replacement on, the partitions that may have had one get it.
 func NoteUnclean(img *metadata.Image, res Result) Result {
 	var notes []Record
-	on := func() bool { return safeguard.Of(img).ReplaceAfter > 0 }
 	add := func(t *metadata.Topic, id int32) {
 		notes = append(notes, note(safeguard.NoteKey(safeguard.UncleanNote, t.ID, id), ""))
 	}
 	for _, r := range res.Records {
 		switch r := r.Message.(type) {
 		case *schema.PartitionChangeRecord:
-			if t := img.TopicByID(r.TopicID); t != nil && r.Leader >= 0 {
-				p, _ := t.Partition(r.PartitionID)
-				_, ours := safeguard.MoveOf(img, t.ID, r.PartitionID, &p)
-				if after, err := p.Changed(r); err == nil && r.Leader >= 0 && after.CleanSince > p.LeaderEpoch && len(p.Replicas) > 1 && (ours || on()) {
-					add(t, r.PartitionID)
-				}
+			if t := img.TopicByID(r.TopicID); t != nil && needsUncleanNote(img, t, r) {
+				add(t, r.PartitionID)
 			}
 		case *schema.ConfigRecord:
-			if r.Name != safeguard.ReplaceAfterKey || on() || safeguard.Parse(r.Name, r.Value).Int <= 0 {
+			switchesOn := r.Name == safeguard.ReplaceAfterKey && !replacementIsOn(img) && safeguard.Parse(r.Name, r.Value).Int > 0
+			if !switchesOn {
 				continue
 			}
 			for t := range img.Topics() {
@@ -232,3 +228,20 @@ func NoteUnclean(img *metadata.Image, res Result) Result {
 	}
 	return res
 }
+
+// needsUncleanNote reports whether a change is an unclean election that a replacement must know of.
+func needsUncleanNote(img *metadata.Image, t *metadata.Topic, r *schema.PartitionChangeRecord) bool {
+	if r.Leader < 0 {
+		return false
+	}
+	p, _ := t.Partition(r.PartitionID)
+	after, err := p.Changed(r)
+	unclean := err == nil && after.CleanSince > p.LeaderEpoch
+	if !unclean || len(p.Replicas) < 2 {
+		return false
+	}
+	_, beingReplaced := safeguard.MoveOf(img, t.ID, r.PartitionID, &p)
+	return beingReplaced || replacementIsOn(img)
+}
+
+func replacementIsOn(img *metadata.Image) bool { return safeguard.Of(img).ReplaceAfter > 0 }

@@ -109,11 +109,12 @@ func (p *pairing) screen(req kmsg.Request) error {
 	case *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.AlterClientQuotasRequest:
 		copied = true
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		isCopy := func(user string) bool { return !s.Kafka && !slices.Contains(s.OwnUsers, user) }
 		for _, u := range q.Upsertions {
-			copied = copied || !s.Kafka && !slices.Contains(s.OwnUsers, u.Name)
+			copied = copied || isCopy(u.Name)
 		}
 		for _, u := range q.Deletions {
-			copied = copied || !s.Kafka && !slices.Contains(s.OwnUsers, u.Name)
+			copied = copied || isCopy(u.Name)
 		}
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		var command kept.Command

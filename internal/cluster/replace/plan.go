@@ -75,7 +75,10 @@ func (l *layout) addPartitions(s *Survey) {
 			case !slices.Contains(p.Removing, l.lost):
 				l.leave(key, "somebody else is moving it")
 			}
-			replicas := slices.DeleteFunc(slices.Clone(p.Replicas), func(b kafka.BrokerID) bool { return stays && b == l.lost || slices.Contains(p.Removing, b) })
+			replicas := slices.DeleteFunc(slices.Clone(p.Replicas), func(b kafka.BrokerID) bool {
+				mustNotMove := stays && b == l.lost
+				return mustNotMove || slices.Contains(p.Removing, b)
+			})
 			l.partitions = append(l.partitions, balance.Partition{ID: key, Replicas: replicas, Size: size, Skipped: skipped})
 		}
 	}

@@ -86,8 +86,10 @@ func (d defaults) retention() float64 {
 func harms(v *View, c *Catalog) (out []string) {
 	const bytes = "log.retention.bytes"
 	own, source := compared(v, c)
-	policy := source[policyKey] != "" && (own.deletes() && !source.deletes() || own.compacts() && !source.compacts())
-	if policy || own.retention() < source.retention() || own.limit(bytes) < source.limit(bytes) {
+	deletesAlone, compactsAlone := own.deletes() && !source.deletes(), own.compacts() && !source.compacts()
+	stricterPolicy := source[policyKey] != "" && (deletesAlone || compactsAlone)
+	lowerRetention := own.retention() < source.retention() || own.limit(bytes) < source.limit(bytes)
+	if stricterPolicy || lowerRetention {
 		add(&out, "This cluster's defaults keep fewer records than the source's. As the primary it would delete the others, and so would its standby. Give its brokers the source's log.retention and log.cleanup.policy.")
 	}
 	return append(out, ignoredACLs(v, c)...)

@@ -33,18 +33,7 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 	if s.Role == pair.Restoring {
 		return diffForRestore(img, s, c)
 	}
-	d, topics, deleted := new(Changes), c.ByID(), c.goneSet()
-	for t := range img.Topics() {
-		source := topics[t.ID]
-		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
-		// The first changes keep a topic for good. After the hold it would be kept only for a day.
-		forGood := source == nil && c.Recovered && s.Synced == 0
-		obsolete := (gone || forGood) && !Local(t.Name)
-		renamed := source != nil && source.Name != t.Name
-		if obsolete || renamed {
-			d.Remove = append(d.Remove, t)
-		}
-	}
+	d := &Changes{Remove: topicsToRemove(img, s, c)}
 	if d.Remove != nil {
 		return d
 	}
@@ -71,6 +60,23 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 		d.users(img, s, c)
 	}
 	return d
+}
+
+// topicsToRemove returns the standby's topics that the source has deleted or renamed.
+func topicsToRemove(img *metadata.Image, s pair.State, c *Catalog) (out []*metadata.Topic) {
+	topics, deleted := c.ByID(), c.goneSet()
+	for t := range img.Topics() {
+		source := topics[t.ID]
+		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
+		// The first changes keep a topic for good. After the hold it would be kept only for a day.
+		forGood := source == nil && c.Recovered && s.Synced == 0
+		obsolete := (gone || forGood) && !Local(t.Name)
+		renamed := source != nil && source.Name != t.Name
+		if obsolete || renamed {
+			out = append(out, t)
+		}
+	}
+	return out
 }
 
 // keptForGood reports whether a new copy of a topic would replace records that only this cluster

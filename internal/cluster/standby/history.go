@@ -61,8 +61,13 @@ func (a *Answer) Mark(s pair.State) pair.Mark {
 
 // Confirms reports whether a peer's answer lets the primary with this metadata serve.
 func (a *Answer) Confirms(img *metadata.Image, s pair.State) bool {
-	follows := a.State.Role == pair.Standby
-	return a.State.Pair == s.Pair && !(follows && (a.State.Halted || CourseOf(img.Provenance().Offset, Processes(img), a.Followed) != Continues))
+	switch {
+	case a.State.Pair != s.Pair:
+		return false
+	case a.State.Role != pair.Standby:
+		return true
+	}
+	return !a.State.Halted && CourseOf(img.Provenance().Offset, Processes(img), a.Followed) == Continues
 }
 
 // forgetSource makes a standby accept any history of its source.

@@ -239,17 +239,10 @@ func tendCopies(v *View) *Command {
 		if r.Resigned {
 			c.Resigned = append(c.Resigned, r)
 		}
-		f, rewinding := rewinds[r.TopicIDPartition]
-		finished := rewinding && r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))
-		switch {
-		case rewinding && !finished:
+		if f, rewinding := rewinds[r.TopicIDPartition]; !rewinding {
+			c.restartIfNeeded(v, r)
+		} else if !hasRewound(r, f) {
 			c.Rewinds = append(c.Rewinds, f)
-		case !rewinding && r.OnlySource && v.allOnline(r):
-			f := restart(r)
-			f.Damaged = true
-			c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"
-		case !rewinding && r.Outdated && r.Whole:
-			c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
 		}
 	}
 	filled := s.Filling && complete > s.Complete && !v.awaitsClaims()
@@ -267,6 +260,23 @@ func tendCopies(v *View) *Command {
 		return nil
 	}
 	return c
+}
+
+// restartIfNeeded adds a rewind that empties all replicas of a partition, if only that can help.
+func (c *Command) restartIfNeeded(v *View, r Report) {
+	switch {
+	case r.OnlySource && v.allOnline(r):
+		f := restart(r)
+		f.Damaged = true
+		c.Rewinds, c.Why = append(c.Rewinds, f), "damaged partitions must be copied again"
+	case r.Outdated && r.Whole:
+		c.Rewinds, c.Why = append(c.Rewinds, restart(r)), "compacted partitions must be copied again"
+	}
+}
+
+// hasRewound reports whether all replicas that a rewind needs have truncated their logs.
+func hasRewound(r Report, f pair.Fork) bool {
+	return r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))
 }
 
 // allOnline reports whether a rewind can reach all replicas. Damage may keep some out of sync.

@@ -30,7 +30,9 @@ func MarkShrunk(img *metadata.Image, reports []Report) {
 	had := pair.Index(Reached.Read(img))
 	for i := range reports {
 		r := &reports[i]
-		if end := had[r.TopicIDPartition].End; r.End < end && r.Truncated == 0 && (r.SourceEnd < 0 || r.SourceEnd >= end) {
+		end := had[r.TopicIDPartition].End
+		sourceShrank := 0 <= r.SourceEnd && r.SourceEnd < end
+		if r.End < end && r.Truncated == 0 && !sourceShrank {
 			r.Shrunk, r.SourceEnd = true, max(r.SourceEnd, end)
 		}
 	}

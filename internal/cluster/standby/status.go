@@ -199,7 +199,9 @@ func (s *Status) describeRewinds(v *View) {
 	add(&s.Problems, "Partitions that copy nothing until their replicas have truncated them: %d.", s.Rewinding)
 	awaited := map[kafka.BrokerID][]string{}
 	for _, r := range v.Reports {
-		if f, ok := rewinds[r.TopicIDPartition]; !ok || !r.Rewound || r.Settled && !needsAll(r, f) {
+		f, rewinding := rewinds[r.TopicIDPartition]
+		awaitsReplicas := r.Rewound && (!r.Settled || needsAll(r, f))
+		if !rewinding || !awaitsReplicas {
 			continue
 		}
 		p := v.placement(r)

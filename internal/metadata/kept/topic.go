@@ -87,7 +87,8 @@ func Of(img *metadata.Image, t *metadata.Topic, now int64) (Topic, Layout) {
 	for _, p := range t.Partitions() {
 		k.Epoch = max(k.Epoch, p.LeaderEpoch+1, kafka.LeaderEpoch(p.PartitionEpoch)+1)
 		// An unfinished restoration has left transactions open, and their outcomes end here.
-		k.Untracked = k.Untracked || earlier.Restoring && p.Recovery == metadata.Recovering
+		unfinished := earlier.Restoring && p.Recovery == metadata.Recovering
+		k.Untracked = k.Untracked || unfinished
 		l.Partitions = append(l.Partitions, Partition{p.Replicas, p.Adding, slices.Concat(p.ISR, p.ELR)})
 	}
 	return k, l

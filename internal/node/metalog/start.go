@@ -74,7 +74,7 @@ func (s *Start) othersJoined() bool {
 func (s *Start) Lost(synced kafka.Offset, dirs []*storage.Dir) (bool, error) {
 	records, snapshot, formatted, err := s.Files.Contents()
 	switch {
-	case err != nil || snapshot || records && synced > 0:
+	case err != nil, snapshot, records && synced > 0:
 		return false, err // opening the log will reveal its contents
 	case synced > 0:
 		return true, s.lost("has no records, but everything below offset %d was synced there", synced)

@@ -186,7 +186,8 @@ func (a *Agent) cutLogs(k *known) {
 	all, version := a.o.Replicas().Standings()
 	all = slices.DeleteFunc(all, func(s replica.Standing) bool {
 		w := a.rewriteOf(k, s.Replica)
-		pauses := w.failures >= maxFailedRewrites || w.problem != "" && a.o.Now().Sub(w.lastFailed) < slow
+		justFailed := w.problem != "" && a.o.Now().Sub(w.lastFailed) < slow
+		pauses := w.failures >= maxFailedRewrites || justFailed
 		return s.Resigned || w.doneIn == s.LeaderEpoch || pauses || standby.Local(s.Partition().Topic)
 	})
 	if len(all) == 0 || version != k.state.Version {

@@ -76,10 +76,12 @@ func (m *Manager) confirm(t *task, k *outlook, leads bool) kafka.Offset {
 		a, isDue := c.answers[p.ID], max(p.From, k.LocalStart) < due
 		a.final = a.final && isDue && a.within(finalAnswerLife, now)
 		answers[p.ID] = a
-		if confirmed := a.final || down && !a.at.IsZero(); confirmed && p.From <= end {
+		seenBeforeOutage := down && !a.at.IsZero()
+		if confirmed := a.final || seenBeforeOutage; confirmed && p.From <= end {
 			end = p.End
 		}
-		if isDue && !a.final || !a.within(earlyAnswerLife, now) {
+		needsFinalAnswer := isDue && !a.final
+		if needsFinalAnswer || !a.within(earlyAnswerLife, now) {
 			questions = append(questions, verification{p, isDue})
 		}
 	}
@@ -121,7 +123,7 @@ func (m *Manager) ask(ctx context.Context, t *task, k *outlook, questions []veri
 			m.warn("could not find uploaded segment; keeping any local copy. Do all brokers use the same store?", t.id, err)
 		}
 		refused := errors.Is(err, tiered.ErrRefused)
-		works := isAnswer(err) || refused || q.final && m.answersOthers(ctx, k, q.Segment)
+		works := isAnswer(err) || refused || (q.final && m.answersOthers(ctx, k, q.Segment))
 		m.locked(func() {
 			if err == nil {
 				c.answers[q.ID] = sighting{m.o.Now(), q.final}

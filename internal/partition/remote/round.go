@@ -83,7 +83,8 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	k.log.Tier().SetUploaded(uploaded)
 	backlog := k.log.Tier().Backlog(uploaded, now)
 	m.noteBacklog(t, backlog)
-	if m.mustReplace(t, k, leads) || leads && backlog.Due && backlog.Stable {
+	nextIsDue := leads && backlog.Due && backlog.Stable
+	if m.mustReplace(t, k, leads) || nextIsDue {
 		m.beginUpload(t)
 	}
 	if leads && m.forksRecorded(t, k, epoch) {

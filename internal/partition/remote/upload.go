@@ -52,7 +52,9 @@ type upload struct {
 
 // check returns an error once the upload should end.
 func (u *upload) check() error {
-	if _, leads := u.task.leading(); !leads && !u.again || !u.log.Config().Tier.Copies() || u.task.replica.Log() != u.log {
+	_, leads := u.task.leading()
+	mayUpload := (leads || u.again) && u.log.Config().Tier.Copies()
+	if !mayUpload || u.task.replica.Log() != u.log {
 		return storage.ErrChanged
 	}
 	return u.unchanged()

@@ -53,38 +53,50 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 		if len(copies) < 2 {
 			continue // listed twice because it is in three directories; already resolved
 		}
-		var directory kafka.DirectoryID
-		if t := image.Topic(tp.Topic); t != nil {
-			if p, ok := t.Partition(tp.Partition); ok {
-				directory = p.Directory(s.opts.ID)
-			}
+		s.keepOne(image, tp, copies)
+	}
+}
+
+// keepOne keeps the log that has all records of the other copies, if there is one.
+func (s *Set) keepOne(image *metadata.Image, tp kafka.TopicPartition, copies []copyOf) {
+	var directory kafka.DirectoryID
+	if t := image.Topic(tp.Topic); t != nil {
+		if p, ok := t.Partition(tp.Partition); ok {
+			directory = p.Directory(s.opts.ID)
 		}
-		keep, err := complete(copies, directory)
-		if err == nil {
-			err = keep.log.Flush(keep.log.EndOffset()) // after a kill, it may not be on the disk yet
+	}
+	keep, err := complete(copies, directory)
+	if err == nil {
+		err = keep.log.Flush(keep.log.EndOffset()) // after a kill, it may not be on the disk yet
+	}
+	if err != nil {
+		s.withhold(tp, copies, err)
+		return
+	}
+	assigned := keep.dir.ID == directory && !directory.IsReserved()
+	for _, c := range copies {
+		if c != keep {
+			s.retireDuplicate(c, keep.log, assigned)
 		}
-		if err != nil {
-			s.withhold(tp, copies, err)
-			continue
-		}
-		for _, c := range copies {
-			if c == keep {
-				continue
-			}
-			why := fmt.Errorf("%s has all records of %s", keep.log.Path(), c.log.Path())
-			switch {
-			case c.log.MayHaveSavedRecords():
-				s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
-			case c.log.LocalStartOffset() < min(keep.log.LocalStartOffset(), c.log.EndOffset()):
-				// They were deleted on purpose, or the log that stays has lost its first segments.
-				s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.LocalStartOffset()))
-			case keep.dir.ID == directory && !directory.IsReserved():
-				s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", tp, why)
-				s.deleteDir(c.dir, c.log)
-			default:
-				s.markStray("partition", c.dir, c.log, why)
-			}
-		}
+	}
+}
+
+// retireDuplicate deletes c or sets it aside. assigned is set if the metadata places the replica in
+// the directory of keep.
+func (s *Set) retireDuplicate(c copyOf, keep *storage.Log, assigned bool) {
+	why := fmt.Errorf("%s has all records of %s", keep.Path(), c.log.Path())
+	// They were deleted on purpose, or the log that stays has lost its first segments.
+	hasOlderRecords := c.log.LocalStartOffset() < min(keep.LocalStartOffset(), c.log.EndOffset())
+	switch {
+	case c.log.MayHaveSavedRecords():
+		s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
+	case hasOlderRecords:
+		s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.LocalStartOffset()))
+	case assigned:
+		s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", c.log.Partition(), why)
+		s.deleteDir(c.dir, c.log)
+	default:
+		s.markStray("partition", c.dir, c.log, why)
 	}
 }
 

@@ -176,7 +176,10 @@ func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart k
 	// Nor can it check records below this log's own start, because their epochs are forgotten.
 	hidden := p.LastEpoch == kafka.NoLeaderEpoch && p.LogStart == p.Offset
 	leaderCanCheck := leaderStart != p.Offset && !hidden
-	if leaderCanCheck || log.Size() == 0 && !log.Tier().HasRemoteOnly() {
+	if leaderCanCheck {
+		return false
+	}
+	if empty := log.Size() == 0 && !log.Tier().HasRemoteOnly(); empty {
 		return false
 	}
 	if r.highWatermark.Load() >= p.Offset && !r.uncleanAfter(log, p.Offset) {

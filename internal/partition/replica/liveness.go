@@ -110,5 +110,11 @@ func (r *Replica) replaceableLocked() bool {
 	if r.impaired() && !r.leader.UnderMinISR() {
 		mustRemain = kafka.SafeISR(1) // the disk may hold up metadata that lowers min.insync.replicas
 	}
-	return len(r.leader.MaximalISR()) > mustRemain && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))
+	switch {
+	case len(r.leader.MaximalISR()) <= mustRemain:
+		return false
+	case r.impaired():
+		return true
+	}
+	return r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader)
 }

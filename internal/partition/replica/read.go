@@ -138,22 +138,8 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	out.describe(log, hw)
 
 	if q.LastFetchedEpoch != kafka.NoLeaderEpoch {
-		epoch, epochEnd := ro.endOfEpoch(log, q.LastFetchedEpoch)
-		if matches := epoch == q.LastFetchedEpoch && q.Offset <= epochEnd; follower && !matches {
-			if e, end, ok := r.endOfUnlistedEpoch(ro, log, reader.Follower, q); ok {
-				epoch, epochEnd = e, end
-			}
-		}
-		if epochEnd == kafka.NoOffset {
-			return kerr.OffsetOutOfRange.With("Could not determine the end offset of the last fetched epoch %d from the request", q.LastFetchedEpoch)
-		}
-		if q.Offset < out.LogStart { // in this case it doesn't matter whether the logs diverge
-			return kerr.OffsetOutOfRange.With("Received request for offset %d for partition %v, but we only have log segments in the range %d to %d.",
-				q.Offset, r.partition, out.LogStart, end)
-		}
-		if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {
-			out.Diverging, out.DivergingEpoch, out.DivergingEnd = true, epoch, epochEnd
-			return nil
+		if err := r.findDivergence(ro, reader.Follower, q, end, out); err != nil || out.Diverging {
+			return err
 		}
 	}
 	limit := hw
@@ -210,6 +196,29 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 			out.Records.Release()
 			return err
 		}
+	}
+	return nil
+}
+
+// findDivergence compares the epoch of a reader's last record with out.Log, which ends at end. If
+// the reader must truncate its log, it says so in out.
+func (r *Replica) findDivergence(ro *role, follower kafka.BrokerID, q ReadRequest, end kafka.Offset, out *Read) error {
+	epoch, epochEnd := ro.endOfEpoch(out.Log, q.LastFetchedEpoch)
+	if matches := epoch == q.LastFetchedEpoch && q.Offset <= epochEnd; follower >= 0 && !matches {
+		if e, end, ok := r.endOfUnlistedEpoch(ro, out.Log, follower, q); ok {
+			epoch, epochEnd = e, end
+		}
+	}
+	if epochEnd == kafka.NoOffset {
+		return kerr.OffsetOutOfRange.With("Could not determine the end offset of the last fetched epoch %d from the request", q.LastFetchedEpoch)
+	}
+	if q.Offset < out.LogStart { // in this case it doesn't matter whether the logs diverge
+		return kerr.OffsetOutOfRange.With("Received request for offset %d for partition %v, but we only have log segments in the range %d to %d.",
+			q.Offset, r.partition, out.LogStart, end)
+	}
+	out.Diverging = epoch < q.LastFetchedEpoch || epochEnd < q.Offset
+	if out.Diverging {
+		out.DivergingEpoch, out.DivergingEnd = epoch, epochEnd
 	}
 	return nil
 }

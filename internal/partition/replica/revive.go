@@ -38,10 +38,11 @@ const (
 // passed reports whether the directory of broker id's replica may be reported.
 func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
 	// The leader that has let it in may be gone before this broker hears of that.
-	caughtUp := p.InISR(id) && p.Leader != kafka.NoBroker || b == joins && isEligible(id, p)
+	joined := b == joins && isEligible(id, p)
+	inSync := p.InISR(id) && p.Leader != kafka.NoBroker
 	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
 	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
-	return b == reported || caughtUp || trustedAsAfterCrash
+	return b == reported || joined || inSync || trustedAsAfterCrash
 }
 
 func isEligible(id kafka.BrokerID, p *metadata.Partition) bool {
@@ -142,18 +143,7 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		next.open = append(next.open, d)
 	}
 	s.dirs.Store(next)
-	for _, l := range d.Futures() {
-		r, _ := s.Lookup(l.Partition().Topic, l.Partition().Partition)
-		movesElsewhere := r != nil && r.movesTo() != nil
-		switch why := s.strayBecause(image, l); {
-		case why != nil:
-			s.markStray("future replica", d, l, why)
-		case d.Log(l.Partition()) != nil || movesElsewhere:
-			s.markStray("future replica", d, l, errElsewhere)
-		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
-			s.resumeMove(r)
-		}
-	}
+	s.reviveFutures(image, d)
 	s.starting = true
 	defer func() { s.starting = false }()
 	for _, key := range withoutDir {
@@ -189,6 +179,22 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		}
 	}
 	return v
+}
+
+// reviveFutures resumes the moves into a directory that has returned, or sets their logs aside.
+func (s *Set) reviveFutures(image *metadata.Image, d *Dir) {
+	for _, l := range d.Futures() {
+		r, _ := s.Lookup(l.Partition().Topic, l.Partition().Partition)
+		movesElsewhere := r != nil && r.movesTo() != nil
+		switch why := s.strayBecause(image, l); {
+		case why != nil:
+			s.markStray("future replica", d, l, why)
+		case d.Log(l.Partition()) != nil || movesElsewhere:
+			s.markStray("future replica", d, l, errElsewhere)
+		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
+			s.resumeMove(r)
+		}
+	}
 }
 
 func (s *Set) isBroken(tp kafka.TopicPartition) bool {

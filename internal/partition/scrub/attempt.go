@@ -291,16 +291,24 @@ func (a *attempt) stepDown(d segment.Damage, p repair.Plan) {
 // readers must not wait for brokers that may never return. The repair goes on if they do.
 func (a *attempt) skipWhileStopped() bool {
 	missing := a.log.Health().MissingSegments()
-	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && !a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset())) && slices.ContainsFunc(a.others.Others, a.stopped)
-	// A failed attempt must not make readers skip what the next one will copy.
-	skip = skip && !slices.ContainsFunc(a.standing.Whole, func(id kafka.BrokerID) bool {
-		return slices.ContainsFunc(missing, func(d segment.Damage) bool { return a.mayHold(id, d) })
-	})
+	skip := a.standing.Leader == a.o.ID && len(missing) > 0 && a.onlyStoppedMayHold(missing)
 	if a.log.Health().SkipMissing(skip) && skip {
 		a.o.Log.Warn("consumers skip missing records until a broker with them returns; followers wait for them", "partition", a.log.Partition(),
 			"offsets", text(span(missing[0])), "fix", repair.ReturnOrRetire)
 	}
 	return skip
+}
+
+// onlyStoppedMayHold reports whether missing segments can only come from a stopped broker.
+func (a *attempt) onlyStoppedMayHold(missing []segment.Damage) bool {
+	mayBeUploaded := a.log.Tier().MayBeUploaded(max(missing[0].First, a.log.LocalStartOffset()))
+	if mayBeUploaded || !slices.ContainsFunc(a.others.Others, a.stopped) {
+		return false
+	}
+	// A failed attempt must not make readers skip what the next one will copy.
+	return !slices.ContainsFunc(a.standing.Whole, func(id kafka.BrokerID) bool {
+		return slices.ContainsFunc(missing, func(d segment.Damage) bool { return a.mayHold(id, d) })
+	})
 }
 
 // mayHold reports whether a replica may have records of a range, and doesn't end within it.

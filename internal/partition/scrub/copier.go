@@ -86,6 +86,13 @@ func (c *copier) step(jobs []*job) {
 			c.failed(k.Partition, k.job, err)
 		}
 	}
+	c.openRefused()
+	c.copyStuck(jobs)
+	c.done = slices.DeleteFunc(c.done, c.prune)
+}
+
+// openRefused opens the logs that damage has taken offline, or else copies them.
+func (c *copier) openRefused() {
 	for _, d := range c.o.Replicas.Dirs() {
 		for _, p := range d.RepairQueue().Refused() {
 			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
@@ -99,6 +106,10 @@ func (c *copier) step(jobs []*job) {
 			}
 		}
 	}
+}
+
+// copyStuck begins to copy a log that several attempts could not patch.
+func (c *copier) copyStuck(jobs []*job) {
 	for _, j := range jobs {
 		p := j.log.Partition()
 		needsCopy := j.stuck >= stuckAttempts+c.delay && len(j.sources) > 0 && j.sources[0] != c.o.ID
@@ -114,7 +125,6 @@ func (c *copier) step(jobs []*job) {
 			k.hurry, k.next = k.began, time.Time{}
 		}
 	}
-	c.done = slices.DeleteFunc(c.done, c.prune)
 }
 
 // canSpare reports whether the partition can do without the replica while its copy takes over.
@@ -287,7 +297,8 @@ func (k *copying) checkTombstones(others *repair.Replicas, now time.Time) error 
 
 // stall returns why, once a copy has been held up for too long.
 func (c *copier) stall(k *copying, why error) error {
-	if k.stalled = cmp.Or(k.stalled, c.o.Now()); c.o.Now().Sub(k.stalled).Abs() < copyPatience {
+	k.stalled = cmp.Or(k.stalled, c.o.Now())
+	if c.o.Now().Sub(k.stalled).Abs() < copyPatience {
 		return nil
 	}
 	return why
@@ -304,16 +315,11 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 		}
 	}
 	began := c.o.Now()
-
 	for c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
 		var failed error
 		err := k.cursor.Read(others, repair.NoEnd, func(b repair.Batch) error {
-			if k.stalled = (time.Time{}); k.next.Before(began) {
-				k.next = began
-			}
-			if k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark); b.Last < k.backlog && (k.hurry.IsZero() || began.Before(k.hurry)) {
-				k.next = k.next.Add(time.Duration(len(b.Bytes)) * time.Second / time.Duration(c.o.BytesPerSecond))
-			}
+			k.stalled = time.Time{}
+			k.pace(b, began, c.o.BytesPerSecond)
 			failed = k.Append(b.Bytes, began)
 			return failed
 		})
@@ -336,6 +342,18 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 		}
 	}
 	return false, nil
+}
+
+// pace counts a batch against the rate, if that still applies.
+func (k *copying) pace(b repair.Batch, now time.Time, bytesPerSecond int64) {
+	if k.next.Before(now) {
+		k.next = now
+	}
+	k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark)
+	hurries := !k.hurry.IsZero() && !now.Before(k.hurry)
+	if b.Last < k.backlog && !hurries {
+		k.next = k.next.Add(time.Duration(len(b.Bytes)) * time.Second / time.Duration(bytesPerSecond))
+	}
 }
 
 // readTail copies the batches above the source's high watermark that the old log has too. An

@@ -90,10 +90,8 @@ func (r *Repairer) Step() {
 	}
 	for _, j := range jobs {
 		skip := j.replica.TakeSkip()
-		if k := r.copier.current; k != nil && k.job == j && k.stalled.IsZero() && j.stuck >= stuckAttempts && skip == (repair.Span{}) {
-			continue // an attempt would only read the whole log again
-		}
-		if len(j.known) > 0 && (skip != repair.Span{} || r.o.Now().Sub(j.tried).Abs() >= j.pause) && r.o.Sleep(0) == nil {
+		ordered := skip != repair.Span{}
+		if len(j.known) > 0 && (ordered || r.isDue(j)) && r.o.Sleep(0) == nil {
 			r.attempt(j, skip)
 			r.save(j.log.Dir())
 		}
@@ -107,6 +105,16 @@ func (r *Repairer) Step() {
 		}
 		return over
 	})
+}
+
+// isDue reports whether it is time for the next attempt.
+func (r *Repairer) isDue(j *job) bool {
+	k := r.copier.current
+	beingCopied := k != nil && k.job == j && k.stalled.IsZero()
+	if beingCopied && j.stuck >= stuckAttempts { // an attempt would only read the whole log again
+		return false
+	}
+	return r.o.Now().Sub(j.tried).Abs() >= j.pause
 }
 
 func (r *Repairer) jobOf(l *storage.Log) *job {

@@ -155,7 +155,7 @@ func (l *Listing) Holding(at kafka.OffsetAndEpoch) (best *Segment, epoch kafka.L
 	for _, s := range l.Segments {
 		e, ok := s.history().At(at.Offset)
 		holds := ok && s.State == CopyFinished && s.Start <= at.Offset && e <= at.Epoch
-		if holds && (best == nil || e > epoch || e == epoch && s.isHandier(best)) {
+		if holds && (best == nil || e > epoch || (e == epoch && s.isHandier(best))) {
 			best, epoch = s, e
 		}
 	}

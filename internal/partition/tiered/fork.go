@@ -100,7 +100,10 @@ func (v *View) canJudge(s *Segment, start kafka.Offset, leader kafka.LeaderEpoch
 
 // yieldsTo reports whether the leader of an epoch may change f.
 func (f Fork) yieldsTo(leader kafka.LeaderEpoch) bool {
-	return leader > f.Leader || leader == f.Leader && f.State != ForkReleased
+	if leader == f.Leader {
+		return f.State != ForkReleased
+	}
+	return leader > f.Leader
 }
 
 // Diverged returns the lost parts of the kept segments.

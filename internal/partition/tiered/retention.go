@@ -106,7 +106,8 @@ func (v *View) Obsolete(start, localStart kafka.Offset, leader kafka.LeaderEpoch
 		// After an unclean election, a later leader may use the offsets below start again.
 		expired := s.Last < start && s.Epochs[len(s.Epochs)-1].Epoch <= leader
 		abandoned := s.State == CopyStarted && v.replaced(s, start, localStart)
-		if expired && !s.Kept() || s.State == DeleteStarted || abandoned {
+		unneeded := expired && !s.Kept()
+		if unneeded || abandoned || s.State == DeleteStarted {
 			out = append(out, s)
 		}
 	}

@@ -153,8 +153,9 @@ func (l *logState) check(offset kafka.Offset, epoch kafka.LeaderEpoch) (verdict,
 	}
 	if len(l.snapshots) > 0 {
 		first := l.snapshots[0]
-		if s, ok := l.sendable(); ok &&
-			(offset < l.start || offset == l.start && l.start == first.Offset && epoch != first.Epoch || epoch < first.Epoch) {
+		beforeStart := offset < l.start || epoch < first.Epoch
+		divergesAtStart := offset == l.start && l.start == first.Offset && epoch != first.Epoch
+		if s, ok := l.sendable(); ok && (beforeStart || divergesAtStart) {
 			return needsSnapshot, s
 		}
 	}

@@ -61,7 +61,8 @@ func (l LeaderChange) voterIDs() (ids []kafka.BrokerID) {
 
 // awaitsAll reports whether a replica with the pre-votes of a majority must wait for the others.
 func (r *Raft) awaitsAll(now time.Time) bool {
-	mayBeNew := r.log.end == 0 || r.otherVoters && r.KRaftVersion() == 0
+	staticVotersDiffer := r.otherVoters && r.KRaftVersion() == 0
+	mayBeNew := r.log.end == 0 || staticVotersDiffer
 	if !mayBeNew || r.cfg.AwaitAll == 0 || count(r.Voters(), r.granted) == r.Voters().Len() {
 		return false
 	}

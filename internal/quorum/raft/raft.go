@@ -359,8 +359,10 @@ func (r *Raft) Ready() Ready {
 }
 
 func (r *Raft) electionToPersist() {
+	catchesUp := r.catchUp != nil && !r.catchUp.voteOnly
+	keepsMark := r.persisted.CatchingUp && !r.cfg.CanVote
 	e := Election{Epoch: r.epoch, Leader: r.leader, Voted: r.voted, KRaftVersion: r.KRaftVersion(), Joined: r.joined,
-		CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly || r.persisted.CatchingUp && !r.cfg.CanVote}
+		CatchingUp: catchesUp || keepsMark}
 	if r.leader == r.cfg.ID {
 		// a leader has always voted for itself, so Kafka leaves it out
 		e.Voted = ReplicaKey{ID: kafka.NoBroker}

@@ -85,6 +85,7 @@ func (r *Raft) response(now time.Time, ev *Response) {
 func (r *Raft) common(now time.Time, n Node, errorCode int16, leader, epoch int32, endpoints []Endpoint) (done, good bool) {
 	e := kafka.LeaderEpoch(epoch)
 	l := kafka.BrokerID(leader)
+	hasLeader := r.leader != kafka.NoBroker && (r.role == Follower || r.role == Leader || r.role == Resigned)
 	switch {
 	case e < r.epoch || errorCode == kerr.UnknownLeaderEpoch.Code:
 		if e < r.epoch && errorCode == kerr.UnknownLeaderEpoch.Code && n.ID == r.leader && l != kafka.NoBroker {
@@ -103,7 +104,7 @@ func (r *Raft) common(now time.Time, n Node, errorCode int16, leader, epoch int3
 	case l >= 0 && r.leader != kafka.NoBroker && l != r.leader:
 		r.learn(now, l, e, endpoints)
 		return true, false
-	case l >= 0 && l != r.cfg.ID && (r.leader == kafka.NoBroker || r.role != Follower && r.role != Leader && r.role != Resigned):
+	case l >= 0 && l != r.cfg.ID && !hasLeader:
 		if r.learn(now, l, e, endpoints) != nil {
 			return true, false
 		}
