@@ -32,17 +32,29 @@ const (
 	reported  probation = iota // its directory may be reported, or has been
 	recovered                  // its log may lack the tail
 	copied                     // its log began empty
-	joins                      // like copied, and it was seen outside the ISR and the ELR since
+	leftISR                    // like copied, and it was seen outside the ISR since
+	leftELR                    // like leftISR, and it was also seen outside the ELR
 )
 
 // passed reports whether the directory of broker id's replica may be reported.
 func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
 	// The leader that has let it in may be gone before this broker hears of that.
-	joined := b == joins && isEligible(id, p)
+	joined := (b == leftISR && p.InISR(id)) || (b == leftELR && isEligible(id, p))
 	inSync := p.InISR(id) && p.Leader != kafka.NoBroker
 	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
 	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
 	return b == reported || joined || inSync || trustedAsAfterCrash
+}
+
+// seen returns the state of an empty replica after it was seen in a partition's metadata.
+func (b probation) seen(id kafka.BrokerID, p *metadata.Partition) probation {
+	switch {
+	case b != copied && b != leftISR, p.InISR(id):
+		return b
+	case slices.Contains(p.ELR, id):
+		return leftISR
+	}
+	return leftELR
 }
 
 func isEligible(id kafka.BrokerID, p *metadata.Partition) bool {
@@ -62,11 +74,12 @@ func (s *Set) onProbation(r *Replica) bool {
 // noteCaughtUp ends the probation of a replica that is in sync, even if it still lacks an old
 // segment.
 func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
-	if s.returning[r.key()] == copied && !isEligible(s.opts.ID, p) {
-		s.returning[r.key()] = joins
-	}
-	if s.returning[r.key()] != reported && copied.passed(s.opts.ID, p) {
+	switch state := s.returning[r.key()]; {
+	case state == reported:
+	case copied.passed(s.opts.ID, p):
 		s.returning[r.key()] = reported
+	default:
+		s.returning[r.key()] = state.seen(s.opts.ID, p)
 	}
 }
 

@@ -91,6 +91,7 @@ func TestProbation(t *testing.T) {
 	f("catches up", true, state{-1, nil, both, false}, state{8, []int32{8}, []int32{self}, false}, state{8, both, nil, true})
 	f("leaves the ELR", true, state{-1, nil, []int32{self}, false}, state{-1, nil, nil, true})
 	f("last of the ISR", true, state{-1, []int32{self}, nil, true})
+	f("empty, from the ELR", false, state{-1, nil, both, false}, state{8, []int32{8}, []int32{self}, false}, state{-1, []int32{self}, []int32{8}, true})
 	f("empty", false, state{-1, []int32{self}, nil, false}, state{8, []int32{8}, nil, false}, state{-1, nil, []int32{8}, false}, state{8, both, nil, true})
 }
 
