@@ -279,13 +279,17 @@ func hasRewound(r Report, f pair.Fork) bool {
 	return r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))
 }
 
-// allOnline reports whether a rewind can reach all replicas. Damage may keep some out of sync.
+// allOnline reports whether a rewind can reach all replicas. Damage may keep some out of sync. A
+// replica that counts as lost may be a new copy, which can't get past the damage before the rewind.
 func (v *View) allOnline(r Report) bool {
 	p := v.placement(r)
 	return !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
 		b := v.Image.Broker(id)
-		online := b != nil && !b.Fenced && (b.HasDirectory(p.Directory(id)) || p.Incomplete(id))
-		return !online
+		if b == nil || b.Fenced {
+			return true
+		}
+		catchesUp := p.Incomplete(id) || p.Directory(id) == kafka.DirLost
+		return !catchesUp && !b.HasDirectory(p.Directory(id))
 	})
 }
 

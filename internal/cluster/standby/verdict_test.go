@@ -110,6 +110,6 @@ func TestDamagedCopyIsEmptiedOnlyWithAllReplicas(t *testing.T) {
 	}
 	f(metadatatest.Directory, true)
 	f(extension.IncompleteDir(5), true)
-	f(kafka.DirLost, false)
+	f(kafka.DirLost, true) // a replica on a new disk can't catch up before the rewind
 	f(kafka.DirectoryID{0xfa, 0x11}, false)
 }

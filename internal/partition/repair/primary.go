@@ -23,7 +23,7 @@ func Name(id kafka.BrokerID) string {
 	return fmt.Sprint("broker ", id)
 }
 
-var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again once the brokers of all its replicas run")
+var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again once the brokers and log directories of all its replicas are online")
 
 // PlanOnStandby is Plan for a log whose Fetch also reaches Primary.
 func (r *Replicas) PlanOnStandby(d Range) Plan {
