@@ -131,25 +131,31 @@ func (m *maintenance) parseOffsets(offsets *tool.Option) (_, _ kafka.Offset, _ e
 	return int64(first), int64(last), nil
 }
 
-func lostWithin(s repair.Skip, f repair.Finding) bool {
+func lostWithin(s repair.Skip, f repair.Finding, _ bool) bool {
 	return f.Lost && s.First <= f.First && f.Last <= s.Last
 }
 
-// blocksReaders also covers a leader whose larger range stays until a follower has passed it.
-func blocksReaders(s repair.Skip, f repair.Finding) bool {
-	return lostWithin(s, f) || !f.Lost && s.First <= f.Last && f.Last <= s.Last
+// blocksReaders also covers a leader with a larger range. It hands over once a follower has passed
+// that range, but stays damaged until its copy is done.
+func blocksReaders(s repair.Skip, f repair.Finding, leads bool) bool {
+	if f.Lost {
+		return lostWithin(s, f, leads)
+	}
+	return leads && s.First <= f.Last && f.Last <= s.Last
 }
 
 // damageAt returns some of the damaged ranges in the partition of a skip, by broker.
-func (m *maintenance) damageAt(s repair.Skip, wanted func(repair.Skip, repair.Finding) bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
+func (m *maintenance) damageAt(s repair.Skip, wanted func(s repair.Skip, f repair.Finding, leads bool) bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
 	view, err := m.view(false)
 	if err != nil {
 		return nil, nil, err
 	}
+	tp := kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+	p, _ := view.Partition(tp)
 	lost := map[kafka.BrokerID][]clusterview.Damage{}
 	for id, r := range view.Reports {
 		for _, d := range r.Damage() {
-			if d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && wanted(s, d.Finding) {
+			if d.Partition == tp && wanted(s, d.Finding, id == p.Leader) {
 				lost[id] = append(lost[id], d)
 			}
 		}

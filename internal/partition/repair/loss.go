@@ -14,7 +14,8 @@ type loss struct {
 	spans []Span
 	rest  Fill  // the other batches of the range, or nil if only a copy can keep them
 	why   error // the answers
-	// inTransaction is set if the follower that would skip the offsets waits for a marker.
+	// inTransaction is set if the follower that would skip missing offsets waits for a marker. It
+	// isn't looked for if an operator has named them.
 	inTransaction bool
 }
 
@@ -49,8 +50,10 @@ func (q *inquiry) findLoss() (loss, error) {
 		l, err = loss{spans: []Span{whole}, rest: nothing, why: cmp.Or(q.all.err, joined(q.held.refusals))}, q.heldInPart(whole)
 	}
 	if err != nil && q.followerAwaitsLostEnd() {
-		l = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}
-		l.inTransaction, err = q.mayEndInTransaction(q.held.furthest, q.held.reached)
+		l, err = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}, nil
+		if q.d.Missing && !l.within(q.d.Skip) {
+			l.inTransaction, err = q.mayEndInTransaction(q.held.furthest, q.held.reached)
+		}
 	}
 	if err == nil {
 		err = q.confirmLost(l.spans)
