@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Suffixes are the suffixes of a segment's files, with the .log first.
@@ -34,20 +35,21 @@ func (s *Segment) dir() string {
 	return p[:strings.LastIndexByte(p, '/')]
 }
 
-// SizeOrCreate returns the size of a file, creating the file if it doesn't exist.
-func SizeOrCreate(o Owner, name string) (int64, error) {
-	st, err := o.FS().Stat(name)
+// SizeOrCreate returns the size of a file, creating the file if it doesn't exist. It calls created
+// if it has added the name to the directory.
+func SizeOrCreate(fsys vfs.FS, name string, created func()) (int64, error) {
+	st, err := fsys.Stat(name)
 	if err == nil {
 		return st.Size(), nil
 	}
 	if !logfile.IsNotExist(err) {
 		return 0, err
 	}
-	f, err := o.FS().Create(name)
+	f, err := fsys.Create(name)
 	if err != nil {
 		return 0, err
 	}
-	o.NamesChanged()
+	created()
 	return 0, f.Close()
 }
 

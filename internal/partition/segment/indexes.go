@@ -214,7 +214,7 @@ func (x *indexes) replaceFiles(fsys vfs.FS) error {
 // overwritten later.
 func (s *Segment) resetIndexFiles(idx *indexes) error {
 	for _, e := range []*entryFile{&idx.offsets, &idx.times} {
-		size, err := SizeOrCreate(s.owner, e.file.Path())
+		size, err := SizeOrCreate(s.owner.FS(), e.file.Path(), s.owner.NamesChanged)
 		if err != nil {
 			return err
 		}

@@ -125,7 +125,7 @@ func (s *Segment) FindEnd(named kafka.Offset, confirm func(end kafka.Offset) err
 func (s *Segment) RecoverEmpty() error {
 	for _, suffix := range [...]string{logfile.IndexSuffix, logfile.TimeIndexSuffix} {
 		name := s.Path(suffix)
-		size, err := SizeOrCreate(s.owner, name)
+		size, err := SizeOrCreate(s.owner.FS(), name, s.owner.NamesChanged)
 		if err == nil && size > 0 {
 			err = s.emptyFile(name)
 		}

@@ -128,7 +128,7 @@ const suspectSuffix = ".suspect" + logfile.DeletedSuffix
 // markUntrusted prepares a log for a time out of service, because ScrubFile lists only open logs.
 func (h Health) markUntrusted() {
 	for _, base := range h.untrusted() {
-		_ = h.mark(base, suspectSuffix) // without it, the damage waits for the next scrub
+		_ = h.log.writeMark(base, suspectSuffix) // without it, the damage waits for the next scrub
 	}
 }
 
@@ -312,7 +312,7 @@ func (h Health) scanRemoved(v *scanner) error {
 	}
 	f, err := v.s.File.Use()
 	if logfile.IsNotExist(err) {
-		if _, err = segment.SizeOrCreate(l.owner(), name); err == nil {
+		if err = l.ensureFile(name); err == nil {
 			f, err = v.s.File.Use()
 		}
 	}

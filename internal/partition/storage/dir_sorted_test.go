@@ -55,7 +55,7 @@ func BenchmarkLogsAfterCreate(b *testing.B) {
 			addTopic := func() {
 				name := fmt.Sprint("t", len(d.logs))
 				for i := range int32(100) {
-					if err := d.register(&Log{partition: kafka.TopicPartition{Topic: name, Partition: i}}); err != nil {
+					if err := d.register(&Log{folder: folder{partition: kafka.TopicPartition{Topic: name, Partition: i}}}); err != nil {
 						b.Fatal(err)
 					}
 				}

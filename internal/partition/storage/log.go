@@ -18,8 +18,7 @@ import (
 type Log struct {
 	dir *Dir
 	folder
-	files     *Files
-	partition kafka.TopicPartition
+	files *Files
 
 	config atomic.Pointer[Config]
 	// view is the list of segments, which is never empty and ends with the active segment. The list
@@ -94,14 +93,6 @@ type Log struct {
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already
 	// done. Truncations hold it as well. Lock it before mu.
 	flushing sync.Mutex
-}
-
-// folder is a partition's directory. A Log shares it with the parts that have files there.
-type folder struct {
-	fs   vfs.FS
-	path string // changes under Log.mu when the directory is renamed
-	// namesDirty is set if the names in the directory have changed since the last sync.
-	namesDirty atomic.Bool
 }
 
 // Partition returns the topic name and partition number, as derived from the directory name.

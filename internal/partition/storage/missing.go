@@ -17,7 +17,6 @@ package storage
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -79,7 +78,7 @@ func (h Health) Waive(d segment.Damage) error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	if err := h.mark(d.End, waivedSuffix); err != nil {
+	if err := l.writeMark(d.End, waivedSuffix); err != nil {
 		return err
 	}
 	h.waived.Store(new(append(h.waivedEnds(), d.End)))
@@ -108,7 +107,7 @@ func (h Health) MarkEndMissing(end kafka.Offset) error {
 	if !h.missingEnd.CompareAndSwap(0, end) {
 		return nil
 	}
-	if err := errors.Join(h.mark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
+	if err := errors.Join(l.writeMark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
 		return l.fail(err)
 	}
 	return nil
@@ -140,7 +139,7 @@ func (h Health) forgetEnd(known *atomic.Int64, suffix string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := h.unmark(end, suffix)
+	err := l.removeMark(end, suffix)
 	if err == nil && end > l.EndOffset() { // a mark that the log has reached means nothing
 		err = l.fs.SyncDir(l.path)
 	}
@@ -209,29 +208,11 @@ func (h Health) endAbsenceLocked(s *segment.Segment) {
 	if s.Absent() {
 		if d := s.Damages()[0]; h.Waived(d) {
 			h.waived.Store(new(slices.DeleteFunc(h.waivedEnds(), func(end kafka.Offset) bool { return end == d.End })))
-			_ = h.unmark(d.End, waivedSuffix)
+			_ = h.log.removeMark(d.End, waivedSuffix)
 		}
 		s.SetDamages(nil)
-		_ = h.unmark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
+		_ = h.log.removeMark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
 	}
-}
-
-func (h Health) mark(offset kafka.Offset, suffix string) error {
-	l := h.log
-	_, err := segment.SizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
-	if err == nil {
-		err = l.fs.SyncDir(l.path)
-	}
-	if err != nil {
-		return fmt.Errorf("mark the missing records of %v: %w", l.partition, err)
-	}
-	return nil
-}
-
-func (h Health) unmark(offset kafka.Offset, suffix string) error {
-	l := h.log
-	l.namesDirty.Store(true)
-	return logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + logfile.SegmentName(offset, suffix)))
 }
 
 // namedOffsets returns the offsets in the names with this suffix.
@@ -276,14 +257,14 @@ func (l *opening) markEnd(known *atomic.Int64, suffix string, names []string, ha
 	marks := namedOffsets(names, suffix)
 	had = slices.Max(append([]kafka.Offset{had}, marks...))
 	if had > end && l.isReplica() {
-		if err := l.Health().mark(had, suffix); err != nil {
+		if err := l.writeMark(had, suffix); err != nil {
 			return err
 		}
 		known.Store(had)
 	}
 	for _, o := range marks {
 		if o != known.Load() {
-			if err := l.Health().unmark(o, suffix); err != nil {
+			if err := l.removeMark(o, suffix); err != nil {
 				return err
 			}
 		}
@@ -329,7 +310,7 @@ func (l *opening) findMissingSegments(names []string) error {
 	}
 	for _, base := range marks {
 		if !slices.ContainsFunc(l.segments, func(s *segment.Segment) bool { return s.Base == base && s.Absent() }) {
-			if err := l.Health().unmark(base, missingSegmentSuffix); err != nil {
+			if err := l.removeMark(base, missingSegmentSuffix); err != nil {
 				return err
 			}
 		}
@@ -346,7 +327,7 @@ func (l *opening) loadWaivers(ends, marked []kafka.Offset) error {
 		}
 		if slices.ContainsFunc(l.segments, same) {
 			l.health.waived.Store(new(append(l.health.waivedEnds(), end)))
-		} else if err := l.Health().unmark(end, waivedSuffix); err != nil {
+		} else if err := l.removeMark(end, waivedSuffix); err != nil {
 			return err
 		}
 	}
@@ -443,10 +424,10 @@ func (l *opening) createStandIn(name string, base kafka.Offset, next *segment.Se
 	// Retention takes the age of an empty segment from its file.
 	modified, err := next.LastWritten()
 	if err == nil && proven {
-		err = l.Health().mark(base, missingSegmentSuffix)
+		err = l.writeMark(base, missingSegmentSuffix)
 	}
 	if err == nil {
-		_, err = segment.SizeOrCreate(l.owner(), name)
+		err = l.ensureFile(name)
 	}
 	if err == nil {
 		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))

@@ -75,7 +75,7 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 	defer l.mu.Unlock()
 	for _, s := range old {
 		if s.Absent() { // its readers must go on getting the error
-			_ = l.Health().unmark(s.Base, missingSegmentSuffix)
+			_ = l.removeMark(s.Base, missingSegmentSuffix)
 		}
 	}
 	_ = l.Health().resumeProducersLocked(now) // appends get the error

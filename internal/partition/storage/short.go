@@ -22,7 +22,7 @@ func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 	if p.Kind != logfile.Current || nothingSynced {
 		return false, false
 	}
-	l := &Log{dir: d, folder: folder{fs: d.o.FS, path: d.path + "/" + p.Name}, files: d.o.Files, partition: p.Partition}
+	l := &Log{dir: d, folder: folder{fs: d.o.FS, partition: p.Partition, path: d.path + "/" + p.Name}, files: d.o.Files}
 	entries, err := l.fs.List(l.path)
 	for _, e := range slices.Backward(entries) { // names sort by offset
 		base, suffix, ok := logfile.ParseSegmentName(e.Name())

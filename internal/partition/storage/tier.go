@@ -21,7 +21,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
-	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -105,7 +104,7 @@ func (t Tier) unmark() error {
 
 func (t Tier) create(name string) error {
 	l := t.log
-	if _, err := segment.SizeOrCreate(l.owner(), l.path+"/"+name); err != nil {
+	if err := l.ensureFile(l.path + "/" + name); err != nil {
 		return fmt.Errorf("create %s/%s: %w", l.path, name, err)
 	}
 	return l.fs.SyncDir(l.path)
