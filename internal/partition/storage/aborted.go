@@ -120,7 +120,7 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
-	missing := l.health.firstMissing(v, from)
+	missing := l.missing.firstAfter(v, from)
 	unlessUndecided := func(err error) error {
 		if len(begun) > 0 && begun[0].FirstOffset < to {
 			return l.Health().awaitMarker(err, missing)

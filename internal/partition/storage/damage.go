@@ -28,19 +28,13 @@ import (
 type Health struct {
 	log *Log
 	*healthState
+	*missingRecords
 }
 
 // healthState is what a log knows about its damage and its missing records.
 type healthState struct {
 	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
-	reread atomic.Pointer[[]kafka.Offset]
-	// missingEnd and missingTail are the ends of the synced and the unsynced records that the log
-	// has lost, or 0; see missing.go.
-	missingEnd, missingTail atomic.Int64
-	// waived has the end offsets of the missing segments that Waive has marked. It may be nil.
-	waived atomic.Pointer[[]kafka.Offset]
-
-	skipMissing   atomic.Bool // see SkipMissing
+	reread        atomic.Pointer[[]kafka.Offset]
 	awaitsMarkers atomic.Bool // see GoOnWithoutRepair
 	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
 	givenUp atomic.Pointer[[]segment.Damage]
@@ -53,7 +47,7 @@ type healthState struct {
 }
 
 // Health returns the operations for the log's damage.
-func (l *Log) Health() Health { return Health{l, &l.health} }
+func (l *Log) Health() Health { return Health{l, &l.health, &l.missing} }
 
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []segment.Damage { return l.view.Load().damage() }

@@ -62,6 +62,7 @@ type Log struct {
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
 	health    healthState
+	missing   missingRecords
 	tier      tierState
 	list      segmentList
 

@@ -19,27 +19,12 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
-
-// Each mark is named after an offset.
-const (
-	missingEndSuffix     = ".missing-end" + logfile.DeletedSuffix     // the end of the synced records
-	missingTailSuffix    = ".missing-tail" + logfile.DeletedSuffix    // the end of the unsynced ones
-	missingSegmentSuffix = ".missing-segment" + logfile.DeletedSuffix // the segment's base offset
-	waivedSuffix         = ".missing-waived" + logfile.DeletedSuffix  // the segment's end; see Waive
-)
-
-// IsMissingMark reports whether a file in a log's directory says that the log lacks records.
-func IsMissingMark(name string) bool {
-	_, suffix, ok := logfile.ParseSegmentName(name)
-	return ok && slices.Contains([]string{missingEndSuffix, missingTailSuffix, missingSegmentSuffix, waivedSuffix}, suffix)
-}
 
 // Incomplete reports whether the log is known to lack records that it once had.
 func (l *Log) Incomplete() bool {
@@ -50,7 +35,7 @@ func (l *Log) Incomplete() bool {
 
 // MissingEnd returns the end offset that the log once had, or 0 if it has reached that.
 func (h Health) MissingEnd() kafka.Offset {
-	if end := max(h.missingEnd.Load(), h.missingTail.Load()); end > h.log.EndOffset() {
+	if end := h.log.missing.formerEnd(); end > h.log.EndOffset() {
 		return end
 	}
 	return 0
@@ -58,7 +43,7 @@ func (h Health) MissingEnd() kafka.Offset {
 
 // LacksSyncedEnd reports whether the missing end includes records that had been synced. A power
 // failure can't have caused that.
-func (h Health) LacksSyncedEnd() bool { return h.missingEnd.Load() > h.log.EndOffset() }
+func (h Health) LacksSyncedEnd() bool { return h.log.missing.synced.end.Load() > h.log.EndOffset() }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
 func (h Health) MissingSegments() []segment.Damage {
@@ -78,24 +63,7 @@ func (h Health) Waive(d segment.Damage) error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	if err := l.writeMark(d.End, waivedSuffix); err != nil {
-		return err
-	}
-	h.waived.Store(new(append(h.waivedEnds(), d.End)))
-	return nil
-}
-
-// Waived reports whether Waive was called for a missing segment.
-func (h *healthState) Waived(d segment.Damage) bool {
-	ends := h.waived.Load()
-	return ends != nil && slices.Contains(*ends, d.End)
-}
-
-func (h *healthState) waivedEnds() []kafka.Offset {
-	if ends := h.waived.Load(); ends != nil {
-		return slices.Clone(*ends)
-	}
-	return nil
+	return l.missing.waiveLocked(d)
 }
 
 // MarkEndMissing records that the log had synced the records below end, unless it knows of such an
@@ -104,10 +72,11 @@ func (h Health) MarkEndMissing(end kafka.Offset) error {
 	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !h.missingEnd.CompareAndSwap(0, end) {
+	isNew, err := l.missing.synced.setLocked(end)
+	if !isNew {
 		return nil
 	}
-	if err := errors.Join(l.writeMark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
+	if err := errors.Join(err, l.dir.syncNames()); err != nil {
 		return l.fail(err)
 	}
 	return nil
@@ -120,7 +89,7 @@ func (h Health) markMissingBelow(offset kafka.Offset) error {
 	if h.LacksSyncedEnd() || !slices.ContainsFunc(h.MissingSegments(), inside) {
 		return nil
 	}
-	if err := h.forgetEnd(&h.missingEnd, missingEndSuffix); err != nil { // one that the log has reached
+	if err := h.forgetEnd(&h.log.missing.synced); err != nil { // one that the log has reached
 		return err
 	}
 	return h.MarkEndMissing(offset)
@@ -128,30 +97,22 @@ func (h Health) markMissingBelow(offset kafka.Offset) error {
 
 // AcceptEnd forgets that the log once had a higher end offset.
 func (h Health) AcceptEnd() error {
-	return errors.Join(h.forgetEnd(&h.missingEnd, missingEndSuffix), h.forgetEnd(&h.missingTail, missingTailSuffix))
+	return errors.Join(h.forgetEnd(&h.log.missing.synced), h.forgetEnd(&h.log.missing.tail))
 }
 
-func (h Health) forgetEnd(known *atomic.Int64, suffix string) error {
+func (h Health) forgetEnd(mark *endMark) error {
 	l := h.log
-	end := known.Swap(0)
+	end := mark.take()
 	if end == 0 {
 		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := l.removeMark(end, suffix)
-	if err == nil && end > l.EndOffset() { // a mark that the log has reached means nothing
-		err = l.fs.SyncDir(l.path)
-	}
-	if err != nil {
+	if err := mark.removeLocked(end, l.EndOffset()); err != nil {
 		return l.fail(err)
 	}
 	return nil
 }
-
-// SkipMissing sets whether consumers pass the missing segments, instead of getting an error. It
-// reports whether that is a change. The segments stay missing, and can be repaired.
-func (h *healthState) SkipMissing(skip bool) bool { return h.skipMissing.Swap(skip) != skip }
 
 // Accept takes a segment as it is, if d is its only damage and has no damaged bytes. Readers then
 // skip the missing offsets. If those are the first ones, the log starts after them, unless that
@@ -182,7 +143,7 @@ func (h Health) Accept(d segment.Damage, now time.Time) error {
 	}
 	err := errors.Join(l.epochs.write(l.fs, l.path, l.EndOffset()), l.list.write())
 	if err == nil {
-		h.endAbsenceLocked(s)
+		l.missing.endAbsenceLocked(s)
 		s.SetDamages(nil)
 		err = errors.Join(l.truncateSegmentsLocked(gone, now), l.fs.SyncDir(l.path))
 	}
@@ -193,48 +154,16 @@ func (h Health) Accept(d segment.Damage, now time.Time) error {
 	return nil
 }
 
-// firstMissing returns the first missing range after offset that readers must not skip, or nil.
-func (h *healthState) firstMissing(v *view, offset kafka.Offset) *segment.Damage {
-	for _, s := range v.segments[v.floor(offset):] {
-		if d := s.MissingEnd(); d != nil && !(s.Absent() && h.skipMissing.Load()) {
-			return d
-		}
-	}
-	return nil
-}
-
-// endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
-func (h Health) endAbsenceLocked(s *segment.Segment) {
-	if s.Absent() {
-		if d := s.Damages()[0]; h.Waived(d) {
-			h.waived.Store(new(slices.DeleteFunc(h.waivedEnds(), func(end kafka.Offset) bool { return end == d.End })))
-			_ = h.log.removeMark(d.End, waivedSuffix)
-		}
-		s.SetDamages(nil)
-		_ = h.log.removeMark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
-	}
-}
-
-// namedOffsets returns the offsets in the names with this suffix.
-func namedOffsets(names []string, suffix string) (offsets []kafka.Offset) {
-	for _, name := range names {
-		if offset, s, ok := logfile.ParseSegmentName(name); ok && s == suffix {
-			offsets = append(offsets, offset)
-		}
-	}
-	return offsets
-}
-
 // isReplica is false for the metadata log, whose owner looks for losses, and for a move's copy.
 func (l *Log) isReplica() bool { return l.hasCheckpoints() && !l.future }
 
 // markMissingEnd compares the end of the recovered log with its checkpoints and marks.
 func (l *opening) markMissingEnd(names []string, end kafka.Offset) error {
-	synced := l.syncedEnd()
-	if err := l.markEnd(&l.health.missingEnd, missingEndSuffix, names, synced, end); err != nil {
+	synced, tail := &l.missing.synced, &l.missing.tail
+	if err := synced.load(names, l.syncedEnd(), end, l.isReplica()); err != nil {
 		return err
 	}
-	return l.markEnd(&l.health.missingTail, missingTailSuffix, names, l.highWatermark, max(end, l.health.missingEnd.Load()))
+	return tail.load(names, l.highWatermark, max(end, synced.end.Load()), l.isReplica())
 }
 
 // syncedEnd returns an offset below which the log had synced all records. The checkpoint of the
@@ -252,33 +181,12 @@ func (l *opening) syncedEnd() kafka.Offset {
 	return synced
 }
 
-// markEnd keeps the highest of had and the marks with this suffix, if that is above end.
-func (l *opening) markEnd(known *atomic.Int64, suffix string, names []string, had, end kafka.Offset) error {
-	marks := namedOffsets(names, suffix)
-	had = slices.Max(append([]kafka.Offset{had}, marks...))
-	if had > end && l.isReplica() {
-		if err := l.writeMark(had, suffix); err != nil {
-			return err
-		}
-		known.Store(had)
-	}
-	for _, o := range marks {
-		if o != known.Load() {
-			if err := l.removeMark(o, suffix); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // maxBatchOffsets is more offsets than a batch of an ordinary size has.
 const maxBatchOffsets = 1 << 20
 
 // findMissingSegments puts an absent segment in each place where the evidence shows one. It runs
 // before recovery, and before the orphaned indexes are removed.
 func (l *opening) findMissingSegments(names []string) error {
-	marks := namedOffsets(names, missingSegmentSuffix)
 	if l.isReplica() && len(l.segments) > 0 {
 		proven := l.emptiedSegments()
 		for _, name := range l.orphans {
@@ -288,7 +196,7 @@ func (l *opening) findMissingSegments(names []string) error {
 				proven = append(proven, base)
 			}
 		}
-		proven = slices.DeleteFunc(append(proven, marks...), l.isListedGap)
+		proven = slices.DeleteFunc(append(proven, namedOffsets(names, missingSegmentSuffix)...), l.isListedGap)
 		bases, first := slices.Clone(proven), l.segments[0].Base
 		for _, e := range l.unmatched {
 			bases = append(bases, e.Base)
@@ -308,30 +216,7 @@ func (l *opening) findMissingSegments(names []string) error {
 			}
 		}
 	}
-	for _, base := range marks {
-		if !slices.ContainsFunc(l.segments, func(s *segment.Segment) bool { return s.Base == base && s.Absent() }) {
-			if err := l.removeMark(base, missingSegmentSuffix); err != nil {
-				return err
-			}
-		}
-	}
-	return l.loadWaivers(namedOffsets(names, waivedSuffix), marks)
-}
-
-// loadWaivers keeps the waivers of the segments that were already missing before this start, and
-// still end where they did. marked has their base offsets.
-func (l *opening) loadWaivers(ends, marked []kafka.Offset) error {
-	for _, end := range ends {
-		same := func(s *segment.Segment) bool {
-			return s.Absent() && slices.Contains(marked, s.Base) && s.Damages()[0].End == end
-		}
-		if slices.ContainsFunc(l.segments, same) {
-			l.health.waived.Store(new(append(l.health.waivedEnds(), end)))
-		} else if err := l.removeMark(end, waivedSuffix); err != nil {
-			return err
-		}
-	}
-	return nil
+	return l.missing.loadSegmentMarks(names, l.segments)
 }
 
 // emptiedSegments returns the synced segments that are empty although their time index is not.

@@ -131,7 +131,7 @@ func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafk
 
 // ReadFor is Read for any reader.
 func (l *Log) ReadFor(by disk.Reader, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
-	return l.readCurrent(by, offset, maxBytes, minOneBatch, end, l.health.skipMissing.Load())
+	return l.readCurrent(by, offset, maxBytes, minOneBatch, end, l.missing.skip.Load())
 }
 
 // ReadToCopy is Read for another replica. It never skips missing segments, because that replica
@@ -374,7 +374,7 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 				return t, ok && t.Offset < end, err
 			}
 		}
-		if d := s.MissingEnd(); d != nil && !(s.Absent() && l.health.skipMissing.Load()) {
+		if d := l.missing.stopsReaders(s); d != nil {
 			return t, false, d.Err() // no index has its timestamps
 		}
 	}

@@ -251,7 +251,7 @@ func (l *Log) renameSegments(segments []*segment.Segment, now time.Time, newestF
 // forgetSegmentsLocked updates the log's state after renameSegments.
 func (l *Log) forgetSegmentsLocked(segments []*segment.Segment, removals []segment.Removal) {
 	for _, s := range segments {
-		l.Health().endAbsenceLocked(s)
+		l.missing.endAbsenceLocked(s)
 	}
 	l.setRemovalsLocked(append(l.removals.files, removals...))
 	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {

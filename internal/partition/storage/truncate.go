@@ -135,7 +135,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.truncateSegmentsLocked(gone, now); err != nil {
 		return err
 	}
-	l.Health().endAbsenceLocked(s)
+	l.missing.endAbsenceLocked(s)
 	// If the next segment was compacted, this one may end before the next one's base offset.
 	// Truncate determines the actual end.
 	if err := s.Truncate(offset); err != nil {
