@@ -192,7 +192,7 @@ func (h Health) awaitMarker(err error, missing *segment.Damage) error {
 	switch {
 	case missing != nil && logfile.UnlessCorrupt(err) == nil:
 		err = missing.Err()
-	case h.repairable(err) && (!h.beyondRepair() || h.awaitsMarkers.Load()):
+	case h.repairable(err) && h.log.givenUp.awaitsMarkers(h.log.view.Load()):
 		h.suspectFile(err)
 	default:
 		return err

@@ -48,11 +48,11 @@ func (g *acceptedGaps) isRefuted(first, end kafka.Offset) bool {
 }
 
 // TakeScannedGaps returns where the gaps begin that scans have passed, and clears the list.
-func (h Health) TakeScannedGaps() []kafka.Offset {
-	h.gaps.mu.Lock()
-	defer h.gaps.mu.Unlock()
-	scanned := h.gaps.scanned
-	h.gaps.scanned = nil
+func (g *acceptedGaps) TakeScannedGaps() []kafka.Offset {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	scanned := g.scanned
+	g.scanned = nil
 	return scanned
 }
 
@@ -75,8 +75,8 @@ func (h Health) LikelyGaps() (offsets []kafka.Offset) {
 
 // RefuteGap makes the gap around an offset a missing range again. See CheckSegment for pace.
 func (h Health) RefuteGap(offset kafka.Offset, pace func(int) error) error {
-	h.gaps.setRefuted(&offset)
-	defer h.gaps.setRefuted(nil)
+	h.log.gaps.setRefuted(&offset)
+	defer h.log.gaps.setRefuted(nil)
 	v := h.log.view.Load()
 	return h.check(v.segments[v.floor(offset)], false, pace)
 }
@@ -85,7 +85,7 @@ func (h Health) RefuteGap(offset kafka.Offset, pace func(int) error) error {
 // reports whether the gap is accepted, and otherwise adds it to the damage.
 func (v *scanner) passGap(end kafka.Offset, pos int64) (accepted bool) {
 	known := slices.ContainsFunc(v.s.AllDamages(), func(d segment.Damage) bool { return d.Reason == reasonOnPrimary && d.First == v.next })
-	if known || v.l.health.gaps.isRefuted(v.next, end) {
+	if known || v.l.gaps.isRefuted(v.next, end) {
 		v.found = append(v.found, segment.Damage{
 			Kind: segment.Missing, First: v.next, End: end, From: pos, To: pos,
 			Segment: v.s.Base, File: v.s.File.Path(), Reason: reasonOnPrimary,

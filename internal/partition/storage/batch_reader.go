@@ -54,7 +54,7 @@ func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 	if h.LastOffset() < r.seg.Base || h.LastOffset() >= r.seg.Next() {
 		return nil, logfile.CorruptAt(r.File(), r.pos, "the batch ends at offset %d, outside its segment", h.LastOffset())
 	}
-	if d := r.hiddenLoss(h); inTxn && d != nil && !r.log.Health().beyondRepair() {
+	if d := r.hiddenLoss(h); inTxn && d != nil && !r.log.givenUp.covers(r.log.view.Load()) {
 		return nil, d.Err()
 	}
 	if inTxn && r.size == markerBatchSize {
@@ -62,7 +62,7 @@ func (r *BatchReader) nextChecked(inTxn bool) (record.Batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := b.Check(); err != nil && !r.log.Health().beyondRepair() {
+		if err := b.Check(); err != nil && !r.log.givenUp.covers(r.log.view.Load()) {
 			return nil, logfile.CorruptAt(r.File(), r.pos, "%v", err)
 		}
 	}

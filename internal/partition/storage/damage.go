@@ -23,31 +23,19 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// Health has the operations that check a log and deal with its damage. Like a Rewrite, it works on
-// the log from above, and takes its locks. It has no state of its own.
+// Health is a view of a log, and not one of its parts: it has no state. It groups the operations
+// that check the whole log and deal with its damage. They take the log's locks, and combine its
+// parts. The embedded parts add their own exported methods, which don't need the log.
 type Health struct {
 	log *Log
-	*healthState
 	*missingRecords
-}
-
-// healthState is what a log knows about its damage and its missing records.
-type healthState struct {
-	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
-	reread        atomic.Pointer[[]kafka.Offset]
-	awaitsMarkers atomic.Bool // see GoOnWithoutRepair
-	// givenUp is the damage at the last call of GoOnWithoutRepair, or nil.
-	givenUp atomic.Pointer[[]segment.Damage]
-	doubts  epochDoubts
-	gaps    acceptedGaps
-
-	// The log's lock guards these.
-	passesDamage bool   // see GoOnWithoutRepair
-	suspendedAt  uint64 // the log's generation when its producers last couldn't be loaded
+	*epochDoubts
+	*acceptedGaps
+	*refetches
 }
 
 // Health returns the operations for the log's damage.
-func (l *Log) Health() Health { return Health{l, &l.health, &l.missing} }
+func (l *Log) Health() Health { return Health{l, &l.missing, &l.doubts, &l.gaps, &l.refetches} }
 
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []segment.Damage { return l.view.Load().damage() }
@@ -95,17 +83,9 @@ func (h Health) Suspect(offset kafka.Offset) {
 	l.dir.repairQueue.add(l, v.segments[v.floor(offset)].Base)
 }
 
-// suspects returns the base offsets of the suspected segments. The caller must not modify them.
-func (h Health) suspects() []kafka.Offset {
-	l := h.log
-	l.dir.mu.Lock()
-	defer l.dir.mu.Unlock()
-	return l.dir.repairQueue.logs[l]
-}
-
 // untrusted returns the base offsets of the segments that are suspected, damaged or doubted.
 func (h Health) untrusted() []kafka.Offset {
-	v, bases := h.log.view.Load(), slices.Clone(h.suspects())
+	v, bases := h.log.view.Load(), slices.Clone(h.log.dir.repairQueue.suspects(h.log))
 	for _, damage := range v.damage() {
 		bases = append(bases, damage.Segment)
 	}
@@ -138,7 +118,7 @@ func (h Health) checkMarked(bases []kafka.Offset) {
 // pace.
 func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	l := h.log
-	suspects := h.suspects()
+	suspects := l.dir.repairQueue.suspects(l)
 	for _, base := range suspects {
 		v := l.view.Load()
 		s := v.segments[v.floor(base)]
@@ -150,11 +130,7 @@ func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 		if errors.Is(err, ErrChanged) {
 			return 0, err
 		}
-		l.dir.mu.Lock()
-		if left, ok := l.dir.repairQueue.logs[l]; ok {
-			l.dir.repairQueue.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
-		}
-		l.dir.mu.Unlock()
+		l.dir.repairQueue.removeSuspect(l, base)
 		if err != nil {
 			return 0, err
 		}
@@ -165,16 +141,27 @@ func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 // NoteRefetch notes that a reader has asked for the records at offset again, as it does if it finds
 // them damaged. Usually there is another reason, so only these records will be checked.
 func (h Health) NoteRefetch(offsets ...kafka.Offset) {
-	l := h.log
-	if h.reread.Swap(&offsets) == nil {
-		l.dir.mu.Lock()
-		defer l.dir.mu.Unlock()
-		l.dir.repairQueue.reread = append(l.dir.repairQueue.reread, l)
+	if l := h.log; l.refetches.replace(offsets) {
+		l.dir.repairQueue.addReread(l)
 	}
 }
 
+// refetches has the offsets of the last call of NoteRefetch, until they are checked. While it has
+// any, the log is in RepairQueue.reread exactly once, or CheckRereads is about to take them.
+type refetches struct {
+	offsets atomic.Pointer[[]kafka.Offset]
+}
+
+// replace sets the offsets. It reports whether there were none, so that the log must be queued.
+func (r *refetches) replace(offsets []kafka.Offset) (first bool) {
+	return r.offsets.Swap(&offsets) == nil
+}
+
+// take returns the offsets of a queued log, and clears them.
+func (r *refetches) take() []kafka.Offset { return *r.offsets.Swap(nil) }
+
 // RereadPending reports whether an earlier call of NoteRefetch still waits for its check.
-func (h *healthState) RereadPending() bool { return h.reread.Load() != nil }
+func (r *refetches) RereadPending() bool { return r.offsets.Load() != nil }
 
 // liveFor is how long after its last write a segment counts as being in the page cache.
 const liveFor = time.Minute
@@ -186,7 +173,7 @@ const liveFor = time.Minute
 // pace is called with the number of bytes after each read. It may block to limit the rate, and
 // return an error to end the check.
 func (h Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
-	s, next, uncached := h.segmentFrom(from, now)
+	s, next, uncached := h.log.view.Load().nextToCheck(from, now)
 	if s != nil {
 		err = h.check(s, uncached, pace)
 	}
@@ -198,16 +185,15 @@ func (h Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes i
 
 // InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
 func (h Health) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
-	s, next, uncached := h.segmentFrom(from, now)
+	s, next, uncached := h.log.view.Load().nextToCheck(from, now)
 	if s != nil {
 		err = h.scanStable(s, uncached, func(int) error { return nil }, func(v *scanner) { found = v.found })
 	}
 	return found, next, err
 }
 
-// segmentFrom returns the segment to check, or nil, and the offset for the next call.
-func (h Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
-	v := h.log.view.Load()
+// nextToCheck returns the segment to check, or nil, and the offset for the next call.
+func (v *view) nextToCheck(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
 	i := v.floor(from)
 	if v.segments[i].Base < from {
 		i++
@@ -239,7 +225,7 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 			l.dir.repairQueue.add(l)
 		}
 		h.doubt(v.doubts...)
-		h.gaps.note(v.gaps)
+		l.gaps.note(v.gaps)
 		if v.sealed && v.found == nil && v.doubts == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}

@@ -75,21 +75,14 @@ func (e *epochDoubts) isWrong(d EpochDoubt) bool {
 }
 
 // EpochDoubts returns the doubts that wait for EndDoubt.
-func (h *healthState) EpochDoubts() []EpochDoubt {
-	h.doubts.mu.Lock()
-	defer h.doubts.mu.Unlock()
-	return slices.Clone(h.doubts.open)
-}
-
-// RefuteEpoch makes CheckSuspects find a doubted batch damaged. End the doubt after that.
-func (h Health) RefuteEpoch(d EpochDoubt) {
-	h.doubts.refute(d)
-	h.Suspect(d.LastOffset)
+func (e *epochDoubts) EpochDoubts() []EpochDoubt {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.open)
 }
 
 // EndDoubt forgets a doubt.
-func (h *healthState) EndDoubt(d EpochDoubt) {
-	e := &h.doubts
+func (e *epochDoubts) EndDoubt(d EpochDoubt) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = slices.DeleteFunc(e.open, func(o EpochDoubt) bool { return o == d })
@@ -99,19 +92,30 @@ func (h *healthState) EndDoubt(d EpochDoubt) {
 }
 
 // ReleaseDoubted lets other replicas copy doubted batches, until all doubts have ended.
-func (h *healthState) ReleaseDoubted() { h.doubts.holding.Store(false) }
+func (e *epochDoubts) ReleaseDoubted() { e.holding.Store(false) }
+
+// copyLimit returns the offset at which another replica's read of [offset, end) must end.
+func (e *epochDoubts) copyLimit(offset, end kafka.Offset) kafka.Offset {
+	if e.holding.Load() {
+		for _, d := range e.EpochDoubts() {
+			if d.LastOffset >= offset {
+				end = min(end, d.LastOffset)
+			}
+		}
+	}
+	return end
+}
+
+// RefuteEpoch makes CheckSuspects find a doubted batch damaged. End the doubt after that.
+func (h Health) RefuteEpoch(d EpochDoubt) {
+	h.log.doubts.refute(d)
+	h.Suspect(d.LastOffset)
+}
 
 // ReadUndoubted is ReadToCopy, but ends before a doubted batch. If that is the first one, it
 // returns KAFKA_STORAGE_ERROR.
 func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
-	limit := end
-	if l.health.doubts.holding.Load() {
-		for _, d := range l.health.EpochDoubts() {
-			if d.LastOffset >= offset {
-				limit = min(limit, d.LastOffset)
-			}
-		}
-	}
+	limit := l.doubts.copyLimit(offset, end)
 	s, err := l.ReadToCopy(offset, maxBytes, minOneBatch, limit)
 	if err == nil && limit < end && s.Len() == 0 && !s.FirstEntryIncomplete {
 		s.Release()
@@ -123,7 +127,7 @@ func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool,
 // doubt puts the log into the repair queue with these doubts, if there are any.
 func (h Health) doubt(doubts ...EpochDoubt) {
 	for _, d := range doubts {
-		h.doubts.add(d)
+		h.log.doubts.add(d)
 		h.log.dir.repairQueue.add(h.log)
 	}
 }

@@ -122,6 +122,17 @@ func (t *segmentList) extend(base kafka.Offset) error {
 	return t.tryWrite()
 }
 
+// truncated updates the list after a truncation has made s the active segment. If its last offsets
+// are missing, the caller must close s, because only the list can remember them.
+func (t *segmentList) truncated(s *segment.Segment) (mustRoll bool, _ error) {
+	t.synced = min(t.synced, s.Base)
+	if s.MissingEnd() == nil {
+		return false, t.write()
+	}
+	s.Expect(logfile.ListedSegment{Size: -1})
+	return true, t.write(s.Expected(s.Next()))
+}
+
 // updateList is tryWrite for a caller without locks. An error fails the log.
 func (l *Log) updateList() error {
 	l.flushing.Lock()

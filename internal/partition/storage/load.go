@@ -27,7 +27,8 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 }
 
 func (l *Log) useProducersLocked(ps *producer.State) error {
-	l.producers, l.noProducers = ps, nil
+	l.producers = ps
+	l.suspension.end()
 	ps.Replicated(l.hw.Load())
 	l.publishUnstableLocked()
 	return l.snapshots.takeLocked(l.producers)
@@ -82,14 +83,14 @@ func (l *Log) producersAtLocked(segments []*segment.Segment, last kafka.Offset, 
 
 // advanceProducersLocked returns the state at offset last, given an earlier one.
 func (l *Log) advanceProducersLocked(v *view, ps *producer.State, last kafka.Offset) (*producer.State, error) {
-	ps.PassesDamage = l.health.passesDamage
+	ps.PassesDamage = l.suspension.passesDamage
 	from := ps.End
 	records, err := v.replayProducers(ps, last)
 	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].FirstOffset < from {
 		// The records after the snapshot were compacted. That may have removed the marker of a
 		// transaction that is open in the snapshot. The log alone has no such transaction.
 		ps = producer.NewState(v.segments[0].Base)
-		ps.PassesDamage = l.health.passesDamage
+		ps.PassesDamage = l.suspension.passesDamage
 		_, err = v.replayProducers(ps, last)
 	}
 	if err != nil {

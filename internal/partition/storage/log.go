@@ -61,12 +61,17 @@ type Log struct {
 	generation atomic.Uint64
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
-	health    healthState
-	missing   missingRecords
-	tier      tierState
-	list      segmentList
 
+	list   segmentList
 	epochs EpochHistory
+	tier   tierState
+
+	// These parts have what the log knows about its damage. Health is the view for other packages.
+	missing   missingRecords
+	doubts    epochDoubts
+	gaps      acceptedGaps
+	refetches refetches
+	givenUp   givenUpRepair
 
 	// checkedTxns are the offsets for which the transaction indexes were checked; see aborted.go.
 	checkedTxns txnIndexCheck
@@ -74,19 +79,18 @@ type Log struct {
 	// mu is the writer's lock. It guards all fields below, and changes to the fields above. An
 	// append holds it during its buffered write, but it is never held during a sync, except when a
 	// log is opened, truncated or closed.
-	mu        sync.Mutex
-	topicID   kafka.TopicID
-	producers *producer.State
-	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
-	noProducers error
-	verifying   producer.Verifications
-	snapshots   snapshotFiles
-	created     time.Time     // of the active segment
-	jitter      time.Duration // how much earlier than segment.ms the active segment rolls
-	removals    pendingRemovals
-	closed      error
-	unsettled   *unsettled // see CloseUnsynced
-	future      bool       // the replica is moving into this directory
+	mu         sync.Mutex
+	topicID    kafka.TopicID
+	producers  *producer.State
+	suspension producerSuspension
+	verifying  producer.Verifications
+	snapshots  snapshotFiles
+	created    time.Time     // of the active segment
+	jitter     time.Duration // how much earlier than segment.ms the active segment rolls
+	removals   pendingRemovals
+	closed     error
+	unsettled  *unsettled // see CloseUnsynced
+	future     bool       // the replica is moving into this directory
 
 	// listed is set if the log is known to have a line in the checkpoint of the recovery points.
 	listed atomic.Bool

@@ -238,8 +238,8 @@ func (l *Log) TakeOver(from *Log) error {
 		if from.closed != nil {
 			return from.closed
 		}
-		if from.noProducers != nil {
-			return from.noProducers
+		if from.suspension.active() {
+			return from.suspension.cause
 		}
 		if a, b := l.view.Load().active().Next(), from.view.Load().active().Next(); a != b {
 			return fmt.Errorf("log %s ends at offset %d, but %s ends at %d, so it can't be replaced", l.path, a, from.path, b)

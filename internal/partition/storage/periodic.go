@@ -105,7 +105,7 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 	active = l.view.Load().active()
 	end, y.generation = active.Next(), l.generation.Load()
 	small := active.Size() <= resumeIntervals*int64(l.config.Load().IndexIntervalBytes)
-	producersKnown := l.noProducers == nil && l.producers.End == end && !l.producers.PassesDamage
+	producersKnown := !l.suspension.active() && l.producers.End == end && !l.producers.PassesDamage
 	if small || !producersKnown || !active.Loaded() || active.Damages() != nil {
 		return active, end, nil
 	}

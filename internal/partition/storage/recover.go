@@ -56,10 +56,10 @@ type opening struct {
 	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
 	scanned           *segment.Segment                  // the last one that scanAtStart has read
 
-	formerEnds []kafka.Offset // the offsets of the producer snapshots before recovery
-	doubts     []EpochDoubt
-	fromSaved  bool // the recovery of the last segment has begun at the resume point
-	epochFell  bool // recovery has accepted a lower leader epoch after a higher one
+	formerEnds  []kafka.Offset // the offsets of the producer snapshots before recovery
+	foundDoubts []EpochDoubt
+	fromSaved   bool // the recovery of the last segment has begun at the resume point
+	epochFell   bool // recovery has accepted a lower leader epoch after a higher one
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.

@@ -107,7 +107,7 @@ func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEp
 		return logfile.CorruptAt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, following)
 	}
 	if listed && known < b.LeaderEpoch {
-		l.doubts = append(l.doubts, EpochDoubt{b.LastOffset, b.LeaderEpoch, known})
+		l.foundDoubts = append(l.foundDoubts, EpochDoubt{b.LastOffset, b.LeaderEpoch, known})
 	}
 	l.epochFell = true
 	return nil
@@ -150,13 +150,13 @@ func followingEpoch(f vfs.File, pos, size int64, b *record.Facts) (kafka.LeaderE
 
 // isDoubted reports whether the leader epoch of a batch must stay out of the history.
 func (l *opening) isDoubted(b *record.Facts) bool {
-	return slices.ContainsFunc(l.doubts, func(d EpochDoubt) bool { return d.LastOffset == b.LastOffset })
+	return slices.ContainsFunc(l.foundDoubts, func(d EpochDoubt) bool { return d.LastOffset == b.LastOffset })
 }
 
 // finishEpochs passes the doubts on. After a fall it writes the history, because the next recovery
 // may not find the same snapshots.
 func (l *opening) finishEpochs() error {
-	l.Health().doubt(l.doubts...)
+	l.Health().doubt(l.foundDoubts...)
 	if !l.epochFell {
 		return nil
 	}

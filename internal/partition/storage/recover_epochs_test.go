@@ -181,7 +181,7 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 		if got := l.Epochs(); !slices.Equal(got, want) || l.EndOffset() != end {
 			t.Errorf("with epoch %d in batch %d, the log ends at %d and has the epochs %v, want %d and %v", wrong, batch, l.EndOffset(), got, end, want)
 		}
-		for _, d := range l.health.EpochDoubts() {
+		for _, d := range l.doubts.EpochDoubts() {
 			l.Health().RefuteEpoch(d) // as another replica would show
 		}
 		_, err = l.Health().CheckSuspects(func(int) error { return nil })

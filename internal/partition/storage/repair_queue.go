@@ -37,6 +37,22 @@ func (t *RepairQueue) add(l *Log, suspects ...kafka.Offset) {
 	t.logs[l] = slices.Compact(all)
 }
 
+// suspects returns the base offsets of the suspected segments. The caller must not modify them.
+func (t *RepairQueue) suspects(l *Log) []kafka.Offset {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	return t.logs[l]
+}
+
+// removeSuspect notes that a suspected segment was checked.
+func (t *RepairQueue) removeSuspect(l *Log, base kafka.Offset) {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	if left, ok := t.logs[l]; ok {
+		t.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
+	}
+}
+
 // Logs returns the open logs with damage, suspects or doubts, sorted by partition.
 func (t *RepairQueue) Logs() []*Log {
 	d := t.dir
@@ -44,7 +60,7 @@ func (t *RepairQueue) Logs() []*Log {
 	defer d.mu.Unlock()
 	var logs []*Log
 	for l, suspects := range t.logs { // any order
-		if d.logs[l.partition] != l || len(suspects)+len(l.Damage())+len(l.health.EpochDoubts()) == 0 {
+		if d.logs[l.partition] != l || len(suspects)+len(l.Damage())+len(l.doubts.EpochDoubts()) == 0 {
 			delete(t.logs, l)
 		} else {
 			logs = append(logs, l)
@@ -52,6 +68,13 @@ func (t *RepairQueue) Logs() []*Log {
 	}
 	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
 	return logs
+}
+
+// addReread queues a log for CheckRereads.
+func (t *RepairQueue) addReread(l *Log) {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	t.reread = append(t.reread, l)
 }
 
 // rereadBytes is the default size of a partition's part of a fetch.
@@ -67,7 +90,7 @@ func (t *RepairQueue) CheckRereads(n int) {
 	t.reread = t.reread[n:]
 	d.mu.Unlock()
 	for _, l := range logs {
-		for _, offset := range *l.health.reread.Swap(nil) {
+		for _, offset := range l.refetches.take() {
 			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
 			if s.Len() > 0 && !s.intact() {
 				l.Health().Suspect(s.seg.Base)

@@ -24,7 +24,7 @@ const (
 // is too long for a rewind, is damaged, or leaves no batch in the active segment.
 func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, error) {
 	s := l.view.Load().active()
-	if offset <= s.Base || l.producers.End != s.Next() || l.noProducers != nil || s.Damages() != nil {
+	if offset <= s.Base || l.producers.End != s.Next() || l.suspension.active() || s.Damages() != nil {
 		return nil, nil
 	}
 	f, err := s.File.Use()

@@ -80,7 +80,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	err := v.read(false, func(int) error { return nil })
 	for _, d := range v.doubts {
 		if d.LastOffset < l.recoveryPoint { // above it, the history may just be behind
-			l.doubts = append(l.doubts, d)
+			l.foundDoubts = append(l.foundDoubts, d)
 		}
 	}
 	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
@@ -305,7 +305,7 @@ func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 	}
 	want, _ := v.l.epochs.at(b.Next - 1)
 	doubt := EpochDoubt{b.Next - 1, b.Epoch, want}
-	if b.Epoch > want && v.l.epochsMayFall() && !v.l.health.doubts.isWrong(doubt) {
+	if b.Epoch > want && v.l.epochsMayFall() && !v.l.doubts.isWrong(doubt) {
 		v.doubts = append(v.doubts, doubt)
 		return ""
 	}

@@ -153,7 +153,11 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return err
 	}
-	if err := l.Health().truncatedLocked(s, now); err != nil {
+	mustRoll, err := l.list.truncated(s)
+	if err == nil && mustRoll {
+		_, err = l.rollLocked(s.Next(), now)
+	}
+	if err != nil {
 		return err
 	}
 	return l.fs.SyncDir(l.path)
@@ -229,7 +233,8 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	}
 	l.view.Store(&view{[]*segment.Segment{s}})
 	l.start.Store(logStart)
-	l.producers, l.noProducers = ps, nil
+	l.producers = ps
+	l.suspension.end()
 	l.publishUnstableLocked()
 	l.namesDirty.Store(true)
 	if err := l.syncNamesLocked(); err != nil {

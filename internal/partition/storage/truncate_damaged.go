@@ -9,6 +9,7 @@ import (
 	"math"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -17,6 +18,53 @@ import (
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
+
+// producerSuspension says whether damage keeps a log from loading its producers. Log.mu guards it.
+type producerSuspension struct {
+	cause   error  // the damage, or nil if the producers are loaded
+	triedAt uint64 // Log.generation at the last load that failed
+	// passesDamage lets a load skip the damaged batches. It is only set within passDamage.
+	passesDamage bool
+}
+
+// begin notes that damage has ended a load at a generation of the log.
+func (p *producerSuspension) begin(cause error, generation uint64) {
+	p.cause, p.triedAt = cause, generation
+}
+
+func (p *producerSuspension) end() { p.cause = nil }
+
+func (p *producerSuspension) active() bool { return p.cause != nil }
+
+// outdated reports whether the log has changed since the last load, so that another may succeed.
+func (p *producerSuspension) outdated(generation uint64) bool { return p.triedAt != generation }
+
+// passDamage makes the last load count as outdated, and lets those within retry skip the damage.
+func (p *producerSuspension) passDamage(retry func()) {
+	p.passesDamage, p.triedAt = true, math.MaxUint64
+	retry()
+	p.passesDamage = false
+}
+
+// givenUpRepair is what the last call of GoOnWithoutRepair has decided. It needs no lock.
+type givenUpRepair struct {
+	damage           atomic.Pointer[[]segment.Damage] // of the log at that time; nil before a call
+	markersElsewhere atomic.Bool                      // another replica may have the damaged markers
+}
+
+func (g *givenUpRepair) set(damage []segment.Damage, markersElsewhere bool) {
+	g.markersElsewhere.Store(markersElsewhere)
+	g.damage.Store(&damage)
+}
+
+// covers reports whether the segments have damage, and exactly that which was given up.
+func (g *givenUpRepair) covers(v *view) bool {
+	ds := g.damage.Load()
+	return ds != nil && len(*ds) > 0 && slices.Equal(*ds, v.damage())
+}
+
+// awaitsMarkers reports whether a repair may still bring back a damaged marker.
+func (g *givenUpRepair) awaitsMarkers(v *view) bool { return !g.covers(v) || g.markersElsewhere.Load() }
 
 // repairable reports whether err is about damage that a repair can remove.
 func (h Health) repairable(err error) bool {
@@ -61,7 +109,8 @@ func (h Health) suspendProducersLocked(err error, now time.Time) error {
 			}
 		}
 	}
-	l.noProducers, l.producers, h.suspendedAt = err, producer.Unknown(unstable, l.EndOffset()), l.generation.Load()
+	l.producers = producer.Unknown(unstable, l.EndOffset())
+	l.suspension.begin(err, l.generation.Load())
 	l.publishUnstableLocked()
 	return nil
 }
@@ -70,13 +119,16 @@ func (h Health) suspendProducersLocked(err error, now time.Time) error {
 // returns KAFKA_STORAGE_ERROR while it is still missing.
 func (h Health) resumeProducersLocked(now time.Time) error {
 	l := h.log
-	if l.noProducers != nil && l.writableLocked() == nil && (h.suspendedAt != l.generation.Load() || len(l.Damage())+len(h.suspects()) == 0) {
-		if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, false, nil), now); err != nil {
-			return l.fail(err)
+	if l.suspension.active() && l.writableLocked() == nil {
+		seemsIntact := func() bool { return len(l.Damage())+len(l.dir.repairQueue.suspects(l)) == 0 }
+		if l.suspension.outdated(l.generation.Load()) || seemsIntact() {
+			if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, false, nil), now); err != nil {
+				return l.fail(err)
+			}
 		}
 	}
-	if l.noProducers != nil {
-		return kerr.KafkaStorageError.With("%v waits for a repair: %v", l.partition, l.noProducers)
+	if l.suspension.active() {
+		return kerr.KafkaStorageError.With("%v waits for a repair: %v", l.partition, l.suspension.cause)
 	}
 	return nil
 }
@@ -94,40 +146,16 @@ func (h Health) AwaitsRepair() bool {
 	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.noProducers != nil
+	return l.suspension.active()
 }
 
 // GoOnWithoutRepair loads the producers from the intact batches, if the log awaits a repair. It
 // doesn't if a transaction is open at the damage, because that may have its marker. Readers
 // no longer wait for damaged markers, unless another replica may still have them.
 func (h Health) GoOnWithoutRepair(now time.Time, markersElsewhere bool) {
-	h.awaitsMarkers.Store(markersElsewhere)
-	h.givenUp.Store(new(h.log.Damage()))
-	h.log.mu.Lock()
-	defer h.log.mu.Unlock()
-	h.passesDamage, h.suspendedAt = true, math.MaxUint64
-	_ = h.resumeProducersLocked(now) // appends get the error
-	h.passesDamage = false
-}
-
-// beyondRepair reports whether the log has damage, and goes on without a repair of it.
-func (h Health) beyondRepair() bool {
-	ds := h.givenUp.Load()
-	return ds != nil && len(*ds) > 0 && slices.Equal(*ds, h.log.Damage())
-}
-
-// truncatedLocked updates the list after a truncation has made s the active segment. If its last
-// offsets are missing, it closes s, because only the list can remember them.
-func (h Health) truncatedLocked(s *segment.Segment, now time.Time) error {
 	l := h.log
-	l.list.synced = min(l.list.synced, s.Base)
-	if d := s.Damages().Last(s.Size()); d == nil || !d.Kind.Gone() {
-		return l.list.write()
-	}
-	s.Expect(logfile.ListedSegment{Size: -1})
-	err := l.list.write(s.Expected(s.Next()))
-	if err == nil {
-		_, err = l.rollLocked(s.Next(), now)
-	}
-	return err
+	l.givenUp.set(l.Damage(), markersElsewhere)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.suspension.passDamage(func() { _ = h.resumeProducersLocked(now) }) // appends get the error
 }
