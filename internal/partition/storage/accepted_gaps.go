@@ -85,7 +85,7 @@ func (h Health) RefuteGap(offset kafka.Offset, pace func(int) error) error {
 // reports whether the gap is accepted, and otherwise adds it to the damage.
 func (v *scanner) passGap(end kafka.Offset, pos int64) (accepted bool) {
 	known := slices.ContainsFunc(v.s.AllDamages(), func(d segment.Damage) bool { return d.Reason == reasonOnPrimary && d.First == v.next })
-	if known || v.l.gaps.isRefuted(v.next, end) {
+	if known || v.log.gaps.isRefuted(v.next, end) {
 		v.found = append(v.found, segment.Damage{
 			Kind: segment.Missing, First: v.next, End: end, From: pos, To: pos,
 			Segment: v.s.Base, File: v.s.File.Path(), Reason: reasonOnPrimary,
@@ -93,7 +93,7 @@ func (v *scanner) passGap(end kafka.Offset, pos int64) (accepted bool) {
 		return false
 	}
 	if !v.compacted && len(v.gaps) < maxGaps {
-		v.gaps = append(v.gaps, max(v.next, v.l.start.Load()))
+		v.gaps = append(v.gaps, max(v.next, v.log.start.Load()))
 	}
 	return true
 }

@@ -38,7 +38,7 @@ func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
 	defer s.File.Release()
 	scan := segment.ScanHeaders(f, 0, s.Size())
 	defer scan.Close()
-	v := scanner{Window: segment.NewWindow(f, s.Size(), nil), l: l.Log, s: s, next: s.Base, end: s.Base + math.MaxInt32 + 1}
+	v := scanner{Window: segment.NewWindow(f, s.Size(), nil), s: s, next: s.Base, end: s.Base + math.MaxInt32 + 1}
 	defer v.Close()
 	for v.Err == nil {
 		switch h, pos, _, ok, err := scan.Next(); {

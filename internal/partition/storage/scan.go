@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/disk"
@@ -29,7 +30,7 @@ import (
 type scanner struct {
 	*segment.Window
 	scanResult
-	l      *Log
+	log    scanInputs // search doesn't need it
 	s      *segment.Segment
 	end    kafka.Offset // no batch of the segment reaches it
 	sealed bool         // end is the base offset of the next segment
@@ -43,6 +44,16 @@ type scanner struct {
 
 	next kafka.Offset         // after the last batch that counts as intact
 	last *segment.IntactBatch // that batch, or nil if damage follows it
+}
+
+// scanInputs is what a scan reads of its log. The scan holds no lock, so the values may change.
+type scanInputs struct {
+	fs              vfs.FS
+	start, recovery *atomic.Int64 // the log start offset and the recovery point
+	epochs          *EpochHistory
+	epochsMayFall   bool
+	doubts          *epochDoubts
+	gaps            *acceptedGaps
 }
 
 // scanResult is what a scan has found in a segment.
@@ -59,7 +70,11 @@ type scanResult struct {
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
 func (h Health) newScanner(s *segment.Segment) *scanner {
 	l := h.log
-	v := &scanner{l: l, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
+	inputs := scanInputs{
+		fs: l.fs, start: &l.start, recovery: &l.recovery,
+		epochs: &l.epochs, epochsMayFall: l.epochsMayFall(), doubts: &l.doubts, gaps: &l.gaps,
+	}
+	v := &scanner{log: inputs, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
 	if v.sealed = v.end < math.MaxInt64; !v.sealed {
 		v.end = s.Next()
 	}
@@ -93,7 +108,7 @@ func (v *scanner) read(uncached bool, pace func(int) error) error {
 	if uncached {
 		mode = vfs.ReadUncached
 	}
-	f, err := v.l.fs.Open(v.s.File.Path(), mode)
+	f, err := v.log.fs.Open(v.s.File.Path(), mode)
 	if err != nil {
 		return err
 	}
@@ -143,11 +158,11 @@ func (v *scanner) compareWithList(onDisk int64) {
 	case otherSize || otherDigest:
 		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
 		v.found[0].Own, v.digest = v.digest, 0
-	case early && want.Adopted && !v.compacted && !v.thinned && v.end > v.l.start.Load():
+	case early && want.Adopted && !v.compacted && !v.thinned && v.end > v.log.start.Load():
 		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
 	}
 	last := v.found.Last(v.size)
-	endsWithGap := early && last == nil && v.end > v.l.start.Load()
+	endsWithGap := early && last == nil && v.end > v.log.start.Load()
 	if endsWithGap && v.passGap(v.end, v.size) {
 		v.thinned = true
 	}
@@ -254,7 +269,7 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 	if b.First <= v.next || b.Legacy || v.compacted {
 		return ""
 	}
-	offsets, synced := b.Next-b.First, v.l.recovery.Load()
+	offsets, synced := b.Next-b.First, v.log.recovery.Load()
 	followsDamage := v.last == nil && v.found != nil
 	if v.next+offsets == synced && b.Next > synced && !followsDamage {
 		return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
@@ -279,7 +294,7 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 	if v.last == nil {
 		v.last = new(segment.IntactBatch)
 	}
-	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
+	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.log.start.Load()
 	acceptedGap := followsGap && v.passGap(b.First, b.Pos)
 	v.thinned = v.thinned || !b.Full || acceptedGap
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
@@ -289,7 +304,7 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 // in the same way, it is the history that is wrong. For a higher epoch, see epoch_doubts.go.
 func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 	contradicts := func(o *segment.IntactBatch) bool {
-		want, ok := v.l.epochs.at(o.Next - 1)
+		want, ok := v.log.epochs.at(o.Next - 1)
 		return ok && o.Epoch == b.Epoch && o.Epoch != want
 	}
 	if b.Epoch == kafka.NoLeaderEpoch || b.First >= v.known || !contradicts(b) {
@@ -303,9 +318,9 @@ func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 			return ""
 		}
 	}
-	want, _ := v.l.epochs.at(b.Next - 1)
+	want, _ := v.log.epochs.at(b.Next - 1)
 	doubt := EpochDoubt{b.Next - 1, b.Epoch, want}
-	if b.Epoch > want && v.l.epochsMayFall() && !v.l.doubts.isWrong(doubt) {
+	if b.Epoch > want && v.log.epochsMayFall && !v.log.doubts.isWrong(doubt) {
 		v.doubts = append(v.doubts, doubt)
 		return ""
 	}

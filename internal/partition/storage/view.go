@@ -56,7 +56,8 @@ func (v *view) sealedFrom(from kafka.Offset) []*segment.Segment {
 	return v.between(from, v.active().Base)
 }
 
-// segmentOwner is the log as its segments see it.
+// segmentOwner is the log as its segments see it. It is an adapter without state. It needs the log
+// itself, because the directory lists suspects and corruption by log.
 type segmentOwner struct{ l *Log }
 
 func (l *Log) owner() segment.Owner { return segmentOwner{l} }
