@@ -37,11 +37,11 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("follower-off", "only a leader gives up the remote records", tier, "!leads && t.HasRemoteOnly()", "false")
 
 	f = caughtBy(tieredEnding((*tiering).abortAcrossTiers))
-	f("snapshot", "a missing snapshot is rebuilt", tier, "v.segments[i].Base)", "base)")
+	f("snapshot", "a missing snapshot is rebuilt", "partition/storage/snapshots.go", "v.segments[i].Base)", "base)")
 	f("aborted", "an abort may be in a local segment", read, "k.log.Tier().EachAborted(from, add)", "nil")
 	f("producers", "a new follower learns of open transactions", prefix, "ps.Apply(&facts)", "_ = facts")
-	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "c != nil && *c ==", "true || *c ==")
-	f("first-snapshot", "a lost first snapshot is restored", tier, "return err != nil", "return false")
+	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "last != nil && *last ==", "true || *last ==")
+	f("first-snapshot", "a lost first snapshot is restored", "partition/storage/snapshots.go", "return err != nil", "return false")
 
 	f = caughtBy(tieredEnding((*tiering).divergeRemotely))
 	f("truncation", "a truncation into remote records begins again", "partition/storage/truncate.go", "offset = start", "")

@@ -64,7 +64,12 @@ type Log struct {
 
 	list   segmentList
 	epochs EpochHistory
-	tier   tierState
+
+	// These parts have what the log knows about its remote records. Tier is the view for other
+	// packages.
+	tier     tierMarks
+	uploaded uploadProgress
+	carried  carriedCheck
 
 	// These parts have what the log knows about its damage. Health is the view for other packages.
 	missing   missingRecords

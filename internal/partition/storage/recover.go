@@ -68,7 +68,7 @@ func (l *opening) open() error {
 	if err != nil {
 		return err
 	}
-	l.tier.marked.Store(slices.Contains(files, logfile.TieredFile))
+	l.tier.load(files)
 	if err := l.findSegments(files); err != nil {
 		return err
 	}

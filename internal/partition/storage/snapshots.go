@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -19,6 +20,9 @@ type snapshotFiles struct {
 	*folder
 	offsets  []kafka.Offset // of the existing files, ascending
 	unsynced []kafka.Offset // of those that aren't synced
+	// firstIntact is set once the snapshot of a tiered log's first segment was found intact. It
+	// stands for the remote records.
+	firstIntact atomic.Bool
 }
 
 // takeLocked writes a producer snapshot at ps.End if that has advanced since the
@@ -29,7 +33,7 @@ func (p *snapshotFiles) takeLocked(ps *producer.State) error {
 		return nil
 	}
 	name, content := p.path+"/"+logfile.SegmentName(ps.End, logfile.SnapshotSuffix), logfile.EncodeSnapshot(ps.Entries())
-	i, found := slices.BinarySearch(p.offsets, ps.End)
+	_, found := slices.BinarySearch(p.offsets, ps.End)
 	if found {
 		b, err := p.fs.ReadFile(name, logfile.MaxSnapshotSize)
 		found = err == nil && bytes.Equal(b, content)
@@ -40,12 +44,17 @@ func (p *snapshotFiles) takeLocked(ps *producer.State) error {
 		}
 	}
 	ps.Snapshot = ps.End
-	if i == len(p.offsets) || p.offsets[i] != ps.End {
-		p.offsets = slices.Insert(p.offsets, i, ps.End)
-	}
+	p.addLocked(ps.End)
 	p.unsynced = append(p.unsynced, ps.End)
 	p.namesDirty.Store(true)
 	return nil
+}
+
+// addLocked notes that a snapshot exists.
+func (p *snapshotFiles) addLocked(offset kafka.Offset) {
+	if i, found := slices.BinarySearch(p.offsets, offset); !found {
+		p.offsets = slices.Insert(p.offsets, i, offset)
+	}
 }
 
 // write writes a file, replacing any old one of the same name.
@@ -64,6 +73,20 @@ func (p *snapshotFiles) write(name string, content []byte) error {
 	return nil
 }
 
+// save writes a snapshot atomically and durably. It doesn't change the lists.
+func (p *snapshotFiles) save(offset kafka.Offset, entries []logfile.SnapshotEntry) error {
+	return vfs.WriteFileAtomic(p.fs, p.path, logfile.SegmentName(offset, logfile.SnapshotSuffix), logfile.EncodeSnapshot(entries))
+}
+
+// replaceAllLocked durably removes all snapshots, and then saves one.
+func (p *snapshotFiles) replaceAllLocked(offset kafka.Offset, entries []logfile.SnapshotEntry) error {
+	if err := errors.Join(p.dropLocked(func(kafka.Offset) bool { return true }), p.fs.SyncDir(p.path)); err != nil {
+		return err
+	}
+	p.offsets = []kafka.Offset{offset}
+	return p.save(offset, entries)
+}
+
 // read reads a producer snapshot.
 func (p *snapshotFiles) read(offset kafka.Offset) ([]logfile.SnapshotEntry, error) {
 	name := p.path + "/" + logfile.SegmentName(offset, logfile.SnapshotSuffix)
@@ -76,6 +99,36 @@ func (p *snapshotFiles) read(offset kafka.Offset) ([]logfile.SnapshotEntry, erro
 		return nil, logfile.CorruptAt(name, -1, "%v", err)
 	}
 	return entries, nil
+}
+
+// checkFirst reports whether the snapshot of the first segment, which begins at base, is missing or
+// damaged. The caller holds Log.flushing.
+func (p *snapshotFiles) checkFirst(base kafka.Offset) (lost bool, _ error) {
+	_, err := p.read(base)
+	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
+		return false, err
+	}
+	p.firstIntact.Store(err == nil)
+	return err != nil, nil
+}
+
+// producersAt returns the producers at the base offset of segment i. If its snapshot is missing or
+// damaged, it reads the log from an earlier one. The caller holds Log.flushing.
+func (p *snapshotFiles) producersAt(v *view, i int) ([]logfile.SnapshotEntry, error) {
+	for from := i; ; from-- {
+		base := v.segments[from].Base
+		entries, err := p.read(base)
+		readFailed := logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil
+		hasOwnSnapshot := err == nil && from == i
+		if readFailed || hasOwnSnapshot {
+			return entries, err
+		}
+		if err == nil || from == 0 {
+			ps := producer.FromSnapshot(entries, base)
+			_, err := v.replayProducers(ps, v.segments[i].Base)
+			return ps.Entries(), err
+		}
+	}
 }
 
 // sync syncs a producer snapshot. It does nothing if the snapshot has already been removed.

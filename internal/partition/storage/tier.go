@@ -15,12 +15,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -48,26 +46,16 @@ const (
 	TierUnknown          // the metadata may be too old, so remote records stay until they expire
 )
 
-// Tier has the operations that remote storage needs. Like Health, it has no state of its own.
+// Tier is a view of a log, and not one of its parts: it has no state. It groups the operations on
+// the whole log that remote storage needs. They take the log's locks, and combine its parts. The
+// embedded part adds SetUploaded.
 type Tier struct {
 	log *Log
-	*tierState
-}
-
-// tierState is what a log knows about its remote records.
-type tierState struct {
-	// marked is set if the directory has a logfile.TieredFile. Only then may the log start below
-	// its first segment.
-	marked   atomic.Bool
-	uploaded atomic.Int64 // see SetUploaded
-	known    atomic.Bool  // SetUploaded was called
-	// hasProducers is set once the first segment's producer snapshot was found intact.
-	hasProducers atomic.Bool
-	carried      atomic.Pointer[carriedCheck] // the last one that has passed, or nil
+	*uploadProgress
 }
 
 // Tier returns the operations for the log's remote records.
-func (l *Log) Tier() Tier { return Tier{l, &l.tier} }
+func (l *Log) Tier() Tier { return Tier{l, &l.uploaded} }
 
 // ErrRemote is the answer to a read between the log start and the local start.
 var ErrRemote = errors.New("the offset is only in remote storage")
@@ -76,49 +64,21 @@ var ErrRemote = errors.New("the offset is only in remote storage")
 // records say so.
 func (t Tier) On() bool {
 	mode := t.log.config.Load().Tier.Mode
-	return mode == TierOn || mode == TierUnknown && t.log.view.Load() != nil && t.HasRemoteOnly()
+	if mode == TierUnknown {
+		return t.log.view.Load() != nil && t.HasRemoteOnly()
+	}
+	return mode == TierOn
 }
 
 // HasRemoteOnly reports whether the log starts with records that aren't on this disk.
 func (t Tier) HasRemoteOnly() bool {
-	return t.marked.Load() && t.log.view.Load().segments[0].Base > t.log.start.Load()
-}
-
-// mark must be called before the log comes to start below its first segment. The caller holds mu
-// or flushing.
-func (t Tier) mark() error {
-	if t.marked.Load() {
-		return nil
-	}
-	err := t.create(logfile.TieredFile)
-	t.marked.Store(err == nil)
-	return err
-}
-
-func (t Tier) unmark() error {
-	if !t.marked.Swap(false) {
-		return nil
-	}
-	return errors.Join(t.remove(logfile.LostEpochsFile), t.remove(logfile.TieredFile))
-}
-
-func (t Tier) create(name string) error {
-	l := t.log
-	if err := l.ensureFile(l.path + "/" + name); err != nil {
-		return fmt.Errorf("create %s/%s: %w", l.path, name, err)
-	}
-	return l.fs.SyncDir(l.path)
-}
-
-func (t Tier) remove(name string) error {
-	l := t.log
-	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.path+"/"+name)), l.fs.SyncDir(l.path))
+	return t.log.tier.marked.Load() && t.log.view.Load().segments[0].Base > t.log.start.Load()
 }
 
 // GiveUpIfOff lets a leader start at its first segment if tiering is off. A follower waits for its
 // leader's log start: that may have kept more, and upload it again. An error fails the log.
 func (t Tier) GiveUpIfOff(mode TierMode, leads bool) {
-	if l := t.log; t.marked.Load() && (mode == TierOff || mode == TierDeleted) {
+	if l := t.log; l.tier.marked.Load() && (mode == TierOff || mode == TierDeleted) {
 		l.flushing.Lock()
 		defer l.flushing.Unlock()
 		l.mu.Lock()
@@ -130,7 +90,7 @@ func (t Tier) GiveUpIfOff(mode TierMode, leads bool) {
 		l.advanceStartLocked(l.LocalStartOffset())
 		err := l.epochs.write(l.fs, l.path, math.MaxInt64)
 		if err == nil {
-			err = t.unmark()
+			err = l.tier.unmark()
 		}
 		if err != nil && !vfs.NoSpace(err) {
 			_ = l.fail(err)
@@ -155,11 +115,11 @@ func (l *opening) findStart(names []string) (kafka.Offset, error) {
 	lost := len(history) == 0 && (l.tier.marked.Load() || startIsCheckpointed)
 	switch {
 	case lost || slices.Contains(names, logfile.LostEpochsFile):
-		return l.startOffset, errors.Join(l.Tier().mark(), l.Tier().create(logfile.LostEpochsFile))
+		return l.startOffset, errors.Join(l.tier.mark(), l.tier.markLostEpochs())
 	case len(history) == 0 || history[0].Start >= first:
 		return first, nil
 	}
-	return max(l.startOffset, history[0].Start), l.Tier().mark()
+	return max(l.startOffset, history[0].Start), l.tier.mark()
 }
 
 // RestoreEpochs extends a history that doesn't reach back to the log start offset, unless the log
@@ -177,25 +137,20 @@ func (t Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error {
 	l.epochs.truncateStart(l.start.Load())
 	err := l.epochs.write(l.fs, l.path, math.MaxInt64)
 	if _, whole := l.epochs.at(l.start.Load()); err == nil && whole {
-		err = t.remove(logfile.LostEpochsFile)
+		err = l.tier.unmarkLostEpochs()
 	}
 	return err
 }
 
 // LacksProducers reports whether the producer snapshot that stands for the remote records is lost.
 func (t Tier) LacksProducers() (bool, error) {
-	if t.hasProducers.Load() || !t.HasRemoteOnly() {
+	l := t.log
+	if l.snapshots.firstIntact.Load() || !t.HasRemoteOnly() {
 		return false, nil
 	}
-	l := t.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	_, err := l.snapshots.read(l.view.Load().segments[0].Base)
-	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
-		return false, err
-	}
-	t.hasProducers.Store(err == nil)
-	return err != nil, nil
+	return l.snapshots.checkFirst(l.view.Load().segments[0].Base)
 }
 
 // RestoreProducers writes the snapshot of the first segment, unless the log has changed since it
@@ -220,11 +175,7 @@ func (t Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEntr
 		return ErrChanged
 	}
 	l.generation.Add(1)
-	if err := errors.Join(l.snapshots.dropLocked(func(kafka.Offset) bool { return true }), l.fs.SyncDir(l.path)); err != nil {
-		return err
-	}
-	l.snapshots.offsets = []kafka.Offset{base}
-	if err := t.saveProducers(base, entries); err != nil {
+	if err := l.snapshots.replaceAllLocked(base, entries); err != nil {
 		return err
 	}
 	return l.loadProducersLocked(l.EndOffset(), now, false, new(Recovery))
@@ -264,19 +215,15 @@ func (t Tier) storeLocked(p *Prefix) error {
 	l := t.log
 	l.epochs.inherit(slices.Clone(p.Epochs))
 	l.epochs.truncateStart(p.Start)
-	err := errors.Join(t.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64))
-	if t.hasProducers.Store(!p.lacksProducers); err == nil && !p.lacksProducers {
-		err = t.saveProducers(p.End, p.Producers)
+	err := errors.Join(l.tier.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64))
+	if l.snapshots.firstIntact.Store(!p.lacksProducers); err == nil && !p.lacksProducers {
+		err = l.snapshots.save(p.End, p.Producers)
 	}
 	if _, whole := l.epochs.at(p.Start); err == nil && !whole {
-		err = t.create(logfile.LostEpochsFile)
+		err = l.tier.markLostEpochs()
 	}
 	l.snapshots.offsets = []kafka.Offset{p.End}
 	return err
-}
-
-func (t Tier) saveProducers(at kafka.Offset, entries []logfile.SnapshotEntry) error {
-	return vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentName(at, logfile.SnapshotSuffix), logfile.EncodeSnapshot(entries))
 }
 
 // prefix describes the records below the first segment.
@@ -290,23 +237,6 @@ func (t Tier) prefix() (p *Prefix, err error) {
 	defer l.flushing.Unlock()
 	p = &Prefix{Start: l.start.Load(), End: l.LocalStartOffset(), lacksProducers: lacks}
 	p.Epochs = below(l.epochs.list(), p.End)
-	p.Producers, err = t.producersAt(l.view.Load(), 0)
+	p.Producers, err = l.snapshots.producersAt(l.view.Load(), 0)
 	return p, err
-}
-
-// producersAt returns the producers at the base offset of segment i. If its snapshot is missing or
-// damaged, it reads the log from an earlier one. The caller holds flushing.
-func (t Tier) producersAt(v *view, i int) ([]logfile.SnapshotEntry, error) {
-	for from := i; ; from-- {
-		base := v.segments[from].Base
-		entries, err := t.log.snapshots.read(base)
-		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil || err == nil && from == i {
-			return entries, err
-		}
-		if err == nil || from == 0 {
-			ps := producer.FromSnapshot(entries, base)
-			_, err := v.replayProducers(ps, v.segments[i].Base)
-			return ps.Entries(), err
-		}
-	}
 }

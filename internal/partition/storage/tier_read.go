@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"sync/atomic"
 	"weak"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -76,17 +77,29 @@ func (t Tier) checkOutcomes(base, end kafka.Offset) error {
 	return t.log.checkAbortedBelow(disk.Upkeep, base, end, stable)
 }
 
-// carriedCheck is what checkCarried has read. It holds only for that view, because a repair shows
-// readers new segments whose indexes may lack the carried transactions.
-type carriedCheck struct {
+// carriedCheck remembers the last call of checkCarried that has passed. It holds only for that
+// view, because a repair shows readers new segments whose indexes may lack the carried
+// transactions.
+type carriedCheck struct{ last atomic.Pointer[checkedBase] }
+
+type checkedBase struct {
 	view weak.Pointer[view] // so that deleted segments can be freed
 	base kafka.Offset
+}
+
+func (c *carriedCheck) pass(v *view, base kafka.Offset) {
+	c.last.Store(&checkedBase{weak.Make(v), base})
+}
+
+func (c *carriedCheck) hasPassed(v *view, base kafka.Offset) bool {
+	last := c.last.Load()
+	return last != nil && *last == checkedBase{weak.Make(v), base}
 }
 
 // checkCarried is like checkAborted, for the transactions that are open where a segment begins.
 // Their batches may be only remote, so the producer snapshot names them.
 func (t Tier) checkCarried(base kafka.Offset) error {
-	if c := t.carried.Load(); c != nil && *c == (carriedCheck{weak.Make(t.log.view.Load()), base}) {
+	if t.log.carried.hasPassed(t.log.view.Load(), base) {
 		return nil
 	}
 	l, wrong := t.log, map[*segment.Segment]bool{}
@@ -105,7 +118,7 @@ func (t Tier) checkCarried(base kafka.Offset) error {
 		err = l.repairAborted(wrong)
 	}
 	if err == nil {
-		t.carried.Store(&carriedCheck{weak.Make(v), base})
+		l.carried.pass(v, base)
 	}
 	return err
 }
@@ -119,7 +132,7 @@ func (t Tier) openAt(base kafka.Offset) (*view, map[kafka.ProducerID]kafka.Offse
 	if v.segments[v.floor(base)].Base != base || l.isClosed() {
 		return v, nil, ErrChanged
 	}
-	entries, err := t.producersAt(v, v.floor(base))
+	entries, err := l.snapshots.producersAt(v, v.floor(base))
 	for _, e := range entries {
 		if e.TxnFirstOffset >= 0 {
 			open[e.ProducerID] = e.TxnFirstOffset

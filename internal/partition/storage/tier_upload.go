@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -14,16 +15,26 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
+// uploadProgress is how far remote storage has a log, as its catalogue says. It needs no lock.
+type uploadProgress struct {
+	end   atomic.Int64
+	known atomic.Bool // SetUploaded was called
+}
+
 // SetUploaded notes where the next upload begins. Nothing is deleted because of it.
-func (t *tierState) SetUploaded(end kafka.Offset) {
-	t.uploaded.Store(end)
-	t.known.Store(true)
+func (u *uploadProgress) SetUploaded(end kafka.Offset) {
+	u.end.Store(end)
+	u.known.Store(true)
+}
+
+func (u *uploadProgress) mayInclude(offset kafka.Offset) bool {
+	return !u.known.Load() || offset < u.end.Load()
 }
 
 // MayBeUploaded reports whether remote storage may have a local record. Until the catalogue is
 // read, it may have any.
 func (t Tier) MayBeUploaded(offset kafka.Offset) bool {
-	return t.On() && (!t.known.Load() || offset < t.uploaded.Load())
+	return t.On() && t.log.uploaded.mayInclude(offset)
 }
 
 // Uploaded returns the last value of SetUploaded, or 0 if the log isn't tiered.
@@ -31,7 +42,7 @@ func (t Tier) Uploaded() kafka.Offset {
 	if !t.On() {
 		return 0
 	}
-	return t.uploaded.Load()
+	return t.log.uploaded.end.Load()
 }
 
 // PendingUploadBytes returns the size of the segments with records that aren't in remote storage.
@@ -211,14 +222,14 @@ func (t Tier) keepProducers(base kafka.Offset) ([]logfile.SnapshotEntry, error) 
 	if entries, err := l.snapshots.read(base); err == nil {
 		return entries, errors.Join(l.snapshots.sync(l.path, base), l.fs.SyncDir(l.path))
 	}
-	entries, err := t.producersAt(v, v.floor(base))
+	entries, err := l.snapshots.producersAt(v, v.floor(base))
 	if err == nil {
-		err = t.saveProducers(base, entries)
+		err = l.snapshots.save(base, entries)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i, found := slices.BinarySearch(l.snapshots.offsets, base); !found && err == nil {
-		l.snapshots.offsets = slices.Insert(l.snapshots.offsets, i, base)
+	if err == nil {
+		l.snapshots.addLocked(base)
 	}
 	return entries, err
 }
@@ -260,7 +271,7 @@ func (t Tier) DeleteUploaded(confirmed kafka.Offset, revision uint64, now time.T
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	_, err := t.keepProducers(end)
-	if err = cmp.Or(err, t.mark(), l.epochs.write(l.fs, l.path, l.EndOffset())); err != nil {
+	if err = cmp.Or(err, l.tier.mark(), l.epochs.write(l.fs, l.path, l.EndOffset())); err != nil {
 		return nil, err
 	}
 	old, err := t.detachBelow(end, revision)

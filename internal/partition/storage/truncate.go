@@ -224,7 +224,7 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 			return err
 		}
 		ps = producer.FromSnapshot(p.Producers, offset)
-	} else if err := l.Tier().unmark(); err != nil {
+	} else if err := l.tier.unmark(); err != nil {
 		return err
 	}
 	s, err := l.newSegmentLocked(offset, now)
