@@ -258,7 +258,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
-		{"partition/storage/recover.go", `:= !below && next >= l.recoveryPoint`, `:= !below`},
+		{"partition/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
 		{"node/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 

@@ -68,65 +68,22 @@ func (l *opening) open() error {
 	if err != nil {
 		return err
 	}
-	l.tier.load(files)
-	if err := l.findSegments(files); err != nil {
+	if err := l.loadFiles(files); err != nil {
 		return err
 	}
-	if err := l.loadSmallFiles(files); err != nil {
+	if err := l.findLosses(files); err != nil {
 		return err
 	}
-	if err := l.readList(files); err != nil {
-		return err
-	}
-	if err := l.findMissingSegments(files); err != nil {
-		return err
-	}
-	if err := l.removeOrphans(); err != nil {
-		return err
-	}
-	l.start.Store(l.startOffset)
-	if err := l.scanUnmatched(); err != nil {
-		return err
-	}
-	end, err := l.findEnd()
+	end, err := l.settleEnd(files)
 	if err != nil {
 		return err
 	}
-	if err := l.emptyIfBelowStart(end); err != nil {
-		return err
-	}
-	if len(l.segments) == 0 {
-		// With the old history, the segments below the new one would seem to be missing.
-		l.epochs.clear()
-		if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
-			return err
-		}
-		end = l.startOffset
-		s, err := l.newSegmentLocked(end, l.now)
-		if err != nil {
-			return err
-		}
-		l.segments = []*segment.Segment{s}
-	}
-	if err := l.markMissingEnd(files, end); err != nil {
-		return err
-	}
-	active := l.segments[len(l.segments)-1]
-	active.SetEnd(end, active.Size())
 	l.checkedTxns.inherited = end
 	l.created, l.jitter = l.now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	l.view.Store(&view{l.segments})
 	l.epochs.truncateEnd(end)
-	start, err := l.findStart(files)
-	if err != nil {
+	if err := l.settleStart(files, end); err != nil {
 		return err
-	}
-	l.start.Store(start)
-	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
-	if l.epochs.truncateStart(start); longer && l.isReplica() {
-		if err := l.epochs.write(l.fs, l.path, end); err != nil && !vfs.NoSpace(err) {
-			return err
-		}
 	}
 	if err := l.finishEpochs(); err != nil {
 		return err
@@ -140,6 +97,98 @@ func (l *opening) open() error {
 	} else {
 		l.recovery.Store(min(l.recoveryPoint, end))
 	}
+	if err := l.settleProducers(end); err != nil {
+		return err
+	}
+	if end > l.recovery.Load() {
+		l.noteWritten(l.now)
+	}
+	return nil
+}
+
+// loadFiles finds the segments, and reads the small files that describe them.
+func (l *opening) loadFiles(names []string) error {
+	l.tier.load(names)
+	if err := l.findSegments(names); err != nil {
+		return err
+	}
+	if err := l.loadSmallFiles(names); err != nil {
+		return err
+	}
+	return l.readList(names)
+}
+
+// findLosses finds the segments that are missing or differ from the list. Orphaned indexes are
+// evidence, so they are removed only after that is marked.
+func (l *opening) findLosses(names []string) error {
+	if err := l.findMissingSegments(names); err != nil {
+		return err
+	}
+	if err := l.removeOrphans(); err != nil {
+		return err
+	}
+	l.start.Store(l.startOffset)
+	return l.scanUnmatched()
+}
+
+// settleEnd returns the log end offset. Afterwards the log has an active segment that ends there.
+func (l *opening) settleEnd(names []string) (kafka.Offset, error) {
+	end, err := l.findEnd()
+	if err != nil {
+		return 0, err
+	}
+	if err := l.emptyIfBelowStart(end); err != nil {
+		return 0, err
+	}
+	if len(l.segments) == 0 {
+		end = l.startOffset
+		if err := l.beginEmpty(end); err != nil {
+			return 0, err
+		}
+	}
+	if err := l.markMissingEnd(names, end); err != nil {
+		return 0, err
+	}
+	active := l.segments[len(l.segments)-1]
+	active.SetEnd(end, active.Size())
+	return end, nil
+}
+
+// beginEmpty gives a log without segments its first one.
+func (l *opening) beginEmpty(base kafka.Offset) error {
+	// With the old history, the segments below the new one would seem to be missing.
+	l.epochs.clear()
+	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
+		return err
+	}
+	s, err := l.newSegmentLocked(base, l.now)
+	if err != nil {
+		return err
+	}
+	l.segments = []*segment.Segment{s}
+	return nil
+}
+
+// settleStart sets the log start offset, and lets the leader epoch history begin there.
+func (l *opening) settleStart(names []string, end kafka.Offset) error {
+	start, err := l.findStart(names)
+	if err != nil {
+		return err
+	}
+	l.start.Store(start)
+	// The next start could take such a file as evidence that segments are missing.
+	storedBeginsEarlier := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
+	l.epochs.truncateStart(start)
+	if storedBeginsEarlier && l.isReplica() {
+		if err := l.epochs.write(l.fs, l.path, end); err != nil && !vfs.NoSpace(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// settleProducers removes the stray producer snapshots, and loads the producers at the log end.
+func (l *opening) settleProducers(end kafka.Offset) error {
 	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
 		return err
 	}
@@ -151,9 +200,6 @@ func (l *opening) open() error {
 		// may not be synced.
 		i, _ := slices.BinarySearch(l.snapshots.offsets, l.recoveryPoint)
 		l.snapshots.unsynced = slices.Clone(l.snapshots.offsets[i:])
-	}
-	if end > l.recovery.Load() {
-		l.noteWritten(l.now)
 	}
 	return nil
 }
@@ -376,44 +422,51 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	defer remaining(0)
 	for i := first; i < len(segments); i++ {
 		remaining(len(segments) - i)
-		s := segments[i]
-		if s.Size() == 0 && s.Damages() != nil {
-			continue
-		}
-		if i == len(segments)-1 && s.Size() == 0 && !s.HasTxnIndex() {
-			l.found.Recovered++
-			if err := s.RecoverEmpty(); err != nil {
-				return 0, fmt.Errorf("recover %s: %w", s.File.Path(), err)
-			}
-			break
-		}
-		tailBytes, zeros, err := l.recoverSegment(i, false)
+		endsLog, err := l.recoverUnsynced(i)
 		if err != nil {
 			return 0, err
 		}
-		hole := false
-		if tailBytes == 0 && i+1 < len(segments) {
-			if hole, err = l.checkGapAfter(s, segments[i+1:]); err != nil {
-				return 0, err
-			}
+		if endsLog {
+			break
 		}
-		if tailBytes == 0 && !hole {
-			continue
-		}
-		if zeros && i+1 < len(segments) && s.Next() == segments[i+1].Base {
-			// The file was preallocated. It was truncated when the segment rolled, but a power
-			// failure undid that.
-			if err := s.TruncateTail(); err != nil {
-				return 0, err
-			}
-			continue
-		}
-		if err := l.endWith(i, tailBytes, zeros, hole); err != nil {
-			return 0, err
-		}
-		break
 	}
 	return l.segments[len(l.segments)-1].Next(), nil
+}
+
+// recoverUnsynced recovers segment i, which may have unsynced batches. The log ends with it if it
+// has a bad tail, or if a hole follows it.
+func (l *opening) recoverUnsynced(i int) (endsLog bool, _ error) {
+	s, later := l.segments[i], l.segments[i+1:]
+	if standsInForLoss := s.Size() == 0 && s.Damages() != nil; standsInForLoss {
+		return false, nil
+	}
+	if emptyActive := len(later) == 0 && s.Size() == 0 && !s.HasTxnIndex(); emptyActive {
+		l.found.Recovered++
+		if err := s.RecoverEmpty(); err != nil {
+			return false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
+		}
+		return true, nil
+	}
+	tailBytes, zeros, err := l.recoverSegment(i, false)
+	if err != nil {
+		return false, err
+	}
+	hole := false
+	if tailBytes == 0 && len(later) > 0 {
+		if hole, err = l.checkGapAfter(s, later); err != nil {
+			return false, err
+		}
+	}
+	if tailBytes == 0 && !hole {
+		return false, nil
+	}
+	nextContinues := len(later) > 0 && s.Next() == later[0].Base
+	if zeros && nextContinues {
+		// The file was preallocated. It was truncated when the segment rolled, but a power failure
+		// undid that.
+		return false, s.TruncateTail()
+	}
+	return true, l.endWith(i, tailBytes, zeros, hole)
 }
 
 // checkSynced restores the indexes of the first segments, whose batches need no recovery.
@@ -444,9 +497,11 @@ func (l *opening) checkGapAfter(s *segment.Segment, later []*segment.Segment) (h
 	next := later[0].Base
 	early := s.Next() < next && next-s.Next() < hugeGap
 	own := early && l.hasList && next > l.list.synced // see list.go
-	lost := early && next > l.recoveryPoint && l.neverCleaned(s, next) && (own || s.Contiguous())
+	unexplained := early && next > l.recoveryPoint && l.neverCleaned(s, next)
+	lost := unexplained && (own || s.Contiguous())
 	hole = lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(later)
-	if !hole && l.isReplica() && (lost || own) {
+	lacksRecords := lost || own
+	if lacksRecords && !hole && l.isReplica() {
 		s.Expect(logfile.ListedSegment{Size: -1})
 		if err := l.scanAtStart(s); err != nil {
 			return false, err
@@ -594,9 +649,15 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	return tailBytes, zeros, l.snapshots.takeLocked(l.producers)
 }
 
-// mayBeTorn reports whether a segment may end inside a synced batch, and be truncated there.
-func (l *opening) mayBeTorn(s *segment.Segment) bool {
-	return l.isReplica() && s == l.segments[len(l.segments)-1]
+// recoveryPass reads one segment for recoverSegment.
+type recoveryPass struct {
+	recoveryStart // its pos and next are those after the last intact batch
+	s             *segment.Segment
+	f             vfs.File
+	size          int64             // of the file
+	below         bool              // see recoverSegment
+	known         kafka.Offset      // the producer state already includes the batches below it
+	epoch         kafka.LeaderEpoch // of the last intact batch whose epoch isn't doubted
 }
 
 // recoverFrom implements recoverSegment, starting at from.
@@ -606,77 +667,108 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		return 0, false, fmt.Errorf("recover segment: %w", err)
 	}
 	defer s.File.Release()
-	size := s.Size()
-	ps, aborted, known := from.ps, from.aborted, from.ps.End
-	next, good, epoch := from.next, from.pos, kafka.NoLeaderEpoch
-	scan := segment.ScanBatches(f, from.pos, size)
+	p := &recoveryPass{recoveryStart: from, s: s, f: f, size: s.Size(), below: below, known: from.ps.End, epoch: kafka.NoLeaderEpoch}
+	scan := segment.ScanBatches(f, p.pos, p.size)
 	defer scan.Close()
-	reported := from.pos // the part that l.dir.recovered already includes
-	defer func() { l.dir.recovered.Add(good - reported) }()
+	reported := p.pos // the part that l.dir.recovered already includes
+	defer func() { l.dir.recovered.Add(p.pos - reported) }()
 	for {
 		b, pos, ok, err := scan.Next()
 		if err == nil && !ok {
 			break
 		}
 		var facts record.Facts
-		if err == nil && l.scanned != s && l.contradictsHistory(b) {
-			return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
-		}
 		if err == nil {
-			facts, err = l.checkInPlace(s, f, b, pos, next, epoch)
-		}
-		c, corrupt := errors.AsType[*logfile.CorruptError](err)
-		unsynced := !below && next >= l.recoveryPoint
-		ends := corrupt && unsynced
-		if corrupt && !unsynced && l.mayBeTorn(s) {
-			var failed error
-			if ends, failed = s.EndsInsideBatch(f, next, good, size); failed != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), failed)
+			if needsScan := l.scanned != s && l.contradictsHistory(b); needsScan {
+				return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
 			}
+			facts, err = l.checkInPlace(s, f, b, pos, p.next, p.epoch)
 		}
-		if ends {
-			if zeros, err = segment.OnlyZeros(f, good, size); err != nil {
+		if err != nil {
+			if zeros, err = l.endAtBadBatch(p, err); err != nil {
 				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
-			}
-			if !zeros {
-				l.found.note("truncating log before a damaged or incomplete batch", "end", next, "error", c)
 			}
 			break
 		}
-		if corrupt {
-			c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", next, l.recoveryPoint, c.Reason)
+		if err := l.keepBatch(p, &facts, pos, pos+int64(len(b))); err != nil {
+			return 0, false, err
 		}
-		if err != nil {
-			return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
-		}
-		if err := from.idx.Add(pos, &facts); err != nil {
-			return 0, false, fmt.Errorf("recover the index of %s: %w", s.File.Path(), err)
-		}
-		doubted := l.isDoubted(&facts)
-		if !below && !doubted { // below, the history was synced with this segment
-			l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset, facts.LastOffset)
-		}
-		if facts.LeaderEpoch >= 0 && !doubted {
-			epoch = facts.LeaderEpoch
-		}
-		if facts.FirstOffset >= known {
-			if e, ok := ps.Apply(&facts); ok {
-				aborted = append(aborted, e)
-			}
-		}
-		next, good = facts.LastOffset+1, pos+int64(len(b))
-		if good-reported >= 1<<20 {
-			l.dir.recovered.Add(good - reported)
-			reported = good
+		if p.pos-reported >= 1<<20 {
+			l.dir.recovered.Add(p.pos - reported)
+			reported = p.pos
 		}
 	}
-	s.SetEnd(next, good)
-	tailBytes = size - good
-	aborted = slices.DeleteFunc(aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= next })
-	if err := from.idx.Finish(aborted, below || l.recoveryPoint > s.Base); err != nil {
+	s.SetEnd(p.next, p.pos)
+	aborted := slices.DeleteFunc(p.aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= p.next })
+	nextStartMayTrust := below || l.recoveryPoint > s.Base
+	if err := p.idx.Finish(aborted, nextStartMayTrust); err != nil {
 		return 0, false, err
 	}
-	return tailBytes, zeros, nil
+	return p.size - p.pos, zeros, nil
+}
+
+// keepBatch adds the intact batch between two positions to the indexes, the leader epoch history
+// and the producer state.
+func (l *opening) keepBatch(p *recoveryPass, b *record.Facts, pos, end int64) error {
+	if err := p.idx.Add(pos, b); err != nil {
+		return fmt.Errorf("recover the index of %s: %w", p.s.File.Path(), err)
+	}
+	if !l.isDoubted(b) {
+		if !p.below { // below, the history was synced with this segment
+			l.learnEpoch(b.LeaderEpoch, b.FirstOffset, b.LastOffset)
+		}
+		if b.LeaderEpoch >= 0 {
+			p.epoch = b.LeaderEpoch
+		}
+	}
+	if b.FirstOffset >= p.known {
+		if e, ok := p.ps.Apply(b); ok {
+			p.aborted = append(p.aborted, e)
+		}
+	}
+	p.next, p.pos = b.LastOffset+1, end
+	return nil
+}
+
+// endAtBadBatch handles the error of the next batch. It returns nil if the segment ends before that
+// batch, and reports whether the rest of the file has only zeros.
+func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (zeros bool, _ error) {
+	c, corrupt := errors.AsType[*logfile.CorruptError](cause)
+	if !corrupt {
+		return false, cause
+	}
+	mayEnd, err := l.mayEndBeforeBadBatch(p)
+	if err != nil {
+		return false, err
+	}
+	if !mayEnd {
+		c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", p.next, l.recoveryPoint, c.Reason)
+		return false, cause
+	}
+	if zeros, err = segment.OnlyZeros(p.f, p.pos, p.size); err == nil && !zeros {
+		l.found.note("truncating log before a damaged or incomplete batch", "end", p.next, "error", c)
+	}
+	return zeros, err
+}
+
+// mayEndBeforeBadBatch reports whether recovery may truncate the segment at a corrupt batch:
+//
+//  1. It may if the batch wasn't synced.
+//  2. It may if the last file of a replica ends inside the batch, because nothing follows then.
+//  3. Any other batch is damage, and stays.
+func (l *opening) mayEndBeforeBadBatch(p *recoveryPass) (bool, error) {
+	if unsynced := !p.below && p.next >= l.recoveryPoint; unsynced {
+		return true, nil
+	}
+	if l.mayBeTorn(p.s) {
+		return p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
+	}
+	return false, nil
+}
+
+// mayBeTorn reports whether a segment may end inside a synced batch, and be truncated there.
+func (l *opening) mayBeTorn(s *segment.Segment) bool {
+	return l.isReplica() && s == l.segments[len(l.segments)-1]
 }
 
 // checkInPlace verifies a batch, and compares its offset and leader epoch with its neighbors. The
