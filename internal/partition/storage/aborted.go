@@ -122,26 +122,24 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 	entries := newEntryCheck(r, wrong)
 	missing := l.missing.firstAfter(v, from)
 	unlessUndecided := func(err error) error {
-		if len(begun) > 0 && begun[0].FirstOffset < to {
+		undecided := len(begun) > 0 && begun[0].FirstOffset < to
+		if undecided {
 			return l.Health().awaitMarker(err, missing)
 		}
 		return err
 	}
 	for {
 		b, err := r.nextChecked(len(open) > 0)
-		for len(begun) > 0 {
-			if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
-				break
-			}
-			begun = begun[1:]
-		}
-		if err == nil && missing != nil && (b == nil || b.BaseOffset() >= missing.First) {
-			return min(to, missing.First), wrong, unlessUndecided(nil)
-		}
+		begun = fromOldestOpen(begun, open)
 		if err != nil {
 			return end, wrong, unlessUndecided(err)
 		}
-		if b == nil || b.BaseOffset() >= l.checkedTxns.inherited {
+		atLogEnd := b == nil
+		reachedMissing := missing != nil && (atLogEnd || b.BaseOffset() >= missing.First)
+		if reachedMissing {
+			return min(to, missing.First), wrong, unlessUndecided(nil)
+		}
+		if atLogEnd || b.BaseOffset() >= l.checkedTxns.inherited {
 			return l.checkedTxns.inherited, wrong, nil // this process writes all later markers
 		}
 		if end = b.BaseOffset(); len(begun) > 0 {
@@ -149,7 +147,9 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 		}
 		// The next call reads everything from end on again. With long transactions, stopping at to
 		// would read them once for each fetch.
-		if end >= stable || end >= to && end-from >= b.BaseOffset()-end {
+		rereadIsShort := b.BaseOffset()-end <= end-from
+		farEnough := end >= to && rereadIsShort
+		if end >= stable || farEnough {
 			return end, wrong, nil
 		}
 		if err := entries.compare(); err != nil {
@@ -173,15 +173,29 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 				delete(open, id)
 			}
 			if !right {
-				// Entries since first may have too high a last stable offset, which ends a search.
-				for _, s := range v.segments[max(v.floor(first), 0):] {
-					if s.Base > r.seg.Base {
-						break
-					}
-					wrong[s] = true
-				}
+				v.addWrongIndexes(wrong, first, r.seg)
 			}
 		}
+	}
+}
+
+// fromOldestOpen drops the transactions that have ended from the front of begun.
+func fromOldestOpen(begun []producer.Txn, open map[kafka.ProducerID]kafka.Offset) []producer.Txn {
+	for len(begun) > 0 {
+		if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
+			break
+		}
+		begun = begun[1:]
+	}
+	return begun
+}
+
+// addWrongIndexes adds the segment whose index contradicts a marker to wrong. It also adds the
+// earlier ones from an offset on, because their entries may have too high a last stable offset,
+// which ends a search.
+func (v *view) addWrongIndexes(wrong map[*segment.Segment]bool, from kafka.Offset, withMarker *segment.Segment) {
+	for i := v.floor(from); i <= v.floor(withMarker.Base); i++ {
+		wrong[v.segments[i]] = true
 	}
 }
 

@@ -163,9 +163,8 @@ func (t Tier) compareCarried(v *view, base kafka.Offset, open map[kafka.Producer
 		if ends {
 			delete(open, id)
 		}
-		// Earlier entries may have too high a last stable offset, which ends a search.
-		for i := v.floor(base); !right && i <= v.floor(r.seg.Base); i++ {
-			wrong[v.segments[i]] = true
+		if !right {
+			v.addWrongIndexes(wrong, base, r.seg)
 		}
 	}
 	return nil
