@@ -71,36 +71,55 @@ func (l *opening) sortFiles() (files listing, err error) {
 		if e.Type()&fs.ModeSymlink != 0 {
 			l.dir.syncer.linked.Store(true)
 		}
-		base, suffix, ok := logfile.ParseSegmentName(name)
-		if ok && (suffix == logfile.LogSuffix+logfile.DeletedSuffix || suffix == logfile.LogSuffix+logfile.SwapSuffix) {
-			l.found.leftovers = append(l.found.leftovers, base)
-		}
-		if ok && suffix == suspectSuffix {
-			l.found.suspects = append(l.found.suspects, base)
-		}
-		switch {
-		case name == logfile.CopyDir:
+		l.noteEvidence(name)
+		if name == logfile.CopyDir {
 			if err := l.fs.RemoveAll(l.path + "/" + name); err != nil {
 				return files, fmt.Errorf("remove leftover: %w", err)
 			}
-		case e.IsDir():
-		case IsMissingMark(name), name == logfile.SegmentListFile, name == logfile.ResumeFile:
-			files.regular = append(files.regular, name)
-		case strings.HasSuffix(name, logfile.DeletedSuffix), strings.HasSuffix(name, ".tmp"):
-			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
-				l.found.mark = &m
-			} else {
-				files.useless = append(files.useless, name)
-			}
-		case strings.HasSuffix(name, logfile.CleanedSuffix):
-			files.cleaned = append(files.cleaned, name)
-		case strings.HasSuffix(name, logfile.SwapSuffix):
-			files.swaps = append(files.swaps, name)
-		default:
-			files.regular = append(files.regular, name)
+		} else if !e.IsDir() {
+			l.sortFile(&files, name)
 		}
 	}
 	return files, nil
+}
+
+// noteEvidence keeps what the name of a leftover says about its segment, before it is removed.
+func (l *opening) noteEvidence(name string) {
+	base, suffix, ok := logfile.ParseSegmentName(name)
+	if !ok {
+		return
+	}
+	switch suffix {
+	case logfile.LogSuffix + logfile.DeletedSuffix, logfile.LogSuffix + logfile.SwapSuffix:
+		l.found.leftovers = append(l.found.leftovers, base)
+	case suspectSuffix:
+		l.found.suspects = append(l.found.suspects, base)
+	}
+}
+
+// sortFile adds a name to one of the lists. The first mark of a truncation goes to l.found instead.
+func (l *opening) sortFile(files *listing, name string) {
+	staysDespiteSuffix := IsMissingMark(name) || name == logfile.SegmentListFile || name == logfile.ResumeFile
+	switch {
+	case staysDespiteSuffix:
+		files.regular = append(files.regular, name)
+	case hasUselessSuffix(name):
+		if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
+			l.found.mark = &m
+		} else {
+			files.useless = append(files.useless, name)
+		}
+	case strings.HasSuffix(name, logfile.CleanedSuffix):
+		files.cleaned = append(files.cleaned, name)
+	case strings.HasSuffix(name, logfile.SwapSuffix):
+		files.swaps = append(files.swaps, name)
+	default:
+		files.regular = append(files.regular, name)
+	}
+}
+
+func hasUselessSuffix(name string) bool {
+	return strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, ".tmp")
 }
 
 // splitSwaps says which .swap files are complete. The split of a segment writes several. If one of
@@ -189,7 +208,7 @@ func (l *opening) removeLeftover(name string) error {
 		return fmt.Errorf("remove leftover: %w", err)
 	}
 	l.namesDirty.Store(true)
-	if !strings.HasSuffix(name, logfile.DeletedSuffix) && !strings.HasSuffix(name, ".tmp") {
+	if !hasUselessSuffix(name) {
 		l.found.note("removed file left by an unfinished compaction", "file", l.path+"/"+name)
 	}
 	return nil
@@ -263,7 +282,9 @@ func (l *opening) finishSwaps(names, swaps []string, low, high kafka.Offset) ([]
 	var out []string
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
-		if ok && base >= low && base < high && (suffix == logfile.LogSuffix || suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix) {
+		isReplaced := ok && low <= base && base < high
+		isLogOrIndex := suffix == logfile.LogSuffix || isIndexSuffix(suffix)
+		if isReplaced && isLogOrIndex {
 			if err := l.removeLeftover(name); err != nil {
 				return nil, err
 			}

@@ -136,7 +136,9 @@ func (h Health) Accept(d segment.Damage, now time.Time) error {
 	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
 	var gone []*segment.Segment
-	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() && !l.Tier().HasRemoteOnly() && !l.Config().HasStandby {
+	lacksFirstOffsets := i == 0 && s.Size() == 0
+	wouldDeleteElsewhere := l.Tier().HasRemoteOnly() || l.Config().HasStandby
+	if lacksFirstOffsets && d.End <= l.hw.Load() && !wouldDeleteElsewhere {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
 		gone = v.segments[:1]
@@ -254,54 +256,60 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 // addStandIn makes an empty segment at base, unless the log doesn't lack that offset. It marks the
 // segment if the loss is proven. Calls must ascend.
 func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
-	listed := slices.IndexFunc(l.unmatched, func(e logfile.ListedSegment) bool { return e.Base == base })
-	proven = proven && (listed < 0 || l.unmatched[listed].Size != 0)
-	i := len(l.segments)
-	for i > 0 && l.segments[i-1].Base >= base {
-		i--
+	entry := slices.IndexFunc(l.unmatched, func(e logfile.ListedSegment) bool { return e.Base == base })
+	isListed := entry >= 0
+	if listedAsEmpty := isListed && l.unmatched[entry].Size == 0; listedAsEmpty {
+		proven = false
 	}
-	exists := i < len(l.segments) && l.segments[i].Base == base
-	after := l.segments[i:]
+	i, exists := findBase(l.segments, base)
+	later := l.segments[i:]
 	if exists {
-		after = after[1:]
+		later = later[1:]
 	}
 	hasBatches := exists && l.segments[i].Size() > 0
-	if len(after) == 0 || after[0].Base <= l.startOffset || hasBatches {
+	isLast := len(later) == 0
+	belowStart := !isLast && later[0].Base <= l.startOffset
+	if hasBatches || isLast || belowStart {
 		return nil
 	}
-	name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix)
+	name, next := l.path+"/"+logfile.SegmentName(base, logfile.LogSuffix), later[0]
 	if i > 0 {
 		before := l.segments[i-1]
-		end, err := before.LastBatchEnd()
-		coveredByPrevious := before.Absent() && !exists && listed < 0
-		if err = logfile.UnlessCorrupt(err); err != nil || coveredByPrevious {
+		batchesEnd, err := before.LastBatchEnd()
+		if err = logfile.UnlessCorrupt(err); err != nil {
 			return err
 		}
-		if end > base { // a restored file has these offsets
-			if exists {
-				l.segments = slices.Delete(l.segments, i, i+1)
-				before.SetEnd(min(l.segments[i].Base, before.Base+math.MaxInt32+1), before.Size())
-				return l.fs.Remove(name)
-			}
+		coveredByPrevious := before.Absent() && !exists && !isListed
+		restoredInPrevious := batchesEnd > base // a restored file has these offsets
+		switch {
+		case restoredInPrevious && exists:
+			return l.removeStandIn(i, name)
+		case restoredInPrevious, coveredByPrevious:
 			return nil
 		}
 		before.SetEnd(min(base, before.Next()), before.Size())
 	}
-	end := after[0].Base
-	err := l.createStandIn(name, base, after[0], proven)
-	if err != nil {
+	if err := l.createStandIn(name, base, next, proven); err != nil {
 		return err
 	}
 	if !exists {
 		l.segments = slices.Insert(l.segments, i, segment.New(l.owner(), base, name))
 	}
 	s := l.segments[i]
-	s.SetEnd(min(end, base+math.MaxInt32+1), 0)
+	s.SetEnd(min(next.Base, base+math.MaxInt32+1), 0)
 	if proven {
 		s.Expect(logfile.ListedSegment{Size: -1})
 		s.SetDamages(segment.Damages{{Kind: segment.Absent}}) // the caller learns where it ends
 	}
 	return nil
+}
+
+// removeStandIn removes the empty segment i and its file. The segment before it gets its offsets.
+func (l *opening) removeStandIn(i int, name string) error {
+	before := l.segments[i-1]
+	l.segments = slices.Delete(l.segments, i, i+1)
+	before.SetEnd(min(l.segments[i].Base, before.Base+math.MaxInt32+1), before.Size())
+	return l.fs.Remove(name)
 }
 
 // createStandIn writes the mark of a proven loss, and then the empty file.

@@ -257,9 +257,6 @@ func (l *opening) emptyIfBelowStart(end kafka.Offset) error {
 // findSegments identifies the segments and snapshots among the existing files.
 func (l *opening) findSegments(names []string) error {
 	var segments []*segment.Segment
-	find := func(base kafka.Offset) (int, bool) {
-		return slices.BinarySearchFunc(segments, base, func(s *segment.Segment, b kafka.Offset) int { return cmp.Compare(s.Base, b) })
-	}
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
 		if !ok {
@@ -292,11 +289,10 @@ func (l *opening) findSegments(names []string) error {
 	l.formerEnds = slices.Clone(l.snapshots.offsets)
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
-		isIndex := suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix
-		if !ok || !isIndex {
+		if !ok || !isIndexSuffix(suffix) {
 			continue
 		}
-		if i, found := find(base); found {
+		if i, found := findBase(segments, base); found {
 			segments[i].Found(suffix)
 		} else {
 			l.orphans = append(l.orphans, name)
@@ -308,6 +304,10 @@ func (l *opening) findSegments(names []string) error {
 	}
 	l.segments = segments
 	return nil
+}
+
+func isIndexSuffix(suffix string) bool {
+	return suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix
 }
 
 func (l *opening) removeOrphans() error {

@@ -147,26 +147,43 @@ const reasonMissing = "the segment is missing, or has lost its end"
 
 // compareWithList adds the damage that only the list shows, and what each range should hold.
 func (v *scanner) compareWithList(onDisk int64) {
-	want := v.listed
-	early := v.sealed && v.next < v.end && v.found.Last(v.size) == nil
-	otherSize := want.Size >= 0 && want.Size != v.size
-	otherDigest := want.Digest != 0 && want.Digest != v.digest
-	switch {
-	case early && (want.Size > v.size || want.Size < 0):
-		v.addTail(segment.Missing, v.next, v.size, reasonMissing)
-	case v.found != nil || !v.sealed:
-	case otherSize || otherDigest:
-		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
-		v.found[0].Own, v.digest = v.digest, 0
-	case early && want.Adopted && !v.compacted && !v.thinned && v.end > v.log.start.Load():
-		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
+	if v.sealed {
+		v.addListedDamage()
 	}
-	last := v.found.Last(v.size)
-	endsWithGap := early && last == nil && v.end > v.log.start.Load()
+	endsWithGap := v.endsEarly() && v.end > v.log.start.Load()
 	if endsWithGap && v.passGap(v.end, v.size) {
 		v.thinned = true
 	}
 	v.describeRanges(onDisk)
+}
+
+// endsEarly reports whether offsets lie between the last batch and the next segment, and no damage
+// at the end of the file accounts for them.
+func (v *scanner) endsEarly() bool { return v.sealed && v.next < v.end && v.found.Last(v.size) == nil }
+
+// addListedDamage compares a closed segment with its entry in the list. The first rule that fits
+// decides:
+//
+//  1. If it ends early, and the list says that it had more bytes, its end is missing.
+//  2. If it has other damage, that explains any difference.
+//  3. If it has another size or digest, it differs as a whole.
+//  4. If it was adopted, and ends early although no cleaner has worked on it, a gap follows it.
+func (v *scanner) addListedDamage() {
+	want, early := v.listed, v.endsEarly()
+	hadMoreBytes := want.Size > v.size || want.Size < 0 // a negative size stands for a known loss
+	otherSize := want.Size >= 0 && want.Size != v.size
+	otherDigest := want.Digest != 0 && want.Digest != v.digest
+	mayBeCleaned := v.compacted || v.thinned
+	switch {
+	case early && hadMoreBytes:
+		v.addTail(segment.Missing, v.next, v.size, reasonMissing)
+	case v.found != nil:
+	case otherSize || otherDigest:
+		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
+		v.found[0].Own, v.digest = v.digest, 0
+	case early && want.Adopted && !mayBeCleaned && v.end > v.log.start.Load():
+		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
+	}
 }
 
 // describeRanges sets what each range should hold, and the kind of one at the end of the file.

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -178,7 +177,7 @@ func (p *snapshotFiles) dropStraysLocked(segments []*segment.Segment, end kafka.
 		if o == newest && o > segments[len(segments)-1].Base {
 			return false
 		}
-		_, found := slices.BinarySearchFunc(segments, o, func(s *segment.Segment, o kafka.Offset) int { return cmp.Compare(s.Base, o) })
+		_, found := findBase(segments, o)
 		return !found
 	})
 }

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"cmp"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/disk"
@@ -35,6 +37,11 @@ func (v *view) floor(offset kafka.Offset) int {
 		}
 	}
 	return lo
+}
+
+// findBase returns the index of the segment that begins at base, or else where it would be.
+func findBase(segments []*segment.Segment, base kafka.Offset) (i int, found bool) {
+	return slices.BinarySearchFunc(segments, base, func(s *segment.Segment, o kafka.Offset) int { return cmp.Compare(s.Base, o) })
 }
 
 // between returns the segments containing offsets in [from, to). The first one may begin below
