@@ -153,9 +153,11 @@ func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset, saved *l
 	var prev logfile.OffsetEntry
 	n, err := idx.offsets.sound(func(b []byte) bool {
 		e := logfile.DecodeOffsetEntry(b)
-		good := e.Relative > prev.Relative && e.Position > prev.Position && int64(e.Position) < size && s.Base+int64(e.Relative) < recoveryPoint
+		ascends := e.Relative > prev.Relative && e.Position > prev.Position
+		inFile := int64(e.Position) < size
+		synced := s.Base+int64(e.Relative) < recoveryPoint
 		prev = e
-		return good
+		return ascends && inFile && synced
 	})
 	if err != nil {
 		return at, false, err
@@ -165,38 +167,11 @@ func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset, saved *l
 		return at, false, err
 	}
 	defer s.File.Release()
-	// After a power failure, index entries may be ahead of the .log. However, only a few of them
-	// can be below the recovery point.
-	for tries := 0; ; tries++ {
-		if n == 0 || tries == 16 {
-			return at, false, nil
-		}
-		if at, ok, err = s.batchAt(&idx.offsets, n-1, f); err != nil {
-			return at, false, err
-		}
-		if ok {
-			break
-		}
-		n--
+	if at, ok, err = s.keepMatchingOffsets(idx, n, f); err != nil || !ok {
+		return at, false, err
 	}
-	idx.offsets.count, idx.offsets.stored = n, n
-	for {
-		behind, err := s.soundTimes(idx, at, f, saved)
-		if err != nil {
-			return at, false, err
-		}
-		if behind < 0 {
-			break
-		}
-		// The time index lacks timestamps after this entry, so start there. If that is no step
-		// back, the batch or the index is damaged.
-		if behind == 0 || behind >= idx.offsets.count {
-			return at, false, nil
-		}
-		if at, ok, err = s.batchAt(&idx.offsets, behind-1, f); err != nil || !ok {
-			return at, false, err
-		}
-		idx.offsets.count, idx.offsets.stored = behind, behind
+	if at, ok, err = s.keepOffsetsWithTimes(idx, at, f, saved); err != nil || !ok {
+		return at, false, err
 	}
 	// Reading the batch adds its entry again.
 	if err := idx.offsets.shorten(idx.offsets.count - 1); err != nil {
@@ -210,6 +185,49 @@ func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset, saved *l
 		return at, false, err
 	}
 	return at, true, s.loadTxnIndexLocked(idx)
+}
+
+// maxEntriesAhead limits the search for an index entry that matches the .log. After a power
+// failure, entries may be ahead of the .log. However, only a few of them can be below the recovery
+// point.
+const maxEntriesAhead = 16
+
+// keepMatchingOffsets ends the offset index with the last of its first n entries that matches its
+// batch, and returns that batch.
+func (s *Segment) keepMatchingOffsets(idx *indexes, n int, f vfs.File) (at BatchPlace, ok bool, err error) {
+	for count := n; count > max(n-maxEntriesAhead, 0); count-- {
+		if at, ok, err = s.batchAt(&idx.offsets, count-1, f); err != nil {
+			return at, false, err
+		}
+		if ok {
+			idx.offsets.count, idx.offsets.stored = count, count
+			return at, true, nil
+		}
+	}
+	return at, false, nil
+}
+
+// keepOffsetsWithTimes drops entries from the end of the offset index until the time index is
+// complete up to the last one, and returns the batch of that entry. at is that of the current one.
+func (s *Segment) keepOffsetsWithTimes(idx *indexes, at BatchPlace, f vfs.File, saved *logfile.ResumePoint) (_ BatchPlace, ok bool, _ error) {
+	for {
+		behind, err := s.soundTimes(idx, at, f, saved)
+		if err != nil {
+			return at, false, err
+		}
+		if complete := behind < 0; complete {
+			return at, true, nil
+		}
+		// The time index lacks timestamps after this entry, so start there. If that is no step
+		// back, the batch or the index is damaged.
+		if stepsBack := 0 < behind && behind < idx.offsets.count; !stepsBack {
+			return at, false, nil
+		}
+		if at, ok, err = s.batchAt(&idx.offsets, behind-1, f); err != nil || !ok {
+			return at, false, err
+		}
+		idx.offsets.count, idx.offsets.stored = behind, behind
+	}
 }
 
 // batchAt reads the batch header that entry i of the offset index points to. ok is false if the
