@@ -8,6 +8,10 @@
 // byte range of a file for sendfile. No file is mapped into memory, and an idle partition needs no
 // file descriptor. Files are opened through Files, a bounded cache.
 //
+// A Log consists of parts with their own state, such as segmentList, snapshotFiles, missingRecords
+// and tierMarks. A part gets the folder or the values that it needs, and never the Log. Health and
+// Tier are no parts. They are views that group operations on the whole log.
+//
 // A Dir is one log directory with its lock, meta.properties, checkpoints, clean-shutdown mark and
 // Logs. Neither Dirs nor Logs do any background work; package storageloop calls Flush,
 // DeleteOldSegments, Checkpoints.Write… instead. This package has no goroutines and no clock:
