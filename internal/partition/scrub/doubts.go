@@ -7,9 +7,13 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// doubtPatience is how long other replicas wait before a batch whose leader epoch is in doubt. It
-// is a guess, below the default of replica.lag.time.max.ms.
-const doubtPatience = 20 * time.Second
+// These are how long other replicas wait before a batch whose leader epoch is in doubt. Both are
+// guesses. The first is below the default of replica.lag.time.max.ms. In a damaged log, a flipped
+// bit is more likely. That wait must end too, because all replicas may have the same doubt.
+const (
+	doubtPatience        = 20 * time.Second
+	damagedDoubtPatience = 5 * time.Minute
+)
 
 // doubting is the state of a log with open doubts.
 type doubting struct{ since, asked time.Time }
@@ -24,9 +28,10 @@ func (r *Repairer) settleDoubts(j *job) {
 	if j.doubting.since.IsZero() {
 		j.doubting.since = now
 	}
-	late := now.Sub(j.doubting.since).Abs() >= doubtPatience
+	waited := now.Sub(j.doubting.since).Abs()
+	late := waited >= doubtPatience
 	if late {
-		if j.log.Damage() == nil { // otherwise a flipped bit is too likely
+		if j.log.Damage() == nil || waited >= damagedDoubtPatience {
 			health.ReleaseDoubted()
 		}
 		if now.Sub(j.doubting.asked).Abs() < maxPause {

@@ -128,3 +128,34 @@ func TestFlippedEpochInDamagedLog(t *testing.T) {
 		})
 	}
 }
+
+// While each replica waits for the others' answer, none of them sends the batch.
+func TestDoubtOfAllReplicas(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn abort b | c", "", "", "")
+		for _, o := range w.nodes {
+			o.flip(o.batches()[0], 15, 2)
+			o.check()
+		}
+		for began := w.now; w.now.Sub(began) < 2*damagedDoubtPatience; {
+			for _, o := range w.nodes {
+				o.steps(1)
+			}
+		}
+		if doubts, findings := n.log().Health().EpochDoubts(), n.replica().Findings(); len(doubts)+len(findings) > 0 {
+			w.failf("doubts %v, findings %+v", doubts, findings)
+		}
+	})
+}
+
+// No batch can have moved in a segment without a gap.
+func TestFlippedEpochBesideAbort(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn abort b | c", "", "", "")
+		n.flip(n.batches()[0], 15, 2)
+		n.check()
+		if aborted, err := n.abortedAtStart(); len(aborted) != 1 || n.log().Damage() == nil {
+			w.failf("read_committed gets %v, %v beside the damage %v", aborted, err, n.log().Damage())
+		}
+	})
+}

@@ -235,7 +235,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 		if fetch.Rack == extension.UncommittedRack {
 			limit = l.EndOffset()
 		}
-		s, err := l.Read(fetch.Topics[0].Partitions[0].FetchOffset, 700, true, limit)
+		s, err := l.ReadUndoubted(fetch.Topics[0].Partitions[0].FetchOffset, 700, true, limit)
 		defer s.Release()
 		if e, ok := errors.AsType[*logfile.CorruptError](err); ok {
 			err, p.LastStableOffset = kerr.CorruptMessage, e.End

@@ -23,6 +23,9 @@ type Damage struct {
 	// the digest of those in a readable range.
 	Size        int64
 	Digest, Own uint64
+	// MayHaveMoved is set for a segment with its listed size and another digest, if it has a gap. A
+	// batch may then have a wrong offset, which no checksum covers.
+	MayHaveMoved bool
 }
 
 // Kind is the state of a damaged range.
@@ -94,11 +97,10 @@ func (s *Segment) MissingEnd() *Damage {
 	return nil
 }
 
-// MayHaveMovedBatch reports whether the segment has its listed size, but not its listed digest. A
-// batch may then have a wrong offset, which no checksum covers.
+// MayHaveMovedBatch reports whether a batch that is served may have a wrong offset.
 func (s *Segment) MayHaveMovedBatch() bool {
 	ds := s.AllDamages()
-	return len(ds) > 0 && ds[0].Kind == Differs && ds[0].Size == ds[0].To
+	return len(ds) > 0 && ds[0].MayHaveMoved
 }
 
 // at returns the range that contains a position, or nil.

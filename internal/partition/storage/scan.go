@@ -44,6 +44,8 @@ type scanner struct {
 
 	next kafka.Offset         // after the last batch that counts as intact
 	last *segment.IntactBatch // that batch, or nil if damage follows it
+	// taken counts the offsets of the accepted batches.
+	taken int64
 }
 
 // scanInputs is what a scan reads of its log. The scan holds no lock, so the values may change.
@@ -180,6 +182,8 @@ func (v *scanner) addListedDamage() {
 	case v.found != nil:
 	case otherSize || otherDigest:
 		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
+		hasFreeOffsets := v.taken < v.end-v.s.Base
+		v.found[0].MayHaveMoved = hasFreeOffsets && want.Size == v.size
 		v.found[0].Own, v.digest = v.digest, 0
 	case early && want.Adopted && !mayBeCleaned && v.end > v.log.start.Load():
 		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
@@ -314,6 +318,7 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.log.start.Load()
 	acceptedGap := followsGap && v.passGap(b.First, b.Pos)
 	v.thinned = v.thinned || !b.Full || acceptedGap
+	v.taken += b.Next - b.First
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
 }
 
