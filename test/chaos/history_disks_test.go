@@ -49,6 +49,10 @@ func newDisks(t *testing.T) string {
 
 func newDisk(t *testing.T, dir string, size int64) {
 	t.Helper()
+	if *modelled {
+		newVolume(t, dir, size)
+		return
+	}
 	sh(t, "mkdir", "-p", dir)
 	sh(t, "truncate", fmt.Sprint("--size=", size), dir+".img")
 	sh(t, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", dir+".img")
@@ -62,6 +66,16 @@ func newDisk(t *testing.T, dir string, size int64) {
 func mountDisk(t *testing.T, dir string) {
 	t.Helper()
 	sh(t, "mount", "-o", "loop,noatime,noinit_itable", dir+".img", dir)
+}
+
+func (s *scene) remount(dir string) {
+	s.t.Helper()
+	if v := volumes[dir]; v != nil {
+		s.must(v.Remount())
+		return
+	}
+	sh(s.t, "umount", dir)
+	mountDisk(s.t, dir)
 }
 
 // ownDisk ends the test unless the node's log directory is one of the small disks of newDisks.
@@ -119,8 +133,7 @@ func (s *scene) powerCut() string {
 		s.must(errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, ext4NoLogFlush), dir.Close()))
 		pause(s.upTo(2 * time.Second)) // a host without power doesn't close its connections
 		s.must(n.Kill())
-		sh(s.t, "umount", n.Data())
-		mountDisk(s.t, n.Data())
+		s.remount(n.Data())
 		lost := size - s.logBytes(n)
 		s.restart(n)
 		if lost > 0 {

@@ -83,6 +83,10 @@ func TestHistory(t *testing.T) {
 	if *hintedHistory {
 		planned = append(planned, hintedSilence) // a restart resets the counters of hints
 	}
+	var backup *backupRun
+	if *backedUp {
+		backup = s.startBackup()
+	}
 	healStore := s.troubleStore()
 	for _, f := range planned {
 		begin := time.Now()
@@ -139,6 +143,9 @@ func TestHistory(t *testing.T) {
 	}
 	if *together {
 		s.checkCopies(ops)
+	}
+	if backup != nil {
+		backup.check()
 	}
 	s.Stop(s.allNodes()...)
 	if s.store != nil {

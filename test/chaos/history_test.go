@@ -106,6 +106,9 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	if *hintedHistory {
 		properties = append(properties, withHints...)
 	}
+	if *modelled {
+		modelHosts(t, places)
+	}
 	var store *peer.S3
 	if *tieredHistory {
 		store = startStore(t)
@@ -300,7 +303,7 @@ func (s *scene) keep(dir string) error {
 	}
 	errs := []error{os.WriteFile(filepath.Join(dir, "history.jsonl"), lines, 0o644)}
 	for _, n := range s.allNodes() {
-		out, err := exec.Command("cp", "-r", n.Home(), filepath.Join(dir, fmt.Sprintf("node-%d", n.ID()))).CombinedOutput()
+		out, err := exec.Command("cp", "-rL", n.Home(), filepath.Join(dir, fmt.Sprintf("node-%d", n.ID()))).CombinedOutput()
 		if err != nil {
 			err = fmt.Errorf("%w: %s", err, out)
 		}

@@ -50,9 +50,7 @@ func inNetwork(t *testing.T, nodes int) bool {
 		ns, port := fmt.Sprintf("%s-%d", name, id), fmt.Sprintf("node%d", id)
 		add(ns)
 		sh(t, "ip", "-n", hub, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", ns)
-		sh(t, "ip", "-n", hub, "link", "set", port, "master", "bridge", "up")
-		sh(t, "ip", "-n", ns, "address", "add", fmt.Sprintf("10.77.0.%d/24", id), "dev", "eth0")
-		sh(t, "ip", "-n", ns, "link", "set", "eth0", "up")
+		attach(t, hub, ns, id)
 	}
 	args := append([]string{"netns", "exec", hub}, os.Args...)
 	c := command(t.Context(), append([]string{"ip"}, append(args, "-test.run=^"+t.Name()+"$", "-test.v")...))
@@ -64,6 +62,14 @@ func inNetwork(t *testing.T, nodes int) bool {
 		t.Error(err)
 	}
 	return false
+}
+
+// attach connects a node's port to the bridge, and gives its other end the node's address.
+func attach(t *testing.T, hub, ns string, id int) {
+	t.Helper()
+	sh(t, "ip", "-n", hub, "link", "set", fmt.Sprintf("node%d", id), "master", "bridge", "up")
+	sh(t, "ip", "-n", ns, "address", "add", fmt.Sprintf("10.77.0.%d/24", id), "dev", "eth0")
+	sh(t, "ip", "-n", ns, "link", "set", "eth0", "up")
 }
 
 // places returns the namespaces that the nodes run in. `ip netns exec` would give each node a copy

@@ -1,11 +1,13 @@
 package peer
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"testing"
 )
 
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
@@ -54,4 +56,34 @@ func Released(commit string) (string, error) {
 		}
 	}
 	return bin, os.Rename(filepath.Join(tree, "highwater"), bin)
+}
+
+// Installation is a binary at a fixed path, which a test replaces as a package manager would.
+// Running nodes keep the one that they started with.
+type Installation struct {
+	Path         string // for Options.Binary
+	Older, Newer string // the last release, and the binary of this tree
+
+	t testing.TB
+}
+
+// InstallLastRelease returns an Installation that has the last release.
+func InstallLastRelease(t testing.TB) *Installation {
+	t.Helper()
+	older, err := Released(LastRelease)
+	newer, err2 := Binary()
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	i := &Installation{Path: filepath.Join(t.TempDir(), "highwater"), Older: older, Newer: newer, t: t}
+	i.Install(older)
+	return i
+}
+
+// Install chooses the binary of the nodes that start from now on.
+func (i *Installation) Install(binary string) {
+	i.t.Helper()
+	if err := errors.Join(os.RemoveAll(i.Path), os.Symlink(binary, i.Path)); err != nil {
+		i.t.Fatal(err)
+	}
 }

@@ -42,20 +42,11 @@ func NewLink() (*Link, error) {
 	}
 	subnet := byte(links.Add(1))
 	name := fmt.Sprint("far", subnet)
-	request, err := unix.NewIfreq(name)
+	device, err := newDevice(name, unix.IFF_TUN)
 	if err != nil {
 		return nil, err
 	}
-	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, fmt.Errorf("open /dev/net/tun: %w", err)
-	}
-	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("create device %s: %w", name, err)
-	}
-	l := &Link{Near: fmt.Sprintf("10.9.%d.1", subnet), Far: fmt.Sprintf("10.9.%d.2", subnet), device: os.NewFile(uintptr(fd), name)}
+	l := &Link{Near: fmt.Sprintf("10.9.%d.1", subnet), Far: fmt.Sprintf("10.9.%d.2", subnet), device: device}
 	err = errors.Join(
 		run("ip", "address", "add", l.Near+"/24", "dev", name),
 		run("ip", "link", "set", name, "mtu", fmt.Sprint(mtu), "txqueuelen", fmt.Sprint(maxInFlight), "up"),
