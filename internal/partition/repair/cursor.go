@@ -24,6 +24,10 @@ type Cursor struct {
 // ErrEnd says that a Cursor has reached the replica's high watermark.
 var ErrEnd = errors.New("no further batch is committed")
 
+// errMisfit says that a batch lies across an end of a range. That batch has a wrong offset, or the
+// one next to the range in this log.
+var errMisfit = errors.New("doesn't fit")
+
 // Read passes the batches of the next fetch that begin below end to add.
 func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
 	a := r.fetchBatch(c.From, c.Next)
@@ -48,7 +52,7 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 			break
 		}
 		if b.First < c.floor || b.Last >= end {
-			return lacks(c.From, "has a batch with the offsets %d to %d, which doesn't fit", b.First, b.Last)
+			return final{fmt.Errorf("%s has a batch with the offsets %d to %d, which %w", Name(c.From), b.First, b.Last, errMisfit)}
 		}
 		if err := add(b); err != nil {
 			return err

@@ -119,6 +119,8 @@ type holding struct {
 	unknown  error                    // nil if all refusals are final
 
 	contradicting *otherEpoch // one of the refusals, or nil
+	// misfit is set if each holder has a batch across an end of the range. Only a copy can take it.
+	misfit error
 	// furthest is the replica that was read the furthest before it refused, up to reached.
 	furthest kafka.BrokerID
 	reached  kafka.Offset
@@ -126,7 +128,7 @@ type holding struct {
 
 func (r *Replicas) askHolders(d Range) holding {
 	h := holding{sizes: map[kafka.BrokerID]int64{}}
-	var without []kafka.BrokerID
+	var without, misfits []kafka.BrokerID
 	for _, id := range r.Others {
 		same := sameAs{Range: d}
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
@@ -138,6 +140,9 @@ func (r *Replicas) askHolders(d Range) holding {
 			}
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {
 				h.contradicting = e
+			}
+			if errors.Is(err, errMisfit) && !d.MayBeIntact {
+				misfits = append(misfits, id)
 			}
 		case d.MayBeIntact && same.digest == d.LocalDigest: // its batches would change nothing
 		case same.holds():
@@ -151,6 +156,8 @@ func (r *Replicas) askHolders(d Range) holding {
 	h.holders = append(h.holders, without...)
 	if !allFinal(h.refusals) {
 		h.unknown = joined(h.refusals)
+	} else if h.holders == nil && misfits != nil {
+		h.holders, h.misfit = misfits, joined(h.refusals)
 	}
 	return h
 }

@@ -36,8 +36,8 @@ func (q *inquiry) findLoss() (loss, error) {
 	if q.d.MayBeIntact {
 		return loss{}, errors.New("the records are readable")
 	}
-	if q.held.unknown != nil {
-		return loss{}, q.held.unknown
+	if err := cmp.Or(q.held.unknown, q.held.misfit); err != nil {
+		return loss{}, err
 	}
 	if q.held.contradicting != nil && q.held.holders == nil {
 		return loss{}, q.held.contradicting

@@ -141,3 +141,21 @@ func TestMovedMarker(t *testing.T) {
 	f("patched", 1)
 	f("kept", 3)
 }
+
+// The file's lost end hides that its last batch has moved onto the first offset of the next one.
+func TestMovedBatchBeforeLostEnd(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		inWorld(t, compact, func(w *world, n *node) {
+			w.script("a+b c+d | e", "", "", "")
+			w.setISR(2, 3, 1)
+			all := n.batches()
+			n.whileStopped(func() {
+				n.flip(all[0], 7, 0)
+				n.cutFile(all[1], 0)
+			})
+			w.settle()
+			n.allowCopy()
+			n.verify()
+		})
+	}
+}
