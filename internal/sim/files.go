@@ -143,6 +143,8 @@ func (d *partitions) segmentsOf(n *raftNode, dir string) []file {
 	return d.newestSegments(n, dir, math.MaxInt)
 }
 
+var bothDirs = [2]string{"logs", "logs2"}
+
 func (d *partitions) newestSegments(n *raftNode, dir string, count int) (segments []file) {
 	d.c.inspect(func() error {
 		entries, err := n.disk.List(dir)

@@ -31,8 +31,6 @@ type blackout struct {
 	backups  map[kafka.BrokerID][2][]file
 }
 
-var bothDirs = [2]string{"logs", "logs2"}
-
 func runBlackouts(w *World) (*RaftCluster, error) {
 	r := w.Rand("blackout")
 	cfg := DataConfig{

@@ -4,6 +4,7 @@ package sim
 // damage, and the checks of its files.
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io/fs"
@@ -407,11 +408,28 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	// A follower can't notice a wrong offset or epoch in what it copies. So here the check comes
 	// first.
 	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
+		unlisted := !n.listsDigest(l, s.base)
 		d.c.inspect(func() error {
 			_, err := l.Health().CheckSegment(s.base, n.clock(), func(int) error { return nil })
 			return errors.Join(err, l.Dir().RepairQueue().SaveScrub(nil))
 		})
+		moved := slices.ContainsFunc(starts, func(pos int) bool { return !bytes.Equal(changed[pos:pos+8], s.data[pos:pos+8]) })
+		if moved && unlisted && l.Compacted() && l.Damage() == nil {
+			d.c.w.Abandon("a batch has moved within a gap, before its segment had a digest")
+		}
 	}
+}
+
+// listsDigest reports whether the list of segments has the digest of one. A segment that was active
+// at a start gets it only from the next scrub.
+func (n *raftNode) listsDigest(l *storage.Log, base kafka.Offset) bool {
+	var list []logfile.ListedSegment
+	for _, f := range n.backUp(l.Path()) {
+		if f.name == l.Path()+"/"+logfile.SegmentListFile {
+			list, _ = logfile.DecodeSegmentList(f.data) // a damaged list has none
+		}
+	}
+	return slices.ContainsFunc(list, func(e logfile.ListedSegment) bool { return e.Base == base && e.Digest != 0 })
 }
 
 // repaired checks at the end of a run that all replicas are whole (R1). It returns false if the run

@@ -5,7 +5,10 @@ package sim
 // must then heal with all its records.
 
 import (
+	"errors"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,10 +18,13 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
-// callOperator takes one step for a partition without a leader, and reports whether there was one.
+// callOperator takes one step for a partition that waits, and reports whether there was one.
 func (d *partitions) callOperator() bool {
 	for id := range int32(d.cfg.Partitions) {
 		p, _ := d.partition(id)
+		if slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool { return d.moveSecondLog(d.c.node(m), id) }) {
+			return true
+		}
 		if p.Leader != kafka.NoBroker {
 			continue
 		}
@@ -38,6 +44,31 @@ func (d *partitions) callOperator() bool {
 		}
 	}
 	return false
+}
+
+// moveSecondLog follows the advice for a replica that is offline because both directories had a log
+// of it, and reports whether there was one. It moves the log with the older segments away.
+func (d *partitions) moveSecondLog(n *raftNode, id int32) bool {
+	if !n.serves() {
+		return false
+	}
+	if _, err := n.broker.replicas.Lookup(topicName, id); err == nil || !strings.Contains(err.Error(), "are both logs of this partition") {
+		return false
+	}
+	d.c.Stats["second logs moved away"]++
+	n.beforeStart = func() {
+		name, older := "/"+ownPartition(id).String(), bothDirs[0]
+		one, other := d.segmentsOf(n, bothDirs[0]+name), d.segmentsOf(n, bothDirs[1]+name)
+		if one == nil || other == nil { // a disk was replaced since
+			return
+		}
+		if path.Base(other[len(other)-1].name) < path.Base(one[len(one)-1].name) {
+			older = bothDirs[1]
+		}
+		d.c.inspect(func() error { return errors.Join(n.disk.RemoveAll(older+name), n.disk.SyncDir(older)) })
+	}
+	n.restart()
+	return true
 }
 
 // mayLackEnd reports whether an offline log has failed before a sync, or is short.

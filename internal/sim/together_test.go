@@ -101,6 +101,8 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800102462) // a segment with a marker is lost right after a corrupt batch
 	checkSeed(t, together, 1800105243) // a segment with a moved batch is patched at another place
 	checkSeed(t, together, 1800107751) // an abort marker moves within a gap
+	checkSeed(t, together, 1800312908) // a batch moves, and the rest of its file is lost
+	checkSeed(t, together, 1800314072) // a directory returns with an older log of a compacted partition
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
