@@ -52,8 +52,9 @@ func inNetwork(t *testing.T, nodes int) bool {
 		sh(t, "ip", "-n", hub, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", ns)
 		attach(t, hub, ns, id)
 	}
-	args := append([]string{"netns", "exec", hub}, os.Args...)
-	c := command(t.Context(), append([]string{"ip"}, append(args, "-test.run=^"+t.Name()+"$", "-test.v")...))
+	// `ip netns exec` would hide the control groups behind a new /sys.
+	enter := []string{"nsenter", "--net=/var/run/netns/" + hub, "unshare", "--mount", "--propagation=slave"}
+	c := command(t.Context(), slices.Concat(enter, os.Args, []string{"-test.run=^" + t.Name() + "$", "-test.v"}))
 	c.Env = append(os.Environ(), inside+"="+name)
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	c.Stdout = t.Output()
