@@ -110,7 +110,7 @@ var packages = []row{
 	{"internal/partition/replica", deterministic, "internal/partition/tiered internal/partition/cutlog internal/partition/candidacy internal/metadata/pair internal/metadata/kept internal/partition/logmove internal/partition/replication internal/partition/repair internal/metadata/safeguard internal/quota"},
 	{"internal/partition/readcache", deterministic, "internal/partition/tiered internal/partition/replica"},
 	{"internal/partition/remote", deterministic, "internal/partition/readcache internal/transport/meter"},
-	{"internal/partition/restore", deterministic, "internal/partition/storage"},
+	{"internal/partition/restore", deterministic, "internal/partition/storage internal/partition/repair"},
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
 	{"internal/share/sharing", deterministic, "internal/share/delivery internal/partition/replica"},

@@ -74,6 +74,9 @@ func skipLostCommand(m *maintenance) error {
 		}
 		m.Env.Printf("  on broker %d: %s\n", id, strings.Join(ranges, ", "))
 	}
+	if slices.ContainsFunc(brokers, func(id kafka.BrokerID) bool { return slices.ContainsFunc(lost[id], hasUnknownOutcome) }) {
+		m.Env.Println("Warning: " + repair.UnknownOutcome + ".")
+	}
 	if err := m.confirm(); err != nil {
 		return err
 	}
@@ -129,6 +132,10 @@ func (m *maintenance) parseOffsets(offsets *tool.Option) (_, _ kafka.Offset, _ e
 		return 0, 0, errors.New("name the first and the last offset, for example with --offsets 1300-1319")
 	}
 	return int64(first), int64(last), nil
+}
+
+func hasUnknownOutcome(d clusterview.Damage) bool {
+	return strings.Contains(d.Why, repair.UnknownOutcome)
 }
 
 func lostWithin(s repair.Skip, f repair.Finding, _ bool) bool {

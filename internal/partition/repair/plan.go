@@ -17,7 +17,8 @@ package repair
 //
 // A holder is a replica that reads through the range without an error, with or without gaps. For a
 // source see source.go, and for lost offsets loss.go. If no patch can keep the rest of the range,
-// GiveUp becomes Pass.
+// GiveUp becomes Pass. If a transaction's outcome would be a guess, row 6 gives Lost; see
+// markers.go.
 
 import (
 	"cmp"

@@ -123,6 +123,13 @@ func (s *Set) Findings(p kafka.TopicPartition) []repair.Finding {
 	return slices.Concat(r.Findings(), r.missingEnd())
 }
 
+// UpdateFindings lets change edit a copy of the findings, which then replaces them.
+func (r *Replica) UpdateFindings(change func([]repair.Finding)) {
+	findings := slices.Clone(r.Findings())
+	change(findings)
+	r.damage.findings.Store(&findings)
+}
+
 // SetFindings records the state of the repair. hopeless is set if readers shouldn't wait for it.
 func (r *Replica) SetFindings(findings []repair.Finding, hopeless bool) {
 	r.damage.findings.Store(&findings)

@@ -20,9 +20,9 @@ import (
 type Fill func(add func(record.Batch) error) error
 
 // Patch replaces all damaged ranges of one segment, which must be as Log.Damage has returned them.
-// fills has the batches for each range, with size bytes in all. Patch returns the files with the
-// damaged bytes. See storage.Health.CheckSegment for pace.
-func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now time.Time, pace func(int) error) (aside []string, err error) {
+// fills has the batches for each range, with size bytes in all, and loss what they lack. Patch
+// returns the files with the damaged bytes. See storage.Health.CheckSegment for pace.
+func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, loss Loss, now time.Time, pace func(int) error) (aside []string, err error) {
 	if err := cmp.Or(checkSpace(l.Dir(), size), l.Health().Recheck(ds[0].Segment, now, pace)); err != nil {
 		return nil, err
 	}
@@ -39,17 +39,23 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now ti
 	if !slices.Equal(s.AllDamages(), ds) {
 		return nil, storage.ErrChanged
 	}
-	transactional := false
+	transactional, markers := len(loss.Markers) > 0, loss.Markers
 	m.out[0].Segment.Expect(logfile.ListedSegment{Adopted: s.Expected(0).Adopted}) // a gap may still follow it
-	err = splice(s, ds, fills, func(b record.Batch) error {
+	err = splice(s, ds, fills, func(b record.Batch) (err error) {
 		transactional = transactional || b.Transactional()
+		if markers, err = m.addMarkers(markers, b.BaseOffset()); err != nil {
+			return err
+		}
 		return m.add(b)
 	}, pace)
+	if err == nil {
+		_, err = m.addMarkers(markers, m.end)
+	}
 	if err == nil {
 		err = m.write()
 	}
 	if err == nil && transactional {
-		err = m.indexAborted(ds[0].Kind != segment.Differs && len(m.out) == 1 && m.out[0].Size() <= s.Size())
+		err = m.indexAborted(ds[0].Kind != segment.Differs && len(m.out) == 1 && m.out[0].Size() <= s.Size(), loss)
 	}
 	if err != nil {
 		return nil, err
@@ -74,9 +80,9 @@ func (m *replacement) keepListedDigest() bool {
 
 // indexAborted makes the transaction indexes of a patch. If it has no further markers, it takes the
 // old index, because only that may know where their transactions began.
-func (m *replacement) indexAborted(same bool) error {
+func (m *replacement) indexAborted(same bool, loss Loss) error {
 	if aborted, err := m.old.AbortedFrom(0); same && err == nil {
-		m.out[0].Aborted = aborted
+		m.out[0].Aborted = slices.DeleteFunc(slices.Clone(aborted), loss.lacksMarker)
 		return nil
 	}
 	ps, err := m.rw.OpenBefore(m.old)

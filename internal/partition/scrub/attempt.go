@@ -59,14 +59,18 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		return nil
 	}
 	var plans []repair.Plan
-	var err error
 	for _, d := range damage {
-		p := a.plan(d)
-		if a.settle(d, p) {
+		plans = append(plans, a.plan(d))
+	}
+	loss, err := a.findLoss(damage, plans)
+	gapWillDo := err == nil && !loss.NeedsPatch()
+	for i, d := range damage {
+		p := &plans[i]
+		if gapWillDo && a.settle(d, *p) {
 			return nil
 		}
 		a.transactional = a.transactional || p.Transactional
-		a.stepDown(d, p)
+		a.stepDown(d, *p)
 		if p.Verdict == repair.Pass && a.passed != p.Lost[0] {
 			a.passed = p.Lost[0]
 			a.noteGivenUp(p.Lost...)
@@ -74,13 +78,12 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		if p.Verdict == repair.Copy && a.copyFailed != nil {
 			p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
 		}
-		if p.Verdict != repair.Patch && p.Verdict != repair.GiveUp {
+		if waits(*p) {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
 		}
-		plans = append(plans, p)
 	}
 	if err == nil {
-		if err = a.patch(damage, plans); err == nil {
+		if err = a.patch(damage, plans, loss); err == nil {
 			return nil
 		}
 	}
@@ -92,20 +95,44 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	return findingsOf(damage, plans, err)
 }
 
+func waits(p repair.Plan) bool { return p.Verdict != repair.Patch && p.Verdict != repair.GiveUp }
+
+// findLoss returns what the patch of a segment would give up. It changes the plan of a missing
+// segment to Lost if that needs an operator.
+func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restore.Loss, error) {
+	lost := lostIn(plans)
+	if lost == nil || slices.ContainsFunc(plans, waits) {
+		return restore.Loss{}, nil
+	}
+	began := a.o.Now()
+	defer a.pauseAfter(began)
+	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, began, a.unpaced)
+	if wholeFile := damage[0].Kind.Gone() && damage[0].From == 0; wholeFile && err == nil {
+		plans[0], loss.Markers = plans[0].WithoutIndex(loss.Markers)
+	}
+	return loss, err
+}
+
 // chooseSource reports whether the log is to be copied again. If another range forbids that, the
 // findings that announce the copy get the reason instead.
 func (a *attempt) chooseSource(findings []repair.Finding) bool {
 	defer a.pauseAfter(a.o.Now())
 	var err error
 	if a.sources, err = a.others.CommonSources(a.remaining); err != nil {
-		for i, f := range findings {
-			findings[i].Why = strings.Replace(f.Why, repair.CopyAgain, err.Error(), 1)
-		}
+		replaceCopyAdvice(findings, err.Error())
+	} else if state := a.copier.stateOf(a.job); state != "" {
+		replaceCopyAdvice(findings, state)
 	}
 	if len(findings) > 0 && a.others.NeedsPrimary(a.remaining) {
 		findings[0].OnlyPrimary = true
 	}
 	return len(a.sources) > 0
+}
+
+func replaceCopyAdvice(findings []repair.Finding, text string) {
+	for i, f := range findings {
+		findings[i].Why = strings.Replace(f.Why, repair.CopyAgain, text, 1)
+	}
 }
 
 func (a *attempt) plan(d segment.Damage) repair.Plan {
@@ -153,6 +180,7 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 		d, why := damage[i], cmp.Or(p.Why, err).Error()
 		skipFailed := p.Verdict == repair.GiveUp && !d.Kind.Gone()
 		onlyListShowsIt := d.Kind == segment.Missing || d.Kind == segment.Differs
+		awaitsBroker := strings.Contains(why, repair.ErrNotRunning.Error())
 		switch {
 		case p.Verdict == repair.Lost, skipFailed:
 			for _, s := range p.Lost {
@@ -162,7 +190,7 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			f := findingOf(d, "followers skip the lost offsets "+text(p.Lost...)+", and "+repair.CopyAgain)
 			f.Passable = p.Lost[0]
 			all = append(all, f)
-		case p.Verdict == repair.Wait && onlyListShowsIt:
+		case p.Verdict == repair.Wait && onlyListShowsIt && !awaitsBroker:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:
 			all = append(all, findingOf(d, why))
@@ -216,22 +244,24 @@ func (a *attempt) noteGivenUp(lost ...repair.Span) {
 	a.o.Log.Warn("no replica has these missing records; readers skip them", "partition", a.log.Partition(), "offsets", text(lost...))
 }
 
-func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan) error {
-	var fills []restore.Fill
+func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss restore.Loss) error {
 	var holders []kafka.BrokerID
 	var size int64
 	for _, p := range plans {
-		fills, holders, size = append(fills, fillOf(p.Fill)), append(holders, p.Holders...), size+p.Size
+		holders, size = append(holders, p.Holders...), size+p.Size
 	}
 	began := a.o.Now()
-	aside, err := restore.Patch(a.log, damage, fills, size, began, a.unpaced)
+	aside, err := restore.Patch(a.log, damage, fillsOf(plans), size, loss, began, a.unpaced)
 	if err != nil {
 		if !passing(err) {
 			a.pauseAfter(began)
 		}
 		return err
 	}
-	dropped := lostIn(plans)
+	for _, m := range loss.Markers {
+		a.o.Log.Warn("wrote the lost marker of a transaction again", "partition", a.log.Partition(), "offset", m.Offset, "producerId", m.Producer, "firstOffset", m.First, "aborted", m.Abort)
+	}
+	dropped := loss.Spans
 	for _, s := range dropped {
 		a.o.Stats.Skipped.Add(s.End - s.First)
 	}
@@ -246,8 +276,11 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan) error {
 	return nil
 }
 
-func fillOf(fill repair.Fill) restore.Fill {
-	return func(add func(record.Batch) error) error { return fill(func(b []byte) error { return add(b) }) }
+func fillsOf(plans []repair.Plan) (fills []restore.Fill) {
+	for _, p := range plans {
+		fills = append(fills, func(add func(record.Batch) error) error { return p.Fill(func(b []byte) error { return add(b) }) })
+	}
+	return fills
 }
 
 // pauseAfter delays the next attempt after work that may have read the whole log.

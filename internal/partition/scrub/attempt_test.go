@@ -126,8 +126,20 @@ func TestLongCopyEnds(t *testing.T) {
 	})
 }
 
-func TestDamageGrowsDuringCopy(t *testing.T) {
+// The advice to lower min.insync.replicas would harm while the copy is under way.
+func TestRunningCopyNeedsNoAdvice(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.beyondRepair()
+		n.options.BytesPerSecond = 1
+		n.steps(stuckAttempts + 1)
+		n.wantAdvice(beingCopied)
+		w.setISR(2, 1)
+		n.steps(2)
+		n.wantAdvice(repair.CopyAgain)
+	})
+}
 
+func TestDamageGrowsDuringCopy(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.beyondRepair()
 		n.steps(stuckAttempts)

@@ -96,8 +96,8 @@ func (c *copier) openRefused() {
 	for _, d := range c.o.Replicas.Dirs() {
 		for _, p := range d.RepairQueue().Refused() {
 			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
-			beingCopied := c.current != nil && c.current.Partition == p
-			if !ok || d.Err() != nil || beingCopied || !c.take(p) {
+			hasCopy := c.current != nil && c.current.Partition == p
+			if !ok || d.Err() != nil || hasCopy || !c.take(p) {
 				continue
 			}
 			id, _ := d.OfflineTopicID(p)
@@ -120,11 +120,33 @@ func (c *copier) copyStuck(jobs []*job) {
 		if c.current == nil && canSpare(standing, j.cannotAppend()) && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
 		}
+		if c.isCopying(j) { // the next attempt only comes if the copy is held up
+			j.replica.UpdateFindings(func(findings []repair.Finding) { replaceCopyAdvice(findings, beingCopied) })
+		}
 		writesWait := j.cannotAppend() && !standing.OthersMeetMinISR
 		if k := c.current; k != nil && writesWait { // also if it is another partition's copy
 			k.hurry, k.next = k.began, time.Time{}
 		}
 	}
+}
+
+func (c *copier) isCopying(j *job) bool {
+	k := c.current
+	return k != nil && k.job == j && k.stalled.IsZero()
+}
+
+const beingCopied = "the partition is being copied again, at up to highwater.scrub.bytes.per.second"
+
+// stateOf returns what a copy waits for, or "" if that may need an operator.
+func (c *copier) stateOf(j *job) string {
+	k := c.current
+	switch {
+	case c.isCopying(j):
+		return beingCopied
+	case k == nil, k.job == j, !canSpare(c.o.Replicas.Membership(j.log.Partition()), j.cannotAppend()):
+		return ""
+	}
+	return fmt.Sprintf("the broker copies one partition at a time, and %v is being copied now", k.Partition)
 }
 
 // canSpare reports whether the partition can do without the replica while its copy takes over.

@@ -178,8 +178,11 @@ func (w *world) script(words string, lacks ...string) {
 
 func (w *world) batchOf(word string, without []string) record.Batch {
 	o := record.DefaultBatchOptions(0)
-	if word == "txn" {
+	if word == "txn" || word == "next" { // the second begins a producer epoch
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 2, 0, 0, true
+	}
+	if word == "next" || word == "commit-next" || word == "abort-next" {
+		o.ProducerEpoch = 1
 	}
 	builder := record.NewBuilder(o)
 	for i, key := range strings.Split(word, "+") {
@@ -193,8 +196,9 @@ func (w *world) batchOf(word string, without []string) record.Batch {
 	}
 	var b record.Batch
 	b, err := builder.AppendTo(nil)
-	if w.must(err); word == "abort" {
-		b = record.MarkerBatch(0, 0, w.now.UnixMilli(), 2, 0, record.Marker{Type: record.Abort})
+	w.must(err)
+	if kind, isMarker := map[string]record.ControlType{"abort": record.Abort, "commit": record.Commit}[strings.TrimSuffix(word, "-next")]; isMarker {
+		b = record.MarkerBatch(0, 0, w.now.UnixMilli(), 2, max(o.ProducerEpoch, 0), record.Marker{Type: kind})
 	}
 	b.SetBaseOffset(w.end())
 	b.SetPartitionLeaderEpoch(0)

@@ -449,7 +449,7 @@ func TestMutants(t *testing.T) {
 	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `case same.holds():`, `case true:`)
 	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `q.gatheredSame() {`, `q.all.complete() {`)
 	add("ReadOnce", "both readings must be equal", sourceCase("a clean during a patch"), "repair/gather.go", `second != first {`, `false && second != first {`)
-	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = aborted`, `_ = aborted`)
+	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = slices.`, `_ = slices.`)
 	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(m.old.AllDamages())`, `KeepDamaged(nil)`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)

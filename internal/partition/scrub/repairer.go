@@ -109,9 +109,7 @@ func (r *Repairer) Step() {
 
 // isDue reports whether it is time for the next attempt.
 func (r *Repairer) isDue(j *job) bool {
-	k := r.copier.current
-	beingCopied := k != nil && k.job == j && k.stalled.IsZero()
-	if beingCopied && j.stuck >= stuckAttempts { // an attempt would only read the whole log again
+	if r.copier.isCopying(j) && j.stuck >= stuckAttempts { // an attempt would only read the whole log again
 		return false
 	}
 	return r.o.Now().Sub(j.tried).Abs() >= j.pause

@@ -80,6 +80,7 @@ func TestEveryBit(t *testing.T) {
 // asks, and then only the batch that no replica has should go.
 func TestLost(t *testing.T) {
 	w := newWorld(t, 2, false)
+	w.plain = true // a lost marker would be written again
 	w.run(func() {
 		w.write(40)
 		n, gone := w.nodes[0], w.history[6]
@@ -411,6 +412,7 @@ func TestGrowingLog(t *testing.T) {
 // All replicas of a compacted log lose the same batch, and an operator gives it up.
 func TestSkipCompacted(t *testing.T) {
 	w := newWorld(t, 2, true)
+	w.plain = true
 	w.run(func() {
 		w.write(40)
 		gone := w.history[6]

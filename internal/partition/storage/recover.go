@@ -310,8 +310,15 @@ func isIndexSuffix(suffix string) bool {
 	return suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix
 }
 
+// removeOrphans keeps the transaction index of a missing segment, because only that may still know
+// which of its markers were aborts.
 func (l *opening) removeOrphans() error {
 	for _, name := range l.orphans {
+		base, suffix, _ := logfile.ParseSegmentName(name)
+		if i, exists := findBase(l.segments, base); exists && suffix == logfile.TxnIndexSuffix && l.segments[i].Absent() {
+			l.segments[i].Found(suffix)
+			continue
+		}
 		l.found.note("removed index without a segment", "file", l.path+"/"+name)
 		if err := l.fs.Remove(l.path + "/" + name); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove orphaned index: %w", err)

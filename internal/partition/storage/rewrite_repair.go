@@ -30,14 +30,27 @@ func (h Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 }
 
 // Recheck closes the segment that begins at base, and scans it as its readers see it.
-func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) (err error) {
-	if base == h.log.view.Load().active().Base {
-		_, err = h.log.Seal(now)
-	}
+func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) error {
+	err := h.SealIfActive(base, now)
 	if h.Suspect(base); err == nil {
 		_, err = h.CheckSuspects(pace)
 	}
 	return err
+}
+
+// SealIfActive closes the segment that begins at base.
+func (h Health) SealIfActive(base kafka.Offset, now time.Time) (err error) {
+	if base == h.log.view.Load().active().Base {
+		_, err = h.log.Seal(now)
+	}
+	return err
+}
+
+// SnapshotAt reads the producer snapshot at an offset.
+func (r *Rewrite) SnapshotAt(offset kafka.Offset) ([]logfile.SnapshotEntry, error) {
+	r.log.flushing.Lock()
+	defer r.log.flushing.Unlock()
+	return r.log.snapshots.read(offset)
 }
 
 // OpenBefore returns the transactions that are open before a segment.

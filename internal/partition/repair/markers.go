@@ -1,0 +1,184 @@
+package repair
+
+// Lost offsets may have had the marker of a transaction whose records are still in the log. A plain
+// gap would leave that transaction open. It would then end with its producer's next one, or never.
+// And an entry in the transaction index would hide all later records of that producer.
+//
+// So a patch that gives offsets up writes the lost markers again, at lost offsets:
+//
+//	evidence                                                                 marker
+//	1  The transaction index has its abort marker at a lost offset.          Abort
+//	2  It has ended without a marker, and the index doesn't list it.         Commit
+//	3  The same, but the index may be lost too. Its outcome is unknown.      Commit, for an operator
+//	4  Anything else. It may go on after the lost offsets.                   none
+//
+// A transaction has ended if its producer has a higher epoch afterwards, or has begun another one,
+// or if the producer snapshot at the segment's end doesn't have it open. In row 3, a commit keeps
+// the records visible, as they are in Kafka.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Txn is a transaction that has records in a log.
+type Txn struct {
+	Producer    kafka.ProducerID
+	Epoch       kafka.ProducerEpoch
+	First, Last kafka.Offset // of its records
+	Timestamp   int64        // of its last batch
+}
+
+// AbortedTxn is an entry of a transaction index.
+type AbortedTxn struct {
+	Producer      kafka.ProducerID
+	First, Marker kafka.Offset
+}
+
+// Marker stands in for the lost marker of a transaction.
+type Marker struct {
+	Txn
+	Offset kafka.Offset
+	Abort  bool
+}
+
+// TxnEvidence is what a log knows about the transactions in a segment that has lost offsets.
+type TxnEvidence struct {
+	Lost     []Span // ascending
+	LogStart kafka.Offset
+	Before   []Txn        // those that are open before the segment
+	Aborted  []AbortedTxn // from the indexes of the segment and the later ones
+	// After has the first offset of each transaction that is open after the segment. It is nil
+	// without a snapshot there.
+	After map[kafka.ProducerID]kafka.Offset
+}
+
+// MarkerSearch goes through the batches that a segment will have, and finds its lost markers.
+type MarkerSearch struct {
+	TxnEvidence
+	open    map[kafka.ProducerID]Txn
+	aborted map[kafka.ProducerID][]AbortedTxn
+	aborts  []Marker
+	commits []Marker // the Offset of each is the one before which it must be
+}
+
+// NewMarkerSearch returns a search at the segment's start.
+func NewMarkerSearch(e TxnEvidence) *MarkerSearch {
+	s := &MarkerSearch{TxnEvidence: e, open: map[kafka.ProducerID]Txn{}, aborted: map[kafka.ProducerID][]AbortedTxn{}}
+	for _, t := range e.Before {
+		s.open[t.Producer] = t
+	}
+	for _, a := range e.Aborted {
+		s.aborted[a.Producer] = append(s.aborted[a.Producer], a)
+	}
+	return s
+}
+
+// Add takes the next transactional batch, as if it were a transaction of its own.
+func (s *MarkerSearch) Add(b Txn, isMarker bool) {
+	if t, open := s.open[b.Producer]; open {
+		// A marker may raise the epoch of its own transaction.
+		newEpoch := !isMarker && b.Epoch > t.Epoch
+		if !s.endBefore(t, b.First, newEpoch) {
+			b.First = t.First
+		}
+	}
+	if isMarker {
+		delete(s.open, b.Producer)
+	} else {
+		s.open[b.Producer] = b
+	}
+}
+
+// Finish returns the markers in ascending order. The segment's offsets end before end.
+func (s *MarkerSearch) Finish(end kafka.Offset) []Marker {
+	for _, t := range s.open { // in any order
+		first, stillOpen := s.After[t.Producer]
+		s.endBefore(t, end, s.After != nil && !(stillOpen && first <= t.Last))
+	}
+	// The commit with the fewest choices goes first.
+	slices.SortFunc(s.commits, func(a, b Marker) int { return cmp.Compare(b.Last, a.Last) })
+	markers := s.aborts
+	for _, m := range s.commits {
+		if m.Offset = s.lastFree(m.Last+1, m.Offset, markers); m.Offset != kafka.NoOffset {
+			markers = append(markers, m)
+		}
+	}
+	markers = slices.DeleteFunc(markers, func(m Marker) bool { return m.Last < s.LogStart })
+	slices.SortFunc(markers, func(a, b Marker) int { return cmp.Compare(a.Offset, b.Offset) })
+	return markers
+}
+
+// endBefore reports whether t has ended before an offset, and notes its marker if so. proven is set
+// if the caller knows that.
+func (s *MarkerSearch) endBefore(t Txn, offset kafka.Offset, proven bool) bool {
+	own, next := s.entriesAround(t)
+	switch {
+	case own != nil && own.Marker < offset && s.isLost(own.Marker): // row 1
+		s.aborts = append(s.aborts, Marker{t, own.Marker, true})
+		return true
+	case own != nil:
+		return own.Marker < offset
+	case next <= offset: // rows 2 and 3
+		s.commits = append(s.commits, Marker{t, next, false})
+		return true
+	case proven:
+		s.commits = append(s.commits, Marker{t, offset, false})
+	}
+	return proven
+}
+
+// entriesAround returns the index's entry for t, or nil. Without one, it also returns the first
+// offset of the next transaction that its producer is known to have begun, or NoEnd.
+func (s *MarkerSearch) entriesAround(t Txn) (own *AbortedTxn, next kafka.Offset) {
+	next = NoEnd
+	if first, open := s.After[t.Producer]; open && first > t.Last {
+		next = first
+	}
+	entries := s.aborted[t.Producer]
+	i, _ := slices.BinarySearchFunc(entries, t.Last, func(a AbortedTxn, o kafka.Offset) int { return cmp.Compare(a.Marker, o) })
+	switch {
+	case i == len(entries):
+		return nil, next
+	case entries[i].First <= t.Last:
+		return &entries[i], NoEnd
+	}
+	return nil, min(next, entries[i].First)
+}
+
+func (s *MarkerSearch) isLost(offset kafka.Offset) bool {
+	return slices.ContainsFunc(s.Lost, func(l Span) bool { return l.First <= offset && offset < l.End })
+}
+
+// lastFree returns the highest lost offset in [first, end) that no marker has, or NoOffset.
+func (s *MarkerSearch) lastFree(first, end kafka.Offset, markers []Marker) kafka.Offset {
+	for _, l := range slices.Backward(s.Lost) {
+		for o := min(end, l.End) - 1; o >= max(first, l.First); o-- {
+			if !slices.ContainsFunc(markers, func(m Marker) bool { return m.Offset == o }) {
+				return o
+			}
+		}
+	}
+	return kafka.NoOffset
+}
+
+// WithoutIndex applies row 3 to a plan that gives up a whole segment's file, and to its markers.
+// Each commit among them is a guess, which only an operator may make.
+func (p Plan) WithoutIndex(markers []Marker) (Plan, []Marker) {
+	isGuess := func(m Marker) bool { return !m.Abort }
+	named := loss{spans: p.Lost}.within(p.d.Skip)
+	switch {
+	case named || !slices.ContainsFunc(markers, isGuess):
+		return p, markers
+	case p.Holders != nil: // it does without the marker, which its cleaner may have removed
+		return p, slices.DeleteFunc(markers, isGuess)
+	}
+	p.Verdict, p.Why = Lost, fmt.Errorf("%w; %s", p.Why, UnknownOutcome)
+	return p, nil
+}
+
+// UnknownOutcome is the reason why missing offsets wait for an operator in row 3.
+const UnknownOutcome = "a transaction has ended within these offsets, and a skip commits it even if it was aborted"

@@ -1,0 +1,129 @@
+package restore
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Loss is what a patch gives up.
+type Loss struct {
+	Spans   []repair.Span   // ascending
+	Markers []repair.Marker // the patch writes these again
+	// Indexed is set if the segment's transaction index has a marker at a lost offset.
+	Indexed bool
+}
+
+// NeedsPatch reports whether a plain gap would give a transaction a wrong outcome.
+func (l Loss) NeedsPatch() bool { return l.Indexed || len(l.Markers) > 0 }
+
+// FindLoss looks for the markers among the lost offsets of a segment. See Patch for its arguments.
+func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.Span, now time.Time, pace func(int) error) (Loss, error) {
+	loss := Loss{Spans: lost}
+	if err := l.Health().SealIfActive(ds[0].Segment, now); err != nil {
+		return loss, err
+	}
+	rw, err := l.BeginRewrite()
+	if err != nil {
+		return loss, err
+	}
+	defer rw.Close()
+	found := rw.Segments(ds[0].Segment, math.MaxInt64)
+	if len(found) < 2 || !slices.Equal(found[0].AllDamages(), ds) {
+		return loss, storage.ErrChanged
+	}
+	s, end := found[0], found[1].Base
+	e := repair.TxnEvidence{Lost: lost, LogStart: l.LogStartOffset()}
+	if err := readEvidence(&e, rw, found); err != nil {
+		return loss, err
+	}
+	search := repair.NewMarkerSearch(e)
+	err = splice(s, ds, fills, func(b record.Batch) error {
+		if emptied := b.Count() == 0 && !b.Control(); b.Transactional() && !emptied {
+			search.Add(repair.Txn{Producer: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseOffset(), Last: b.LastOffset(), Timestamp: b.MaxTimestamp()}, b.Control())
+		}
+		return nil
+	}, pace)
+	loss.Markers = search.Finish(end)
+	loss.Indexed = slices.ContainsFunc(e.Aborted, func(a repair.AbortedTxn) bool { return loss.contains(a.Marker) })
+	return loss, err
+}
+
+// readEvidence reads what the other files say about the transactions in segments[0]. It leaves out
+// those that are missing or damaged.
+func readEvidence(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
+	end := segments[1].Base
+	before, err := rw.OpenBefore(segments[0])
+	if logfile.UnlessCorrupt(err) != nil {
+		return err
+	}
+	if err == nil {
+		for _, p := range before.Entries() {
+			if p.TxnFirstOffset >= 0 {
+				e.Before = append(e.Before, repair.Txn{Producer: p.ProducerID, Epoch: p.ProducerEpoch, First: p.TxnFirstOffset, Last: max(p.LastOffset, p.TxnFirstOffset), Timestamp: p.Timestamp})
+			}
+		}
+	}
+	after, err := rw.SnapshotAt(end)
+	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
+		return err
+	}
+	if err == nil {
+		e.After = map[kafka.ProducerID]kafka.Offset{}
+		for _, p := range after {
+			if p.TxnFirstOffset >= 0 {
+				e.After[p.ProducerID] = p.TxnFirstOffset
+			}
+		}
+	}
+	for _, s := range segments {
+		entries, err := s.AbortedFrom(0)
+		if logfile.UnlessCorrupt(err) != nil {
+			return err
+		}
+		for _, a := range entries {
+			if a.FirstOffset < end {
+				e.Aborted = append(e.Aborted, repair.AbortedTxn{Producer: a.ProducerID, First: a.FirstOffset, Marker: a.LastOffset})
+			}
+			if a.LastStableOffset >= end { // no transaction from before end is still open
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func (l Loss) contains(offset kafka.Offset) bool {
+	return slices.ContainsFunc(l.Spans, func(s repair.Span) bool { return s.First <= offset && offset < s.End })
+}
+
+// lacksMarker reports whether the marker of an index's entry is lost, and isn't written again.
+func (l Loss) lacksMarker(a logfile.AbortedEntry) bool {
+	restored := func(m repair.Marker) bool { return m.Abort && m.Offset == a.LastOffset }
+	return l.contains(a.LastOffset) && !slices.ContainsFunc(l.Markers, restored)
+}
+
+// addMarkers adds those of the markers that lie below an offset, and returns the others.
+func (m *replacement) addMarkers(markers []repair.Marker, below kafka.Offset) ([]repair.Marker, error) {
+	for ; len(markers) > 0 && markers[0].Offset < below; markers = markers[1:] {
+		k, content := markers[0], record.Marker{Type: record.Commit}
+		if k.Abort {
+			content.Type = record.Abort
+		}
+		epoch, known := m.l.EpochAt(k.Offset)
+		if !known {
+			epoch = kafka.NoLeaderEpoch
+		}
+		if err := m.add(record.MarkerBatch(k.Offset, epoch, k.Timestamp, k.Producer, k.Epoch, content)); err != nil {
+			return nil, err
+		}
+	}
+	return markers, nil
+}

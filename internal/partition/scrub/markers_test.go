@@ -1,0 +1,130 @@
+package scrub
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// wantCommitted reads the log as a consumer with read_committed does. Its markers must also end
+// every transaction, because a new follower has nothing else.
+func (n *node) wantCommitted(want string) {
+	if findings := n.replica().Findings(); len(findings) > 0 {
+		n.failf("node %d has the findings %+v", n.id, findings)
+	}
+	var keys []string
+	open := false
+	for next := kafka.Offset(0); next < n.end(); {
+		s, err := n.log().Read(next, 1<<20, true, n.end())
+		n.must(err)
+		aborted, err := n.log().AbortedTxns(nil, &s)
+		n.must(err)
+		rest := make([]byte, s.Len())
+		_, err = s.ReadAt(rest, 0)
+		n.must(err)
+		s.Release()
+		for len(rest) > 0 {
+			var b record.Batch
+			b, rest, err = record.Next(rest)
+			n.must(err)
+			next = b.NextOffset()
+			hidden := b.Transactional() && len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset()
+			if b.Transactional() {
+				open = !b.Control()
+			}
+			if b.Control() {
+				facts, err := producer.FactsOf(b, 0)
+				n.must(err)
+				if facts.Marker == record.Abort && hidden {
+					aborted = aborted[1:]
+				}
+			} else if !hidden {
+				for r := range b.All() {
+					keys = append(keys, string(r.Key))
+				}
+			}
+		}
+	}
+	if got := strings.Join(keys, " "); got != want || open {
+		n.failf("node %d serves %q, want %q; a transaction stays open: %t", n.id, got, want, open)
+	}
+}
+
+// skipOnAll does what highwater skip-lost does.
+func (w *world) skipOnAll(first, end kafka.Offset) {
+	for _, n := range w.nodes {
+		w.must(n.replica().AllowSkip(repair.Span{First: first, End: end}))
+	}
+	w.settle()
+}
+
+func TestCorruptMarkerIsWrittenAgain(t *testing.T) {
+	f := func(words string, corrupt kafka.Offset, want string) {
+		t.Run(words, func(t *testing.T) {
+			inWorld(t, false, func(w *world, _ *node) {
+				w.script(words, "", "", "")
+				for _, n := range w.nodes {
+					n.flip(n.batches()[corrupt], record.HeaderSize+2, 0)
+				}
+				w.settle()
+				w.settle()
+				w.skipOnAll(corrupt, corrupt+1)
+				for _, n := range w.nodes {
+					n.wantCommitted(want)
+					n.restart()
+					n.wantCommitted(want)
+				}
+			})
+		})
+	}
+	f("a txn abort next commit-next | b", 2, "a next b")
+	f("a txn | b abort c | d", 3, "a b c d")
+	f("a txn commit next abort-next | b", 2, "a txn b")
+	f("a txn | b commit c | d", 3, "a txn b c d")
+	f("a txn commit b", 2, "a txn b")
+	f("a txn lost | abort b", 2, "a b")
+	f("a txn lost commit | b", 2, "a txn b")
+}
+
+func TestMissingMarker(t *testing.T) {
+	f := func(name, words, thirdLacks string, keepsIndex, waits bool, want string) {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(w *world, _ *node) {
+				w.script(words, "", "", thirdLacks)
+				damaged := w.nodes
+				if thirdLacks != "" {
+					damaged = w.nodes[:2]
+				}
+				for _, n := range damaged {
+					if segment := n.segments()[1]; keepsIndex {
+						n.whileStopped(func() { n.must(n.disk.Remove(segment)) })
+					} else {
+						n.purge(false, 1)
+					}
+				}
+				w.settle()
+				w.settle()
+				for _, n := range damaged {
+					if !waits {
+						n.wantCommitted(want)
+						continue
+					}
+					n.wantAdvice(repair.UnknownOutcome)
+					lost := n.replica().Findings()[0]
+					w.must(n.replica().AllowSkip(repair.Span{First: lost.First, End: lost.Last + 1}))
+					w.settle()
+					n.wantCommitted(want)
+					waits = false // the others take its marker
+				}
+			})
+		})
+	}
+	f("the index has the abort", "a txn | b abort c | d", "", true, false, "a d")
+	f("the transaction goes on", "a txn | b | abort c", "", false, false, "a c")
+	f("its records are lost too", "a | txn abort | next commit-next", "", true, false, "a next")
+	f("the outcome is unknown", "a txn | b commit c | next abort-next", "", false, true, "a txn")
+}
