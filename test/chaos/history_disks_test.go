@@ -90,7 +90,9 @@ func (s *scene) ownDisk(n peer.Node) {
 
 // segments returns the paths of a node's segment files.
 func (s *scene) segments(n peer.Node) []string {
-	files, err := filepath.Glob(filepath.Join(n.Data(), "*", "*.log"))
+	dir, err := filepath.EvalSymlinks(n.Data())
+	s.must(err)
+	files, err := filepath.Glob(filepath.Join(dir, "*", "*.log"))
 	s.must(err)
 	return files
 }

@@ -49,7 +49,7 @@ func skipLostCommand(m *maintenance) error {
 	if err := m.connect(); err != nil {
 		return err
 	}
-	view, lost, err := m.damageAt(skip, lostWithin)
+	_, lost, err := m.damageAt(skip, lostWithin)
 	if err != nil {
 		return err
 	}
@@ -80,14 +80,35 @@ func skipLostCommand(m *maintenance) error {
 	if err := m.confirm(); err != nil {
 		return err
 	}
-	for _, id := range brokers {
+	// A broker that knows of a lost abort marker goes first, so that the others copy that marker.
+	if err := m.skipWhere(skip, knowsAbort, knowsAbort); err != nil {
+		return err
+	}
+	if err := m.skipWhere(skip, lostWithin, blocksReaders); err != nil {
+		return err
+	}
+	m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
+	return nil
+}
+
+// findingFilter selects findings of a partition. leads is set for those of its leader.
+type findingFilter func(s repair.Skip, f repair.Finding, leads bool) bool
+
+// skipWhere orders a skip on the brokers with a chosen finding, and waits until no awaited one is
+// left.
+func (m *maintenance) skipWhere(skip repair.Skip, chosen, awaited findingFilter) error {
+	view, lost, err := m.damageAt(skip, chosen)
+	if err != nil {
+		return err
+	}
+	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		if err := m.allowSkip(view.Reports[id], skip); err != nil {
 			return fmt.Errorf("broker %d: %w", id, err)
 		}
 	}
 	explained := false
-	err = m.poll(func(waited time.Duration) (bool, error) {
-		_, left, err := m.damageAt(skip, blocksReaders)
+	return m.poll(func(waited time.Duration) (bool, error) {
+		_, left, err := m.damageAt(skip, awaited)
 		if !explained && waited > skipExplain {
 			explained = true
 			for _, id := range slices.Sorted(maps.Keys(left)) {
@@ -99,10 +120,6 @@ func skipLostCommand(m *maintenance) error {
 		}
 		return len(left) == 0, err
 	})
-	if err == nil {
-		m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
-	}
-	return err
 }
 
 func (m *maintenance) parseSkip(topic, partition, offsets *tool.Option) (s repair.Skip, err error) {
@@ -142,6 +159,10 @@ func lostWithin(s repair.Skip, f repair.Finding, _ bool) bool {
 	return f.Lost && s.First <= f.First && f.Last <= s.Last
 }
 
+func knowsAbort(s repair.Skip, f repair.Finding, leads bool) bool {
+	return f.HasAbort && lostWithin(s, f, leads)
+}
+
 // blocksReaders also covers a leader with a larger range. It hands over once a follower has passed
 // that range, but stays damaged until its copy is done.
 func blocksReaders(s repair.Skip, f repair.Finding, leads bool) bool {
@@ -152,7 +173,7 @@ func blocksReaders(s repair.Skip, f repair.Finding, leads bool) bool {
 }
 
 // damageAt returns some of the damaged ranges in the partition of a skip, by broker.
-func (m *maintenance) damageAt(s repair.Skip, wanted func(s repair.Skip, f repair.Finding, leads bool) bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
+func (m *maintenance) damageAt(s repair.Skip, wanted findingFilter) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
 	view, err := m.view(false)
 	if err != nil {
 		return nil, nil, err
@@ -180,8 +201,8 @@ func (m *maintenance) allowSkip(broker *clusterview.Report, s repair.Skip) error
 		return errors.New("it doesn't know this command")
 	}
 	switch code := topics[0].Partitions[0].ErrorCode; code {
-	case kerr.OffsetOutOfRange.Code:
-		return errors.New("the offsets are no longer lost there; run highwater doctor")
+	case kerr.OffsetOutOfRange.Code: // they are no longer lost there, as after another broker's marker
+		return nil
 	case kerr.ClusterAuthorizationFailed.Code:
 		return errors.New("the user needs the operation Alter on the cluster")
 	default:

@@ -6,15 +6,15 @@ package repair
 //
 // So a patch that gives offsets up writes the lost markers again, at lost offsets:
 //
-//	evidence                                                                 marker
-//	1  The transaction index has its abort marker at a lost offset.          Abort
-//	2  It has ended without a marker, and the index doesn't list it.         Commit
-//	3  The same, but the index may be lost too. Its outcome is unknown.      Commit, for an operator
-//	4  Anything else. It may go on after the lost offsets.                   none
+//	evidence                                                             marker
+//	1  The transaction index has its abort marker at a lost offset.      Abort
+//	2  It has ended without a marker, and the index doesn't list it.     Commit, for an operator
+//	3  Anything else. It may go on after the lost offsets.               none
 //
 // A transaction has ended if its producer has a higher epoch afterwards, or has begun another one,
-// or if the producer snapshot at the segment's end doesn't have it open. In row 3, a commit keeps
-// the records visible, as they are in Kafka.
+// or if the producer snapshot at the segment's end lists its producer without it. Row 2 is a guess,
+// because a lost index looks like one without aborts. A commit keeps the records visible, as they
+// are in Kafka.
 
 import (
 	"cmp"
@@ -51,8 +51,8 @@ type TxnEvidence struct {
 	LogStart kafka.Offset
 	Before   []Txn        // those that are open before the segment
 	Aborted  []AbortedTxn // from the indexes of the segment and the later ones
-	// After has the first offset of each transaction that is open after the segment. It is nil
-	// without a snapshot there.
+	// After has the producers in the snapshot after the segment, with the first offset of their
+	// open transaction, or -1. Nothing is known of the others: Kafka can write an empty snapshot.
 	After map[kafka.ProducerID]kafka.Offset
 }
 
@@ -96,8 +96,8 @@ func (s *MarkerSearch) Add(b Txn, isMarker bool) {
 // Finish returns the markers in ascending order. The segment's offsets end before end.
 func (s *MarkerSearch) Finish(end kafka.Offset) []Marker {
 	for _, t := range s.open { // in any order
-		first, stillOpen := s.After[t.Producer]
-		s.endBefore(t, end, s.After != nil && !(stillOpen && first <= t.Last))
+		first, listed := s.After[t.Producer]
+		s.endBefore(t, end, listed && first < 0)
 	}
 	// The commit with the fewest choices goes first.
 	slices.SortFunc(s.commits, func(a, b Marker) int { return cmp.Compare(b.Last, a.Last) })
@@ -122,7 +122,7 @@ func (s *MarkerSearch) endBefore(t Txn, offset kafka.Offset, proven bool) bool {
 		return true
 	case own != nil:
 		return own.Marker < offset
-	case next <= offset: // rows 2 and 3
+	case next <= offset: // row 2
 		s.commits = append(s.commits, Marker{t, next, false})
 		return true
 	case proven:
@@ -135,7 +135,7 @@ func (s *MarkerSearch) endBefore(t Txn, offset kafka.Offset, proven bool) bool {
 // offset of the next transaction that its producer is known to have begun, or NoEnd.
 func (s *MarkerSearch) entriesAround(t Txn) (own *AbortedTxn, next kafka.Offset) {
 	next = NoEnd
-	if first, open := s.After[t.Producer]; open && first > t.Last {
+	if first := s.After[t.Producer]; first > t.Last {
 		next = first
 	}
 	entries := s.aborted[t.Producer]
@@ -165,13 +165,12 @@ func (s *MarkerSearch) lastFree(first, end kafka.Offset, markers []Marker) kafka
 	return kafka.NoOffset
 }
 
-// WithoutIndex applies row 3 to a plan that gives up a whole segment's file, and to its markers.
-// Each commit among them is a guess, which only an operator may make.
-func (p Plan) WithoutIndex(markers []Marker) (Plan, []Marker) {
+// WithMarkers applies row 2 to the plan for a range, and to the markers of its segment. Each commit
+// among them is a guess, which only an operator may make.
+func (p Plan) WithMarkers(markers []Marker) (Plan, []Marker) {
 	isGuess := func(m Marker) bool { return !m.Abort }
-	named := loss{spans: p.Lost}.within(p.d.Skip)
 	switch {
-	case named || !slices.ContainsFunc(markers, isGuess):
+	case p.Verdict != GiveUp, loss{spans: p.Lost}.within(p.d.Skip), !slices.ContainsFunc(markers, isGuess):
 		return p, markers
 	case p.Holders != nil: // it does without the marker, which its cleaner may have removed
 		return p, slices.DeleteFunc(markers, isGuess)
@@ -180,5 +179,5 @@ func (p Plan) WithoutIndex(markers []Marker) (Plan, []Marker) {
 	return p, nil
 }
 
-// UnknownOutcome is the reason why missing offsets wait for an operator in row 3.
+// UnknownOutcome is the reason why missing offsets wait for an operator in row 2.
 const UnknownOutcome = "a transaction has ended within these offsets, and a skip commits it even if it was aborted"

@@ -25,14 +25,15 @@ func TestMarkerSearch(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
-	lost := []Span{{10, 12}}
+	lost, ended := []Span{{10, 12}}, snapshot{1: -1, 2: -1}
 	f("no evidence", TxnEvidence{Lost: lost}, nil, "")
+	f("an empty snapshot", TxnEvidence{Lost: lost, After: snapshot{}}, nil, "")
 	f("both go on", TxnEvidence{Lost: lost, After: snapshot{1: 1, 2: 2}}, nil, "")
-	f("both have ended", TxnEvidence{Lost: lost, After: snapshot{}}, nil, "1:commit@10 2:commit@11 ")
-	f("an abort keeps its offset", TxnEvidence{Lost: lost, After: snapshot{}, Aborted: []AbortedTxn{{1, 1, 11}}}, nil, "2:commit@10 1:abort@11 ")
-	f("a later abort outweighs the snapshot", TxnEvidence{Lost: lost, After: snapshot{2: 2}, Aborted: []AbortedTxn{{1, 1, 25}}}, nil, "")
+	f("both have ended", TxnEvidence{Lost: lost, After: ended}, nil, "1:commit@10 2:commit@11 ")
+	f("an abort keeps its offset", TxnEvidence{Lost: lost, After: ended, Aborted: []AbortedTxn{{1, 1, 11}}}, nil, "2:commit@10 1:abort@11 ")
+	f("a later abort outweighs the snapshot", TxnEvidence{Lost: lost, After: snapshot{1: -1, 2: 2}, Aborted: []AbortedTxn{{1, 1, 25}}}, nil, "")
 	f("another one was aborted", TxnEvidence{Lost: lost, Aborted: []AbortedTxn{{1, 11, 25}}}, nil, "1:commit@10 ")
 	f("a higher epoch", TxnEvidence{Lost: lost}, []Txn{{Producer: 1, Epoch: 1, First: 15, Last: 15}, {Producer: 2, First: 16, Last: 16}}, "1:commit@11 ")
-	f("after its last record", TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}, After: snapshot{}}, []Txn{{Producer: 1, First: 8, Last: 8}}, "2:commit@5 1:commit@10 ")
-	f("its records are deleted", TxnEvidence{Lost: lost, LogStart: 2, After: snapshot{}}, nil, "2:commit@11 ")
+	f("after its last record", TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}, After: ended}, []Txn{{Producer: 1, First: 8, Last: 8}}, "2:commit@5 1:commit@10 ")
+	f("its records are deleted", TxnEvidence{Lost: lost, LogStart: 2, After: ended}, nil, "2:commit@11 ")
 }

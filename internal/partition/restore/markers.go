@@ -75,13 +75,9 @@ func readEvidence(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segmen
 	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
 		return err
 	}
-	if err == nil {
-		e.After = map[kafka.ProducerID]kafka.Offset{}
-		for _, p := range after {
-			if p.TxnFirstOffset >= 0 {
-				e.After[p.ProducerID] = p.TxnFirstOffset
-			}
-		}
+	e.After = map[kafka.ProducerID]kafka.Offset{}
+	for _, p := range after {
+		e.After[p.ProducerID] = p.TxnFirstOffset
 	}
 	for _, s := range segments {
 		entries, err := s.AbortedFrom(0)

@@ -60,7 +60,7 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, loss L
 	if err != nil {
 		return nil, err
 	}
-	if !ds[0].Kind.Readable() && m.keepListedDigest() {
+	if !ds[0].Kind.Readable() && len(loss.Markers) == 0 && m.keepListedDigest() {
 		defer l.Health().Suspect(s.Base)
 	}
 	return m.commit(now)

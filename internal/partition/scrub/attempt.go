@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -89,10 +90,22 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	}
 	notSkipped := func(p repair.Plan) bool { return p.Lost != nil && p.Verdict != repair.Pass }
 	if a.skip != (repair.Span{}) && slices.ContainsFunc(plans, notSkipped) {
-		a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
+		a.skipFailed(lostIn(plans), err)
 	}
 	a.remaining = append(a.remaining, plans...)
-	return findingsOf(damage, plans, err)
+	findings := findingsOf(damage, plans, err)
+	for i, f := range findings {
+		findings[i].HasAbort = f.Lost && a.log.Health().ListsAbortIn(f.First, f.Last)
+	}
+	return findings
+}
+
+// skipFailed keeps an operator's order if another replica has just written a marker in the range.
+func (a *attempt) skipFailed(lost []repair.Span, err error) {
+	if errors.Is(err, repair.ErrDiffers) && a.replica.AllowSkip(a.skip) == nil {
+		return
+	}
+	a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lost...), "error", err)
 }
 
 func waits(p repair.Plan) bool { return p.Verdict != repair.Patch && p.Verdict != repair.GiveUp }
@@ -107,8 +120,8 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	began := a.o.Now()
 	defer a.pauseAfter(began)
 	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, began, a.unpaced)
-	if wholeFile := damage[0].Kind.Gone() && damage[0].From == 0; wholeFile && err == nil {
-		plans[0], loss.Markers = plans[0].WithoutIndex(loss.Markers)
+	if last := len(plans) - 1; err == nil { // only the last range can be missing, and need no operator
+		plans[last], loss.Markers = plans[last].WithMarkers(loss.Markers)
 	}
 	return loss, err
 }

@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -127,4 +128,70 @@ func TestMissingMarker(t *testing.T) {
 	f("the transaction goes on", "a txn | b | abort c", "", false, false, "a c")
 	f("its records are lost too", "a | txn abort | next commit-next", "", true, false, "a next")
 	f("the outcome is unknown", "a txn | b commit c | next abort-next", "", false, true, "a txn")
+}
+
+// Only the first replica has lost its index.
+func TestKnownAbortComesFirst(t *testing.T) {
+	f := func(name string, damage func(*node), needsSkip bool) {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(w *world, first *node) {
+				w.script("a txn b abort | c", "", "", "")
+				for _, n := range w.nodes {
+					n.whileStopped(func() {
+						if damage(n); n == first {
+							n.removeAll(".txnindex")
+						}
+					})
+				}
+				w.settle()
+				w.settle()
+				for _, n := range w.nodes {
+					if needsSkip && n.replica().Findings()[0].HasAbort == (n == first) {
+						w.failf("node %d reports %+v", n.id, n.replica().Findings())
+					}
+				}
+				if needsSkip {
+					w.must(w.nodes[1].replica().AllowSkip(repair.Span{First: 3, End: 4}))
+				}
+				w.settle()
+				w.settle()
+				for _, n := range w.nodes {
+					n.wantCommitted("a b c")
+				}
+			})
+		})
+	}
+	f("cut", func(n *node) { n.cutFile(n.batches()[3], 0) }, false)
+	f("corrupt", func(n *node) { n.flip(n.batches()[3], record.HeaderSize+2, 0) }, true)
+}
+
+// Another replica writes the marker between the plan and the patch.
+func TestSkipOutlastsNewMarker(t *testing.T) {
+	for fetches := 1; ; fetches++ {
+		raced := false
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a txn b abort | c", "", "", "")
+			for _, o := range w.nodes {
+				all := o.batches()
+				o.flip(all[2], record.HeaderSize+2, 0)
+				o.flip(all[3], record.HeaderSize+2, 0)
+			}
+			w.settle()
+			w.settle()
+			other, left := w.nodes[1], fetches
+			w.must(errors.Join(n.replica().AllowSkip(repair.Span{First: 2, End: 4}), other.replica().AllowSkip(repair.Span{First: 2, End: 4})))
+			w.asked = func(*node) error {
+				if left--; left == 0 {
+					w.asked, raced = nil, true
+					other.repairer.Step()
+				}
+				return nil
+			}
+			n.steps(3)
+			n.wantCommitted("a c")
+		})
+		if !raced {
+			return
+		}
+	}
 }

@@ -38,6 +38,13 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 	return err
 }
 
+// ListsAbortIn reports whether a segment's transaction index has a marker from first to last.
+func (h Health) ListsAbortIn(first, last kafka.Offset) bool {
+	v := h.log.view.Load()
+	entries, _ := v.segments[v.floor(first)].AbortedFrom(first) // a damaged index lists none
+	return len(entries) > 0 && entries[0].LastOffset <= last
+}
+
 // SealIfActive closes the segment that begins at base.
 func (h Health) SealIfActive(base kafka.Offset, now time.Time) (err error) {
 	if base == h.log.view.Load().active().Base {
