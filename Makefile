@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -102,7 +102,10 @@ history: ## groups and transactions under 684 faults, and Kafka as a control; ab
 	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
 
-faults: ## the same with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
+modelled: ## the history test with a cloud's volumes, 2 ms between nodes, CPU quotas, hints and a backup; half an hour
+	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -modelled -hints -backup -each-fault 5 || exit; done
+
+faults: ## the history test with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
 	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
 

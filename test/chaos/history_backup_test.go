@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -73,26 +74,56 @@ func (b *backupRun) finish() (ids []string) {
 	return ids
 }
 
-// check restores some points. Each must have the first committed records of every partition, and
-// the last must have all.
+// check restores some points, and compares them with the source.
 func (b *backupRun) check() {
 	s, points := b.s, b.finish()
 	source := s.committedRecords(s.topics)
 	for i := range restoredPoints + 1 {
-		point, isLast := points[(len(points)-1)*(i+1)/(restoredPoints+1)], i == restoredPoints
+		point := points[(len(points)-1)*(i+1)/(restoredPoints+1)]
 		target := b.restore(point)
-		restored, count := target.committedRecords(s.topics), 0
-		for p, all := range source {
-			got := restored[p]
-			count += len(got)
-			isPrefix := len(got) <= len(all) && slices.EqualFunc(got, all[:len(got)], sameRecord)
-			if !isPrefix || (isLast && len(got) < len(all)) {
-				s.t.Errorf("point %s has %d records of %v, the source has %d; they are its first ones: %t", point, len(got), p, len(all), isPrefix)
-			}
+		lacking, err := compareRestored(source, target.committedRecords(s.topics))
+		if isLast := i == restoredPoints; err != nil || (isLast && lacking > 0) {
+			s.t.Errorf("point %s lacks %d records: %v", point, lacking, err)
 		}
-		s.t.Logf("point %s has %d committed records", point, count)
+		s.t.Logf("point %s has all but the last %d committed records", point, lacking)
 		target.Stop()
 	}
+}
+
+// compareRestored returns the number of records that a point lacks. It must have each transaction
+// whole or not at all, and every other record up to its last one.
+func compareRestored(source, restored map[history.Partition][]*kgo.Record) (lacking int, _ error) {
+	type txn struct { // each has an epoch of its own
+		producer int64
+		epoch    int16
+	}
+	has := map[txn]bool{}
+	for p, all := range source {
+		rest := restored[p]
+		for _, r := range all {
+			found := len(rest) > 0 && sameRecord(r, rest[0])
+			if found {
+				rest = rest[1:]
+			} else {
+				lacking++
+			}
+			if !r.Attrs.IsTransactional() {
+				if !found && len(rest) > 0 {
+					return lacking, fmt.Errorf("%v lacks offset %d, but has later ones", p, r.Offset)
+				}
+				continue
+			}
+			id := txn{r.ProducerID, r.ProducerEpoch}
+			if before, seen := has[id]; seen && before != found {
+				return lacking, fmt.Errorf("the transaction %+v with offset %d of %v is torn", id, r.Offset, p)
+			}
+			has[id] = found
+		}
+		if len(rest) > 0 {
+			return lacking, fmt.Errorf("offset %d of %v is not committed in the source", rest[0].Offset, p)
+		}
+	}
+	return lacking, nil
 }
 
 func sameRecord(a, b *kgo.Record) bool {
