@@ -103,6 +103,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800107751) // an abort marker moves within a gap
 	checkSeed(t, together, 1800312908) // a batch moves, and the rest of its file is lost
 	checkSeed(t, together, 1800314072) // a directory returns with an older log of a compacted partition
+	checkSeed(t, together, 1800330413) // the removals of six expired members exceed a segment
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

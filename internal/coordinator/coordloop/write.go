@@ -56,7 +56,7 @@ func (r *Runner[S]) writeAtomic(now time.Time, w coordinator.Write, records []co
 	if err != nil {
 		return err
 	}
-	limit := int(r.at.Log().Config().MaxMessageBytes)
+	limit := r.batchLimit()
 	if record.HeaderSize+size > limit {
 		// Compression may make them small enough, so append them before the shard applies them.
 		return r.writeFirst(now, w, records)
@@ -108,7 +108,7 @@ func (r *Runner[S]) writeParts(now time.Time, records []coordinator.Record) erro
 		}
 		return nil
 	}
-	limit := int(r.at.Log().Config().MaxMessageBytes) - record.HeaderSize
+	limit := r.batchLimit() - record.HeaderSize
 	rest, n, size := records, 0, 0
 	for n < len(rest) {
 		one, err := r.encode(rest[n : n+1])
@@ -233,6 +233,13 @@ func (r *Runner[S]) encode(records []coordinator.Record) (size int, err error) {
 	}
 	r.encoded.buf = buf
 	return len(buf) + len(records)*recordOverhead, nil
+}
+
+// batchLimit returns the size of the largest batch that the log takes. If a larger one failed, the
+// shard would load again, and its timers would all fire together once more.
+func (r *Runner[S]) batchLimit() int {
+	c := r.at.Log().Config()
+	return int(min(c.MaxMessageBytes, c.SegmentBytes))
 }
 
 // addEncoded adds the records in r.encoded to a batch.
