@@ -196,7 +196,7 @@ func (w *missedCommit) damage() (repair func()) {
 		_, err := log.Health().CheckSuspects(unpaced)
 		w.must(err)
 		fill := func(add func(record.Batch) error) error { return add(b[:len(b)/2]) }
-		_, err = restore.Patch(log, log.Damage(), []restore.Fill{fill}, int64(len(b)/2), t0, unpaced)
+		_, err = restore.Patch(log, log.Damage(), []restore.Fill{fill}, int64(len(b)/2), restore.Loss{}, t0, unpaced)
 		w.must(err)
 	}
 }

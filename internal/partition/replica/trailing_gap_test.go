@@ -76,7 +76,7 @@ func (w *world) appendTwo(r *Replica) (giveUp func()) {
 		must(err, w.fsys.FlipBit(log.Path()+"/"+logfile.SegmentName(0, logfile.LogSuffix), int64(8*(len(b)+40))))
 		_, err = log.Health().CheckSegment(0, t0, unpaced)
 		must(err)
-		_, err = restore.Patch(log, log.Damage(), []restore.Fill{func(func(record.Batch) error) error { return nil }}, 0, t0, unpaced)
+		_, err = restore.Patch(log, log.Damage(), []restore.Fill{func(func(record.Batch) error) error { return nil }}, 0, restore.Loss{}, t0, unpaced)
 		must(err)
 	}
 }
