@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -183,6 +184,8 @@ func (d *partitions) checkHealed() {
 	}
 	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
 		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
+	} else if v != nil && v.Invariant == "R8" && d.lacksSource() {
+		w.Abandon("every replica in sync of a compacted log is damaged, and no other can catch up")
 	} else if v != nil {
 		w.Fail(v.Invariant, "%s", v.Text)
 	}
@@ -287,14 +290,16 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 		}
 	}
 	if d.end(id) < to {
-		d.commitGap(id, to)
+		d.commitGap(l, to)
 	}
 }
 
 // commitGap ends a run whose high watermark has passed offsets without records, because the ledger
 // can't have a gap.
-func (d *partitions) commitGap(id int32, to kafka.Offset) {
-	if d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
+func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
+	id := l.Partition().Partition
+	reported := slices.ContainsFunc(l.Damage(), func(r segment.Damage) bool { return r.First <= d.end(id) && d.end(id) < r.End })
+	if reported || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
 		d.c.w.Abandon("the only copy of uncommitted records is damaged")
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))

@@ -279,7 +279,7 @@ func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.O
 			continue
 		}
 		if batch.BaseOffset() > k.end(id) {
-			k.c.data.commitGap(id, to)
+			k.c.data.commitGap(r.Log(), to)
 			return
 		}
 		c, e := k.committed[id], writtenOf(batch)

@@ -94,6 +94,24 @@ func (d *partitions) awaitsCopy(n *raftNode, id int32) bool {
 		d.segmentsOf(n, "logs/"+name) == nil && d.segmentsOf(n, "logs2/"+name) == nil
 }
 
+// lacksSource reports whether a compacted log asks an operator to accept one replica as it is. Its
+// leader must be unable to hand over, because all other members of the ISR are incomplete.
+func (d *partitions) lacksSource() bool {
+	for id := range int32(d.cfg.Partitions) {
+		p, _ := d.partition(id)
+		electable := func(m kafka.BrokerID) bool { return m != p.Leader && !p.Incomplete(m) }
+		if p.Leader == kafka.NoBroker || slices.ContainsFunc(p.ISR, electable) {
+			continue
+		}
+		n := d.c.node(p.Leader)
+		asks := func(f repair.Finding) bool { return strings.Contains(f.Why, "accept one as it is") }
+		if l := n.logOf(id); l != nil && d.cleaned[id] > 0 && slices.ContainsFunc(n.broker.replicas.Findings(l.Partition()), asks) {
+			return true
+		}
+	}
+	return false
+}
+
 // lostTail reports whether a lone leader asks for skip-lost, and only for records that were never
 // committed or copied. The keeper doesn't protect those, and the cluster can't know that nobody
 // needs them.
