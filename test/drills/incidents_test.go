@@ -161,7 +161,8 @@ func deletedVolume(c *cluster) {
 	c.addGroups()
 	c.nodes.Kill(c.nodes.Node(3))
 	c.replaceDisk(3, 1)
-	c.bringBack(3)
+	// If it was the active controller, Kafka exits when the others still name it as their leader.
+	c.bringBackWith(remedy{kafkaMayStall: true}, 3)
 }
 
 // One of three nodes can't load its metadata log. Our operator removes that log. The node has the
