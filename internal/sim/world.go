@@ -185,7 +185,7 @@ func (w *World) failWith(p any) {
 // waiveLosses lets the run go on. It is abandoned if a committed record turns out to be lost.
 func (w *World) waiveLosses(why string) {
 	w.Log("losses are waived: %s", why)
-	for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3", "T5", "G1"} {
+	for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3", "G1"} {
 		w.waived[invariant] = why
 	}
 }

@@ -395,7 +395,7 @@ func (c *Controller) recoveryCandidates(r *recoveryRound, key unclean.Partition,
 	for _, id := range p.Replicas {
 		switch {
 		case c.mayLead(id, p):
-			candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+			candidates = append(candidates, c.candidate(id))
 		case r.lacksLog(id, p):
 		case c.active(id):
 			r.await(id, "lacks the log directory of %v", key.TopicPartition)

@@ -159,9 +159,13 @@ func (c *Controller) asksAgain(b *ballot, key unclean.Partition, live []kafka.Br
 
 func (c *Controller) candidates(live []kafka.BrokerID) (all []unclean.Candidate) {
 	for _, id := range live {
-		all = append(all, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+		all = append(all, c.candidate(id))
 	}
 	return all
+}
+
+func (c *Controller) candidate(id kafka.BrokerID) unclean.Candidate {
+	return unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch, Registered: c.heart.get(id).recorded}
 }
 
 // electByConfig elects leaders for the leaderless partitions whose topics permit losing records,

@@ -260,3 +260,28 @@ func TestLastLeaderWaitsForAnswers(t *testing.T) {
 	}
 	f(1, 6, true, 2)
 }
+
+// The last leader answers, and then its directory fails and returns without the last record.
+func TestAnswerFromBeforeRevivalDoesNotCount(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.gone(2)
+	k.gone(1)
+	for _, id := range []int32{2, 1} {
+		k.register(id, 2)
+		k.heartbeat(id)
+	}
+	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+	logs := map[kafka.BrokerID][]int32{1: {0, 0}, 2: {0, 0}}
+	for res := k.c.Tick(k.now); res.Query != nil; res = k.apply(res.Then()) {
+		if answerLogs(k.now, res.Query, logs); len(logs[1]) == 2 {
+			logs[1] = logs[1][:1]
+			k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(1, 1)) })
+		}
+	}
+	if got := k.partition("t", 0).Leader; got != 2 {
+		t.Errorf("leader %d, want 2", got)
+	}
+}

@@ -44,6 +44,9 @@ type Partition struct {
 type Candidate struct {
 	Broker      kafka.BrokerID
 	BrokerEpoch kafka.BrokerEpoch
+	// Registered is the offset of its last registration. A process registers again in its epoch
+	// when a log directory returns, whose logs may be shorter than in an earlier answer.
+	Registered kafka.Offset
 }
 
 // Copy describes the log of one replica.
