@@ -91,6 +91,14 @@ func (d *partitions) lostOnlyCompacted(node kafka.BrokerID, id int32, start kafk
 	return d.c.node(node).lostFile(ownPartition(id)) && start <= d.cleaned[id]
 }
 
+// awaitsTruncation reports whether a record is a former leader's uncommitted one, in a partition
+// that has no leader now.
+func (d *partitions) awaitsTruncation(id int32, l *storage.Log, r ledgerRecord) bool {
+	p, _ := d.partition(id)
+	uncommitted := l.HighWatermark() <= r.offset && r.offset < d.end(id)
+	return p.Leader == kafka.NoBroker && uncommitted && r.epoch < d.records[id][r.offset].epoch
+}
+
 // divergedInGap reports whether a record is a former leader's, and was replaced by one that
 // compaction may have removed. As in Kafka, a new replica takes the next epoch to begin after that
 // gap. If it leads, the former leader truncates too little.
@@ -138,6 +146,9 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 		if d.divergedInGap(id, r) {
 			d.c.w.Abandon("compaction has hidden where a former leader's log diverges")
 			return nil
+		}
+		if d.awaitsTruncation(id, l, r) {
+			return fail("R8", "has no leader by which to truncate offset %d", r.offset)
 		}
 		if r.offset < 0 || r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
 			return fail("D2", "has a wrong record at offset %d", r.offset)
