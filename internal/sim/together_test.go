@@ -104,7 +104,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800312908) // a batch moves, and the rest of its file is lost
 	checkSeed(t, together, 1800314072) // a directory returns with an older log of a compacted partition
 	checkSeed(t, together, 1800330413) // the removals of six expired members exceed a segment
-	checkSeed(t, together, 1800345473) // the last leader's directory fails and returns during a query
+	checkSeed(t, together, 1800345473) // a preferred election comes while the last leader is compared
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

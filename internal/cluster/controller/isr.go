@@ -285,6 +285,9 @@ func (c *Controller) electLeader(records []Record, topic string, id int32, kind 
 	if alreadyPreferred || alreadyLed {
 		return records, kerr.ElectionNotNeeded
 	}
+	if kind == electPreferred { // it accepts no loss, so it must not end a wait for a better copy
+		b = nil
+	}
 	r := c.elect(t, id, &p, kind, b)
 	switch {
 	case r == nil && kind == electPreferred:

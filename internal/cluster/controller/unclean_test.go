@@ -285,3 +285,20 @@ func TestAnswerFromBeforeRevivalDoesNotCount(t *testing.T) {
 		t.Errorf("leader %d, want 2", got)
 	}
 }
+
+// Tools elect the preferred leaders at any time. That must not end the wait for a longer copy.
+func TestPreferredElectionLeavesLastLeaderWaiting(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.gone(2)
+	k.gone(1)
+	k.register(2, 2) // it is still starting
+	k.register(1, 2)
+	k.heartbeat(1)
+	res := k.apply(k.c.ElectLeaders(Context{Now: k.now}, &kmsg.ElectLeadersRequest{Version: 2}))
+	if got := k.partition("t", 0).Leader; got != kafka.NoBroker || res.Query != nil {
+		t.Errorf("leader %d, query %v", got, res.Query)
+	}
+}
