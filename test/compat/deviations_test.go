@@ -10,7 +10,7 @@ import (
 
 // deviations lists the responses and outputs where Highwater intentionally differs from Kafka, with
 // the reasons. The key is the name that the test reports for the failure: "API/step/vN" for a
-// request, "tools/name" for a tool invocation. The test also fails if an entry no longer differs,
+// request, "tools/name" for a tool invocation. The test also fails if a request no longer differs,
 // so that the list remains accurate.
 var deviations = map[string]string{
 	"tools/dump offset index": "the newest entries of an active segment's indexes are in memory until there are many or the segment is flushed; a crash makes them anew",

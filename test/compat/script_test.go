@@ -99,10 +99,7 @@ func (k *script) run(t *testing.T, c toolCase) {
 		if !known {
 			t.Fatalf("nothing recorded: run with -broker=kafka -record")
 		}
-		if deviates("tools/" + c.name) {
-			if got.equal(want) {
-				t.Error("this no longer deviates")
-			}
+		if deviates("tools/" + c.name) { // a periodic sync may have removed the difference by now
 			return
 		}
 		if c.name == "api versions" {
