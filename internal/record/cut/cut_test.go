@@ -127,3 +127,32 @@ func TestFirstDecisionIsMissing(t *testing.T) {
 		t.Error("a commit stays although nothing shows that it is whole")
 	}
 }
+
+// The next decision has waited long for its replication, so its markers are much older than the
+// copy of its coordinator's log.
+func TestSlowDecisionIsMissing(t *testing.T) {
+	f := func(stamps []int64, want ...bool) {
+		t.Helper()
+		a := kafka.TopicPartition{Topic: "a"}
+		q := &Question{Window: Window{Until: Never}, Logs: []Log{{Through: 1000}, {Partition: a, Through: 1000, Sure: 1000}}, Limit: Limit{Time: 1000}}
+		r := NewReviewer(q, &q.Logs[0])
+		add := func(status int8, time int64) {
+			v := &schema.TransactionLogValue{TransactionStatus: status, TransactionLastUpdateTimestampMs: time}
+			v.TransactionPartitions = []schema.TransactionLogValuePartitionsSchema{{Topic: "a", PartitionIDs: []int32{0}}}
+			r.Add("app", v, time)
+		}
+		add(prepareCommit, 100)
+		add(completeCommit, 110)
+		add(ongoing, 150)
+		c := Cut{Window: q.Window, Transactions: q.Limit, Bounds: r.Finish().Bounds}
+		markers := c.MarkersOf(a)
+		for i, time := range stamps {
+			if markers.Keeps(0, Stamp{Time: time}) != want[i] {
+				t.Errorf("of the markers at %v, that at %d stays: %t", stamps, time, !want[i])
+			}
+		}
+	}
+	f([]int64{100, 200}, true, false)
+	f([]int64{170, 1005}, true, false) // Kafka's leader has a clock that is ahead
+	f([]int64{1005}, false)            // the first marker was deleted
+}

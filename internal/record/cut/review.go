@@ -222,14 +222,20 @@ func (r *Reviewer) closeAfter(d *decision) {
 		return
 	}
 	bound := Bound{From: d.from}
+	paused, halfway := d.completed < r.own.Through-clearPause, between(d.completed, max(r.own.Through, d.completed+1))
+	// The next decision may have waited long for its replication, and its markers have its time.
+	next, begun := r.undecided[d.producer]
+	nextMayBeEarlier := begun && next.Time < halfway
 	switch {
 	case !d.commits:
 	case d.ownEpoch:
 		bound.From.Epoch++
-	case d.completed < r.own.Through-clearPause || d.unlisted:
-		bound.From.Time = between(d.completed, max(r.own.Through, d.completed+1))
+	case d.unlisted, paused && !nextMayBeEarlier:
+		bound.From.Time = halfway
 	default:
-		bound.OneMore = d.partitions
+		if bound.OneMore = d.partitions; paused {
+			bound.OneMoreBefore = halfway
+		}
 		r.needMarkersOf(d)
 	}
 	r.verdict.Bounds[d.producer] = bound
