@@ -226,8 +226,12 @@ func (r *runner) assemble(a *attempt) (*archive.State, error) {
 		return nil, err
 	}
 	state.Settings, state.Began = *settings, a.began.UTC()
-	if !r.copiesTopic(kafka.ConsumerOffsetsTopic) {
-		state.Offsets, a.flawed = a.offsets, a.flawed || !a.polled
+	copiesOffsets := r.copiesTopic(kafka.ConsumerOffsetsTopic)
+	if accessChanged := copiesOffsets == a.polled; accessChanged {
+		a.flawed = true
+	}
+	if !copiesOffsets {
+		state.Offsets = a.offsets
 		if r.transactional && r.copiesTopic(kafka.TransactionStateTopic) && a.offsets != nil {
 			more = append(more, backup.Lack{Kind: backup.Torn, Text: polledOffsets})
 		}
