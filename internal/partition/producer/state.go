@@ -314,6 +314,18 @@ func (ps *State) StartMoved(start kafka.Offset) {
 	ps.End = max(ps.End, start)
 }
 
+// ForgetTxnsBelow drops the open transactions that have no record from the log start offset on.
+func (ps *State) ForgetTxnsBelow(start kafka.Offset) {
+	ps.ongoing = slices.DeleteFunc(ps.ongoing, func(t Txn) bool {
+		p := ps.byID[t.ProducerID]
+		below := p.n > 0 && p.batches[p.n-1].LastOffset < start
+		if below {
+			p.TxnFirstOffset = -1
+		}
+		return below
+	})
+}
+
 func (p *Producer) expired(now time.Time, after time.Duration) bool {
 	return p.TxnFirstOffset < 0 && now.UnixMilli()-p.LastTimestamp >= after.Milliseconds()
 }

@@ -96,6 +96,9 @@ func (l *Log) advanceProducersLocked(v *view, ps *producer.State, last kafka.Off
 	if err != nil {
 		return nil, err
 	}
+	if records < last-from { // a patch leaves out damaged markers below the log start
+		ps.ForgetTxnsBelow(l.start.Load())
+	}
 	ps.End = max(last, ps.End)
 	return ps, nil
 }

@@ -279,7 +279,8 @@ func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
 		if err = logfile.UnlessCorrupt(err); err != nil {
 			return err
 		}
-		coveredByPrevious := before.Absent() && !exists && !isListed
+		hasAborts := slices.Contains(l.orphans, logfile.SegmentName(base, logfile.TxnIndexSuffix))
+		coveredByPrevious := before.Absent() && !exists && !isListed && !hasAborts
 		restoredInPrevious := batchesEnd > base // a restored file has these offsets
 		switch {
 		case restoredInPrevious && exists:
