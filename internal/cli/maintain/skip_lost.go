@@ -49,10 +49,11 @@ func skipLostCommand(m *maintenance) error {
 	if err := m.connect(); err != nil {
 		return err
 	}
-	_, lost, err := m.damageAt(skip, lostWithin)
+	view, err := m.view(false)
 	if err != nil {
 		return err
 	}
+	lost := damageAt(view, skip, lostWithin)
 	tp := kafka.TopicPartition{Topic: skip.Topic, Partition: skip.Partition}
 	if len(lost) == 0 {
 		m.Env.Printf("No broker reports a lost range of %v within the offsets %d-%d. Nothing was changed; highwater doctor lists what is lost.\n", tp, skip.First, skip.Last)
@@ -81,7 +82,7 @@ func skipLostCommand(m *maintenance) error {
 		return err
 	}
 	// A broker that knows of a lost abort marker goes first, so that the others copy that marker.
-	if err := m.skipWhere(skip, knowsAbort, knowsAbort); err != nil {
+	if err := m.skipWhere(skip, knowsAbort, mayWriteAbort); err != nil {
 		return err
 	}
 	if err := m.skipWhere(skip, lostWithin, blocksReaders); err != nil {
@@ -97,25 +98,32 @@ type findingFilter func(s repair.Skip, f repair.Finding, leads bool) bool
 // skipWhere orders a skip on the brokers with a chosen finding, and waits until no awaited one is
 // left.
 func (m *maintenance) skipWhere(skip repair.Skip, chosen, awaited findingFilter) error {
-	view, lost, err := m.damageAt(skip, chosen)
-	if err != nil {
-		return err
-	}
-	for _, id := range slices.Sorted(maps.Keys(lost)) {
-		if err := m.allowSkip(view.Reports[id], skip); err != nil {
-			return fmt.Errorf("broker %d: %w", id, err)
-		}
-	}
+	var ordered map[kafka.BrokerID][]clusterview.Damage
 	explained := false
 	return m.poll(func(waited time.Duration) (bool, error) {
-		_, left, err := m.damageAt(skip, awaited)
+		view, err := m.view(false)
+		if err != nil {
+			return false, err
+		}
+		// An attempt without a verdict uses the order up, and the finding returns later.
+		lost := damageAt(view, skip, chosen)
+		for _, id := range slices.Sorted(maps.Keys(lost)) {
+			if ordered[id] != nil {
+				continue
+			}
+			if err := m.allowSkip(view.Reports[id], skip); err != nil {
+				return false, fmt.Errorf("broker %d: %w", id, err)
+			}
+		}
+		ordered = lost
+		left := damageAt(view, skip, awaited)
 		if !explained && waited > skipExplain {
 			explained = true
 			for _, id := range slices.Sorted(maps.Keys(left)) {
 				m.Env.Printf("Still waiting for broker %d: %s.\n", id, left[id][0].Why)
 			}
 		}
-		if err == nil && len(left) > 0 && waited > skipTimeout {
+		if len(left) > 0 && waited > skipTimeout {
 			err = fmt.Errorf("the offsets are still damaged on %s; highwater doctor says why", namedNodes("broker", slices.Sorted(maps.Keys(left))))
 		}
 		return len(left) == 0, err
@@ -163,6 +171,14 @@ func knowsAbort(s repair.Skip, f repair.Finding, leads bool) bool {
 	return f.HasAbort && lostWithin(s, f, leads)
 }
 
+// mayWriteAbort also covers a range of which the broker doesn't know yet whether it is lost.
+func mayWriteAbort(s repair.Skip, f repair.Finding, leads bool) bool {
+	if f.Lost {
+		return knowsAbort(s, f, leads)
+	}
+	return f.HasAbort && f.First <= s.Last && s.First <= f.Last
+}
+
 // blocksReaders also covers a leader with a larger range. It hands over once a follower has passed
 // that range, but stays damaged until its copy is done.
 func blocksReaders(s repair.Skip, f repair.Finding, leads bool) bool {
@@ -173,11 +189,7 @@ func blocksReaders(s repair.Skip, f repair.Finding, leads bool) bool {
 }
 
 // damageAt returns some of the damaged ranges in the partition of a skip, by broker.
-func (m *maintenance) damageAt(s repair.Skip, wanted findingFilter) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
-	view, err := m.view(false)
-	if err != nil {
-		return nil, nil, err
-	}
+func damageAt(view *clusterView, s repair.Skip, wanted findingFilter) map[kafka.BrokerID][]clusterview.Damage {
 	tp := kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}
 	p, _ := view.Partition(tp)
 	lost := map[kafka.BrokerID][]clusterview.Damage{}
@@ -188,7 +200,7 @@ func (m *maintenance) damageAt(s repair.Skip, wanted findingFilter) (*clusterVie
 			}
 		}
 	}
-	return view, lost, nil
+	return lost
 }
 
 func (m *maintenance) allowSkip(broker *clusterview.Report, s repair.Skip) error {

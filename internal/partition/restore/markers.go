@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -57,20 +58,32 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 }
 
 // readEvidence reads what the other files say about the transactions in segments[0]. It leaves out
-// those that are missing or damaged.
+// those that are missing or damaged, unless a known abort depends on them.
 func readEvidence(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
-	end := segments[1].Base
-	before, err := rw.OpenBefore(segments[0])
-	if logfile.UnlessCorrupt(err) != nil {
+	if err := readOutcomes(e, rw, segments); err != nil {
 		return err
 	}
-	if err == nil {
-		for _, p := range before.Entries() {
-			if p.TxnFirstOffset >= 0 {
-				e.Before = append(e.Before, repair.Txn{Producer: p.ProducerID, Epoch: p.ProducerEpoch, First: p.TxnFirstOffset, Last: max(p.LastOffset, p.TxnFirstOffset), Timestamp: p.Timestamp})
-			}
+	before, err := rw.OpenBefore(segments[0])
+	if err != nil {
+		needsEarlierRecords := func(a repair.AbortedTxn) bool {
+			return a.First < segments[0].Base && Loss{Spans: e.Lost}.contains(a.Marker)
+		}
+		if slices.ContainsFunc(e.Aborted, needsEarlierRecords) {
+			return fmt.Errorf("an aborted transaction began in an earlier segment: %w", err)
+		}
+		return logfile.UnlessCorrupt(err)
+	}
+	for _, p := range before.Entries() {
+		if p.TxnFirstOffset >= 0 {
+			e.Before = append(e.Before, repair.Txn{Producer: p.ProducerID, Epoch: p.ProducerEpoch, First: p.TxnFirstOffset, Last: max(p.LastOffset, p.TxnFirstOffset), Timestamp: p.Timestamp})
 		}
 	}
+	return nil
+}
+
+// readOutcomes reads the snapshot after segments[0], and the transaction indexes.
+func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
+	end := segments[1].Base
 	after, err := rw.SnapshotAt(end)
 	if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
 		return err

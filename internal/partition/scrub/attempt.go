@@ -41,17 +41,25 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 		others.HighWatermark = l.EndOffset()
 	}
 	if a.standing.Follows && l.Health().AwaitsRepair() {
-		// A fetch would make it this log's start too. The replica may be elected before the next
-		// one, and must not serve records whose markers and tombstones a patch has left out.
-		if start, err := others.StartOf(a.standing.Leader); err == nil {
-			others.Start = start
-			_, _ = l.AdvanceStartOffset(min(start, l.HighWatermark())) // a failed log takes no patch
-		}
+		a.takeLeadersStart()
 	}
 	others.Memory, others.Keys = &j.memory, keysOf
 	others.HasGaps = func(from kafka.Offset) (bool, error) { return l.Health().HasGaps(from, r.unpaced) }
 	others.OwnBatch = func(from kafka.Offset) (*repair.Batch, error) { return intactBatch(l, from) }
 	return a, nil
+}
+
+// takeLeadersStart moves the log start as a fetch would. A patch leaves out the markers and
+// tombstones below others.Start, so a replica that may be elected must not serve records there.
+func (a *attempt) takeLeadersStart() {
+	start, err := a.others.StartOf(a.standing.Leader)
+	if err != nil {
+		return
+	}
+	_, _ = a.log.AdvanceStartOffset(min(start, a.log.HighWatermark())) // a failed log takes no patch
+	if a.standing.Unelectable {
+		a.others.Start = start
+	}
 }
 
 // repairSegment repairs all damage of one segment or none, and returns what is left.
@@ -93,11 +101,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		a.skipFailed(lostIn(plans), err)
 	}
 	a.remaining = append(a.remaining, plans...)
-	findings := findingsOf(damage, plans, err)
-	for i, f := range findings {
-		findings[i].HasAbort = f.Lost && a.log.Health().ListsAbortIn(f.First, f.Last)
-	}
-	return findings
+	return findingsOf(damage, plans, err)
 }
 
 // skipFailed keeps an operator's order if another replica has just written a marker in the range.

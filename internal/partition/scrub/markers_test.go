@@ -195,3 +195,102 @@ func TestSkipOutlastsNewMarker(t *testing.T) {
 		}
 	}
 }
+
+// skip-lost must not turn to the replicas without an index just because an attempt has failed.
+func TestKnownAbortOutlastsFailedAttempt(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn b abort | c", "", "", "")
+		for _, o := range w.nodes {
+			o.flip(o.batches()[3], record.HeaderSize+2, 0)
+		}
+		w.settle()
+		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
+		w.asked = func(*node) error { return errors.New("timeout") }
+		n.steps(1)
+		if f := n.replica().Findings()[0]; f.Lost || !f.HasAbort {
+			w.failf("the finding is %+v", f)
+		}
+	})
+}
+
+func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a x txn | abort | c", "", "", "")
+		for _, o := range w.nodes {
+			second := o.segments()[1]
+			o.whileStopped(func() {
+				o.flip(o.batches()[1], record.HeaderSize+2, 0)
+				o.must(o.disk.Remove(second))
+				o.must(o.disk.Remove(strings.TrimSuffix(second, ".log") + ".snapshot"))
+			})
+		}
+		w.settle()
+		w.settle()
+		w.skipOnAll(1, 2)
+		w.settle()
+		n.wantCommitted("a c")
+	})
+}
+
+func TestAbortInSecondMissingSegment(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | b | abort | c", "", "", "")
+		for _, o := range w.nodes {
+			all := o.segments()
+			o.whileStopped(func() {
+				o.must(errors.Join(o.disk.Remove(all[1]), o.disk.Remove(all[2])))
+				o.removeList()
+			})
+		}
+		w.settle()
+		w.settle()
+		n.wantCommitted("a c")
+	})
+}
+
+// strandAtMarker leaves a follower that can't append, because its marker at offset 2 is corrupt.
+// The other logs start after that marker.
+func (n *node) strandAtMarker(highWatermark kafka.Offset) {
+	n.script("a txn abort b c", "", "", "")
+	for _, o := range n.nodes[1:] {
+		_, err := o.log().AdvanceStartOffset(4)
+		n.must(err)
+	}
+	n.log().SetHighWatermark(highWatermark)
+	_, err := n.log().Seal(n.now)
+	n.must(err)
+	n.sync()
+	n.whileStopped(func() {
+		n.zero(n.batches()[2], 0, 50)
+		n.removeAll(".snapshot")
+	})
+	if n.check(); !n.log().Health().AwaitsRepair() {
+		n.failf("node %d can append", n.id)
+	}
+}
+
+func TestMarkerBelowLogStart(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		n.strandAtMarker(5)
+		n.steps(2)
+		if stable := n.log().LastStableOffset(n.end()); stable != n.end() || n.log().Damage() != nil {
+			w.failf("the last stable offset is %d, and the damage %v", stable, n.log().Damage())
+		}
+	})
+}
+
+// The follower can be elected, and its log can't start above its high watermark.
+func TestMarkerBelowLeadersStartOnly(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		n.strandAtMarker(1)
+		n.steps(2)
+		if n.log().Damage() == nil {
+			w.failf("the log starts at %d, and has %v", n.log().LogStartOffset(), n.keys())
+		}
+		w.setISR(2, 3)
+		n.steps(3)
+		if n.log().Damage() != nil {
+			w.failf("outside the ISR, it reports %+v", n.replica().Findings())
+		}
+	})
+}

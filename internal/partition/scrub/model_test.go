@@ -335,6 +335,9 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 				}
 				w.setISR(2, 1)
 				n.whileStopped(func() {
+					if kind == "missing" { // with that index, the second would be repaired by itself
+						w.must(n.disk.RemoveAll(strings.TrimSuffix(n.segments()[2], ".log") + ".txnindex"))
+					}
 					for _, name := range n.segments()[1:map[bool]int{true: 2, false: 3}[kind == "listed"]] {
 						if w.must(n.disk.Remove(name)); kind != "missing" {
 							n.removeIndexes(name)
