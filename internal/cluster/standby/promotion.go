@@ -73,7 +73,8 @@ func (c *Cutting) findCut(v *View) {
 		listed = cut.Never
 		add(&c.Doubts, "This cluster may lack whole partitions of the source. Their transactions may be torn.")
 	}
-	c.Cut, c.Found = *cut.Find(v.Logs, logs, listed, v.until(), v.State.Polls), true
+	source := cut.Source{Hidden: v.State.Polls, Stamped: !v.State.Kafka}
+	c.Cut, c.Found = *cut.Find(v.Logs, logs, listed, v.until(), source), true
 	unread := map[string][]string{}
 	for _, l := range logs {
 		if why := v.Logs.Unread()[l.Partition]; why != "" {

@@ -66,12 +66,9 @@ type Cut struct {
 type Bound struct {
 	// From is the first stamp that doesn't stay.
 	From Stamp `json:"From"`
-	// OneMore has the partitions in which the next marker stays too. It is used if no time is known
-	// to lie between the markers of the last transaction and those of the next one.
+	// OneMore has the partitions in which the next marker stays too. It is for a transaction whose
+	// end the copy doesn't show, so that no time is known to lie between it and the next one.
 	OneMore []kafka.TopicPartition `json:"OneMore,omitempty"`
-	// OneMoreBefore, if not 0, is a time from which no marker stays. That of the last transaction
-	// may have been deleted.
-	OneMoreBefore int64 `json:"OneMoreBefore,omitempty"`
 }
 
 // Commit is a marker that must be appended.
@@ -140,6 +137,5 @@ func (m *Markers) Keeps(producer kafka.ProducerID, at Stamp) bool {
 	}
 	first := !m.passed[producer]
 	m.passed[producer] = true
-	tooLate := bound.OneMoreBefore != 0 && at.Time >= bound.OneMoreBefore
-	return first && !tooLate && slices.Contains(bound.OneMore, m.partition)
+	return first && slices.Contains(bound.OneMore, m.partition)
 }

@@ -88,7 +88,7 @@ func TestFind(t *testing.T) {
 				{Partition: kafka.TopicPartition{Topic: kafka.TransactionStateTopic}, Through: base + tt.decisions},
 				{Partition: kafka.TopicPartition{Topic: "a"}, Through: base + 500_000},
 				{Partition: kafka.TopicPartition{Topic: "b"}, Through: base + tt.throughB, LeftOut: tt.leaveOutB},
-			}, Never, base+1_000_000, false)
+			}, Never, base+1_000_000, Source{})
 			judges := map[string]*Markers{"a": c.MarkersOf(kafka.TopicPartition{Topic: "a"}), "b": c.MarkersOf(kafka.TopicPartition{Topic: "b"})}
 			var aborted []marker
 			for _, m := range tt.copy.markers {
@@ -128,31 +128,24 @@ func TestFirstDecisionIsMissing(t *testing.T) {
 	}
 }
 
-// The next decision has waited long for its replication, so its markers are much older than the
-// copy of its coordinator's log.
+// The copy lacks the decision of a transaction that began at 150.
 func TestSlowDecisionIsMissing(t *testing.T) {
-	f := func(stamps []int64, want ...bool) {
+	f := func(stamped bool, earlierMarker, nextMarker int64) {
 		t.Helper()
-		a := kafka.TopicPartition{Topic: "a"}
-		q := &Question{Window: Window{Until: Never}, Logs: []Log{{Through: 1000}, {Partition: a, Through: 1000, Sure: 1000}}, Limit: Limit{Time: 1000}}
+		q := &Question{Window: Window{Until: Never}, Logs: []Log{{Through: 1000}}, Limit: Limit{Time: 1000}, Stamped: stamped}
 		r := NewReviewer(q, &q.Logs[0])
 		add := func(status int8, time int64) {
-			v := &schema.TransactionLogValue{TransactionStatus: status, TransactionLastUpdateTimestampMs: time}
-			v.TransactionPartitions = []schema.TransactionLogValuePartitionsSchema{{Topic: "a", PartitionIDs: []int32{0}}}
-			r.Add("app", v, time)
+			r.Add("app", &schema.TransactionLogValue{TransactionStatus: status, TransactionLastUpdateTimestampMs: time}, time)
 		}
 		add(prepareCommit, 100)
 		add(completeCommit, 110)
 		add(ongoing, 150)
 		c := Cut{Window: q.Window, Transactions: q.Limit, Bounds: r.Finish().Bounds}
-		markers := c.MarkersOf(a)
-		for i, time := range stamps {
-			if markers.Keeps(0, Stamp{Time: time}) != want[i] {
-				t.Errorf("of the markers at %v, that at %d stays: %t", stamps, time, !want[i])
-			}
+		markers := c.MarkersOf(kafka.TopicPartition{})
+		if !markers.Keeps(0, Stamp{Time: earlierMarker}) || markers.Keeps(0, Stamp{Time: nextMarker}) {
+			t.Errorf("%+v isn't between %d and %d", c.Bounds[0], earlierMarker, nextMarker)
 		}
 	}
-	f([]int64{100, 200}, true, false)
-	f([]int64{170, 1005}, true, false) // Kafka's leader has a clock that is ahead
-	f([]int64{1005}, false)            // the first marker was deleted
+	f(true, 100, 200)   // that decision has waited 800 ms for its replication
+	f(false, 170, 1005) // Kafka's leader has a clock that is ahead
 }

@@ -37,6 +37,15 @@ type Question struct {
 	Limit  Limit // for transactions, so far
 	// Deep asks for the whole log, because a decision may be older than the window.
 	Deep bool
+	// Stamped is set if the source gives markers the time of their decision.
+	Stamped bool
+}
+
+// Source describes the cluster that was copied.
+type Source struct {
+	// Hidden is set if it doesn't show its coordinators' logs. The cut leaves transactions alone.
+	Hidden  bool
+	Stamped bool // see Question
 }
 
 // Copy reads the logs. It leaves out those that it can't read.
@@ -47,13 +56,12 @@ type Copy interface {
 	Review(q *Question) []Verdict
 }
 
-// Find returns the latest cut that the logs prove. listed and until are as in a Question. If hidden
-// is set, the source doesn't show its coordinators' logs, so the cut leaves transactions alone.
-func Find(source Copy, logs []Log, listed, until int64, hidden bool) *Cut {
-	q := &Question{Logs: logs, Listed: listed, Limit: Limit{Time: Never}}
+// Find returns the latest cut that the logs prove. listed and until are as in a Question.
+func Find(source Copy, logs []Log, listed, until int64, from Source) *Cut {
+	q := &Question{Logs: logs, Listed: listed, Limit: Limit{Time: Never}, Stamped: from.Stamped}
 	q.Window = Window{Since: max(min(q.oldest(anyTopic).Time, until)-Margin, 0), Until: until}
 	c := &Cut{Window: q.Window, Transactions: q.Limit}
-	if !hidden {
+	if !from.Hidden {
 		c = q.findTransactions(source)
 	}
 	c.Groups = q.oldest(mayHaveOutput)

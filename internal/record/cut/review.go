@@ -222,20 +222,17 @@ func (r *Reviewer) closeAfter(d *decision) {
 		return
 	}
 	bound := Bound{From: d.from}
-	paused, halfway := d.completed < r.own.Through-clearPause, between(d.completed, max(r.own.Through, d.completed+1))
-	// The next decision may have waited long for its replication, and its markers have its time.
-	next, begun := r.undecided[d.producer]
-	nextMayBeEarlier := begun && next.Time < halfway
+	next, nextHasBegun := r.undecided[d.producer]
 	switch {
 	case !d.commits:
 	case d.ownEpoch:
 		bound.From.Epoch++
-	case d.unlisted, paused && !nextMayBeEarlier:
-		bound.From.Time = halfway
+	case nextHasBegun && r.q.Stamped: // its decision may have waited long for its replication
+		bound.From.Time = next.Time
+	case d.completed < r.own.Through-clearPause || d.unlisted:
+		bound.From.Time = between(d.completed, max(r.own.Through, d.completed+1))
 	default:
-		if bound.OneMore = d.partitions; paused {
-			bound.OneMoreBefore = halfway
-		}
+		bound.OneMore = d.partitions
 		r.needMarkersOf(d)
 	}
 	r.verdict.Bounds[d.producer] = bound
