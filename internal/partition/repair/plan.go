@@ -56,6 +56,8 @@ type Plan struct {
 	Start kafka.Offset
 	// Transactional is set if other replicas have sent records or markers of transactions.
 	Transactional bool
+	// Unanswered is set if the verdict is Wait, and a fetch has failed.
+	Unanswered bool
 
 	d           Range
 	sources     []kafka.BrokerID // of a Copy by row 7, the best first
@@ -107,11 +109,11 @@ func (r *Replicas) Plan(d Range) Plan {
 	if max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
-	r.planned = d
+	r.planned, r.unanswered = d, false
 	q := &inquiry{Replicas: r, d: d}
 	p, err := q.decide()
 	if err != nil {
-		p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err}
+		p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err, Unanswered: r.unanswered}
 		if q.held.holders == nil {
 			p.Start = r.commonStart(d)
 		}

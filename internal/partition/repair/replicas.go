@@ -38,6 +38,7 @@ type Replicas struct {
 
 	planned    Range // of the current plan
 	sawPartial bool  // a replica has sent a batch that lacks records, which only a cleaner makes
+	unanswered bool  // a fetch for the planned range has failed
 }
 
 // Key stands for a record with a key.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -102,7 +103,8 @@ type Fetched struct {
 //   - a *kerr.Error from record.Validate, if the records are corrupt
 //   - a *storage.UnexpectedOffsetError, if the records don't continue the log
 //   - a *kerr.Error if the replica is offline
-//   - storage.ErrFull; the high watermark and the log start offset were applied all the same
+//   - storage.ErrFull, or a *kerr.Error if the log awaits a repair; the high watermark and the log
+//     start offset were applied all the same
 func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	var v *record.Validated
 	if len(f.Records) > 0 {
@@ -119,7 +121,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	}
 	var log *storage.Log
 	var a storage.Appended
-	var full error
+	var refused error
 	err := r.appendStep(nil, func(s *after) (err error) {
 		if log, err = r.followerLocked(p.LeaderEpoch); err != nil {
 			return err
@@ -141,8 +143,8 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			case err == nil:
 				r.Count(ReplicationBytesIn, int64(v.InputBytes))
 				r.CountReassigned(ReassignmentBytesIn, r.set.opts.ID, int64(v.InputBytes))
-			case errors.Is(err, storage.ErrFull):
-				full = err
+			case errors.Is(err, storage.ErrFull), errors.Is(err, kerr.KafkaStorageError) && log.Health().AwaitsRepair():
+				refused = err
 			case errors.As(err, new(*storage.UnexpectedOffsetError)): // the leader's fault, not the disk's
 				return err
 			default:
@@ -164,7 +166,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	if a.Rolled {
 		r.set.opts.Rolled(log)
 	}
-	return full
+	return refused
 }
 
 // unverifiableLocked reports whether the log may contain records that the leader never had,

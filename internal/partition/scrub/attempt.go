@@ -40,26 +40,10 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	if a.standing.AwaitsFollowers { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}
-	if a.standing.Follows && l.Health().AwaitsRepair() {
-		a.takeLeadersStart()
-	}
 	others.Memory, others.Keys = &j.memory, keysOf
 	others.HasGaps = func(from kafka.Offset) (bool, error) { return l.Health().HasGaps(from, r.unpaced) }
 	others.OwnBatch = func(from kafka.Offset) (*repair.Batch, error) { return intactBatch(l, from) }
 	return a, nil
-}
-
-// takeLeadersStart moves the log start as a fetch would. A patch leaves out the markers and
-// tombstones below others.Start, so a replica that may be elected must not serve records there.
-func (a *attempt) takeLeadersStart() {
-	start, err := a.others.StartOf(a.standing.Leader)
-	if err != nil {
-		return
-	}
-	_, _ = a.log.AdvanceStartOffset(min(start, a.log.HighWatermark())) // a failed log takes no patch
-	if a.standing.Unelectable {
-		a.others.Start = start
-	}
 }
 
 // repairSegment repairs all damage of one segment or none, and returns what is left.
@@ -101,7 +85,12 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		a.skipFailed(lostIn(plans), err)
 	}
 	a.remaining = append(a.remaining, plans...)
-	return findingsOf(damage, plans, err)
+	findings := findingsOf(damage, plans, err)
+	unanswered := slices.ContainsFunc(plans, func(p repair.Plan) bool { return p.Unanswered })
+	for i, f := range findings {
+		findings[i].HasAbort = (f.Lost || unanswered) && a.log.Health().ListsAbortIn(f.First, f.Last)
+	}
+	return findings
 }
 
 // skipFailed keeps an operator's order if another replica has just written a marker in the range.
@@ -207,6 +196,8 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			f := findingOf(d, "followers skip the lost offsets "+text(p.Lost...)+", and "+repair.CopyAgain)
 			f.Passable = p.Lost[0]
 			all = append(all, f)
+		case p.Verdict == repair.GiveUp:
+			all = append(all, findingOf(d, err.Error()))
 		case p.Verdict == repair.Wait && onlyListShowsIt && !awaitsBroker:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:

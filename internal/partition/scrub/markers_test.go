@@ -6,8 +6,10 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -226,6 +228,7 @@ func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
 		}
 		w.settle()
 		w.settle()
+		n.wantAdvice("began in an earlier segment")
 		w.skipOnAll(1, 2)
 		w.settle()
 		n.wantCommitted("a c")
@@ -248,30 +251,26 @@ func TestAbortInSecondMissingSegment(t *testing.T) {
 	})
 }
 
-// strandAtMarker leaves a follower that can't append, because its marker at offset 2 is corrupt.
-// The other logs start after that marker.
-func (n *node) strandAtMarker(highWatermark kafka.Offset) {
-	n.script("a txn abort b c", "", "", "")
-	for _, o := range n.nodes[1:] {
-		_, err := o.log().AdvanceStartOffset(4)
-		n.must(err)
-	}
-	n.log().SetHighWatermark(highWatermark)
-	_, err := n.log().Seal(n.now)
-	n.must(err)
-	n.sync()
-	n.whileStopped(func() {
-		n.zero(n.batches()[2], 0, 50)
-		n.removeAll(".snapshot")
-	})
-	if n.check(); !n.log().Health().AwaitsRepair() {
-		n.failf("node %d can append", n.id)
-	}
-}
-
+// A follower can't append, because its marker at offset 2 is corrupt. The other logs start after
+// that marker, and its own high watermark is outdated.
 func TestMarkerBelowLogStart(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
-		n.strandAtMarker(5)
+		w.script("a txn abort b c |", "", "", "")
+		for _, o := range w.nodes[1:] {
+			_, err := o.log().AdvanceStartOffset(4)
+			w.must(err)
+		}
+		n.log().SetHighWatermark(1)
+		n.sync()
+		n.whileStopped(func() {
+			n.zero(n.batches()[2], 0, 50)
+			n.removeAll(".snapshot")
+		})
+		n.check()
+		if n.steps(2); n.log().Damage() == nil { // it may be elected
+			w.failf("the log starts at %d, and has %v", n.log().LogStartOffset(), n.keys())
+		}
+		n.fetchWhileStranded(4)
 		n.steps(2)
 		if stable := n.log().LastStableOffset(n.end()); stable != n.end() || n.log().Damage() != nil {
 			w.failf("the last stable offset is %d, and the damage %v", stable, n.log().Damage())
@@ -279,18 +278,27 @@ func TestMarkerBelowLogStart(t *testing.T) {
 	})
 }
 
-// The follower can be elected, and its log can't start above its high watermark.
-func TestMarkerBelowLeadersStartOnly(t *testing.T) {
-	inWorld(t, false, func(w *world, n *node) {
-		n.strandAtMarker(1)
-		n.steps(2)
-		if n.log().Damage() == nil {
-			w.failf("the log starts at %d, and has %v", n.log().LogStartOffset(), n.keys())
+// fetchWhileStranded gives a follower that can't append a response with one more record.
+func (n *node) fetchWhileStranded(leaderStart kafka.Offset) {
+	fetched := replica.Fetched{Records: n.batchOf("new", nil), HighWatermark: n.end(), LogStart: leaderStart}
+	if err := n.replica().AppendFetched(n.now, position(n), fetched); !errors.Is(err, kerr.KafkaStorageError) {
+		n.failf("the append returns %v", err)
+	}
+}
+
+// The first replica waits for a skip on the second, so skip-lost must not wait for the first.
+func TestAbortWithoutLossHoldsNoSkip(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a txn abort b c | d", "", "", "")
+		for _, o := range w.nodes {
+			all := o.batches()
+			if o.flip(all[3], record.HeaderSize+2, 0); o == n {
+				o.flip(all[2], record.HeaderSize+2, 0)
+			}
 		}
-		w.setISR(2, 3)
-		n.steps(3)
-		if n.log().Damage() != nil {
-			w.failf("outside the ISR, it reports %+v", n.replica().Findings())
+		w.settle()
+		if f := n.replica().Findings()[0]; f.Lost || f.HasAbort {
+			w.failf("the finding is %+v", f)
 		}
 	})
 }

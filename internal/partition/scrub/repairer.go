@@ -162,22 +162,15 @@ func (r *Repairer) examine(j *job) {
 		if d.Kind == segment.Gap { // it is only a finding once another replica has records in it
 			continue
 		}
-		if findings = append(findings, findingOf(d, "")); !slices.Contains(j.known, d) {
+		f := findingOf(d, "")
+		f.HasAbort = j.log.Health().ListsAbortIn(f.First, f.Last)
+		if findings = append(findings, f); !slices.Contains(j.known, d) {
 			r.found(j.log, d)
 		}
 	}
 	j.known, j.pause, j.stuck, j.memory = damage, 0, 0, repair.Memory{}
 	j.passed = repair.Span{}
-	j.publish(findings, false)
-}
-
-// publish shows findings to doctor and skip-lost.
-func (j *job) publish(findings []repair.Finding, lost bool) {
-	for i, f := range findings {
-		willWriteMarkers := f.Passable == repair.Span{}
-		findings[i].HasAbort = willWriteMarkers && j.log.Health().ListsAbortIn(f.First, f.Last)
-	}
-	j.replica.SetFindings(findings, lost)
+	j.replica.SetFindings(findings, false)
 }
 
 func (r *Repairer) found(l *storage.Log, d segment.Damage) {
@@ -240,7 +233,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if skips := a.skipWhileStopped(); skips || allLost {
 		j.log.Health().GoOnWithoutRepair(r.o.Now(), a.transactional && !skips)
 	}
-	j.publish(findings, lost > 0)
+	j.replica.SetFindings(findings, lost > 0)
 	left := j.log.Damage()
 	if len(left) < len(j.known) { // a source must be compared with the patched records too
 		j.memory, j.sources = repair.Memory{}, nil

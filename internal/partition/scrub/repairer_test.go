@@ -263,6 +263,7 @@ func TestDamageBelowLeaderStart(t *testing.T) {
 			_, err := o.log().AdvanceStartOffset(w.end())
 			w.must(err)
 		}
+		n.fetchWhileStranded(w.end())
 		if w.settle(); n.log().Health().AwaitsRepair() || n.log().Damage() != nil {
 			w.failf("the log is still damaged")
 		}

@@ -113,9 +113,7 @@ var sources = map[string]func(w *world, n *node){
 	},
 	"a follower that can't append takes its leader's log start": func(w *world, n *node) {
 		n.strand()
-		_, err := w.nodes[1].log().AdvanceStartOffset(2)
-		w.must(err)
-		n.steps(1)
+		n.fetchWhileStranded(2)
 		if start := n.log().LogStartOffset(); start != 2 {
 			w.failf("the log starts at %d, and has %v", start, n.keys())
 		}
@@ -250,6 +248,7 @@ var sources = map[string]func(w *world, n *node){
 		n.options.BytesPerSecond = 1
 		_, err := w.nodes[1].log().AdvanceStartOffset(1)
 		w.must(err)
+		n.fetchWhileStranded(1)
 		n.copyInELR()
 		n.wantKeys("b c")
 	},
