@@ -113,3 +113,17 @@ func TestStuckCopyLeavesTheOthersTheirTime(t *testing.T) {
 		t.Errorf("the state has %+v", v.State.Through)
 	}
 }
+
+func TestSourceStamps(t *testing.T) {
+	f := func(name string, v View, want bool) {
+		t.Helper()
+		if v.sourceStamps() != want {
+			t.Errorf("%s: stamped is %t", name, !want)
+		}
+	}
+	peer := &Answer{Brokers: []Broker{{ID: 1}, {ID: 2}}}
+	f("this release", View{Peer: peer, Clocks: Clocks{1: {}, 2: {}}}, true)
+	f("one broker of 0.4.0", View{Peer: peer, Clocks: Clocks{1: {}}}, false)
+	f("Kafka", View{Peer: peer, Clocks: Clocks{1: {}, 2: {}}, State: pair.State{Link: pair.Link{Kafka: true}}}, false)
+	f("lost before a restart", View{State: pair.State{Through: pair.Through{Stamped: true}}}, true)
+}

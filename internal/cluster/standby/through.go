@@ -106,6 +106,7 @@ func HasAll(img *metadata.Image, c *Catalog) bool {
 // through returns what the state may claim now.
 func (v *View) through() pair.Through {
 	t := pair.Through{Tracked: true, Decisions: cut.Never, Thinned: v.State.Through.Thinned, Equal: v.State.Through.Equal}
+	t.Stamped = v.sourceStamps()
 	times := []int64{v.listed()}
 	for _, r := range v.Reports {
 		committed := v.claimOf(r).Committed
@@ -128,6 +129,15 @@ func (v *View) through() pair.Through {
 		t.Kept = min(t.Kept, v.sourceNow())
 	}
 	return t
+}
+
+// sourceStamps returns pair.Through.Stamped. The releases that stamp markers also show their time.
+func (v *View) sourceStamps() bool {
+	if v.Peer == nil || len(v.Peer.Brokers) == 0 || v.Clocks == nil {
+		return v.State.Through.Stamped
+	}
+	hidesTime := func(b Broker) bool { _, shown := v.Clocks[b.ID]; return !shown }
+	return !v.State.Kafka && !slices.ContainsFunc(v.Peer.Brokers, hidesTime)
 }
 
 // maxBehind limits the bytes of pair.Through.Behind.

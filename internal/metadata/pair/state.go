@@ -130,6 +130,8 @@ type Through struct {
 	Equal int64 `json:"Equal,omitempty"`
 	// Own is set in the promotion of a former primary that has copied nothing since.
 	Own bool `json:"Own,omitempty"`
+	// Stamped is set if the source gives its markers the time of their decision.
+	Stamped bool `json:"Stamped,omitempty"`
 }
 
 // Mark is a point in the history of a cluster's metadata.
