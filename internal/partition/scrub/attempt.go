@@ -87,8 +87,9 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	a.remaining = append(a.remaining, plans...)
 	findings := findingsOf(damage, plans, err)
 	unanswered := slices.ContainsFunc(plans, func(p repair.Plan) bool { return p.Unanswered })
+	patchFailed := lostIn(plans) != nil && !slices.ContainsFunc(plans, waits)
 	for i, f := range findings {
-		findings[i].HasAbort = (f.Lost || unanswered) && a.log.Health().ListsAbortIn(f.First, f.Last)
+		findings[i].HasAbort = (f.Lost || unanswered || patchFailed) && a.log.Health().ListsAbortIn(f.First, f.Last)
 	}
 	return findings
 }

@@ -229,6 +229,9 @@ func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
 		w.settle()
 		w.settle()
 		n.wantAdvice("began in an earlier segment")
+		if f := n.replica().Findings(); !f[len(f)-1].HasAbort {
+			w.failf("the findings are %+v", f)
+		}
 		w.skipOnAll(1, 2)
 		w.settle()
 		n.wantCommitted("a c")
