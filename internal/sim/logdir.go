@@ -722,6 +722,9 @@ func (d *partitions) hadLastCopy(n *raftNode, l *storage.Log) bool {
 
 // dropUnsynced removes the batches above the recovery point from the newest segment.
 func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
+	if l.RecoveryPoint() >= l.EndOffset() { // a rotten offset may seem to be above it
+		return nil
+	}
 	for _, s := range d.newestSegments(n, l.Path(), 1) {
 		for at, batch := range s.batches() {
 			if batch.BaseOffset() >= l.RecoveryPoint() {
