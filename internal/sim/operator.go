@@ -87,10 +87,12 @@ func (d *partitions) mayLackEnd(n *raftNode, id int32) (short bool) {
 	return short
 }
 
-// awaitsCopy reports whether a replica has no files, because its disk was replaced.
+// awaitsCopy reports whether a replica has no records, because its disk was replaced.
 func (d *partitions) awaitsCopy(n *raftNode, id int32) bool {
 	name := ownPartition(id).String()
-	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && n.logOf(id) == nil &&
+	p, _ := d.partition(id)
+	offline := n.logOf(id) == nil || p.Directory(n.id) == kafka.DirLost
+	return d.cfg.Files.Disk == diskReplaced && int(n.id) == len(d.c.nodes) && offline &&
 		d.segmentsOf(n, "logs/"+name) == nil && d.segmentsOf(n, "logs2/"+name) == nil
 }
 
