@@ -30,7 +30,8 @@ type job struct {
 	replica     *replica.Replica
 	known       []segment.Damage // as last reported
 	tried       time.Time
-	pause       time.Duration // after tried
+	pause       time.Duration  // after tried
+	leader      kafka.BrokerID // during that attempt
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
 	doubting    doubting
@@ -109,6 +110,10 @@ func (r *Repairer) Step() {
 
 // isDue reports whether it is time for the next attempt.
 func (r *Repairer) isDue(j *job) bool {
+	elected := j.leader != r.o.ID && r.o.Replicas.Membership(j.log.Partition()).Leader == r.o.ID
+	if elected { // readers and writers may wait until an attempt hands the leadership over
+		return true
+	}
 	if r.copier.isCopying(j) && j.stuck >= stuckAttempts { // an attempt would only read the whole log again
 		return false
 	}
@@ -202,6 +207,7 @@ func text(spans ...repair.Span) string {
 // attempt repairs what it can of a log. It may drop the lost offsets in skip.
 func (r *Repairer) attempt(j *job, skip repair.Span) {
 	j.pause = min(max(2*j.pause, Tick), maxPause)
+	j.leader = r.o.Replicas.Membership(j.log.Partition()).Leader
 	defer func() { j.tried = r.o.Now() }()
 	a, err := r.newAttempt(j, skip)
 	if err != nil {

@@ -54,6 +54,18 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("node 1 still leads")
 		}
 	},
+	"an election ends the pause between attempts": func(w *world, n *node) {
+		n.strand()
+		n.steps(stuckAttempts - 1)
+		w.setISR(1, 2, 3)
+		job := n.repairer.jobs[n.log()]
+		if !n.repairer.isDue(job) {
+			w.failf("the new leader waits for %v", job.pause)
+		}
+		if n.repairer.Step(); n.repairer.isDue(job) {
+			w.failf("the leader doesn't pause")
+		}
+	},
 	"a leader that can't append hands over each time": func(w *world, n *node) {
 		n.strand()
 		w.setISR(1, 2)
