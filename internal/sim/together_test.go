@@ -106,6 +106,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800330413) // the removals of six expired members exceed a segment
 	checkSeed(t, together, 1800345473) // a preferred election comes while the last leader is compared
 	checkSeed(t, together, 1800604058) // a replica that can't append is elected twice
+	checkSeed(t, together, 1800700672) // the indexes of a damaged segment are removed while it is in use
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

@@ -461,6 +461,38 @@ func TestEmptiedAndRemoved(t *testing.T) {
 	})
 }
 
+// The node has loaded the indexes, and closed their files since.
+func TestIndexesRemovedWhileRunning(t *testing.T) {
+	f := func(name string, damaged bool) {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(w *world, n *node) {
+				w.write(100)
+				n.restart()
+				second := slices.IndexFunc(n.batches(), func(b stored) bool { return b.pos > 2*int(n.config.IndexIntervalBytes) })
+				batch := n.batches()[second]
+				_, err := n.consume(batch.BaseOffset())
+				w.must(err)
+				if damaged {
+					n.flip(n.batches()[second+1], record.HeaderSize, 0)
+					n.check()
+				}
+				n.openFiles.SetLimit(1)
+				_, err = n.consume(w.end() - 1)
+				w.must(err)
+				n.removeIndexes(batch.file)
+				_, _ = n.consume(batch.BaseOffset())
+				w.asked = func(*node) error { return errors.New("timeout") }
+				n.steps(1)
+				if _, err := n.consume(batch.BaseOffset()); err != nil {
+					w.failf("an intact batch can't be read: %v", err)
+				}
+			})
+		})
+	}
+	f("intact segment", false)
+	f("damaged segment", true)
+}
+
 func TestRemovedOnFullDisk(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.script(strings.Repeat("x", 3000000)+" | c", "", "", "")

@@ -60,14 +60,15 @@ type world struct {
 
 type node struct {
 	*world
-	id       kafka.BrokerID
-	disk     *vfs.Mem
-	config   storage.Config
-	dir      *storage.Dir
-	options  *Options
-	checker  *Checker
-	repairer *Repairer
-	reported []kafka.DirectoryID // to the controller
+	id        kafka.BrokerID
+	disk      *vfs.Mem
+	config    storage.Config
+	dir       *storage.Dir
+	openFiles *storage.Files
+	options   *Options
+	checker   *Checker
+	repairer  *Repairer
+	reported  []kafka.DirectoryID // to the controller
 }
 
 func newWorld(t testing.TB, seed uint64, compact bool) *world {
@@ -145,7 +146,8 @@ func (w *world) run(f func()) {
 
 func (n *node) start() {
 	var err error
-	n.dir, err = storage.OpenDir("/d", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100), ProducerExpiration: math.MaxInt64})
+	n.openFiles = storage.NewFiles(n.disk, 100)
+	n.dir, err = storage.OpenDir("/d", storage.Options{FS: n.disk, Files: n.openFiles, ProducerExpiration: math.MaxInt64})
 	n.must(err)
 	o := replicatest.Options(n.t, n.id)
 	o.Dirs = []*replica.Dir{{Dir: n.dir, Name: "/d", ID: metadatatest.Directory}}

@@ -106,6 +106,22 @@ func (s *Segment) despiteRemoval(write func() error) error {
 	return write()
 }
 
+// LacksIndexFile reports whether somebody has removed an index since it was loaded. Lookups fail
+// once its file is closed.
+func (s *Segment) LacksIndexFile() bool { return s.Loaded() && logfile.IsNotExist(s.statIndexes()) }
+
+// RestoreIndexes writes all indexes again if one was removed. No append may run at the same time.
+func (s *Segment) RestoreIndexes() error { return s.despiteRemoval(s.statIndexes) }
+
+func (s *Segment) statIndexes() error {
+	for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix} {
+		if _, err := s.owner.FS().Stat(s.Path(suffix)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s *Segment) syncIndexes() error {
 	s.mu.Lock()
 	err := s.openIndexesLocked()

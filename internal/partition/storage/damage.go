@@ -213,8 +213,8 @@ func (v *view) nextToCheck(from kafka.Offset, now time.Time) (s *segment.Segment
 // otherwise changed. Nothing was done, and the caller may try again.
 var ErrChanged = errors.New("the log changed in the meantime")
 
-// check scans a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
-// notes the digest of a closed segment that is whole.
+// check scans a segment, and attaches the result to it. It rebuilds indexes that are wrong or
+// gone, and notes the digest of a closed segment that is whole.
 func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
@@ -230,8 +230,11 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}
 	})
-	if wrongIndex != "" {
-		err = l.rebuildIndexes(s, wrongIndex)
+	switch {
+	case err == nil && s.LacksIndexFile():
+		return l.restoreIndexesOf(s)
+	case wrongIndex != "":
+		return l.rebuildIndexes(s, wrongIndex)
 	}
 	return err
 }

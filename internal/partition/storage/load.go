@@ -200,8 +200,29 @@ type Note struct {
 }
 
 // rebuildIndexes replaces the indexes of a segment in which a scan has found a wrong entry.
-// Appends wait only if it is the active one.
 func (l *Log) rebuildIndexes(s *segment.Segment, why string) error {
+	return l.changeIndexes(s, func() error {
+		rebuilt, err := s.RebuildIndexes()
+		if rebuilt {
+			l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.File.Path(), "reason", why)
+		}
+		return err
+	})
+}
+
+// restoreIndexesOf writes the indexes of a segment again, after somebody has removed one.
+func (l *Log) restoreIndexesOf(s *segment.Segment) error {
+	return l.changeIndexes(s, func() error {
+		if s.IsGone() || !s.LacksIndexFile() { // a rename was under way
+			return nil
+		}
+		l.dir.note("rebuilding indexes that were removed", "partition", l.partition, "file", s.File.Path())
+		return s.RestoreIndexes()
+	})
+}
+
+// changeIndexes calls change while no sync runs. Appends wait only if s is the active segment.
+func (l *Log) changeIndexes(s *segment.Segment, change func() error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -214,9 +235,5 @@ func (l *Log) rebuildIndexes(s *segment.Segment, why string) error {
 	if err != nil {
 		return err
 	}
-	if rebuilt, err := s.RebuildIndexes(); !rebuilt {
-		return err
-	}
-	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.File.Path(), "reason", why)
-	return nil
+	return change()
 }
