@@ -107,6 +107,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800345473) // a preferred election comes while the last leader is compared
 	checkSeed(t, together, 1800604058) // a replica that can't append is elected twice
 	checkSeed(t, together, 1800700672) // the indexes of a damaged segment are removed while it is in use
+	checkSeed(t, together, 1800804980) // a directory returns with a moved batch that it knew of
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

@@ -80,6 +80,7 @@ func (r *Revival) Run() (state repair.Revival, err error) {
 	if err != nil {
 		return state, stillBroken(err)
 	}
+	d.RepairQueue().CheckKnownDamage()
 	r.Step("waiting for the controller")
 	registered := func() bool { b := r.Image().Broker(r.ID); return b != nil && slices.Contains(b.LogDirs, d.ID) }
 	if err := r.Await("the controller has recorded the failure", func() bool { return !registered() }); err != nil {

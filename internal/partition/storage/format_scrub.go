@@ -110,6 +110,15 @@ func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 	return s.ScrubProgress, nil
 }
 
+// CheckKnownDamage scans the segments that ScrubFile lists as damaged, so that nobody reads them
+// unchecked. A start leaves that to the repairer, because it must be quick.
+func (t *RepairQueue) CheckKnownDamage() {
+	_, _ = t.LoadScrub() // the scrub meets the same error
+	for _, l := range t.Logs() {
+		_, _ = l.Health().CheckSuspects(func(int) error { return nil }) // and readers these
+	}
+}
+
 // SaveScrub writes ScrubFile if its content has changed. progress is nil if only the damage may
 // have changed. An error doesn't take the directory offline.
 func (t *RepairQueue) SaveScrub(progress *ScrubProgress) error {
