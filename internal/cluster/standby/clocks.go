@@ -1,8 +1,10 @@
 package standby
 
 import (
+	"cmp"
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -66,4 +68,27 @@ func (v *View) clockWarning() (out []string) {
 		add(&out, "The clocks of the source's brokers differ by at least %d ms. A promotion can then keep a transaction that has read the output of an aborted one. Synchronize them, as with NTP.", spread)
 	}
 	return out
+}
+
+// Stamping says whether the source gives its markers the time of their decision.
+type Stamping int8
+
+// The answers. Among several brokers, the highest one counts.
+const (
+	MayStamp Stamping = iota // no broker has answered
+	Stamps
+	DoesNotStamp
+)
+
+// After returns what is known after a round of answers from the source's brokers.
+func (s Stamping) After(answers []Stamping) Stamping {
+	return cmp.Or(slices.Max(append(answers, MayStamp)), s)
+}
+
+// sourceStamps returns pair.Through.Stamped.
+func (v *View) sourceStamps() bool {
+	if v.Stamping == MayStamp {
+		return v.State.Through.Stamped
+	}
+	return v.Stamping == Stamps
 }

@@ -115,15 +115,18 @@ func TestStuckCopyLeavesTheOthersTheirTime(t *testing.T) {
 }
 
 func TestSourceStamps(t *testing.T) {
-	f := func(name string, v View, want bool) {
+	f := func(name string, stored, want bool, rounds ...[]Stamping) {
 		t.Helper()
+		v := View{State: pair.State{Through: pair.Through{Stamped: stored}}}
+		for _, answers := range rounds {
+			v.Stamping = v.Stamping.After(answers)
+		}
 		if v.sourceStamps() != want {
 			t.Errorf("%s: stamped is %t", name, !want)
 		}
 	}
-	peer := &Answer{Brokers: []Broker{{ID: 1}, {ID: 2}}}
-	f("this release", View{Peer: peer, Clocks: Clocks{1: {}, 2: {}}}, true)
-	f("one broker of 0.4.0", View{Peer: peer, Clocks: Clocks{1: {}}}, false)
-	f("Kafka", View{Peer: peer, Clocks: Clocks{1: {}, 2: {}}, State: pair.State{Link: pair.Link{Kafka: true}}}, false)
-	f("lost before a restart", View{State: pair.State{Through: pair.Through{Stamped: true}}}, true)
+	f("one broker is down", false, true, []Stamping{Stamps, MayStamp})
+	f("one goes back to 0.4.0", true, false, []Stamping{Stamps, Stamps}, []Stamping{Stamps, DoesNotStamp})
+	f("the source is lost", false, true, []Stamping{Stamps}, []Stamping{MayStamp})
+	f("it was lost before a restart", true, true, nil)
 }

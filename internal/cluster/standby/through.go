@@ -131,15 +131,6 @@ func (v *View) through() pair.Through {
 	return t
 }
 
-// sourceStamps returns pair.Through.Stamped. The releases that stamp markers also show their time.
-func (v *View) sourceStamps() bool {
-	if v.Peer == nil || len(v.Peer.Brokers) == 0 || v.Clocks == nil {
-		return v.State.Through.Stamped
-	}
-	hidesTime := func(b Broker) bool { _, shown := v.Clocks[b.ID]; return !shown }
-	return !v.State.Kafka && !slices.ContainsFunc(v.Peer.Brokers, hidesTime)
-}
-
 // maxBehind limits the bytes of pair.Through.Behind.
 const maxBehind = 4000
 

@@ -29,9 +29,11 @@ func (a *Agent) ReadClocks() {
 	}
 	a.clocksRead = a.o.Now()
 	brokers := k.peer.Brokers
+	stamping := make([]standby.Stamping, len(brokers))
 	a.o.Network.Each(len(brokers), func(i int) {
 		sent := a.o.Now().UnixMilli()
-		shown := a.readClock(&k, brokers[i].Address)
+		var shown int64
+		shown, stamping[i] = a.readClock(&k, brokers[i].Address)
 		if lead := standby.LeadOf(shown, sent, a.o.Now().UnixMilli()); shown > 0 {
 			a.learn(k.state.Pair, func(k *known) { k.clocks = k.clocks.With(brokers[i].ID, lead) })
 		}
@@ -42,19 +44,27 @@ func (a *Agent) ReadClocks() {
 		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.Lead) bool {
 			return !slices.ContainsFunc(brokers, func(b standby.Broker) bool { return b.ID == id })
 		})
-		k.clocks = current
+		k.clocks, k.stamping = current, k.stamping.After(stamping)
 	})
 }
 
 // readClock returns 0 if the source doesn't show its time. Kafka shows that of its active
-// controller, and Highwater 0.4.0 none.
-func (a *Agent) readClock(k *known, address string) int64 {
-	if !k.state.Kafka {
-		if peer, _ := a.askPeer(k, address, standby.AskState); peer != nil {
-			return peer.Now
-		}
-		return 0
+// controller, and Highwater 0.4.0 none. The later releases also stamp their markers.
+func (a *Agent) readClock(k *known, address string) (int64, standby.Stamping) {
+	if k.state.Kafka {
+		return a.readKafkasClock(address), standby.DoesNotStamp
 	}
+	switch peer, _ := a.askPeer(k, address, standby.AskState); {
+	case peer == nil:
+		return 0, standby.MayStamp
+	case peer.Now == 0:
+		return 0, standby.DoesNotStamp
+	default:
+		return peer.Now, standby.Stamps
+	}
+}
+
+func (a *Agent) readKafkasClock(address string) int64 {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 	for _, t := range describe.Call[*kmsg.DescribeQuorumResponse](a.reader(address, quick), req).Topics {
