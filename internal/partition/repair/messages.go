@@ -27,8 +27,8 @@ type Finding struct {
 	Unsynced    bool `json:"unsynced,omitzero"`
 	OnlyPrimary bool `json:"-"` // see Replicas.NeedsPrimary
 	// HasAbort is set if the transaction index lists an abort marker in a range that is lost, or
-	// whose last attempt has failed. Such a replica must skip the offsets first, because one without
-	// the index would write a commit.
+	// whose last attempt has failed. Such a replica must skip the offsets first, because one
+	// without the index would write a commit.
 	HasAbort bool `json:"hasAbort,omitzero"`
 	// Passable has the lost offsets that followers skip; see Pass.
 	Passable Span `json:"-"`
