@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"math"
-	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -70,25 +69,37 @@ func (v *View) clockWarning() (out []string) {
 	return out
 }
 
-// Stamping says whether the source gives its markers the time of their decision.
+// Stamping says whether a broker of the source gives markers the time of their decision.
 type Stamping int8
 
 // The answers. Among several brokers, the highest one counts.
 const (
-	MayStamp Stamping = iota // no broker has answered
+	MayStamp Stamping = iota // it has not answered
 	Stamps
 	DoesNotStamp
 )
 
-// After returns what is known after a round of answers from the source's brokers.
-func (s Stamping) After(answers []Stamping) Stamping {
-	return cmp.Or(slices.Max(append(answers, MayStamp)), s)
+// Stampings has the last answer of each of the source's brokers. It is immutable.
+type Stampings map[kafka.BrokerID]Stamping
+
+// After returns the answers after a round that has asked all brokers. One that is silent keeps its
+// last answer, because its markers are still in the logs.
+func (s Stampings) After(brokers []Broker, answers []Stamping) Stampings {
+	next := Stampings{}
+	for i, b := range brokers {
+		next[b.ID] = cmp.Or(answers[i], s[b.ID])
+	}
+	return next
 }
 
 // sourceStamps returns pair.Through.Stamped.
 func (v *View) sourceStamps() bool {
-	if v.Stamping == MayStamp {
+	all := MayStamp
+	for _, s := range v.Stampings { // in any order
+		all = max(all, s)
+	}
+	if all == MayStamp {
 		return v.State.Through.Stamped
 	}
-	return v.Stamping == Stamps
+	return all == Stamps
 }

@@ -84,7 +84,7 @@ type View struct {
 	// same for its Through.
 	Unchanged, ThroughAge time.Duration
 	Clocks                Clocks // of the source
-	Stamping              Stamping
+	Stampings             Stampings
 	// Listed is a time of the source at which it had no partition that this cluster lacks, or 0.
 	Listed   int64
 	Logs     Logs     // those of the Reports

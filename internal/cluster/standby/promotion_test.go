@@ -119,7 +119,7 @@ func TestSourceStamps(t *testing.T) {
 		t.Helper()
 		v := View{State: pair.State{Through: pair.Through{Stamped: stored}}}
 		for _, answers := range rounds {
-			v.Stamping = v.Stamping.After(answers)
+			v.Stampings = v.Stampings.After([]Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
 		}
 		if v.sourceStamps() != want {
 			t.Errorf("%s: stamped is %t", name, !want)
@@ -127,6 +127,8 @@ func TestSourceStamps(t *testing.T) {
 	}
 	f("one broker is down", false, true, []Stamping{Stamps, MayStamp})
 	f("one goes back to 0.4.0", true, false, []Stamping{Stamps, Stamps}, []Stamping{Stamps, DoesNotStamp})
+	f("that one stops", true, false, []Stamping{Stamps, DoesNotStamp}, []Stamping{Stamps, MayStamp})
+	f("it is unregistered", false, true, []Stamping{Stamps, DoesNotStamp}, []Stamping{Stamps})
 	f("the source is lost", false, true, []Stamping{Stamps}, []Stamping{MayStamp})
 	f("it was lost before a restart", true, true, nil)
 }

@@ -92,7 +92,7 @@ type contact struct {
 	mark          pair.Mark        // of last
 	listing       listing          // of last
 	clocks        standby.Clocks   // nil until they were asked for
-	stamping      standby.Stamping
+	stampings     standby.Stampings
 	address       string    // that peer came from
 	chosen        time.Time // when that was chosen, or last had newer metadata
 }
@@ -143,7 +143,7 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	beginsToCopy := s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term)
 	if a.progress == nil || beginsToCopy {
 		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]progress{}, nil, nil
-		k.stamping = standby.MayStamp
+		k.stampings = nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
 	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
@@ -234,7 +234,7 @@ func (a *Agent) view(k *known) *standby.View {
 	return &standby.View{
 		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
 		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last, Cluster: a.o.Cluster,
-		Unchanged: now.Sub(k.changed), ThroughAge: now.Sub(k.throughChanged), Clocks: k.clocks, Stamping: k.stamping,
+		Unchanged: now.Sub(k.changed), ThroughAge: now.Sub(k.throughChanged), Clocks: k.clocks, Stampings: k.stampings,
 	}
 }
 

@@ -44,7 +44,7 @@ func (a *Agent) ReadClocks() {
 		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.Lead) bool {
 			return !slices.ContainsFunc(brokers, func(b standby.Broker) bool { return b.ID == id })
 		})
-		k.clocks, k.stamping = current, k.stamping.After(stamping)
+		k.clocks, k.stampings = current, k.stampings.After(brokers, stamping)
 	})
 }
 
