@@ -93,13 +93,7 @@ func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []wr
 		if i+1 < len(batches) && batches[i+1].epoch == e.epoch {
 			continue
 		}
-		epoch, end := r.Log().EndOffsetForEpoch(e.epoch)
-		endsLateInRemoteRecords := epoch == e.epoch && e.last+1 < end && end <= r.Log().LocalStartOffset()
-		if endsLateInRemoteRecords && b.n.lostFile(r.Partition()) {
-			k.c.w.Abandon("a lost segment had the start of an unsynced leader epoch, and local retention came before its repair")
-			return
-		}
-		if epoch != e.epoch || end != e.last+1 {
+		if epoch, end := r.Log().EndOffsetForEpoch(e.epoch); epoch != e.epoch || end != e.last+1 {
 			k.c.w.Fail("D20", "node %d: epoch %d of %v ends at %d, but the log says that epoch %d ends at %d", b.n.id, e.epoch, r.Partition(), e.last+1, epoch, end)
 		}
 	}

@@ -108,6 +108,7 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800604058) // a replica that can't append is elected twice
 	checkSeed(t, together, 1800700672) // the indexes of a damaged segment are removed while it is in use
 	checkSeed(t, together, 1800804980) // a directory returns with a moved batch that it knew of
+	checkSeed(t, together, 1801000807) // an unsynced leader epoch begins in a lost segment that is uploaded
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }

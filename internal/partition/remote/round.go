@@ -93,11 +93,32 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	if leads && k.log.Config().Tier.Mode == storage.TierUnknown && k.log.Tier().HasRemoteOnly() {
 		m.warn("keeping the remote records of a topic that isn't tiered; nothing is uploaded", t.id, errForgotten)
 	}
+	if err := m.restoreMissedEpochs(k); err != nil {
+		return err
+	}
 	deleted, err := k.log.Tier().DeleteUploaded(m.confirm(t, k, leads), k.revision, now)
 	for _, s := range deleted {
 		m.o.Info("deleted local copy of segment", "partition", t.id.String(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
 	}
 	return err
+}
+
+// restoreMissedEpochs must come before local retention. After a power failure, recovery takes the
+// epochs from the batches, so it misses one that begins in a damaged range. Once that range is
+// deleted no repair would notice, and a diverged follower would truncate too little.
+func (m *Manager) restoreMissedEpochs(k *outlook) error {
+	var missed []tiered.Epoch
+	for _, d := range k.log.Damage() {
+		missed = append(missed, k.MissedEpochs(d.First, d.End)...)
+	}
+	if missed == nil {
+		return nil
+	}
+	if err := k.log.Tier().AddEpochs(toFile(missed), k.revision); err != nil {
+		return err
+	}
+	m.o.Info("restored leader epochs from remote storage", "partition", k.id.String(), "from", missed[0].Start)
+	return nil
 }
 
 // expire moves the log start offset, and begins to delete the segments below it.

@@ -219,3 +219,15 @@ func (h *EpochHistory) prepend(older []logfile.EpochStart) {
 		h.entries, h.dirty = append([]logfile.EpochStart{e}, rest...), true
 	}
 }
+
+// insert lets an epoch begin within an older one. A later entry for that epoch is dropped.
+func (h *EpochHistory) insert(e logfile.EpochStart) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if own, known := epochAt(h.entries, e.Start); !known || own >= e.Epoch {
+		return
+	}
+	before := slices.DeleteFunc(slices.Clone(h.entries), func(o logfile.EpochStart) bool { return o.Start >= e.Start })
+	after := slices.DeleteFunc(slices.Clone(h.entries), func(o logfile.EpochStart) bool { return o.Epoch <= e.Epoch })
+	h.entries, h.dirty = slices.Concat(before, []logfile.EpochStart{e}, after), true
+}

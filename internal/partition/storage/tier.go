@@ -142,6 +142,23 @@ func (t Tier) RestoreEpochs(older []logfile.EpochStart, revision uint64) error {
 	return err
 }
 
+// AddEpochs adds starts of leader epochs that the history has missed, unless the log has changed
+// since it had a revision.
+func (t Tier) AddEpochs(missed []logfile.EpochStart, revision uint64) error {
+	l := t.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := t.unchangedLocked(revision); err != nil {
+		return err
+	}
+	for _, e := range missed {
+		l.epochs.insert(e)
+	}
+	return l.epochs.write(l.fs, l.path, math.MaxInt64)
+}
+
 // LacksProducers reports whether the producer snapshot that stands for the remote records is lost.
 func (t Tier) LacksProducers() (bool, error) {
 	l := t.log

@@ -118,6 +118,22 @@ func (v *View) LastWhole() (last *Segment) {
 	return last
 }
 
+// MissedEpochs returns the leader epochs that uploads show in [from, end), where the log's history
+// has a lower one. A span has all of the log's records up to its end, so the uploads are right.
+func (v *View) MissedEpochs(from, end kafka.Offset) (missed []Epoch) {
+	for _, p := range v.After(from) {
+		if p.From >= end {
+			break
+		}
+		for _, e := range p.history().Between(max(from, p.From), min(end, p.End)) {
+			if own, known := v.History.At(e.Start); known && own < e.Epoch {
+				missed = append(missed, e)
+			}
+		}
+	}
+	return missed
+}
+
 // Marks are the offsets of a log.
 type Marks struct{ Start, LocalStart, HighWatermark kafka.Offset }
 

@@ -1,6 +1,7 @@
 package tiered
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -72,4 +73,21 @@ func TestObsolete(t *testing.T) {
 	if got := v.Obsolete(15, 15, 2); len(got) != 2 || got[0].Start != 0 || got[1].Start != 11 || v.Covered(0) != 25 {
 		t.Errorf("%v, covered up to %d", got, v.Covered(0))
 	}
+}
+
+func TestMissedEpochs(t *testing.T) {
+	var c Catalog
+	s := Segment{ID: kafka.UUID{1}, Start: 10, Last: 59, Epochs: []Epoch{{0, 10}, {2, 30}, {3, 40}}}
+	for _, s.State = range []State{CopyStarted, CopyFinished} {
+		c.Apply(Record{Segment: s})
+	}
+	f := func(own []Epoch, want ...Epoch) {
+		t.Helper()
+		if got := viewOf(&c, own...).MissedEpochs(20, 50); !slices.Equal(got, want) {
+			t.Errorf("a log with %v misses %v, want %v", own, got, want)
+		}
+	}
+	f([]Epoch{{2, 30}, {3, 40}})
+	f([]Epoch{{3, 50}}, Epoch{2, 30}, Epoch{3, 40})
+	f([]Epoch{{4, 50}}) // nothing shows that the log has the upload's later records
 }
