@@ -134,6 +134,14 @@ func (v *View) MissedEpochs(from, end kafka.Offset) (missed []Epoch) {
 	return missed
 }
 
+// CountsLostRecords reports whether a span in [from, end) has records that an election has lost.
+// The log's history may then lack the epoch that has replaced them.
+func (v *View) CountsLostRecords(from, end kafka.Offset) bool {
+	return slices.ContainsFunc(v.After(from), func(p Span) bool {
+		return p.Fork.State != NotForked && max(p.From, p.Fork.From) < min(end, p.End)
+	})
+}
+
 // Marks are the offsets of a log.
 type Marks struct{ Start, LocalStart, HighWatermark kafka.Offset }
 

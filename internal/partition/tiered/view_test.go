@@ -91,3 +91,19 @@ func TestMissedEpochs(t *testing.T) {
 	f([]Epoch{{3, 50}}, Epoch{2, 30}, Epoch{3, 40})
 	f([]Epoch{{4, 50}}) // nothing shows that the log has the upload's later records
 }
+
+func TestCountsLostRecords(t *testing.T) {
+	var c Catalog
+	upload(&c, 10, 60, 0, CopyFinished)
+	f := func(epochStart, from, end kafka.Offset, want bool) {
+		t.Helper()
+		if viewOf(&c, Epoch{2, epochStart}).CountsLostRecords(from, end) != want {
+			t.Errorf("epoch 2 from %d on, offsets %d to %d: want %t", epochStart, from, end, want)
+		}
+	}
+	f(50, 20, 50, false)
+	c.Apply(Record{Segment: ForkRecord(viewOf(&c).Segments[0], Fork{ForkKept, 30, 2})})
+	f(50, 20, 50, true)
+	f(50, 20, 30, false)
+	f(30, 20, 50, false)
+}
