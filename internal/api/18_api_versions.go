@@ -34,8 +34,6 @@ type APIVersions struct {
 	// Greet, if not nil, learns the client's library and the node that it means, or NoBroker. It
 	// reports whether this node stands in for that one; see hints.go.
 	Greet func(r *rpc.Request, software, version string, node kafka.BrokerID) (standsIn bool)
-	// SendsBack, if not nil, reports whether a client should return to its bootstrap servers.
-	SendsBack func(r *rpc.Request, software string) bool
 	// Features returns what this node supports and what the cluster has finalized. It is called for
 	// each request in version 3 and later.
 	Features func() Features
@@ -117,11 +115,7 @@ func (a *APIVersions) check(r *rpc.Request) error {
 	if compare && node != int32(a.NodeID) && !standsIn {
 		return kerr.RebootstrapRequired
 	}
-	if compare && string(cluster) == a.ClusterID && a.SendsBack != nil && a.SendsBack(r, name) {
-		r.Response.Close = true // Java would leave a connection to its coordinator waiting
-		return kerr.RebootstrapRequired
-	}
-	r.Conn.Software, r.Conn.SoftwareVersion = name, release
+	r.Conn.Software, r.Conn.SoftwareVersion, r.Conn.NamesBroker = name, release, cluster != nil
 	return nil
 }
 

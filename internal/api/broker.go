@@ -3,7 +3,6 @@ package api
 import (
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
@@ -77,9 +76,6 @@ type Broker struct {
 	Rolling func() bool
 	// Pair may be nil, unless the routes are Signposted.
 	Pair Pair
-
-	// deadEnd is when this signpost last had no answer for a client, or nil.
-	deadEnd atomic.Pointer[time.Time]
 }
 
 // MemoryShares limits the memory of the requests that wait for each log directory. Take returns

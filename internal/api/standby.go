@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -184,12 +184,10 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.Key, c.Version, body)...)
 		case body != nil:
 			r.Response.Buf = append(r.Response.Buf, body...)
-		case r.Conn.Software == javaClient && asksOnlyForBrokers(req):
-			resp := kmsg.NewPtrMetadataResponse()
-			resp.ErrorCode, r.Response.Close = kerr.RebootstrapRequired.Code, true
-			respond(r, resp)
+		case canBeSentBack(r.Conn, req):
+			respond(r, backToBootstrap())
+			r.Response.Close = true
 		default: // franz-go takes an orderly close for a missing login, and fails its records
-			b.deadEnd.Store(new(r.Now))
 			r.Response.None, r.Response.Close, r.Response.Reset = true, true, true
 		}
 	}}
@@ -197,26 +195,35 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	return p
 }
 
-// asksOnlyForBrokers recognizes the request with which Java's admin client refreshes its metadata.
-// That client names no broker in ApiVersions, so SendsBack never sees it. For any other Metadata
-// request it ignores the error, and would see a cluster without topics.
-func asksOnlyForBrokers(req kmsg.Request) bool {
+// canBeSentBack reports whether a request may get backToBootstrap. A Java client that has missed a
+// switch knows only the old primary's brokers. While they accept its connections, it asks nobody
+// else for five minutes.
+//
+// Producers and consumers name the broker in ApiVersions, unless it is a bootstrap server. The
+// admin client never does. It heeds the error only when it refreshes its list of brokers, and would
+// otherwise see a cluster without topics.
+func canBeSentBack(c *rpc.Conn, req kmsg.Request) bool {
 	const firstWithError = 13
 	m, ok := req.(*kmsg.MetadataRequest)
-	return ok && m.Version >= firstWithError && m.Topics != nil && len(m.Topics) == 0
+	if !ok || m.Version < firstWithError || c.Software != javaClient {
+		return false
+	}
+	asksOnlyForBrokers := m.Topics != nil && len(m.Topics) == 0
+	return c.NamesBroker || asksOnlyForBrokers
 }
 
-// deadEndMemory is how long a signpost counts as a dead end after it has failed to answer. It is
-// longer than a Java client waits before it connects again.
-const deadEndMemory = 5 * time.Second
-
-// SendsBack reports whether a client that has this broker from its metadata should return to its
-// bootstrap servers. A Java client that has missed a switch knows only the old primary's brokers.
-// While they accept its connections, it asks nobody else for five minutes.
-func (b *Broker) SendsBack(r *rpc.Request, software string) bool {
-	failed := b.deadEnd.Load()
-	isDeadEnd := failed != nil && r.Now.Sub(*failed) < deadEndMemory && !b.Replicas().Serving()
-	return isDeadEnd && software == javaClient && !wantsLocal(r)
+// backToBootstrap returns the response that sends Java's client to its bootstrap servers. The same
+// error in ApiVersions would not do: Java 4.4 then closes connections whose responses it has yet to
+// handle, and a consumer's poll throws an IllegalStateException.
+//
+// A consumer's listTopics and partitionsFor look only at the topics' errors. The one topic makes
+// them ask again.
+func backToBootstrap() *kmsg.MetadataResponse {
+	topic := kmsg.NewMetadataResponseTopic()
+	topic.Topic, topic.ErrorCode = new(kafka.ConsumerOffsetsTopic), kerr.LeaderNotAvailable.Code
+	resp := kmsg.NewPtrMetadataResponse()
+	resp.ErrorCode, resp.Topics = kerr.RebootstrapRequired.Code, append(resp.Topics, topic)
+	return resp
 }
 
 func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {

@@ -152,7 +152,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
 	v.Greet = b.Greet
 	b.Rolling = n.broker.redirect.rolling
-	v.Pair, v.SendsBack = b.Pair, b.SendsBack
+	v.Pair = b.Pair
 	l.HidesRefusal = b.HidesRefusal
 	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
 	l.Table = table(api.BrokerListener, n.quotas.Timed(b.Hinted(b.Signposted(routes))))

@@ -45,7 +45,7 @@ type Request struct {
 }
 
 // Conn describes a connection and its client. Only Principal, Token, Node, Software,
-// SoftwareVersion, Hints and OnClose can change, and only between requests.
+// SoftwareVersion, NamesBroker, Hints and OnClose can change, and only between requests.
 type Conn struct {
 	ID              string // Kafka's connection id, "127.0.0.1:9092-127.0.0.1:50000-0-1"
 	Listener        string // listener name
@@ -58,6 +58,7 @@ type Conn struct {
 	Node            bool   // a handler has found that the client is another broker
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
+	NamesBroker     bool      // the client has said in ApiVersions which broker it means
 	Hints           any       // the handlers' state of the hints for this client, or nil
 	FirstPurge      time.Time // when Kafka Streams first asked here to delete records after a promotion
 	// OnClose, if a handler sets it, is called once after the connection has been closed.
