@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 // A cut compares times in the source's records with the times of fetches. So a standby reads the
@@ -69,22 +70,12 @@ func (v *View) clockWarning() (out []string) {
 	return out
 }
 
-// Stamping says whether a broker of the source gives markers the time of their decision.
-type Stamping int8
-
-// The answers. Among several brokers, the highest one counts.
-const (
-	MayStamp Stamping = iota // it has not answered
-	Stamps
-	DoesNotStamp
-)
-
 // Stampings has the last answer of each of the source's brokers. It is immutable.
-type Stampings map[kafka.BrokerID]Stamping
+type Stampings map[kafka.BrokerID]pair.Stamping
 
 // After returns the answers after a round that has asked all brokers. One that is silent keeps its
 // last answer, because its markers are still in the logs.
-func (s Stampings) After(brokers []Broker, answers []Stamping) Stampings {
+func (s Stampings) After(brokers []Broker, answers []pair.Stamping) Stampings {
 	next := Stampings{}
 	for i, b := range brokers {
 		next[b.ID] = cmp.Or(answers[i], s[b.ID])
@@ -92,14 +83,12 @@ func (s Stampings) After(brokers []Broker, answers []Stamping) Stampings {
 	return next
 }
 
-// sourceStamps returns pair.Through.Stamped.
-func (v *View) sourceStamps() bool {
-	all := MayStamp
+// sourceStamping returns pair.Through.Stamping. The stored value stands in for each broker that has
+// not answered since this one started.
+func (v *View) sourceStamping() (all pair.Stamping) {
+	stored := v.State.Through.Stamping
 	for _, s := range v.Stampings { // in any order
-		all = max(all, s)
+		all = max(all, cmp.Or(s, stored))
 	}
-	if all == MayStamp {
-		return v.State.Through.Stamped
-	}
-	return all == Stamps
+	return cmp.Or(all, stored)
 }

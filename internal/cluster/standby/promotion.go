@@ -73,7 +73,7 @@ func (c *Cutting) findCut(v *View) {
 		listed = cut.Never
 		add(&c.Doubts, "This cluster may lack whole partitions of the source. Their transactions may be torn.")
 	}
-	source := cut.Source{Hidden: v.State.Polls, Stamped: v.sourceStamps()}
+	source := cut.Source{Hidden: v.State.Polls, Stamped: v.sourceStamping() == pair.Stamps}
 	c.Cut, c.Found = *cut.Find(v.Logs, logs, listed, v.until(), source), true
 	unread := map[string][]string{}
 	for _, l := range logs {

@@ -114,21 +114,25 @@ func TestStuckCopyLeavesTheOthersTheirTime(t *testing.T) {
 	}
 }
 
-func TestSourceStamps(t *testing.T) {
-	f := func(name string, stored, want bool, rounds ...[]Stamping) {
+func TestSourceStamping(t *testing.T) {
+	type round = []pair.Stamping
+	const silent, yes, no = pair.MayStamp, pair.Stamps, pair.DoesNotStamp
+	f := func(name string, stored, want pair.Stamping, rounds ...round) {
 		t.Helper()
-		v := View{State: pair.State{Through: pair.Through{Stamped: stored}}}
+		v := View{State: pair.State{Through: pair.Through{Stamping: stored}}}
 		for _, answers := range rounds {
 			v.Stampings = v.Stampings.After([]Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
 		}
-		if v.sourceStamps() != want {
-			t.Errorf("%s: stamped is %t", name, !want)
+		if got := v.sourceStamping(); got != want {
+			t.Errorf("%s: got %d, want %d", name, got, want)
 		}
 	}
-	f("one broker is down", false, true, []Stamping{Stamps, MayStamp})
-	f("one goes back to 0.4.0", true, false, []Stamping{Stamps, Stamps}, []Stamping{Stamps, DoesNotStamp})
-	f("that one stops", true, false, []Stamping{Stamps, DoesNotStamp}, []Stamping{Stamps, MayStamp})
-	f("it is unregistered", false, true, []Stamping{Stamps, DoesNotStamp}, []Stamping{Stamps})
-	f("the source is lost", false, true, []Stamping{Stamps}, []Stamping{MayStamp})
-	f("it was lost before a restart", true, true, nil)
+	f("one broker is down", silent, yes, round{yes, silent})
+	f("one goes back to 0.4.0", yes, no, round{yes, yes}, round{yes, no})
+	f("that one stops", yes, no, round{yes, no}, round{yes, silent})
+	f("the standby restarts then", no, no, round{yes, silent})
+	f("that one is upgraded", no, yes, round{yes, silent}, round{yes, yes})
+	f("it is unregistered", no, yes, round{yes, no}, round{yes})
+	f("the source is lost", silent, yes, round{yes}, round{silent})
+	f("it was lost before a restart", yes, yes, nil)
 }

@@ -106,7 +106,7 @@ func HasAll(img *metadata.Image, c *Catalog) bool {
 // through returns what the state may claim now.
 func (v *View) through() pair.Through {
 	t := pair.Through{Tracked: true, Decisions: cut.Never, Thinned: v.State.Through.Thinned, Equal: v.State.Through.Equal}
-	t.Stamped = v.sourceStamps()
+	t.Stamping = v.sourceStamping()
 	times := []int64{v.listed()}
 	for _, r := range v.Reports {
 		committed := v.claimOf(r).Committed

@@ -130,9 +130,19 @@ type Through struct {
 	Equal int64 `json:"Equal,omitempty"`
 	// Own is set in the promotion of a former primary that has copied nothing since.
 	Own bool `json:"Own,omitempty"`
-	// Stamped is set if the source gives its markers the time of their decision.
-	Stamped bool `json:"Stamped,omitempty"`
+	// Stamping is the highest answer of the source's brokers.
+	Stamping Stamping `json:"Stamping,omitempty"`
 }
+
+// Stamping says whether a broker of the source gives markers the time of their decision.
+type Stamping int8
+
+// The answers. They are stored as these numbers.
+const (
+	MayStamp     Stamping = 0 // it has not answered
+	Stamps       Stamping = 1
+	DoesNotStamp Stamping = 2
+)
 
 // Mark is a point in the history of a cluster's metadata.
 type Mark struct {

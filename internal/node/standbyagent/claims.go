@@ -29,7 +29,7 @@ func (a *Agent) ReadClocks() {
 	}
 	a.clocksRead = a.o.Now()
 	brokers := k.peer.Brokers
-	stamping := make([]standby.Stamping, len(brokers))
+	stamping := make([]pair.Stamping, len(brokers))
 	a.o.Network.Each(len(brokers), func(i int) {
 		sent := a.o.Now().UnixMilli()
 		var shown int64
@@ -50,17 +50,17 @@ func (a *Agent) ReadClocks() {
 
 // readClock returns 0 if the source doesn't show its time. Kafka shows that of its active
 // controller, and Highwater 0.4.0 none. The later releases also stamp their markers.
-func (a *Agent) readClock(k *known, address string) (int64, standby.Stamping) {
+func (a *Agent) readClock(k *known, address string) (int64, pair.Stamping) {
 	if k.state.Kafka {
-		return a.readKafkasClock(address), standby.DoesNotStamp
+		return a.readKafkasClock(address), pair.DoesNotStamp
 	}
 	switch peer, _ := a.askPeer(k, address, standby.AskState); {
 	case peer == nil:
-		return 0, standby.MayStamp
+		return 0, pair.MayStamp
 	case peer.Now == 0:
-		return 0, standby.DoesNotStamp
+		return 0, pair.DoesNotStamp
 	default:
-		return peer.Now, standby.Stamps
+		return peer.Now, pair.Stamps
 	}
 }
 
