@@ -260,14 +260,27 @@ func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
 func (d *Dir) Open(p logfile.PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
-	return d.open(p, c, now, d.clean && !d.needRecovery[p.Partition])
+	if d.clean && !d.needRecovery[p.Partition] {
+		return d.open(p, c, now, afterShutdown)
+	}
+	return d.open(p, c, now, afterFailure)
 }
 
-func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
+// lastUse says how the last use of a log has ended.
+type lastUse int8
+
+const (
+	afterFailure  lastUse = iota // the log needs a recovery
+	afterShutdown                // it was closed
+	afterDeletion                // it was closed while writes were waiting for their replication
+)
+
+func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse) (*Log, Recovery, error) {
 	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
 	l.future = p.Kind == logfile.Future
 	o := d.checkpoints.restore(l)
-	o.clean, o.now, o.entries = clean, now, p.Entries
+	o.clean, o.cutWrites = last != afterFailure, last == afterDeletion
+	o.now, o.entries = now, p.Entries
 	listed := l.listed.Load()
 	r, err := d.load(l, o)
 	var bad *logfile.CorruptError

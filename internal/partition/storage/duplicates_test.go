@@ -18,6 +18,28 @@ import (
 // segments rolled in between. This is not trivial, because a producer snapshot contains only the
 // last batch of each producer.
 func TestDuplicatesAreKnownAfterACrash(t *testing.T) {
+	checkDuplicates(t, func(fsys *vfs.Mem, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
+		if err := d.Abandon(); err != nil {
+			return nil, nil, err
+		}
+		d = newDir(t, fsys)
+		l, _, err := d.Open(logfile.PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, *l.Config(), now)
+		return d, l, err
+	})
+}
+
+// A deletion refuses the writes that wait for their replication, although the log has them.
+func TestDuplicatesAreKnownAfterUndelete(t *testing.T) {
+	checkDuplicates(t, func(_ *vfs.Mem, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
+		if err := d.Kept().Keep(l, logfile.Kept{Intact: true}, [16]byte{1}); err != nil {
+			return nil, nil, err
+		}
+		refused := d.Kept().Restore(d.Kept().Of(l.TopicID()), faultPartition.Topic, *l.Config(), now)
+		return d, d.Log(faultPartition), refused[faultPartition.Partition]
+	})
+}
+
+func checkDuplicates(t *testing.T, reopen func(*vfs.Mem, *Dir, *Log, time.Time) (*Dir, *Log, error)) {
 	now := time.UnixMilli(1000)
 	for _, segmentBytes := range []int32{300, 700, 1500, 1 << 20} {
 		fsys := vfs.NewMem()
@@ -40,12 +62,8 @@ func TestDuplicatesAreKnownAfterACrash(t *testing.T) {
 		}
 		// The second restart uses the snapshot that the first recovery wrote.
 		for restart := range 2 {
-			if err := d.Abandon(); err != nil {
-				t.Fatal(err)
-			}
-			d = newDir(t, fsys)
 			var err error
-			if l, _, err = d.Open(logfile.PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, config, now); err != nil {
+			if d, l, err = reopen(fsys, d, l, now); err != nil {
 				t.Fatal(err)
 			}
 			for s := int32(batches - 5); s < batches; s++ {

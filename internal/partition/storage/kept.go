@@ -185,7 +185,7 @@ func (k *KeptLogs) Restore(logs []KeptLog, topic string, c Config, now time.Time
 	refused = map[int32]error{}
 	for _, l := range logs {
 		p := partition(l)
-		if _, _, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, true); err != nil {
+		if _, _, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, afterDeletion); err != nil {
 			refused[l.Partition] = err
 		} else {
 			d.checkpoints.forget(p) // the open log has its own lines

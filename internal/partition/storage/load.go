@@ -14,12 +14,12 @@ import (
 
 // loadProducersLocked restores the producer state at offset last from the newest valid snapshot and
 // the batches after it, and then writes a snapshot there. Without any snapshot it reads the whole
-// log, because the files may have been removed.
-func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, r *Recovery) error {
+// log, because the files may have been removed. recall is as in producersAtLocked.
+func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, recall bool, r *Recovery) error {
 	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o > last }); err != nil {
 		return err
 	}
-	ps, err := l.producersAtLocked(l.view.Load().segments, last, now, !clean, r)
+	ps, err := l.producersAtLocked(l.view.Load().segments, last, now, recall, r)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ import (
 // openOptions contains what is already known about a log before it is opened.
 type openOptions struct {
 	clean         bool
+	cutWrites     bool // the log is clean, but producers may resend batches that it has
 	recoveryPoint kafka.Offset
 	startOffset   kafka.Offset // from the checkpoint; 0 if it has no entry
 	startListed   bool

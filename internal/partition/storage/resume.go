@@ -152,7 +152,7 @@ func (l *opening) producersFromSnapshots(i int, at segment.BatchPlace) (*produce
 // resume point, they have all their batches, and the log needn't be searched for older ones.
 func (l *opening) loadProducers(end kafka.Offset) error {
 	if !l.fromSaved || l.producers.End != end {
-		return l.loadProducersLocked(end, l.now, l.clean, &l.found)
+		return l.loadProducersLocked(end, l.now, !l.clean || l.cutWrites, &l.found)
 	}
 	ps := producer.FromAllEntries(l.producers.AllEntries(), end)
 	ps.Expire(l.now, l.dir.settings.ProducerExpiration())

@@ -69,7 +69,7 @@ func (l *Log) restoreProducersLocked(writers producer.TailWriters, end kafka.Off
 		return err
 	}
 	if !rewound {
-		return l.Health().suspendProducersLocked(l.loadProducersLocked(end, now, false, nil), now)
+		return l.Health().suspendProducersLocked(l.loadProducersLocked(end, now, true, nil), now)
 	}
 	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
 		return err

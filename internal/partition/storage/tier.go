@@ -195,7 +195,7 @@ func (t Tier) replaceSnapshots(base kafka.Offset, entries []logfile.SnapshotEntr
 	if err := l.snapshots.replaceAllLocked(base, entries); err != nil {
 		return err
 	}
-	return l.loadProducersLocked(l.EndOffset(), now, false, new(Recovery))
+	return l.loadProducersLocked(l.EndOffset(), now, true, new(Recovery))
 }
 
 func (t Tier) unchangedLocked(revision uint64) error {

@@ -122,7 +122,7 @@ func (h Health) resumeProducersLocked(now time.Time) error {
 	if l.suspension.active() && l.writableLocked() == nil {
 		seemsIntact := func() bool { return len(l.Damage())+len(l.dir.repairQueue.suspects(l)) == 0 }
 		if l.suspension.outdated(l.generation.Load()) || seemsIntact() {
-			if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, false, nil), now); err != nil {
+			if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, true, nil), now); err != nil {
 				return l.fail(err)
 			}
 		}
