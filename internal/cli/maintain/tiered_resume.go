@@ -3,6 +3,7 @@ package maintain
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -140,13 +141,15 @@ func (r *resumer) checkEdges(p *tieredPartition, deleted, start, end kafka.Offse
 		return before || last >= end && !r.hasRange()
 	}
 	var names []string
+	var starts []kafka.Offset
 	for _, s := range r.catalog.List(p.Partition).Segments {
+		starts = append(starts, s.Start)
 		if s.State == tiered.CopyFinished && s.Missing && !s.Doomed && outside(s.Start, s.Last) && !r.leavesOut(s) {
 			names = append(names, segmentName(s.Start, s.ID))
 		}
 	}
 	for _, f := range p.incomplete {
-		if outside(f.Start, f.Start) {
+		if outside(f.Start, likelyLast(f.Start, starts)) {
 			names = append(names, segmentName(f.Start, f.ID))
 		}
 	}
@@ -154,6 +157,18 @@ func (r *resumer) checkEdges(p *tieredPartition, deleted, start, end kafka.Offse
 		return nil
 	}
 	return fmt.Errorf("the bucket and prefix of --config lack objects of %s; for each, %s", r.someOf(names), unreadableAdvice)
+}
+
+// likelyLast returns where a segment ends whose objects don't say so: before the next of the other
+// segments' starts. The last segment may have any length.
+func likelyLast(start kafka.Offset, starts []kafka.Offset) kafka.Offset {
+	last := kafka.Offset(math.MaxInt64)
+	for _, next := range starts {
+		if next > start {
+			last = min(last, next-1)
+		}
+	}
+	return last
 }
 
 // examineReplicas reports whether no replica has a record, and chooses the one that will lead.
