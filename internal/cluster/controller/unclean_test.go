@@ -223,21 +223,28 @@ func TestUncleanElectionByDynamicDefault(t *testing.T) {
 	}
 }
 
+// afterBothCrashed returns a cluster whose next tick compares the two copies of a partition.
+// Broker 1 was its last leader.
+func afterBothCrashed(t *testing.T) *cluster {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.gone(2)
+	k.gone(1)
+	for _, id := range []int32{2, 1} {
+		k.register(id, 2)
+		k.heartbeat(id)
+	}
+	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+	return k
+}
+
 // The last leader, broker 1, has lost a record. A missing answer doesn't show that it is the best.
 func TestLastLeaderWaitsForAnswers(t *testing.T) {
 	f := func(silent kafka.BrokerID, queries int, restarts bool, want kafka.BrokerID) {
 		t.Helper()
-		k := newCluster(t, bootstrap(33))
-		k.c.opt.CompareCopies = true
-		k.run(1, 2)
-		k.create("t", -1, -1, []int32{1, 2})
-		k.gone(2)
-		k.gone(1)
-		for _, id := range []int32{2, 1} {
-			k.register(id, 2)
-			k.heartbeat(id)
-		}
-		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		k := afterBothCrashed(t)
 		for i, res := 1, k.c.Tick(k.now); res.Query != nil; i, res = i+1, k.apply(res.Then()) {
 			logs := map[kafka.BrokerID][]int32{1: {0}, 2: {0, 0}}
 			if i <= queries {
@@ -263,17 +270,7 @@ func TestLastLeaderWaitsForAnswers(t *testing.T) {
 
 // The last leader answers, and then its directory fails and returns without the last record.
 func TestAnswerFromBeforeRevivalDoesNotCount(t *testing.T) {
-	k := newCluster(t, bootstrap(33))
-	k.c.opt.CompareCopies = true
-	k.run(1, 2)
-	k.create("t", -1, -1, []int32{1, 2})
-	k.gone(2)
-	k.gone(1)
-	for _, id := range []int32{2, 1} {
-		k.register(id, 2)
-		k.heartbeat(id)
-	}
-	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+	k := afterBothCrashed(t)
 	logs := map[kafka.BrokerID][]int32{1: {0, 0}, 2: {0, 0}}
 	for res := k.c.Tick(k.now); res.Query != nil; res = k.apply(res.Then()) {
 		if answerLogs(k.now, res.Query, logs); len(logs[1]) == 2 {
