@@ -96,7 +96,7 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	if err := m.restoreMissedEpochs(k); err != nil {
 		return err
 	}
-	deleted, err := k.log.Tier().DeleteUploaded(min(m.confirm(t, k, leads), k.unprovenDamage()), k.revision, now)
+	deleted, err := k.log.Tier().DeleteUploaded(m.confirm(t, k, leads), k.revision, now)
 	for _, s := range deleted {
 		m.o.Info("deleted local copy of segment", "partition", t.id.String(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
 	}
@@ -119,17 +119,6 @@ func (m *Manager) restoreMissedEpochs(k *outlook) error {
 	}
 	m.o.Info("restored leader epochs from remote storage", "partition", k.id.String(), "from", missed[0].Start)
 	return nil
-}
-
-// unprovenDamage returns the first damaged offset whose epoch no upload can prove. The repair or a
-// later upload must come before its deletion.
-func (k *outlook) unprovenDamage() kafka.Offset {
-	for _, d := range k.log.Damage() {
-		if k.CountsLostRecords(d.First, d.End) {
-			return d.First
-		}
-	}
-	return math.MaxInt64
 }
 
 // expire moves the log start offset, and begins to delete the segments below it.

@@ -167,6 +167,10 @@ type outlook struct {
 // look returns what is known about a log now.
 func (m *Manager) look(log *storage.Log) (*outlook, error) {
 	k := &outlook{id: partitionOf(log.Partition(), log.TopicID()), log: log, revision: log.SettledRevision()}
+	var damaged []tiered.Range
+	for _, d := range log.Damage() { // before the epochs, which a repair may correct
+		damaged = append(damaged, tiered.Range{First: d.First, Last: d.End - 1})
+	}
 	k.epochs.End = log.EndOffset()
 	k.epochs.Epochs = fromFile(log.Epochs())
 	k.Marks = tiered.Marks{Start: log.LogStartOffset(), LocalStart: log.LocalStartOffset(), HighWatermark: log.HighWatermark()}
@@ -177,7 +181,7 @@ func (m *Manager) look(log *storage.Log) (*outlook, error) {
 		m.Wake()
 		return nil, errNotLoaded
 	}
-	k.View = tiered.NewView(s.catalog.List(k.id), k.epochs, s.views[k.id.Key()])
+	k.View = tiered.NewViewWithDamage(s.catalog.List(k.id), k.epochs, damaged, s.views[k.id.Key()])
 	s.views[k.id.Key()] = k.View
 	return k, nil
 }

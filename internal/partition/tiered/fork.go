@@ -75,7 +75,7 @@ func (v *View) NewForks(start kafka.Offset, leader kafka.LeaderEpoch) (out []Seg
 		if !v.canJudge(s, start, leader) {
 			continue
 		}
-		p, wasForked := v.History.spanOf(s), s.Fork.State != NotForked
+		p, wasForked := v.spanOf(s), s.Fork.State != NotForked
 		from := max(p.From, p.End, start)
 		regained := s.Kept() && p.End > s.Fork.From
 		switch changed := *s; {

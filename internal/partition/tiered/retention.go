@@ -117,7 +117,7 @@ func (v *View) Obsolete(start, localStart kafka.Offset, leader kafka.LeaderEpoch
 // replaced reports whether finished segments have all records of an unfinished one. Until then it
 // must stay: it may finish at any moment, and replicas then delete their copies.
 func (v *View) replaced(s *Segment, start, localStart kafka.Offset) bool {
-	p := v.History.spanOf(s)
+	p := v.spanOf(s)
 	from := max(p.From, start)
 	from = max(from, min(v.Covered(from), localStart)) // doomed segments there get no replacement
 	return p.Whole() && v.Uploaded(from) >= p.End && len(v.Unreadable(from, p.End)) == 0

@@ -19,6 +19,7 @@ type View struct {
 	Spans []Span
 	// lasting is like Spans, without the doomed segments.
 	lasting []Span
+	damaged []Range // of the log
 }
 
 // Span is the part of a finished segment that belongs to a log: the offsets in [From, End). After
@@ -30,19 +31,24 @@ type Span struct {
 
 // NewView joins a listing with the history of a log. It returns old, which may be nil, if that
 // is still right.
-func NewView(l *Listing, h History, old *View) *View {
+func NewView(l *Listing, h History, old *View) *View { return NewViewWithDamage(l, h, nil, old) }
+
+// NewViewWithDamage is NewView for a log that may have damaged records.
+func NewViewWithDamage(l *Listing, h History, damaged []Range, old *View) *View {
 	h.End = min(h.End, l.end) // appends beyond it change nothing
-	if old != nil && old.Listing == l && old.History.End == h.End && slices.Equal(old.History.Epochs, h.Epochs) {
+	sameHistory := old != nil && old.History.End == h.End && slices.Equal(old.History.Epochs, h.Epochs)
+	if sameHistory && old.Listing == l && slices.Equal(old.damaged, damaged) {
 		return old
 	}
+	v := &View{Listing: l, History: h, damaged: damaged}
 	var all []Span
 	for _, s := range l.Segments {
-		if p := h.spanOf(s); s.State == CopyFinished && p.From < p.End {
+		if p := v.spanOf(s); s.State == CopyFinished && p.From < p.End {
 			all = append(all, p)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Span) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(b.End, a.End)) })
-	v := &View{Listing: l, History: h, Spans: choose(all)}
+	v.Spans = choose(all)
 	v.lasting = v.Spans
 	if rest := slices.DeleteFunc(all, func(p Span) bool { return p.Doomed }); len(rest) < len(all) {
 		v.lasting = choose(rest)
@@ -62,6 +68,17 @@ func outermost(all []Span) (out []Span) {
 
 func (h History) spanOf(s *Segment) Span {
 	return Span{s, max(s.Start, s.Epochs[0].Start), h.commonEnd(s.history())}
+}
+
+// spanOf trusts a segment's Fork more than the epochs of a damaged range. Recovery takes the epochs
+// from the batches, so the log may have missed the one that has replaced the lost records.
+func (v *View) spanOf(s *Segment) Span {
+	p := v.History.spanOf(s)
+	overlapsLostRecords := func(d Range) bool { return d.First < p.End && d.Last >= s.Fork.From }
+	if s.Fork.State != NotForked && slices.ContainsFunc(v.damaged, overlapsLostRecords) {
+		p.End = min(p.End, s.Fork.From)
+	}
+	return p
 }
 
 // Whole reports whether the log has the segment's last record.
@@ -111,7 +128,7 @@ func (v *View) Replacing(leads bool) []Span {
 // LastWhole returns the finished segment that ends last within the log and isn't missing, or nil.
 func (v *View) LastWhole() (last *Segment) {
 	for _, s := range v.Segments {
-		if s.State == CopyFinished && !s.Missing && v.History.spanOf(s).Whole() && (last == nil || s.Last > last.Last) {
+		if s.State == CopyFinished && !s.Missing && v.spanOf(s).Whole() && (last == nil || s.Last > last.Last) {
 			last = s
 		}
 	}
@@ -132,14 +149,6 @@ func (v *View) MissedEpochs(from, end kafka.Offset) (missed []Epoch) {
 		}
 	}
 	return missed
-}
-
-// CountsLostRecords reports whether a span in [from, end) has records that an election has lost.
-// The log's history may then lack the epoch that has replaced them.
-func (v *View) CountsLostRecords(from, end kafka.Offset) bool {
-	return slices.ContainsFunc(v.After(from), func(p Span) bool {
-		return p.Fork.State != NotForked && max(p.From, p.Fork.From) < min(end, p.End)
-	})
 }
 
 // Marks are the offsets of a log.

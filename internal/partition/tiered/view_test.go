@@ -92,18 +92,23 @@ func TestMissedEpochs(t *testing.T) {
 	f([]Epoch{{4, 50}}) // nothing shows that the log has the upload's later records
 }
 
-func TestCountsLostRecords(t *testing.T) {
+// An election has lost the offsets from 30 on. The log is damaged from 20 to 49, and so believes
+// that epoch 2 begins at 50.
+func TestDamageDoesNotRegainLostRecords(t *testing.T) {
 	var c Catalog
-	upload(&c, 10, 60, 0, CopyFinished)
-	f := func(epochStart, from, end kafka.Offset, want bool) {
-		t.Helper()
-		if viewOf(&c, Epoch{2, epochStart}).CountsLostRecords(from, end) != want {
-			t.Errorf("epoch 2 from %d on, offsets %d to %d: want %t", epochStart, from, end, want)
-		}
-	}
-	f(50, 20, 50, false)
+	upload(&c, 10, 50, 0, CopyFinished)
 	c.Apply(Record{Segment: ForkRecord(viewOf(&c).Segments[0], Fork{ForkKept, 30, 2})})
-	f(50, 20, 50, true)
-	f(50, 20, 30, false)
-	f(30, 20, 50, false)
+	view := func(damaged ...Range) *View {
+		return NewViewWithDamage(c.List(Partition{}), History{[]Epoch{{}, {2, 50}}, 100}, damaged, nil)
+	}
+	if v := view(Range{20, 49}); v.Covered(10) != 30 || v.NewForks(0, 3) != nil {
+		t.Errorf("the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
+	}
+	if v := view(Range{20, 29}, Range{50, 59}); v.Covered(10) != 50 || len(v.NewForks(0, 3)) != 1 {
+		t.Errorf("with intact records, the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
+	}
+	upload(&c, 30, 56, 2, CopyFinished)
+	if got := view(Range{20, 49}).MissedEpochs(20, 50); !slices.Equal(got, []Epoch{{2, 30}}) {
+		t.Errorf("the true upload shows the missed epochs %v", got)
+	}
 }
