@@ -1,6 +1,7 @@
 package tiered
 
 import (
+	"slices"
 	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -22,6 +23,24 @@ func (h History) At(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 		return kafka.NoLeaderEpoch, false
 	}
 	return h.Epochs[n-1].Epoch, true
+}
+
+// mayLackEpochsIn returns the runs of damaged offsets in which an unknown epoch may begin, because
+// recovery takes the epochs from the batches. An intact batch of the same epoch after a run proves
+// that none does. damaged must ascend.
+func (h History) mayLackEpochsIn(damaged []Range) (runs []Range) {
+	for _, d := range damaged {
+		if n := len(runs); n > 0 && d.First <= runs[n-1].Last+1 {
+			runs[n-1].Last = max(runs[n-1].Last, d.Last)
+		} else {
+			runs = append(runs, d)
+		}
+	}
+	return slices.DeleteFunc(runs, func(r Range) bool {
+		first, _ := h.At(r.First)
+		next, known := h.At(r.Last + 1)
+		return known && next == first
+	})
 }
 
 // Between returns the epochs with offsets in [from, end). None begins below from.

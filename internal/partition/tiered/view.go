@@ -19,7 +19,7 @@ type View struct {
 	Spans []Span
 	// lasting is like Spans, without the doomed segments.
 	lasting []Span
-	damaged []Range // of the log
+	doubted []Range // see History.mayLackEpochsIn
 }
 
 // Span is the part of a finished segment that belongs to a log: the offsets in [From, End). After
@@ -35,12 +35,13 @@ func NewView(l *Listing, h History, old *View) *View { return NewViewWithDamage(
 
 // NewViewWithDamage is NewView for a log that may have damaged records.
 func NewViewWithDamage(l *Listing, h History, damaged []Range, old *View) *View {
+	doubted := h.mayLackEpochsIn(damaged)
 	h.End = min(h.End, l.end) // appends beyond it change nothing
 	sameHistory := old != nil && old.History.End == h.End && slices.Equal(old.History.Epochs, h.Epochs)
-	if sameHistory && old.Listing == l && slices.Equal(old.damaged, damaged) {
+	if sameHistory && old.Listing == l && slices.Equal(old.doubted, doubted) {
 		return old
 	}
-	v := &View{Listing: l, History: h, damaged: damaged}
+	v := &View{Listing: l, History: h, doubted: doubted}
 	var all []Span
 	for _, s := range l.Segments {
 		if p := v.spanOf(s); s.State == CopyFinished && p.From < p.End {
@@ -70,12 +71,12 @@ func (h History) spanOf(s *Segment) Span {
 	return Span{s, max(s.Start, s.Epochs[0].Start), h.commonEnd(s.history())}
 }
 
-// spanOf trusts a segment's Fork more than the epochs of a damaged range. Recovery takes the epochs
-// from the batches, so the log may have missed the one that has replaced the lost records.
+// spanOf trusts a segment's Fork more than doubted epochs. The log may have missed the epoch that
+// has replaced the lost records.
 func (v *View) spanOf(s *Segment) Span {
 	p := v.History.spanOf(s)
 	overlapsLostRecords := func(d Range) bool { return d.First < p.End && d.Last >= s.Fork.From }
-	if s.Fork.State != NotForked && slices.ContainsFunc(v.damaged, overlapsLostRecords) {
+	if s.Fork.State != NotForked && slices.ContainsFunc(v.doubted, overlapsLostRecords) {
 		p.End = min(p.End, s.Fork.From)
 	}
 	return p

@@ -101,11 +101,11 @@ func TestDamageDoesNotRegainLostRecords(t *testing.T) {
 	view := func(damaged ...Range) *View {
 		return NewViewWithDamage(c.List(Partition{}), History{[]Epoch{{}, {2, 50}}, 100}, damaged, nil)
 	}
-	if v := view(Range{20, 49}); v.Covered(10) != 30 || v.NewForks(0, 3) != nil {
+	if v := view(Range{20, 24}, Range{25, 49}); v.Covered(10) != 30 || v.NewForks(0, 3) != nil {
 		t.Errorf("the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
 	}
-	if v := view(Range{20, 29}, Range{50, 59}); v.Covered(10) != 50 || len(v.NewForks(0, 3)) != 1 {
-		t.Errorf("with intact records, the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
+	if v := view(Range{20, 48}, Range{50, 99}); v.Covered(10) != 50 || len(v.NewForks(0, 3)) != 1 {
+		t.Errorf("with an intact record at 49, the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
 	}
 	upload(&c, 30, 56, 2, CopyFinished)
 	if got := view(Range{20, 49}).MissedEpochs(20, 50); !slices.Equal(got, []Epoch{{2, 30}}) {
