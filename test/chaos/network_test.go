@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -56,6 +57,9 @@ func inNetwork(t *testing.T, nodes int) bool {
 	enter := []string{"nsenter", "--net=/var/run/netns/" + hub, "unshare", "--mount", "--propagation=slave"}
 	c := command(t.Context(), slices.Concat(enter, os.Args, []string{"-test.run=^" + t.Name() + "$", "-test.v"}))
 	c.Env = append(os.Environ(), inside+"="+name)
+	// The kernel sends the signal when the thread that started the process exits.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	c.Stdout = t.Output()
 	c.Stderr = c.Stdout

@@ -324,6 +324,7 @@ func (p *process) Start() (time.Duration, error) {
 	started, exited := make(chan error), make(chan struct{})
 	go func() {
 		runtime.LockOSThread()
+		defer runtime.UnlockOSThread() // or the thread would exit, with the children of other tests
 		if err := c.Start(); err != nil {
 			started <- err
 			return
