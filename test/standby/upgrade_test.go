@@ -46,8 +46,15 @@ func TestUpgrade(t *testing.T) {
 }
 
 // restartInTurn restarts one node after another. The clients must go on after each.
+//
+// librdkafka's transactional producer need only go on after the next switch. If its group's
+// coordinator leaves the metadata, it can hang until another connection changes, as it does with
+// Kafka (https://github.com/confluentinc/librdkafka/issues/5511).
 func (s *site) restartInTurn(l *load) {
 	s.t.Helper()
+	all := l.awaited
+	defer func() { l.awaited = all }()
+	l.awaited = slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == "rdkafka-transactional" })
 	for _, n := range s.Nodes {
 		s.Stop(n)
 		s.Start(n)
