@@ -241,6 +241,8 @@ func (t *producerPerf) run() error {
 	}
 	defer pr.client.Close()
 	t.e.Stoppable()
+	finishing, release := outlive(t.e.Context, finishTimeout)
+	defer release()
 	t.rand = rand.New(rand.NewPCG(t.seed, t.seed))
 	if t.warmup > 0 {
 		t.e.Printf("Warmup first %d records. Steady state results will print after the complete test summary.\n", t.warmup)
@@ -286,7 +288,7 @@ func (t *producerPerf) run() error {
 			t.pool.Put(r)
 		})
 		if inTransaction && time.Since(transactionStart) >= t.duration {
-			if err := t.commit(pr); err != nil {
+			if err := t.commit(finishing, pr); err != nil {
 				return err
 			}
 			inTransaction = false
@@ -294,11 +296,11 @@ func (t *producerPerf) run() error {
 		t.throttle(start, i+1)
 	}
 	if inTransaction {
-		if err := t.commit(pr); err != nil {
+		if err := t.commit(finishing, pr); err != nil {
 			return err
 		}
 	}
-	if err := pr.client.Flush(context.WithoutCancel(t.e.Context)); err != nil {
+	if err := pr.client.Flush(finishing); err != nil {
 		return pr.javaError(&kgo.Record{}, err)
 	}
 	all.total()
@@ -312,10 +314,20 @@ func (t *producerPerf) run() error {
 	return nil
 }
 
+// finishTimeout is how long the last records and their commit may take after a signal. The value is
+// a guess.
+const finishTimeout = 5 * time.Second
+
+// outlive returns a context that ends a while after its parent.
+func outlive(parent context.Context, by time.Duration) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { time.AfterFunc(by, cancel) })
+	return ctx, func() { stop(); cancel() }
+}
+
 // commit commits the transaction. If one of its records failed, commit aborts the transaction,
 // which is an error unless a signal caused the failure.
-func (t *producerPerf) commit(pr *perfClient) error {
-	ctx := context.WithoutCancel(t.e.Context)
+func (t *producerPerf) commit(ctx context.Context, pr *perfClient) error {
 	if err := pr.client.Flush(ctx); err != nil {
 		return pr.javaError(&kgo.Record{}, err)
 	}
