@@ -47,6 +47,9 @@ public class Bank {
         p.putAll(common);
         p.putAll(Map.of("application.id", name, "group.protocol", protocol, "processing.guarantee", "exactly_once_v2",
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
+        // The test loses a primary two seconds after the switch to it. A member without a heartbeat in between
+        // keeps its old coordinator, but knows only the lost brokers. Java 4.4 then assigns with empty metadata.
+        if (protocol.equals("classic")) p.put("heartbeat.interval.ms", 100);
         var streams = new KafkaStreams(builder.build(), p);
         streams.setStateListener((now, before) -> {
             if (now == KafkaStreams.State.PENDING_ERROR) System.out.println(name + " fatal " + now);
