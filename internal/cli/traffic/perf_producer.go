@@ -243,6 +243,8 @@ func (t *producerPerf) run() error {
 	t.e.Stoppable()
 	finishing, release := outlive(t.e.Context, finishTimeout)
 	defer release()
+	// Once it stops waiting after a signal, the tool still prints its summary.
+	failed := func(err error) bool { return err != nil && finishing.Err() == nil }
 	t.rand = rand.New(rand.NewPCG(t.seed, t.seed))
 	if t.warmup > 0 {
 		t.e.Printf("Warmup first %d records. Steady state results will print after the complete test summary.\n", t.warmup)
@@ -288,7 +290,7 @@ func (t *producerPerf) run() error {
 			t.pool.Put(r)
 		})
 		if inTransaction && time.Since(transactionStart) >= t.duration {
-			if err := t.commit(finishing, pr); err != nil {
+			if err := t.commit(finishing, pr); failed(err) {
 				return err
 			}
 			inTransaction = false
@@ -296,11 +298,11 @@ func (t *producerPerf) run() error {
 		t.throttle(start, i+1)
 	}
 	if inTransaction {
-		if err := t.commit(finishing, pr); err != nil {
+		if err := t.commit(finishing, pr); failed(err) {
 			return err
 		}
 	}
-	if err := pr.client.Flush(finishing); err != nil {
+	if err := pr.client.Flush(finishing); failed(err) {
 		return pr.javaError(&kgo.Record{}, err)
 	}
 	all.total()
