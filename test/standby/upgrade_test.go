@@ -20,18 +20,21 @@ func TestUpgrade(t *testing.T) {
 	west.await("standby follow --yes --source "+east.servers(), 0, "is the standby")
 	l := startLoad(east, west, false)
 
-	primary, standby := east, west
+	primary, standby, everyClient := east, west, l.awaited
 	for _, binary := range []string{installed.Newer, installed.Older} {
 		installed.Install(binary)
 		for range 2 {
 			standby.restartInTurn(l)
 			standby.catchUp()
 			standby.run("standby switch --yes", 0, "is the primary")
-			primary, standby = standby, primary
+			primary, standby, l.awaited = standby, primary, everyClient
 			l.awaitProgress()
 		}
 		// A primary must also serve while its own nodes differ.
 		if binary == installed.Newer {
+			// If its group's coordinator restarts, this client can hang until the next switch, with
+			// any broker. See https://github.com/confluentinc/librdkafka/issues/5511.
+			l.awaited = slices.DeleteFunc(slices.Clone(everyClient), func(c string) bool { return c == "rdkafka-transactional" })
 			for _, binary := range []string{installed.Older, installed.Newer} {
 				installed.Install(binary)
 				primary.restartInTurn(l)
@@ -46,15 +49,8 @@ func TestUpgrade(t *testing.T) {
 }
 
 // restartInTurn restarts one node after another. The clients must go on after each.
-//
-// librdkafka's transactional producer need only go on after the next switch. If its group's
-// coordinator leaves the metadata, it can hang until another connection changes, as it does with
-// Kafka (https://github.com/confluentinc/librdkafka/issues/5511).
 func (s *site) restartInTurn(l *load) {
 	s.t.Helper()
-	all := l.awaited
-	defer func() { l.awaited = all }()
-	l.awaited = slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == "rdkafka-transactional" })
 	for _, n := range s.Nodes {
 		s.Stop(n)
 		s.Start(n)
