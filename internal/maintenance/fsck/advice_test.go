@@ -200,6 +200,10 @@ func repairs() []repair {
 			p.put(quorum+"/00000000000000000000-0000000000.checkpoint", "x")
 		}, remove(quorum + "/00000000000000000000-0000000000.checkpoint")},
 		{"Otherwise this node might vote twice", put(quorum+"/quorum-state", "{}"), remove(quorum + "/quorum-state")},
+		{"after the last }", func(p *patient) { p.replace(quorum+"/quorum-state", `\}$`, "}\xff") }, func(p *patient) {
+			p.edit(quorum+"/quorum-state", func(b []byte) []byte { return b[:bytes.LastIndexByte(b, '}')+1] })
+		}},
+		{"The next start writes it again", put(quorum+"/partition.metadata", "version: 0\ntopic_id: JEXY6aqzQY-32P5TStzaFg"), remove(quorum + "/partition.metadata")},
 		// The backup stands in for the other controllers in the next two.
 		{"this one can fetch the metadata from there", put(quorum+"/00000000000000000999-0000000001.checkpoint", "x"), restore(quorum)},
 		{"or restore a backup", func(p *patient) {

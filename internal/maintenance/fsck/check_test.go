@@ -510,6 +510,12 @@ func TestFaults(t *testing.T) {
 		{"a swap of an unfinished split", func() { put(log+".swap", string(getFile(t, m, log))); put(log+".cleaned", "") }, log + ".swap", "leftover", Note, "removes"},
 		{"a bad quorum-state", func() { put(a+"/__cluster_metadata-0/quorum-state", "{}") }, a + "/__cluster_metadata-0/quorum-state", "quorum-state", Error, "does not start"},
 		{"a huge quorum-state", func() { put(a+"/__cluster_metadata-0/quorum-state", strings.Repeat("\x00", 2<<20)) }, a + "/__cluster_metadata-0/quorum-state", "quorum-state", Error, "does not start"},
+		{"invalid UTF-8 after quorum-state", func() {
+			edit(a+"/__cluster_metadata-0/quorum-state", func(d []byte) []byte { return append(d, 0xff) })
+		}, a + "/__cluster_metadata-0/quorum-state", "quorum-state", Error, "does not start"},
+		{"another id of the metadata log", func() {
+			put(a+"/__cluster_metadata-0/partition.metadata", "version: 0\ntopic_id: JEXY6aqzQY-32P5TStzaFg")
+		}, a + "/__cluster_metadata-0/partition.metadata", "topic-id", Error, "does not start"},
 		{"no quorum-state", func() { remove(a + "/__cluster_metadata-0/quorum-state") }, a + "/__cluster_metadata-0", "quorum-state", Warning, "vote"},
 		{"an epoch behind the log's", func() {
 			edit(a+"/__cluster_metadata-0/quorum-state", func(d []byte) []byte {

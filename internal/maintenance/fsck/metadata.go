@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -256,6 +257,10 @@ func (m *metadataLog) quorumState() {
 		m.p.findings.add(Error, name, "quorum-state", "does not start.", "%v", err).
 			WayOut = "remove it while the node is stopped, but only if the other voters are running and agree on a leader. Otherwise this node might vote twice in one epoch."
 		return
+	}
+	if !utf8.Valid(b) {
+		f := m.p.findings.add(Error, name, "quorum-state", "does not start.", "it has bytes that are not UTF-8")
+		f.Highwater, f.WayOut = "reads the JSON object, and ignores what follows it.", "remove the bytes after the last } while the node is stopped."
 	}
 	if m.epochs && e.Epoch < m.epoch {
 		m.p.findings.add(Warning, name, "quorum-state", "uses the log's epoch.", "its epoch %d is less than %d, that of the log's last batch", e.Epoch, m.epoch)

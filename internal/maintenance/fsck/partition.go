@@ -371,6 +371,9 @@ func (p *partition) readPartitionMetadata() {
 		f := p.findings.add(Error, name, "partition-metadata", does, "%v", err)
 		f.Highwater = "treats an empty or incomplete file as missing, because a power failure can cause that. With any other fault the partition stays offline."
 		f.WayOut = "if the directory certainly belongs to this topic, write a new file with two lines: version: 0, and topic_id: with the id that kafka-topics --describe shows."
+	} else if p.meta && p.topicID != kafka.MetadataTopic {
+		f := p.findings.add(Error, name, "topic-id", "does not start.", "it has the id %v, but that of the metadata log is always %v", p.topicID, kafka.MetadataTopic)
+		f.Highwater, f.WayOut = "ignores the id.", "remove the file while the node is stopped. The next start writes it again."
 	}
 }
 
