@@ -1,3 +1,5 @@
+import static org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse.*;
+
 import java.time.Duration;
 import java.util.*;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
@@ -8,7 +10,7 @@ import org.apache.kafka.streams.processor.api.*;
 import org.apache.kafka.streams.state.*;
 
 /**
- * The applications of bank_test.go, with their default handlers. The arguments are properties.
+ * The applications of bank_test.go, with their default handlers, except for one fault of the client. The arguments are properties.
  * A transfer is "id from to amount". Each application writes it again, with the account's new balance behind it.
  */
 public class Bank {
@@ -54,7 +56,18 @@ public class Bank {
         streams.setStateListener((now, before) -> {
             if (now == KafkaStreams.State.PENDING_ERROR) System.out.println(name + " fatal " + now);
         });
+        if (protocol.equals("streams")) streams.setUncaughtExceptionHandler(e -> lostItsSubscription(e) ? REPLACE_THREAD : SHUTDOWN_CLIENT);
         streams.start();
+    }
+
+    /**
+     * If a member of Java 4.4 is fenced while it leaves its group, it joins again, and only then ends the leave. That drops its
+     * subscription, and its next heartbeat has a topology with the epoch -1. Either of the two ends the thread.
+     */
+    static boolean lostItsSubscription(Throwable e) {
+        String text = String.valueOf(e.getMessage());
+        return text.contains("not subscribed to any topics") || text.contains("Topology can only be provided")
+            || e.getCause() != null && lostItsSubscription(e.getCause());
     }
 
     /** Reads the transfers in a share group. */
