@@ -106,7 +106,7 @@ func (h Health) markUntrusted() {
 	}
 }
 
-// checkMarked scans the segments that markUntrusted has marked, before the log is served again.
+// checkMarked scans the segments that its opening has suspected, before the log is served again.
 func (h Health) checkMarked(bases []kafka.Offset) {
 	for _, base := range bases {
 		h.Suspect(base)

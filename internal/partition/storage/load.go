@@ -182,7 +182,7 @@ type Recovery struct {
 	Notes           []Note
 
 	leftovers []kafka.Offset  // base offsets of segments that were recently deleted or replaced
-	suspects  []kafka.Offset  // see markUntrusted
+	suspects  []kafka.Offset  // see markUntrusted and learnEpochs
 	mark      *truncationMark // of a truncation that was interrupted, or nil
 }
 

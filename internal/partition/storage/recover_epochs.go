@@ -43,6 +43,10 @@ func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
 	for v.Err == nil {
 		switch h, pos, _, ok, err := scan.Next(); {
 		case errors.As(err, new(*logfile.CorruptError)) && v.next < l.recoveryPoint:
+			// The history may miss an epoch here, so the damage must be known before it is used.
+			if !slices.Contains(l.found.suspects, s.Base) {
+				l.found.suspects = append(l.found.suspects, s.Base)
+			}
 			scan.Pos = v.search(pos, 0)
 		case !ok || h.BaseOffset() >= end:
 			return logfile.UnlessCorrupt(err) // above the recovery point, recovery ends the log there

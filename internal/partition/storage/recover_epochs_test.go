@@ -309,3 +309,17 @@ func TestCleanStartLowersRecoveryPoint(t *testing.T) {
 		t.Errorf("the checkpoint has %q (%v), want the recovery point 3", b, err)
 	}
 }
+
+// Tiered storage doubts the epochs of a damaged range, so it must know that range from the start.
+func TestRebuiltEpochsReportSkippedBatch(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, deletionConfig())
+	numbered(t, l, 12)
+	path := l.path
+	must(t, d.Close(1))
+	const magicAt = 16
+	base, size := segmentOf(fsys, 1)
+	must(t, fsys.FlipBit(path+"/"+logfile.SegmentName(base, logfile.LogSuffix), ((1-base)*size+magicAt)*8+4))
+	must(t, fsys.Remove(path+"/"+logfile.EpochsFile))
+	opensDamaged(t, fsys, deletionConfig(), 1, false)
+}
