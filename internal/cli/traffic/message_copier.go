@@ -253,7 +253,8 @@ func (m *messageCopier) run() error {
 func (m *messageCopier) transact(records []*kgo.Record) error {
 	producer := m.producer.client
 	// A signal must not prevent the requests that end the transaction.
-	ctx := context.WithoutCancel(m.e.Context)
+	ctx, release := outlive(m.e.Context, finishTimeout)
+	defer release()
 	if err := producer.BeginTransaction(); err != nil {
 		return m.fatal(err)
 	}
