@@ -260,7 +260,7 @@ func (m *metadataLog) quorumState() {
 	}
 	if !utf8.Valid(b) {
 		f := m.p.findings.add(Error, name, "quorum-state", "does not start.", "it has bytes that are not UTF-8")
-		f.Highwater, f.WayOut = "reads the JSON object, and ignores what follows it.", "remove the bytes after the last } while the node is stopped."
+		f.Highwater, f.WayOut = "ignores those bytes.", "remove them while the node is stopped. They are after the last }, or inside a string."
 	}
 	if m.epochs && e.Epoch < m.epoch {
 		m.p.findings.add(Warning, name, "quorum-state", "uses the log's epoch.", "its epoch %d is less than %d, that of the log's last batch", e.Epoch, m.epoch)
