@@ -99,7 +99,7 @@ func (t *tieredTool) findForksOf(p *tieredPartition, forks *forkSearch) error {
 		return err
 	}
 	forks.unknown = slices.Concat(forks.unknown, manifests.unusable, p.describeIncomplete())
-	view := tiered.NewView(t.catalog.List(p.Partition).With(found), log.History, nil)
+	view := tiered.NewView(t.catalog.List(p.Partition).With(found), log.History)
 	for _, s := range view.NewForks(log.Start, kafka.LeaderEpoch(p.state.LeaderEpoch)) {
 		if t.catalog.Segment(s.Partition, s.ID) == nil {
 			started := s

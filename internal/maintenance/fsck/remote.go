@@ -175,7 +175,7 @@ func (k *remoteCheck) reportGaps(p *partition, count int32) {
 		h.Epochs = append(h.Epochs, tiered.Epoch(e))
 	}
 	marks := tiered.Marks{Start: max(p.forecast.StartOffset, h.Epochs[0].Start), LocalStart: p.localStart}
-	if gaps := tiered.NewView(part.List(id), h, nil).Gaps(marks); len(gaps) > 0 {
+	if gaps := tiered.NewView(part.List(id), h).Gaps(marks); len(gaps) > 0 {
 		k.findings.add(Error, p.path, "remote-gap", "can't serve them.", "the offsets %v are neither on this disk nor in the catalogue", tiered.RangesOf(gaps)).
 			WayOut = maybeStale + "Delete no objects. Write the entries again with highwater tiered rebuild."
 	}

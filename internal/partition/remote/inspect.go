@@ -44,6 +44,6 @@ func (i *Inspector) OpenAfter(ctx context.Context, v *tiered.View, last kafka.Of
 	if b != nil && b.BaseOffset() <= last && last < b.LastOffset() {
 		return nil, fmt.Errorf("offset %d is within a batch; end with %d or with %d", last, b.BaseOffset()-1, b.LastOffset())
 	}
-	all, err := i.source.producers(ctx, tiered.NewView(v.Listing, tiered.History{Epochs: v.History.Epochs, End: last + 1}, nil))
+	all, err := i.source.producers(ctx, tiered.NewView(v.Listing, tiered.History{Epochs: v.History.Epochs, End: last + 1}))
 	return slices.DeleteFunc(all, func(p logfile.SnapshotEntry) bool { return p.TxnFirstOffset < 0 }), err
 }

@@ -95,7 +95,7 @@ func (m *Manager) leaderView(ctx context.Context, id tiered.Partition, start kaf
 	if err == nil && h.Epochs[0].Start > start {
 		h, err = m.extendBack(ctx, listing, h)
 	}
-	return tiered.NewView(listing, h, nil), err
+	return tiered.NewView(listing, h), err
 }
 
 // extendBack adds older epochs to the history of a former leader, whose log started later than its

@@ -152,7 +152,7 @@ func (m *Manager) lookWhole(ctx context.Context, log *storage.Log) (*outlook, er
 	if lacks, err := log.Tier().LacksProducers(); !lacks {
 		return k, err
 	}
-	below := tiered.NewView(k.Listing, tiered.History{Epochs: k.epochs.Epochs, End: k.LocalStart}, nil)
+	below := tiered.NewView(k.Listing, tiered.History{Epochs: k.epochs.Epochs, End: k.LocalStart})
 	var producers []logfile.SnapshotEntry
 	if _, ok := below.Find(k.LocalStart - 1); ok { // or no reader gets an outcome across the hole
 		producers, err = m.source.producers(ctx, below)

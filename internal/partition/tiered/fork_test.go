@@ -15,7 +15,7 @@ func TestForks(t *testing.T) {
 	lead := func(want string, epochs ...Epoch) {
 		t.Helper()
 		own := epochs[len(epochs)-1]
-		for _, s := range NewView(c.List(Partition{}), History{epochs, own.Start}, nil).NewForks(0, own.Epoch) {
+		for _, s := range NewView(c.List(Partition{}), History{epochs, own.Start}).NewForks(0, own.Epoch) {
 			c.Apply(Record{Segment: ForkRecord(&s, s.Fork)})
 		}
 		if got := RangesOf(c.List(Partition{}).Diverged()).String(); got != want {

@@ -74,7 +74,7 @@ func FuzzDecode(f *testing.F) {
 			c.Apply(r)
 			r.State = CopyFinished
 			c.Apply(r)
-			if end := NewView(c.List(r.Partition), History{r.Epochs, math.MaxInt64}, nil).Covered(r.Start); end < r.Start || end > r.Last+1 {
+			if end := NewView(c.List(r.Partition), History{r.Epochs, math.MaxInt64}).Covered(r.Start); end < r.Start || end > r.Last+1 {
 				t.Errorf("%+v covers up to %d", r, end)
 			}
 		}

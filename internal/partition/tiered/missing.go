@@ -99,5 +99,5 @@ func replaces(all iter.Seq[*Segment], s *Segment, evenIfMissing bool) bool {
 			others.Segments = append(others.Segments, o)
 		}
 	}
-	return NewView(others, s.history(), nil).Covered(max(s.Start, s.Epochs[0].Start)) > s.Last
+	return NewView(others, s.history()).Covered(max(s.Start, s.Epochs[0].Start)) > s.Last
 }

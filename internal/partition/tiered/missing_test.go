@@ -14,7 +14,7 @@ func TestMissingSegmentsOnlyFillIn(t *testing.T) {
 	f := func(start, end kafka.Offset, want string) {
 		t.Helper()
 		upload(&c, start, end, 0, CopyFinished)
-		v := NewView(c.List(Partition{}), History{[]Epoch{{}}, 100}, nil)
+		v := NewView(c.List(Partition{}), History{[]Epoch{{}}, 100})
 		replaced := v.Replaces(c.Segment(Partition{}, kafka.UUID{10, 30}))
 		if got := RangesOf(v.Unreadable(0, 100)).String(); got != want || v.Covered(0) < 30 || replaced != (want == "") {
 			t.Errorf("unreadable: %s; covered up to %d; replaced: %t", got, v.Covered(0), replaced)
@@ -33,7 +33,7 @@ func TestGapStays(t *testing.T) {
 	}
 	f := func(r Retention, want string) {
 		t.Helper()
-		v, m := NewView(c.List(Partition{}), History{[]Epoch{{}}, 100}, nil), Marks{0, 40, 100}
+		v, m := NewView(c.List(Partition{}), History{[]Epoch{{}}, 100}), Marks{0, 40, 100}
 		if got := fmt.Sprint(v.NewStart(m, r, 0, 100), " ", RangesOf(v.Gaps(m))); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

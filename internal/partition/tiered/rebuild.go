@@ -120,7 +120,7 @@ func overlapping(all []*Segment, s *Segment) (out []*Segment) {
 }
 
 func viewOfSegments(segments []*Segment, h History) *View {
-	return NewView(nothing.With(segments), h, nil)
+	return NewView(nothing.With(segments), h)
 }
 
 // Holes returns the ranges of the log that are in neither tier.
@@ -128,7 +128,7 @@ func (l *LeaderLog) Holes(listing *Listing) []Span {
 	if len(l.History.Epochs) == 0 {
 		return nil
 	}
-	v, m := NewView(listing, l.History, nil), Marks{Start: max(l.Start, l.History.Epochs[0].Start), LocalStart: l.LocalStart}
+	v, m := NewView(listing, l.History), Marks{Start: max(l.Start, l.History.Epochs[0].Start), LocalStart: l.LocalStart}
 	return append(v.Gaps(m), v.Unreadable(m.Start, m.LocalStart)...)
 }
 

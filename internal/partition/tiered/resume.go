@@ -53,7 +53,7 @@ func (l *Listing) UploadedLogs(epochs func(*Segment) (History, error)) (all []Up
 			h = tip.history()
 		}
 		// A log drops the epochs below its start.
-		v, startAtUpload := NewView(usable, h, nil), h.Epochs[0].Start
+		v, startAtUpload := NewView(usable, h), h.Epochs[0].Start
 		if len(v.Spans) > 0 {
 			marks := Marks{Start: max(startAtUpload, v.Spans[0].From), LocalStart: tip.Last + 1}
 			all = append(all, UploadedLog{v, v.afterDeleted(marks), tip})

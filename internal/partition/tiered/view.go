@@ -29,11 +29,11 @@ type Span struct {
 	From, End kafka.Offset
 }
 
-// NewView joins a listing with the history of a log. It returns old, which may be nil, if that
-// is still right.
-func NewView(l *Listing, h History, old *View) *View { return NewViewWithDamage(l, h, nil, old) }
+// NewView joins a listing with the history of a log.
+func NewView(l *Listing, h History) *View { return NewViewWithDamage(l, h, nil, nil) }
 
-// NewViewWithDamage is NewView for a log that may have damaged records.
+// NewViewWithDamage is NewView for a log that may have damaged records. It returns old, which may
+// be nil, if that is still right.
 func NewViewWithDamage(l *Listing, h History, damaged []Range, old *View) *View {
 	doubted := h.mayLackEpochsIn(damaged)
 	h.End = min(h.End, l.end) // appends beyond it change nothing

@@ -18,7 +18,7 @@ func upload(c *Catalog, start, end kafka.Offset, epoch kafka.LeaderEpoch, states
 
 // viewOf returns the view of a log with 100 records.
 func viewOf(c *Catalog, later ...Epoch) *View {
-	return NewView(c.List(Partition{}), History{append([]Epoch{{}}, later...), 100}, nil)
+	return NewView(c.List(Partition{}), History{append([]Epoch{{}}, later...), 100})
 }
 
 func TestStates(t *testing.T) {
