@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -39,6 +40,7 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 	if req.ReplicaID >= 0 || req.ReplicaID == debuggingReplica {
 		reader.Follower = kafka.BrokerID(max(req.ReplicaID, 0))
 		reader.AnyReplica = req.ReplicaID == debuggingReplica
+		reader.Repairing = reader.AnyReplica && b.Authorize.isBroker(r)
 	}
 	// Kafka refuses partitions listed twice because the two responses would be indistinguishable.
 	seen := make(map[kafka.TopicPartition]int)
@@ -141,5 +143,11 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	}
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
 	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
-	return nil
+	var lost repair.Span
+	if !reader.Repairing || !extension.ListedAborts.GetJSON(&p.UnknownTags, &lost) {
+		return nil
+	}
+	aborts, err := rep.AbortsIn(lost)
+	extension.ListedAborts.SetJSON(&out.UnknownTags, aborts)
+	return err
 }

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
@@ -230,4 +232,38 @@ func TestListOffsetsTellsRepairOfCompaction(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestListOffsetsNamesAbortsForRepair(t *testing.T) {
+	t.Parallel()
+	ctx := patient(t)
+	c, fsys := inMemory(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
+	n := startOn(t, c, fsys)
+	defer stop(t, n)
+	cl := client(t, n, kgo.TransactionalID("id"))
+	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	settle(t, n)
+	for range 3 { // the third can begin only once the markers at offsets 1 and 3 exist
+		err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr(), cl.EndTransaction(ctx, kgo.TryAbort))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := func(replicaID int32, first, end int64, want string) {
+		t.Helper()
+		asked := []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -2}}
+		extension.ListedAborts.SetJSON(&asked[0].UnknownTags, repair.Span{First: first, End: end})
+		req := &kmsg.ListOffsetsRequest{Version: 9, ReplicaID: replicaID, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: asked}}}
+		p := exchange(t, n, req, kmsg.NewPtrListOffsetsResponse()).Topics[0].Partitions[0]
+		must(t, p.ErrorCode)
+		if got := extension.ListedAborts.Get(&p.UnknownTags); string(got) != want {
+			t.Errorf("replica id %d, offsets from %d to %d: got %q, want %q", replicaID, first, end, got, want)
+		}
+	}
+	f(extension.RepairReplicaID, 3, 6, `[{"Producer":0,"First":2,"Marker":3,"Epoch":0}]`)
+	f(extension.RepairReplicaID, 2, 4, "null") // its records are lost too
+	f(extension.RepairReplicaID, -9, 1<<62, "null")
+	f(-1, 3, 4, "")
 }

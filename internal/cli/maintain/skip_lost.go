@@ -81,11 +81,7 @@ func skipLostCommand(m *maintenance) error {
 	if err := m.confirm(); err != nil {
 		return err
 	}
-	// A broker that knows of a lost abort marker goes first, so that the others copy that marker.
-	if err := m.skipWhere(skip, knowsAbort, mayWriteAbort); err != nil {
-		return err
-	}
-	if err := m.skipWhere(skip, lostWithin, blocksReaders); err != nil {
+	if err := m.orderSkip(skip); err != nil {
 		return err
 	}
 	m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
@@ -95,9 +91,8 @@ func skipLostCommand(m *maintenance) error {
 // findingFilter selects findings of a partition. leads is set for those of its leader.
 type findingFilter func(s repair.Skip, f repair.Finding, leads bool) bool
 
-// skipWhere orders a skip on the brokers with a chosen finding, and waits until no awaited one is
-// left.
-func (m *maintenance) skipWhere(skip repair.Skip, chosen, awaited findingFilter) error {
+// orderSkip lets each broker skip its lost offsets, and waits until readers can pass them.
+func (m *maintenance) orderSkip(skip repair.Skip) error {
 	var ordered map[kafka.BrokerID][]clusterview.Damage
 	explained := false
 	return m.poll(func(waited time.Duration) (bool, error) {
@@ -106,7 +101,7 @@ func (m *maintenance) skipWhere(skip repair.Skip, chosen, awaited findingFilter)
 			return false, err
 		}
 		// An attempt without a verdict uses the order up, and the finding returns later.
-		lost := damageAt(view, skip, chosen)
+		lost := damageAt(view, skip, lostWithin)
 		for _, id := range slices.Sorted(maps.Keys(lost)) {
 			if ordered[id] != nil {
 				continue
@@ -116,7 +111,7 @@ func (m *maintenance) skipWhere(skip repair.Skip, chosen, awaited findingFilter)
 			}
 		}
 		ordered = lost
-		left := damageAt(view, skip, awaited)
+		left := damageAt(view, skip, blocksReaders)
 		if !explained && waited > skipExplain {
 			explained = true
 			for _, id := range slices.Sorted(maps.Keys(left)) {
@@ -165,18 +160,6 @@ func hasUnknownOutcome(d clusterview.Damage) bool {
 
 func lostWithin(s repair.Skip, f repair.Finding, _ bool) bool {
 	return f.Lost && s.First <= f.First && f.Last <= s.Last
-}
-
-func knowsAbort(s repair.Skip, f repair.Finding, leads bool) bool {
-	return f.HasAbort && lostWithin(s, f, leads)
-}
-
-// mayWriteAbort also covers a range of which the broker doesn't know yet whether it is lost.
-func mayWriteAbort(s repair.Skip, f repair.Finding, leads bool) bool {
-	if f.Lost {
-		return knowsAbort(s, f, leads)
-	}
-	return f.HasAbort && f.First <= s.Last && s.First <= f.Last
 }
 
 // blocksReaders also covers a leader with a larger range. It hands over once a follower has passed

@@ -38,6 +38,7 @@ var (
 	Undelete        = field("AlterPartitionReassignments", 18584)
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
+	ListedAborts    = field("ListOffsets, partition", 18520)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)

@@ -79,7 +79,6 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 	case errors.Is(a.Err, kerr.OffsetOutOfRange):
 		return nil, lacks(id, "doesn't have offset %d", offset)
 	case a.Err != nil:
-		r.unanswered = true
 		return nil, &failedFetch{id, a.Err}
 	case len(a.Batches) == 0:
 		// A follower that could never copy the damaged batch ends right before it.

@@ -11,9 +11,10 @@ import (
 
 // loss has committed offsets of a range that every other replica has answered that it lacks.
 type loss struct {
-	spans []Span
-	rest  Fill  // the other batches of the range, or nil if only a copy can keep them
-	why   error // the answers
+	spans  []Span
+	aborts []AbortedTxn
+	rest   Fill  // the other batches of the range, or nil if only a copy can keep them
+	why    error // the answers
 	// inTransaction is set if the follower that would skip missing offsets waits for a marker. It
 	// isn't looked for if an operator has named them.
 	inTransaction bool
@@ -27,7 +28,7 @@ func (q *inquiry) planLoss(v Verdict, l loss) Plan {
 	if v == GiveUp && l.rest == nil {
 		v = Pass
 	}
-	return Plan{Verdict: v, Holders: q.held.holders, Lost: l.spans, Fill: l.rest, Why: l.why}
+	return Plan{Verdict: v, Holders: q.held.holders, Lost: l.spans, Aborts: l.aborts, Fill: l.rest, Why: l.why}
 }
 
 // findLoss returns the lost offsets, or the reason why none count as lost. That is an *otherEpoch
@@ -57,6 +58,9 @@ func (q *inquiry) findLoss() (loss, error) {
 	}
 	if err == nil {
 		err = q.confirmLost(l.spans)
+	}
+	if err == nil {
+		l.aborts, err = q.askAborts(l.spans)
 	}
 	if err != nil {
 		return loss{}, err

@@ -7,8 +7,8 @@ package repair
 // So a patch that gives offsets up writes the lost markers again, at lost offsets:
 //
 //	evidence                                                             marker
-//	1  The transaction index has its abort marker at a lost offset.      Abort
-//	2  It has ended without a marker, and the index doesn't list it.     Commit, for an operator
+//	1  A replica's index has its abort marker at a lost offset.          Abort
+//	2  It has ended without a marker, and no index lists it.             Commit, for an operator
 //	3  Anything else. It may go on after the lost offsets.               none
 //
 // A transaction has ended if its producer has a higher epoch afterwards, or has begun another one,

@@ -26,10 +26,6 @@ type Finding struct {
 	// Unsynced is set for a missing end that had never been synced. The wait for it is limited.
 	Unsynced    bool `json:"unsynced,omitzero"`
 	OnlyPrimary bool `json:"-"` // see Replicas.NeedsPrimary
-	// HasAbort is set if the transaction index lists an abort marker in a range that is lost, or
-	// whose last attempt has failed. Such a replica must skip the offsets first, because one
-	// without the index would write a commit.
-	HasAbort bool `json:"hasAbort,omitzero"`
 	// Passable has the lost offsets that followers skip; see Pass.
 	Passable Span `json:"-"`
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped

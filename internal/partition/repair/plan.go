@@ -49,15 +49,14 @@ type Plan struct {
 	Holders []kafka.BrokerID // those that can serve the range
 	Source  kafka.BrokerID   // the best one for this range
 	Lost    []Span
-	Why     error // the replicas' answers, and the way out
+	Aborts  []AbortedTxn // those that other replicas list in Lost
+	Why     error        // the replicas' answers, and the way out
 	Fill    Fill
 	Size    int64 // of the batches of a Patch
 	// Start, if not 0, is an offset in a missing range below which no replica has anything.
 	Start kafka.Offset
 	// Transactional is set if other replicas have sent records or markers of transactions.
 	Transactional bool
-	// Unanswered is set if the verdict is Wait, and a fetch has failed.
-	Unanswered bool
 
 	d           Range
 	sources     []kafka.BrokerID // of a Copy by row 7, the best first
@@ -109,11 +108,11 @@ func (r *Replicas) Plan(d Range) Plan {
 	if max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
-	r.planned, r.unanswered = d, false
+	r.planned = d
 	q := &inquiry{Replicas: r, d: d}
 	p, err := q.decide()
 	if err != nil {
-		p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err, Unanswered: r.unanswered}
+		p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err}
 		if q.held.holders == nil {
 			p.Start = r.commonStart(d)
 		}

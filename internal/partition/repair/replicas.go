@@ -15,6 +15,9 @@ type Replicas struct {
 	// WasCompacted asks a replica whether compaction may have changed its log. Kafka and Highwater
 	// 0.3.0 never say so.
 	WasCompacted func(kafka.BrokerID) (bool, error)
+	// AbortsIn asks a replica for the transactions that begin before a span, and are aborted in it.
+	// Kafka and Highwater 0.4.0 name none.
+	AbortsIn func(kafka.BrokerID, Span) ([]ListedAbort, error)
 
 	Start, HighWatermark kafka.Offset
 	// Leads is set for the leader. Followers may stand at its damage, where they learn no high
@@ -38,7 +41,6 @@ type Replicas struct {
 
 	planned    Range // of the current plan
 	sawPartial bool  // a replica has sent a batch that lacks records, which only a cleaner makes
-	unanswered bool  // a fetch for the planned range has failed
 }
 
 // Key stands for a record with a key.

@@ -360,3 +360,21 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(p.Partition, state) })
 	return found, nil
 }
+
+// AbortsIn answers repair.Replicas.AbortsIn.
+func (r *Replica) AbortsIn(s repair.Span) (aborts []repair.ListedAbort, _ error) {
+	log := r.Log()
+	entries, err := log.Health().AbortsIn(s.First, s.End)
+	if err != nil {
+		return nil, kerr.KafkaStorageError.With("%v", err)
+	}
+	for _, e := range entries {
+		epoch, known := log.EpochAt(e.LastOffset)
+		if !known {
+			epoch = kafka.NoLeaderEpoch
+		}
+		txn := repair.AbortedTxn{Producer: e.ProducerID, First: e.FirstOffset, Marker: e.LastOffset}
+		aborts = append(aborts, repair.ListedAbort{AbortedTxn: txn, Epoch: epoch})
+	}
+	return aborts, nil
+}

@@ -25,8 +25,9 @@ type Loss struct {
 // NeedsPatch reports whether a plain gap would give a transaction a wrong outcome.
 func (l Loss) NeedsPatch() bool { return l.Indexed || len(l.Markers) > 0 }
 
-// FindLoss looks for the markers among the lost offsets of a segment. See Patch for its arguments.
-func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.Span, now time.Time, pace func(int) error) (Loss, error) {
+// FindLoss looks for the markers among the lost offsets of a segment. aborts are those that other
+// replicas list there. See Patch for the other arguments.
+func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.Span, aborts []repair.AbortedTxn, now time.Time, pace func(int) error) (Loss, error) {
 	loss := Loss{Spans: lost}
 	if err := l.Health().SealIfActive(ds[0].Segment, now); err != nil {
 		return loss, err
@@ -42,7 +43,12 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 	}
 	s, end := found[0], found[1].Base
 	e := repair.TxnEvidence{Lost: lost, LogStart: l.LogStartOffset()}
-	if err := readEvidence(&e, rw, found); err != nil {
+	if err := readOutcomes(&e, rw, found); err != nil {
+		return loss, err
+	}
+	loss.Indexed = slices.ContainsFunc(e.Aborted, func(a repair.AbortedTxn) bool { return loss.contains(a.Marker) })
+	e.AddAborts(aborts)
+	if err := readOpenBefore(&e, rw, s); err != nil {
 		return loss, err
 	}
 	search := repair.NewMarkerSearch(e)
@@ -53,20 +59,16 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 		return nil
 	}, pace)
 	loss.Markers = search.Finish(end)
-	loss.Indexed = slices.ContainsFunc(e.Aborted, func(a repair.AbortedTxn) bool { return loss.contains(a.Marker) })
 	return loss, err
 }
 
-// readEvidence reads what the other files say about the transactions in segments[0]. It leaves out
-// those that are missing or damaged, unless a known abort depends on them.
-func readEvidence(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
-	if err := readOutcomes(e, rw, segments); err != nil {
-		return err
-	}
-	before, err := rw.OpenBefore(segments[0])
+// readOpenBefore finds the transactions that are open before a segment. Earlier damage may hide
+// them, which is an error only if a known abort depends on them.
+func readOpenBefore(e *repair.TxnEvidence, rw *storage.Rewrite, s *segment.Segment) error {
+	before, err := rw.OpenBefore(s)
 	if err != nil {
 		needsEarlierRecords := func(a repair.AbortedTxn) bool {
-			return a.First < segments[0].Base && Loss{Spans: e.Lost}.contains(a.Marker)
+			return a.First < s.Base && Loss{Spans: e.Lost}.contains(a.Marker)
 		}
 		if slices.ContainsFunc(e.Aborted, needsEarlierRecords) {
 			return fmt.Errorf("an aborted transaction began in an earlier segment: %w", err)
@@ -81,7 +83,8 @@ func readEvidence(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segmen
 	return nil
 }
 
-// readOutcomes reads the snapshot after segments[0], and the transaction indexes.
+// readOutcomes reads the snapshot after segments[0], and the transaction indexes. It leaves out
+// files that are missing or damaged.
 func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
 	end := segments[1].Base
 	after, err := rw.SnapshotAt(end)

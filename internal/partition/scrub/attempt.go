@@ -85,13 +85,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		a.skipFailed(lostIn(plans), err)
 	}
 	a.remaining = append(a.remaining, plans...)
-	findings := findingsOf(damage, plans, err)
-	unanswered := slices.ContainsFunc(plans, func(p repair.Plan) bool { return p.Unanswered })
-	patchFailed := lostIn(plans) != nil && !slices.ContainsFunc(plans, waits)
-	for i, f := range findings {
-		findings[i].HasAbort = (f.Lost || unanswered || patchFailed) && a.log.Health().ListsAbortIn(f.First, f.Last)
-	}
-	return findings
+	return findingsOf(damage, plans, err)
 }
 
 // skipFailed keeps an operator's order if another replica has just written a marker in the range.
@@ -113,7 +107,11 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	}
 	began := a.o.Now()
 	defer a.pauseAfter(began)
-	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, began, a.unpaced)
+	var aborts []repair.AbortedTxn
+	for _, p := range plans {
+		aborts = append(aborts, p.Aborts...)
+	}
+	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, aborts, began, a.unpaced)
 	if last := len(plans) - 1; err == nil { // only the last range can be missing, and need no operator
 		plans[last], loss.Markers = plans[last].WithMarkers(loss.Markers)
 	}

@@ -429,11 +429,8 @@ func (c *copier) sourceOffset(k *copying, timestamp int64) (o kafka.OffsetAndEpo
 	if err != nil {
 		return o, err
 	}
-	resp := m.(*kmsg.ListOffsetsResponse)
-	if o.Offset, err = startOf(resp); err == nil {
-		o.Epoch = kafka.LeaderEpoch(resp.Topics[0].Partitions[0].LeaderEpoch)
-	}
-	return o, err
+	p, err := listedPartition(m.(*kmsg.ListOffsetsResponse))
+	return kafka.OffsetAndEpoch{Offset: p.Offset, Epoch: kafka.LeaderEpoch(p.LeaderEpoch)}, err
 }
 
 // prune does a part of step 4, and reports whether it is complete.

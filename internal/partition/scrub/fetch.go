@@ -58,21 +58,27 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		}
 		return answerOf(resp.(*kmsg.FetchResponse))
 	}
-	r.StartOf = func(id kafka.BrokerID) (kafka.Offset, error) {
-		resp, err := ask(id, startRequest(tp))
+	list := func(id kafka.BrokerID, req *kmsg.ListOffsetsRequest) (kmsg.ListOffsetsResponseTopicPartition, error) {
+		resp, err := ask(id, req)
 		if err != nil {
-			return kafka.NoOffset, err
+			return noOffset, err
 		}
-		return startOf(resp.(*kmsg.ListOffsetsResponse))
+		return listedPartition(resp.(*kmsg.ListOffsetsResponse))
+	}
+	r.StartOf = func(id kafka.BrokerID) (kafka.Offset, error) {
+		p, err := list(id, startRequest(tp))
+		return p.Offset, err
 	}
 	r.WasCompacted = func(id kafka.BrokerID) (bool, error) {
-		m, err := ask(id, startRequest(tp))
-		if err != nil {
-			return false, err
-		}
-		resp := m.(*kmsg.ListOffsetsResponse)
-		_, err = startOf(resp)
-		return err == nil && extension.CompactedLog.IsSet(&resp.Topics[0].Partitions[0].UnknownTags), err
+		p, err := list(id, startRequest(tp))
+		return extension.CompactedLog.IsSet(&p.UnknownTags), err
+	}
+	r.AbortsIn = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
+		req := startRequest(tp)
+		extension.ListedAborts.SetJSON(&req.Topics[0].Partitions[0].UnknownTags, s)
+		p, err := list(id, req)
+		extension.ListedAborts.GetJSON(&p.UnknownTags, &aborts)
+		return aborts, err
 	}
 	return r, nil
 }
@@ -84,12 +90,14 @@ func startRequest(tp kafka.TopicPartition) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-func startOf(resp *kmsg.ListOffsetsResponse) (kafka.Offset, error) {
+var noOffset = kmsg.ListOffsetsResponseTopicPartition{Offset: kafka.NoOffset}
+
+func listedPartition(resp *kmsg.ListOffsetsResponse) (kmsg.ListOffsetsResponseTopicPartition, error) {
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return kafka.NoOffset, errors.New("its response lacks the partition")
+		return noOffset, errors.New("its response lacks the partition")
 	}
-	p := &resp.Topics[0].Partitions[0]
-	return p.Offset, kerr.ForCode(p.ErrorCode)
+	p := resp.Topics[0].Partitions[0]
+	return p, kerr.ForCode(p.ErrorCode)
 }
 
 func fetchRequest(tp kafka.TopicPartition, id kafka.TopicID, offset kafka.Offset) *kmsg.FetchRequest {

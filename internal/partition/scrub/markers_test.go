@@ -132,8 +132,8 @@ func TestMissingMarker(t *testing.T) {
 	f("the outcome is unknown", "a txn | b commit c | next abort-next", "", false, true, "a txn")
 }
 
-// Only the first replica has lost its index.
-func TestKnownAbortComesFirst(t *testing.T) {
+// Only the first replica has lost its index, and it is the first to give the offset up.
+func TestAbortFromOtherIndex(t *testing.T) {
 	f := func(name string, damage func(*node), needsSkip bool) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, false, func(w *world, first *node) {
@@ -147,17 +147,14 @@ func TestKnownAbortComesFirst(t *testing.T) {
 				}
 				w.settle()
 				w.settle()
-				for _, n := range w.nodes {
-					if needsSkip && n.replica().Findings()[0].HasAbort == (n == first) {
-						w.failf("node %d reports %+v", n.id, n.replica().Findings())
-					}
-				}
 				if needsSkip {
-					w.must(w.nodes[1].replica().AllowSkip(repair.Span{First: 3, End: 4}))
+					w.must(first.replica().AllowSkip(repair.Span{First: 3, End: 4}))
 				}
 				w.settle()
 				w.settle()
 				for _, n := range w.nodes {
+					n.wantCommitted("a b c")
+					n.restart()
 					n.wantCommitted("a b c")
 				}
 			})
@@ -198,23 +195,6 @@ func TestSkipOutlastsNewMarker(t *testing.T) {
 	}
 }
 
-// skip-lost must not turn to the replicas without an index just because an attempt has failed.
-func TestKnownAbortOutlastsFailedAttempt(t *testing.T) {
-	inWorld(t, false, func(w *world, n *node) {
-		w.script("a txn b abort | c", "", "", "")
-		for _, o := range w.nodes {
-			o.flip(o.batches()[3], record.HeaderSize+2, 0)
-		}
-		w.settle()
-		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
-		w.asked = func(*node) error { return errors.New("timeout") }
-		n.steps(1)
-		if f := n.replica().Findings()[0]; f.Lost || !f.HasAbort {
-			w.failf("the finding is %+v", f)
-		}
-	})
-}
-
 func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.script("a x txn | abort | c", "", "", "")
@@ -229,9 +209,6 @@ func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
 		w.settle()
 		w.settle()
 		n.wantAdvice("began in an earlier segment")
-		if f := n.replica().Findings(); !f[len(f)-1].HasAbort {
-			w.failf("the findings are %+v", f)
-		}
 		w.skipOnAll(1, 2)
 		w.settle()
 		n.wantCommitted("a c")
@@ -287,21 +264,4 @@ func (n *node) fetchWhileStranded(leaderStart kafka.Offset) {
 	if err := n.replica().AppendFetched(n.now, position(n), fetched); !errors.Is(err, kerr.KafkaStorageError) {
 		n.failf("the append returns %v", err)
 	}
-}
-
-// The first replica waits for a skip on the second, so skip-lost must not wait for the first.
-func TestAbortWithoutLossHoldsNoSkip(t *testing.T) {
-	inWorld(t, true, func(w *world, n *node) {
-		w.script("a txn abort b c | d", "", "", "")
-		for _, o := range w.nodes {
-			all := o.batches()
-			if o.flip(all[3], record.HeaderSize+2, 0); o == n {
-				o.flip(all[2], record.HeaderSize+2, 0)
-			}
-		}
-		w.settle()
-		if f := n.replica().Findings()[0]; f.Lost || f.HasAbort {
-			w.failf("the finding is %+v", f)
-		}
-	})
 }

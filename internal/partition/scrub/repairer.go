@@ -167,9 +167,7 @@ func (r *Repairer) examine(j *job) {
 		if d.Kind == segment.Gap { // it is only a finding once another replica has records in it
 			continue
 		}
-		f := findingOf(d, "")
-		f.HasAbort = j.log.Health().ListsAbortIn(f.First, f.Last)
-		if findings = append(findings, f); !slices.Contains(j.known, d) {
+		if findings = append(findings, findingOf(d, "")); !slices.Contains(j.known, d) {
 			r.found(j.log, d)
 		}
 	}

@@ -34,7 +34,7 @@ func (n *node) consume(offset kafka.Offset) (kafka.Offset, error) {
 func (n *node) wantFindings(want ...repair.Finding) {
 	got := slices.Clone(n.replica().Findings())
 	for i := range got {
-		got[i].Why, got[i].HasAbort = "", false
+		got[i].Why = ""
 	}
 	if !slices.Equal(got, want) {
 		n.failf("node %d has the findings %+v, want %+v", n.id, n.replica().Findings(), want)

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -225,10 +226,17 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 	}
 	if req.Key() == int16(kmsg.ListOffsets) {
 		start := kmsg.ListOffsetsResponseTopicPartition{Offset: n.log().LogStartOffset()}
-		if offset, ok := w.offsets[req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp]; ok {
+		asked := &req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0]
+		if offset, ok := w.offsets[asked.Timestamp]; ok {
 			start.Offset = offset
 		}
 		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
+		var lost repair.Span
+		if extension.ListedAborts.GetJSON(&asked.UnknownTags, &lost) {
+			aborts, err := n.replica().AbortsIn(lost)
+			w.must(err)
+			extension.ListedAborts.SetJSON(&start.UnknownTags, aborts)
+		}
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{start}}}}, nil
 	}
 	p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}

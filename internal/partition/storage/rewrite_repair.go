@@ -38,11 +38,26 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 	return err
 }
 
-// ListsAbortIn reports whether a segment's transaction index has a marker from first to last.
-func (h Health) ListsAbortIn(first, last kafka.Offset) bool {
+// AbortsIn returns the entries of the transaction indexes that begin before first, and have their
+// marker in [first, end). It reads no batch, so it also works in a damaged range. A damaged index
+// lists none.
+func (h Health) AbortsIn(first, end kafka.Offset) (found []logfile.AbortedEntry, _ error) {
 	v := h.log.view.Load()
-	entries, _ := v.segments[v.floor(first)].AbortedFrom(first) // a damaged index lists none
-	return len(entries) > 0 && entries[0].LastOffset <= last
+	for _, s := range v.segments[v.floor(first):] {
+		entries, err := s.AbortedFrom(first)
+		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			if e.FirstOffset < first && e.LastOffset < end {
+				found = append(found, e)
+			}
+			if noneLeft := e.LastStableOffset >= first || e.LastOffset >= end; noneLeft {
+				return found, nil
+			}
+		}
+	}
+	return found, nil
 }
 
 // SealIfActive closes the segment that begins at base.
