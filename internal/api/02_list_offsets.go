@@ -144,10 +144,13 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
 	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
 	var lost repair.Span
-	if !reader.Repairing || !extension.ListedAborts.GetJSON(&p.UnknownTags, &lost) {
+	if !reader.AnyReplica || !extension.ListedAborts.GetJSON(&p.UnknownTags, &lost) {
 		return nil
 	}
-	aborts, err := rep.AbortsIn(lost)
+	if !reader.Repairing {
+		return kerr.ClusterAuthorizationFailed
+	}
+	aborts, err := rep.NextAborts(lost)
 	extension.ListedAborts.SetJSON(&out.UnknownTags, aborts)
 	return err
 }

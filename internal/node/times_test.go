@@ -263,7 +263,7 @@ func TestListOffsetsNamesAbortsForRepair(t *testing.T) {
 		}
 	}
 	f(extension.RepairReplicaID, 3, 6, `[{"Producer":0,"First":2,"Marker":3,"Epoch":0}]`)
-	f(extension.RepairReplicaID, 2, 4, "null") // its records are lost too
-	f(extension.RepairReplicaID, -9, 1<<62, "null")
+	f(extension.RepairReplicaID, 0, 1, `[{"Producer":0,"First":0,"Marker":1,"Epoch":0}]`)
+	f(extension.RepairReplicaID, 1<<62, -9, "null")
 	f(-1, 3, 4, "")
 }

@@ -16,11 +16,12 @@ type ListedAbort struct {
 	Epoch kafka.LeaderEpoch // that replica's leader epoch at the marker, or -1
 }
 
-// askAborts returns the aborts that other replicas list at lost offsets.
+// askAborts returns the aborts that other replicas list at and after lost offsets. One that
+// follows them can prove that an earlier transaction has ended.
 func (r *Replicas) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 	for _, id := range r.Others {
 		for _, s := range lost {
-			listed, err := r.AbortsIn(id, s)
+			listed, err := r.NextAborts(id, s)
 			if err != nil {
 				return nil, &failedFetch{id, err}
 			}
@@ -37,9 +38,13 @@ func (r *Replicas) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 
 // AddAborts adds the entries of other replicas that the log's own indexes lack.
 func (e *TxnEvidence) AddAborts(others []AbortedTxn) {
+	taken := map[kafka.Offset]bool{} // an offset belongs to one transaction
+	for _, a := range e.Aborted {
+		taken[a.First], taken[a.Marker] = true, true
+	}
 	for _, a := range others {
-		same := func(own AbortedTxn) bool { return own.Marker == a.Marker || own.First == a.First }
-		if !slices.ContainsFunc(e.Aborted, same) {
+		if !taken[a.First] && !taken[a.Marker] {
+			taken[a.First], taken[a.Marker] = true, true
 			e.Aborted = append(e.Aborted, a)
 		}
 	}

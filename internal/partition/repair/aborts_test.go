@@ -13,7 +13,7 @@ func TestSkipAsksForAborts(t *testing.T) {
 		t.Helper()
 		lost := Span{5, 6}
 		r := replicas(func(kafka.Offset) Answer { return Answer{Err: kerr.CorruptMessage, Resume: lost.End} })
-		r.AbortsIn = func(kafka.BrokerID, Span) ([]ListedAbort, error) {
+		r.NextAborts = func(kafka.BrokerID, Span) ([]ListedAbort, error) {
 			return []ListedAbort{{AbortedTxn{Producer: 1, First: 2, Marker: 5}, epoch}}, err
 		}
 		if p := r.Plan(Range{Span: lost, Skip: lost}); p.Verdict != want || len(p.Aborts) != aborts {

@@ -59,7 +59,7 @@ func (q *inquiry) findLoss() (loss, error) {
 	if err == nil {
 		err = q.confirmLost(l.spans)
 	}
-	if err == nil {
+	if err == nil && l.rest != nil {
 		l.aborts, err = q.askAborts(l.spans)
 	}
 	if err != nil {

@@ -49,7 +49,7 @@ type Plan struct {
 	Holders []kafka.BrokerID // those that can serve the range
 	Source  kafka.BrokerID   // the best one for this range
 	Lost    []Span
-	Aborts  []AbortedTxn // those that other replicas list in Lost
+	Aborts  []AbortedTxn // those that other replicas list for Lost
 	Why     error        // the replicas' answers, and the way out
 	Fill    Fill
 	Size    int64 // of the batches of a Patch

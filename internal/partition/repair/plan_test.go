@@ -28,7 +28,7 @@ func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
 		Fetch: func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
 		ISR:   []kafka.BrokerID{2, 3}, Memory: new(Memory),
 		WasCompacted: func(kafka.BrokerID) (bool, error) { return false, nil },
-		AbortsIn:     func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
+		NextAborts:   func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
 		HasGaps:      func(kafka.Offset) (bool, error) { return false, nil },
 		OwnBatch:     func(kafka.Offset) (*Batch, error) { return nil, nil },
 	}

@@ -15,9 +15,9 @@ type Replicas struct {
 	// WasCompacted asks a replica whether compaction may have changed its log. Kafka and Highwater
 	// 0.3.0 never say so.
 	WasCompacted func(kafka.BrokerID) (bool, error)
-	// AbortsIn asks a replica for the transactions that begin before a span, and are aborted in it.
+	// NextAborts asks a replica for each producer's next abort from the start of a span on.
 	// Kafka and Highwater 0.4.0 name none.
-	AbortsIn func(kafka.BrokerID, Span) ([]ListedAbort, error)
+	NextAborts func(kafka.BrokerID, Span) ([]ListedAbort, error)
 
 	Start, HighWatermark kafka.Offset
 	// Leads is set for the leader. Followers may stand at its damage, where they learn no high

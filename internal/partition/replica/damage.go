@@ -361,10 +361,10 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	return found, nil
 }
 
-// AbortsIn answers repair.Replicas.AbortsIn.
-func (r *Replica) AbortsIn(s repair.Span) (aborts []repair.ListedAbort, _ error) {
+// NextAborts answers repair.Replicas.NextAborts.
+func (r *Replica) NextAborts(s repair.Span) (aborts []repair.ListedAbort, _ error) {
 	log := r.Log()
-	entries, err := log.Health().AbortsIn(s.First, s.End)
+	entries, err := log.Health().NextAborts(s.First, s.End)
 	if err != nil {
 		return nil, kerr.KafkaStorageError.With("%v", err)
 	}

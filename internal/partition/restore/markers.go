@@ -116,6 +116,13 @@ func (l Loss) contains(offset kafka.Offset) bool {
 	return slices.ContainsFunc(l.Spans, func(s repair.Span) bool { return s.First <= offset && offset < s.End })
 }
 
+// listedIn reports whether an index has all aborts that are written again.
+func (l Loss) listedIn(index []logfile.AbortedEntry) bool {
+	return !slices.ContainsFunc(l.Markers, func(m repair.Marker) bool {
+		return m.Abort && !slices.ContainsFunc(index, func(a logfile.AbortedEntry) bool { return a.LastOffset == m.Offset })
+	})
+}
+
 // lacksMarker reports whether the marker of an index's entry is lost, and isn't written again.
 func (l Loss) lacksMarker(a logfile.AbortedEntry) bool {
 	restored := func(m repair.Marker) bool { return m.Abort && m.Offset == a.LastOffset }

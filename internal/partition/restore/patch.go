@@ -81,7 +81,7 @@ func (m *replacement) keepListedDigest() bool {
 // indexAborted makes the transaction indexes of a patch. If it has no further markers, it takes the
 // old index, because only that may know where their transactions began.
 func (m *replacement) indexAborted(same bool, loss Loss) error {
-	if aborted, err := m.old.AbortedFrom(0); same && err == nil {
+	if aborted, err := m.old.AbortedFrom(0); same && err == nil && loss.listedIn(aborted) {
 		m.out[0].Aborted = slices.DeleteFunc(slices.Clone(aborted), loss.lacksMarker)
 		return nil
 	}

@@ -73,11 +73,13 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		p, err := list(id, startRequest(tp))
 		return extension.CompactedLog.IsSet(&p.UnknownTags), err
 	}
-	r.AbortsIn = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
+	r.NextAborts = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
 		req := startRequest(tp)
 		extension.ListedAborts.SetJSON(&req.Topics[0].Partitions[0].UnknownTags, s)
 		p, err := list(id, req)
-		extension.ListedAborts.GetJSON(&p.UnknownTags, &aborts)
+		if extension.ListedAborts.IsSet(&p.UnknownTags) && !extension.ListedAborts.GetJSON(&p.UnknownTags, &aborts) {
+			return nil, errors.New("its list of aborted transactions is malformed")
+		}
 		return aborts, err
 	}
 	return r, nil

@@ -152,6 +152,10 @@ func TestAbortFromOtherIndex(t *testing.T) {
 				}
 				w.settle()
 				w.settle()
+				// Kafka would trust the index. Highwater's first reader rebuilds it.
+				if aborts, err := first.log().Health().NextAborts(3, 4); len(aborts) != 1 {
+					w.failf("the index lists %v: %v", aborts, err)
+				}
 				for _, n := range w.nodes {
 					n.wantCommitted("a b c")
 					n.restart()
@@ -162,6 +166,23 @@ func TestAbortFromOtherIndex(t *testing.T) {
 	}
 	f("cut", func(n *node) { n.cutFile(n.batches()[3], 0) }, false)
 	f("corrupt", func(n *node) { n.flip(n.batches()[3], record.HeaderSize+2, 0) }, true)
+}
+
+// Both transactions have one producer epoch. Only the others' indexes show that there are two.
+func TestCommitBeforeAbortInOtherIndex(t *testing.T) {
+	inWorld(t, false, func(w *world, first *node) {
+		w.script("a txn commit txn abort | b", "", "", "")
+		first.whileStopped(func() { first.removeAll(".txnindex") })
+		for _, n := range w.nodes {
+			n.flip(n.batches()[2], record.HeaderSize+2, 0)
+		}
+		w.settle()
+		w.settle()
+		w.skipOnAll(2, 3)
+		for _, n := range w.nodes {
+			n.wantCommitted("a txn b")
+		}
+	})
 }
 
 // Another replica writes the marker between the plan and the patch.

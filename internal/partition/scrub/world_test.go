@@ -233,7 +233,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
 		var lost repair.Span
 		if extension.ListedAborts.GetJSON(&asked.UnknownTags, &lost) {
-			aborts, err := n.replica().AbortsIn(lost)
+			aborts, err := n.replica().NextAborts(lost)
 			w.must(err)
 			extension.ListedAborts.SetJSON(&start.UnknownTags, aborts)
 		}

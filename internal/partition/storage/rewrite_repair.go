@@ -38,21 +38,22 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 	return err
 }
 
-// AbortsIn returns the entries of the transaction indexes that begin before first, and have their
-// marker in [first, end). It reads no batch, so it also works in a damaged range. A damaged index
-// lists none.
-func (h Health) AbortsIn(first, end kafka.Offset) (found []logfile.AbortedEntry, _ error) {
-	v := h.log.view.Load()
+// NextAborts returns what the transaction indexes know about the markers in [first, end). That is
+// each producer's next abort from first on, if its transaction begins in or before the segments of
+// that range. It reads no batch, so it works in spite of damage. A damaged index lists none.
+func (h Health) NextAborts(first, end kafka.Offset) (found []logfile.AbortedEntry, _ error) {
+	v, seen := h.log.view.Load(), map[kafka.ProducerID]bool{}
+	segmentsEnd := max(end, v.segments[v.floor(end-1)].Next())
 	for _, s := range v.segments[v.floor(first):] {
 		entries, err := s.AbortedFrom(first)
 		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
 			return nil, err
 		}
 		for _, e := range entries {
-			if e.FirstOffset < first && e.LastOffset < end {
-				found = append(found, e)
+			if e.FirstOffset < segmentsEnd && !seen[e.ProducerID] {
+				found, seen[e.ProducerID] = append(found, e), true
 			}
-			if noneLeft := e.LastStableOffset >= first || e.LastOffset >= end; noneLeft {
+			if e.LastStableOffset >= segmentsEnd { // no earlier transaction is still open
 				return found, nil
 			}
 		}
