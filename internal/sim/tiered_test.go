@@ -546,7 +546,7 @@ func (m *tiering) missDeletion() {
 	end := old.tiered().HighWatermark()
 	m.deleteRecords(old, end)
 	m.until("the end of the segments (T8)", func() bool {
-		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Last < end })
+		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Last < end && !s.Kept() })
 	})
 	m.elect(next)
 	m.until("the new leader's log start (T8)", func() bool { return next.tiered().Log().LogStartOffset() == end })

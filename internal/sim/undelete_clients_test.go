@@ -71,13 +71,28 @@ func (m *undeletion) chooseOutcome() (commit bool) {
 }
 
 func (m *undeletion) endTransaction() {
-	marker := record.Marker{Type: record.Abort, CoordinatorEpoch: scriptedCoordinatorEpoch}
+	kind := record.Abort
 	if m.chooseOutcome() {
-		marker.Type = record.Commit
+		kind = record.Commit
 	}
-	_, err := m.appendTo(m.leader(), record.MarkerBatch(0, kafka.NoLeaderEpoch, m.Now.UnixMilli(), m.producer, 0, marker), record.Coordinator, nil)
-	must(err)
+	m.appendMarker(m.producer, kind)
 	m.replicate()
+}
+
+func (m *undeletion) appendMarker(producer kafka.ProducerID, kind record.ControlType) {
+	marker := record.Marker{Type: kind, CoordinatorEpoch: scriptedCoordinatorEpoch}
+	_, err := m.appendTo(m.leader(), record.MarkerBatch(0, kafka.NoLeaderEpoch, m.Now.UnixMilli(), producer, 0, marker), record.Coordinator, nil)
+	must(err)
+}
+
+// abortHanging does what the controller does after an unclean election. Here it has no coordinator
+// to ask which transactions are over.
+func (m *undeletion) abortHanging() {
+	for _, r := range fatesIn(m.leader().Log()) {
+		if r.fate == "open" && r.value != m.open {
+			m.appendMarker(r.producer, record.Abort)
+		}
+	}
 }
 
 func (m *undeletion) holdFollowers() {

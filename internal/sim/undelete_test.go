@@ -224,6 +224,10 @@ func (m *undeletion) outlastClients() {
 		const kafkaNode = 99
 		m.write(&schema.RegisterBrokerRecord{BrokerID: kafkaNode, Fenced: true})
 		m.sleep(keptCheck)
+		m.until("a controller to notice the node", func() bool { // a failover delays its check
+			t, _ := kept.Get(m.image(), m.id)
+			return !t.Unmixed
+		})
 		m.write(&schema.UnregisterBrokerRecord{BrokerID: kafkaNode})
 	}
 	m.informGroups()
@@ -372,9 +376,13 @@ func (m *undeletion) checkRecords(s kept.Source) {
 	m.awaitRecovery()
 	if source := m.c.node(s.Broker); m.oneIn(2) {
 		m.until("the end of the entry", func() bool { return !kept.Has(m.image(), m.id) })
+		before := m.state()
 		m.crash(source)
 		m.boot(source)
 		m.awaitRecovery()
+		if !s.Complete && !before.InISR(m.state().Leader) {
+			m.abortHanging()
+		}
 	}
 	want := m.acknowledged
 	if m.open != "" {
