@@ -131,6 +131,9 @@ func (m *pairing) pipeline(a *side) (resume func(*side)) {
 	return func(b *side) {
 		m.calm()
 		m.settle(false)
+		m.until("disks that take writes", func() bool {
+			return !slices.ContainsFunc(b.brokers, func(n *raftNode) bool { return n.filled || !n.serves() || n.broker.dir().Space().Full() })
+		})
 		r := b.leaderOf(table, 0)
 		leader, _ := r.LeaderAndEpoch()
 		var taken []int32

@@ -376,6 +376,9 @@ func (m *undeletion) checkRecords(s kept.Source) {
 	m.awaitRecovery()
 	if source := m.c.node(s.Broker); m.oneIn(2) {
 		m.until("the end of the entry", func() bool { return !kept.Has(m.image(), m.id) })
+		for _, e := range fatesIn(m.leader().Log()) {
+			require(e.fate != "open" || e.value == m.open, "the restoration has left %v open", e)
+		}
 		before := m.state()
 		m.crash(source)
 		m.boot(source)
