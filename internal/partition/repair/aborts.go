@@ -18,16 +18,19 @@ type ListedAbort struct {
 
 // askAborts returns the aborts that other replicas list at and after lost offsets. One that
 // follows them can prove that an earlier transaction has ended.
-func (r *Replicas) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
-	for _, id := range r.Others {
+func (q *inquiry) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
+	for _, id := range q.Others {
 		for _, s := range lost {
-			listed, err := r.NextAborts(id, s)
+			listed, err := q.NextAborts(id, Span{s.First, max(s.End, q.d.SegmentEnd)})
 			if err != nil {
 				return nil, &failedFetch{id, err}
 			}
 			for _, a := range listed {
-				own, known := r.EpochAt(a.Marker)
-				if diverged := known && a.Epoch >= 0 && a.Epoch != own; !diverged {
+				own, known := q.EpochAt(a.Marker)
+				diverged := known && a.Epoch >= 0 && a.Epoch != own
+				// An index that was rebuilt without a lost marker joins two transactions.
+				crossesLoss := a.First < s.First && a.Marker >= s.End
+				if !diverged && !crossesLoss {
 					aborts = append(aborts, a.AbortedTxn)
 				}
 			}

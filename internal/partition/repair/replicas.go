@@ -15,8 +15,8 @@ type Replicas struct {
 	// WasCompacted asks a replica whether compaction may have changed its log. Kafka and Highwater
 	// 0.3.0 never say so.
 	WasCompacted func(kafka.BrokerID) (bool, error)
-	// NextAborts asks a replica for each producer's next abort from the start of a span on.
-	// Kafka and Highwater 0.4.0 name none.
+	// NextAborts asks a replica for each producer's next abort from the start of a span on, if
+	// its transaction begins before the span's end. Kafka and Highwater 0.4.0 name none.
 	NextAborts func(kafka.BrokerID, Span) ([]ListedAbort, error)
 
 	Start, HighWatermark kafka.Offset
@@ -59,6 +59,8 @@ type Memory struct {
 // Range is a damaged range of the log.
 type Range struct {
 	Span
+	// SegmentEnd is where its segment ends.
+	SegmentEnd kafka.Offset
 	// Size and Digest describe the batches that the range had. They are 0 if they aren't known.
 	Size   int64
 	Digest uint64

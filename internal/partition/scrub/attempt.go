@@ -212,7 +212,8 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	}
 	resized := d.Kind == segment.Differs && d.Size != d.To
 	return repair.Range{
-		Span: span(d), Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
+		Span: span(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment),
+		Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
 		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: cmp.Or(a.skip, a.passed),
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}

@@ -38,22 +38,26 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 	return err
 }
 
-// NextAborts returns what the transaction indexes know about the markers in [first, end). That is
-// each producer's next abort from first on, if its transaction begins in or before the segments of
-// that range. It reads no batch, so it works in spite of damage. A damaged index lists none.
+// SegmentEnd returns where the segment with an offset ends.
+func (h Health) SegmentEnd(offset kafka.Offset) kafka.Offset {
+	v := h.log.view.Load()
+	return v.segments[v.floor(offset)].Next()
+}
+
+// NextAborts returns each producer's next abort from first on, if its transaction begins before
+// end. It reads only the indexes, so it works in spite of damage. A damaged index lists none.
 func (h Health) NextAborts(first, end kafka.Offset) (found []logfile.AbortedEntry, _ error) {
 	v, seen := h.log.view.Load(), map[kafka.ProducerID]bool{}
-	segmentsEnd := max(end, v.segments[v.floor(end-1)].Next())
 	for _, s := range v.segments[v.floor(first):] {
 		entries, err := s.AbortedFrom(first)
 		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
 			return nil, err
 		}
 		for _, e := range entries {
-			if e.FirstOffset < segmentsEnd && !seen[e.ProducerID] {
+			if e.FirstOffset < end && !seen[e.ProducerID] {
 				found, seen[e.ProducerID] = append(found, e), true
 			}
-			if e.LastStableOffset >= segmentsEnd { // no earlier transaction is still open
+			if e.LastStableOffset >= end { // no earlier transaction is still open
 				return found, nil
 			}
 		}
