@@ -28,9 +28,7 @@ func (q *inquiry) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 			for _, a := range listed {
 				own, known := q.EpochAt(a.Marker)
 				diverged := known && a.Epoch >= 0 && a.Epoch != own
-				// An index that was rebuilt without a lost marker joins two transactions.
-				crossesLoss := a.First < s.First && a.Marker >= s.End
-				if !diverged && !crossesLoss {
+				if !diverged {
 					aborts = append(aborts, a.AbortedTxn)
 				}
 			}
@@ -46,10 +44,17 @@ func (e *TxnEvidence) AddAborts(others []AbortedTxn) {
 		taken[a.First], taken[a.Marker] = true, true
 	}
 	for _, a := range others {
-		if !taken[a.First] && !taken[a.Marker] {
+		if !taken[a.First] && !taken[a.Marker] && !e.mayJoinTwo(a) {
 			taken[a.First], taken[a.Marker] = true, true
 			e.Aborted = append(e.Aborted, a)
 		}
 	}
 	slices.SortFunc(e.Aborted, func(a, b AbortedTxn) int { return cmp.Compare(a.Marker, b.Marker) })
+}
+
+// mayJoinTwo reports whether an entry reaches across lost offsets to a marker that the log has. An
+// index that was rebuilt without a lost marker lists two transactions like that.
+func (e *TxnEvidence) mayJoinTwo(a AbortedTxn) bool {
+	crossed := func(lost Span) bool { return a.First < lost.First && a.Marker >= lost.End }
+	return slices.ContainsFunc(e.Lost, crossed) && !e.isLost(a.Marker)
 }

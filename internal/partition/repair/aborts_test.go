@@ -9,7 +9,7 @@ import (
 )
 
 func TestSkipAsksForAborts(t *testing.T) {
-	f := func(name string, marker kafka.Offset, epoch kafka.LeaderEpoch, err error, want Verdict, aborts int) {
+	f := func(name string, epoch kafka.LeaderEpoch, err error, want Verdict, aborts int) {
 		t.Helper()
 		lost := Span{5, 6}
 		r := replicas(func(kafka.Offset) Answer { return Answer{Err: kerr.CorruptMessage, Resume: lost.End} })
@@ -17,15 +17,30 @@ func TestSkipAsksForAborts(t *testing.T) {
 			if s != (Span{5, 9}) {
 				t.Errorf("%s: it asks for %v, and not for the rest of its segment", name, s)
 			}
-			return []ListedAbort{{AbortedTxn{Producer: 1, First: 2, Marker: marker}, epoch}}, err
+			return []ListedAbort{{AbortedTxn{Producer: 1, First: 2, Marker: 5}, epoch}}, err
 		}
 		if p := r.Plan(Range{Span: lost, SegmentEnd: 9, Skip: lost}); p.Verdict != want || len(p.Aborts) != aborts {
 			t.Errorf("%s: the verdict is %v with the aborts %v: %v", name, p.Verdict, p.Aborts, p.Why)
 		}
 	}
-	f("the same epoch", 5, 0, nil, GiveUp, 1)
-	f("an unknown epoch", 5, kafka.NoLeaderEpoch, nil, GiveUp, 1)
-	f("a diverged replica", 5, 1, nil, GiveUp, 0)
-	f("across the loss", 7, 0, nil, GiveUp, 0)
-	f("no answer", 5, 0, errors.New("timeout"), Wait, 0)
+	f("the same epoch", 0, nil, GiveUp, 1)
+	f("an unknown epoch", kafka.NoLeaderEpoch, nil, GiveUp, 1)
+	f("a diverged replica", 1, nil, GiveUp, 0)
+	f("no answer", 0, errors.New("timeout"), Wait, 0)
+}
+
+func TestAbortsAcrossLostOffsets(t *testing.T) {
+	f := func(name string, first, marker kafka.Offset, want bool) {
+		t.Helper()
+		e := TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}}
+		e.AddAborts([]AbortedTxn{{Producer: 1, First: first, Marker: marker}})
+		if added := len(e.Aborted) > 0; added != want {
+			t.Errorf("%s: added is %v, want %v", name, added, want)
+		}
+	}
+	f("across the first loss", 2, 7, false)
+	f("across the second loss", 7, 20, false)
+	f("between the losses", 7, 8, true)
+	f("a lost marker", 7, 10, true)
+	f("across one loss, to a marker in the other", 2, 10, true)
 }

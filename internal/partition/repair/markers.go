@@ -56,6 +56,10 @@ type TxnEvidence struct {
 	After map[kafka.ProducerID]kafka.Offset
 }
 
+func (e *TxnEvidence) isLost(offset kafka.Offset) bool {
+	return slices.ContainsFunc(e.Lost, func(l Span) bool { return l.First <= offset && offset < l.End })
+}
+
 // MarkerSearch goes through the batches that a segment will have, and finds its lost markers.
 type MarkerSearch struct {
 	TxnEvidence
@@ -147,10 +151,6 @@ func (s *MarkerSearch) entriesAround(t Txn) (own *AbortedTxn, next kafka.Offset)
 		return &entries[i], NoEnd
 	}
 	return nil, min(next, entries[i].First)
-}
-
-func (s *MarkerSearch) isLost(offset kafka.Offset) bool {
-	return slices.ContainsFunc(s.Lost, func(l Span) bool { return l.First <= offset && offset < l.End })
 }
 
 // lastFree returns the highest lost offset in [first, end) that no marker has, or NoOffset.
