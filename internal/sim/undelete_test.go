@@ -223,11 +223,6 @@ func (m *undeletion) outlastClients() {
 		m.untracked = true
 		const kafkaNode = 99
 		m.write(&schema.RegisterBrokerRecord{BrokerID: kafkaNode, Fenced: true})
-		m.sleep(keptCheck)
-		m.until("a controller to notice the node", func() bool { // a failover delays its check
-			t, _ := kept.Get(m.image(), m.id)
-			return !t.Unmixed
-		})
 		m.write(&schema.UnregisterBrokerRecord{BrokerID: kafkaNode})
 	}
 	m.informGroups()

@@ -208,6 +208,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c.announcer.begin(c, now)
 	c.keeper.c = c
 	c.keeper.watch(now)
+	c.keeper.noticeNodes(now)
 	c.recoverSoon()
 	return c
 }
@@ -248,7 +249,10 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			if x.Name == uncleanTopicKey.Name {
 				c.electSoon()
 			}
+		case *schema.RegisterControllerRecord:
+			c.keeper.noticeNodes(now)
 		case *schema.RegisterBrokerRecord:
+			c.keeper.noticeNodes(now)
 			c.readSafeguards(now)
 			if !c.heart.starting(kafka.BrokerID(x.BrokerID)) {
 				c.electSoon() // its registration has left the elections for later

@@ -263,6 +263,14 @@ func (k *keeper) watch(now time.Time) {
 	}
 }
 
+// noticeNodes makes the check due at once if a node saves no outcomes. That node may be gone before
+// the next regular check.
+func (k *keeper) noticeNodes(now time.Time) {
+	if img := k.c.Image(); kept.Any(img) && safeguard.Ignoring(img) != nil {
+		k.due = now
+	}
+}
+
 // expire erases the entries whose time is up, and those of finished restorations.
 func (k *keeper) expire(now time.Time) (res Result) {
 	k.due = time.Time{}

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // withKeptTopic has deleted t, whose replica on broker 2 was out of sync.
@@ -143,4 +144,27 @@ func TestStandbyTracksNoOutcomes(t *testing.T) {
 	f(pair.Primary, false)
 	f(pair.Standby, true)
 	f(pair.Primary, true)
+}
+
+func TestKeptTopicNoticesKafkaAtOnce(t *testing.T) {
+	f := func(registration schema.Record, failover bool) {
+		t.Helper()
+		k, entry := withKeptTopic(t)
+		if !entry.Unmixed {
+			t.Fatal("the cluster already has a node of Kafka")
+		}
+		k.apply(Result{Records: []Record{{Message: registration}}})
+		if failover {
+			k.c = New(k.c.opt, k.replayed(), k.c.Epoch()+1, k.c.NextOffset(), k.now)
+		}
+		for !k.c.Deadline().After(k.now) {
+			k.apply(k.c.Tick(k.now))
+		}
+		if entry, ok := kept.Get(k.c.Image(), entry.ID); !ok || entry.Unmixed {
+			t.Errorf("after a %T, with failover=%t, the entry is %+v", registration, failover, entry)
+		}
+	}
+	f(&schema.RegisterBrokerRecord{BrokerID: 9, Fenced: true}, false)
+	f(&schema.RegisterControllerRecord{ControllerID: 9}, false)
+	f(&schema.RegisterControllerRecord{ControllerID: 9}, true)
 }
