@@ -229,7 +229,7 @@ func TestKnownAbortWaitsForEarlierDamage(t *testing.T) {
 		}
 		w.settle()
 		w.settle()
-		n.wantAdvice("began in an earlier segment")
+		n.wantAdvice("began in an earlier segment: first restore or skip")
 		w.skipOnAll(1, 2)
 		w.settle()
 		n.wantCommitted("a c")

@@ -88,6 +88,9 @@ func (r *Rewrite) OpenBefore(s *segment.Segment) (ps *producer.State, err error)
 		ps, err = r.log.openBefore(r.view.segments, i)
 		r.log.flushing.Unlock()
 	}
+	if err != nil && logfile.UnlessCorrupt(err) == nil {
+		return nil, fmt.Errorf("first restore or skip the damaged offsets before %d: %w", s.Base, err)
+	}
 	return ps, err
 }
 
