@@ -819,6 +819,20 @@ func TestOnlyRepairsReadUncommitted(t *testing.T) {
 	f(extension.RepairReplicaID, extension.UncommittedRack, false)
 }
 
+func TestOnlyBrokersListAborts(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	asked := []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -2}}
+	extension.ListedAborts.SetJSON(&asked[0].UnknownTags, repair.Span{End: 1})
+	req := &kmsg.ListOffsetsRequest{Version: 9, ReplicaID: extension.RepairReplicaID, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "a", Partitions: asked}}}
+	for isBroker, want := range map[bool]int16{true: 0, false: kerr.ClusterAuthorizationFailed.Code} {
+		w.Authorize = func(_ *rpc.Conn, a auth.Action) bool { return isBroker || a.Name == "a" }
+		if got := call(w, w.ListOffsets, req, kmsg.NewPtrListOffsetsResponse()).Topics[0].Partitions[0].ErrorCode; got != want {
+			t.Errorf("with ClusterAction=%t, the error code is %d, want %d", isBroker, got, want)
+		}
+	}
+}
+
 // BenchmarkCatchUp lets a follower copy one batch of each partition again, 100 in each response.
 // The disk calls for a partition must not depend on the number of partitions.
 func BenchmarkCatchUp(b *testing.B) {

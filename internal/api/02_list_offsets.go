@@ -143,14 +143,14 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	}
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
 	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
-	var lost repair.Span
-	if !reader.AnyReplica || !extension.ListedAborts.GetJSON(&p.UnknownTags, &lost) {
+	var asked repair.Span
+	if !reader.AnyReplica || !extension.ListedAborts.GetJSON(&p.UnknownTags, &asked) {
 		return nil
 	}
 	if !reader.Repairing {
 		return kerr.ClusterAuthorizationFailed
 	}
-	aborts, err := rep.NextAborts(lost)
+	aborts, err := rep.NextAborts(asked)
 	extension.ListedAborts.SetJSON(&out.UnknownTags, aborts)
 	return err
 }
