@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,13 +100,12 @@ func (l *links) close() {
 }
 
 func (l *links) to(purpose int, address string) (*peer.Client, peer.Endpoint, error) {
-	i := strings.LastIndexByte(address, ':')
-	port, err := strconv.ParseUint(address[i+1:], 10, 16)
-	if err != nil || i < 1 {
-		return nil, peer.Endpoint{}, errors.New("an address needs the form host:port")
+	endpoint, err := peer.ParseEndpoint(address)
+	if err != nil {
+		return nil, endpoint, err
 	}
 	c, err := l.client(purpose)
-	return c, peer.Endpoint{Host: strings.Trim(address[:i], "[]"), Port: uint16(port)}, err
+	return c, endpoint, err
 }
 
 // await waits for a call, or for the end of the Loop.

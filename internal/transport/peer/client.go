@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +22,16 @@ import (
 type Endpoint struct {
 	Host string
 	Port uint16
+}
+
+// ParseEndpoint parses host:port. As in Kafka, an IPv6 address needs no brackets.
+func ParseEndpoint(address string) (Endpoint, error) {
+	i := strings.LastIndexByte(address, ':')
+	port, err := strconv.ParseUint(address[i+1:], 10, 16)
+	if err != nil || i < 1 {
+		return Endpoint{}, fmt.Errorf("the address %q doesn't have the form host:port", address)
+	}
+	return Endpoint{Host: strings.Trim(address[:i], "[]"), Port: uint16(port)}, nil
 }
 
 func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -52,7 +50,7 @@ func NewNetwork(ctx context.Context, login *Login, clientID string) *Network {
 // Request implements backup.Network. It sets the version of req. The error for a login or a
 // certificate that was rejected matches standby.ErrDenied.
 func (n *Network) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
-	to, err := parseAddress(address)
+	to, err := peer.ParseEndpoint(address)
 	if err := cmp.Or(err, n.ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -78,15 +76,6 @@ func (n *Network) Request(address string, req kmsg.Request, timeout time.Duratio
 }
 
 // parseAddress takes an IPv6 address with or without brackets.
-func parseAddress(address string) (peer.Endpoint, error) {
-	i := strings.LastIndexByte(address, ':')
-	port, err := strconv.ParseUint(address[i+1:], 10, 16)
-	if err != nil || i < 1 {
-		return peer.Endpoint{}, fmt.Errorf("the address %q doesn't have the form host:port", address)
-	}
-	return peer.Endpoint{Host: strings.Trim(address[:i], "[]"), Port: uint16(port)}, nil
-}
-
 // take prefers the client that was used last, so that spare connections reach their idle time.
 func (n *Network) take(to peer.Endpoint) *peer.Client {
 	n.mu.Lock()
