@@ -37,14 +37,21 @@ func (q *inquiry) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 	return aborts, nil
 }
 
-// AddAborts adds the entries of other replicas that the log's own indexes lack.
+// AddAborts adds the entries of other replicas that the log's own indexes lack. An index that was
+// rebuilt without a lost marker joins two transactions in one entry. So the shortest entry for an
+// offset counts, and a doubtful one proves only where a transaction began.
 func (e *TxnEvidence) AddAborts(others []AbortedTxn) {
 	taken := map[kafka.Offset]bool{} // an offset belongs to one transaction
 	for _, a := range e.Aborted {
 		taken[a.First], taken[a.Marker] = true, true
 	}
-	for _, a := range others {
-		if !taken[a.First] && !taken[a.Marker] && !e.mayJoinTwo(a) {
+	byLength := func(a, b AbortedTxn) int { return cmp.Compare(a.Marker-a.First, b.Marker-b.First) }
+	for _, a := range slices.SortedStableFunc(slices.Values(others), byLength) {
+		switch {
+		case taken[a.First]:
+		case taken[a.Marker], e.crossesLoss(a):
+			e.doubtful = append(e.doubtful, a)
+		default:
 			taken[a.First], taken[a.Marker] = true, true
 			e.Aborted = append(e.Aborted, a)
 		}
@@ -52,9 +59,8 @@ func (e *TxnEvidence) AddAborts(others []AbortedTxn) {
 	slices.SortFunc(e.Aborted, func(a, b AbortedTxn) int { return cmp.Compare(a.Marker, b.Marker) })
 }
 
-// mayJoinTwo reports whether an entry reaches across lost offsets to a marker that the log has. An
-// index that was rebuilt without a lost marker lists two transactions like that.
-func (e *TxnEvidence) mayJoinTwo(a AbortedTxn) bool {
+// crossesLoss reports whether an entry reaches across lost offsets to a marker that the log has.
+func (e *TxnEvidence) crossesLoss(a AbortedTxn) bool {
 	crossed := func(lost Span) bool { return a.First < lost.First && a.Marker >= lost.End }
 	return slices.ContainsFunc(e.Lost, crossed) && !e.isLost(a.Marker)
 }

@@ -44,3 +44,11 @@ func TestAbortsAcrossLostOffsets(t *testing.T) {
 	f("a lost marker", 7, 10, true)
 	f("across one loss, to a marker in the other", 2, 10, true)
 }
+
+func TestShortestAbortCounts(t *testing.T) {
+	joined, right := AbortedTxn{Producer: 1, First: 2, Marker: 10}, AbortedTxn{Producer: 1, First: 7, Marker: 10}
+	e := TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}}
+	if e.AddAborts([]AbortedTxn{joined, right}); len(e.Aborted) != 1 || e.Aborted[0] != right {
+		t.Errorf("got %v, want only %v", e.Aborted, right)
+	}
+}

@@ -54,6 +54,8 @@ type TxnEvidence struct {
 	// After has the producers in the snapshot after the segment, with the first offset of their
 	// open transaction, or -1. Nothing is known of the others: Kafka can write an empty snapshot.
 	After map[kafka.ProducerID]kafka.Offset
+
+	doubtful []AbortedTxn // see AddAborts
 }
 
 func (e *TxnEvidence) isLost(offset kafka.Offset) bool {
@@ -141,6 +143,11 @@ func (s *MarkerSearch) entriesAround(t Txn) (own *AbortedTxn, next kafka.Offset)
 	next = NoEnd
 	if first := s.After[t.Producer]; first > t.Last {
 		next = first
+	}
+	for _, a := range s.doubtful {
+		if a.Producer == t.Producer && a.First > t.Last {
+			next = min(next, a.First)
+		}
 	}
 	entries := s.aborted[t.Producer]
 	i, _ := slices.BinarySearchFunc(entries, t.Last, func(a AbortedTxn, o kafka.Offset) int { return cmp.Compare(a.Marker, o) })

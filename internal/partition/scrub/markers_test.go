@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -170,19 +171,28 @@ func TestAbortFromOtherIndex(t *testing.T) {
 
 // Both transactions have one producer epoch. Only the others' indexes show that there are two.
 func TestCommitBeforeAbortInOtherIndex(t *testing.T) {
-	inWorld(t, false, func(w *world, first *node) {
-		w.script("a txn commit txn abort | b", "", "", "")
-		first.whileStopped(func() { first.removeAll(".txnindex") })
-		for _, n := range w.nodes {
-			n.flip(n.batches()[2], record.HeaderSize+2, 0)
-		}
-		w.settle()
-		w.settle()
-		w.skipOnAll(2, 3)
-		for _, n := range w.nodes {
-			n.wantCommitted("a txn b")
-		}
-	})
+	f := func(words string, corrupt ...kafka.Offset) {
+		t.Run(words, func(t *testing.T) {
+			inWorld(t, false, func(w *world, first *node) {
+				w.script(words, "", "", "")
+				first.whileStopped(func() { first.removeAll(".txnindex") })
+				for _, n := range w.nodes {
+					all := n.batches()
+					for _, offset := range corrupt {
+						n.flip(all[offset], record.HeaderSize+2, 0)
+					}
+				}
+				w.settle()
+				w.settle()
+				w.skipOnAll(slices.Min(corrupt), slices.Max(corrupt)+1)
+				for _, n := range w.nodes {
+					n.wantCommitted("a txn b")
+				}
+			})
+		})
+	}
+	f("a txn commit txn abort | b", 2)
+	f("a txn commit txn txn txn x txn abort | b", 2, 6)
 }
 
 // Another replica writes the marker between the plan and the patch.
