@@ -279,15 +279,16 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	keep, mixed := safeguard.Of(img).KeepDeleted, safeguard.Ignoring(img) != nil
 	text, set := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey)
 	_, invalid := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text)
+	unreadable := set && invalid != nil // Kafka stores any value, and it may mean longer
 	for t := range kept.All(img) {
-		if !set { // AlterConfigs removes every key that it doesn't repeat
+		if !set || unreadable { // AlterConfigs removes every key that it doesn't repeat
 			keep = time.Duration(t.Retention) * time.Millisecond
 		}
 		switch {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):
-		case t.Restoring, set && invalid != nil: // Kafka stores any value, and it may mean longer
+		case t.Restoring:
 			continue
-		case now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img) && now.UnixMilli()-t.Deleted >= t.AtLeast:
+		case !unreadable && now.Sub(time.UnixMilli(t.Deleted)) >= keep && !HoldsDeletions(img) && now.UnixMilli()-t.Deleted >= t.AtLeast:
 			res.Notices = append(res.Notices, keptNote("erasing deleted topic, because its time is up", t, "retention", keep))
 		default:
 			before := t

@@ -50,7 +50,7 @@ func TestOnlyValidRetentionErases(t *testing.T) {
 	k, entry := withKeptTopic(t)
 	for _, value := range []string{"7d", "-1", "0"} {
 		k.storeAsKafka(safeguard.KeepDeletedKey, value)
-		k.apply(k.c.keeper.expire(k.now.Add(time.Second)))
+		k.apply(k.c.keeper.expire(k.now.Add(time.Hour)))
 		if got := kept.Has(k.c.Image(), entry.ID); got != (value != "0") {
 			t.Errorf("with %s, kept is %t", value, got)
 		}
@@ -147,12 +147,13 @@ func TestStandbyTracksNoOutcomes(t *testing.T) {
 }
 
 func TestKeptTopicNoticesKafkaAtOnce(t *testing.T) {
-	f := func(registration schema.Record, failover bool) {
+	f := func(registration schema.Record, retention string, failover bool) {
 		t.Helper()
 		k, entry := withKeptTopic(t)
 		if !entry.Unmixed {
 			t.Fatal("the cluster already has a node of Kafka")
 		}
+		k.storeAsKafka(safeguard.KeepDeletedKey, retention)
 		k.apply(Result{Records: []Record{{Message: registration}}})
 		if failover {
 			k.c = New(k.c.opt, k.replayed(), k.c.Epoch()+1, k.c.NextOffset(), k.now)
@@ -160,11 +161,12 @@ func TestKeptTopicNoticesKafkaAtOnce(t *testing.T) {
 		for !k.c.Deadline().After(k.now) {
 			k.apply(k.c.Tick(k.now))
 		}
-		if entry, ok := kept.Get(k.c.Image(), entry.ID); !ok || entry.Unmixed {
+		if entry, ok := kept.Get(k.c.Image(), entry.ID); !ok || entry.Unmixed || entry.Retention != 60000 {
 			t.Errorf("after a %T, with failover=%t, the entry is %+v", registration, failover, entry)
 		}
 	}
-	f(&schema.RegisterBrokerRecord{BrokerID: 9, Fenced: true}, false)
-	f(&schema.RegisterControllerRecord{ControllerID: 9}, false)
-	f(&schema.RegisterControllerRecord{ControllerID: 9}, true)
+	f(&schema.RegisterBrokerRecord{BrokerID: 9, Fenced: true}, "60000", false)
+	f(&schema.RegisterBrokerRecord{BrokerID: 9, Fenced: true}, "7d", false)
+	f(&schema.RegisterControllerRecord{ControllerID: 9}, "60000", false)
+	f(&schema.RegisterControllerRecord{ControllerID: 9}, "60000", true)
 }
