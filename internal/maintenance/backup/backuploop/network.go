@@ -75,7 +75,6 @@ func (n *Network) Request(address string, req kmsg.Request, timeout time.Duratio
 	}
 }
 
-// parseAddress takes an IPv6 address with or without brackets.
 // take prefers the client that was used last, so that spare connections reach their idle time.
 func (n *Network) take(to peer.Endpoint) *peer.Client {
 	n.mu.Lock()
