@@ -38,7 +38,7 @@ func (q *inquiry) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 }
 
 // AddAborts adds the entries of other replicas that the log's own indexes lack. An index that was
-// rebuilt without a lost marker joins two transactions in one entry. So the shortest entry for an
+// rebuilt without a lost marker joins two transactions in one entry. So their shortest entry for an
 // offset counts, and a doubtful one proves only where a transaction began.
 func (e *TxnEvidence) AddAborts(others []AbortedTxn) {
 	taken := map[kafka.Offset]bool{} // an offset belongs to one transaction
