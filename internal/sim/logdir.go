@@ -63,6 +63,7 @@ func (d *partitions) logError(r *rand.Rand) {
 		d.c.w.Log("n%d: %v of %s fails", n.id, op.Kind, op.Name)
 		d.c.Stats["failed segment "+op.Kind.String()+"s"]++
 		b.failedLog = path.Dir(op.Name)
+		n.lostEnds = n.lostEnds || op.Kind == vfs.OpSync // a failed sync drops its dirty pages
 		return errDisk
 	})
 }
