@@ -92,7 +92,7 @@ func (t *Transactions) addPartitions(r *rpc.Request, q *kmsg.AddPartitionsToTxnR
 		switch {
 		case version < fromBrokers && (kafka.IsInternalTopic(p.Topic) || !t.Broker.may(r, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, p.Topic)):
 			refused[p] = kerr.TopicAuthorizationFailed
-		case topic == nil || !topic.Has(p.Partition):
+		case topic == nil || !topic.Has(p.Partition) || !takesMarkers(p.Topic):
 			refused[p] = kerr.UnknownTopicOrPartition
 		}
 	}

@@ -89,12 +89,16 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 	return g.p
 }
 
+// takesMarkers reports whether a topic can take part in transactions. Kafka can't load a
+// transaction log that contains a marker.
+func takesMarkers(topic string) bool {
+	return topic == kafka.ConsumerOffsetsTopic || !kafka.IsInternalTopic(topic)
+}
+
 // endTransaction appends a marker to a partition that this broker leads.
 func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 	rep, err := b.Replicas().Lookup(w.partition.Topic, w.partition.Partition)
-	// The other internal topics take no part in transactions. Kafka can't load a transaction log
-	// that contains a marker.
-	if err != nil || kafka.IsInternalTopic(w.partition.Topic) {
+	if err != nil || !takesMarkers(w.partition.Topic) {
 		return kerr.UnknownTopicOrPartition
 	}
 	m := record.Marker{Type: record.Abort, CoordinatorEpoch: w.marker.CoordinatorEpoch}

@@ -240,6 +240,20 @@ func TestOldClient(t *testing.T) {
 	b.produced(other, kerr.NotEnoughReplicas)
 }
 
+// If Kafka ended such a transaction, it would write a marker that it can't load again.
+func TestTransactionLogJoinsNoTransaction(t *testing.T) {
+	b := newBank(t)
+	b.topic(3, kafka.TransactionStateTopic, 1, 1)
+	add := &kmsg.AddPartitionsToTxnRequest{Version: 5, Transactions: []kmsg.AddPartitionsToTxnRequestTransaction{{
+		TransactionalID: "x", ProducerID: b.init("x").ProducerID,
+		Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: kafka.TransactionStateTopic, Partitions: []int32{0}}},
+	}}}
+	resp := call(b.world, b.AddPartitionsToTxn, add, kmsg.NewPtrAddPartitionsToTxnResponse())
+	if got := resp.Transactions[0].Topics[0].Partitions[0].ErrorCode; got != kerr.UnknownTopicOrPartition.Code {
+		t.Errorf("got the error %v", kerr.ForCode(got))
+	}
+}
+
 // A coordinator that doesn't know one topic yet attempts none of a request's partitions. Producers
 // must get an error after which they retry.
 func TestCoordinatorLacksAnotherTopic(t *testing.T) {
