@@ -190,7 +190,12 @@ func TestLostRecords(t *testing.T) {
 	c.must(err)
 	defer client.Close()
 	padding := strings.Repeat(" ", 40_000) // the leader would serve a small record from memory
-	for i := range 9 {
+	unfinished, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic(topic), kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+	c.must(err)
+	defer unfinished.Close()
+	c.must(unfinished.BeginTransaction())
+	c.must(unfinished.ProduceSync(t.Context(), kgo.StringRecord("record 0")).FirstErr())
+	for i := 1; i < 9; i++ {
 		c.must(client.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("record ", i, padding))).FirstErr())
 	}
 	for _, n := range c.Nodes {
@@ -222,7 +227,7 @@ func TestLostRecords(t *testing.T) {
 	if out, err := tool("skip-lost", "--topic", topic, "--partition", "0", "--offsets", "5-8", "--yes"); err == nil || !strings.Contains(out, "Nothing was changed") {
 		t.Fatalf("intact offsets: %v\n%s", err, out)
 	}
-	if out, err := tool("skip-lost", "--topic", topic, "--partition", "0", "--offsets", "0-8", "--yes"); err != nil {
+	if out, err := tool("skip-lost", "--topic", topic, "--partition", "0", "--offsets", "0-8", "--yes"); err != nil || !strings.Contains(out, "open since offset 0") {
 		t.Fatalf("skip-lost: %v\n%s", err, out)
 	}
 	wait.Until(c.t, "the reader to go on", func() bool { poll(); return len(read) >= 8 })

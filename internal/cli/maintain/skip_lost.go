@@ -24,6 +24,7 @@ const aboutSkipLost = `Lets readers go on past damaged records of which no repli
 
 Each broker looks for a good copy once more, and drops only the offsets in this range that are still lost.
 It keeps the damaged bytes in an .aside file. Consumers then see a gap, as in a compacted topic.
+A transaction that has ended in the range is committed, unless a replica's transaction index lists its abort.
 `
 
 // skipTimeout is how long a broker may take to write a segment again. After skipExplain, the tool
@@ -85,7 +86,45 @@ func skipLostCommand(m *maintenance) error {
 		return err
 	}
 	m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
+	if err := m.warnOfOpenTransactions(tp, skip.Last); err != nil {
+		m.Env.Printf("Could not look for transactions that have lost their marker: %v. Use highwater transactions describe-producers.\n", err)
+	}
 	return nil
+}
+
+const openAfterSkip = `Warning: producer %d has had a transaction open since offset %d, so readers with read_committed stop there.
+If its marker was dropped, it gets the outcome of that producer's next transaction, or stays open.
+Save its records with read_uncommitted, in case it was committed. highwater transactions find-hanging lists it if it stays open.
+`
+
+// warnOfOpenTransactions names the transactions that began before an offset, and are still open. A
+// broker writes no marker for them, because nothing shows whether they have ended.
+func (m *maintenance) warnOfOpenTransactions(tp kafka.TopicPartition, before kafka.Offset) error {
+	view, err := m.view(false)
+	if err != nil {
+		return err
+	}
+	partition, _ := view.Partition(tp)
+	leader := view.Reports[partition.Leader]
+	if leader == nil {
+		return kerr.LeaderNotAvailable
+	}
+	asked := []kmsg.DescribeProducersRequestTopic{{Topic: tp.Topic, Partitions: []int32{tp.Partition}}}
+	r, err := m.AskOnce(leader.Link, &kmsg.DescribeProducersRequest{Topics: asked})
+	if err != nil {
+		return err
+	}
+	topics := r.(*kmsg.DescribeProducersResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return errors.New("the leader's answer lacks the partition")
+	}
+	answer := topics[0].Partitions[0]
+	for _, p := range answer.ActiveProducers {
+		if 0 <= p.CurrentTxnStartOffset && p.CurrentTxnStartOffset < before {
+			m.Env.Printf(openAfterSkip, p.ProducerID, p.CurrentTxnStartOffset)
+		}
+	}
+	return kerr.ForCode(answer.ErrorCode)
 }
 
 // findingFilter selects findings of a partition. leads is set for those of its leader.
