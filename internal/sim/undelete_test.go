@@ -223,6 +223,7 @@ func (m *undeletion) outlastClients() {
 		m.untracked = true
 		const kafkaNode = 99
 		m.write(&schema.RegisterBrokerRecord{BrokerID: kafkaNode, Fenced: true})
+		m.sleep(keptCheck / 10) // each write stops the controller, which must run in between
 		m.write(&schema.UnregisterBrokerRecord{BrokerID: kafkaNode})
 	}
 	m.informGroups()
@@ -339,6 +340,9 @@ func (m *undeletion) restore(command kept.Command) {
 		return
 	}
 	require(source.replicaOf(m.name, 0) == nil, "broker %d leads without its kept log", source.id)
+	// An operator is slower than the broker's report of the lost log. That report has no epoch, so
+	// it would also take the next restoration offline.
+	m.sleep(time.Second)
 	m.deleteTopic() // as its log advises
 	m.harm(source)
 	m.restore(m.plan(m.someBrokers()...))
