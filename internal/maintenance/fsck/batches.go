@@ -531,6 +531,9 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	}
 	was := w.contiguous
 	w.contiguous = false
+	if p.policy != policyCompacted {
+		w.lostBefore = first
+	}
 	if p.policy == policyCompacted || p.policy == policyUnknown && !between || p.policy != policyNotCompacted && !was {
 		return
 	}

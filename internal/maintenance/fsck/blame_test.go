@@ -72,6 +72,11 @@ func TestEntriesOfTransactionIndex(t *testing.T) {
 	p.restart()
 	p.blames()
 
+	// The marker before the second entry is lost.
+	p = newPatient(t)
+	p.dropBatch(txnSegment, entries[1].FirstOffset-1)
+	p.blames()
+
 	// An entry ends at a data batch, in a log with a gap.
 	p = newPatient(t)
 	p.dropBatch(txnSegment, entries[0].FirstOffset)

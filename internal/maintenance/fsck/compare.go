@@ -113,7 +113,10 @@ func (e *segmentWalk) compareAborted() {
 		// than its records. That is harmless unless it reaches the previous marker of the producer.
 		previous, follows := e.previous[a.LastOffset]
 		hides := ok && follows && have.FirstOffset <= previous
-		covers := have.ProducerID == a.ProducerID && have.FirstOffset <= a.FirstOffset && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
+		// A gap may have had the marker of an earlier transaction. Then only the index knows where
+		// this one begins, and a rebuilt one would hide the earlier one too.
+		beginsInTime := have.FirstOffset <= a.FirstOffset || a.FirstOffset < w.lostBefore
+		covers := have.ProducerID == a.ProducerID && beginsInTime && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
 		if ok && covers && !hides {
 			continue
 		}

@@ -92,6 +92,7 @@ type segment struct {
 // walkState is the state carried from batch to batch, across all segments.
 type walkState struct {
 	next        kafka.Offset // the offset after the last batch; -1 before the first
+	lostBefore  kafka.Offset // the end of the last gap, unless the topic is known to be compacted
 	epoch       kafka.LeaderEpoch
 	contiguous  bool // no gap so far
 	batches     bool // there was a batch of magic 2 with a leader epoch
