@@ -24,7 +24,7 @@ const aboutSkipLost = `Lets readers go on past damaged records of which no repli
 
 Each broker looks for a good copy once more, and drops only the offsets in this range that are still lost.
 It keeps the damaged bytes in an .aside file. Consumers then see a gap, as in a compacted topic.
-A transaction that has ended in the range is committed, unless a replica's transaction index lists its abort.
+If the range had a transaction's marker, that transaction may get a wrong outcome, or stay open.
 `
 
 // skipTimeout is how long a broker may take to write a segment again. After skipExplain, the tool
@@ -69,10 +69,12 @@ func skipLostCommand(m *maintenance) error {
 		}
 	}
 	m.Env.Printf("These offsets of %v will be dropped for good:\n", tp)
+	var lastLost kafka.Offset
 	for _, id := range brokers {
 		var ranges []string
 		for _, d := range lost[id] {
 			ranges = append(ranges, d.Offsets())
+			lastLost = max(lastLost, d.Last)
 		}
 		m.Env.Printf("  on broker %d: %s\n", id, strings.Join(ranges, ", "))
 	}
@@ -86,7 +88,7 @@ func skipLostCommand(m *maintenance) error {
 		return err
 	}
 	m.Env.Println("Done. Readers now go on after these offsets." + clusterview.AfterSkip(skip.Topic))
-	if err := m.warnOfOpenTransactions(tp, skip.Last); err != nil {
+	if err := m.warnOfOpenTransactions(tp, lastLost); err != nil {
 		m.Env.Printf("Could not look for transactions that have lost their marker: %v. Use highwater transactions describe-producers.\n", err)
 	}
 	return nil
@@ -94,7 +96,8 @@ func skipLostCommand(m *maintenance) error {
 
 const openAfterSkip = `Warning: producer %d has had a transaction open since offset %d, so readers with read_committed stop there.
 If its marker was dropped, it gets the outcome of that producer's next transaction, or stays open.
-Save its records with read_uncommitted, in case it was committed. highwater transactions find-hanging lists it if it stays open.
+Save its records with read_uncommitted, in case it was committed.
+highwater transactions describe-producers shows whether it is still open.
 `
 
 // warnOfOpenTransactions names the transactions that began before an offset, and are still open. A
