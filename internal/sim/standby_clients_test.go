@@ -174,8 +174,13 @@ func (s *side) createTopic(name string, partitions int32) bool {
 	return s.image().Topic(name) == nil && s.create(name, partitions, s.brokers...) != nil
 }
 
+// grow adds partitions. The controller refuses that while too few brokers take new replicas.
 func (s *side) grow(partitions int) {
-	s.decide(&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: stream, Count: int32(partitions)}}})
+	req := &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: stream, Count: int32(partitions)}}}
+	s.await("more partitions", func() string {
+		code := s.decide(req).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode
+		return unless(code != kerr.InvalidReplicationFactor.Code, kerr.ForCode(code))
+	})
 }
 
 // administer changes the metadata of any cluster that lets it.
