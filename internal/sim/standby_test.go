@@ -484,11 +484,11 @@ func (m *pairing) diverge(a *side, ownTopic bool) {
 		m.sleep(time.Second)
 		a.clean()
 	}
-	if m.oneIn(4) { // far more elections than the standby has seen
+	if m.oneIn(4) { // far more elections than the standby has seen, and than a cut adds
 		r := schema.NewPartitionChangeRecord()
 		p, _ := a.image().Topic(stream).Partition(1)
 		r.TopicID, r.PartitionID, r.Leader = a.image().Topic(stream).ID, 1, int32(p.Leader)
-		a.write(slices.Repeat([]schema.Record{r}, 2*standby.EpochMargin)...)
+		a.write(slices.Repeat([]schema.Record{r}, 2*standby.EpochMargin+2*pair.FreeEpochs)...)
 		m.putValue(a, stream, 1)
 	}
 }
