@@ -52,6 +52,7 @@ func (p *partition) segment(i int) {
 	}
 	end := segmentWalk{p: p, i: i, s: s, limit: math.MaxInt64, most: record.NoTimestamp}
 	end.previous, end.markers = map[kafka.Offset]kafka.Offset{}, map[kafka.Offset]kafka.ProducerID{}
+	end.resumed = map[kafka.Offset]kafka.Offset{}
 	if i+1 < len(p.segments) {
 		end.limit = p.segments[i+1].base
 	}
@@ -139,6 +140,8 @@ type segmentWalk struct {
 	aborted []logfile.AbortedEntry // the transactions aborted by markers in the segment
 	// previous maps the last offsets of aborted to the producer's marker before, if there is one.
 	previous map[kafka.Offset]kafka.Offset
+	// resumed maps them to the offset at which the producer last went on after a gap, or to 0.
+	resumed map[kafka.Offset]kafka.Offset
 	// markers maps the last offsets of the transaction index's entries to the producer of the
 	// marker there, or to NoProducerID for data. Offsets without a batch are missing.
 	markers map[kafka.Offset]kafka.ProducerID
@@ -500,8 +503,10 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 		e.defect("control-record", pos, true, b, "%v", err)
 		return
 	}
+	w.noteReplayed(b)
 	if ok {
 		e.aborted = append(e.aborted, aborted)
+		e.resumed[aborted.LastOffset] = w.resumed[aborted.ProducerID]
 		if offset, found := w.lastMarker[aborted.ProducerID]; found {
 			e.previous[aborted.LastOffset] = offset
 		}
@@ -523,6 +528,17 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 	}
 }
 
+// noteReplayed follows the gaps in what the producer state has seen. A bad batch leaves one too.
+func (w *walkState) noteReplayed(b record.Batch) {
+	if b.BaseOffset() > w.replayed {
+		w.afterGap = b.BaseOffset()
+	}
+	w.replayed = b.NextOffset()
+	if b.Transactional() && w.resumed[b.ProducerID()] < w.afterGap {
+		w.resumed[b.ProducerID()] = b.BaseOffset()
+	}
+}
+
 // gap checks for missing offsets before first. between specifies whether a segment starts at first.
 func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	p, w := e.p, &e.p.walk
@@ -531,9 +547,6 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	}
 	was := w.contiguous
 	w.contiguous = false
-	if p.policy != policyCompacted {
-		w.lostBefore = first
-	}
 	if p.policy == policyCompacted || p.policy == policyUnknown && !between || p.policy != policyNotCompacted && !was {
 		return
 	}

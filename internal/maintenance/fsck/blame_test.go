@@ -75,7 +75,13 @@ func TestEntriesOfTransactionIndex(t *testing.T) {
 	// The marker before the second entry is lost.
 	p = newPatient(t)
 	p.dropBatch(txnSegment, entries[1].FirstOffset-1)
-	p.blames()
+	if r := p.blames(); !r.has(index, "txn-index", Warning) {
+		t.Errorf("the lost marker is not reported:\n%s", textOf(r, Warning))
+	}
+
+	// That gap doesn't explain an entry that begins after its first batch.
+	p.edit(index, func(b []byte) []byte { b[logfile.AbortedEntrySize+17]++; return b })
+	p.blames(index)
 
 	// An entry ends at a data batch, in a log with a gap.
 	p = newPatient(t)

@@ -113,11 +113,14 @@ func (e *segmentWalk) compareAborted() {
 		// than its records. That is harmless unless it reaches the previous marker of the producer.
 		previous, follows := e.previous[a.LastOffset]
 		hides := ok && follows && have.FirstOffset <= previous
-		// A gap may have had the marker of an earlier transaction. Then only the index knows where
-		// this one begins, and a rebuilt one would hide the earlier one too.
-		beginsInTime := have.FirstOffset <= a.FirstOffset || a.FirstOffset < w.lostBefore
-		covers := have.ProducerID == a.ProducerID && beginsInTime && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
+		covers := have.ProducerID == a.ProducerID && have.FirstOffset <= a.FirstOffset && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
 		if ok && covers && !hides {
+			continue
+		}
+		beginsAfterGap := a.FirstOffset < have.FirstOffset && have.FirstOffset <= e.resumed[a.LastOffset]
+		if ok && have.ProducerID == a.ProducerID && beginsAfterGap {
+			p.findings.add(Warning, name, "txn-index", "trusts the index. If the segment is recovered, as after the removal of its "+logfile.IndexSuffix+", those records may be aborted too.",
+				"the records of producer %d from offset %d on seem to have lost their marker in a gap; only this index shows that its next transaction begins at %d", a.ProducerID, a.FirstOffset, have.FirstOffset).at(-1, a.LastOffset)
 			continue
 		}
 		severity, kafka := Error, "does not detect this. Consumers with read_committed see the records of the aborted transaction."

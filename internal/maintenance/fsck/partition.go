@@ -92,7 +92,6 @@ type segment struct {
 // walkState is the state carried from batch to batch, across all segments.
 type walkState struct {
 	next        kafka.Offset // the offset after the last batch; -1 before the first
-	lostBefore  kafka.Offset // the end of the last gap, unless the topic is known to be compacted
 	epoch       kafka.LeaderEpoch
 	contiguous  bool // no gap so far
 	batches     bool // there was a batch of magic 2 with a leader epoch
@@ -107,6 +106,10 @@ type walkState struct {
 	raise *epochRaise
 	// lastMarker contains the offset of each producer's latest marker.
 	lastMarker map[kafka.ProducerID]kafka.Offset
+	// producers has the batches before replayed, and lacks none from afterGap on.
+	replayed, afterGap kafka.Offset
+	// resumed contains the offset at which each transactional producer last went on after a gap.
+	resumed map[kafka.ProducerID]kafka.Offset
 
 	// truncation is the finding at which Kafka truncates the log. Everything after it is only
 	// counted.
@@ -144,6 +147,7 @@ func (p *partition) run() {
 		return
 	}
 	p.walk = walkState{next: -1, epoch: kafka.NoLeaderEpoch, contiguous: true, lastMarker: map[kafka.ProducerID]kafka.Offset{}}
+	p.walk.resumed = map[kafka.ProducerID]kafka.Offset{}
 	p.readTxnIndexes()
 	p.beginProducers()
 	for i := range p.segments {
