@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"path"
 	"slices"
@@ -282,13 +283,13 @@ func (d *partitions) unhealed() *Violation {
 // commitFromFiles takes the place of partitionCheck.compare in a replica that has lost a file, and
 // that may be unreadable. It finds the newly committed batches on any disk, by their leader epochs.
 func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
-	id, name := l.Partition().Partition, l.Partition().String()
+	id := l.Partition().Partition
 	for _, depth := range []int{1, math.MaxInt} {
 		for _, n := range d.c.nodes {
 			if d.end(id) >= to {
 				return
 			}
-			for _, s := range slices.Concat(d.newestSegments(n, "logs/"+name, depth), d.newestSegments(n, "logs2/"+name, depth)) {
+			for _, s := range d.newestCopies(n, l.Partition(), depth) {
 				for b := range s.intactBatches() {
 					if b.BaseOffset() != d.end(id) || b.NextOffset() > to {
 						continue
@@ -303,6 +304,25 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 	if d.end(id) < to {
 		d.commitGap(l, to)
 	}
+}
+
+// newestCopies returns the newest segments of each log that a node has of a partition. That
+// includes a deleted log, because a follower may learn of the topic's deletion before its leader.
+func (d *partitions) newestCopies(n *raftNode, tp kafka.TopicPartition, count int) (segments []file) {
+	for _, root := range []string{"logs", "logs2"} {
+		var entries []fs.DirEntry
+		d.c.inspect(func() (err error) {
+			entries, err = n.disk.List(root)
+			return logfile.UnlessNotExist(err)
+		})
+		for _, e := range entries {
+			dir, _ := logfile.ParseDirName(e.Name())
+			if dir.Partition == tp && (dir.Kind == logfile.Current || dir.Kind == logfile.Deleted) {
+				segments = append(segments, d.newestSegments(n, root+"/"+e.Name(), count)...)
+			}
+		}
+	}
+	return segments
 }
 
 // commitGap ends a run whose high watermark has passed offsets without records, because the ledger
