@@ -51,8 +51,7 @@ func (p *partition) segment(i int) {
 		return
 	}
 	end := segmentWalk{p: p, i: i, s: s, limit: math.MaxInt64, most: record.NoTimestamp}
-	end.previous, end.markers = map[kafka.Offset]kafka.Offset{}, map[kafka.Offset]kafka.ProducerID{}
-	end.resumed = map[kafka.Offset]kafka.Offset{}
+	end.markers = map[kafka.Offset]kafka.ProducerID{}
 	if i+1 < len(p.segments) {
 		end.limit = p.segments[i+1].base
 	}
@@ -137,17 +136,23 @@ type segmentWalk struct {
 	limit kafka.Offset // base offset of the next segment
 	most  int64        // largest timestamp
 
-	aborted []logfile.AbortedEntry // the transactions aborted by markers in the segment
-	// previous maps the last offsets of aborted to the producer's marker before, if there is one.
-	previous map[kafka.Offset]kafka.Offset
-	// resumed maps them to the offset at which the producer last went on after a gap, or to 0.
-	resumed map[kafka.Offset]kafka.Offset
+	aborted []abortedTxn // the transactions aborted by markers in the segment
+	// lostMarker is set if only the transaction index shows where a transaction begins.
+	lostMarker bool
 	// markers maps the last offsets of the transaction index's entries to the producer of the
 	// marker there, or to NoProducerID for data. Offsets without a batch are missing.
 	markers map[kafka.Offset]kafka.ProducerID
 	entry   int // the first entry of the transaction index whose last offset isn't reached yet
 	// broken is set if the segment contains a bad batch, so the information about it is incomplete.
 	broken bool
+}
+
+// abortedTxn is an aborted transaction as the log shows it.
+type abortedTxn struct {
+	logfile.AbortedEntry
+	follows  bool         // the producer has an earlier marker
+	previous kafka.Offset // the offset of that marker
+	resumed  kafka.Offset // where the producer last went on after a gap, or 0
 }
 
 func (e *segmentWalk) walk() error {
@@ -505,11 +510,9 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 	}
 	w.noteReplayed(b)
 	if ok {
-		e.aborted = append(e.aborted, aborted)
-		e.resumed[aborted.LastOffset] = w.resumed[aborted.ProducerID]
-		if offset, found := w.lastMarker[aborted.ProducerID]; found {
-			e.previous[aborted.LastOffset] = offset
-		}
+		txn := abortedTxn{AbortedEntry: aborted, resumed: w.resumed[aborted.ProducerID]}
+		txn.previous, txn.follows = w.lastMarker[aborted.ProducerID]
+		e.aborted = append(e.aborted, txn)
 	}
 	marker := kafka.NoProducerID
 	if b.Control() && b.HasProducerID() {

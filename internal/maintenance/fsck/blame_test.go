@@ -38,13 +38,19 @@ func (p *patient) blames(want ...string) *Report {
 	return r
 }
 
+// positionOf returns where the batch with an offset begins in a segment.
+func positionOf(segment []byte, offset kafka.Offset) int {
+	pos := 0
+	for record.Batch(segment[pos:]).LastOffset() < offset {
+		pos += record.Batch(segment[pos:]).Size()
+	}
+	return pos
+}
+
 // dropBatch removes the batch with an offset from a segment, as compaction does.
 func (p *patient) dropBatch(segment string, offset kafka.Offset) {
 	p.edit(segment+".log", func(b []byte) []byte {
-		pos := 0
-		for record.Batch(b[pos:]).LastOffset() < offset {
-			pos += record.Batch(b[pos:]).Size()
-		}
+		pos := positionOf(b, offset)
 		return slices.Delete(b, pos, pos+record.Batch(b[pos:]).Size())
 	})
 	p.put(segment+".index", "")
@@ -94,6 +100,33 @@ func TestEntriesOfTransactionIndex(t *testing.T) {
 	if r := p.check(); !r.has(index, "txn-index", Warning) {
 		t.Errorf("the entry is not reported:\n%s", textOf(r, Warning))
 	}
+}
+
+func TestLostMarkerBesideWrongTimeIndex(t *testing.T) {
+	const index = txnSegment + ".txnindex"
+	f := func(lose func(p *patient, marker kafka.Offset), wantCaution bool) {
+		t.Helper()
+		p := newPatient(t)
+		entries, err := logfile.DecodeAbortedPrefix(getFile(t, p.fs, index), 5)
+		p.must(err)
+		lose(p, entries[1].FirstOffset-1)
+		p.put(txnSegment+".timeindex", "")
+		r := p.check()
+		text := textOf(r, Warning)
+		if r.has(index, "txn-index", Error) || strings.Contains(text, "first save the records") != wantCaution {
+			t.Errorf("want no error in the transaction index, and a caution: %t\n%s", wantCaution, text)
+		}
+	}
+	f(func(*patient, kafka.Offset) {}, false)
+	f(func(p *patient, marker kafka.Offset) { p.dropBatch(txnSegment, marker) }, true)
+
+	// The transaction index of a segment with a bad batch isn't compared.
+	f(func(p *patient, marker kafka.Offset) {
+		p.edit(txnSegment+".log", func(b []byte) []byte {
+			b[positionOf(b, marker+1)-1]++ // the marker's last byte
+			return b
+		})
+	}, false)
 }
 
 func TestDamagedLeaderEpochInDuplicate(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 func (e *segmentWalk) reportIndexes() {
 	p := e.p
 	recovered := p.recovers(e.i)
-	const stopped = " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
 	if e.s.offsetIndex == "" {
 		p.findings.add(Warning, e.s.log, "index-missing", "recovers the segment at startup, which rebuilds its indexes.", "%s is missing", logfile.SegmentName(e.s.base, logfile.IndexSuffix))
 	}
@@ -24,7 +23,7 @@ func (e *segmentWalk) reportIndexes() {
 		if !recovered {
 			f.Kafka = "creates an empty one. Lookups by timestamp then skip the segment, and retention uses the file's modification time."
 			f.Highwater = "rebuilds the indexes when the segment is first read."
-			f.WayOut = "remove the segment's " + logfile.IndexSuffix + stopped
+			f.WayOut = e.rebuildAdvice()
 		}
 	}
 	for _, x := range []*index{&p.offsets, &p.times} {
@@ -41,7 +40,7 @@ func (e *segmentWalk) reportIndexes() {
 				f.Kafka = "does not detect this, because it checks only the indexes of segments that it recovers. Lookups by timestamp return wrong results. Retention may be wrong, too, because it uses the last entry as the segment's largest timestamp."
 			}
 			f.Highwater = "compares each entry with its batch before it uses it, and rebuilds the indexes if they differ."
-			f.WayOut = "remove the segment's " + logfile.IndexSuffix + stopped
+			f.WayOut = e.rebuildAdvice()
 			if x == &p.offsets && e.i == len(p.segments)-1 && e.endsBeyond(x) {
 				p.kafkasEnd = e.s.base
 				f.Kafka = fmt.Sprintf("does not detect this, and takes the log's end from the last entry. No batch has that offset, so the log ends at %d for it, and new records get the offsets of old ones.", e.s.base)
@@ -53,6 +52,15 @@ func (e *segmentWalk) reportIndexes() {
 				Highwater = "detects where the entries end."
 		}
 	}
+}
+
+// rebuildAdvice returns the way out for a wrong offset index or time index.
+func (e *segmentWalk) rebuildAdvice() string {
+	advice := "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
+	if e.lostMarker {
+		return "first save the records that have lost their marker, because the rebuild may abort them. Then " + advice
+	}
+	return advice
 }
 
 // endsBeyond reports whether the last entry of an offset index lies beyond the segment's end.
@@ -87,7 +95,7 @@ func (e *segmentWalk) lastTime() {
 		if p.times.lastTimestamp < e.most {
 			f.Highwater = "rebuilds the indexes when the segment is first used."
 		}
-		f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
+		f.WayOut = e.rebuildAdvice()
 	}
 }
 
@@ -111,14 +119,14 @@ func (e *segmentWalk) compareAborted() {
 		have, ok := file[a.LastOffset]
 		// Compaction and deletion remove the start of transactions, so an entry may begin earlier
 		// than its records. That is harmless unless it reaches the previous marker of the producer.
-		previous, follows := e.previous[a.LastOffset]
-		hides := ok && follows && have.FirstOffset <= previous
+		hides := ok && a.follows && have.FirstOffset <= a.previous
 		covers := have.ProducerID == a.ProducerID && have.FirstOffset <= a.FirstOffset && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
 		if ok && covers && !hides {
 			continue
 		}
-		beginsAfterGap := a.FirstOffset < have.FirstOffset && have.FirstOffset <= e.resumed[a.LastOffset]
+		beginsAfterGap := a.FirstOffset < have.FirstOffset && have.FirstOffset <= a.resumed
 		if ok && have.ProducerID == a.ProducerID && beginsAfterGap {
+			e.lostMarker = true
 			p.findings.add(Warning, name, "txn-index", "trusts the index. If the segment is recovered, as after the removal of its "+logfile.IndexSuffix+", those records may be aborted too.",
 				"the records of producer %d from offset %d on seem to have lost their marker in a gap; only this index shows that its next transaction begins at %d", a.ProducerID, a.FirstOffset, have.FirstOffset).at(-1, a.LastOffset)
 			continue
