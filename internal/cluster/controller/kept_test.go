@@ -48,13 +48,18 @@ func TestImpossibleSources(t *testing.T) {
 
 func TestOnlyValidRetentionErases(t *testing.T) {
 	k, entry := withKeptTopic(t)
-	for _, value := range []string{"7d", "-1", "0"} {
+	f := func(value string, age time.Duration, want bool) {
+		t.Helper()
 		k.storeAsKafka(safeguard.KeepDeletedKey, value)
-		k.apply(k.c.keeper.expire(k.now.Add(time.Hour)))
-		if got := kept.Has(k.c.Image(), entry.ID); got != (value != "0") {
-			t.Errorf("with %s, kept is %t", value, got)
+		k.apply(k.c.keeper.expire(k.now.Add(age)))
+		if got := kept.Has(k.c.Image(), entry.ID); got != want {
+			t.Errorf("with %s, kept is %t after %s", value, got, age)
 		}
 	}
+	f("7d", time.Hour, true)
+	f("-1", time.Hour, true)
+	k, entry = withKeptTopic(t)
+	f("0", time.Second, false)
 }
 
 func TestMistakenPatterns(t *testing.T) {
