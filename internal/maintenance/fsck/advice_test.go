@@ -146,6 +146,7 @@ func repairs() []repair {
 	}
 	noIndex := remove(segment + ".index")
 	return []repair{
+		{"first save the records that have lost their marker", func(p *patient) { p.dropBatch(segment, 17) }, noIndex},
 		{"remove the segment's ", remove(segment + ".timeindex"), noIndex},
 		{"remove the segment's ", put(segment+".index", "\x7f\x01\x01\x01\x7f\x01\x01\x01"), noIndex},
 		{"The next start rebuilds both", put(segment+".timeindex", ""), noIndex},

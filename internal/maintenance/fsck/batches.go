@@ -187,6 +187,7 @@ func (e *segmentWalk) walk() error {
 			return err
 		}
 	}
+	earlier := len(p.findings.list)
 	if w.truncation == nil && !e.broken {
 		err := p.offsets.rest("a batch")
 		if err == nil {
@@ -199,6 +200,9 @@ func (e *segmentWalk) walk() error {
 		e.lastTime()
 	}
 	e.reportIndexes()
+	if e.lostMarker {
+		warnOfRebuild(p.findings.list[earlier:])
+	}
 	return nil
 }
 

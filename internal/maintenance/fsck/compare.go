@@ -3,6 +3,7 @@ package fsck
 import (
 	"fmt"
 	"sort"
+	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -23,7 +24,7 @@ func (e *segmentWalk) reportIndexes() {
 		if !recovered {
 			f.Kafka = "creates an empty one. Lookups by timestamp then skip the segment, and retention uses the file's modification time."
 			f.Highwater = "rebuilds the indexes when the segment is first read."
-			f.WayOut = e.rebuildAdvice()
+			f.WayOut = rebuildLookups
 		}
 	}
 	for _, x := range []*index{&p.offsets, &p.times} {
@@ -40,7 +41,7 @@ func (e *segmentWalk) reportIndexes() {
 				f.Kafka = "does not detect this, because it checks only the indexes of segments that it recovers. Lookups by timestamp return wrong results. Retention may be wrong, too, because it uses the last entry as the segment's largest timestamp."
 			}
 			f.Highwater = "compares each entry with its batch before it uses it, and rebuilds the indexes if they differ."
-			f.WayOut = e.rebuildAdvice()
+			f.WayOut = rebuildLookups
 			if x == &p.offsets && e.i == len(p.segments)-1 && e.endsBeyond(x) {
 				p.kafkasEnd = e.s.base
 				f.Kafka = fmt.Sprintf("does not detect this, and takes the log's end from the last entry. No batch has that offset, so the log ends at %d for it, and new records get the offsets of old ones.", e.s.base)
@@ -54,13 +55,22 @@ func (e *segmentWalk) reportIndexes() {
 	}
 }
 
-// rebuildAdvice returns the way out for a wrong offset index or time index.
-func (e *segmentWalk) rebuildAdvice() string {
-	advice := "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
-	if e.lostMarker {
-		return "first save the records that have lost their marker, because the rebuild may abort them. Then " + advice
+// rebuildIndexes begins each way out that rebuilds all indexes of a segment.
+const rebuildIndexes = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped."
+
+const (
+	rebuildLookups  = rebuildIndexes + " The next start rebuilds both indexes of a segment without an offset index."
+	rebuildTxnIndex = rebuildIndexes + " Then the next start recovers the segment and its transaction index."
+)
+
+// warnOfRebuild adds a caution to the findings of a segment whose transaction index is the only
+// trace of a marker.
+func warnOfRebuild(found []*Finding) {
+	for _, f := range found {
+		if strings.HasPrefix(f.WayOut, rebuildIndexes) {
+			f.WayOut = "first save the records that have lost their marker, with read_uncommitted, because the rebuild may abort them. Then " + f.WayOut
+		}
 	}
-	return advice
 }
 
 // endsBeyond reports whether the last entry of an offset index lies beyond the segment's end.
@@ -95,7 +105,7 @@ func (e *segmentWalk) lastTime() {
 		if p.times.lastTimestamp < e.most {
 			f.Highwater = "rebuilds the indexes when the segment is first used."
 		}
-		f.WayOut = e.rebuildAdvice()
+		f.WayOut = rebuildLookups
 	}
 }
 
@@ -148,7 +158,7 @@ func (e *segmentWalk) compareAborted() {
 			if !ok {
 				f.Highwater = "rebuilds the index before it serves these records with read_committed, or compacts them."
 			}
-			f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
+			f.WayOut = rebuildTxnIndex
 		}
 	}
 	known := map[kafka.Offset]bool{}

@@ -448,7 +448,7 @@ func (p *partition) readTxnIndexes() {
 			f.Highwater = "recovers the segment at startup, and writes a new index."
 			if !p.recovers(i) {
 				f.Severity, f.Kafka = Error, "does not detect this. Consumers with read_committed may miss committed records, or see aborted ones."
-				f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
+				f.WayOut = rebuildTxnIndex
 			}
 		}
 		if len(whole) < len(b) {
