@@ -75,7 +75,8 @@ func (t *Outcomes) Control(b record.Batch, f *record.Facts) (lone bool, entry lo
 	case f.Marker == record.Abort:
 		a := t.open[id]
 		delete(t.open, id)
-		if a != nil && a.seen && a.entry.LastOffset >= b.BaseOffset() {
+		// After a lost marker, only the entry shows that the earlier batches weren't aborted.
+		if a != nil && (a.seen || t.committed[id]) && a.entry.LastOffset >= b.BaseOffset() {
 			return false, a.entry, true
 		}
 		return true, logfile.AbortedEntry{}, false

@@ -272,17 +272,18 @@ func (l *Log) repairAborted(wrong map[*segment.Segment]bool) error {
 		return ErrClosed
 	}
 	v := l.view.Load()
-	changed, err := l.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] })
+	changed, err := l.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] }, keepLostMarkers)
 	if err == nil && wrong[v.active()] {
 		var ps *producer.State
 		ps, err = l.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
 		if err == nil {
 			// This brings the headers into the page cache. The rebuild meets the same errors.
-			_, _ = v.active().Replay(ps, 0, math.MaxInt64)
+			r, _ := v.active().Replay(ps, 0, math.MaxInt64)
+			_, _ = l.withLostMarkers(v.active(), r.Aborted)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			var more []string
-			more, err = l.rebuildAborted(l.view.Load().segments, func(s *segment.Segment) bool { return s == v.active() })
+			more, err = l.rebuildAborted(l.view.Load().segments, func(s *segment.Segment) bool { return s == v.active() }, keepLostMarkers)
 			changed = append(changed, more...)
 		}
 	}
@@ -342,9 +343,17 @@ func (l *Log) openBefore(segments []*segment.Segment, i int) (*producer.State, e
 	return ps, nil
 }
 
+// rebuildMode says what becomes of a transaction index's old entries.
+type rebuildMode int
+
+const (
+	fromBatchesAlone rebuildMode = iota
+	keepLostMarkers              // see withLostMarkers
+)
+
 // rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
 // have changed.
-func (l *Log) rebuildAborted(segments []*segment.Segment, want func(*segment.Segment) bool) (changed []string, err error) {
+func (l *Log) rebuildAborted(segments []*segment.Segment, want func(*segment.Segment) bool, mode rebuildMode) (changed []string, err error) {
 	for i, s := range segments {
 		if !want(s) {
 			continue
@@ -354,6 +363,9 @@ func (l *Log) rebuildAborted(segments []*segment.Segment, want func(*segment.Seg
 			return changed, err
 		}
 		r, err := s.Replay(ps, 0, math.MaxInt64)
+		if err == nil && mode == keepLostMarkers {
+			r.Aborted, err = l.withLostMarkers(s, r.Aborted)
+		}
 		if err != nil {
 			return changed, err
 		}
@@ -378,7 +390,7 @@ func (l *opening) restoreIndexes(segments []*segment.Segment) error {
 	if !slices.ContainsFunc(segments, lacks) {
 		return nil
 	}
-	_, err := l.rebuildAborted(segments, lacks)
+	_, err := l.rebuildAborted(segments, lacks, fromBatchesAlone)
 	l.checkedTxns.replayed = nil // recovery may still remove segments
 	n := 0
 	for _, s := range segments {
