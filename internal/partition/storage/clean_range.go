@@ -51,6 +51,13 @@ func (l *Log) raiseCleaned(old kafka.Offset) {
 	}
 }
 
+// restartCompaction makes the whole log dirty, because its cleaned offset is above its end. The
+// files may be an older copy, which was never compacted.
+func (l *Log) restartCompaction(cleaned, start, end kafka.Offset) Note {
+	l.cleaned.CompareAndSwap(cleaned, min(start, end))
+	return Note{"compaction restarts at the start of the log, because the checkpointed offset is above its end", []any{"checkpointed", cleaned, "start", start, "end", end}}
+}
+
 // CleanRange returns the part of the log that is dirty and may be cleaned. It may read a few batch
 // headers.
 func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
@@ -74,8 +81,7 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		l.raiseCleaned(r.FirstDirty)
 		r.FirstDirty = start
 	case r.FirstDirty > end:
-		r.Notes = []Note{{"compaction restarts at the start of the log, because the checkpointed offset is above its end", []any{"checkpointed", r.FirstDirty, "start", start, "end", end}}}
-		l.cleaned.CompareAndSwap(r.FirstDirty, min(start, end))
+		r.Notes = []Note{l.restartCompaction(r.FirstDirty, start, end)}
 		r.FirstDirty = start
 	}
 	if l.Moving() || len(l.Damage()) > 0 {

@@ -147,6 +147,29 @@ func TestTruncationMakesDirty(t *testing.T) {
 	}
 }
 
+// A log ends below its cleaned offset, and grows past it before the cleaner looks.
+func TestLostEndMakesDirty(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := keyed(t, fsys, 20)
+	l.SetCleanedTo(l.EndOffset() + 1)
+	must(t, d.Checkpoints().WriteCleanedOffsets(), d.Close(1))
+	for start := range 2 { // the second one has only the checkpoint
+		var err error
+		d = newDir(t, fsys)
+		l, _, err = d.Open(logfile.PartitionDir{Name: "m-3", Partition: modelPartition}, *l.Config(), cleanNow)
+		must(t, err)
+		b := record.NewBuilder(record.DefaultBatchOptions(0))
+		b.Append(cleanNow.UnixMilli(), []byte("k0"), nil)
+		tombstone, err := b.Build()
+		must(t, err)
+		appendClean(t, l, tombstone, record.Client)
+		if r, err := l.CleanRange(cleanNow); err != nil || r.FirstDirty != 0 {
+			t.Errorf("start %d: the log is dirty from %d, want 0: %v", start, r.FirstDirty, err)
+		}
+		must(t, d.Abandon())
+	}
+}
+
 // legacyMessage returns a message of magic 0 or 1. An empty key or value is null.
 func legacyMessage(magic byte, offset kafka.Offset, key, value string) []byte {
 	body := []byte{magic, 0}

@@ -325,9 +325,14 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse
 			return nil, r, err
 		}
 	}
-	if end := l.EndOffset(); l.cleaned.Load() > end && (l.Size() == 0 || r.mark != nil) {
-		// The process ended while it emptied the log. The next records must not count as compacted.
-		l.cleaned.Store(end)
+	if cleaned, end := l.cleaned.Load(), l.EndOffset(); cleaned > end {
+		// The next records must not count as compacted, or their tombstones would expire without
+		// deleting anything. A follower may have them before the cleaner looks at the log.
+		if wasTruncating := l.Size() == 0 || r.mark != nil; wasTruncating {
+			l.cleaned.Store(end)
+		} else {
+			r.Notes = append(r.Notes, l.restartCompaction(cleaned, l.LocalStartOffset(), end))
+		}
 		if err := d.checkpoints.WriteCleanedOffsets(); err != nil {
 			return nil, r, err
 		}
