@@ -45,6 +45,8 @@ type comparison struct {
 	// lacks says why the batch at next is not in both logs. It is nil if none was found missing.
 	lacks error
 	done  bool // no batch is left to compare
+	// firstExtra is the offset of the first batch that the other log lacks, or math.MaxInt64.
+	firstExtra kafka.Offset
 }
 
 // compare checks that l has each batch of other in [from, end), and stops after about limit bytes.
@@ -55,7 +57,7 @@ func compare(l, other *storage.Log, from, end kafka.Offset, limit int64) (compar
 	mine, theirs := l.BatchesFrom(from), other.BatchesFrom(from)
 	defer mine.Close()
 	defer theirs.Close()
-	c := comparison{next: from}
+	c := comparison{next: from, firstExtra: math.MaxInt64}
 	for limit > 0 {
 		want, err := theirs.Next()
 		if err != nil {
@@ -64,7 +66,7 @@ func compare(l, other *storage.Log, from, end kafka.Offset, limit int64) (compar
 		if c.done = want == nil || want.BaseOffset() >= end; c.done {
 			break
 		}
-		c.lacks, err = find(mine, want, theirs)
+		c.lacks, err = c.find(mine, want, theirs)
 		if err != nil || c.lacks != nil {
 			return c, err
 		}
@@ -75,9 +77,10 @@ func compare(l, other *storage.Log, from, end kafka.Offset, limit int64) (compar
 
 // find advances r to the batch want, which is the current one of theirs. lacks says why it is
 // missing or damaged here.
-func find(r *storage.BatchReader, want record.Batch, theirs *storage.BatchReader) (lacks, err error) {
+func (c *comparison) find(r *storage.BatchReader, want record.Batch, theirs *storage.BatchReader) (lacks, err error) {
 	have, err := r.Next()
 	for err == nil && have != nil && have.BaseOffset() < want.BaseOffset() {
+		c.firstExtra = min(c.firstExtra, have.BaseOffset())
 		have, err = r.Next()
 	}
 	if err != nil {

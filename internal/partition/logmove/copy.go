@@ -103,8 +103,15 @@ func (m *Copy) checkCopy(from *storage.Log, revision uint64, now time.Time) (don
 	}
 	start := max(k.next, from.LocalStartOffset())
 	c, err := compare(l, from, start, l.EndOffset(), checkBytes)
-	if err == nil && c.lacks != nil {
-		err = checkBatchAt(from, c.next) // a damaged original must not replace its intact copy
+	// A damaged original must not replace its intact copy.
+	switch {
+	case err != nil:
+	case c.lacks != nil:
+		err = checkBatches(from, c.next, c.next+1)
+	case c.firstExtra < from.EverCleanedTo():
+		// The move was interrupted. The tombstone of that batch's key may be gone too.
+		c.lacks = fmt.Errorf("compaction has removed the batch at offset %d since it was copied", c.firstExtra)
+		err = checkIntact(from, l.EndOffset())
 	}
 	switch {
 	case from.Revision() != revision, from.LocalStartOffset() > start:
@@ -121,19 +128,30 @@ func (m *Copy) checkCopy(from *storage.Log, revision uint64, now time.Time) (don
 	return false, l.StartCopyAt(from, from.LocalStartOffset(), now)
 }
 
-// checkBatchAt verifies the checksum of the first batch that ends at or after offset.
-func checkBatchAt(l *storage.Log, offset kafka.Offset) error {
+// checkIntact verifies that l has no known damage, and no wrong checksum below end.
+func checkIntact(l *storage.Log, end kafka.Offset) error {
+	if known := l.Damage(); len(known) > 0 {
+		return known[0].Err()
+	}
+	return checkBatches(l, l.LocalStartOffset(), end)
+}
+
+// checkBatches verifies the checksums of the batches from offset on, until one reaches end.
+func checkBatches(l *storage.Log, offset, end kafka.Offset) error {
 	r := l.BatchesFrom(offset)
 	defer r.Close()
-	b, err := r.Next()
-	if b != nil {
-		b, err = r.Whole()
-	}
-	if err != nil || b == nil {
-		return err
-	}
-	if err := b.Check(); err != nil {
-		return logfile.CorruptAt(r.File(), r.Position(), "%v", err)
+	for offset < end {
+		b, err := r.Next()
+		if b != nil {
+			b, err = r.Whole()
+		}
+		if err != nil || b == nil {
+			return err
+		}
+		if err := b.Check(); err != nil {
+			return logfile.CorruptAt(r.File(), r.Position(), "%v", err)
+		}
+		offset = b.NextOffset()
 	}
 	return nil
 }

@@ -261,7 +261,7 @@ func (r *Replica) discards(log *storage.Log, to kafka.Offset) bool {
 	if pending && to > (Copy{r}).Shared(Position{Offset: end}, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End}) {
 		return false // its leader has yet to save the records from the fork on
 	}
-	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.CleanedTo()
+	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.EverCleanedTo()
 	dropsOwnRecords := to < end && !r.copied(log, to)
 	forked := p.mode == copying && log.Compacted() && (f.Exceeded || dropsOwnRecords)
 	return cleaned || forked

@@ -84,3 +84,39 @@ func TestDamagedOriginalOfMove(t *testing.T) {
 		t.Errorf("offsets %v", got)
 	}
 }
+
+// The original of a move is compacted while the copy's disk is away.
+func TestCompactedOriginalOfMove(t *testing.T) {
+	_, from := keyed(t, vfs.NewMem(), 20)
+	l := newFuture(t, vfs.NewMem())
+	copyBatch := func() error {
+		_, _, _, err := CopyTo(l).CopyFrom(from, 1, nil, cleanNow)
+		return err
+	}
+	for range 19 {
+		must(t, copyBatch())
+	}
+	_, err := clean(t, from, cleanNow, nil)
+	must(t, err)
+
+	flipCopiedByte := func() {
+		file := from.view.Load().active().File
+		f, err := file.Use()
+		must(t, err)
+		defer file.Release()
+		b := make([]byte, 1)
+		_, err = f.ReadAt(b, 100)
+		must(t, err)
+		_, err = f.WriteAt([]byte{^b[0]}, 100)
+		must(t, err)
+	}
+	flipCopiedByte()
+	if err := copyBatch(); err == nil || l.EndOffset() != from.EndOffset() {
+		t.Errorf("the original is damaged, and the copy ends at %d of %d: %v", l.EndOffset(), from.EndOffset(), err)
+	}
+
+	flipCopiedByte()
+	if copyAll(t, l, from); l.Size() != from.Size() {
+		t.Errorf("the copy has %d bytes, and the original %d", l.Size(), from.Size())
+	}
+}

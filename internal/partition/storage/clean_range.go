@@ -38,6 +38,10 @@ func (r *CleanRange) Ratio() float64 {
 // is -1 if the log was never cleaned.
 func (l *Log) CleanedTo() kafka.Offset { return l.cleaned.Load() }
 
+// EverCleanedTo returns the offset below which this log's cleaner may have removed records. It is
+// above CleanedTo if compaction has restarted.
+func (l *Log) EverCleanedTo() kafka.Offset { return max(l.cleaned.Load(), l.formerlyCleaned.Load()) }
+
 // SetCleanedTo is used for a log that replaces another one and takes over its files. The checkpoint
 // is written later.
 func (l *Log) SetCleanedTo(offset kafka.Offset) { l.cleaned.Store(offset) }
@@ -54,6 +58,7 @@ func (l *Log) raiseCleaned(old kafka.Offset) {
 // restartCompaction makes the whole log dirty, because its cleaned offset is above its end. The
 // files may be an older copy, which was never compacted.
 func (l *Log) restartCompaction(cleaned, start, end kafka.Offset) Note {
+	l.formerlyCleaned.Store(end)
 	l.cleaned.CompareAndSwap(cleaned, min(start, end))
 	return Note{"compaction restarts at the start of the log, because the checkpointed offset is above its end", []any{"checkpointed", cleaned, "start", start, "end", end}}
 }

@@ -158,6 +158,9 @@ func TestLostEndMakesDirty(t *testing.T) {
 		d = newDir(t, fsys)
 		l, _, err = d.Open(logfile.PartitionDir{Name: "m-3", Partition: modelPartition}, *l.Config(), cleanNow)
 		must(t, err)
+		if start == 0 && l.EverCleanedTo() != l.EndOffset() {
+			t.Errorf("the log was cleaned to %d, want its end %d", l.EverCleanedTo(), l.EndOffset())
+		}
 		b := record.NewBuilder(record.DefaultBatchOptions(0))
 		b.Append(cleanNow.UnixMilli(), []byte("k0"), nil)
 		tombstone, err := b.Build()

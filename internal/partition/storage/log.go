@@ -54,6 +54,8 @@ type Log struct {
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
+	// formerlyCleaned is the log end offset at restartCompaction. It isn't saved.
+	formerlyCleaned atomic.Int64
 	// cleanable is the argument of AllowCleaningBelow.
 	cleanable atomic.Int64
 	// generation counts truncations, calls to SetMoving and changes of the known damage. If the

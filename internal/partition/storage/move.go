@@ -274,7 +274,8 @@ func (l *Log) TakeOver(from *Log) error {
 func (l *Log) inheritLocked(from *Log) error {
 	start := from.start.Load()
 	l.hw.Store(max(l.hw.Load(), from.hw.Load()))
-	l.cleaned.Store(from.cleaned.Load()) // nothing was compacted during the copy
+	l.cleaned.Store(from.cleaned.Load()) // the copy has the same batches
+	l.formerlyCleaned.Store(from.formerlyCleaned.Load())
 	l.advanceStartLocked(start)
 	l.epochs.inherit(from.epochs.list())
 	l.epochs.truncateStart(l.start.Load())

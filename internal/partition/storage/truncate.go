@@ -77,6 +77,7 @@ func (l *Log) truncate(offset kafka.Offset, truncateSegmentsLocked func() error)
 func (l *Log) limitOffsetsLocked(end kafka.Offset) {
 	lowerTo(&l.recovery, end)
 	lowerTo(&l.cleaned, end)
+	lowerTo(&l.formerlyCleaned, end)
 	lowerTo(&l.cleanable, end)
 	if l.hasCheckpoints() {
 		lowerTo(&l.hw, end)
