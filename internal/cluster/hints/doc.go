@@ -1,6 +1,6 @@
 // Package hints decides how the surviving brokers hurry clients away from a silent broker.
 //
-// A client with default settings waits on its dead connection for 20 to 80 s. It can't be reached
+// A client with default settings waits on its dead connection for 30 to 60 s. It can't be reached
 // there, but most clients also talk to a survivor. That one can give two hints:
 //
 //   - An alias names a survivor's address for the silent broker's id, in the endpoints of KIP-951.
