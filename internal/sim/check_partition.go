@@ -245,6 +245,7 @@ func (k *partitionCheck) look(b *broker) {
 			k.c.Stats["partition truncations"]++
 		}
 		p.end, k.c.data.copied[rotPlace{b.n.id, id}] = end, min(end, k.end(id))
+		k.c.data.begun[rotPlace{b.n.id, id}] = end > 0
 		if !leads {
 			p.leads = -1
 		} else if newest && p.leads != epoch {

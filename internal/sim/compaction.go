@@ -152,7 +152,7 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 	p, _ := d.partition(id)
 	return slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool {
 		end := d.copied[rotPlace{n.id, id}]
-		hasSome := end > 0 || d.c.w.Now.Before(n.paused) // its first response may be waiting
+		hasSome := d.begun[rotPlace{n.id, id}] || d.c.w.Now.Before(n.paused) // its first response may be waiting
 		return hasSome && end < offset && (p.HasReplica(n.id) || n.broker == nil || n.broker.replicas == nil || n.logOf(id) != nil)
 	})
 }
