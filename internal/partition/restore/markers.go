@@ -97,7 +97,7 @@ func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segmen
 	}
 	for _, s := range segments {
 		entries, err := s.AbortedFrom(0)
-		if logfile.UnlessCorrupt(err) != nil {
+		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
 			return err
 		}
 		for _, a := range entries {

@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -158,4 +159,20 @@ func TestMovedBatchBeforeLostEnd(t *testing.T) {
 			n.verify()
 		})
 	}
+}
+
+// All files of a segment vanish on each replica before its transaction index was ever read.
+func TestUnreadTransactionIndexVanishes(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | txn abort | b | c", "", "", "")
+		for _, o := range w.nodes {
+			o.restart()
+			stem := strings.TrimSuffix(o.segments()[1], ".log")
+			w.must(errors.Join(o.disk.Remove(stem+".log"), o.disk.Remove(stem+".txnindex")))
+		}
+		w.settle()
+		if damage := n.log().Damage(); damage != nil {
+			w.failf("the damage remains: %+v", damage)
+		}
+	})
 }
