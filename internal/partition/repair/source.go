@@ -80,10 +80,29 @@ func (q *inquiry) findSources() (sources []kafka.BrokerID, unknown error) {
 	if i := slices.IndexFunc(failures, q.isSilenceInISR); i >= 0 {
 		return nil, fmt.Errorf("a replica in the ISR may be a better source for a copy: %w; if this lasts, stop that broker", failures[i])
 	}
-	slices.SortStableFunc(sources, func(a, b kafka.BrokerID) int {
-		return cmp.Compare(q.Memory.sources[a].lacking, q.Memory.sources[b].lacking)
-	})
+	if len(sources) > 1 {
+		q.sortSources(sources)
+	}
 	return sources, nil
+}
+
+// sortSources puts the best source first. A damaged one may serve a batch with a wrong offset,
+// which no checksum shows. But records matter more than that.
+func (q *inquiry) sortSources(sources []kafka.BrokerID) {
+	const whole, damaged, withoutRecords = 0, 1, 2
+	rank := map[kafka.BrokerID]int{}
+	for _, id := range sources {
+		rank[id] = whole
+		if q.held.sizes[id] == 0 {
+			rank[id] += withoutRecords
+		}
+		if q.MayBeDamaged(id) {
+			rank[id] += damaged
+		}
+	}
+	slices.SortStableFunc(sources, func(a, b kafka.BrokerID) int {
+		return cmp.Or(cmp.Compare(q.Memory.sources[a].lacking, q.Memory.sources[b].lacking), cmp.Compare(rank[a], rank[b]))
+	})
 }
 
 func (q *inquiry) isSilenceInISR(err error) bool {

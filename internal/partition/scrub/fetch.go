@@ -73,6 +73,10 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		p, err := list(id, startRequest(tp))
 		return extension.CompactedLog.IsSet(&p.UnknownTags), err
 	}
+	r.MayBeDamaged = func(id kafka.BrokerID) bool {
+		p, err := list(id, startRequest(tp))
+		return err != nil || extension.DamagedLog.IsSet(&p.UnknownTags)
+	}
 	r.NextAborts = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
 		req := startRequest(tp)
 		extension.ListedAborts.SetJSON(&req.Topics[0].Partitions[0].UnknownTags, s)
