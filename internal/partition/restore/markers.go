@@ -1,9 +1,12 @@
 package restore
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -83,6 +86,13 @@ func readOpenBefore(e *repair.TxnEvidence, rw *storage.Rewrite, s *segment.Segme
 	return nil
 }
 
+// lacksTxnIndex reports whether a transaction index is gone. If another file of its segment is, the
+// index may still have evidence.
+func lacksTxnIndex(err error) bool {
+	e, ok := errors.AsType[*fs.PathError](err)
+	return ok && logfile.IsNotExist(err) && strings.HasSuffix(e.Path, logfile.TxnIndexSuffix)
+}
+
 // readOutcomes reads the snapshot after segments[0], and the transaction indexes. It leaves out
 // files that are missing or damaged.
 func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segment.Segment) error {
@@ -97,7 +107,7 @@ func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segmen
 	}
 	for _, s := range segments {
 		entries, err := s.AbortedFrom(0)
-		if logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil {
+		if logfile.UnlessCorrupt(err) != nil && !lacksTxnIndex(err) {
 			return err
 		}
 		for _, a := range entries {
