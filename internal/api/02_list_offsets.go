@@ -143,7 +143,7 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	}
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
 	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
-	extension.DamagedLog.SetIf(&out.UnknownTags, reader.Repairing && rep.Log().Damage() != nil)
+	extension.DoubtedOffsets.SetIf(&out.UnknownTags, reader.Repairing && rep.Log().Health().MayHaveMovedBatch())
 	var asked repair.Span
 	if !reader.AnyReplica || !extension.ListedAborts.GetJSON(&p.UnknownTags, &asked) {
 		return nil

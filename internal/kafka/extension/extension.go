@@ -39,7 +39,7 @@ var (
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	ListedAborts    = field("ListOffsets, partition", 18520)
-	DamagedLog      = field("ListOffsets, partition", 18521)
+	DoubtedOffsets  = field("ListOffsets, partition", 18521)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)

@@ -27,11 +27,11 @@ func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
 		Others: []kafka.BrokerID{2}, HighWatermark: 1000, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true },
 		Fetch: func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
 		ISR:   []kafka.BrokerID{2, 3}, Memory: new(Memory),
-		WasCompacted: func(kafka.BrokerID) (bool, error) { return false, nil },
-		MayBeDamaged: func(kafka.BrokerID) bool { return false },
-		NextAborts:   func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
-		HasGaps:      func(kafka.Offset) (bool, error) { return false, nil },
-		OwnBatch:     func(kafka.Offset) (*Batch, error) { return nil, nil },
+		WasCompacted:  func(kafka.BrokerID) (bool, error) { return false, nil },
+		DoubtsOffsets: func(kafka.BrokerID) bool { return false },
+		NextAborts:    func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
+		HasGaps:       func(kafka.Offset) (bool, error) { return false, nil },
+		OwnBatch:      func(kafka.Offset) (*Batch, error) { return nil, nil },
 	}
 }
 
@@ -322,17 +322,17 @@ func TestSmallerHolderBesideGaps(t *testing.T) {
 	f(situation{size: 15, lagging: true}, Copy)
 }
 
-func TestDamagedSourceComesLast(t *testing.T) {
-	f := func(sizeOf3 int64, want kafka.BrokerID) {
+func TestSourceThatDoubtsItsOffsets(t *testing.T) {
+	f := func(other comparison, want kafka.BrokerID) {
 		t.Helper()
 		q := inquiry{Replicas: replicas(nil)}
-		q.MayBeDamaged = func(id kafka.BrokerID) bool { return id == 2 }
-		q.held.sizes = map[kafka.BrokerID]int64{2: 100, 3: sizeOf3}
+		q.DoubtsOffsets = func(id kafka.BrokerID) bool { return id == 2 }
+		q.Memory.sources = map[kafka.BrokerID]comparison{3: other}
 		sources := []kafka.BrokerID{2, 3}
 		if q.sortSources(sources); sources[0] != want {
-			t.Errorf("with %d bytes on broker 3, the sources are %v, want %d first", sizeOf3, sources, want)
+			t.Errorf("broker 3 lacks %d records, and the sources are %v, want %d first", other.lacking, sources, want)
 		}
 	}
-	f(100, 3)
-	f(0, 2)
+	f(comparison{}, 3)
+	f(comparison{lacking: 1}, 2)
 }

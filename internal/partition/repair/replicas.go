@@ -15,9 +15,9 @@ type Replicas struct {
 	// WasCompacted asks a replica whether compaction may have changed its log. Kafka and Highwater
 	// 0.3.0 never say so.
 	WasCompacted func(kafka.BrokerID) (bool, error)
-	// MayBeDamaged reports whether a replica knows of damage in its log, or doesn't answer. Kafka
-	// and Highwater 0.4.0 never say that they do.
-	MayBeDamaged func(kafka.BrokerID) bool
+	// DoubtsOffsets reports whether a replica says that it may serve a batch with a wrong offset.
+	// Kafka and Highwater 0.4.0 never do.
+	DoubtsOffsets func(kafka.BrokerID) bool
 	// NextAborts asks a replica for each producer's next abort from the start of a span on, if
 	// its transaction begins before the span's end. Kafka and Highwater 0.4.0 name none.
 	NextAborts func(kafka.BrokerID, Span) ([]ListedAbort, error)

@@ -86,22 +86,17 @@ func (q *inquiry) findSources() (sources []kafka.BrokerID, unknown error) {
 	return sources, nil
 }
 
-// sortSources puts the best source first. A damaged one may serve a batch with a wrong offset,
-// which no checksum shows. But records matter more than that.
+// sortSources puts the best source first. In a tie, one that doubts its offsets comes last, even if
+// it has more in the range: a batch may have moved there.
 func (q *inquiry) sortSources(sources []kafka.BrokerID) {
-	const whole, damaged, withoutRecords = 0, 1, 2
-	rank := map[kafka.BrokerID]int{}
+	doubts := map[kafka.BrokerID]int{}
 	for _, id := range sources {
-		rank[id] = whole
-		if q.held.sizes[id] == 0 {
-			rank[id] += withoutRecords
-		}
-		if q.MayBeDamaged(id) {
-			rank[id] += damaged
+		if q.DoubtsOffsets(id) {
+			doubts[id] = 1
 		}
 	}
 	slices.SortStableFunc(sources, func(a, b kafka.BrokerID) int {
-		return cmp.Or(cmp.Compare(q.Memory.sources[a].lacking, q.Memory.sources[b].lacking), cmp.Compare(rank[a], rank[b]))
+		return cmp.Or(cmp.Compare(q.Memory.sources[a].lacking, q.Memory.sources[b].lacking), cmp.Compare(doubts[a], doubts[b]))
 	})
 }
 

@@ -73,9 +73,9 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		p, err := list(id, startRequest(tp))
 		return extension.CompactedLog.IsSet(&p.UnknownTags), err
 	}
-	r.MayBeDamaged = func(id kafka.BrokerID) bool {
+	r.DoubtsOffsets = func(id kafka.BrokerID) bool {
 		p, err := list(id, startRequest(tp))
-		return err != nil || extension.DamagedLog.IsSet(&p.UnknownTags)
+		return err == nil && extension.DoubtedOffsets.IsSet(&p.UnknownTags)
 	}
 	r.NextAborts = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
 		req := startRequest(tp)

@@ -231,7 +231,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 			start.Offset = offset
 		}
 		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
-		extension.DamagedLog.SetIf(&start.UnknownTags, n.log().Damage() != nil)
+		extension.DoubtedOffsets.SetIf(&start.UnknownTags, n.log().Health().MayHaveMovedBatch())
 		var lost repair.Span
 		if extension.ListedAborts.GetJSON(&asked.UnknownTags, &lost) {
 			aborts, err := n.replica().NextAborts(lost)

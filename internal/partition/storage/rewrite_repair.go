@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -42,6 +43,11 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 func (h Health) SegmentEnd(offset kafka.Offset) kafka.Offset {
 	v := h.log.view.Load()
 	return v.segments[v.floor(offset)].Next()
+}
+
+// MayHaveMovedBatch reports whether a batch that is served may have a wrong offset.
+func (h Health) MayHaveMovedBatch() bool {
+	return slices.ContainsFunc(h.log.view.Load().segments, (*segment.Segment).MayHaveMovedBatch)
 }
 
 // NextAborts returns each producer's next abort from first on, if its transaction begins before
