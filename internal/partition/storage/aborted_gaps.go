@@ -9,6 +9,7 @@ package storage
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -42,6 +43,24 @@ func (l *Log) withLostMarkers(s *segment.Segment, rebuilt []logfile.AbortedEntry
 		}
 	}
 	return rebuilt, nil
+}
+
+// syncedAborts returns the transaction index of segment i if recovery must keep it, or else nil.
+// Kafka doesn't recover a segment that ends at the recovery point, unless it lacks its offset
+// index. The entries below that point are synced, and checkAborted checks them before their use.
+func (l *opening) syncedAborts(i int) ([]logfile.AbortedEntry, error) {
+	s := l.segments[i]
+	synced := i+1 < len(l.segments) && l.segments[i+1].Base == l.recoveryPoint
+	if !synced || !s.HadIndex() || !s.HasTxnIndex() || s.Damages() != nil {
+		return nil, nil
+	}
+	b, err := l.fs.ReadFile(s.Path(logfile.TxnIndexSuffix), math.MaxInt32)
+	if err != nil || len(b) == 0 {
+		return nil, logfile.UnlessNotExist(err)
+	}
+	entries, _ := logfile.DecodeAborted(b, s.Base) // a damaged index is rebuilt
+	// A power failure can bring back the entries that a truncation has removed.
+	return slices.DeleteFunc(entries, func(e logfile.AbortedEntry) bool { return e.LastOffset >= l.recoveryPoint }), nil
 }
 
 // endsInGap reports whether e's transaction still has records, and a gap in place of its marker.

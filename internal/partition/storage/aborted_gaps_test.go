@@ -130,3 +130,20 @@ func TestRebuildGoesPastDamage(t *testing.T) {
 		t.Errorf("the aborts are %v, want one from offset 0: %v", got, err)
 	}
 }
+
+func TestRecoveryKeepsSyncedTransactionIndex(t *testing.T) {
+	for _, script := range []string{"dCda ", "dAda ", "dA "} {
+		fsys, c := vfs.NewMem(), DefaultConfig()
+		c.Compact = true
+		logWithGaps(t, fsys, script)
+		must(t, fsys.Remove("d/"+logfile.CleanShutdownFile))
+		index := logfile.SegmentName(0, logfile.TxnIndexSuffix)
+		want := contents(t, fsys, "d/f-0")[index]
+		truncated := logfile.AbortedEntry{ProducerID: 8, LastOffset: 4}
+		edit(t, fsys, "d/f-0/"+index, truncated.Append)
+		reopen(t, fsys, c)
+		if got := contents(t, fsys, "d/f-0")[index]; !slices.Equal(got, want) {
+			t.Errorf("%q: the index is %x, want %x", script, got, want)
+		}
+	}
+}

@@ -618,6 +618,10 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	l.found.Recovered++
 	size := s.Size()
 	s.SetEnd(s.Base+math.MaxInt32+1, size) // the actual end isn't known yet
+	synced, err := l.syncedAborts(i)
+	if err != nil {
+		return 0, false, err
+	}
 	var from recoveryStart
 	resumed := false
 	// A smaller segment has no index entry to start from.
@@ -632,6 +636,7 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 		}
 	}
 	known := from.ps.End
+	from.synced = synced
 	tailBytes, zeros, err = l.recoverFrom(s, from, below)
 	if l.Health().repairable(err) && l.scanned != s {
 		if err = l.scanAtStart(s); err == nil {
@@ -708,6 +713,9 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	}
 	s.SetEnd(p.next, p.pos)
 	aborted := slices.DeleteFunc(p.aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= p.next })
+	if p.synced != nil && p.pos == p.size {
+		aborted = p.synced
+	}
 	nextStartMayTrust := below || l.recoveryPoint > s.Base
 	if err := p.idx.Finish(aborted, nextStartMayTrust); err != nil {
 		return 0, false, err

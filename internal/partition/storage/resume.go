@@ -37,7 +37,8 @@ type recoveryStart struct {
 	next    kafka.Offset    // base offset of that batch, or of the segment
 	ps      *producer.State // state at ps.end; earlier batches don't change it
 	aborted []logfile.AbortedEntry
-	saved   bool // ps comes from the resume point
+	saved   bool                   // ps comes from the resume point
+	synced  []logfile.AbortedEntry // see syncedAborts
 }
 
 // startWhole returns the recoveryStart for reading the whole segment.
