@@ -91,6 +91,12 @@ func revive(t *testing.T, first member) {
 		m.must(err)
 		m.must(os.Truncate(file, st.Size()/2))
 	}
+	// A write that was under way may have left a file in the mount point, which a mount would hide.
+	// A partition's directory there still fails the test.
+	for _, name := range glob(dir + "/*") {
+		t.Log("the mount point has", name)
+		m.must(os.Remove(name))
+	}
 	m.must(os.Remove(dir))
 	m.must(os.Rename(top+"/repaired", dir))
 	m.expectTool(command, 0, "is online on broker 2", "from their leaders: 0.")
