@@ -64,7 +64,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("log-start", "the standby follows the source's log start", copies, "start > p.LogStart", "false")
 
 	f = caughtBy(onPair((*pairing).missTombstone))
-	f("tombstones", "a copy that has missed tombstones starts again", copier, "gap := config.Compact &&", "gap := false &&")
+	f("tombstones", "a copy that has missed tombstones starts again", copier, "gap := hasGap(", "gap := false && hasGap(")
 	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.Settled && (r.Whole || !needsAll(r, f))", "r.Rewound")
 
 	f = caughtBy(onPair((*pairing).hurryTombstone))
@@ -159,6 +159,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("old-gap", "records that were given up earlier come back from the primary", "partition/scrub/repairer.go", "r.searchGaps()", "")
 	f("skipped-gap", "also inside a segment", "partition/storage/scan.go", "followsGap && v.passGap(b.First, b.Pos)", "followsGap")
 	f("other-source", "a first copy trusts the gaps of only one leader", "cluster/standby/tombstones.go", "g.Leaders == e.emptyUnder", "true")
+	f("former-table", "a gap counts under any cleanup.policy", copier, "gap := hasGap(", "gap := p.Log().Config().Compact && hasGap(")
 	f("short-log", "a restarted standby compares the logs again", handover, "v.State.ReadyEnds == 0", "true")
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
 	f("degraded", "a primary below min.insync.replicas can be left", handover, "source.Level && source.BelowMinISR", "false")

@@ -44,6 +44,7 @@ var standbyScripts = map[string]simulation{
 	"old-gap":           onPairWith(diskFaults, (*pairing).returnWithGap),
 	"skipped-gap":       onPairWith(diskFaults, (*pairing).returnWithSkippedRecord),
 	"other-source":      onPair((*pairing).changeSourceOfFirstCopy),
+	"former-table":      onPair((*pairing).missTombstoneOfFormerTable),
 	"short-log":         onPairWith(diskFaults, failPowerInHandover(false)),
 	"short-source":      onPairWith(diskFaults, failPowerInHandover(true)),
 	"degraded":          onPair((*pairing).leaveDegraded),

@@ -194,6 +194,22 @@ func (m *pairing) changeSourceOfFirstCopy() {
 	m.settle(false)
 }
 
+// missTombstoneOfFormerTable lets the source remove a tombstone that the standby has never seen.
+// The topic is no longer compacted when the copy reaches that gap.
+func (m *pairing) missTombstoneOfFormerTable() {
+	a, b := m.roles()
+	m.calm()
+	m.set(a, "doomed", []byte("x"))
+	a.configure(table, policyKey, "delete")
+	m.settle(false)
+	require(!b.leaderOf(table, 0).Log().Config().Compact, "the copy is still compacted")
+	m.cut = true
+	a.configure(table, policyKey, "compact")
+	m.erase(a, "doomed")
+	a.configure(table, policyKey, "delete")
+	m.settle(false)
+}
+
 // returnWithGap makes a primary give a segment up, and then become the standby.
 func (m *pairing) returnWithGap() {
 	m.giveUpOldest()

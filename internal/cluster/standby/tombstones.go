@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 )
 
-// A gap in a compacted source may have held the tombstone or the marker for a record that the copy
+// A gap in the source's log may have held the tombstone or the marker for a record that the copy
 // already has. The source keeps those for delete.retention.ms, so a gap is harmless for that long
 // after one of these moments:
 //

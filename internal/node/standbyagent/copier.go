@@ -272,12 +272,13 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		return p.StartAt(now, p.at, p.at.Offset)
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
-	config := p.Log().Config()
-	gap := config.Compact && compacted(q.Records, p.at.Offset)
+	// cleanup.policy says nothing about a gap. The source may have compacted the topic under an
+	// earlier policy, or under one that hasn't arrived here.
+	gap := hasGap(q.Records, p.at.Offset)
 	if gap && !c.refresh(k) {
 		return errMoving
 	}
-	if config.Compact && c.mayLackTombstones(k, p, gap, config.DeleteRetention.Milliseconds()) {
+	if c.mayLackTombstones(k, p, gap, p.Log().Config().DeleteRetention.Milliseconds()) {
 		return errOutdated
 	}
 	if gap {
@@ -326,8 +327,8 @@ func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64)
 	return stops
 }
 
-// compacted reports whether fetched batches lack any offset from next on.
-func compacted(records []byte, next kafka.Offset) bool {
+// hasGap reports whether fetched batches lack any offset from next on.
+func hasGap(records []byte, next kafka.Offset) bool {
 	for {
 		b, rest, _ := record.Next(records) // Take reports damage
 		if len(b) < record.HeaderSize || b.Magic() < 2 {
