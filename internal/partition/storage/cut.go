@@ -99,13 +99,19 @@ func (c CutFiles) copy(to io.Writer, from kafka.Offset, wanted func(record.Batch
 
 // Rest returns the file that goes on where the log ends, or "". There is one if the log was
 // truncated for the cut, and has not got all its records back.
+//
+// A truncation just after a gap leaves the log's end before that gap. So the nearest file counts,
+// even if it doesn't adjoin. Among equally near ones, the longest does.
 func (c CutFiles) Rest() (path string, _ error) {
 	end := c.Log.EndOffset()
-	farthest := end
+	var nearest, farthest kafka.Offset
 	err := SavedTails(c.Log, func(name string, first, last kafka.Offset) {
-		adjoins := first <= end || c.Log.Compacted()
-		if c.Includes(name) && adjoins && last >= farthest {
-			path, farthest = name, last
+		if !c.Includes(name) || last < end {
+			return
+		}
+		first = max(first, end)
+		if path == "" || first < nearest || first == nearest && last >= farthest {
+			path, nearest, farthest = name, first, last
 		}
 	})
 	return path, err

@@ -1,0 +1,31 @@
+package storage
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+func TestRestOfCut(t *testing.T) {
+	for _, config := range []Config{DefaultConfig(), compactedConfig()} {
+		fsys := vfs.NewMem()
+		_, l := faultLog(t, fsys, config)
+		numbered(t, l, 10)
+		files := CutFiles{Log: l, Epoch: 7}
+		f := func(first, last int, chosen bool) {
+			t.Helper()
+			name := fmt.Sprintf("%s/%020d.to-%d.epoch-0%s", l.Path(), first, last, files.suffix())
+			put(t, fsys, name, nil)
+			if got, err := files.Rest(); err != nil || (got == name) != chosen {
+				t.Errorf("with offsets %d to %d: got %q, %v", first, last, got, err)
+			}
+		}
+		f(5, 9, false)
+		f(20, 30, true) // after a gap
+		f(12, 19, true)
+		f(10, 11, true)
+		f(8, 15, true)
+		f(6, 14, false)
+	}
+}
