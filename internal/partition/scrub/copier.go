@@ -45,6 +45,7 @@ type copying struct {
 	*restore.Copy
 	tiered       bool // it has yet to skip the uploaded records
 	cannotAppend bool // when the log was last online
+	compacted    bool // at any time during the copy
 
 	job        *job // nil once the log is offline
 	cleanSince kafka.LeaderEpoch
@@ -232,6 +233,7 @@ func (c *copier) advance(k *copying) error {
 // prepare does steps 1 and 2.
 func (c *copier) prepare(k *copying, standing replica.Membership, others *repair.Replicas) error {
 	k.cannotAppend = k.job.cannotAppend()
+	k.compacted = k.compacted || k.job.log.Compacted()
 	if !canSpare(standing, k.cannotAppend) { // a preferred election must not undo hours of work
 		return c.stall(k, errNeeded)
 	}
@@ -309,9 +311,8 @@ func (c *copier) takeOver(k *copying, standing replica.Membership, others *repai
 // checkTombstones returns an error if a tombstone may have expired on the source after its record
 // was copied. Half of its time is a margin for the clean that began that time.
 func (k *copying) checkTombstones(others *repair.Replicas, now time.Time) error {
-	log := k.job.log
-	tookLong := now.Sub(k.began) >= log.Config().DeleteRetention/2
-	if !tookLong || !log.Compacted() {
+	tookLong := now.Sub(k.began) >= k.job.log.Config().DeleteRetention/2
+	if !tookLong || !k.compacted {
 		return nil
 	}
 	return k.cursor.Verify(others, k.start)

@@ -338,6 +338,25 @@ var sources = map[string]func(w *world, n *node){
 			w.failf("node 1 must drop its copy, and stay in the ELR; it reported %v", n.reported)
 		}
 	},
+	"a copy is checked even if compaction has ended meanwhile": func(w *world, n *node) {
+		n.strand()
+		w.asked = func(source *node) error {
+			if k := n.repairer.copier.current; k != nil && k.cursor.Next == w.end() {
+				w.asked, w.now = nil, w.now.Add(n.config.DeleteRetention)
+				w.must(source.log().TruncateTo(0, w.now))
+				source.append(w.history[3])
+				n.config.Compact = false
+				n.log().SetConfig(n.config)
+			}
+			return nil
+		}
+		for i := 0; i < 4*stuckAttempts && w.asked != nil; i++ {
+			n.steps(1)
+		}
+		if !strings.Contains(w.output.String(), "raise delete.retention.ms") {
+			w.failf("node 1 must drop its copy")
+		}
+	},
 	"Kafka's controller keeps that follower in the ELR": func(w *world, n *node) {
 		n.strand("d", "e")
 		n.copyInELR()
