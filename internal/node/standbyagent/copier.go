@@ -272,13 +272,14 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		return p.StartAt(now, p.at, p.at.Offset)
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
-	// cleanup.policy says nothing about a gap. The source may have compacted the topic under an
+	config := p.Log().Config()
+	// A gap counts under any cleanup.policy. The source may have compacted the topic under an
 	// earlier policy, or under one that hasn't arrived here.
-	gap := hasGap(q.Records, p.at.Offset)
+	gap := hasGap(q.Records, p.at.Offset, config.Compact)
 	if gap && !c.refresh(k) {
 		return errMoving
 	}
-	if c.mayLackTombstones(k, p, gap, p.Log().Config().DeleteRetention.Milliseconds()) {
+	if c.mayLackTombstones(k, p, gap, config.DeleteRetention.Milliseconds()) {
 		return errOutdated
 	}
 	if gap {
@@ -327,11 +328,15 @@ func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64)
 	return stops
 }
 
-// hasGap reports whether fetched batches lack any offset from next on.
-func hasGap(records []byte, next kafka.Offset) bool {
+// hasGap reports whether fetched batches lack any offset from next on. The header of an old message
+// format doesn't say, so in a compacted topic it counts as a gap.
+func hasGap(records []byte, next kafka.Offset, compacted bool) bool {
 	for {
 		b, rest, _ := record.Next(records) // Take reports damage
-		if len(b) < record.HeaderSize || b.Magic() < 2 {
+		if b != nil && b.Magic() < 2 {
+			return compacted
+		}
+		if len(b) < record.HeaderSize {
 			return false
 		}
 		if b.NextOffset()-next > int64(b.Count()) {
