@@ -45,6 +45,7 @@ var standbyScripts = map[string]simulation{
 	"skipped-gap":       onPairWith(diskFaults, (*pairing).returnWithSkippedRecord),
 	"other-source":      onPair((*pairing).changeSourceOfFirstCopy),
 	"former-table":      onPair((*pairing).missTombstoneOfFormerTable),
+	"former-policy":     onPair((*pairing).rejoinFormerTable),
 	"short-log":         onPairWith(diskFaults, failPowerInHandover(false)),
 	"short-source":      onPairWith(diskFaults, failPowerInHandover(true)),
 	"degraded":          onPair((*pairing).leaveDegraded),

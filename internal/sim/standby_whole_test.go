@@ -210,6 +210,24 @@ func (m *pairing) missTombstoneOfFormerTable() {
 	m.settle(false)
 }
 
+// rejoinFormerTable lets only the old primary compact a topic, for a while after the fork.
+func (m *pairing) rejoinFormerTable() {
+	m.sides[0].configure(table, policyKey, "delete")
+	for _, value := range []string{"old", "new"} {
+		m.set(m.sides[0], "displaced", []byte(value))
+	}
+	a, b := m.fork(func(a *side) {
+		a.configure(table, policyKey, "compact")
+		m.sleep(time.Second)
+		a.clean()
+		a.decide(topicConfigRequest(table, policyKey, "delete"))
+	})
+	a.insist(standby.Order{Verb: standby.Rejoin})
+	m.settle(true)
+	got, want := a.leaderOf(table, 0).Log().Size(), b.leaderOf(table, 0).Log().Size()
+	require(got == want, "the copy has %d bytes, and its source %d", got, want)
+}
+
 // returnWithGap makes a primary give a segment up, and then become the standby.
 func (m *pairing) returnWithGap() {
 	m.giveUpOldest()

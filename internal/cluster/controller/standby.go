@@ -76,7 +76,8 @@ func (p *pairing) epochShift(before []Record) int64 {
 	return int64(len(before))
 }
 
-// noteRetention puts a note before each change of the time for which tombstones are kept.
+// noteRetention puts a note before each change of the cleanup policy, or of the time for which
+// tombstones are kept.
 func (p *pairing) noteRetention(x Context, res Result) Result {
 	if p.state().Role != pair.Primary {
 		return res
@@ -87,7 +88,9 @@ func (p *pairing) noteRetention(x Context, res Result) Result {
 			changes = append(changes, change)
 		}
 	}
-	res.Records = append(appendConfigs(nil, standby.NoteRetention(p.c.Image(), changes, x.Now.UnixMilli())...), res.Records...)
+	img, now := p.c.Image(), x.Now.UnixMilli()
+	notes := append(standby.NoteRetention(img, changes, now), standby.NotePolicy(img, changes, now)...)
+	res.Records = append(appendConfigs(nil, notes...), res.Records...)
 	return res
 }
 

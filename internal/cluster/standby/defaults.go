@@ -36,7 +36,7 @@ func (d defaults) deletes() bool  { return strings.Contains(d[policyKey], "delet
 
 // compactsTopic reports whether a cluster compacts a topic with these configs. c may be nil.
 func (d defaults) compactsTopic(c *metadata.Config) bool {
-	if policy, ok := c.Get("cleanup.policy"); ok {
+	if policy, ok := c.Get(topicPolicyKey); ok {
 		return strings.Contains(policy, "compact")
 	}
 	return d.compacts()

@@ -401,6 +401,7 @@ func (p *planner) rewinds() []pair.Fork {
 			forks[r.TopicIDPartition] = *r.Forked
 		}
 	}
+	own := defaults(defaultsOf(p.Image, p.Static))
 	all, records := []pair.Fork{}, int64(0)
 	var unknown []string
 	for _, r := range p.Reports {
@@ -417,7 +418,7 @@ func (p *planner) rewinds() []pair.Fork {
 		}
 		f.Exceeded = r.End > f.End
 		f.Damaged = false // that was about the other cluster's log
-		if thinned[topics[r.TopicID].Name] {
+		if name := topics[r.TopicID].Name; thinned[name] || compactionEndedAfter(p.Image, own, name, f) {
 			f = restart(r)
 		}
 		all = append(all, f)

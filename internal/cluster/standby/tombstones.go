@@ -118,7 +118,7 @@ func formerOf(img *metadata.Image) map[string]Former {
 // remove the notes of deleted topics.
 func NoteRetention(img *metadata.Image, changes []*schema.ConfigRecord, now int64) (out []*schema.ConfigRecord) {
 	set := func(topic string, value *string) {
-		out = append(out, &schema.ConfigRecord{ResourceType: int8(pair.Resource.Type), ResourceName: pair.Resource.Name, Name: formerPrefix + topic, Value: value})
+		out = append(out, noteRecord(formerPrefix+topic, value))
 	}
 	former := formerOf(img)
 	for _, r := range changes {
