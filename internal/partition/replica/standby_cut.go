@@ -130,17 +130,7 @@ func (r *Replica) appendRestLocked(now time.Time, p *pairing, epoch kafka.Leader
 		return
 	}
 	files := storage.CutFiles{Log: log, Epoch: p.Promotion.CutEpoch}
-	rest, err := files.Rest()
-	if rest != "" {
-		err = files.Read(rest, func(b record.Batch) error {
-			if b.LastOffset() < log.EndOffset() {
-				return nil
-			}
-			b.SetPartitionLeaderEpoch(freeEpoch)
-			return files.Append(b, freeEpoch, now)
-		})
-	}
-	if err != nil {
+	if err := files.AppendRest(freeEpoch, now); err != nil {
 		r.set.opts.Note("could not append the records that a promotion has saved; see highwater recover-records", r.partition, err)
 	}
 }

@@ -117,6 +117,27 @@ func (c CutFiles) Rest() (path string, _ error) {
 	return path, err
 }
 
+// AppendRest appends all saved batches beyond the end of the log, under a new leader epoch.
+func (c CutFiles) AppendRest(epoch kafka.LeaderEpoch, now time.Time) error {
+	for previous := ""; ; {
+		rest, err := c.Rest()
+		if err != nil || rest == "" || rest == previous {
+			return err
+		}
+		previous = rest
+		err = c.Read(rest, func(b record.Batch) error {
+			if b.LastOffset() < c.Log.EndOffset() {
+				return nil
+			}
+			b.SetPartitionLeaderEpoch(epoch)
+			return c.Append(b, epoch, now)
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
 // Read calls f with each batch of a file. The batch is only valid during the call.
 func (c CutFiles) Read(path string, f func(record.Batch) error) error {
 	file, err := c.Log.fs.Open(path, vfs.ReadOnly)

@@ -2,8 +2,12 @@ package storage
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -27,5 +31,20 @@ func TestRestOfCut(t *testing.T) {
 		f(10, 11, true)
 		f(8, 15, true)
 		f(6, 14, false)
+	}
+}
+
+func TestRestOfTwoTruncations(t *testing.T) {
+	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	numbered(t, l, 10)
+	files, now := CutFiles{Log: l, Epoch: 7}, time.UnixMilli(0)
+	for _, from := range []kafka.Offset{6, 3} {
+		_, err := files.Save(from, func(record.Batch) bool { return true })
+		must(t, err)
+		must(t, l.TruncateTo(from, now))
+	}
+	must(t, files.AppendRest(100, now))
+	if got := offsetsOf(t, l); !slices.Equal(got, span(0, 10)) {
+		t.Errorf("offsets %v", got)
 	}
 }
