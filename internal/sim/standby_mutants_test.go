@@ -160,7 +160,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("skipped-gap", "also inside a segment", "partition/storage/scan.go", "followsGap && v.passGap(b.First, b.Pos)", "followsGap")
 	f("other-source", "a first copy trusts the gaps of only one leader", "cluster/standby/tombstones.go", "g.Leaders == e.emptyUnder", "true")
 	f("former-table", "a gap counts under any cleanup.policy", copier, "gap := hasGap(", "gap := config.Compact && hasGap(")
-	f("former-policy", "a rejoin copies a topic again that was compacted after the fork", orders, "|| compactionEndedAfter(", "|| false && compactionEndedAfter(")
+	f("former-policy", "a rejoin copies a topic again that was compacted after the fork", orders, "|| wasCompacted(", "|| false && wasCompacted(")
 	f("short-log", "a restarted standby compares the logs again", handover, "v.State.ReadyEnds == 0", "true")
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
 	f("degraded", "a primary below min.insync.replicas can be left", handover, "source.Level && source.BelowMinISR", "false")

@@ -15,9 +15,11 @@ import (
 
 const (
 	topicPolicyKey = "cleanup.policy"
-	// compactedPrefix is followed by a topic's name, or by nothing for the default. The value is
-	// the time until which that policy may have included compaction.
-	compactedPrefix = pair.Prefix + "compacted/"
+	policyPrefix   = pair.Prefix + "policies/"
+	// These keys are followed by a topic's name, or by nothing for the default. Their value is the
+	// time until which that policy included compaction, or wasn't set.
+	wasCompact = policyPrefix + "compact/"
+	wasUnset   = policyPrefix + "unset/"
 	// cutMargin is how far a promotion's cut may go back before a complete copy. It is a guess.
 	cutMargin = 24 * time.Hour
 )
@@ -37,33 +39,42 @@ func NotePolicy(img *metadata.Image, changes []*schema.ConfigRecord, now int64) 
 		} else if r.Name != topicPolicyKey || img.Topic(topic) == nil {
 			continue
 		}
-		// An unset value may have come from a broker's file, which the controller doesn't know.
-		if old, isSet := img.ConfigValue(of, r.Name); !isSet || strings.Contains(old, "compact") {
-			out = append(out, noteRecord(compactedPrefix+topic, new(strconv.FormatInt(now, 10))))
+		until := strconv.FormatInt(now, 10)
+		switch old, isSet := img.ConfigValue(of, r.Name); {
+		case !isSet: // a broker's file may decide, which the controller doesn't know
+			out = append(out, noteRecord(wasUnset+topic, &until))
+		case strings.Contains(old, "compact"):
+			out = append(out, noteRecord(wasCompact+topic, &until))
 		}
 	}
 	if out == nil {
 		return nil
 	}
-	for _, e := range img.Config(pair.Resource).Under(compactedPrefix) {
-		if topic := strings.TrimPrefix(e.Name, compactedPrefix); topic != "" && img.Topic(topic) == nil {
+	for _, e := range img.Config(pair.Resource).Under(policyPrefix) {
+		if _, topic, _ := strings.Cut(strings.TrimPrefix(e.Name, policyPrefix), "/"); topic != "" && img.Topic(topic) == nil {
 			out = append(out, noteRecord(e.Name, nil))
 		}
 	}
 	return out
 }
 
-// compactionEndedAfter reports whether a topic that is no longer compacted may have been after a
-// fork. own has the cluster's defaults.
-func compactionEndedAfter(img *metadata.Image, own defaults, topic string, f pair.Fork) bool {
-	config := img.Config(topicResource(topic))
-	if own.compactsTopic(config) {
-		return false
+// compactionEndedAfter returns a function that reports whether a topic that is no longer compacted
+// may have been after a fork.
+func compactionEndedAfter(v *View) func(topic string, f pair.Fork) bool {
+	own := defaults(defaultsOf(v.Image, v.Static))
+	return func(topic string, f pair.Fork) bool {
+		config := v.Image.Config(topicResource(topic))
+		if own.compactsTopic(config) {
+			return false
+		}
+		noted := func(key string) bool {
+			until, ok := v.Image.ConfigValue(pair.Resource, key)
+			return ok && millis(until) >= f.Complete-cutMargin.Milliseconds()
+		}
+		_, hasOwnPolicy := config.Get(topicPolicyKey)
+		inherited := !hasOwnPolicy || noted(wasUnset+topic)
+		fileCompacted := noted(wasUnset) && defaults(v.Static).compacts()
+		defaultCompacted := own.compacts() || noted(wasCompact) || fileCompacted
+		return noted(wasCompact+topic) || inherited && defaultCompacted
 	}
-	noted := func(name string) bool {
-		until, ok := img.ConfigValue(pair.Resource, compactedPrefix+name)
-		return ok && millis(until) >= f.Complete-cutMargin.Milliseconds()
-	}
-	_, hasOwnPolicy := config.Get(topicPolicyKey)
-	return noted(topic) || !hasOwnPolicy && noted("")
 }

@@ -398,12 +398,14 @@ func (p *planner) rewinds() []pair.Fork {
 	forks, topics, thinned := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), compactedOnlyHere(p.View)
 	for _, r := range p.Peer.Reports {
 		if r.Forked != nil && !forks[r.TopicIDPartition].Certain() {
-			forks[r.TopicIDPartition] = *r.Forked
+			f := *r.Forked
+			f.Complete = forks[r.TopicIDPartition].Complete
+			forks[r.TopicIDPartition] = f
 		}
 	}
-	own := defaults(defaultsOf(p.Image, p.Static))
+	wasCompacted := compactionEndedAfter(p.View)
 	all, records := []pair.Fork{}, int64(0)
-	var unknown []string
+	var unknown, compacted []string
 	for _, r := range p.Reports {
 		if topics[r.TopicID] == nil {
 			continue
@@ -418,7 +420,8 @@ func (p *planner) rewinds() []pair.Fork {
 		}
 		f.Exceeded = r.End > f.End
 		f.Damaged = false // that was about the other cluster's log
-		if name := topics[r.TopicID].Name; thinned[name] || compactionEndedAfter(p.Image, own, name, f) {
+		if name := topics[r.TopicID].Name; thinned[name] || wasCompacted(name, f) {
+			compacted = append(compacted, Name(p.Image, r.TopicIDPartition))
 			f = restart(r)
 		}
 		all = append(all, f)
@@ -426,6 +429,9 @@ func (p *planner) rewinds() []pair.Fork {
 	add(&p.Steps, "Save the records that only this cluster has to files (at least %d offsets), and truncate them.", records)
 	if unknown != nil {
 		add(&p.Steps, "Save these partitions whole, and copy them again, because the primary can't show where they have forked: %s.", few(unknown))
+	}
+	if compacted != nil {
+		add(&p.Steps, "Save these partitions whole, and copy them again, because this cluster may have compacted records that the primary keeps: %s.", few(compacted))
 	}
 	return all
 }
