@@ -398,9 +398,7 @@ func (p *planner) rewinds() []pair.Fork {
 	forks, topics, thinned := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), compactedOnlyHere(p.View)
 	for _, r := range p.Peer.Reports {
 		if r.Forked != nil && !forks[r.TopicIDPartition].Certain() {
-			f := *r.Forked
-			f.Complete = forks[r.TopicIDPartition].Complete
-			forks[r.TopicIDPartition] = f
+			forks[r.TopicIDPartition] = *r.Forked
 		}
 	}
 	wasCompacted := compactionEndedAfter(p.View)
