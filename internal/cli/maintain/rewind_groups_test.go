@@ -32,6 +32,8 @@ func TestRewindGroups(t *testing.T) {
 		v.check(cmp.Or(member.PollRecords(t.Context(), 1).Err(), member.Begin(), member.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr()))
 		_, err := member.End(t.Context(), kgo.TryCommit)
 		v.check(err)
+		// A request for all of a group's offsets doesn't list a first commit before its marker.
+		v.Await("orders-0", RunRewindGroups, "--group", "g", "--before", "2001-01-01T00:00:00Z")
 		f("--group g --before 2001-01-01T00:00:00Z", 1, want+" - These stay where they are") // waits for the marker
 	}
 	process("1 1")
