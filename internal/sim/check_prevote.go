@@ -36,8 +36,12 @@ func newPreVoteCheck(c *RaftCluster) *preVoteCheck {
 const requestTimeout = 2 * time.Second
 
 func (k *preVoteCheck) answered(n *raftNode, by kafka.BrokerID, sent time.Time, req kmsg.Request, resp kmsg.Response) {
+	// A paused node may have given up the request before it sees the response.
+	late := n.measure(k.c.w.Now.Sub(sent)) >= requestTimeout
+	if (resp == nil || late) && by == n.role.Leader {
+		k.hears[n.id] = false
+	}
 	if resp == nil {
-		k.hears[n.id] = k.hears[n.id] && by != n.role.Leader
 		return
 	}
 	switch q := req.(type) {
@@ -48,8 +52,6 @@ func (k *preVoteCheck) answered(n *raftNode, by kafka.BrokerID, sent time.Time, 
 			k.granted[n.id] = append(k.granted[n.id], by)
 		}
 	case *kmsg.FetchRequest:
-		// A paused node may have given up the request before it sees the response.
-		late := n.measure(k.c.w.Now.Sub(sent)) >= requestTimeout
 		if n.role.Role != raft.Follower || n.role.Leader != by || sent.Before(k.follows[n.id]) || late {
 			return
 		}
