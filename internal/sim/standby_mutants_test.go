@@ -113,7 +113,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("cut-groups", "X4: a group goes back before the oldest copy", find, "c.Groups = q.oldest(mayHaveOutput)", "c.Groups = c.Transactions")
 	f("cut-clocks", "X4: times are those of the source", claims, "x.complete + c.lead.Least, ", "x.complete, ")
 	f("cut-rest", "X1: a leader appends what it has only saved, and cuts that too", rewrite, "rest, err := files.Rest()\n\tif err", "rest, err := \"\", error(nil)\n\tif err")
-	f("cut-saved", "X6: the file has whole transactions", rewrite, " || edit.Aborts(b)", "")
+	f("cut-saved", "X6: the file has whole transactions", rewrite, "edit.From, edit.Aborts)", "edit.From, func(record.Batch) bool { return false })")
 	f("cut-cleaner", "X7: the cleaner stays behind the cut", "partition/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
 	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")
 	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(p.LeaderEpoch)", "")

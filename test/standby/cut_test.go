@@ -71,7 +71,7 @@ func TestCut(t *testing.T) {
 	sh.Map("west:9092", b.servers())
 	sh.Map("/var/lib/highwater/data", b.Nodes[0].Data())
 	page := sh.Open(t, "docs/operations/standby-cut.md")
-	anyEpoch, anyHolder := manual.Vary(`epoch-\d+\.cut-\d+`), manual.Vary(`( The copy of \S+ holds that time back\.)?$`)
+	anyEpoch, anyHolder := manual.Vary(`(epoch|cut)-\d+`), manual.Vary(`( The copy of \S+ holds that time back\.)?$`)
 	page.Await("--dry-run")
 	page.Await("--leave-out", anyHolder)
 	page.Once("--yes", anyEpoch)

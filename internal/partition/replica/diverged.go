@@ -6,7 +6,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/record"
 )
 
 // saveTail saves the records from offset on, which a follower at p is about to truncate, if any of
@@ -32,7 +31,7 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) error {
 		return nil
 	}
 	if files, cutting := r.cutFiles(); cutting { // rule 1 in standby_cut.go
-		_, err := files.Save(offset, func(record.Batch) bool { return true })
+		_, err := files.Save(offset)
 		return err
 	}
 	worthSaving := uploaded || doubted || newer || r.mayBeCommitted(log, offset)

@@ -56,7 +56,7 @@ func (c Copy) Cut(now time.Time, p Position) (done bool, _ error) {
 	if err := c.repairableFrom(edit.From); err != nil {
 		return false, fmt.Errorf("its last records can't be saved: %w", err)
 	}
-	path, err := files.Save(first, func(b record.Batch) bool { return b.LastOffset() >= edit.From || edit.Aborts(b) })
+	path, err := files.SaveSome(first, edit.From, edit.Aborts)
 	switch {
 	case err != nil && unchanged: // the records stay in the log, so this is no reason to wait
 		c.set.opts.Note("could not save the open transactions that the promotion aborts", c.partition, err)

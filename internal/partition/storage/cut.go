@@ -46,9 +46,26 @@ func (c CutFiles) suffix() string { return fmt.Sprintf(".cut-%d%s", c.Epoch, Div
 // Includes reports whether a saved file is from this cut.
 func (c CutFiles) Includes(path string) bool { return strings.HasSuffix(path, c.suffix()) }
 
-// Save syncs the log, and copies the wanted batches from an offset on to a new file. It fails if
-// one of them is damaged. wanted gets their headers.
-func (c CutFiles) Save(from kafka.Offset, wanted func(record.Batch) bool) (path string, _ error) {
+// allFromPart is in the name of a file that lacks some batches before that offset.
+const allFromPart = ".all-from-"
+
+// completeFrom returns the offset from which a file has every batch. Its name begins with first.
+func completeFrom(path string, first kafka.Offset) kafka.Offset {
+	if _, rest, ok := strings.Cut(path[strings.LastIndexByte(path, '/')+1:], allFromPart); ok {
+		_, _ = fmt.Sscanf(rest, "%d.", &first) // SaveSome wrote it
+	}
+	return first
+}
+
+// Save syncs the log, and copies the batches from an offset on to a new file. It fails if one of
+// them is damaged.
+func (c CutFiles) Save(from kafka.Offset) (path string, _ error) {
+	return c.SaveSome(from, from, func(record.Batch) bool { return true })
+}
+
+// SaveSome is like Save, but copies only the wanted batches before allFrom. wanted gets their
+// headers.
+func (c CutFiles) SaveSome(from, allFrom kafka.Offset, wanted func(record.Batch) bool) (path string, _ error) {
 	l := c.Log
 	end := l.EndOffset()
 	if err := l.Flush(end); err != nil {
@@ -58,8 +75,13 @@ func (c CutFiles) Save(from kafka.Offset, wanted func(record.Batch) bool) (path 
 	defer l.flushing.Unlock()
 	dir := l.Path()
 	epoch, _ := l.EpochAt(end - 1)
-	path = fmt.Sprintf("%s/%s.to-%d.epoch-%d%s", dir, logfile.SegmentName(from, ""), end-1, epoch, c.suffix())
-	if err := l.saveFile(dir, path, func(w io.Writer) error { return c.copy(w, from, wanted) }); err != nil {
+	path = fmt.Sprintf("%s/%s.to-%d.epoch-%d", dir, logfile.SegmentName(from, ""), end-1, epoch)
+	if allFrom > from {
+		path += fmt.Sprint(allFromPart, allFrom)
+	}
+	path += c.suffix()
+	saved := func(b record.Batch) bool { return b.LastOffset() >= allFrom || wanted(b) }
+	if err := l.saveFile(dir, path, func(w io.Writer) error { return c.copy(w, from, saved) }); err != nil {
 		_ = l.fs.Remove(path + ".tmp") // otherwise the next start removes it
 		return "", fmt.Errorf("write %s: %w", path, err)
 	}
@@ -101,15 +123,16 @@ func (c CutFiles) copy(to io.Writer, from kafka.Offset, wanted func(record.Batch
 // truncated for the cut, and has not got all its records back.
 //
 // A truncation just after a gap leaves the log's end before that gap. So the nearest file counts,
-// even if it doesn't adjoin. Among equally near ones, the longest does.
+// even if it doesn't adjoin. Among equally near ones, the longest does. A file counts only from
+// where it has every batch.
 func (c CutFiles) Rest() (path string, _ error) {
 	end := c.Log.EndOffset()
 	var nearest, farthest kafka.Offset
 	err := SavedTails(c.Log, func(name string, first, last kafka.Offset) {
-		if !c.Includes(name) || last < end {
+		first = max(completeFrom(name, first), end)
+		if !c.Includes(name) || last < first {
 			return
 		}
-		first = max(first, end)
 		if path == "" || first < nearest || first == nearest && last >= farthest {
 			path, nearest, farthest = name, first, last
 		}

@@ -39,12 +39,34 @@ func TestRestOfTwoTruncations(t *testing.T) {
 	numbered(t, l, 10)
 	files, now := CutFiles{Log: l, Epoch: 7}, time.UnixMilli(0)
 	for _, from := range []kafka.Offset{6, 3} {
-		_, err := files.Save(from, func(record.Batch) bool { return true })
+		_, err := files.Save(from)
 		must(t, err)
 		must(t, l.TruncateTo(from, now))
 	}
 	must(t, files.AppendRest(100, now))
 	if got := offsetsOf(t, l); !slices.Equal(got, span(0, 10)) {
 		t.Errorf("offsets %v", got)
+	}
+}
+
+// The leader's file has only the aborted batch 2 before the cut. It must not hide the file that the
+// same replica has saved later, as a follower.
+func TestRestBesideAbortedBatches(t *testing.T) {
+	for _, cut := range []kafka.Offset{7, 10} {
+		_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+		numbered(t, l, 10)
+		files, now := CutFiles{Log: l, Epoch: 7}, time.UnixMilli(0)
+		_, err := files.SaveSome(2, cut, func(b record.Batch) bool { return b.BaseOffset() == 2 })
+		must(t, err)
+		must(t, l.TruncateTo(cut, now))
+		for _, from := range []kafka.Offset{6, 4} {
+			_, err = files.Save(from)
+			must(t, err)
+			must(t, l.TruncateTo(from, now))
+		}
+		must(t, files.AppendRest(100, now))
+		if got := offsetsOf(t, l); !slices.Equal(got, span(0, 10)) {
+			t.Errorf("cut at %d: offsets %v", cut, got)
+		}
 	}
 }
