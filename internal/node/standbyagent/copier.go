@@ -333,13 +333,14 @@ func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64)
 func hasGap(records []byte, next kafka.Offset, compacted bool) bool {
 	for {
 		b, rest, _ := record.Next(records) // Take reports damage
-		if b != nil && b.Magic() < 2 {
-			return compacted
-		}
-		if len(b) < record.HeaderSize {
+		switch {
+		case b != nil && b.Magic() < 2:
+			if compacted {
+				return true
+			}
+		case len(b) < record.HeaderSize:
 			return false
-		}
-		if b.NextOffset()-next > int64(b.Count()) {
+		case b.NextOffset()-next > int64(b.Count()):
 			return true
 		}
 		records, next = rest, b.NextOffset()

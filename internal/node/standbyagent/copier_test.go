@@ -1,6 +1,7 @@
 package standbyagent
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -25,4 +26,10 @@ func TestHasGap(t *testing.T) {
 	b[magicPosition] = 1
 	f(b, 5, true, true)
 	f(b, 5, false, false)
+
+	later := recordtest.Batch(t, recordtest.Plain(), 0, "c")
+	later.SetBaseOffset(6)
+	f(slices.Concat(b, later), 5, false, false)
+	later.SetBaseOffset(7)
+	f(slices.Concat(b, later), 5, false, true)
 }
