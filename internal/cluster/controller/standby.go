@@ -90,8 +90,21 @@ func (p *pairing) noteRetention(x Context, res Result) Result {
 	}
 	img, now := p.c.Image(), x.Now.UnixMilli()
 	notes := append(standby.NoteRetention(img, changes, now), standby.NotePolicy(img, changes, now)...)
-	res.Records = append(appendConfigs(nil, notes...), res.Records...)
+	res.Records = append(appendConfigs(nil, limitRemovals(notes, MaxRecords-len(res.Records))...), res.Records...)
 	return res
+}
+
+// limitRemovals leaves out removals of outdated notes until at most limit records remain. Otherwise
+// many deleted topics would make every later change too large. The next change removes more.
+func limitRemovals(notes []*schema.ConfigRecord, limit int) []*schema.ConfigRecord {
+	excess := len(notes) - limit
+	return slices.DeleteFunc(notes, func(r *schema.ConfigRecord) bool {
+		if r.Value != nil {
+			return false
+		}
+		excess--
+		return excess >= 0
+	})
 }
 
 // errNotPrimary makes an admin client ask for metadata, which leads it to the primary.

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // A batch may end after any record. The next controller gets another command, and may fail too.
@@ -40,4 +42,42 @@ func TestListsChangeWithTheState(t *testing.T) {
 	}
 	f(metadata.Empty(), nil, 1, 500, 2)
 	f(metadata.Empty(), nil, 500, 0, 1)
+}
+
+func TestNotesOfManyDeletedTopics(t *testing.T) {
+	const notes = pair.Prefix + "tombstones/"
+	d := metadatatest.NewDelta(t)
+	for i := range MaxRecords + 10 {
+		metadatatest.Replay(t, d, &schema.ConfigRecord{
+			ResourceType: int8(pair.Resource.Type), ResourceName: pair.Resource.Name, Name: fmt.Sprint(notes, "deleted-", i), Value: new("1 1"),
+		})
+	}
+	img, _ := d.Apply()
+	apply := func(step func(*pairing) Result) {
+		t.Helper()
+		c := New(Options{Rand: newRand(1)}, img, 1, img.Provenance().Offset+1, time.Time{})
+		res := step(&c.pairing)
+		if len(res.Records) > MaxRecords {
+			t.Fatalf("the result has %d records", len(res.Records))
+		}
+		d := metadata.NewDelta(img)
+		for _, r := range res.Records {
+			metadatatest.Replay(t, d, r.Message)
+		}
+		img, _ = d.Apply()
+	}
+	apply(func(p *pairing) Result {
+		res, err := p.run(new(Context), &standby.Command{State: &pair.State{Role: pair.Primary}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res
+	})
+	change := &schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), Name: "log.cleaner.delete.retention.ms", Value: new("1000")}
+	for range 2 {
+		apply(func(p *pairing) Result { return p.noteRetention(Context{}, Result{Records: appendConfigs(nil, change)}) })
+	}
+	if left := img.Config(pair.Resource).Under(notes); len(left) != 1 || left[0].Name != notes {
+		t.Errorf("%d notes are left, want only that of the default", len(left))
+	}
 }
