@@ -75,7 +75,9 @@ func TestNotesOfManyDeletedTopics(t *testing.T) {
 	})
 	change := &schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), Name: "log.cleaner.delete.retention.ms", Value: new("1000")}
 	for range 2 {
-		apply(func(p *pairing) Result { return p.noteRetention(Context{}, Result{Records: appendConfigs(nil, change)}) })
+		apply(func(p *pairing) Result {
+			return p.noteRetention(Context{}, Result{Records: appendConfigs(nil, change)})
+		})
 	}
 	if left := img.Config(pair.Resource).Under(notes); len(left) != 1 || left[0].Name != notes {
 		t.Errorf("%d notes are left, want only that of the default", len(left))
