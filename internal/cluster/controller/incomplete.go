@@ -147,5 +147,6 @@ func replaces(p *metadata.Partition, copies []unclean.Copy, best, trusted kafka.
 }
 
 func allAnswered(p *metadata.Partition, copies []unclean.Copy) bool {
-	return len(copies) == len(p.Replicas) && !slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Err != nil })
+	unknown := func(k unclean.Copy) bool { return k.Err != nil || k.MayAnswer() }
+	return len(copies) == len(p.Replicas) && !slices.ContainsFunc(copies, unknown)
 }

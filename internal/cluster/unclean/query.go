@@ -61,6 +61,7 @@ type Copy struct {
 	low, high kafka.LeaderEpoch    // the inclusive range of epochs that remain to be tried
 	found     kafka.LeaderEpoch    // the lowest epoch so far that reaches End, or -1
 	leader    *Copy                // the last leader's copy, until this one is compared with it
+	comparing bool                 // the answer to that comparison is outstanding
 	extends   bool                 // it has all records of the last leader's copy
 	diverges  bool                 // it is known to lack some of them
 	epochs    []extension.EpochEnd // only from a heartbeat
@@ -78,8 +79,9 @@ func (c Copy) String() string {
 	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
 }
 
-// MayAnswer reports whether the copy is unknown, but another query may describe it.
-func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
+// MayAnswer reports whether another query may say more about the copy: where it ends, or whether it
+// has the last leader's records.
+func (c Copy) MayAnswer() bool { return c.comparing || c.Err != nil && !permanent(c.Err) }
 
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.
@@ -341,6 +343,7 @@ func (s *LogEndQuery) compare(copies []*Copy) {
 					brokers = append(brokers, c.Broker)
 				}
 				due[c.Broker], leaders[c], c.leader = append(due[c.Broker], c), l, nil
+				c.comparing = true
 			}
 		}
 	}
@@ -362,7 +365,9 @@ func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 			if err == nil {
 				c.extends = p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
 				c.diverges = !c.extends && p.DivergingEpoch.EndOffset >= 0 && p.DivergingEpoch.EndOffset < leaders[c].End
-			} else if !permanent(err) && kerr.Code(err) != kerr.OffsetOutOfRange.Code {
+			}
+			c.comparing = err != nil && !permanent(err) && kerr.Code(err) != kerr.OffsetOutOfRange.Code
+			if c.comparing {
 				failed = append(failed, c)
 			}
 		}

@@ -3,6 +3,9 @@ package unclean
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -40,6 +43,31 @@ func TestSupersets(t *testing.T) {
 	f(logOf(1, 6, 10), logOf(2, 5, 11), 0)
 	f(unfinished(logOf(1, 6, 10)), logOf(2, 6, 11), 0)
 	f(logOf(1, -1, 0), unfinished(logOf(2, 6, 11)), 0)
+}
+
+// A broker that has named its end may crash before it is compared with the last leader.
+func TestUnansweredComparison(t *testing.T) {
+	leader, newer := logOf(1, 3, 155), logOf(2, 4, 159)
+	newer.leader = &leader
+	s, now := &LogEndQuery{copies: map[Partition][]*Copy{{}: {&leader, &newer}}}, time.Unix(1, 0)
+	s.Start(now, Timeout)
+	s.compare([]*Copy{&leader})
+	question := s.Step(now)[0]
+	if !newer.MayAnswer() {
+		t.Error("the copy counts as compared before its answer")
+	}
+	question.Answer(now, nil, errNoAnswer)
+	if !newer.MayAnswer() {
+		t.Error("the copy counts as compared after a timeout")
+	}
+
+	p := kmsg.NewFetchResponseTopicPartition()
+	p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 3, 155
+	now = s.Deadline()
+	s.Step(now)[0].Answer(now, &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil)
+	if newer.MayAnswer() || len(Supersets([]Copy{leader, newer}, 1, 5)) != 1 {
+		t.Errorf("after its answer, the copy is %+v", &newer)
+	}
 }
 
 func TestLossNamesBetterCopy(t *testing.T) {

@@ -39,5 +39,5 @@ func (c *Copy) compareEpochs(trusted Copy) {
 		return
 	}
 	c.extends = slices.ContainsFunc(c.epochs, func(e extension.EpochEnd) bool { return e.Epoch == trusted.Epoch && e.End >= trusted.End })
-	c.diverges = !c.extends
+	c.diverges, c.comparing = !c.extends, false
 }
