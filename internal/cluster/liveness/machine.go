@@ -153,7 +153,8 @@ func (l *link) become(now time.Time, r role) {
 		l.heard = later(l.heard, now.Add(-overdue)) // brokers contact a new controller at once
 	}
 	if r.governed && !l.governed {
-		l.report = report{}
+		// The findings may be old. Take them from the next heartbeat, but not from an overtaken one.
+		l.report = report{number: max(l.report.number, 1) - 1}
 		if now.Sub(l.closed) > recent {
 			l.closed = time.Time{}
 		}
