@@ -331,7 +331,10 @@ func (d *partitions) newestCopies(n *raftNode, tp kafka.TopicPartition, count in
 func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
 	id := l.Partition().Partition
 	reported := slices.ContainsFunc(l.Damage(), func(r segment.Damage) bool { return r.First <= d.end(id) && d.end(id) < r.End })
-	if reported || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
+	// A leader that still has a removed file open reports nothing, and goes on committing.
+	p, _ := d.partition(id)
+	allLostFiles := len(p.ISR) > 0 && !slices.ContainsFunc(p.ISR, func(m kafka.BrokerID) bool { return !d.c.node(m).lostFile(l.Partition()) })
+	if reported || allLostFiles || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
 		d.c.w.Abandon("the only copy of uncommitted records is damaged")
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))

@@ -109,6 +109,9 @@ func TestRareTogether(t *testing.T) {
 	checkSeed(t, together, 1800700672) // the indexes of a damaged segment are removed while it is in use
 	checkSeed(t, together, 1800804980) // a directory returns with a moved batch that it knew of
 	checkSeed(t, together, 1801000807) // an unsynced leader epoch begins in a lost segment that is uploaded
+	checkSeed(t, together, 1808406852) // every replica in sync loses the file with uncommitted records
+	checkSeed(t, together, 1808407208) // a new controller gets a heartbeat that a newer one has overtaken
+	checkSeed(t, together, 1808407853) // a longer copy crashes while it is compared with the last leader's
 }
 
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
