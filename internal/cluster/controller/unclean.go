@@ -94,7 +94,6 @@ func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, p *metadata
 	if !ok {
 		return kafka.NoBroker, true
 	}
-	b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 	// Without a trusted replica, Kafka takes the first. If that can never be asked, no other is
 	// known to be better.
 	if trusted == kafka.NoBroker && len(copies) > 0 && copies[0].End < 0 && !copies[0].MayAnswer() {
@@ -102,10 +101,14 @@ func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, p *metadata
 	}
 	best = unclean.Best(copies)
 	had, _ := extension.IncompleteEnd(p.Directory(trusted))
-	if provenWhole := had > 0 && replaces(p, copies, best, trusted); provenWhole || trusted == kafka.NoBroker {
-		return best, false
+	if provenWhole := had > 0 && replaces(p, copies, best, trusted); !provenWhole && trusted != kafka.NoBroker {
+		if slices.ContainsFunc(copies, unclean.Copy.Comparing) && c.asksAgain(b, key, live, copies, trusted) {
+			return kafka.NoBroker, true
+		}
+		best = unclean.BestBeside(copies, trusted)
 	}
-	return unclean.BestBeside(copies, trusted), false
+	b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+	return best, false
 }
 
 // offerNewDisk lets an operator's election start a partition with an empty log, on a broker that no

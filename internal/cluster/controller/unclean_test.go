@@ -79,23 +79,7 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 	type epochs = []int32 // of each record in a log
 	f := func(other, leader epochs, want kafka.BrokerID) {
 		t.Helper()
-		k := newCluster(t, bootstrap(33))
-		k.c.opt.CompareCopies = true
-		k.run(1, 2)
-		k.create("t", -1, -1, []int32{1, 2})
-		for _, id := range []int32{1, 2, 1} { // leader epochs 1 to 3
-			k.gone(id)
-			k.now = k.now.Add(time.Second)
-			k.heartbeat(id)
-			k.alterISR(3-id, "t", 0, 1, 2)
-		}
-		k.gone(2)
-		k.gone(1)
-		for _, id := range []int32{2, 1} {
-			k.register(id, 2)
-			k.heartbeat(id)
-		}
-		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		k := afterBothCrashed(t, 1, 2, 1) // leader epochs 1 to 3
 		for res := k.c.Tick(k.now); res.Query != nil; res = k.apply(res.Then()) {
 			answerLogs(k.now, res.Query, map[kafka.BrokerID]epochs{1: leader, 2: other})
 		}
@@ -113,10 +97,15 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 // answerLogs answers for brokers whose logs have records with the given leader epochs. Every
 // other request to a broker fails, and all requests to a broker without a log.
 func answerLogs(now time.Time, s *unclean.LogEndQuery, logs map[kafka.BrokerID][]int32) {
+	answerLogsUnless(now, s, logs, func() bool { return false })
+}
+
+// answerLogsUnless is like answerLogs, but all requests fail while silent returns true.
+func answerLogsUnless(now time.Time, s *unclean.LogEndQuery, logs map[kafka.BrokerID][]int32, silent func() bool) {
 	fails := map[kafka.BrokerID]bool{}
 	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {
-			if fails[q.To] = !fails[q.To]; fails[q.To] || logs[q.To] == nil {
+			if fails[q.To] = !fails[q.To]; fails[q.To] || logs[q.To] == nil || silent() {
 				q.Answer(now, nil, kerr.NetworkException)
 				continue
 			}
@@ -224,12 +213,18 @@ func TestUncleanElectionByDynamicDefault(t *testing.T) {
 }
 
 // afterBothCrashed returns a cluster whose next tick compares the two copies of a partition.
-// Broker 1 was its last leader.
-func afterBothCrashed(t *testing.T) *cluster {
+// Broker 1 was its last leader. Before that, the given brokers were away in turn.
+func afterBothCrashed(t *testing.T, away ...int32) *cluster {
 	k := newCluster(t, bootstrap(33))
 	k.c.opt.CompareCopies = true
 	k.run(1, 2)
 	k.create("t", -1, -1, []int32{1, 2})
+	for _, id := range away {
+		k.gone(id)
+		k.now = k.now.Add(time.Second)
+		k.heartbeat(id)
+		k.alterISR(3-id, "t", 0, 1, 2)
+	}
 	k.gone(2)
 	k.gone(1)
 	for _, id := range []int32{2, 1} {
@@ -266,6 +261,30 @@ func TestLastLeaderWaitsForAnswers(t *testing.T) {
 		f(silent, 6, false, 1) // it sends heartbeats, but the controller can't reach it
 	}
 	f(1, 6, true, 2)
+}
+
+// Broker 2 names a longer and newer end, and falls silent before it is compared with broker 1.
+func TestUnansweredComparisonIsRepeated(t *testing.T) {
+	f := func(other []int32, silentQueries int, want kafka.BrokerID) {
+		t.Helper()
+		for _, enable := range []string{"false", "true"} {
+			k := afterBothCrashed(t, 1, 2, 1)
+			setTopicConfig(k, "t", "unclean.leader.election.enable", enable)
+			key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: "t"}, TopicID: k.c.Image().Topic("t").ID, LeaderEpoch: k.partition("t", 0).LeaderEpoch}
+			for i, res := 1, k.c.Tick(k.now); res.Query != nil; i, res = i+1, k.apply(res.Then()) {
+				answerLogsUnless(k.now, res.Query, map[kafka.BrokerID][]int32{1: {1, 1}, 2: other}, func() bool {
+					copies, _ := res.Query.Copies(key, k.c.candidates([]kafka.BrokerID{1, 2}))
+					return i <= silentQueries && slices.ContainsFunc(copies, unclean.Copy.Comparing)
+				})
+			}
+			if got := k.partition("t", 0).Leader; got != want {
+				t.Errorf("log %v, silent in %d queries, unclean elections %s: leader %d, want %d", other, silentQueries, enable, got, want)
+			}
+		}
+	}
+	f([]int32{1, 1, 3}, 1, 2)
+	f([]int32{1, 3, 3}, 1, 1)
+	f([]int32{1, 1, 3}, 100, 1) // the wait ends with Kafka's choice
 }
 
 // The last leader answers, and then its directory fails and returns without the last record.

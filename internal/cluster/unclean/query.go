@@ -61,7 +61,7 @@ type Copy struct {
 	low, high kafka.LeaderEpoch    // the inclusive range of epochs that remain to be tried
 	found     kafka.LeaderEpoch    // the lowest epoch so far that reaches End, or -1
 	leader    *Copy                // the last leader's copy, until this one is compared with it
-	comparing bool                 // the answer to that comparison is outstanding
+	comparing bool                 // that comparison is needed, and has no result yet
 	extends   bool                 // it has all records of the last leader's copy
 	diverges  bool                 // it is known to lack some of them
 	epochs    []extension.EpochEnd // only from a heartbeat
@@ -82,6 +82,10 @@ func (c Copy) String() string {
 // MayAnswer reports whether another query may say more about the copy: where it ends, or whether it
 // has the last leader's records.
 func (c Copy) MayAnswer() bool { return c.comparing || c.Err != nil && !permanent(c.Err) }
+
+// Comparing reports whether the copy is longer and newer than the last leader's, but has not yet
+// said whether it has that one's records.
+func (c Copy) Comparing() bool { return c.comparing }
 
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.
@@ -162,8 +166,8 @@ func Best(copies []Copy) kafka.BrokerID {
 }
 
 // BestBeside is Best for an unclean election that Kafka would give to trusted. No copy wins that is
-// known to lack some of that one's records. If they can't be compared, trusted wins, unless its log
-// is known to be empty.
+// known to lack some of that one's records, or that is still being compared with it. If they can't
+// be compared, trusted wins, unless its log is known to be empty.
 func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
 	i := slices.IndexFunc(copies, func(c Copy) bool { return c.Broker == trusted && c.End >= 0 })
 	if i < 0 {
@@ -172,7 +176,7 @@ func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
 	own := copies[i]
 	best := Best(slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool {
 		otherLastRecord := c.End == own.End && c.Epoch != own.Epoch && own.Epoch >= 0
-		return c.End < own.End || c.diverges || otherLastRecord
+		return c.End < own.End || c.diverges || c.comparing || otherLastRecord
 	}))
 	unknown := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })
 	if unknown >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return c.End > 0 }) {
@@ -331,6 +335,11 @@ func (s *LogEndQuery) advance(copies []*Copy, repeat func([]*Copy), take func(*C
 	s.compare(copies)
 }
 
+// needsComparison reports whether the ends don't show if c has all records of the last leader.
+func (c *Copy) needsComparison(leader *Copy) bool {
+	return leader.Epoch >= 0 && c.Epoch > leader.Epoch && c.End > leader.End
+}
+
 // compare looks at the partitions of these copies. If a copy is longer and newer than the last
 // leader's, it asks where the epoch of that leader's last record ends in the copy.
 func (s *LogEndQuery) compare(copies []*Copy) {
@@ -338,7 +347,7 @@ func (s *LogEndQuery) compare(copies []*Copy) {
 	due, leaders := map[kafka.BrokerID][]*Copy{}, map[*Copy]*Copy{}
 	for _, answered := range copies {
 		for _, c := range s.copies[answered.of] {
-			if l := c.leader; l != nil && l.Epoch >= 0 && c.Epoch > l.Epoch && c.End > l.End {
+			if l := c.leader; l != nil && c.needsComparison(l) {
 				if due[c.Broker] == nil {
 					brokers = append(brokers, c.Broker)
 				}

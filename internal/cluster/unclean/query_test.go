@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 func logOf(broker kafka.BrokerID, epoch kafka.LeaderEpoch, end kafka.Offset) Copy {
@@ -70,6 +71,28 @@ func TestUnansweredComparison(t *testing.T) {
 	}
 }
 
+// Only a heartbeat describes the last leader, so the query has compared nothing with it.
+func TestComparisonAfterHeartbeat(t *testing.T) {
+	f := func(err error, reported []extension.EpochEnd, want bool) {
+		t.Helper()
+		leader, newer := unfinished(logOf(1, 3, -1)), logOf(2, 4, 159)
+		newer.leader, newer.Err = &leader, err
+		ends := map[kafka.BrokerID]*extension.LogEnd{1: {End: 155, Epochs: []extension.EpochEnd{{Epoch: 3, End: 155}}}}
+		if reported != nil {
+			ends[2] = &extension.LogEnd{End: 159, Epochs: reported}
+		}
+		copies := WithReports([]Copy{leader, newer}, 1, func(id kafka.BrokerID) *extension.LogEnd { return ends[id] })
+		if got := copies[1].Comparing(); got != want {
+			t.Errorf("got %t, want %t", got, want)
+		}
+	}
+	both := []extension.EpochEnd{{Epoch: 3, End: 155}, {Epoch: 4, End: 159}}
+	f(nil, nil, true)
+	f(nil, both, false)
+	f(errNoAnswer, both[1:], true)
+	f(ErrNoListener, both[1:], false)
+}
+
 func TestLossNamesBetterCopy(t *testing.T) {
 	for end, want := range map[kafka.Offset]bool{10: false, 11: true} {
 		l := Loss{Leader: 2, From: 10, Copies: []Copy{logOf(1, 3, end), logOf(2, 3, 10)}}
@@ -93,4 +116,7 @@ func TestBestBeside(t *testing.T) {
 	f("newer, but shorter", logOf(2, 3, 8), 1)
 	f("another last record", logOf(2, 3, 10), 1)
 	f("longer, but with other records", diverged, 1)
+	uncompared := logOf(2, 3, 12)
+	uncompared.comparing = true
+	f("longer and newer, but not compared", uncompared, 1)
 }

@@ -20,6 +20,9 @@ func WithReports(copies []Copy, trusted kafka.BrokerID, report func(kafka.Broker
 		if c.epochs = e.Epochs; c.Err == nil {
 			continue
 		}
+		if permanent(c.Err) {
+			c.leader = nil // no query will compare it
+		}
 		c.End, c.Epoch, c.Err = e.End, kafka.NoLeaderEpoch, nil
 		if n := len(e.Epochs); n > 0 {
 			c.Epoch = e.Epochs[n-1].Epoch
@@ -34,8 +37,11 @@ func WithReports(copies []Copy, trusted kafka.BrokerID, report func(kafka.Broker
 }
 
 // compareEpochs finds out whether c has the last record of trusted, if c's epochs reach back to it.
+// Otherwise that is left to a query.
 func (c *Copy) compareEpochs(trusted Copy) {
 	if len(c.epochs) == 0 || c.epochs[0].Epoch > trusted.Epoch {
+		neverAsked := c.leader != nil && c.needsComparison(&trusted)
+		c.comparing = c.comparing || neverAsked
 		return
 	}
 	c.extends = slices.ContainsFunc(c.epochs, func(e extension.EpochEnd) bool { return e.Epoch == trusted.Epoch && e.End >= trusted.End })
