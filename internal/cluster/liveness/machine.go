@@ -153,8 +153,7 @@ func (l *link) become(now time.Time, r role) {
 		l.heard = later(l.heard, now.Add(-overdue)) // brokers contact a new controller at once
 	}
 	if r.governed && !l.governed {
-		// The findings may be old. Take them from the next heartbeat, but not from an overtaken one.
-		l.report = report{number: max(l.report.number, 1) - 1}
+		l.report.missed = nil // they may be old; the number stays, to refuse overtaken heartbeats
 		if now.Sub(l.closed) > recent {
 			l.closed = time.Time{}
 		}
@@ -246,7 +245,9 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 	switch e.Kind {
 	case Heartbeat:
 		l.use(now, e.Conn, identifies)
-		if r := decodeReport(e.Report); r.number > l.report.number {
+		r := decodeReport(e.Report)
+		restoresFindings := r.number == l.report.number && len(r.missed) > len(l.report.missed)
+		if r.number > l.report.number || restoresFindings {
 			l.report = r
 			m.at(now)
 		}
