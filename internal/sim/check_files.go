@@ -331,14 +331,25 @@ func (d *partitions) newestCopies(n *raftNode, tp kafka.TopicPartition, count in
 func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
 	id := l.Partition().Partition
 	reported := slices.ContainsFunc(l.Damage(), func(r segment.Damage) bool { return r.First <= d.end(id) && d.end(id) < r.End })
-	// A leader that still has a removed file open reports nothing, and goes on committing.
-	p, _ := d.partition(id)
-	allLostFiles := len(p.ISR) > 0 && !slices.ContainsFunc(p.ISR, func(m kafka.BrokerID) bool { return !d.c.node(m).lostFile(l.Partition()) })
-	if reported || allLostFiles || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
+	if reported || d.onlyInRemovedFile(l) || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
 		d.c.w.Abandon("the only copy of uncommitted records is damaged")
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))
 	}
+}
+
+// onlyInRemovedFile reports whether a log can still read the next batch of the ledger, which no
+// disk has, and all replicas in sync have lost a file. Its leader can't know that.
+func (d *partitions) onlyInRemovedFile(l *storage.Log) bool {
+	id := l.Partition().Partition
+	p, _ := d.partition(id)
+	if slices.ContainsFunc(p.ISR, func(m kafka.BrokerID) bool { return !d.c.node(m).lostFile(l.Partition()) }) {
+		return false
+	}
+	batches := l.BatchesFrom(d.end(id))
+	defer batches.Close()
+	b, err := batches.Next()
+	return err == nil && b != nil && b.BaseOffset() == d.end(id)
 }
 
 // No fault, no finding (R7): unless the simulator has damaged a replica's own files, nothing of it
