@@ -117,7 +117,9 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 		}
 		return kafka.NoBroker
 	}
-	if !p.Incomplete(trusted) && c.asksAgain(b, key, live, copies, trusted) {
+	// The wait for an incomplete replica has covered the missing ends, but not the comparisons.
+	mayMissCopy := !p.Incomplete(trusted) || slices.ContainsFunc(copies, unclean.Copy.Comparing)
+	if mayMissCopy && c.asksAgain(b, key, live, copies, trusted) {
 		return kafka.NoBroker
 	}
 	b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
@@ -147,6 +149,5 @@ func replaces(p *metadata.Partition, copies []unclean.Copy, best, trusted kafka.
 }
 
 func allAnswered(p *metadata.Partition, copies []unclean.Copy) bool {
-	unknown := func(k unclean.Copy) bool { return k.Err != nil || k.MayAnswer() }
-	return len(copies) == len(p.Replicas) && !slices.ContainsFunc(copies, unknown)
+	return len(copies) == len(p.Replicas) && !slices.ContainsFunc(copies, func(k unclean.Copy) bool { return k.Err != nil })
 }

@@ -146,7 +146,8 @@ func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.Broke
 // answer may hide a longer copy. It waits for a session, after which a broker that has crashed is
 // fenced. A new process of trusted is always asked.
 func (c *Controller) asksAgain(b *ballot, key unclean.Partition, live []kafka.BrokerID, copies []unclean.Copy, trusted kafka.BrokerID) bool {
-	allAnswered := len(copies) == len(live) && !slices.ContainsFunc(copies, unclean.Copy.MayAnswer)
+	maySayMore := func(k unclean.Copy) bool { return k.MayAnswer() || k.Comparing() }
+	allAnswered := len(copies) == len(live) && !slices.ContainsFunc(copies, maySayMore)
 	if b.together || allAnswered {
 		return false
 	}

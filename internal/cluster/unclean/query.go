@@ -79,13 +79,12 @@ func (c Copy) String() string {
 	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
 }
 
-// MayAnswer reports whether another query may say more about the copy: where it ends, or whether it
-// has the last leader's records.
-func (c Copy) MayAnswer() bool { return c.comparing || c.Err != nil && !permanent(c.Err) }
+// MayAnswer reports whether the copy is unknown, but another query may describe it.
+func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 
 // Comparing reports whether the copy is longer and newer than the last leader's, but has not yet
-// said whether it has that one's records.
-func (c Copy) Comparing() bool { return c.comparing }
+// said whether it has that one's records. A record of the last leader's epoch proves that it has.
+func (c Copy) Comparing() bool { return c.comparing && c.Epoch != c.of.LeaderEpoch-1 }
 
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.
@@ -176,7 +175,8 @@ func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
 	own := copies[i]
 	best := Best(slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool {
 		otherLastRecord := c.End == own.End && c.Epoch != own.Epoch && own.Epoch >= 0
-		return c.End < own.End || c.diverges || c.comparing || otherLastRecord
+		unproven := c.Comparing() && c.Broker != trusted
+		return c.End < own.End || c.diverges || unproven || otherLastRecord
 	}))
 	unknown := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })
 	if unknown >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return c.End > 0 }) {

@@ -54,11 +54,11 @@ func TestUnansweredComparison(t *testing.T) {
 	s.Start(now, Timeout)
 	s.compare([]*Copy{&leader})
 	question := s.Step(now)[0]
-	if !newer.MayAnswer() {
+	if !newer.Comparing() {
 		t.Error("the copy counts as compared before its answer")
 	}
 	question.Answer(now, nil, errNoAnswer)
-	if !newer.MayAnswer() {
+	if !newer.Comparing() {
 		t.Error("the copy counts as compared after a timeout")
 	}
 
@@ -66,7 +66,7 @@ func TestUnansweredComparison(t *testing.T) {
 	p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 3, 155
 	now = s.Deadline()
 	s.Step(now)[0].Answer(now, &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil)
-	if newer.MayAnswer() || len(Supersets([]Copy{leader, newer}, 1, 5)) != 1 {
+	if newer.Comparing() || len(Supersets([]Copy{leader, newer}, 1, 5)) != 1 {
 		t.Errorf("after its answer, the copy is %+v", &newer)
 	}
 }
@@ -119,4 +119,9 @@ func TestBestBeside(t *testing.T) {
 	uncompared := logOf(2, 3, 12)
 	uncompared.comparing = true
 	f("longer and newer, but not compared", uncompared, 1)
+	if got := BestBeside([]Copy{logOf(1, 2, 10), uncompared}, 2); got != 2 {
+		t.Errorf("a copy that has become the trusted one: broker %d wins", got)
+	}
+	uncompared.of.LeaderEpoch = 4
+	f("not compared, but with records of the last leader", uncompared, 2)
 }
