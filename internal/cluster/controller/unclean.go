@@ -102,7 +102,7 @@ func (c *Controller) chooseUnclean(b *ballot, key unclean.Partition, p *metadata
 	best = unclean.Best(copies)
 	had, _ := extension.IncompleteEnd(p.Directory(trusted))
 	if provenWhole := had > 0 && replaces(p, copies, best, trusted); !provenWhole && trusted != kafka.NoBroker {
-		if slices.ContainsFunc(copies, unclean.Copy.Comparing) && c.asksAgain(b, key, live, copies, trusted) {
+		if slices.ContainsFunc(copies, unclean.Copy.HalfAnswered) && c.asksAgain(b, key, live, copies, trusted) {
 			return kafka.NoBroker, true
 		}
 		best = unclean.BestBeside(copies, trusted)

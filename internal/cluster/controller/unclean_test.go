@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -263,18 +264,22 @@ func TestLastLeaderWaitsForAnswers(t *testing.T) {
 	f(1, 6, true, 2)
 }
 
-// Broker 2 names a longer and newer end, and falls silent before it is compared with broker 1.
+// Broker 2 names a longer end, and falls silent before it has named its epoch, or before it is
+// compared with broker 1.
 func TestUnansweredComparisonIsRepeated(t *testing.T) {
+	knowsEnd := func(c unclean.Copy) bool { return c.Broker == 2 && c.End >= 0 }
+	silences := []func(unclean.Copy) bool{knowsEnd, unclean.Copy.Comparing}
 	f := func(other []int32, silentQueries int, want kafka.BrokerID) {
 		t.Helper()
-		for _, enable := range []string{"false", "true"} {
+		for i := range 4 {
+			enable, silence := fmt.Sprint(i%2 == 1), silences[i/2]
 			k := afterBothCrashed(t, 1, 2, 1)
 			setTopicConfig(k, "t", "unclean.leader.election.enable", enable)
 			key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: "t"}, TopicID: k.c.Image().Topic("t").ID, LeaderEpoch: k.partition("t", 0).LeaderEpoch}
-			for i, res := 1, k.c.Tick(k.now); res.Query != nil; i, res = i+1, k.apply(res.Then()) {
+			for n, res := 1, k.c.Tick(k.now); res.Query != nil; n, res = n+1, k.apply(res.Then()) {
 				answerLogsUnless(k.now, res.Query, map[kafka.BrokerID][]int32{1: {1, 1}, 2: other}, func() bool {
 					copies, _ := res.Query.Copies(key, k.c.candidates([]kafka.BrokerID{1, 2}))
-					return i <= silentQueries && slices.ContainsFunc(copies, unclean.Copy.Comparing)
+					return n <= silentQueries && slices.ContainsFunc(copies, silence)
 				})
 			}
 			if got := k.partition("t", 0).Leader; got != want {

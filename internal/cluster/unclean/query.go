@@ -86,6 +86,9 @@ func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 // said whether it has that one's records. A record of the last leader's epoch proves that it has.
 func (c Copy) Comparing() bool { return c.comparing && c.Epoch != c.of.LeaderEpoch-1 }
 
+// HalfAnswered reports whether the copy's end is known, but another query may say more.
+func (c Copy) HalfAnswered() bool { return c.Comparing() || c.End >= 0 && c.MayAnswer() }
+
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.
 func (c Copy) TooNew() bool { return c.low > c.of.LeaderEpoch }
@@ -175,7 +178,7 @@ func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
 	own := copies[i]
 	best := Best(slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool {
 		otherLastRecord := c.End == own.End && c.Epoch != own.Epoch && own.Epoch >= 0
-		unproven := c.Comparing() && c.Broker != trusted
+		unproven := c.Broker != trusted && own.End > 0 && (c.HalfAnswered() || own.MayAnswer())
 		return c.End < own.End || c.diverges || unproven || otherLastRecord
 	}))
 	unknown := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })

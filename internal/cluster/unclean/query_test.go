@@ -116,6 +116,12 @@ func TestBestBeside(t *testing.T) {
 	f("newer, but shorter", logOf(2, 3, 8), 1)
 	f("another last record", logOf(2, 3, 10), 1)
 	f("longer, but with other records", diverged, 1)
+	f("longer, but of an unknown epoch", unfinished(logOf(2, 3, 12)), 1)
+	for end, want := range map[kafka.Offset]kafka.BrokerID{0: 2, 10: 1} {
+		if got := BestBeside([]Copy{logOf(2, 3, 12), unfinished(logOf(1, 3, end))}, 1); got != want {
+			t.Errorf("the trusted copy ends at %d, in an unknown epoch: broker %d wins", end, got)
+		}
+	}
 	uncompared := logOf(2, 3, 12)
 	uncompared.comparing = true
 	f("longer and newer, but not compared", uncompared, 1)
