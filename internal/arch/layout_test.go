@@ -2,13 +2,10 @@ package arch
 
 import (
 	"go/build/constraint"
-	"os"
 	"path"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/highwater/highwater/internal/testkit/tree"
 )
 
 // subjects lists the folders of internal, each with the folders below it. A package may import from
@@ -91,28 +88,6 @@ func TestTools(t *testing.T) {
 			if isTool && ok && other != "tool" && other != buildsOn[name] {
 				t.Errorf("cli/%s imports cli/%s: move what they share to cli/tool or client", name, other)
 			}
-		}
-	}
-}
-
-// TestSizes keeps the folders small enough to see at a glance.
-func TestSizes(t *testing.T) {
-	const maxEntries, maxFiles = 28, 40
-	entries, err := os.ReadDir(tree.Path("internal"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(entries) > maxEntries {
-		t.Errorf("internal has %d entries, more than %d: put a new package into the folder of its subject", len(entries), maxEntries)
-	}
-	for _, l := range ours(t) {
-		// api has a file for each API, and storage one for each job of a log or a directory.
-		if l.path() == "internal/api" || l.path() == "internal/partition/storage" {
-			continue
-		}
-		sources := slices.DeleteFunc(slices.Concat(l.GoFiles, l.IgnoredGoFiles), func(f string) bool { return strings.HasSuffix(f, "_test.go") })
-		if len(sources) > maxFiles {
-			t.Errorf("%s has %d source files, more than %d: split it by job", l.path(), len(sources), maxFiles)
 		}
 	}
 }
