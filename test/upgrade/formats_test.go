@@ -8,15 +8,19 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/balance"
+	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -26,6 +30,8 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -48,6 +54,11 @@ func jsonTypes() map[string]any {
 		"safeguards": new(safeguard.Status), "replacement's move": new(safeguard.Move), "backlog": new(balance.Backlog),
 		"finding": new(repair.Finding), "skip": new(repair.Skip), "revive": new(repair.Revive), "revival": new(repair.Revival),
 		"migration status": new(migration.Status), "mirror's task": new(mirror.TaskState),
+		"promotion's cut": new(standby.Cutting), "note of silent brokers": new(hints.Note), "overload": new(admission.Overload),
+		"unreached voter": new(extension.UnreachedVoter), "accepted loss": new(repair.AcceptedLoss),
+		"span": new(repair.Span), "listed abort": new(repair.ListedAbort),
+		"remote findings": new(tiered.Findings), "tiered resume": new(tiered.Resume), "tiered resumption": new(tiered.Resumption),
+		"backup's summary": new(backup.Summary), "backup's state": new(archive.State),
 	}
 }
 
@@ -60,6 +71,8 @@ func names() map[string]string {
 		Producer: 29, StaleFrom: 30, StaleTo: 31, Ranges: []mirror.Range{{Kind: mirror.Foreign, Start: 32, End: 33}, {Kind: mirror.Early, Next: 34}, {Kind: mirror.Unseen}},
 		LastCopied: [2]mirror.KnownRecord{{Offset: 35, Content: 36, Timestamp: 37}, {Offset: 38, Content: 39, Timestamp: 40}},
 	}}
+	logEnd := extension.LogEnd{LeaderEpoch: 4, End: 300, Epochs: []extension.EpochEnd{{Epoch: 2, End: 200}}}
+	logEnd.TopicID, logEnd.Partition = id, 3
 	return map[string]string{
 		"keys of a kept topic": keysOf(append(topic.Write(kept.Layout{}), topic.Ended(image, kept.Outcome{Producer: 7}))),
 		"keys of a pair":       keysOf(new(pair.State).Write(image, map[pair.List][]pair.Fork{pair.Receipt: forks, pair.Rewinds: forks, standby.Reached: forks})),
@@ -84,6 +97,13 @@ func names() map[string]string {
 			storage.DivergedSuffix, storage.ScrubFile, disk.ReserveFile, disk.ProbeFile),
 		"marks of missing records": words(storage.IsMissingMark("00000000000000000005.missing-end.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-segment.deleted")),
+		"names since 0.5.0": words(pair.Restoring, pair.Cut, standby.AskLogs, hints.NoteKey, extension.HintsFeature, extension.ConsoleClient,
+			extension.RankedDir, logfile.ResumeFile, pair.MayStamp, pair.Stamps, pair.DoesNotStamp),
+		"tags since 0.5.0": tagsOf(extension.LogEnds, extension.RemoteFindings, extension.Overloads, extension.AcceptLoss, extension.ResumeTiered,
+			extension.ListedAborts, extension.DoubtedOffsets, extension.LogEpoch, extension.RestoreBatches, extension.UnreachedVoters, extension.DecisionTime),
+		"marks since 0.5.0": words(storage.IsMissingMark("00000000000000000005.missing-tail.deleted"),
+			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
+		"end of a log":        hex.EncodeToString(logEnd.AppendTo(nil)),
 		"mirror's position":   hex.EncodeToString(position.Record(nil).Extra),
 		"mirror's checkpoint": hex.EncodeToString(mirror.Checkpoint{CopyLog: copyLog}.Record().Extra),
 		"mirror's sync":       hex.EncodeToString(mirror.SyncRecord(tp, mirror.Sync{Run: 3, TopicID: id, Repeated: true, CopyLog: copyLog, Epoch: 5, Own: 6}).Extra),
@@ -192,27 +212,31 @@ func currentFormats(t *testing.T) formats {
 	return f
 }
 
-// fill leaves no field empty, so that the encoder omits none.
-func fill(v reflect.Value) {
+// fill leaves no field empty, so that the encoder omits none. Only a struct inside its own type
+// stays empty.
+func fill(v reflect.Value, outer ...reflect.Type) {
 	switch v.Kind() {
 	case reflect.Struct:
+		if slices.Contains(outer, v.Type()) {
+			return
+		}
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() || f.Anonymous {
-				fill(v.Field(i))
+				fill(v.Field(i), append(outer, v.Type())...)
 			}
 		}
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem())
+		fill(v.Elem(), outer...)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		fill(v.Index(0), outer...)
 	case reflect.Array:
-		fill(v.Index(0))
+		fill(v.Index(0), outer...)
 	case reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
 		fill(key)
-		fill(value)
+		fill(value, outer...)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.String:

@@ -21,7 +21,7 @@ import (
 // TestPairs starts the primary west and the standby east that a release has left. Topic t has the
 // numbers 1 to 2000, and group g stands at 400. The pair should go on copying, and change roles.
 func TestPairs(t *testing.T) {
-	for _, commit := range []string{"af207874"} {
+	for _, commit := range []string{"af207874", "418fc58d"} {
 		t.Run(commit, func(t *testing.T) {
 			east, west := startPair(t, fixture.Unpack(t, "highwater-"+commit+"-pair"))
 			west.awaitHealth(t)
@@ -98,15 +98,27 @@ func (n *node) expectPrimary(t *testing.T, last int) {
 	if topic := n.tool(t, "", "topics --describe --topic t"); !strings.Contains(topic, fmt.Sprintf("Leader: %d\t", n.ID())) {
 		t.Errorf("node %d doesn't lead:\n%s", n.ID(), topic)
 	}
-	records := n.read(t, "t", kgo.ReadCommitted())
+	n.expectNumbers(t, "t", 0, last)
+	n.expectGroup(t)
+}
+
+// expectNumbers checks that a topic's committed records are the numbers from 1 to last.
+func (n *node) expectNumbers(t *testing.T, topic string, firstOffset int64, last int) {
+	t.Helper()
+	records := n.read(t, topic, kgo.ReadCommitted())
 	if len(records) != last {
 		t.Errorf("%d records, want %d", len(records), last)
 	}
 	for i, r := range records {
-		if r.Offset != int64(i) || string(r.Value) != fmt.Sprint(i+1) {
+		if r.Offset != firstOffset+int64(i) || string(r.Value) != fmt.Sprint(i+1) {
 			t.Fatalf("record %d is %q, at offset %d", i, r.Value, r.Offset)
 		}
 	}
+}
+
+// expectGroup checks that group g stands at offset 400 of topic t.
+func (n *node) expectGroup(t *testing.T) {
+	t.Helper()
 	if group := n.tool(t, "", "consumer-groups --describe --group g"); !regexp.MustCompile(`\bt +0 +400 `).MatchString(group) {
 		t.Errorf("the group has moved:\n%s", group)
 	}

@@ -36,6 +36,7 @@ var releases = []release{
 	{commit: "e2cecd2b", coordinators: true},
 	{commit: "0c244578", coordinators: true},
 	{commit: "af207874", coordinators: true, tiered: true},
+	{commit: "418fc58d", coordinators: true, tiered: true},
 }
 
 // TestReleases starts a node on the directories of each release. It should serve the same records,
@@ -214,11 +215,14 @@ func (n *node) offers(t *testing.T, line []string) bool {
 	switch line[0] {
 	case "tool":
 		return word(n.help("help"), line[1])
+	case "command":
+		return word(n.help(line[1], "--help"), line[2])
 	case "option":
 		if line[1] == "e2e-latency" { // like Kafka's, it takes --help for the old, positional form
 			return word(n.help(line[1]), line[2])
 		}
-		return word(n.help(line[1], "--help"), line[2])
+		last := len(line) - 1 // a command may stand between the tool and its option
+		return word(n.help(append(slices.Clone(line[1:last]), "--help")...), line[last])
 	case "key":
 		return strings.Contains(string(fixture.Read(t, "../docs/config.md")), "| `"+line[1]+"` |")
 	case "route":
