@@ -73,3 +73,13 @@ func (g *Gates) Overloads() (all []Overload) {
 	}
 	return all
 }
+
+// MemoryShortage describes the waits for queued.max.request.bytes. Brokers send it to doctor. It is
+// no Overload, because an older doctor takes an unknown resource for a disk.
+type MemoryShortage struct {
+	LimitBytes int64 `json:"limitBytes"`
+	Waiting    int   `json:"waiting"`
+	OldestMs   int64 `json:"oldestMs"`
+	// Closed counts the stalled connections that the broker has lately closed to get memory back.
+	Closed int `json:"closed,omitempty"`
+}

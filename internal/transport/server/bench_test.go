@@ -5,7 +5,9 @@ package server
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"runtime"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/transport/rpc"
 
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
@@ -157,6 +160,40 @@ func BenchmarkSmall(b *testing.B) {
 				}
 				for range conns {
 					if err := <-done; err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
+// BenchmarkLarge has one producer that waits for each response.
+func BenchmarkLarge(b *testing.B) {
+	pair := tlstest.Authority(b, "broker")
+	cert, err := tls.LoadX509KeyPair(pair.File, pair.File)
+	if err != nil {
+		b.Fatal(err)
+	}
+	wipeBuffers = false
+	defer func() { wipeBuffers = true }()
+	for _, protocol := range []string{"PLAINTEXT", "SSL"} {
+		for _, kb := range []int{17, 130, 1000} {
+			b.Run(fmt.Sprintf("%s/%dKB", protocol, kb), func(b *testing.B) {
+				l := Listener{Name: protocol, Host: "127.0.0.1"}
+				if protocol == "SSL" {
+					l.Wrap = wrapWith(cert)
+				}
+				c := secured{start(b, Config{QueuedBytes: 256 << 20, Listeners: []Listener{l}}, stallHandlers), protocol}.connect()
+				request, response := sized(zeroKey, kb<<10), make([]byte, 8)
+				b.SetBytes(int64(len(request)))
+				b.ReportAllocs()
+				for b.Loop() {
+					_, err := c.Write(request)
+					if err == nil {
+						_, err = io.ReadFull(c, response)
+					}
+					if err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Buffers have fixed sizes: 4 KB, 16 KB, 64 KB, 128 KB and 256 KB, and above that four sizes per
@@ -76,23 +77,28 @@ func (b *buffer) put() {
 // few slow senders of such frames would keep all other producers waiting.
 //
 // Waiting connections are served in order. A release takes their bytes for them before it wakes
-// them, so nobody is woken in vain, and nobody depends on another one to pass its turn on.
+// them, so nobody is woken in vain, and nobody depends on another one to pass its turn on. The
+// order only changes behind stalled clients: see nextLocked.
 type budget struct {
 	limited   bool
 	half      int64
 	available atomic.Int64
+	watch     func() // starts the goroutine of stalls.go; may be nil
 
 	mu   sync.Mutex // guards the fields below, and the place of each claim
 	huge int64      // bytes left for frames above maxPooled
 	// waiting and waitingHuge contain the claims up to and above maxPooled, oldest first.
 	waiting, waitingHuge list.List
 	claims               int64 // how many there have been
+	fromBack             bool  // see nextLocked
+	shortage
 }
 
 // claim is the wish of a waiting connection.
 type claim struct {
 	c      *conn
 	bytes  int
+	since  time.Time
 	number int64         // orders the claims of both queues
 	place  *list.Element // in its queue; nil once the bytes are taken for it
 }
@@ -116,9 +122,12 @@ func (b *budget) try(c *conn, n int) bool {
 	defer b.mu.Unlock()
 	if c.claim == nil {
 		b.claims++
-		c.claim = &claim{c: c, bytes: n, number: b.claims}
+		c.claim = &claim{c: c, bytes: n, since: time.Now(), number: b.claims}
 		c.claim.place = b.queueOf(n).PushBack(c.claim)
-		b.grantLocked(c)
+		if b.grantLocked(c); c.claim.place != nil {
+			b.totals.Waits++
+			b.missLocked()
+		}
 	}
 	if c.claim.place != nil {
 		return false
@@ -138,7 +147,7 @@ func (b *budget) queueOf(n int) *list.List {
 // except for the caller's.
 func (b *budget) grantLocked(caller *conn) {
 	for {
-		next := b.waiting.Front()
+		next := b.nextLocked()
 		if h := b.waitingHuge.Front(); h != nil && b.huge > 0 && (next == nil || h.Value.(*claim).number < next.Value.(*claim).number) {
 			next = h
 		}
@@ -153,10 +162,22 @@ func (b *budget) grantLocked(caller *conn) {
 			b.huge -= int64(w.bytes)
 		}
 		b.queueOf(w.bytes).Remove(next)
+		b.fromBack = !b.fromBack
 		if w.place = nil; w.c != caller {
+			b.totals.Waited += time.Since(w.since)
 			w.c.wake()
 		}
 	}
+}
+
+// nextLocked returns the next claim up to maxPooled, or nil. After stalled connections have been
+// closed, more of them may be in the queue, and each budget full of them takes seconds to find. So
+// the newest claims then get every second turn.
+func (b *budget) nextLocked() *list.Element {
+	if b.fromBack && b.waiting.Len() > 1 && time.Since(b.closedAt) < clearingTime {
+		return b.waiting.Back()
+	}
+	return b.waiting.Front()
 }
 
 // tryPart takes n bytes for the beginning of a frame, if that leaves more than half of the budget.
@@ -211,13 +232,7 @@ func (b *budget) withdraw(w *claim) bool {
 	defer b.mu.Unlock()
 	if w.place != nil {
 		b.queueOf(w.bytes).Remove(w.place)
+		b.totals.Waited += time.Since(w.since)
 	}
 	return w.place != nil
-}
-
-// WaitingForMemory returns the number of the broker's clients that wait for QueuedBytes.
-func (s *Server) WaitingForMemory() int {
-	s.budget.mu.Lock()
-	defer s.budget.mu.Unlock()
-	return s.budget.waiting.Len() + s.budget.waitingHuge.Len()
 }

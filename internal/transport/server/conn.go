@@ -96,6 +96,7 @@ type conn struct {
 
 	traces traces
 	turns  turns
+	holder holder
 
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
@@ -245,9 +246,7 @@ func (c *conn) run() (err error) {
 			}
 		}
 		if c.blocked() {
-			c.budget.forget(c) // it could not use its turn
-			c.narrowIfMuted()
-			c.park()
+			c.awaitUnblocking()
 		} else if c.stopped {
 			continue // requests that could not be handled earlier are waiting
 		} else if err := c.fill(); err != nil {
@@ -266,12 +265,17 @@ func (c *conn) open() error {
 		if err := c.handshake(); err != nil {
 			return err
 		}
-	} else if canRaw {
+	}
+	if canRaw && !c.s.cfg.portable {
 		rc, err := c.tcp.SyscallConn()
 		if err != nil {
 			return err
 		}
-		c.raw = newRawSocket(rc, c.readInto, c.nothingToRead, c.sent)
+		if c.cork != nil {
+			c.cork.raw = newRawSocket(rc, nil, nil, c.cork.moved, c.endTurn)
+		} else {
+			c.raw = newRawSocket(rc, c.readInto, c.nothingToRead, c.sent, c.endTurn)
+		}
 	}
 	if c.l.SASL != nil {
 		c.requireLogin()
@@ -288,6 +292,8 @@ func (c *conn) end(err error) {
 	case errors.As(err, &refused):
 		c.l.metrics.Refused.Add(1)
 		c.s.loud.say(slog.LevelWarn, "closing connection, because its request cannot be served", attrs...)
+	case errors.Is(err, errStalled):
+		c.s.loud.say(slog.LevelWarn, "closing connection, because it stalls while others wait for memory", attrs...)
 	case errors.Is(err, errShortFile):
 		c.s.log.Error("closing connection in the middle of a response", attrs...)
 	case errors.Is(err, errIdle):
@@ -432,6 +438,17 @@ func (c *conn) blocked() bool {
 		!c.mutedUntil.IsZero() || c.draining.Load()
 }
 
+// awaitUnblocking parks a blocked connection with as little memory as possible.
+func (c *conn) awaitUnblocking() {
+	c.budget.forget(c) // it could not use its turn
+	c.narrow()
+	if c.blockedByClient() {
+		c.awaitClient()
+	}
+	c.park()
+	c.holder.end()
+}
+
 // park waits until wake is called.
 func (c *conn) park() {
 	if !c.mutedUntil.IsZero() {
@@ -469,11 +486,15 @@ func (c *conn) fill() error {
 	}
 	var n int
 	var err error
+	if c.r < c.w { // an empty window holds no share during the wait
+		c.awaitClient()
+	}
 	if c.raw != nil {
 		n, err = c.raw.Read()
 	} else {
 		n, err = c.nc.Read(c.readInto())
 	}
+	c.holder.end()
 	ended := n == 0 && err == nil && c.raw != nil // check it before err may be cleared below
 	interrupted := c.state.Swap(running) != reading
 	now := time.Now()
@@ -507,6 +528,7 @@ func (c *conn) received(n int, now time.Time) {
 	before := c.w - c.r
 	c.w += n
 	c.bytesIn += int64(n)
+	c.countMoved(n)
 	if before>>14 != (c.w-c.r)>>14 || c.complete() {
 		c.active.Store(stamp(now))
 	}

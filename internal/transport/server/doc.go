@@ -7,6 +7,8 @@
 //   - A peer can't make the server allocate memory just by announcing a large frame. A frame's size
 //     is first checked against MaxRequestBytes. Its memory then grows with the bytes that arrive,
 //     and above 16 KB it waits for the node's budget (QueuedBytes, window.go).
+//   - A connection holds a part of that budget only while a request arrives or is handled. If
+//     others wait for it, clients that stall are closed (stalls.go).
 //   - Connections stay within their file descriptors, and other nodes can still connect when these
 //     are used up (descriptors.go).
 //   - The handlers of a connection run one after the other, in the order of the requests, and the
@@ -24,8 +26,8 @@
 //
 // There is one goroutine per listener (accept.go) and one per connection (conn.go). Only the
 // connection's goroutine reads, calls handlers and writes. Completing a Pending wakes it, even
-// while it waits for data. A single timing wheel handles all deadlines (wheel.go). Server.Stop
-// waits for all goroutines.
+// while it waits for data. A single timing wheel handles all deadlines (wheel.go). A budget that
+// has lately been short has a goroutine (stalls.go). Server.Stop waits for all goroutines.
 //
 // Start with conn.go: serve covers the entire lifetime of a connection.
 package server

@@ -72,6 +72,7 @@ type cork struct {
 	net.Conn
 	owner *conn
 	held  []byte
+	raw   *rawSocket // only for writes; nil during the handshake, or if the platform has none
 
 	handshaking bool
 	turn        admission.Turn // at Config.Handshakes
@@ -92,7 +93,14 @@ func (k *cork) wrap() (nc net.Conn, principal string, err error) {
 
 func (k *cork) Read(b []byte) (int, error) {
 	k.endTurn()
+	if k.handshaking {
+		k.owner.holder.begin(k.owner.s.loginBudget, k.charged)
+	}
 	n, err := k.Conn.Read(b)
+	if k.handshaking {
+		k.owner.holder.end()
+	}
+	k.moved(n)
 	k.owner.heard()
 	if !k.handshaking || err != nil {
 		return n, err
@@ -102,6 +110,7 @@ func (k *cork) Read(b []byte) (int, error) {
 	}
 	if k.received > freeHandshakeBytes {
 		if !k.owner.s.loginBudget.take(n) {
+			k.owner.s.loginBudget.miss()
 			return 0, errLargeHandshake
 		}
 		k.charged += n
@@ -132,6 +141,20 @@ func (k *cork) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+func (k *cork) moved(n int) { k.owner.holder.moved.Add(int64(n)) }
+
+// sendHeld writes the collected records to the socket.
+func (k *cork) sendHeld() error {
+	k.owner.awaitClient()
+	defer k.owner.holder.end()
+	if k.raw != nil {
+		return k.raw.Write(k.held, false)
+	}
+	n, err := k.Conn.Write(k.held)
+	k.moved(n)
+	return err
+}
+
 // writeWrapped sends b through TLS.
 func (c *conn) writeWrapped(b []byte) error {
 	const piece, overhead = 240 << 10, 2 << 10 // 15 records and their headers
@@ -147,7 +170,7 @@ func (c *conn) writeWrapped(b []byte) error {
 		c.cork.held = buf.b[:0]
 		n, err := c.nc.Write(b[:min(len(b), piece)])
 		if err == nil {
-			_, err = c.tcp.Write(c.cork.held)
+			err = c.cork.sendHeld()
 		}
 		if err != nil {
 			return err

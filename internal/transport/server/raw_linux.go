@@ -57,6 +57,7 @@ type rawSocket struct {
 	onRead  func() []byte // returns the memory to read into
 	onEmpty func()        // called when there is nothing to read, so that memory can be freed
 	onSent  func(n int)
+	onFull  func() // called before a write waits for the peer
 
 	readN      int
 	out        []byte
@@ -71,8 +72,8 @@ type rawSocket struct {
 // canRaw reports whether this platform has rawSocket.
 const canRaw = true
 
-func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), onSent func(int)) *rawSocket {
-	s := &rawSocket{conn: conn, onRead: onRead, onEmpty: onEmpty, onSent: onSent}
+func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), onSent func(int), onFull func()) *rawSocket {
+	s := &rawSocket{conn: conn, onRead: onRead, onEmpty: onEmpty, onSent: onSent, onFull: onFull}
 	s.read = func(fd uintptr) bool {
 		for {
 			n, err := transfer(unix.SYS_READ, fd, s.onRead())
@@ -106,6 +107,7 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 			}
 			switch err {
 			case unix.EAGAIN:
+				s.onFull()
 				return false
 			case unix.EINTR:
 			default:
@@ -126,6 +128,7 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 			}
 			switch {
 			case err == unix.EAGAIN:
+				s.onFull()
 				return false
 			case err == unix.EINTR:
 			case err == nil:

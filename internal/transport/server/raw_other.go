@@ -20,7 +20,7 @@ const canRaw = false
 
 type rawSocket struct{}
 
-func newRawSocket(syscall.RawConn, func() []byte, func(), func(int)) *rawSocket { return nil }
+func newRawSocket(syscall.RawConn, func() []byte, func(), func(int), func()) *rawSocket { return nil }
 
 func (*rawSocket) Read() (int, error) { return 0, errors.ErrUnsupported }
 

@@ -89,6 +89,9 @@ func (c *conn) putResponse(s *slot) error {
 		}
 	}
 	parts := resp.Parts
+	if len(parts) > 0 || len(body) > gather {
+		c.narrow() // the client may be slow to take this response
+	}
 	resp.Parts = nil
 	err := c.putPieces(s, h, body, parts)
 	resp.Parts = parts[:0]
@@ -286,11 +289,13 @@ func (c *conn) write(b []byte, more bool) error {
 	if c.timed > 0 {
 		defer c.sentSince(time.Now())
 	}
-	if c.raw != nil {
-		return c.raw.Write(b, more)
-	}
 	if c.cork != nil {
 		return c.writeWrapped(b)
+	}
+	c.awaitClient()
+	defer c.holder.end()
+	if c.raw != nil {
+		return c.raw.Write(b, more)
 	}
 	n, err := c.nc.Write(b)
 	c.sent(n)
@@ -312,7 +317,9 @@ func (c *conn) sendfile(source rpc.Source, fd uintptr, pos int64) (sent int64, e
 		if disk != nil {
 			disk.Load(sent, int(n))
 		}
+		c.awaitClient()
 		n, err = c.raw.Sendfile(disk, fd, pos+sent, int(n))
+		c.holder.end()
 		sent += n
 	}
 	return sent, err
@@ -322,6 +329,7 @@ func (c *conn) sendfile(source rpc.Source, fd uintptr, pos int64) (sent int64, e
 // connection is not idle.
 func (c *conn) sent(n int) {
 	c.bytesOut += int64(n)
+	c.countMoved(n)
 	c.lastSent = c.now
 	if n >= window {
 		c.active.Store(stamp(time.Now()))

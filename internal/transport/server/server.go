@@ -40,6 +40,10 @@ type Config struct {
 	turnover                                 time.Duration // tests set it; 0 means defaultTurnover
 	// silence replaces defaultSilence in tests.
 	silence time.Duration
+	// lookEvery replaces defaultLookEvery in tests.
+	lookEvery time.Duration
+	// portable makes tests use no rawSocket, as on other platforms.
+	portable bool
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
 	// HandshakeTime limits the time from a client's first byte to the end of its TLS handshake and
@@ -135,6 +139,7 @@ type Server struct {
 	nextID    atomic.Int64
 	accepting sync.WaitGroup
 	serving   sync.WaitGroup
+	watching  sync.WaitGroup // see stalls.go
 
 	mu        sync.Mutex // guards the fields below
 	listeners []*listener
@@ -192,10 +197,11 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		return nil, fmt.Errorf("socket.request.max.bytes: %d is negative", cfg.MaxRequestBytes)
 	}
 	s := &Server{
-		cfg: cfg, log: log, loud: newLimiter(log), slow: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
-		loginBudget: newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
+		cfg: cfg, log: log, loud: newLimiter(log), slow: newLimiter(log), wheel: newWheel(time.Now()),
+		conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
-	s.controllerBudget, s.nodeBudget = newBudget(cfg.QueuedBytes), newBudget(cfg.QueuedBytes/4)
+	s.budget, s.controllerBudget = s.newBudget("clients", cfg.QueuedBytes), s.newBudget("controller", cfg.QueuedBytes)
+	s.nodeBudget, s.loginBudget = s.newBudget("brokers", cfg.QueuedBytes/4), s.newBudget("logins", loginBytes)
 	if cfg.Progress != nil {
 		cfg.Progress.Large.server.Store(s)
 	}
@@ -465,6 +471,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	s.accepting.Wait()
 	s.maintaining.Wait()
 	s.serving.Wait()
+	s.watching.Wait()
 	s.processors.Close()
 	s.wheel.stop()
 	s.mu.Lock()

@@ -5,6 +5,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -81,6 +82,7 @@ func table(handlers map[int16]rpc.Handler) *rpc.Table {
 func start(t testing.TB, cfg Config, handlers map[int16]rpc.Handler) *world {
 	t.Helper()
 	w := &world{t: t, log: new(logBuffer)}
+	cfg.lookEvery = cmp.Or(cfg.lookEvery, time.Hour) // a busy machine can make any client stall
 	if len(cfg.Listeners) == 0 {
 		cfg.Listeners = []Listener{{Name: "PLAINTEXT", Host: "127.0.0.1"}}
 	}

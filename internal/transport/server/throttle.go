@@ -125,15 +125,3 @@ func (c *conn) throttle(s *slot) {
 		c.mutedUntil = c.now.Add(d)
 	}
 }
-
-// narrowIfMuted returns a large window to the budget if a small one can hold its bytes. Otherwise
-// throttled producers could use up the budget, and make all other producers wait with them.
-func (c *conn) narrowIfMuted() {
-	if c.mutedUntil.IsZero() || c.budgeted == 0 || c.w-c.r >= window {
-		return
-	}
-	small := getBuffer(window)
-	have := copy(small.b, c.win.b[c.r:c.w])
-	c.dropWindow()
-	c.win, c.w = small, have
-}

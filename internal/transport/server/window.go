@@ -99,24 +99,11 @@ func (c *conn) releaseShare() {
 }
 
 // readInto returns the memory for the next read. If there is no window, it gets one from the pool.
-// If the connection recently sent a large frame, the new window has room for another one, allowing
-// frames up to 256 KB to be parsed in place. A read ends shortly after the end of a large frame, so
-// there is little data to move to the front later, and the front stays in the CPU cache.
+// A read ends shortly after the end of a large frame, so there is little data to move to the front
+// later, and the front stays in the CPU cache.
 func (c *conn) readInto() []byte {
 	if c.win == nil {
-		size := window
-		if c.raw == nil {
-			size = wrapped
-		}
-		if c.lastSize > 0 && c.lastSize+ahead <= inPlace {
-			_, large := classOf(c.lastSize + ahead)
-			if c.budget.try(c, large) {
-				size, c.budgeted = large, large
-			} else {
-				c.budget.forget(c)
-			}
-		}
-		c.win, c.r, c.w = getBuffer(size), 0, 0
+		c.win, c.r, c.w = getBuffer(c.chargeFirstWindow()), 0, 0
 	}
 	end := len(c.win.b)
 	switch {
@@ -124,10 +111,47 @@ func (c *conn) readInto() []byte {
 		if size := 4 + int(binary.BigEndian.Uint32(c.win.b[c.r:])); size > window {
 			end = min(end, c.r+size+ahead)
 		}
+	case c.lastSize > window && c.cork != nil && c.budgeted == 0:
+		// The size alone decides the window. TLS keeps the rest of its record, which saves a copy.
+		end = min(end, c.r+4)
 	case c.lastSize > window && end > window:
 		end = min(end, c.r+c.lastSize+ahead)
 	}
 	return c.win.b[c.w:max(end, c.w+1)]
+}
+
+// chargeFirstWindow returns the size of a new window.
+//
+// A rawSocket returns its window before it waits. If it recently received a large frame, it gets
+// room for another one, so that frames up to 256 KB are parsed in place. Other connections keep
+// their window while they are idle, so it must not come from the budget.
+func (c *conn) chargeFirstWindow() int {
+	if c.raw == nil {
+		return wrapped
+	}
+	if c.lastSize > 0 && c.lastSize+ahead <= inPlace {
+		if _, large := classOf(c.lastSize + ahead); !c.budget.limited || c.budget.take(large) {
+			c.budgeted = large
+			return large
+		}
+	}
+	return window
+}
+
+// narrow returns a large window to the budget if a small one can hold its bytes. It precedes waits
+// that may be long. No handler may be using the window.
+func (c *conn) narrow() {
+	if c.budgeted == 0 || c.w-c.r >= window {
+		return
+	}
+	if c.r == c.w {
+		c.dropWindow()
+		return
+	}
+	small := getBuffer(window)
+	have := copy(small.b, c.win.b[c.r:c.w])
+	c.dropWindow()
+	c.win, c.w = small, have
 }
 
 // nothingToRead returns an empty window to the pool before the connection waits, so an idle

@@ -1,0 +1,183 @@
+package server
+
+// This file takes memory back from clients that stall.
+//
+// The obvious way is a deadline for each request. It closes slow clients that harm nobody, and a
+// deadline that is long enough for them lets stalled ones stop the node for just as long. So a
+// connection is only closed while others wait for its budget, by these rules:
+//
+//  1. A connection makes a step whenever it has received or sent 1/32 of the memory that it holds.
+//     It is slow if it has waited for its client for 2 s without a step. Waits for the node, such
+//     as for a disk, a processor or more memory, don't count.
+//  2. Slow connections may keep a quarter of the budget. Parts of frames take at most half, so the
+//     rest goes on serving others. The slow connections beyond that quarter are closed.
+//  3. Those that still move keep their memory before those that have stalled, and older ones
+//     before newer ones. So some finish even if all are slow.
+//
+// Time is counted in looks. A pause of the whole process then doesn't make its clients slow.
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// These values are guesses.
+const (
+	defaultLookEvery = 250 * time.Millisecond
+	// slowLooks outlasts a few retransmissions of TCP.
+	slowLooks = 8
+	// stepsPerShare makes a request slow if it would take about a minute. That is twice the
+	// clients' default request.timeout.ms.
+	stepsPerShare = 32
+	// stalledFactor is how many times slower than that a stalled connection is.
+	stalledFactor = 8
+	// lingerLooks keeps the history between short shortages, and between the attempts of a client.
+	lingerLooks = 120
+)
+
+var errStalled = errors.New("it held memory for requests, and sent or received almost nothing")
+
+// holder is what the watch of a budget may read of a connection.
+type holder struct {
+	of    atomic.Pointer[budget] // nil unless it holds memory and waits for its client
+	bytes atomic.Int64           // that it holds
+	moved atomic.Int64           // bytes received and sent, at least while it held memory
+}
+
+// begin must precede a wait for the client, and end must follow it.
+func (h *holder) begin(of *budget, bytes int) {
+	if bytes > 0 {
+		h.bytes.Store(int64(bytes))
+		h.of.Store(of)
+	}
+}
+
+func (h *holder) end() {
+	if h.of.Load() != nil {
+		h.of.Store(nil)
+	}
+}
+
+// awaitClient begins a wait for the client. A claim counts too, because it may be granted while
+// the connection can't use it.
+func (c *conn) awaitClient() {
+	bytes := c.budgeted
+	if c.claim != nil {
+		bytes += c.claim.bytes
+	}
+	c.holder.begin(c.budget, bytes)
+}
+
+// countMoved counts bytes of plaintext. With TLS the cork counts, because it sees parts of records.
+func (c *conn) countMoved(n int) {
+	if c.cork == nil && c.budgeted > 0 {
+		c.holder.moved.Add(int64(n))
+	}
+}
+
+// blockedByClient reports whether the client has chosen the wait that blocks its connection, as
+// with a quota or a long poll. A Produce waits for the cluster instead.
+func (c *conn) blockedByClient() bool {
+	blocker := cmp.Or(c.holding, c.head)
+	return !c.mutedUntil.IsZero() || blocker != nil && blocker.req.Key != produceKey
+}
+
+// sighting is a connection that held memory and waited for its client during a look.
+type sighting struct {
+	c            *conn
+	bytes, moved int64
+}
+
+// pace is the history of a connection that was sighted in all recent looks.
+type pace struct {
+	sighting
+	looks     int   // since its first sighting
+	lag       int64 // looks since its last step
+	stepMoved int64 // moved at that step
+}
+
+func (p *pace) step() int64 { return p.bytes / stepsPerShare }
+
+func (p *pace) slow() bool { return p.lag >= slowLooks }
+
+func (p *pace) stalled() bool { return (p.moved-p.stepMoved)*stalledFactor*slowLooks < p.step()*p.lag }
+
+// paces applies the rules to the looks at one budget.
+type paces map[*conn]pace
+
+// look returns the connections to close, so that the slow ones keep at most allowed bytes.
+func (ps *paces) look(sightings []sighting, allowed int64) (excess []*conn) {
+	var moving, stalled []pace
+	next := make(paces, len(sightings))
+	for _, s := range sightings {
+		p, known := (*ps)[s.c]
+		p.sighting, p.looks, p.lag = s, p.looks+1, p.lag+1
+		if !known || p.moved-p.stepMoved >= p.step() {
+			p.lag, p.stepMoved = 0, p.moved
+		}
+		next[s.c] = p
+		switch {
+		case !p.slow():
+		case p.stalled():
+			stalled = append(stalled, p)
+		default:
+			moving = append(moving, p)
+		}
+	}
+	*ps = next
+	for _, group := range [][]pace{moving, stalled} {
+		slices.SortStableFunc(group, func(a, b pace) int { return b.looks - a.looks })
+		for _, p := range group {
+			if p.bytes <= allowed {
+				allowed -= p.bytes
+			} else {
+				excess = append(excess, p.c)
+			}
+		}
+	}
+	return excess
+}
+
+// newBudget returns a budget that is watched while it is short. user names it in the log.
+func (s *Server) newBudget(user string, bytes int64) *budget {
+	b := newBudget(bytes)
+	b.watch = func() { s.watching.Go(func() { s.watch(b, user) }) }
+	return b
+}
+
+// watch is a goroutine that runs while a budget is short, and for lingerLooks afterwards.
+func (s *Server) watch(b *budget, user string) {
+	var seen paces
+	for pause(s.drained, cmp.Or(s.cfg.lookEvery, defaultLookEvery)) {
+		short, watched := b.noteLook()
+		if !watched {
+			return
+		}
+		excess := seen.look(s.sightings(b), b.half/2)
+		if !short {
+			continue
+		}
+		if report, ok := b.takeWarning(time.Now()); ok {
+			s.log.Warn("requests wait for memory; run highwater doctor", "memoryOf", user, "bytes", 2*b.half,
+				"connections", report.Waiting, "oldestMs", report.OldestMs)
+		}
+		for _, c := range excess {
+			b.countClosed(time.Now())
+			c.kill(errStalled)
+		}
+	}
+}
+
+func (s *Server) sightings(b *budget) (all []sighting) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		if h := &c.holder; h.of.Load() == b && c.dead.Load() == nil {
+			all = append(all, sighting{c, h.bytes.Load(), h.moved.Load()})
+		}
+	}
+	return all
+}
