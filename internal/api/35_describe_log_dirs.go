@@ -42,6 +42,11 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	if overloads := b.Gates.Overloads(); len(overloads) > 0 {
 		extension.Overloads.SetJSON(&resp.UnknownTags, overloads)
 	}
+	if b.MemoryShortage != nil {
+		if shortage, ok := b.MemoryShortage(); ok {
+			extension.MemoryShortage.SetJSON(&resp.UnknownTags, shortage)
+		}
+	}
 	for _, d := range b.Replicas().LogDirs(want) {
 		rd := kmsg.NewDescribeLogDirsResponseDir()
 		rd.Dir = d.Name

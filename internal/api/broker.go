@@ -63,6 +63,8 @@ type Broker struct {
 	Memory MemoryShares
 	// Gates may be nil.
 	Gates *admission.Gates
+	// MemoryShortage reports the waits for queued.max.request.bytes, if they matter. It may be nil.
+	MemoryShortage func() (admission.MemoryShortage, bool)
 	// RemoteTimeouts may be nil without tiered storage.
 	RemoteTimeouts *RemoteTimeouts
 

@@ -277,6 +277,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Quotas:               n.quotas,
 		Memory:               b.memory,
 		Gates:                n.gates,
+		MemoryShortage:       n.memoryShortage,
 		OutOfFiles:           n.dirs.outOfFiles,
 		RemoteTimeouts:       &b.tiers.timeouts,
 		Random:               mathrand.IntN,

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -113,6 +114,9 @@ func queuedBytes(c *config.Broker, memory int64) int64 {
 	}
 	return limit
 }
+
+// memoryShortage implements api.Broker.MemoryShortage. The handlers are built before the server.
+func (n *Node) memoryShortage() (admission.MemoryShortage, bool) { return n.server.MemoryShortage() }
 
 // socketBuffer returns the configured size of a socket buffer. Without one, the kernel adapts the
 // size to the traffic. Kafka's default of 100 KB would interrupt a large transfer many times.

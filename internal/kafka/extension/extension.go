@@ -30,6 +30,7 @@ var (
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	Safeguards      = field("DescribeLogDirs", 18600)
 	Overloads       = field("DescribeLogDirs", 18601)
+	MemoryShortage  = field("DescribeLogDirs", 18602)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)

@@ -88,6 +88,10 @@ func TestDoctor(t *testing.T) {
 	f(func(x *Diagnosis) {
 		x.Reports[1].overloads = []admission.Overload{{Resource: admission.DiskWrites, Dir: "/d", Waiting: 3, OldestMs: 2500}}
 	}, "Its leader, broker 1, is overloaded: writes wait for the disk of /d (3 now, the oldest for 2.5s)")
+	f(func(x *Diagnosis) {
+		x.Reports[1].memory = admission.MemoryShortage{LimitBytes: 256e6, Waiting: 3, OldestMs: 2500}
+	}, "has requests that wait for memory (3 now, the oldest for 2.5s). Other requests hold all 256.0 MB.")
+	f(func(x *Diagnosis) { x.Reports[1].memory.Closed = 7 }, "has closed stalled connections (7 lately)")
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
 	full := func(free int64) func(*Diagnosis) {

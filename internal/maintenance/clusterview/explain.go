@@ -191,6 +191,7 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, o := range x.Reports[id].overloads {
 		lines = append(lines, overloaded(subject, o))
 	}
+	lines = append(lines, shortOfMemory(subject, x.Reports[id].memory)...)
 	if d := x.probes[id].slowest; d > time.Second {
 		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request, so the process or the network pauses.", subject, d.Round(100*time.Millisecond)))
 	}

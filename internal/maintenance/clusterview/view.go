@@ -56,6 +56,7 @@ type Report struct {
 
 	safeguards safeguard.Status
 	overloads  []admission.Overload
+	memory     admission.MemoryShortage                 // zero unless the broker reports one
 	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
 	remote     map[kafka.TopicPartition]tiered.Findings // only those with a finding
 }

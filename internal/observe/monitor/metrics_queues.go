@@ -50,6 +50,12 @@ func (m *Monitor) writeGates(w *observe.Writer) {
 	}
 	w.Gauge("highwater_request_memory_waiting_connections", "Clients that wait for queued.max.request.bytes.").
 		Int(int64(m.node.Server.WaitingForMemory()))
+	memory := m.node.Server.MemoryWaits()
+	w.Counter("highwater_request_memory_waits_total", "Requests that had to wait for queued.max.request.bytes.").Int(memory.Waits)
+	w.Counter("highwater_request_memory_waited_seconds_total", "The sum of the waits for queued.max.request.bytes that have ended.").
+		Float(memory.Waited.Seconds())
+	w.Counter("highwater_request_memory_closed_connections_total", "Clients that were closed, because they stalled while others waited for their memory.").
+		Int(memory.Closed)
 }
 
 // writeWaits writes the requests that would be in Kafka's purgatories.
