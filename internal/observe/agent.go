@@ -55,5 +55,5 @@ func (s *Server) handleAgent(w http.ResponseWriter, r *http.Request) {
 			"or give the agent a password", http.StatusForbidden)
 		return
 	}
-	s.limited(w, r, func() { s.opts.Agent.ServeHTTP(w, r) })
+	s.limited(w, r, s.opts.Agent.ServeHTTP)
 }

@@ -12,7 +12,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/klauspost/compress/gzip"
 
@@ -55,11 +54,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	case !s.admits(r):
 		askForPassword(w)
 	case beans:
-		s.limited(w, r, func() { s.agent.ServeHTTP(w, r) })
+		s.limited(w, r, s.agent.ServeHTTP)
 	case path == metricsPath:
-		s.limited(w, r, func() { s.scrape(w, r) })
+		s.limited(w, r, s.scrape)
 	case s.opts.Checks[path] != nil:
-		s.limited(w, r, func() { answer(w, r, s.opts.Checks[path]) })
+		s.limited(w, r, func(w http.ResponseWriter, r *http.Request) { answer(w, r, s.opts.Checks[path]) })
 	default:
 		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Checks)))
 		text := "unknown path; use one of " + strings.Join(paths, " ")
@@ -84,19 +83,6 @@ func (s *Server) admits(r *http.Request) bool {
 	password, known := s.opts.Users[name]
 	got, want := sha256.Sum256([]byte(sent)), sha256.Sum256([]byte(password))
 	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && known
-}
-
-// limited calls work once fewer than maxWorking others are running.
-func (s *Server) limited(w http.ResponseWriter, r *http.Request, work func()) {
-	select {
-	case s.working <- struct{}{}:
-		defer func() { <-s.working }()
-		work()
-		return
-	case <-r.Context().Done():
-	case <-time.After(queueTime):
-	}
-	http.Error(w, "too many requests at once; try again", http.StatusTooManyRequests)
 }
 
 func answer(w http.ResponseWriter, r *http.Request, q Check) {

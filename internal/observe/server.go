@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
@@ -72,6 +73,7 @@ type Server struct {
 	http    *http.Server
 	agent   *jolokia.Agent
 	working chan struct{} // one element for each expensive request in progress
+	queued  atomic.Int64  // requests that wait for room in working
 	running sync.WaitGroup
 
 	mu sync.Mutex

@@ -194,3 +194,51 @@ func TestSlowClients(t *testing.T) {
 		})
 	}
 }
+
+// Clients that stop reading, or stop sending a body, must not keep a scraper from its turn.
+func TestStalledClientsLoseTheirTurn(t *testing.T) {
+	for _, sent := range []string{"GET /metrics HTTP/1.0\r\n\r\n", "POST /jolokia HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n"} {
+		synctest.Test(t, func(t *testing.T) {
+			l, o := make(pipes), options()
+			o.Metrics = func(_ context.Context, w *Writer) { w.Gauge("large", strings.Repeat("x", 256<<10)).Int(1) }
+			s := serve(o, l)
+			defer s.Close()
+			send := func(text string) net.Conn {
+				client, server := net.Pipe()
+				l <- server
+				if _, err := io.WriteString(client, text); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				return client
+			}
+			const scrape = "GET /metrics HTTP/1.0\r\n\r\n"
+			// readSlowly returns the number of bytes.
+			readSlowly := func(c net.Conn, pause time.Duration) (total int64) {
+				for err := error(nil); err == nil; <-time.After(pause) {
+					var n int64
+					n, err = io.CopyN(io.Discard, c, 64<<10)
+					total += n
+				}
+				return total
+			}
+			if n := readSlowly(send(scrape), 5*time.Second); n < 256<<10 {
+				t.Errorf("a client that kept nobody waiting got %d bytes", n)
+			}
+			slow := send(scrape)
+			for range maxWorking - 1 {
+				send(sent)
+			}
+			got := make(chan int64)
+			go func() { got <- readSlowly(slow, time.Second) }()
+			send(sent)
+			begin := time.Now()
+			if answer, _ := io.ReadAll(send(scrape)); !strings.Contains(string(answer), "200 OK") || time.Since(begin) > 3*time.Second {
+				t.Errorf("%q: the scraper got %.20q after %v", sent, answer, time.Since(begin))
+			}
+			if n := <-got; n < 256<<10 {
+				t.Errorf("a slow client got %d bytes", n)
+			}
+		})
+	}
+}
