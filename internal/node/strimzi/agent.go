@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,21 +56,40 @@ func (a *Agent) Listen(address string, secure *tls.Config) (string, error) {
 	routes := http.NewServeMux()
 	routes.HandleFunc("GET /v1/ready/", a.ready)
 	routes.HandleFunc("GET /v1/broker-state/", a.brokerState)
-	var open atomic.Int32
 	s := &http.Server{
 		Handler: routes, ReadTimeout: timeout, WriteTimeout: timeout, MaxHeaderBytes: 16 << 10,
-		ErrorLog: log.New(io.Discard, "", 0), // a failed handshake is the client's to report
-		ConnState: func(c net.Conn, state http.ConnState) {
-			if state == http.StateClosed {
-				open.Add(-1)
-			} else if state == http.StateNew && open.Add(1) > maxConnections {
-				_ = c.Close()
-			}
-		},
+		ErrorLog:  log.New(io.Discard, "", 0), // a failed handshake is the client's to report
+		ConnState: new(connections).track,
 	}
 	a.servers = append(a.servers, s)
 	a.serving.Go(func() { _ = s.Serve(l) }) // it returns after Close
 	return l.Addr().String(), nil
+}
+
+// connections has the open connections of a port, oldest first.
+type connections struct {
+	mu   sync.Mutex
+	open []net.Conn
+}
+
+// track enforces maxConnections by closing the oldest connection. If it refused the newest one,
+// idle clients could make a probe fail.
+func (cs *connections) track(c net.Conn, state http.ConnState) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	switch state {
+	case http.StateNew:
+		if cs.open = append(cs.open, c); len(cs.open) > maxConnections {
+			oldest := cs.open[0]
+			if secure, ok := oldest.(*tls.Conn); ok {
+				oldest = secure.NetConn() // TLS would wait to send its last record
+			}
+			_ = oldest.Close() // only fails if it is closed already
+			cs.open = slices.Delete(cs.open, 0, 1)
+		}
+	case http.StateClosed:
+		cs.open = slices.DeleteFunc(cs.open, func(o net.Conn) bool { return o == c })
+	}
 }
 
 // Close closes all ports and connections.

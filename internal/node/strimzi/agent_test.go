@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -50,6 +51,21 @@ func TestAnswers(t *testing.T) {
 		`200 {"brokerState":2,"recoveryState":{"remainingLogsToRecover":4,"remainingSegmentsToRecover":9}}`)
 	f(true, &monitor.Progress{State: lifecycle.Running}, "204", `200 {"brokerState":3}`)
 	f(true, &monitor.Progress{State: lifecycle.PendingControlledShutdown}, "204", `200 {"brokerState":6}`)
+}
+
+func TestIdleConnectionsKeepNoProbeOut(t *testing.T) {
+	a := &Agent{}
+	defer a.Close()
+	address, err := a.Listen("127.0.0.1:0", nil)
+	must(t, err)
+	for range 2 * maxConnections {
+		idle, err := net.Dial("tcp", address)
+		must(t, err)
+		defer idle.Close()
+	}
+	if got := get("http://"+address+"/v1/ready/", nil); !strings.HasPrefix(got, "503") {
+		t.Errorf("the probe got %s", got)
+	}
 }
 
 func TestWhoMayAsk(t *testing.T) {
