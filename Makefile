@@ -155,7 +155,7 @@ overload: ## too little CPU, frozen and saturated volumes, and a full link; a qu
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
 	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)
 
-size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 20 minutes
+size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 25 minutes
 	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories

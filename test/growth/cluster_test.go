@@ -43,6 +43,12 @@ func must(t *testing.T, err error) {
 }
 
 func start(t *testing.T, nodes int, properties ...string) *cluster {
+	c := configure(t, nodes, properties...)
+	c.start()
+	return c
+}
+
+func configure(t *testing.T, nodes int, properties ...string) *cluster {
 	c := &cluster{t: t, Cluster: peer.NewCluster(t, nodes, peer.Options{Software: peer.Highwater, Properties: properties})}
 	var err error
 	c.ports, err = freeport.Find(nodes)
@@ -52,12 +58,16 @@ func start(t *testing.T, nodes int, properties ...string) *cluster {
 		must(t, err)
 		must(t, os.WriteFile(n.Config(), fmt.Appendf(text, "highwater.http.listener=http://127.0.0.1:%d\n", c.ports[i]), 0o644))
 	}
+	return c
+}
+
+func (c *cluster) start() {
 	c.Start()
 	c.Settle()
-	c.admin, err = c.client(kgo.WithContext(t.Context()))
-	must(t, err)
-	t.Cleanup(c.admin.Close)
-	return c
+	var err error
+	c.admin, err = c.client(kgo.WithContext(c.t.Context()))
+	must(c.t, err)
+	c.t.Cleanup(c.admin.Close)
 }
 
 func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {

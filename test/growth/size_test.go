@@ -149,14 +149,17 @@ func writeTo(n peer.Node, topics []kmsg.MetadataResponseTopic) error {
 }
 
 // batch has one record of 50 bytes.
-var batch = sync.OnceValue(func() []byte {
-	r, now := kmsg.Record{Length: 56, Value: make([]byte, 50)}, time.Now().UnixMilli()
+var batch = sync.OnceValue(func() []byte { return batchOf(50) })
+
+func batchOf(bytes int) []byte {
+	r, now := kmsg.Record{Value: make([]byte, bytes)}, time.Now().UnixMilli()
+	r.Length = int32(len(r.AppendTo(nil)) - 1)
 	b := (&kmsg.RecordBatch{Magic: 2, FirstTimestamp: now, MaxTimestamp: now, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
 		NumRecords: 1, Records: r.AppendTo(nil)}).AppendTo(nil)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 	return b
-})
+}
 
 // call sends a request of a version without tagged fields.
 func call(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
@@ -188,22 +191,28 @@ func produce(conn net.Conn, topics ...kmsg.ProduceRequestTopic) error {
 }
 
 // TestConnections has five producers and five waiting consumers for each partition of one node.
-// Each connection makes about one request in a second.
+// Each connection begins with a large write, and the node has memory for a quarter of these. Later
+// it makes about one request in a second.
 func TestConnections(t *testing.T) {
+	for _, protocol := range []string{"PLAINTEXT", "SASL_SSL"} {
+		t.Run(protocol, func(t *testing.T) { testConnections(t, protocol) })
+	}
+}
+
+func testConnections(t *testing.T, protocol string) {
 	compare(t, *connections, func(t *testing.T, size int) figures {
-		c := start(t, 1)
+		c := startSecured(t, protocol, size*largeShare/4)
 		node, count := c.Nodes[0], size/10
 		must(t, c.create(peer.NewTopic("t", int32(count), 1)))
-		c.writeAll(count, 1)
+		c.writeAll(count+1, 1)
 		conns, begun := make([]net.Conn, size), time.Now()
 		for i := range conns {
-			conn, err := net.Dial("tcp", node.Addr())
-			must(t, err)
-			defer conn.Close()
-			must(t, call(conn, &kmsg.ApiVersionsRequest{}, &kmsg.ApiVersionsResponse{}))
-			conns[i] = conn
+			conns[i] = c.dial()
 		}
 		f := figures{"connect, s": time.Since(begun).Seconds()}
+		for _, conn := range conns {
+			must(t, produce(conn, large()))
+		}
 		before, _ := c.usage(node)
 		<-time.After(*watch)
 		after, memory := c.usage(node)
@@ -235,10 +244,13 @@ func TestConnections(t *testing.T) {
 		}
 		<-ctx.Done()
 		busy, memory := c.usage(node)
-		c.saveProfiles(fmt.Sprint("connections-", size))
+		c.saveProfiles(fmt.Sprint("connections-", protocol, "-", size))
 		clients.Wait()
 		f["requests per second"], f["busy CPU, % of a core"], f["busy memory, MB"] = float64(requests.Load())/watch.Seconds(), (busy-after)/watch.Seconds()*100, memory
 		f["p99 of a write, ms"] = quantile(slices.Concat(latencies...), 0.99)
+		if metrics, _ := c.scrape(node); metrics["highwater_request_memory_waits_total"] > 0 {
+			t.Error("requests have waited for the memory of idle connections")
+		}
 		return f
 	})
 }
