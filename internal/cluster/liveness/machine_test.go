@@ -209,6 +209,25 @@ func TestOvertakenReportIsIgnored(t *testing.T) {
 	w.expect(long, "")
 }
 
+// A node that becomes the controller again forgets the findings of a report, but not its number.
+func TestOvertakenReportAfterElection(t *testing.T) {
+	f := func(overtaken bool, want string) {
+		t.Helper()
+		w := newWorld(t, 9)
+		w.witness(silent, 2, 3)
+		if old := w.reports[3]; overtaken {
+			w.witness(present, 3)
+			w.reports[3] = old
+		}
+		w.SetController(w.now, 8, false)
+		w.SetController(w.now, 9, true)
+		w.set(frozen, 1)
+		w.expect(long, want)
+	}
+	f(true, "")
+	f(false, "broker_silent") // the next heartbeat brings the findings back
+}
+
 func TestEndedBroker(t *testing.T) {
 	w := newWorld(t, 9)
 	w.set(exited, 1)
