@@ -3,17 +3,14 @@ package cli
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -81,36 +78,20 @@ func Main(argv []string) int {
 	if t == nil {
 		return 1
 	}
-	out := &lockedOut{w: bufio.NewWriterSize(os.Stdout, 1<<16)}
-	ctx, cancel := context.WithCancelCause(context.Background())
-	defer cancel(nil)
-	var once sync.Once
-	stoppable := func() {
-		once.Do(func() {
-			c := make(chan os.Signal, 1)
-			signal.Notify(c, os.Interrupt, syscall.SIGTERM)
-			go func() { // ends with the process
-				select {
-				case sig := <-c:
-					// As in a JVM, a second SIGTERM does not interrupt an orderly shutdown, because
-					// supervisors that signal both a process and its process group send it twice. c
-					// therefore stays registered for SIGTERM: ignoring the signal from here on
-					// would leave a window in which it kills the process. A second interrupt must
-					// come from a user at a terminal, so it terminates the process immediately.
-					signal.Reset(os.Interrupt)
-					cancel(tool.Signalled{Signal: sig})
-				case <-ctx.Done():
-				}
-			}()
-		})
-	}
+	signals := newSignals()
+	defer signals.cancel(nil)
+	out := &lockedOut{w: bufio.NewWriterSize(stream{os.Stdout, signals}, 1<<16)}
 	name := t.program()
 	e := &tool.Env{
-		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, os.Stderr},
-		Context: ctx, Stoppable: stoppable,
+		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, stream{os.Stderr, signals}},
+		Context: signals.ctx, Stoppable: signals.stoppable, OnService: signals.service,
 	}
 	e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
 	status := e.Run(t.Run)
+	if status == 0 && signals.hungUp() {
+		// Nobody has asked for this stop. After 0, systemd would leave the service down.
+		status = int(e.Stopped())
+	}
 	if err := out.Flush(); err != nil && status == 0 {
 		fmt.Fprintf(os.Stderr, "%s: write standard output: %v\n", name, err)
 		status = 1

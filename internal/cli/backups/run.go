@@ -169,7 +169,11 @@ func (r *running) copy(log *slog.Logger) error {
 		}
 	}
 
-	r.Env.Stoppable()
+	if o.Once {
+		r.Env.Stoppable()
+	} else {
+		r.Env.BecomeService()
+	}
 	r.Env.Flush()
 	log.Info("started the backup", "version", tool.Version, "store", r.text(r.where.url), "encrypted", o.Store.Key != nil)
 	err := capture.Run(r.ctx, o)

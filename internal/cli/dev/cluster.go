@@ -50,7 +50,7 @@ func runDevCluster(e *tool.Env, dir string, port, n int) int {
 		e.Errorf("highwater dev: %v", err)
 		return 1
 	}
-	e.Stoppable()
+	e.BecomeService()
 	c := &devCluster{e: e, nodes: nodes, events: make(chan nodeEvent), done: make(chan struct{}), down: make(map[*localNode]bool),
 		faults: make(chan fault), conditions: map[*localNode]condition{}, cuts: map[*localNode]bool{}}
 	c.lab = newDevLab(nodes, c.inflict)

@@ -54,6 +54,7 @@ func RunMaker(e *tool.Env) int {
 			return stop(e, client.IllegalArgument(fmt.Sprintf("--clusters names %s, but %s has only %s.", alias, name, strings.Join(c.Clusters, ", "))))
 		}
 	}
+	e.BecomeService()
 	log := logging.Named(logging.New(e.Stdout, e.Flush, logging.NewLoggers(slog.LevelInfo)), logging.Mirror)
 	for _, f := range report.Findings {
 		level := map[bool]slog.Level{true: slog.LevelInfo, false: slog.LevelWarn}[f.Level == config.LevelAdvice]
@@ -127,7 +128,6 @@ func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log 
 		// Each fetch response is garbage a moment later, and little else is in the heap.
 		debug.SetGCPercent(150)
 	}
-	e.Stoppable()
 	log.Info("started the mirror", "version", kafka.Release, "pid", os.Getpid())
 	service.Run(e.Context, c.HTTP != nil)
 	log.Info("stopped the mirror")

@@ -46,7 +46,7 @@ func runStrimzi(e *tool.Env, file string) int {
 	for logger, level := range levels {
 		run.levels = append(run.levels, client.Property{Key: logger, Value: level})
 	}
-	e.Stoppable()
+	e.BecomeService()
 	return runNode(e, file, c, run)
 }
 

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -52,7 +53,7 @@ const CutByInput = "-cut-by-input"
 
 var errInputEnded = errors.New("the process that started this node has exited")
 
-// RunServerStart implements kafka-server-start: it runs a node until SIGTERM or SIGINT.
+// RunServerStart implements kafka-server-start: it runs a node until SIGTERM, SIGINT or SIGHUP.
 func RunServerStart(e *tool.Env) int {
 	args := e.Args
 	daemon, untilEOF := false, false
@@ -164,7 +165,7 @@ func startNode(e *tool.Env, file string, overrides []string, run runOptions) int
 	if err != nil {
 		return fatalStart(inFormatOf(e, file, overrides), err, file)
 	}
-	e.Stoppable()
+	e.BecomeService()
 	return runNode(e, file, c, run)
 }
 
@@ -324,10 +325,10 @@ func awaitEnd(ctx context.Context, n *node.Node, log *slog.Logger) error {
 		return err
 	case <-ctx.Done():
 	}
-	if errors.Is(context.Cause(ctx), errInputEnded) {
+	if cause := context.Cause(ctx); errors.Is(cause, errInputEnded) {
 		log.Warn("parent process exited; stopping")
 	} else {
-		log.Info("terminating process due to signal")
+		log.Info("terminating process due to signal", "cause", cause)
 	}
 	return nil
 }
@@ -468,6 +469,7 @@ func StartDaemon(e *tool.Env, output string, args []string) int {
 	cmd := exec.Command(self, args...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	signal.Ignore(syscall.SIGHUP) // the child inherits this; Kafka's script uses nohup
 	if err := cmd.Start(); err != nil {
 		e.Errorf("%s: %v", e.Name, err)
 		return 1

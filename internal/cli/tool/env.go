@@ -27,6 +27,8 @@ type Env struct {
 	// A tool calls Stoppable if it shuts down by itself once Context is done. Otherwise the first
 	// signal terminates the process immediately, with the exit status that a shell would report.
 	Stoppable func()
+	// OnService prepares the process for BecomeService. It is nil if the tool shares its process.
+	OnService func()
 	// Local keeps the tool on the cluster that it names, even if that is a standby.
 	Local bool
 
@@ -41,6 +43,15 @@ func (e *Env) Run(tool func(*Env) int) int {
 		e.Log().Line("WARN", "highwater", e.Hint)
 	}
 	return status
+}
+
+// BecomeService is Stoppable for a command that runs unattended. From then on, the command survives
+// the end of its output's reader, and SIGHUP ends Context too.
+func (e *Env) BecomeService() {
+	e.Stoppable()
+	if e.OnService != nil {
+		e.OnService()
+	}
 }
 
 // Printf writes to standard output.
@@ -66,8 +77,8 @@ func (e *Env) NewAdmin(props []client.Property) (*client.Admin, error) {
 // Flush writes out the buffered standard output.
 func (e *Env) Flush() {
 	if f, ok := e.Stdout.(interface{ Flush() error }); ok {
-		// If the reader has gone away, SIGPIPE terminates the tool. Any other error will be
-		// reported by the next write.
+		// If the reader has gone away, SIGPIPE terminates any tool but a service. Any other error
+		// will be reported by the next write.
 		_ = f.Flush()
 	}
 }
@@ -80,8 +91,11 @@ func (s Signalled) Error() string { return "got signal " + s.String() }
 // Stopped returns the error that ends a tool after a signal, with the exit status that a shell
 // would report.
 func (e *Env) Stopped() Exit {
-	var s Signalled
-	if errors.As(context.Cause(e.Context), &s) && s.Signal == syscall.SIGTERM {
+	s, _ := errors.AsType[Signalled](context.Cause(e.Context))
+	switch s.Signal {
+	case syscall.SIGHUP:
+		return Exit(129)
+	case syscall.SIGTERM:
 		return Exit(143)
 	}
 	return Exit(130)
