@@ -80,7 +80,14 @@ func (l *File) Write(p []byte) (int, error) {
 
 // rotate renames the files and starts a new one. The caller holds mu.
 func (l *File) rotate() error {
-	for i := l.files - 1; i > 0; i-- {
+	// Only the files below the first unused number move, because the limit may be huge.
+	last := min(1, l.files-1)
+	for ; last < l.files-1; last++ {
+		if _, err := os.Lstat(l.path + "." + strconv.Itoa(last)); err != nil {
+			break
+		}
+	}
+	for i := last; i > 0; i-- {
 		from := l.path
 		if i > 1 {
 			from += "." + strconv.Itoa(i-1)

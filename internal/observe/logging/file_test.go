@@ -1,6 +1,7 @@
 package logging
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -39,5 +40,7 @@ func TestFile(t *testing.T) {
 	}
 	f(1, map[string]string{"server.log": "six\n"})
 	f(3, map[string]string{"server.log": "six\n", "server.log.1": "a long entry\n", "server.log.2": "four\n"})
-	f(9, map[string]string{"server.log": "six\n", "server.log.1": "a long entry\n", "server.log.2": "four\n", "server.log.3": "three\n", "server.log.4": "one\ntwo\n"})
+	for _, files := range []int{5, 9, math.MaxInt32} {
+		f(files, map[string]string{"server.log": "six\n", "server.log.1": "a long entry\n", "server.log.2": "four\n", "server.log.3": "three\n", "server.log.4": "one\ntwo\n"})
+	}
 }
