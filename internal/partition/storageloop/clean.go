@@ -32,10 +32,12 @@ type CleanerOptions struct {
 	MaxBytesPerSecond float64
 }
 
+// maxThreads limits the cleaners and the movers, which are started before they have work. It is a
+// guess, and far more than disks can serve.
+const maxThreads = 256
+
 func (o *CleanerOptions) setDefaults() {
-	if o.Threads <= 0 {
-		o.Threads = 1
-	}
+	o.Threads = min(max(o.Threads, 1), maxThreads)
 	if o.DedupeBytes <= 0 {
 		o.DedupeBytes = 128 << 20
 	}

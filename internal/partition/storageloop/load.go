@@ -196,7 +196,7 @@ func (d *dirLoop) quickThreads() int {
 func (d *dirLoop) each(ctx context.Context, threads int, work []opening, f func(o *opening)) error {
 	var next atomic.Int64
 	var wg sync.WaitGroup
-	for range threads {
+	for range min(threads, len(work)) {
 		wg.Go(func() {
 			for ctx.Err() == nil && d.dir.Err() == nil {
 				i := int(next.Add(1)) - 1

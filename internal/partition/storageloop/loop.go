@@ -207,10 +207,10 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 	if all {
 		closeLog = (*storage.Log).CloseUnsynced
 	}
-	work := make(chan *storage.Log)
+	logs, work := d.dir.All(), make(chan *storage.Log)
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards failed
-	for range d.threads.Load() {
+	for range min(int(d.threads.Load()), len(logs)) {
 		wg.Go(func() {
 			for log := range work {
 				if err := closeLog(log); err != nil {
@@ -221,7 +221,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 			}
 		})
 	}
-	for _, log := range d.dir.All() {
+	for _, log := range logs {
 		work <- log
 	}
 	close(work)

@@ -15,7 +15,7 @@ type Moving interface {
 
 // MoverOptions configures a Mover.
 type MoverOptions struct {
-	Threads int // num.replica.alter.log.dirs.threads; at least 1
+	Threads int // num.replica.alter.log.dirs.threads; from 1 to maxThreads
 	// Rate returns replica.alter.log.dirs.io.max.bytes.per.second, the limit for all moves
 	// together. It is called before each chunk.
 	Rate func() int64
@@ -48,7 +48,7 @@ type Mover struct {
 
 // NewMover returns a Mover. It is idle until Start.
 func NewMover(o MoverOptions) *Mover {
-	o.Threads = max(o.Threads, 1)
+	o.Threads = min(max(o.Threads, 1), maxThreads)
 	return &Mover{
 		o: o, wake: make(chan struct{}, o.Threads), stop: make(chan struct{}), began: time.Now(),
 		queued: make(map[Moving]bool), working: make(map[Moving]bool), again: make(map[Moving]bool),
