@@ -244,14 +244,14 @@ func TestPurity(t *testing.T) {
 	}
 }
 
-func impurities(t *testing.T, p *listed, c class, path string, exports map[string]string) (bad []string) {
-	t.Helper()
+// typeCheck parses a package, and finds the types of its expressions.
+func typeCheck(p *listed, exports map[string]string) (*token.FileSet, []*ast.File, *types.Info, error) {
 	fset := token.NewFileSet()
 	var files []*ast.File
 	for _, name := range p.GoFiles {
 		f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
-			return []string{err.Error()}
+			return nil, nil, nil, err
 		}
 		files = append(files, f)
 	}
@@ -263,7 +263,14 @@ func impurities(t *testing.T, p *listed, c class, path string, exports map[strin
 		}
 		return os.Open(f)
 	})}
-	if _, err := conf.Check(p.ImportPath, fset, files, info); err != nil {
+	_, err := conf.Check(p.ImportPath, fset, files, info)
+	return fset, files, info, err
+}
+
+func impurities(t *testing.T, p *listed, c class, path string, exports map[string]string) (bad []string) {
+	t.Helper()
+	fset, files, info, err := typeCheck(p, exports)
+	if err != nil {
 		return []string{fmt.Sprintf("%s: %v", path, err)}
 	}
 	say := func(n ast.Node, format string, args ...any) {

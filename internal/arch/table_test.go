@@ -22,18 +22,19 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/quota/admission"
+const ground = "internal/invariant internal/duration internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/quota/admission"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
 var packages = []row{
 	{"internal/invariant", pure, ""},
+	{"internal/duration", pure, ""},
 	{"internal/java", pure, ""},
 	{"internal/kafka", pure, "internal/invariant internal/java"},
 	{"internal/kerr", pure, "internal/kafka"},
 	{"internal/kafka/extension", pure, "internal/kafka"},
 	{"internal/codec", deterministic, "internal/invariant"},
-	{"internal/config", pure, "internal/kerr"},
+	{"internal/config", pure, "internal/duration internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},
 	{"internal/quota/admission", deterministic, "internal/vfs"},
 	{"internal/quota/admission/admissionloop", live, ""},

@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -270,7 +271,7 @@ func (a *Admin) try(call string, timeout time.Duration, send func(context.Contex
 				call, deadline.UnixMilli(), tries, now+backoff.Milliseconds(), now, tries))
 		}
 		_ = Sleep(a.Context, min(backoff, left))
-		backoff = min(2*backoff, max(a.Config.Duration("retry.backoff.max.ms"), backoff))
+		backoff = min(duration.Of(2, backoff), max(a.Config.Duration("retry.backoff.max.ms"), backoff))
 	}
 }
 

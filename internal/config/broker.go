@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 )
 
 // Broker is the immutable, validated configuration of one node, which can be a broker, a controller
@@ -165,15 +164,6 @@ func (b *Broker) value(key string) Value {
 
 // number returns a numeric value, or 0 for null.
 func (b *Broker) number(key string) int64 { return b.value(key).Int }
-
-// millis converts milliseconds to a duration, capped at the longest possible duration.
-func millis(n int64) time.Duration {
-	const max = int64(1<<63-1) / int64(time.Millisecond)
-	if n > max {
-		return 1<<63 - 1
-	}
-	return time.Duration(n) * time.Millisecond
-}
 
 // Static returns the text that the file sets for a key, which may be unknown.
 func (b *Broker) Static(key string) (string, bool) {

@@ -2,11 +2,12 @@ package config
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // RemoteStoreKeys returns the keys of the remote storage plug-in that have an effect, without their
@@ -128,10 +129,10 @@ func (b *Broker) RemoteCache() RemoteCache {
 	default:
 		c.Retention = defaultRetention
 	}
-	if ms := number("retention.ms", c.Retention.Milliseconds()); keys["retention.ms"] == "-1" || ms > math.MaxInt64/int64(time.Millisecond) {
-		c.Retention = math.MaxInt64
+	if ms := number("retention.ms", c.Retention.Milliseconds()); keys["retention.ms"] == "-1" {
+		c.Retention = duration.Forever
 	} else {
-		c.Retention = max(time.Duration(ms)*time.Millisecond, time.Second) // a chunk must await its reader
+		c.Retention = max(duration.Millis(ms), time.Second) // a chunk must await its reader
 	}
 	return c
 }

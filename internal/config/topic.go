@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // topicValue returns this broker's effective value for a topic's key: the topic's override if it
@@ -129,10 +131,10 @@ func (b *Broker) Topic(overrides map[string]string) Topic {
 		GzipLevel:              int(n("compression.gzip.level")),
 		LZ4Level:               int(n("compression.lz4.level")),
 		ZstdLevel:              int(n("compression.zstd.level")),
-		DeleteRetention:        millis(n("delete.retention.ms")),
-		FileDeleteDelay:        millis(n("file.delete.delay.ms")),
+		DeleteRetention:        duration.Millis(n("delete.retention.ms")),
+		FileDeleteDelay:        duration.Millis(n("file.delete.delay.ms")),
 		FlushMessages:          n("flush.messages"),
-		Flush:                  millis(n("flush.ms")),
+		Flush:                  duration.Millis(n("flush.ms")),
 		IndexIntervalBytes:     int32(n("index.interval.bytes")),
 		MaxMessageBytes:        int32(n("max.message.bytes")),
 		MaxDecompressedBytes:   int32(n("max.decompressed.message.bytes")),
@@ -140,16 +142,16 @@ func (b *Broker) Topic(overrides map[string]string) Topic {
 		TimestampBeforeMaxMs:   n("message.timestamp.before.max.ms"),
 		TimestampAfterMaxMs:    n("message.timestamp.after.max.ms"),
 		MinCleanableDirtyRatio: get("min.cleanable.dirty.ratio").Num,
-		MinCompactionLag:       millis(n("min.compaction.lag.ms")),
-		MaxCompactionLag:       millis(n("max.compaction.lag.ms")),
+		MinCompactionLag:       duration.Millis(n("min.compaction.lag.ms")),
+		MaxCompactionLag:       duration.Millis(n("max.compaction.lag.ms")),
 		MinInsyncReplicas:      int(n("min.insync.replicas")),
 		Preallocate:            get("preallocate").Bool,
 		RetentionBytes:         n("retention.bytes"),
 		RetentionMs:            n("retention.ms"),
 		SegmentBytes:           int32(segment),
 		SegmentIndexBytes:      int32(n("segment.index.bytes")),
-		Segment:                millis(n("segment.ms")),
-		SegmentJitter:          millis(n("segment.jitter.ms")),
+		Segment:                duration.Millis(n("segment.ms")),
+		SegmentJitter:          duration.Millis(n("segment.jitter.ms")),
 		UncleanLeaderElection:  get("unclean.leader.election.enable").Bool,
 		LeaderThrottled:        get("leader.replication.throttled.replicas").List,
 		FollowerThrottled:      get("follower.replication.throttled.replicas").List,

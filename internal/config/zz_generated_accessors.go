@@ -2,16 +2,20 @@
 
 package config
 
-import "time"
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/duration"
+)
 
 // AddPartitionsToTxnRetryBackoffMax returns add.partitions.to.txn.retry.backoff.max.ms.
 func (b *Broker) AddPartitionsToTxnRetryBackoffMax() time.Duration {
-	return millis(b.value("add.partitions.to.txn.retry.backoff.max.ms").Int)
+	return duration.Of(b.value("add.partitions.to.txn.retry.backoff.max.ms").Int, time.Millisecond)
 }
 
 // AddPartitionsToTxnRetryBackoff returns add.partitions.to.txn.retry.backoff.ms.
 func (b *Broker) AddPartitionsToTxnRetryBackoff() time.Duration {
-	return millis(b.value("add.partitions.to.txn.retry.backoff.ms").Int)
+	return duration.Of(b.value("add.partitions.to.txn.retry.backoff.ms").Int, time.Millisecond)
 }
 
 // AlterConfigPolicyClassName returns alter.config.policy.class.name.
@@ -36,7 +40,7 @@ func (b *Broker) AutoLeaderRebalanceEnable() bool {
 
 // BrokerHeartbeatInterval returns broker.heartbeat.interval.ms.
 func (b *Broker) BrokerHeartbeatInterval() time.Duration {
-	return millis(b.value("broker.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("broker.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // BrokerRack returns broker.rack.
@@ -46,7 +50,7 @@ func (b *Broker) BrokerRack() string {
 
 // BrokerSessionTimeout returns broker.session.timeout.ms.
 func (b *Broker) BrokerSessionTimeout() time.Duration {
-	return millis(b.value("broker.session.timeout.ms").Int)
+	return duration.Of(b.value("broker.session.timeout.ms").Int, time.Millisecond)
 }
 
 // ClientQuotaCallbackClass returns client.quota.callback.class.
@@ -76,12 +80,12 @@ func (b *Broker) CompressionZstdLevel() int {
 
 // ConnectionFailedAuthenticationDelay returns connection.failed.authentication.delay.ms.
 func (b *Broker) ConnectionFailedAuthenticationDelay() time.Duration {
-	return millis(b.value("connection.failed.authentication.delay.ms").Int)
+	return duration.Of(b.value("connection.failed.authentication.delay.ms").Int, time.Millisecond)
 }
 
 // ConnectionsMaxIdle returns connections.max.idle.ms.
 func (b *Broker) ConnectionsMaxIdle() time.Duration {
-	return millis(b.value("connections.max.idle.ms").Int)
+	return duration.Of(b.value("connections.max.idle.ms").Int, time.Millisecond)
 }
 
 // ControlledShutdownEnable returns controlled.shutdown.enable.
@@ -91,7 +95,7 @@ func (b *Broker) ControlledShutdownEnable() bool {
 
 // ControllerQuorumAppendLinger returns controller.quorum.append.linger.ms.
 func (b *Broker) ControllerQuorumAppendLinger() time.Duration {
-	return millis(b.value("controller.quorum.append.linger.ms").Int)
+	return duration.Of(b.value("controller.quorum.append.linger.ms").Int, time.Millisecond)
 }
 
 // ControllerQuorumAutoJoinEnable returns controller.quorum.auto.join.enable.
@@ -101,12 +105,12 @@ func (b *Broker) ControllerQuorumAutoJoinEnable() bool {
 
 // ControllerQuorumElectionBackoffMax returns controller.quorum.election.backoff.max.ms.
 func (b *Broker) ControllerQuorumElectionBackoffMax() time.Duration {
-	return millis(b.value("controller.quorum.election.backoff.max.ms").Int)
+	return duration.Of(b.value("controller.quorum.election.backoff.max.ms").Int, time.Millisecond)
 }
 
 // ControllerQuorumElectionTimeout returns controller.quorum.election.timeout.ms.
 func (b *Broker) ControllerQuorumElectionTimeout() time.Duration {
-	return millis(b.value("controller.quorum.election.timeout.ms").Int)
+	return duration.Of(b.value("controller.quorum.election.timeout.ms").Int, time.Millisecond)
 }
 
 // ControllerQuorumFetchMaxBytes returns controller.quorum.fetch.max.bytes.
@@ -121,17 +125,17 @@ func (b *Broker) ControllerQuorumFetchSnapshotMaxBytes() int {
 
 // ControllerQuorumFetchTimeout returns controller.quorum.fetch.timeout.ms.
 func (b *Broker) ControllerQuorumFetchTimeout() time.Duration {
-	return millis(b.value("controller.quorum.fetch.timeout.ms").Int)
+	return duration.Of(b.value("controller.quorum.fetch.timeout.ms").Int, time.Millisecond)
 }
 
 // ControllerQuorumRequestTimeout returns controller.quorum.request.timeout.ms.
 func (b *Broker) ControllerQuorumRequestTimeout() time.Duration {
-	return millis(b.value("controller.quorum.request.timeout.ms").Int)
+	return duration.Of(b.value("controller.quorum.request.timeout.ms").Int, time.Millisecond)
 }
 
 // ControllerQuorumRetryBackoff returns controller.quorum.retry.backoff.ms.
 func (b *Broker) ControllerQuorumRetryBackoff() time.Duration {
-	return millis(b.value("controller.quorum.retry.backoff.ms").Int)
+	return duration.Of(b.value("controller.quorum.retry.backoff.ms").Int, time.Millisecond)
 }
 
 // ControllerQuotaWindowNum returns controller.quota.window.num.
@@ -139,14 +143,14 @@ func (b *Broker) ControllerQuotaWindowNum() int {
 	return int(b.value("controller.quota.window.num").Int)
 }
 
-// ControllerQuotaWindowSizeSeconds returns controller.quota.window.size.seconds.
-func (b *Broker) ControllerQuotaWindowSizeSeconds() int {
-	return int(b.value("controller.quota.window.size.seconds").Int)
+// ControllerQuotaWindowSize returns controller.quota.window.size.seconds.
+func (b *Broker) ControllerQuotaWindowSize() time.Duration {
+	return duration.Of(b.value("controller.quota.window.size.seconds").Int, time.Second)
 }
 
 // ControllerSocketTimeout returns controller.socket.timeout.ms.
 func (b *Broker) ControllerSocketTimeout() time.Duration {
-	return millis(b.value("controller.socket.timeout.ms").Int)
+	return duration.Of(b.value("controller.socket.timeout.ms").Int, time.Millisecond)
 }
 
 // CreateTopicPolicyClassName returns create.topic.policy.class.name.
@@ -161,7 +165,7 @@ func (b *Broker) DefaultReplicationFactor() int {
 
 // DelegationTokenExpiryCheckInterval returns delegation.token.expiry.check.interval.ms.
 func (b *Broker) DelegationTokenExpiryCheckInterval() time.Duration {
-	return millis(b.value("delegation.token.expiry.check.interval.ms").Int)
+	return duration.Of(b.value("delegation.token.expiry.check.interval.ms").Int, time.Millisecond)
 }
 
 // DelegationTokenExpiryTimeMs returns delegation.token.expiry.time.ms.
@@ -207,7 +211,7 @@ func (b *Broker) FollowerFetchLastTieredOffsetEnable() bool {
 
 // GroupConsumerAssignmentInterval returns group.consumer.assignment.interval.ms.
 func (b *Broker) GroupConsumerAssignmentInterval() time.Duration {
-	return millis(b.value("group.consumer.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerAssignors returns group.consumer.assignors.
@@ -217,22 +221,22 @@ func (b *Broker) GroupConsumerAssignors() []string {
 
 // GroupConsumerHeartbeatInterval returns group.consumer.heartbeat.interval.ms.
 func (b *Broker) GroupConsumerHeartbeatInterval() time.Duration {
-	return millis(b.value("group.consumer.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMaxAssignmentInterval returns group.consumer.max.assignment.interval.ms.
 func (b *Broker) GroupConsumerMaxAssignmentInterval() time.Duration {
-	return millis(b.value("group.consumer.max.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.max.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMaxHeartbeatInterval returns group.consumer.max.heartbeat.interval.ms.
 func (b *Broker) GroupConsumerMaxHeartbeatInterval() time.Duration {
-	return millis(b.value("group.consumer.max.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.max.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMaxSessionTimeout returns group.consumer.max.session.timeout.ms.
 func (b *Broker) GroupConsumerMaxSessionTimeout() time.Duration {
-	return millis(b.value("group.consumer.max.session.timeout.ms").Int)
+	return duration.Of(b.value("group.consumer.max.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMaxSize returns group.consumer.max.size.
@@ -247,27 +251,27 @@ func (b *Broker) GroupConsumerMigrationPolicy() string {
 
 // GroupConsumerMinAssignmentInterval returns group.consumer.min.assignment.interval.ms.
 func (b *Broker) GroupConsumerMinAssignmentInterval() time.Duration {
-	return millis(b.value("group.consumer.min.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.min.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMinHeartbeatInterval returns group.consumer.min.heartbeat.interval.ms.
 func (b *Broker) GroupConsumerMinHeartbeatInterval() time.Duration {
-	return millis(b.value("group.consumer.min.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.min.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerMinSessionTimeout returns group.consumer.min.session.timeout.ms.
 func (b *Broker) GroupConsumerMinSessionTimeout() time.Duration {
-	return millis(b.value("group.consumer.min.session.timeout.ms").Int)
+	return duration.Of(b.value("group.consumer.min.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerRegexRefreshInterval returns group.consumer.regex.refresh.interval.ms.
 func (b *Broker) GroupConsumerRegexRefreshInterval() time.Duration {
-	return millis(b.value("group.consumer.regex.refresh.interval.ms").Int)
+	return duration.Of(b.value("group.consumer.regex.refresh.interval.ms").Int, time.Millisecond)
 }
 
 // GroupConsumerSessionTimeout returns group.consumer.session.timeout.ms.
 func (b *Broker) GroupConsumerSessionTimeout() time.Duration {
-	return millis(b.value("group.consumer.session.timeout.ms").Int)
+	return duration.Of(b.value("group.consumer.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupCoordinatorRebalanceProtocols returns group.coordinator.rebalance.protocols.
@@ -282,12 +286,12 @@ func (b *Broker) GroupCoordinatorThreads() int {
 
 // GroupInitialRebalanceDelay returns group.initial.rebalance.delay.ms.
 func (b *Broker) GroupInitialRebalanceDelay() time.Duration {
-	return millis(b.value("group.initial.rebalance.delay.ms").Int)
+	return duration.Of(b.value("group.initial.rebalance.delay.ms").Int, time.Millisecond)
 }
 
 // GroupMaxSessionTimeout returns group.max.session.timeout.ms.
 func (b *Broker) GroupMaxSessionTimeout() time.Duration {
-	return millis(b.value("group.max.session.timeout.ms").Int)
+	return duration.Of(b.value("group.max.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupMaxSize returns group.max.size.
@@ -297,12 +301,12 @@ func (b *Broker) GroupMaxSize() int {
 
 // GroupMinSessionTimeout returns group.min.session.timeout.ms.
 func (b *Broker) GroupMinSessionTimeout() time.Duration {
-	return millis(b.value("group.min.session.timeout.ms").Int)
+	return duration.Of(b.value("group.min.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupShareAssignmentInterval returns group.share.assignment.interval.ms.
 func (b *Broker) GroupShareAssignmentInterval() time.Duration {
-	return millis(b.value("group.share.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.share.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareDeliveryCountLimit returns group.share.delivery.count.limit.
@@ -312,17 +316,17 @@ func (b *Broker) GroupShareDeliveryCountLimit() int {
 
 // GroupShareHeartbeatInterval returns group.share.heartbeat.interval.ms.
 func (b *Broker) GroupShareHeartbeatInterval() time.Duration {
-	return millis(b.value("group.share.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.share.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareInitializeRetryInterval returns group.share.initialize.retry.interval.ms.
 func (b *Broker) GroupShareInitializeRetryInterval() time.Duration {
-	return millis(b.value("group.share.initialize.retry.interval.ms").Int)
+	return duration.Of(b.value("group.share.initialize.retry.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareMaxAssignmentInterval returns group.share.max.assignment.interval.ms.
 func (b *Broker) GroupShareMaxAssignmentInterval() time.Duration {
-	return millis(b.value("group.share.max.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.share.max.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareMaxDeliveryCountLimit returns group.share.max.delivery.count.limit.
@@ -332,7 +336,7 @@ func (b *Broker) GroupShareMaxDeliveryCountLimit() int {
 
 // GroupShareMaxHeartbeatInterval returns group.share.max.heartbeat.interval.ms.
 func (b *Broker) GroupShareMaxHeartbeatInterval() time.Duration {
-	return millis(b.value("group.share.max.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.share.max.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareMaxPartitionMaxRecordLocks returns group.share.max.partition.max.record.locks.
@@ -342,12 +346,12 @@ func (b *Broker) GroupShareMaxPartitionMaxRecordLocks() int {
 
 // GroupShareMaxRecordLockDuration returns group.share.max.record.lock.duration.ms.
 func (b *Broker) GroupShareMaxRecordLockDuration() time.Duration {
-	return millis(b.value("group.share.max.record.lock.duration.ms").Int)
+	return duration.Of(b.value("group.share.max.record.lock.duration.ms").Int, time.Millisecond)
 }
 
 // GroupShareMaxSessionTimeout returns group.share.max.session.timeout.ms.
 func (b *Broker) GroupShareMaxSessionTimeout() time.Duration {
-	return millis(b.value("group.share.max.session.timeout.ms").Int)
+	return duration.Of(b.value("group.share.max.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupShareMaxShareSessions returns group.share.max.share.sessions.
@@ -362,7 +366,7 @@ func (b *Broker) GroupShareMaxSize() int {
 
 // GroupShareMinAssignmentInterval returns group.share.min.assignment.interval.ms.
 func (b *Broker) GroupShareMinAssignmentInterval() time.Duration {
-	return millis(b.value("group.share.min.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.share.min.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareMinDeliveryCountLimit returns group.share.min.delivery.count.limit.
@@ -372,7 +376,7 @@ func (b *Broker) GroupShareMinDeliveryCountLimit() int {
 
 // GroupShareMinHeartbeatInterval returns group.share.min.heartbeat.interval.ms.
 func (b *Broker) GroupShareMinHeartbeatInterval() time.Duration {
-	return millis(b.value("group.share.min.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.share.min.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupShareMinPartitionMaxRecordLocks returns group.share.min.partition.max.record.locks.
@@ -382,12 +386,12 @@ func (b *Broker) GroupShareMinPartitionMaxRecordLocks() int {
 
 // GroupShareMinRecordLockDuration returns group.share.min.record.lock.duration.ms.
 func (b *Broker) GroupShareMinRecordLockDuration() time.Duration {
-	return millis(b.value("group.share.min.record.lock.duration.ms").Int)
+	return duration.Of(b.value("group.share.min.record.lock.duration.ms").Int, time.Millisecond)
 }
 
 // GroupShareMinSessionTimeout returns group.share.min.session.timeout.ms.
 func (b *Broker) GroupShareMinSessionTimeout() time.Duration {
-	return millis(b.value("group.share.min.session.timeout.ms").Int)
+	return duration.Of(b.value("group.share.min.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupSharePartitionMaxRecordLocks returns group.share.partition.max.record.locks.
@@ -397,12 +401,12 @@ func (b *Broker) GroupSharePartitionMaxRecordLocks() int {
 
 // GroupShareRecordLockDuration returns group.share.record.lock.duration.ms.
 func (b *Broker) GroupShareRecordLockDuration() time.Duration {
-	return millis(b.value("group.share.record.lock.duration.ms").Int)
+	return duration.Of(b.value("group.share.record.lock.duration.ms").Int, time.Millisecond)
 }
 
 // GroupShareSessionTimeout returns group.share.session.timeout.ms.
 func (b *Broker) GroupShareSessionTimeout() time.Duration {
-	return millis(b.value("group.share.session.timeout.ms").Int)
+	return duration.Of(b.value("group.share.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsAcceptableRecoveryLag returns group.streams.acceptable.recovery.lag.
@@ -412,32 +416,32 @@ func (b *Broker) GroupStreamsAcceptableRecoveryLag() int64 {
 
 // GroupStreamsAssignmentInterval returns group.streams.assignment.interval.ms.
 func (b *Broker) GroupStreamsAssignmentInterval() time.Duration {
-	return millis(b.value("group.streams.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.streams.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsHeartbeatInterval returns group.streams.heartbeat.interval.ms.
 func (b *Broker) GroupStreamsHeartbeatInterval() time.Duration {
-	return millis(b.value("group.streams.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.streams.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsInitialRebalanceDelay returns group.streams.initial.rebalance.delay.ms.
 func (b *Broker) GroupStreamsInitialRebalanceDelay() time.Duration {
-	return millis(b.value("group.streams.initial.rebalance.delay.ms").Int)
+	return duration.Of(b.value("group.streams.initial.rebalance.delay.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMaxAssignmentInterval returns group.streams.max.assignment.interval.ms.
 func (b *Broker) GroupStreamsMaxAssignmentInterval() time.Duration {
-	return millis(b.value("group.streams.max.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.streams.max.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMaxHeartbeatInterval returns group.streams.max.heartbeat.interval.ms.
 func (b *Broker) GroupStreamsMaxHeartbeatInterval() time.Duration {
-	return millis(b.value("group.streams.max.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.streams.max.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMaxSessionTimeout returns group.streams.max.session.timeout.ms.
 func (b *Broker) GroupStreamsMaxSessionTimeout() time.Duration {
-	return millis(b.value("group.streams.max.session.timeout.ms").Int)
+	return duration.Of(b.value("group.streams.max.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMaxSize returns group.streams.max.size.
@@ -452,22 +456,22 @@ func (b *Broker) GroupStreamsMaxStandbyReplicas() int {
 
 // GroupStreamsMinAssignmentInterval returns group.streams.min.assignment.interval.ms.
 func (b *Broker) GroupStreamsMinAssignmentInterval() time.Duration {
-	return millis(b.value("group.streams.min.assignment.interval.ms").Int)
+	return duration.Of(b.value("group.streams.min.assignment.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMinHeartbeatInterval returns group.streams.min.heartbeat.interval.ms.
 func (b *Broker) GroupStreamsMinHeartbeatInterval() time.Duration {
-	return millis(b.value("group.streams.min.heartbeat.interval.ms").Int)
+	return duration.Of(b.value("group.streams.min.heartbeat.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMinSessionTimeout returns group.streams.min.session.timeout.ms.
 func (b *Broker) GroupStreamsMinSessionTimeout() time.Duration {
-	return millis(b.value("group.streams.min.session.timeout.ms").Int)
+	return duration.Of(b.value("group.streams.min.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsMinTaskOffsetInterval returns group.streams.min.task.offset.interval.ms.
 func (b *Broker) GroupStreamsMinTaskOffsetInterval() time.Duration {
-	return millis(b.value("group.streams.min.task.offset.interval.ms").Int)
+	return duration.Of(b.value("group.streams.min.task.offset.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsNumStandbyReplicas returns group.streams.num.standby.replicas.
@@ -482,12 +486,12 @@ func (b *Broker) GroupStreamsRackAwareAssignmentTags() []string {
 
 // GroupStreamsSessionTimeout returns group.streams.session.timeout.ms.
 func (b *Broker) GroupStreamsSessionTimeout() time.Duration {
-	return millis(b.value("group.streams.session.timeout.ms").Int)
+	return duration.Of(b.value("group.streams.session.timeout.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsTaskOffsetInterval returns group.streams.task.offset.interval.ms.
 func (b *Broker) GroupStreamsTaskOffsetInterval() time.Duration {
-	return millis(b.value("group.streams.task.offset.interval.ms").Int)
+	return duration.Of(b.value("group.streams.task.offset.interval.ms").Int, time.Millisecond)
 }
 
 // GroupStreamsTopologyDescriptionPluginClass returns
@@ -518,17 +522,17 @@ func (b *Broker) HighwaterConsoleListenerName() string {
 
 // HighwaterControlledShutdownLinger returns highwater.controlled.shutdown.linger.ms.
 func (b *Broker) HighwaterControlledShutdownLinger() time.Duration {
-	return millis(b.value("highwater.controlled.shutdown.linger.ms").Int)
+	return duration.Of(b.value("highwater.controlled.shutdown.linger.ms").Int, time.Millisecond)
 }
 
 // HighwaterDeletedTopicsRetention returns highwater.deleted.topics.retention.ms.
 func (b *Broker) HighwaterDeletedTopicsRetention() time.Duration {
-	return millis(b.value("highwater.deleted.topics.retention.ms").Int)
+	return duration.Of(b.value("highwater.deleted.topics.retention.ms").Int, time.Millisecond)
 }
 
 // HighwaterElectionWait returns highwater.election.wait.ms.
 func (b *Broker) HighwaterElectionWait() time.Duration {
-	return millis(b.value("highwater.election.wait.ms").Int)
+	return duration.Of(b.value("highwater.election.wait.ms").Int, time.Millisecond)
 }
 
 // HighwaterFailoverClientHintsEnable returns highwater.failover.client.hints.enable.
@@ -543,7 +547,7 @@ func (b *Broker) HighwaterFailureDetectionEnable() bool {
 
 // HighwaterFailureDetectionSilence returns highwater.failure.detection.silence.ms.
 func (b *Broker) HighwaterFailureDetectionSilence() time.Duration {
-	return millis(b.value("highwater.failure.detection.silence.ms").Int)
+	return duration.Of(b.value("highwater.failure.detection.silence.ms").Int, time.Millisecond)
 }
 
 // HighwaterLeaderRacks returns highwater.leader.racks.
@@ -558,7 +562,7 @@ func (b *Broker) HighwaterLogDirReserveBytes() int64 {
 
 // HighwaterLogSyncInterval returns highwater.log.sync.interval.ms.
 func (b *Broker) HighwaterLogSyncInterval() time.Duration {
-	return millis(b.value("highwater.log.sync.interval.ms").Int)
+	return duration.Of(b.value("highwater.log.sync.interval.ms").Int, time.Millisecond)
 }
 
 // HighwaterLogWritebackBytes returns highwater.log.writeback.bytes.
@@ -583,7 +587,7 @@ func (b *Broker) HighwaterProtectedTopics() []string {
 
 // HighwaterQuorumAwaitAllVoters returns highwater.quorum.await.all.voters.ms.
 func (b *Broker) HighwaterQuorumAwaitAllVoters() time.Duration {
-	return millis(b.value("highwater.quorum.await.all.voters.ms").Int)
+	return duration.Of(b.value("highwater.quorum.await.all.voters.ms").Int, time.Millisecond)
 }
 
 // HighwaterRecoveryHoldDeletions returns highwater.recovery.hold.deletions.
@@ -613,7 +617,7 @@ func (b *Broker) HighwaterRemoteDeletionsEnable() bool {
 
 // HighwaterReplaceLostBrokersAfter returns highwater.replace.lost.brokers.after.ms.
 func (b *Broker) HighwaterReplaceLostBrokersAfter() time.Duration {
-	return millis(b.value("highwater.replace.lost.brokers.after.ms").Int)
+	return duration.Of(b.value("highwater.replace.lost.brokers.after.ms").Int, time.Millisecond)
 }
 
 // HighwaterReplaceLostBrokersBytesPerSecond returns
@@ -629,7 +633,7 @@ func (b *Broker) HighwaterScrubBytesPerSecond() int64 {
 
 // HighwaterScrubInterval returns highwater.scrub.interval.ms.
 func (b *Broker) HighwaterScrubInterval() time.Duration {
-	return millis(b.value("highwater.scrub.interval.ms").Int)
+	return duration.Of(b.value("highwater.scrub.interval.ms").Int, time.Millisecond)
 }
 
 // HighwaterServerLogFile returns highwater.server.log.file.
@@ -654,7 +658,7 @@ func (b *Broker) HighwaterServerLogFormat() string {
 
 // HighwaterSlowRequest returns highwater.slow.request.ms.
 func (b *Broker) HighwaterSlowRequest() time.Duration {
-	return millis(b.value("highwater.slow.request.ms").Int)
+	return duration.Of(b.value("highwater.slow.request.ms").Int, time.Millisecond)
 }
 
 // HighwaterStandbyClientConfig returns highwater.standby.client.config.
@@ -674,17 +678,17 @@ func (b *Broker) HighwaterTelemetryOtlpHeaders() string {
 
 // InitialBrokerRegistrationTimeout returns initial.broker.registration.timeout.ms.
 func (b *Broker) InitialBrokerRegistrationTimeout() time.Duration {
-	return millis(b.value("initial.broker.registration.timeout.ms").Int)
+	return duration.Of(b.value("initial.broker.registration.timeout.ms").Int, time.Millisecond)
 }
 
-// LeaderImbalanceCheckIntervalSeconds returns leader.imbalance.check.interval.seconds.
-func (b *Broker) LeaderImbalanceCheckIntervalSeconds() int64 {
-	return b.value("leader.imbalance.check.interval.seconds").Int
+// LeaderImbalanceCheckInterval returns leader.imbalance.check.interval.seconds.
+func (b *Broker) LeaderImbalanceCheckInterval() time.Duration {
+	return duration.Of(b.value("leader.imbalance.check.interval.seconds").Int, time.Second)
 }
 
 // LogCleanerBackoff returns log.cleaner.backoff.ms.
 func (b *Broker) LogCleanerBackoff() time.Duration {
-	return millis(b.value("log.cleaner.backoff.ms").Int)
+	return duration.Of(b.value("log.cleaner.backoff.ms").Int, time.Millisecond)
 }
 
 // LogCleanerDedupeBufferSize returns log.cleaner.dedupe.buffer.size.
@@ -694,7 +698,7 @@ func (b *Broker) LogCleanerDedupeBufferSize() int64 {
 
 // LogCleanerDeleteRetention returns log.cleaner.delete.retention.ms.
 func (b *Broker) LogCleanerDeleteRetention() time.Duration {
-	return millis(b.value("log.cleaner.delete.retention.ms").Int)
+	return duration.Of(b.value("log.cleaner.delete.retention.ms").Int, time.Millisecond)
 }
 
 // LogCleanerEnable returns log.cleaner.enable.
@@ -714,7 +718,7 @@ func (b *Broker) LogCleanerIOMaxBytesPerSecond() float64 {
 
 // LogCleanerMaxCompactionLag returns log.cleaner.max.compaction.lag.ms.
 func (b *Broker) LogCleanerMaxCompactionLag() time.Duration {
-	return millis(b.value("log.cleaner.max.compaction.lag.ms").Int)
+	return duration.Of(b.value("log.cleaner.max.compaction.lag.ms").Int, time.Millisecond)
 }
 
 // LogCleanerMinCleanableRatio returns log.cleaner.min.cleanable.ratio.
@@ -724,7 +728,7 @@ func (b *Broker) LogCleanerMinCleanableRatio() float64 {
 
 // LogCleanerMinCompactionLag returns log.cleaner.min.compaction.lag.ms.
 func (b *Broker) LogCleanerMinCompactionLag() time.Duration {
-	return millis(b.value("log.cleaner.min.compaction.lag.ms").Int)
+	return duration.Of(b.value("log.cleaner.min.compaction.lag.ms").Int, time.Millisecond)
 }
 
 // LogCleanerThreads returns log.cleaner.threads.
@@ -739,7 +743,7 @@ func (b *Broker) LogCleanupPolicy() []string {
 
 // LogDirFailureTimeout returns log.dir.failure.timeout.ms.
 func (b *Broker) LogDirFailureTimeout() time.Duration {
-	return millis(b.value("log.dir.failure.timeout.ms").Int)
+	return duration.Of(b.value("log.dir.failure.timeout.ms").Int, time.Millisecond)
 }
 
 // LogFlushIntervalMessages returns log.flush.interval.messages.
@@ -749,12 +753,12 @@ func (b *Broker) LogFlushIntervalMessages() int64 {
 
 // LogFlushOffsetCheckpointInterval returns log.flush.offset.checkpoint.interval.ms.
 func (b *Broker) LogFlushOffsetCheckpointInterval() time.Duration {
-	return millis(b.value("log.flush.offset.checkpoint.interval.ms").Int)
+	return duration.Of(b.value("log.flush.offset.checkpoint.interval.ms").Int, time.Millisecond)
 }
 
 // LogFlushStartOffsetCheckpointInterval returns log.flush.start.offset.checkpoint.interval.ms.
 func (b *Broker) LogFlushStartOffsetCheckpointInterval() time.Duration {
-	return millis(b.value("log.flush.start.offset.checkpoint.interval.ms").Int)
+	return duration.Of(b.value("log.flush.start.offset.checkpoint.interval.ms").Int, time.Millisecond)
 }
 
 // LogIndexIntervalBytes returns log.index.interval.bytes.
@@ -769,7 +773,7 @@ func (b *Broker) LogIndexSizeMaxBytes() int {
 
 // LogInitialTaskDelay returns log.initial.task.delay.ms.
 func (b *Broker) LogInitialTaskDelay() time.Duration {
-	return millis(b.value("log.initial.task.delay.ms").Int)
+	return duration.Of(b.value("log.initial.task.delay.ms").Int, time.Millisecond)
 }
 
 // LogLocalRetentionBytes returns log.local.retention.bytes.
@@ -779,17 +783,17 @@ func (b *Broker) LogLocalRetentionBytes() int64 {
 
 // LogLocalRetention returns log.local.retention.ms.
 func (b *Broker) LogLocalRetention() time.Duration {
-	return millis(b.value("log.local.retention.ms").Int)
+	return duration.Of(b.value("log.local.retention.ms").Int, time.Millisecond)
 }
 
 // LogMessageTimestampAfterMax returns log.message.timestamp.after.max.ms.
 func (b *Broker) LogMessageTimestampAfterMax() time.Duration {
-	return millis(b.value("log.message.timestamp.after.max.ms").Int)
+	return duration.Of(b.value("log.message.timestamp.after.max.ms").Int, time.Millisecond)
 }
 
 // LogMessageTimestampBeforeMax returns log.message.timestamp.before.max.ms.
 func (b *Broker) LogMessageTimestampBeforeMax() time.Duration {
-	return millis(b.value("log.message.timestamp.before.max.ms").Int)
+	return duration.Of(b.value("log.message.timestamp.before.max.ms").Int, time.Millisecond)
 }
 
 // LogMessageTimestampType returns log.message.timestamp.type.
@@ -809,7 +813,7 @@ func (b *Broker) LogRemoteCopyLagBytes() int64 {
 
 // LogRemoteCopyLag returns log.remote.copy.lag.ms.
 func (b *Broker) LogRemoteCopyLag() time.Duration {
-	return millis(b.value("log.remote.copy.lag.ms").Int)
+	return duration.Of(b.value("log.remote.copy.lag.ms").Int, time.Millisecond)
 }
 
 // LogRetentionBytes returns log.retention.bytes.
@@ -819,7 +823,7 @@ func (b *Broker) LogRetentionBytes() int64 {
 
 // LogRetentionCheckInterval returns log.retention.check.interval.ms.
 func (b *Broker) LogRetentionCheckInterval() time.Duration {
-	return millis(b.value("log.retention.check.interval.ms").Int)
+	return duration.Of(b.value("log.retention.check.interval.ms").Int, time.Millisecond)
 }
 
 // LogSegmentBytes returns log.segment.bytes.
@@ -829,7 +833,7 @@ func (b *Broker) LogSegmentBytes() int {
 
 // LogSegmentDeleteDelay returns log.segment.delete.delay.ms.
 func (b *Broker) LogSegmentDeleteDelay() time.Duration {
-	return millis(b.value("log.segment.delete.delay.ms").Int)
+	return duration.Of(b.value("log.segment.delete.delay.ms").Int, time.Millisecond)
 }
 
 // MaxConnectionCreationRate returns max.connection.creation.rate.
@@ -875,7 +879,7 @@ func (b *Broker) MetadataLogMaxRecordBytesBetweenSnapshots() int64 {
 
 // MetadataLogMaxSnapshotInterval returns metadata.log.max.snapshot.interval.ms.
 func (b *Broker) MetadataLogMaxSnapshotInterval() time.Duration {
-	return millis(b.value("metadata.log.max.snapshot.interval.ms").Int)
+	return duration.Of(b.value("metadata.log.max.snapshot.interval.ms").Int, time.Millisecond)
 }
 
 // MetadataLogSegmentBytes returns metadata.log.segment.bytes.
@@ -885,12 +889,12 @@ func (b *Broker) MetadataLogSegmentBytes() int {
 
 // MetadataLogSegment returns metadata.log.segment.ms.
 func (b *Broker) MetadataLogSegment() time.Duration {
-	return millis(b.value("metadata.log.segment.ms").Int)
+	return duration.Of(b.value("metadata.log.segment.ms").Int, time.Millisecond)
 }
 
 // MetadataMaxIdleInterval returns metadata.max.idle.interval.ms.
 func (b *Broker) MetadataMaxIdleInterval() time.Duration {
-	return millis(b.value("metadata.max.idle.interval.ms").Int)
+	return duration.Of(b.value("metadata.max.idle.interval.ms").Int, time.Millisecond)
 }
 
 // MetadataMaxRetentionBytes returns metadata.max.retention.bytes.
@@ -900,7 +904,7 @@ func (b *Broker) MetadataMaxRetentionBytes() int64 {
 
 // MetadataMaxRetention returns metadata.max.retention.ms.
 func (b *Broker) MetadataMaxRetention() time.Duration {
-	return millis(b.value("metadata.max.retention.ms").Int)
+	return duration.Of(b.value("metadata.max.retention.ms").Int, time.Millisecond)
 }
 
 // MinInsyncReplicas returns min.insync.replicas.
@@ -936,7 +940,7 @@ func (b *Broker) OffsetMetadataMaxBytes() int {
 
 // OffsetsCommitTimeout returns offsets.commit.timeout.ms.
 func (b *Broker) OffsetsCommitTimeout() time.Duration {
-	return millis(b.value("offsets.commit.timeout.ms").Int)
+	return duration.Of(b.value("offsets.commit.timeout.ms").Int, time.Millisecond)
 }
 
 // OffsetsLoadBufferSize returns offsets.load.buffer.size.
@@ -946,12 +950,12 @@ func (b *Broker) OffsetsLoadBufferSize() int {
 
 // OffsetsRetentionCheckInterval returns offsets.retention.check.interval.ms.
 func (b *Broker) OffsetsRetentionCheckInterval() time.Duration {
-	return millis(b.value("offsets.retention.check.interval.ms").Int)
+	return duration.Of(b.value("offsets.retention.check.interval.ms").Int, time.Millisecond)
 }
 
-// OffsetsRetentionMinutes returns offsets.retention.minutes.
-func (b *Broker) OffsetsRetentionMinutes() int {
-	return int(b.value("offsets.retention.minutes").Int)
+// OffsetsRetention returns offsets.retention.minutes.
+func (b *Broker) OffsetsRetention() time.Duration {
+	return duration.Of(b.value("offsets.retention.minutes").Int, time.Minute)
 }
 
 // OffsetsTopicCompressionCodec returns offsets.topic.compression.codec.
@@ -981,12 +985,12 @@ func (b *Broker) PrincipalBuilderClass() string {
 
 // ProducerIDExpirationCheckInterval returns producer.id.expiration.check.interval.ms.
 func (b *Broker) ProducerIDExpirationCheckInterval() time.Duration {
-	return millis(b.value("producer.id.expiration.check.interval.ms").Int)
+	return duration.Of(b.value("producer.id.expiration.check.interval.ms").Int, time.Millisecond)
 }
 
 // ProducerIDExpiration returns producer.id.expiration.ms.
 func (b *Broker) ProducerIDExpiration() time.Duration {
-	return millis(b.value("producer.id.expiration.ms").Int)
+	return duration.Of(b.value("producer.id.expiration.ms").Int, time.Millisecond)
 }
 
 // QueuedMaxRequestBytes returns queued.max.request.bytes.
@@ -999,19 +1003,19 @@ func (b *Broker) QuotaWindowNum() int {
 	return int(b.value("quota.window.num").Int)
 }
 
-// QuotaWindowSizeSeconds returns quota.window.size.seconds.
-func (b *Broker) QuotaWindowSizeSeconds() int {
-	return int(b.value("quota.window.size.seconds").Int)
+// QuotaWindowSize returns quota.window.size.seconds.
+func (b *Broker) QuotaWindowSize() time.Duration {
+	return duration.Of(b.value("quota.window.size.seconds").Int, time.Second)
 }
 
 // RemoteFetchMaxWait returns remote.fetch.max.wait.ms.
 func (b *Broker) RemoteFetchMaxWait() time.Duration {
-	return millis(b.value("remote.fetch.max.wait.ms").Int)
+	return duration.Of(b.value("remote.fetch.max.wait.ms").Int, time.Millisecond)
 }
 
 // RemoteListOffsetsRequestTimeout returns remote.list.offsets.request.timeout.ms.
 func (b *Broker) RemoteListOffsetsRequestTimeout() time.Duration {
-	return millis(b.value("remote.list.offsets.request.timeout.ms").Int)
+	return duration.Of(b.value("remote.list.offsets.request.timeout.ms").Int, time.Millisecond)
 }
 
 // RemoteLogManagerCopierThreadPoolSize returns remote.log.manager.copier.thread.pool.size.
@@ -1029,10 +1033,9 @@ func (b *Broker) RemoteLogManagerCopyQuotaWindowNum() int {
 	return int(b.value("remote.log.manager.copy.quota.window.num").Int)
 }
 
-// RemoteLogManagerCopyQuotaWindowSizeSeconds returns
-// remote.log.manager.copy.quota.window.size.seconds.
-func (b *Broker) RemoteLogManagerCopyQuotaWindowSizeSeconds() int {
-	return int(b.value("remote.log.manager.copy.quota.window.size.seconds").Int)
+// RemoteLogManagerCopyQuotaWindowSize returns remote.log.manager.copy.quota.window.size.seconds.
+func (b *Broker) RemoteLogManagerCopyQuotaWindowSize() time.Duration {
+	return duration.Of(b.value("remote.log.manager.copy.quota.window.size.seconds").Int, time.Second)
 }
 
 // RemoteLogManagerExpirationThreadPoolSize returns remote.log.manager.expiration.thread.pool.size.
@@ -1050,15 +1053,14 @@ func (b *Broker) RemoteLogManagerFetchQuotaWindowNum() int {
 	return int(b.value("remote.log.manager.fetch.quota.window.num").Int)
 }
 
-// RemoteLogManagerFetchQuotaWindowSizeSeconds returns
-// remote.log.manager.fetch.quota.window.size.seconds.
-func (b *Broker) RemoteLogManagerFetchQuotaWindowSizeSeconds() int {
-	return int(b.value("remote.log.manager.fetch.quota.window.size.seconds").Int)
+// RemoteLogManagerFetchQuotaWindowSize returns remote.log.manager.fetch.quota.window.size.seconds.
+func (b *Broker) RemoteLogManagerFetchQuotaWindowSize() time.Duration {
+	return duration.Of(b.value("remote.log.manager.fetch.quota.window.size.seconds").Int, time.Second)
 }
 
 // RemoteLogManagerTaskInterval returns remote.log.manager.task.interval.ms.
 func (b *Broker) RemoteLogManagerTaskInterval() time.Duration {
-	return millis(b.value("remote.log.manager.task.interval.ms").Int)
+	return duration.Of(b.value("remote.log.manager.task.interval.ms").Int, time.Millisecond)
 }
 
 // RemoteLogMetadataCustomMetadataMaxBytes returns remote.log.metadata.custom.metadata.max.bytes.
@@ -1103,7 +1105,7 @@ func (b *Broker) RemoteLogStorageSystemEnable() bool {
 
 // ReplicaFetchBackoff returns replica.fetch.backoff.ms.
 func (b *Broker) ReplicaFetchBackoff() time.Duration {
-	return millis(b.value("replica.fetch.backoff.ms").Int)
+	return duration.Of(b.value("replica.fetch.backoff.ms").Int, time.Millisecond)
 }
 
 // ReplicaFetchMaxBytes returns replica.fetch.max.bytes.
@@ -1123,17 +1125,17 @@ func (b *Broker) ReplicaFetchResponseMaxBytes() int {
 
 // ReplicaFetchWaitMax returns replica.fetch.wait.max.ms.
 func (b *Broker) ReplicaFetchWaitMax() time.Duration {
-	return millis(b.value("replica.fetch.wait.max.ms").Int)
+	return duration.Of(b.value("replica.fetch.wait.max.ms").Int, time.Millisecond)
 }
 
 // ReplicaHighWatermarkCheckpointInterval returns replica.high.watermark.checkpoint.interval.ms.
 func (b *Broker) ReplicaHighWatermarkCheckpointInterval() time.Duration {
-	return millis(b.value("replica.high.watermark.checkpoint.interval.ms").Int)
+	return duration.Of(b.value("replica.high.watermark.checkpoint.interval.ms").Int, time.Millisecond)
 }
 
 // ReplicaLagTimeMax returns replica.lag.time.max.ms.
 func (b *Broker) ReplicaLagTimeMax() time.Duration {
-	return millis(b.value("replica.lag.time.max.ms").Int)
+	return duration.Of(b.value("replica.lag.time.max.ms").Int, time.Millisecond)
 }
 
 // ReplicaSelectorClass returns replica.selector.class.
@@ -1143,7 +1145,7 @@ func (b *Broker) ReplicaSelectorClass() string {
 
 // ReplicaSocketTimeout returns replica.socket.timeout.ms.
 func (b *Broker) ReplicaSocketTimeout() time.Duration {
-	return millis(b.value("replica.socket.timeout.ms").Int)
+	return duration.Of(b.value("replica.socket.timeout.ms").Int, time.Millisecond)
 }
 
 // ReplicationQuotaWindowNum returns replication.quota.window.num.
@@ -1151,14 +1153,14 @@ func (b *Broker) ReplicationQuotaWindowNum() int {
 	return int(b.value("replication.quota.window.num").Int)
 }
 
-// ReplicationQuotaWindowSizeSeconds returns replication.quota.window.size.seconds.
-func (b *Broker) ReplicationQuotaWindowSizeSeconds() int {
-	return int(b.value("replication.quota.window.size.seconds").Int)
+// ReplicationQuotaWindowSize returns replication.quota.window.size.seconds.
+func (b *Broker) ReplicationQuotaWindowSize() time.Duration {
+	return duration.Of(b.value("replication.quota.window.size.seconds").Int, time.Second)
 }
 
 // RequestTimeout returns request.timeout.ms.
 func (b *Broker) RequestTimeout() time.Duration {
-	return millis(b.value("request.timeout.ms").Int)
+	return duration.Of(b.value("request.timeout.ms").Int, time.Millisecond)
 }
 
 // SASLMechanismControllerProtocol returns sasl.mechanism.controller.protocol.
@@ -1174,7 +1176,7 @@ func (b *Broker) SASLMechanismInterBrokerProtocol() string {
 // ShareCoordinatorColdPartitionSnapshotInterval returns
 // share.coordinator.cold.partition.snapshot.interval.ms.
 func (b *Broker) ShareCoordinatorColdPartitionSnapshotInterval() time.Duration {
-	return millis(b.value("share.coordinator.cold.partition.snapshot.interval.ms").Int)
+	return duration.Of(b.value("share.coordinator.cold.partition.snapshot.interval.ms").Int, time.Millisecond)
 }
 
 // ShareCoordinatorLoadBufferSize returns share.coordinator.load.buffer.size.
@@ -1206,7 +1208,7 @@ func (b *Broker) ShareCoordinatorStateTopicNumPartitions() int {
 
 // ShareCoordinatorStateTopicPruneInterval returns share.coordinator.state.topic.prune.interval.ms.
 func (b *Broker) ShareCoordinatorStateTopicPruneInterval() time.Duration {
-	return millis(b.value("share.coordinator.state.topic.prune.interval.ms").Int)
+	return duration.Of(b.value("share.coordinator.state.topic.prune.interval.ms").Int, time.Millisecond)
 }
 
 // ShareCoordinatorStateTopicReplicationFactor returns
@@ -1227,12 +1229,12 @@ func (b *Broker) ShareCoordinatorThreads() int {
 
 // ShareCoordinatorWriteTimeout returns share.coordinator.write.timeout.ms.
 func (b *Broker) ShareCoordinatorWriteTimeout() time.Duration {
-	return millis(b.value("share.coordinator.write.timeout.ms").Int)
+	return duration.Of(b.value("share.coordinator.write.timeout.ms").Int, time.Millisecond)
 }
 
 // SocketConnectionSetupTimeout returns socket.connection.setup.timeout.ms.
 func (b *Broker) SocketConnectionSetupTimeout() time.Duration {
-	return millis(b.value("socket.connection.setup.timeout.ms").Int)
+	return duration.Of(b.value("socket.connection.setup.timeout.ms").Int, time.Millisecond)
 }
 
 // SocketListenBacklogSize returns socket.listen.backlog.size.
@@ -1273,12 +1275,12 @@ func (b *Broker) TelemetryMaxBytes() int {
 // TransactionAbortTimedOutTransactionCleanupInterval returns
 // transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func (b *Broker) TransactionAbortTimedOutTransactionCleanupInterval() time.Duration {
-	return millis(b.value("transaction.abort.timed.out.transaction.cleanup.interval.ms").Int)
+	return duration.Of(b.value("transaction.abort.timed.out.transaction.cleanup.interval.ms").Int, time.Millisecond)
 }
 
 // TransactionMaxTimeout returns transaction.max.timeout.ms.
 func (b *Broker) TransactionMaxTimeout() time.Duration {
-	return millis(b.value("transaction.max.timeout.ms").Int)
+	return duration.Of(b.value("transaction.max.timeout.ms").Int, time.Millisecond)
 }
 
 // TransactionPartitionVerificationEnable returns transaction.partition.verification.enable.
@@ -1289,7 +1291,7 @@ func (b *Broker) TransactionPartitionVerificationEnable() bool {
 // TransactionRemoveExpiredTransactionCleanupInterval returns
 // transaction.remove.expired.transaction.cleanup.interval.ms.
 func (b *Broker) TransactionRemoveExpiredTransactionCleanupInterval() time.Duration {
-	return millis(b.value("transaction.remove.expired.transaction.cleanup.interval.ms").Int)
+	return duration.Of(b.value("transaction.remove.expired.transaction.cleanup.interval.ms").Int, time.Millisecond)
 }
 
 // TransactionStateLogLoadBufferSize returns transaction.state.log.load.buffer.size.
@@ -1324,7 +1326,7 @@ func (b *Broker) TransactionTwoPhaseCommitEnable() bool {
 
 // TransactionalIDExpiration returns transactional.id.expiration.ms.
 func (b *Broker) TransactionalIDExpiration() time.Duration {
-	return millis(b.value("transactional.id.expiration.ms").Int)
+	return duration.Of(b.value("transactional.id.expiration.ms").Int, time.Millisecond)
 }
 
 // UncleanLeaderElectionEnable returns unclean.leader.election.enable.
@@ -1334,7 +1336,7 @@ func (b *Broker) UncleanLeaderElectionEnable() bool {
 
 // UncleanLeaderElectionInterval returns unclean.leader.election.interval.ms.
 func (b *Broker) UncleanLeaderElectionInterval() time.Duration {
-	return millis(b.value("unclean.leader.election.interval.ms").Int)
+	return duration.Of(b.value("unclean.leader.election.interval.ms").Int, time.Millisecond)
 }
 
 // UnstableAPIVersionsEnable returns unstable.api.versions.enable.

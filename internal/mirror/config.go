@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // Config is the content of an mm2.properties.
@@ -135,7 +136,7 @@ func (p pair) number(name string) int64 {
 }
 
 func (p pair) millis(name string) time.Duration {
-	return time.Duration(p.number(name)) * time.Millisecond
+	return duration.Millis(p.number(name))
 }
 
 // interval returns how often a job runs, or 0 if it is off.
@@ -143,7 +144,7 @@ func (p pair) interval(job string) time.Duration {
 	if !p.is(job+".enabled", "true") {
 		return 0
 	}
-	return time.Duration(max(p.number(job+".interval.seconds"), 0)) * time.Second
+	return duration.Of(max(p.number(job+".interval.seconds"), 0), time.Second)
 }
 
 func (p pair) pattern(name string) pattern {

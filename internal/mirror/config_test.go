@@ -213,3 +213,29 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+// TestLongestTimes gives each time the largest value of its type in Kafka.
+func TestLongestTimes(t *testing.T) {
+	for _, k := range keys {
+		if k.kind.name != "LONG" || !strings.HasSuffix(k.name, ".ms") && !strings.HasSuffix(k.name, ".seconds") {
+			continue
+		}
+		value := "9223372036854775807"
+		if k.name == "session.timeout.ms" {
+			value = "2147483647"
+		}
+		prefix := map[bool]string{true: "A->B.", false: "B."}[k.where&inFlow != 0]
+		lines := []string{prefix + k.name + "=" + value, "sync.group.offsets.enabled=true"}
+		if strings.HasPrefix(k.name, "transaction.") {
+			lines = append(lines, "B.exactly.once.source.support=enabled", "A->B.transaction.boundary=interval")
+		}
+		var longest time.Duration
+		for _, f := range configOf(t, lines...).Flows {
+			longest = max(longest, f.RefreshTopics, f.RefreshGroups, f.Heartbeats, f.SyncConfigs, f.SyncACLs, f.Checkpoints, f.SyncGroupOffsets,
+				f.AdminTimeout, f.SessionTimeout, f.SaveInterval)
+		}
+		if longest < 24*24*time.Hour {
+			t.Errorf("%s: the longest time is %v", k.name, longest)
+		}
+	}
+}

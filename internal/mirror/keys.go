@@ -49,9 +49,10 @@ var (
 	boolean = kind{"BOOLEAN", "[true, false]", choice("true", "false").check}
 	count   = number(1, math.MaxInt32)
 	// interval is a number of seconds. Kafka turns a job off with a negative one.
-	interval = number(math.MinInt32, math.MaxInt32).except(0)
-	factor   = number(-1, math.MaxInt16).except(0)
-	patterns = kind{name: "LIST", check: func(v string) string {
+	interval     = number(math.MinInt64, math.MaxInt64).except(0)
+	milliseconds = number(1, math.MaxInt64)
+	factor       = number(-1, math.MaxInt16).except(0)
+	patterns     = kind{name: "LIST", check: func(v string) string {
 		_, err := compilePattern(splitList(v))
 		return unless(err == nil, fmt.Sprintf("it is not a list of regular expressions, in which .* stands for any text: %v", err))
 	}}
@@ -164,12 +165,12 @@ var keys = []key{
 	{"exactly.once.source.support", inTarget, choice("disabled", "preparing", "enabled"), "disabled", "Copy records into this cluster in transactions, together with their position."},
 	{"exactly.once.support", connector, choice("requested", "required"), "requested", "Refuse to start unless the flow copies exactly once."},
 	{"transaction.boundary", inFlow, choice("poll", "interval"), "poll", "Commit a transaction after each fetch, or at intervals."},
-	{"transaction.boundary.interval.ms", inFlow, count, "60000", "The length of a transaction with transaction.boundary=interval."},
-	{"offset.flush.interval.ms", inTarget, count, "1000", "How often positions are saved without exactly-once. Kafka's default is 60000."},
+	{"transaction.boundary.interval.ms", inFlow, milliseconds, "60000", "The length of a transaction with transaction.boundary=interval."},
+	{"offset.flush.interval.ms", inTarget, milliseconds, "1000", "How often positions are saved without exactly-once. Kafka's default is 60000."},
 	{"tasks.max", connector, count, "", "The largest number of processes that copy. Without it, all do."},
 	{"group.id", inTarget, text, "", "The group in which processes share the work, by default SOURCE-mm2."},
 	{"session.timeout.ms", inTarget, number(100, math.MaxInt32), "10000", "How long the others wait for a process that has failed."},
-	{"admin.timeout.ms", connector, count, "60000", "How long a periodic job may take."},
+	{"admin.timeout.ms", connector, milliseconds, "60000", "How long a periodic job may take."},
 
 	{"checkpoints.topic.replication.factor", connector, factor, "3", "The replication factor of the checkpoints topic."},
 	{"heartbeats.topic.replication.factor", connector, factor, "3", "The replication factor of the heartbeats topic."},

@@ -13,17 +13,13 @@ import (
 func newQuotas(c *config.Broker) *api.Quotas {
 	return api.NewQuotas(api.QuotaOptions{
 		Window:         clientWindow(c),
-		MutationWindow: quotaWindow(c.ControllerQuotaWindowNum(), c.ControllerQuotaWindowSizeSeconds()),
+		MutationWindow: quota.Window{Samples: c.ControllerQuotaWindowNum(), Sample: c.ControllerQuotaWindowSize()},
 		Now:            time.Now,
 	})
 }
 
 func clientWindow(c *config.Broker) quota.Window {
-	return quotaWindow(c.QuotaWindowNum(), c.QuotaWindowSizeSeconds())
-}
-
-func quotaWindow(samples, seconds int) quota.Window {
-	return quota.Window{Samples: samples, Sample: time.Duration(seconds) * time.Second}
+	return quota.Window{Samples: c.QuotaWindowNum(), Sample: c.QuotaWindowSize()}
 }
 
 // applyQuotas passes changed quotas to the handlers and the listeners.

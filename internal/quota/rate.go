@@ -3,6 +3,8 @@ package quota
 import (
 	"math"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // Window is the time over which a rate is measured.
@@ -85,5 +87,5 @@ func pause(seconds float64) time.Duration {
 	if !(seconds > 0) {
 		return 0
 	}
-	return time.Duration(min(math.Round(seconds*1000), math.MaxInt32)) * time.Millisecond
+	return duration.Millis(int32(min(math.Round(seconds*1000), math.MaxInt32)))
 }

@@ -293,7 +293,7 @@ func (s *trial) shortPauses() {
 
 func (s *trial) flapping() {
 	s.begin()
-	interval := time.Duration(properties().LeaderImbalanceCheckIntervalSeconds()) * time.Second
+	interval := properties().LeaderImbalanceCheckInterval()
 	for _, wait := range []time.Duration{0, interval, 3 * interval} {
 		s.a.pause(s.silence + time.Second)
 		s.within(s.silence+prompt, "the move", s.withoutA)

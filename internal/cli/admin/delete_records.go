@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -197,7 +198,7 @@ func deleteBefore(a *client.Admin, keys []kafka.TopicPartition, offsets map[kafk
 			return
 		}
 		_ = client.Sleep(a.Context, min(backoff, left))
-		backoff = min(2*backoff, max(a.Config.Duration("retry.backoff.max.ms"), backoff))
+		backoff = min(duration.Of(2, backoff), max(a.Config.Duration("retry.backoff.max.ms"), backoff))
 	}
 }
 

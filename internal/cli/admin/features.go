@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -199,7 +200,7 @@ func updateFeatures(e *tool.Env, a *client.Admin, verb string, updates []metadat
 	}
 	sort.Slice(updates, func(i, j int) bool { return updates[i].Name < updates[j].Name })
 	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.TimeoutMillis = int32(a.Timeout.Milliseconds())
+	req.TimeoutMillis = duration.WireMillis(a.Timeout)
 	req.ValidateOnly = dryRun
 	for _, u := range updates {
 		f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -271,7 +272,7 @@ func addController(e *tool.Env, a *client.Admin, props []client.Property, dryRun
 	if !dryRun {
 		what = "Added"
 		req := kmsg.NewPtrAddRaftVoterRequest()
-		req.TimeoutMillis = int32(a.Timeout.Milliseconds())
+		req.TimeoutMillis = duration.WireMillis(a.Timeout)
 		req.VoterID, req.VoterDirectoryID = v.id, v.directory
 		for _, l := range v.endpoints {
 			r := kmsg.NewAddRaftVoterRequestListener()

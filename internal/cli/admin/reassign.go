@@ -7,13 +7,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -356,7 +356,7 @@ func (t *reassignTool) start(text []byte) error {
 	}
 	t.Env.Printf("Successfully started partition reassignment%s for %s\n", plural, tool.JoinStrings(client.SortedPartitions(target), ","))
 	t.Env.Flush()
-	return t.moveDirs(p.dirs, time.Duration(wait)*time.Millisecond)
+	return t.moveDirs(p.dirs, duration.Millis(wait))
 }
 
 // alterReplicas starts moves to new replicas. Where the new replicas are nil, it cancels the
@@ -482,7 +482,7 @@ func (t *reassignTool) cancelMoves(p *Plan) error {
 	}
 	if len(back) == 0 {
 		t.Env.Printf("None of the specified partition moves are active.") // without a line break, as in Kafka
-	} else if err := t.moveDirs(back, time.Duration(wait)*time.Millisecond); err != nil {
+	} else if err := t.moveDirs(back, duration.Millis(wait)); err != nil {
 		return err
 	}
 	if t.Has(t.preserveThrottles) {

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
@@ -92,7 +93,7 @@ func verifyReplicas(e *tool.Env) error {
 	if err := v.seek(v.partitions, timestamp); err != nil {
 		return err
 	}
-	return v.run(time.Duration(interval) * time.Millisecond)
+	return v.run(duration.Millis(interval))
 }
 
 func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
@@ -241,7 +242,7 @@ func (v *replicaVerifier) fetch(id int32) {
 	if len(results) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(v.e.Context, v.Admin.Timeout+time.Duration(v.wait)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(v.e.Context, duration.Sum(v.Admin.Timeout, duration.Millis(v.wait)))
 	defer cancel()
 	r, err := v.brokers[id].Request(ctx, req)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -392,7 +393,7 @@ func findHanging(e *tool.Env, a *client.Admin, n *tool.Namespace) error {
 	if err != nil {
 		return err
 	}
-	longest := time.Duration(n.Int64("max-transaction-timeout")) * time.Minute
+	longest := duration.Of(n.Int64("max-transaction-timeout"), time.Minute)
 	now := time.Now()
 	var open []openTransaction
 	for batch := range slices.Chunk(keys, 500) {

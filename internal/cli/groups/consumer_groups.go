@@ -7,12 +7,12 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -273,7 +273,7 @@ func (g *consumerGroups) connected(action func() error) error {
 		return err
 	}
 	if g.Has(g.timeout) || !client.HasProperty(props, "default.api.timeout.ms") {
-		g.admin.Timeout = time.Duration(ms) * time.Millisecond
+		g.admin.Timeout = duration.Millis(ms)
 	}
 	return action()
 }

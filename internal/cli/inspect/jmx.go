@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/observe/jolokia"
 )
 
@@ -70,7 +71,7 @@ func (t *jmxTool) parse() error {
 	if err := cmp.Or(err, tool.CheckDateFormat(given[dates])); err != nil {
 		return err
 	}
-	if t.interval = time.Duration(millis) * time.Millisecond; a.Has(once) {
+	if t.interval = duration.Millis(millis); a.Has(once) {
 		t.interval = -1
 	}
 	t.attributes = strings.FieldsFunc(given[attributes], func(c rune) bool { return c == ',' })

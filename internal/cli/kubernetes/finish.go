@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -26,7 +27,7 @@ type finisher struct {
 
 func (c *command) finish() error {
 	f := &finisher{command: c, deleted: map[kafka.BrokerID]bool{}, chains: map[string][]*x509.Certificate{}}
-	if err := c.retry(time.Duration(c.goal.TimeoutSeconds)*time.Second, f.step); err != nil {
+	if err := c.retry(duration.Of(c.goal.TimeoutSeconds, time.Second), f.step); err != nil {
 		return fmt.Errorf("%w. Repeat the upgrade to continue", err)
 	}
 	c.say("All nodes are up to date and in sync.")

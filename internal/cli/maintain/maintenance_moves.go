@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
@@ -319,7 +320,7 @@ func (m *maintenance) electPreferred(spread time.Duration, wanted func(p safety.
 			return false, err
 		}
 		keys := v.awaitingElection(wanted)
-		if len(keys) > 0 && waited > m.Admin.Timeout+spread {
+		if len(keys) > 0 && waited > duration.Sum(m.Admin.Timeout, spread) {
 			return false, fmt.Errorf("the preferred leader of %s was not elected; kafka-leader-election.sh shows why", keys[0])
 		}
 		groups := v.byLeader(keys)

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -85,7 +86,7 @@ func (s *Session) Cordon(ids []kafka.BrokerID, on bool) error { return s.m.setCo
 
 func (s *Session) AddVoter(observer client.QuorumReplica, listener, host string, port uint16) error {
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.TimeoutMillis = int32(s.m.Admin.Timeout.Milliseconds())
+	req.TimeoutMillis = duration.WireMillis(s.m.Admin.Timeout)
 	req.VoterID, req.VoterDirectoryID = observer.ReplicaID, observer.ReplicaDirectoryID
 	req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: listener, Host: host, Port: port}}
 	return admin.ChangeCluster(s.m.Admin, "addRaftVoter", req)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 )
@@ -90,5 +91,5 @@ func (c *command) printStatus(all []mirrorloop.Status) {
 }
 
 func delay(ms int64) time.Duration {
-	return (time.Duration(ms) * time.Millisecond).Round(100 * time.Millisecond)
+	return duration.Millis(ms).Round(100 * time.Millisecond)
 }

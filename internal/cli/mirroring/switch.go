@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 )
@@ -117,7 +118,7 @@ func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.SwitchOptions) (
 			c.say("Waiting: %s", text)
 		}
 	}
-	ctx, cancel := context.WithTimeout(c.Env.Context, o.Wait+2*time.Minute)
+	ctx, cancel := context.WithTimeout(c.Env.Context, duration.Sum(o.Wait, 2*time.Minute))
 	defer cancel()
 	if c.Has(c.lost) {
 		return s.PlanWithoutSource(ctx, o)

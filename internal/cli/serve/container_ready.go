@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // kafkaReady implements `cub kafka-ready` of Confluent's images. It waits until the cluster has a
@@ -59,7 +60,7 @@ func kafkaReady(e *tool.Env, args []string) error {
 		props = append(props, client.Property{Key: "security.protocol", Value: protocol})
 	}
 
-	ctx, cancel := context.WithTimeout(e.Context, time.Duration(numbers[1])*time.Second)
+	ctx, cancel := context.WithTimeout(e.Context, duration.Of(numbers[1], time.Second))
 	defer cancel()
 	for found := 0; ; {
 		n, err := countBrokers(ctx, props)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/java"
 )
 
@@ -141,7 +142,7 @@ func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, 
 	if n, ok, err := c.Long(c.timeout); err != nil {
 		return nil, err
 	} else if ok && n >= 0 {
-		out.timeout = max(time.Duration(n)*time.Millisecond, 1)
+		out.timeout = max(duration.Millis(n), 1)
 	}
 	out.format, err = c.messageFormatter()
 	return out, err

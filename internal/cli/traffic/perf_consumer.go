@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 const perfColumns = ", rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
@@ -160,7 +161,7 @@ func (t *consumerPerf) readLimits() (perfLimits, error) {
 		badInterval = client.IllegalArgument("Reporting interval must be greater than 0.")
 	}
 	dates, badDates := t.Get(t.dateFormat)
-	return perfLimits{records, time.Duration(timeoutMs) * time.Millisecond, time.Duration(intervalMs) * time.Millisecond, dates},
+	return perfLimits{records, duration.Millis(timeoutMs), duration.Millis(intervalMs), dates},
 		cmp.Or(badNumber, badTimeout, badInterval, badDates, tool.CheckDateFormat(dates))
 }
 

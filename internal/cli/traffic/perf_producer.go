@@ -18,6 +18,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // RunProducerPerf implements kafka-producer-perf-test.
@@ -105,7 +106,7 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	t := &producerPerf{
 		e: e, topic: n.Get("topic"), records: n.Int64("num-records"), warmup: n.Int64("warmup-records"), size: int(n.Int64("record-size")),
 		payloadFile: n.Get("payload-file"), delimiter: n.Get("payload-delimiter"), monotonic: n.Has("payload-monotonic"),
-		interval: time.Duration(n.Int64("reporting-interval")) * time.Millisecond, metrics: n.Has("print-metrics"),
+		interval: duration.Millis(n.Int64("reporting-interval")), metrics: n.Has("print-metrics"),
 		keyRange: n.Int64("record-key-range"), keys: n.Get("key-distribution"), seed: uint64(n.Int64("random-seed")),
 	}
 	var err error
@@ -167,7 +168,7 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	if s := n.Get("transactional-id"); s != "" {
 		t.props = client.SetProperty(t.props, "transactional.id", s)
 	}
-	t.duration = time.Duration(n.Int64("transaction-duration-ms")) * time.Millisecond
+	t.duration = duration.Millis(n.Int64("transaction-duration-ms"))
 	t.transactions = client.HasProperty(t.props, "transactional.id") || t.duration > 0
 	if t.transactions {
 		if !client.HasProperty(t.props, "transactional.id") {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // RunVerifiableConsumer implements kafka-verifiable-consumer, which system tests use. It reads a
@@ -185,7 +185,7 @@ func verifiableConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error 
 	if err := v.consume(); err != nil && e.Context.Err() == nil {
 		k.Log.Line("ERROR", "org.apache.kafka.tools.VerifiableConsumer", "Error during processing, terminating consumer process: ", client.JavaLine(err))
 	}
-	return shutDownVerifiable(e, func() { k.CloseWithin(time.Duration(n.Int64("close-timeout")) * time.Millisecond) })
+	return shutDownVerifiable(e, func() { k.CloseWithin(duration.Millis(n.Int64("close-timeout"))) })
 }
 
 // shutDownVerifiable prints a verifiable consumer's last events around the call that closes it.

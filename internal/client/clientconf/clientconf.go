@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // Kind is a kind of client. Each kind has its own properties and defaults.
@@ -218,7 +219,11 @@ func isoDuration(s string) (time.Duration, bool) {
 				return 0, false
 			}
 			unit := map[byte]time.Duration{'D': 24 * time.Hour, 'H': time.Hour, 'M': time.Minute, 'S': time.Second}[t[i]]
-			d += time.Duration(n * float64(unit))
+			if n*float64(unit) >= float64(duration.Forever) {
+				d = duration.Forever
+			} else {
+				d = duration.Sum(d, time.Duration(n*float64(unit)))
+			}
 			t = t[i+1:]
 		}
 	}
@@ -249,11 +254,7 @@ func (c *Config) Int(key string) int64 {
 // Duration returns the value of a property in milliseconds, capped at the longest possible
 // time.Duration.
 func (c *Config) Duration(key string) time.Duration {
-	n := c.Int(key)
-	if n > math.MaxInt64/int64(time.Millisecond) {
-		return math.MaxInt64
-	}
-	return time.Duration(n) * time.Millisecond
+	return duration.Millis(c.Int(key))
 }
 
 // List returns the elements of a comma-separated list, without surrounding blanks.

@@ -1,9 +1,12 @@
 package clientconf
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
@@ -104,4 +107,33 @@ func TestGroupProtocol(t *testing.T) {
 	f("", map[string]string{"group.protocol": "consumer", "group.remote.assignor": "range"})
 	f("group.remote.assignor cannot be set when group.protocol=CLASSIC", map[string]string{"group.remote.assignor": "range"})
 	f("heartbeat.interval.ms, session.timeout.ms cannot be set when group.protocol=CONSUMER", map[string]string{"group.protocol": "Consumer", "session.timeout.ms": "10000", "heartbeat.interval.ms": "3000"})
+}
+
+// TestLargestValues gives each number its largest value, which franz-go must accept.
+func TestLargestValues(t *testing.T) {
+	largest := map[string]string{"SHORT": "32767", "INT": "2147483647", "LONG": "9223372036854775807"}
+	for _, kind := range []Kind{Producer, Consumer, Admin} {
+		for _, k := range kind.keys() {
+			if largest[k.kind] == "" || k.check(largest[k.kind]) != "" {
+				continue // Kafka has a lower limit
+			}
+			c, err := New(kind, map[string]string{"bootstrap.servers": "localhost:1", "enable.idempotence": "false", k.name: largest[k.kind]})
+			if err != nil {
+				t.Fatal(err)
+			}
+			opts, err := c.Options(nil)
+			switch kind {
+			case Producer:
+				opts, err = c.ProducerOptions(1 << 20)
+				if delivery, _ := c.DeliveryTimeout(); delivery < c.Duration("linger.ms") {
+					t.Errorf("%s: the delivery timeout is %v", k.name, delivery)
+				}
+			case Consumer:
+				opts, err = c.ConsumerOptions()
+			}
+			if err := errors.Join(err, kgo.ValidateOpts(opts...)); err != nil {
+				t.Errorf("%s of a %s: %v", k.name, kind, err)
+			}
+		}
+	}
 }

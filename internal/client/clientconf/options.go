@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
@@ -84,7 +85,7 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 		opts = append(opts, kgo.RetryBackoffFn(func(n int) time.Duration {
 			d := lo
 			for ; n > 1 && d < hi; n-- {
-				d *= 2
+				d = duration.Of(2, d)
 			}
 			return max(min(d, hi), lo)
 		}))

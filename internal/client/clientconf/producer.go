@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // ConnectionOptions returns the options for a client that sends its own ProduceRequests.
@@ -37,7 +39,7 @@ func (c *Config) acks() kgo.Opt {
 // request.timeout.ms. If a smaller value was set explicitly, it returns an error. If the default is
 // too small, it returns that sum.
 func (c *Config) DeliveryTimeout() (time.Duration, error) {
-	d, least := c.Duration("delivery.timeout.ms"), c.Duration("linger.ms")+c.Duration("request.timeout.ms")
+	d, least := c.Duration("delivery.timeout.ms"), duration.Sum(c.Duration("linger.ms"), c.Duration("request.timeout.ms"))
 	if d < least && c.Given("delivery.timeout.ms") {
 		return 0, configError("delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms")
 	}

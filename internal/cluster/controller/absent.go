@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -54,7 +55,7 @@ func (c *Controller) SetSuspects(s liveness.Suspects) {
 
 // awayUntil makes the wait of a broker that has been absent lately begin again.
 func (c *Controller) awayUntil(id kafka.BrokerID, now time.Time) {
-	if a := c.absences[id]; now.Sub(a.last) <= forgiven*cmp.Or(c.opt.LeaderImbalanceCheckInterval, rackPatience) {
+	if a := c.absences[id]; now.Sub(a.last) <= duration.Of(forgiven, cmp.Or(c.opt.LeaderImbalanceCheckInterval, rackPatience)) {
 		c.absences[id] = absences{a.count, now}
 	} else {
 		delete(c.absences, id)
@@ -80,7 +81,7 @@ func (h *heartbeats) absent(id kafka.BrokerID) bool {
 // first absence, and then 1, 3, 7 and 15 intervals.
 func (c *Controller) unsteady(id kafka.BrokerID, now time.Time, interval time.Duration) bool {
 	a, ok := c.absences[id]
-	return ok && now.Sub(a.last) < time.Duration(1<<min(a.count-1, maxDoublings)-1)*interval
+	return ok && now.Sub(a.last) < duration.Of(1<<min(a.count-1, maxDoublings)-1, interval)
 }
 
 // judgeAgain is how often the partitions are checked while a broker is absent. New ones may have

@@ -85,7 +85,7 @@ func OptionsOf(b *config.Broker) Options {
 		}
 	}
 	if b.AutoLeaderRebalanceEnable() {
-		o.LeaderImbalanceCheckInterval = time.Duration(b.LeaderImbalanceCheckIntervalSeconds()) * time.Second
+		o.LeaderImbalanceCheckInterval = b.LeaderImbalanceCheckInterval()
 	}
 	return o
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -282,7 +283,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	unreadable := set && invalid != nil // Kafka stores any value, and it may mean longer
 	for t := range kept.All(img) {
 		if !set || unreadable { // AlterConfigs removes every key that it doesn't repeat
-			keep = time.Duration(t.Retention) * time.Millisecond
+			keep = duration.Millis(t.Retention)
 		}
 		switch {
 		case t.Restoring && !recovers(img.TopicByID(t.ID)):

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -64,7 +65,7 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 		case p.Leader == kafka.NoBroker: // any leader is better than none
 		case c.unsteady(to, now, patience):
 			return nil
-		case lags && now.Sub(since) < maxLaggingChecks*patience:
+		case lags && now.Sub(since) < duration.Of(maxLaggingChecks, patience):
 			return nil
 		case moved[to] >= step:
 			more = true

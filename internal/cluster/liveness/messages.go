@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
@@ -35,7 +36,7 @@ func MinISROf(b *metadata.Broker) int { return announced(b, extension.MinISRFeat
 
 // silenceOf returns the silence in a registration, or 0.
 func silenceOf(b *metadata.Broker) time.Duration {
-	if d := time.Duration(announced(b, extension.SilenceFeature)) * time.Millisecond; d > overdue {
+	if d := duration.Millis(announced(b, extension.SilenceFeature)); d > overdue {
 		return d
 	}
 	return 0

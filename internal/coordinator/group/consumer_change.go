@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/assignor"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -279,8 +280,8 @@ func (s *Shard) timing(group string, t timing) time.Duration {
 	c := s.opts.Config()
 	own, ok := s.image.ConfigValue(metadata.Resource{Type: metadata.ResourceGroup, Name: group}, t.key)
 	if !ok {
-		return time.Duration(c.GroupValue(t.key, nil).Int) * time.Millisecond
+		return duration.Millis(c.GroupValue(t.key, nil).Int)
 	}
 	v := c.GroupValue(t.key, map[string]string{t.key: own}).Int
-	return min(max(time.Duration(v)*time.Millisecond, t.min(c)), t.max(c))
+	return min(max(duration.Millis(v), t.min(c)), t.max(c))
 }

@@ -25,7 +25,7 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 // expired returns tombstones for expired offsets, for offsets of deleted topics, and for groups
 // that then have neither offsets nor members. Share groups never expire.
 func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
-	keep := time.Duration(s.opts.Config().OffsetsRetentionMinutes()) * time.Minute
+	keep := s.opts.Config().OffsetsRetention()
 	held := s.holdsRestoredOffsets(now, keep)
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[name]

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"math"
 	"slices"
 	"time"
 	"unicode/utf16"
@@ -97,7 +98,7 @@ func (s *Shard) OffsetCommit(now time.Time, call coordinator.Call, req *kmsg.Off
 	}
 	ms, expires := now.UnixMilli(), int64(-1)
 	if req.RetentionTimeMillis != -1 {
-		expires = ms + req.RetentionTimeMillis
+		expires = ms + min(req.RetentionTimeMillis, math.MaxInt64-ms)
 	}
 	n := 0
 	for i := range req.Topics {

@@ -245,6 +245,24 @@ func TestRetention(t *testing.T) {
 	f("old", "-1", "")
 }
 
+// Kafka has no -1 for a retention, so operators and old clients give the largest number.
+func TestLongestRetention(t *testing.T) {
+	w := newClassicWorld(t, "offsets.retention.minutes=2147483647", "offsets.retention.check.interval.ms=60000")
+	w.commit("simple", "", nil, -1, 9, 1)
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group, req.RetentionTimeMillis = "old", 1<<63-1
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", TopicID: [16]byte{1}, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}}
+	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+		return s.OffsetCommit(now, call, req)
+	})
+	w.Wait(time.Hour)
+	for _, group := range []string{"simple", "old"} {
+		if got := w.fetch(group, false); got != "1" {
+			t.Errorf("group %s has offset %s", group, got)
+		}
+	}
+}
+
 func TestDeletedTopic(t *testing.T) {
 	w := newClassicWorld(t)
 	d := metadatatest.NewDelta(t)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
@@ -67,7 +68,7 @@ type Filter struct {
 func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, err error) {
 	f = Filter{ProducerIDs: slices.Sorted(slices.Values(req.ProducerIDFilters)), OnlyStates: len(req.StateFilters) > 0, MinDuration: -1}
 	if d := req.DurationFilterMillis; d >= 0 {
-		f.MinDuration = time.Duration(min(d, int64(maxDuration/time.Millisecond))) * time.Millisecond
+		f.MinDuration = duration.Millis(d)
 	}
 	seen := map[string]bool{}
 	for _, name := range req.StateFilters {
@@ -89,8 +90,6 @@ func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, e
 	}
 	return f, unknown, err
 }
-
-const maxDuration = time.Duration(1<<63 - 1)
 
 func (f *Filter) matches(now time.Time, id string, v *schema.TransactionLogValue) bool {
 	_, named := slices.BinarySearch(f.ProducerIDs, v.ProducerID)

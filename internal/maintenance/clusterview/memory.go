@@ -2,8 +2,8 @@ package clusterview
 
 import (
 	"fmt"
-	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/quota/admission"
 )
 
@@ -12,7 +12,7 @@ func shortOfMemory(subject string, m admission.MemoryShortage) (lines []string) 
 	if m.Waiting > 0 {
 		lines = append(lines, fmt.Sprintf("%s has requests that wait for memory (%d now, the oldest for %v). Other requests hold all %s. "+
 			"Look for a slow disk or slow clients, or raise queued.max.request.bytes.",
-			subject, m.Waiting, time.Duration(m.OldestMs)*time.Millisecond, SizeText(m.LimitBytes)))
+			subject, m.Waiting, duration.Millis(m.OldestMs), SizeText(m.LimitBytes)))
 	}
 	if m.Closed > 0 {
 		lines = append(lines, fmt.Sprintf("%s has closed stalled connections (%d lately), because other requests needed their memory. "+

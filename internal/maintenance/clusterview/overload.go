@@ -3,8 +3,8 @@ package clusterview
 import (
 	"fmt"
 	"strings"
-	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/quota/admission"
 )
 
@@ -12,7 +12,7 @@ import (
 func overloaded(subject string, o admission.Overload) string {
 	if o.HangsMs > 0 {
 		return fmt.Sprintf("%s has a log directory that hangs: %s. One of its %s has been under way for at least %v. Check the disk.",
-			subject, o.Dir, strings.ReplaceAll(string(o.Resource), "_", " "), time.Duration(o.HangsMs)*time.Millisecond)
+			subject, o.Dir, strings.ReplaceAll(string(o.Resource), "_", " "), duration.Millis(o.HangsMs))
 	}
 	what, advice := "calls wait for the disk of "+o.Dir, "Check whether the disk has stalled, or raise the volume's limits."
 	switch o.Resource {
@@ -27,7 +27,7 @@ func overloaded(subject string, o admission.Overload) string {
 		advice = "The broker serves writes before these reads. If the readers are too slow, raise the volume's limits."
 	}
 	if o.Waiting > 0 {
-		what += fmt.Sprintf(" (%d now, the oldest for %v)", o.Waiting, time.Duration(o.OldestMs)*time.Millisecond)
+		what += fmt.Sprintf(" (%d now, the oldest for %v)", o.Waiting, duration.Millis(o.OldestMs))
 	}
 	return fmt.Sprintf("%s is overloaded: %s. %s", subject, what, advice)
 }

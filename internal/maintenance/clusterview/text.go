@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // FirstFew joins the first few names, and counts the others.
@@ -22,7 +24,7 @@ func TimeLeft(elapsed time.Duration, done, left int64) string {
 	if done <= 0 || left <= 0 || seconds > 1e8 {
 		return ""
 	}
-	return fmt.Sprintf(", about %v left", time.Duration(max(seconds+0.5, 1))*time.Second)
+	return fmt.Sprintf(", about %v left", duration.Of(int64(max(seconds+0.5, 1)), time.Second))
 }
 
 // SizeText returns a size such as "1.5 MB".

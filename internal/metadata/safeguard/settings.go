@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -38,12 +39,12 @@ const century = 100 * 365 * 24 * 3600 * 1000
 
 // Of parses the settings in an image. Don't call it for each partition.
 func Of(image *metadata.Image) Settings {
-	duration := func(key string) time.Duration {
-		return time.Duration(min(max(value(image, key).Int, 0), century)) * time.Millisecond
+	timeOf := func(key string) time.Duration {
+		return duration.Millis(min(max(value(image, key).Int, 0), century))
 	}
 	return Settings{
 		MinRacks: int(value(image, MinRacksKey).Int), LeaderRacks: value(image, LeaderRacksKey).List,
-		ReplaceAfter: duration(ReplaceAfterKey), KeepDeleted: duration(KeepDeletedKey), ProtectedTopics: value(image, ProtectedTopicsKey).List,
+		ReplaceAfter: timeOf(ReplaceAfterKey), KeepDeleted: timeOf(KeepDeletedKey), ProtectedTopics: value(image, ProtectedTopicsKey).List,
 	}
 }
 

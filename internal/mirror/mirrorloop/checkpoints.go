@@ -46,7 +46,7 @@ func newCheckpointer(f *flow, t *turn) *checkpointer {
 
 // due reports whether a step should run in this round. Rounds never begin exactly on time.
 func due(last time.Time, interval time.Duration) bool {
-	return interval > 0 && time.Since(last) >= interval*9/10
+	return interval > 0 && time.Since(last) >= interval/10*9
 }
 
 func (c *checkpointer) run(ctx context.Context) error {

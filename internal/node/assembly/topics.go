@@ -1,10 +1,8 @@
 package assembly
 
 import (
-	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/standby"
@@ -29,7 +27,7 @@ func TopicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 		SegmentJitter:               t.SegmentJitter,
 		SegmentIndexBytes:           t.SegmentIndexBytes,
 		IndexIntervalBytes:          t.IndexIntervalBytes,
-		RetentionTime:               milliseconds(t.RetentionMs),
+		RetentionTime:               storage.Millis(t.RetentionMs),
 		RetentionBytes:              t.RetentionBytes,
 		Delete:                      t.Delete,
 		Compact:                     t.Compact,
@@ -94,8 +92,8 @@ func configureTier(log *storage.Config, t *config.Topic, image *metadata.Image, 
 	case log.Tier.Mode == storage.TierOn:
 		log.Tier = storage.TierConfig{
 			Mode: storage.TierOn, CopyDisabled: t.RemoteCopyDisable || t.Compact,
-			LocalTime: milliseconds(t.LocalRetentionMs), LocalBytes: t.LocalRetentionBytes,
-			LagTime: milliseconds(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
+			LocalTime: storage.Millis(t.LocalRetentionMs), LocalBytes: t.LocalRetentionBytes,
+			LagTime: storage.Millis(t.RemoteCopyLagMs), LagBytes: t.RemoteCopyLagBytes,
 		}
 	case controller.HoldsDeletions(image):
 		log.Tier.Mode = storage.TierUnknown
@@ -124,18 +122,6 @@ func throttled(c *config.Broker, list []string) (t replica.Throttled) {
 		}
 	}
 	return t
-}
-
-// milliseconds converts a config value. -1 stays -1, and a value that overflows a Duration becomes
-// storage.Never.
-func milliseconds(n int64) time.Duration {
-	switch {
-	case n < 0:
-		return -1
-	case n > math.MaxInt64/int64(time.Millisecond):
-		return storage.Never
-	}
-	return time.Duration(n) * time.Millisecond
 }
 
 // Overrides returns the configs that the metadata has for a topic or a broker.

@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -186,7 +187,7 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 	}
 	merged := merge(found, func(int32) bool { return false })
 	page.Messages, page.Skipped = merged[max(len(merged)-pageRecords, 0):], page.Skipped || len(merged) > pageRecords
-	return page, time.Second + time.Duration(len(merged))*10*time.Millisecond, nil
+	return page, time.Second + duration.Of(len(merged), 10*time.Millisecond), nil
 }
 
 // spans returns what to read. A live stream reads the last records of each partition.

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 const (
@@ -30,7 +32,7 @@ var views = map[string]func(url.Values) (view, error){
 
 // pauseFor returns the pause for a view of so many things, which keeps its cost nearly constant.
 func pauseFor(things int) time.Duration {
-	return 2*time.Second + time.Duration(things)*2*time.Millisecond
+	return 2*time.Second + duration.Of(things, 2*time.Millisecond)
 }
 
 // event is one reading of a view. After an error, the page keeps its last data.

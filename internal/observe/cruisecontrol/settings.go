@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 )
 
 const prefix = "cruise.control.metrics."
@@ -44,7 +45,7 @@ func SettingsOf(c *config.Broker) (s *Settings, err error) {
 	create := strings.ToLower(get("topic.auto.create", "false"))
 	s = &Settings{
 		create:   create == "true",
-		interval: time.Duration(number("reporter.metrics.reporting.interval.ms", 60_000, 1, math.MaxInt32)) * time.Millisecond,
+		interval: duration.Millis(number("reporter.metrics.reporting.interval.ms", 60_000, 1, math.MaxInt32)),
 		topic: topic{
 			name:        get("topic", "__CruiseControlMetrics"),
 			partitions:  int32(number("topic.num.partitions", -1, -1, math.MaxInt32)),

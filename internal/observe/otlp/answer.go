@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // answer is the outcome of one request.
@@ -49,7 +51,7 @@ func retryAfter(text string) time.Duration {
 		return min(time.Until(at), maxWait)
 	}
 	seconds, _ := strconv.ParseUint(text, 10, 32) // 0 if it is no number, and the largest if it is too large
-	return min(time.Duration(seconds)*time.Second, maxWait)
+	return min(duration.Of(int64(seconds), time.Second), maxWait)
 }
 
 // field returns a field of a protobuf message, as a number or as bytes. Both are zero if the

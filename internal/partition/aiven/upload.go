@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
@@ -171,7 +172,7 @@ func (p *pace) charge(n int) time.Duration {
 	if earliest := time.Now().Add(-time.Second); p.paid.Before(earliest) {
 		p.paid = earliest
 	}
-	p.paid = p.paid.Add(time.Duration(n) * time.Second / time.Duration(p.rate))
+	p.paid = p.paid.Add(duration.Of(n, time.Second) / time.Duration(p.rate))
 	return time.Until(p.paid)
 }
 

@@ -98,7 +98,7 @@ func (s *Space) Usage() Usage {
 // of any disk above 256 MiB, so a machine that is merely well filled still works.
 func (s *Space) reserveOf(total int64) int64 {
 	if s.configured >= 0 {
-		return s.configured
+		return min(s.configured, math.MaxInt64/2) // more than any disk, and sums don't overflow
 	}
 	return min(max(total/32, 8<<20), total/4, 1<<30)
 }

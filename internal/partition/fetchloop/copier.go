@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -124,7 +125,7 @@ const firstBackoff = 10 * time.Millisecond
 // an idle partition. The leader needs that only to direct consumers here. So with many partitions,
 // the rounds are rarer, and cost the same per second.
 func startsRound(partitions int) time.Duration {
-	return max(time.Second, time.Duration(partitions)*10*time.Millisecond)
+	return max(time.Second, duration.Of(partitions, 10*time.Millisecond))
 }
 
 // partition is a partition copied by this fetcher.

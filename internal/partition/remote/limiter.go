@@ -13,28 +13,28 @@ import (
 // limiter is one of the two quotas of KIP-956. Work begins while the rate is below the limit, and
 // is then charged whole.
 type limiter struct {
-	limit  func(*config.Broker) (bytesPerSecond int64, samples, seconds int)
+	limit  func(*config.Broker) (bytesPerSecond int64, w quota.Window)
 	pauses meter.Window // in milliseconds
 
 	mu   sync.Mutex
 	rate quota.Rate
 }
 
-func copyLimit(c *config.Broker) (int64, int, int) {
-	return c.RemoteLogManagerCopyMaxBytesPerSecond(), c.RemoteLogManagerCopyQuotaWindowNum(), c.RemoteLogManagerCopyQuotaWindowSizeSeconds()
+func copyLimit(c *config.Broker) (int64, quota.Window) {
+	return c.RemoteLogManagerCopyMaxBytesPerSecond(), quota.Window{Samples: c.RemoteLogManagerCopyQuotaWindowNum(), Sample: c.RemoteLogManagerCopyQuotaWindowSize()}
 }
 
-func fetchLimit(c *config.Broker) (int64, int, int) {
-	return c.RemoteLogManagerFetchMaxBytesPerSecond(), c.RemoteLogManagerFetchQuotaWindowNum(), c.RemoteLogManagerFetchQuotaWindowSizeSeconds()
+func fetchLimit(c *config.Broker) (int64, quota.Window) {
+	return c.RemoteLogManagerFetchMaxBytesPerSecond(), quota.Window{Samples: c.RemoteLogManagerFetchQuotaWindowNum(), Sample: c.RemoteLogManagerFetchQuotaWindowSize()}
 }
 
 // take charges n bytes, or returns how long they must wait.
 func (l *limiter) take(o *Options, n int64) time.Duration {
-	limit, samples, seconds := l.limit(o.Config())
+	limit, w := l.limit(o.Config())
 	if limit == math.MaxInt64 {
 		return 0
 	}
-	now, w := o.Now(), quota.Window{Samples: samples, Sample: time.Duration(seconds) * time.Second}
+	now := o.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	pause := l.rate.Pause(now, w, float64(limit))

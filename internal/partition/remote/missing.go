@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -126,7 +127,7 @@ func (m *Manager) takeDoubtsLocked(t *task, k *outlook) (questions []verificatio
 }
 
 func (m *Manager) rounds(n int) time.Duration {
-	return time.Duration(n) * m.o.Config().RemoteLogManagerTaskInterval()
+	return duration.Of(n, m.o.Config().RemoteLogManagerTaskInterval())
 }
 
 // onlyLocal returns the local records whose upload is missing.

@@ -31,7 +31,7 @@ func (m *Manager) beginUpload(t *task) {
 			if t.copying = false; done {
 				t.failures, t.waiting = 0, time.Time{}
 			} else if err != nil && !superseded(err) {
-				t.retry = m.o.Now().Add(time.Duration(min(t.failures, maxRetryRounds)) * m.o.Config().RemoteLogManagerTaskInterval())
+				t.retry = m.o.Now().Add(m.rounds(min(t.failures, maxRetryRounds)))
 				t.failures++
 				m.meters.count(t.id, CopyErrors, 1)
 			}

@@ -50,7 +50,7 @@ func (r *Replica) applyLiveness(now time.Time, silent []kafka.BrokerID) {
 // The others must meet min.insync.replicas and the rule for racks, because a controller of 0.3.0
 // also removes this replica from the ELR.
 func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since time.Time) {
-	if len(followers) == 0 || now.Sub(since) < min(s.opts.Session+time.Second, s.opts.LagMax*3/4) {
+	if len(followers) == 0 || now.Sub(since) < min(s.opts.Session+time.Second, s.opts.LagMax/4*3) {
 		return
 	}
 	for _, r := range s.sorted() {

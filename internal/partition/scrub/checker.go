@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -162,7 +163,7 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 	least := seekBytes
 	next, err := l.Health().CheckSegment(c.progress.Next.Offset, c.o.Now(), func(bytes int) error {
 		c.o.Stats.Checked.Add(int64(bytes))
-		c.owed += time.Duration(max(bytes, least)) * time.Second / time.Duration(c.o.BytesPerSecond)
+		c.owed += duration.Of(max(bytes, least), time.Second) / time.Duration(c.o.BytesPerSecond)
 		var pause time.Duration
 		if least = 0; c.owed >= minPause {
 			pause, c.owed = c.owed, 0

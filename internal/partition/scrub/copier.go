@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -375,7 +376,7 @@ func (k *copying) pace(b repair.Batch, now time.Time, bytesPerSecond int64) {
 	k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark)
 	hurries := !k.hurry.IsZero() && !now.Before(k.hurry)
 	if b.Last < k.backlog && !hurries {
-		k.next = k.next.Add(time.Duration(len(b.Bytes)) * time.Second / time.Duration(bytesPerSecond))
+		k.next = k.next.Add(duration.Of(len(b.Bytes), time.Second) / time.Duration(bytesPerSecond))
 	}
 }
 

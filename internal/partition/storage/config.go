@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -66,7 +67,7 @@ type Config struct {
 }
 
 // Never represents a duration that Kafka disables with Long.MAX_VALUE.
-const Never = time.Duration(math.MaxInt64)
+const Never = duration.Forever
 
 // DefaultConfig returns the defaults of Kafka 4.4.
 func DefaultConfig() Config {
@@ -127,11 +128,5 @@ func (c *Config) segmentAge() time.Duration {
 // Millis converts a configured number of milliseconds to a duration. Values that overflow a
 // duration become Never, and negative values remain negative.
 func Millis(ms int64) time.Duration {
-	switch {
-	case ms > int64(Never/time.Millisecond):
-		return Never
-	case ms < 0:
-		return -1
-	}
-	return time.Duration(ms) * time.Millisecond
+	return max(duration.Millis(ms), -1)
 }

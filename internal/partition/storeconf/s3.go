@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
@@ -19,7 +20,7 @@ import (
 func (k *keys) s3() objstore.Bucket {
 	const bucketKey, regionKey, classKey, styleKey = "storage.s3.bucket.name", "storage.s3.region", "storage.s3.storage.class", "storage.s3.path.style.access.enabled"
 	timeout := func(key string) time.Duration {
-		return time.Duration(min(k.number(key, 0, 1, math.MaxInt64), math.MaxInt32)) * time.Millisecond
+		return duration.Millis(min(k.number(key, 0, 1, math.MaxInt64), math.MaxInt32))
 	}
 	opt := objstore.S3Options{
 		Bucket:         k.required(bucketKey, "the name of an existing bucket"),

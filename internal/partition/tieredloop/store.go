@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
@@ -18,7 +19,7 @@ const (
 type timedStore struct{ store tiered.Store }
 
 func within(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, callTime+time.Duration(bytes/slowestRate)*time.Second)
+	return context.WithTimeout(ctx, callTime+duration.Of(bytes/slowestRate, time.Second))
 }
 
 func (t timedStore) Copy(ctx context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -82,7 +83,7 @@ func (r *Raft) awaitsAll(now time.Time) bool {
 
 // noteRefusal makes a candidate wait again after a voter has refused it.
 func (r *Raft) noteRefusal(now time.Time, p *kmsg.VoteResponseTopicPartition) {
-	yields := r.log.end == 0 || now.Before(r.awaitAllSince.Add(refusedWaits*r.cfg.AwaitAll))
+	yields := r.log.end == 0 || now.Before(r.awaitAllSince.Add(duration.Of(refusedWaits, r.cfg.AwaitAll)))
 	if yields && !p.VoteGranted && (p.ErrorCode == 0 || p.ErrorCode == kerr.FencedLeaderEpoch.Code) {
 		r.awaitAllUntil = time.Time{}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/strimzi"
 )
@@ -72,7 +73,7 @@ func (p Properties) strimziServer(ctx context.Context, entry map[string]string, 
 func (v *strimziValidator) fetchKeys(log *slog.Logger) error {
 	o := v.provider.o
 	v.keys = &keySet{from: v.provider.keys, read: v.provider.readKeys, log: log, maxAge: v.rules.Refresh, expiry: v.rules.Expiry,
-		pause: min(time.Duration(max(o.Number("jwks.refresh.min.pause.seconds", 1), 1))*time.Second, v.rules.Refresh)}
+		pause: min(duration.Of(max(o.Number("jwks.refresh.min.pause.seconds", 1), 1), time.Second), v.rules.Refresh)}
 	needed := o.Flag("fail.fast", true)
 	err := retry(v.ctx, func() error { return v.keys.fetch(v.ctx, time.Now()) }, func(error) bool { return needed })
 	if err != nil && !needed {

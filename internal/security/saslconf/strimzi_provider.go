@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/strimzi"
 	"github.com/highwater/highwater/internal/security/tlsconf"
@@ -151,7 +152,7 @@ func (s *strimziProvider) ask(ctx context.Context, e *endpoint, q question) (str
 			return nil, err
 		}
 		select {
-		case <-time.After(time.Duration(s.o.Number("http.retry.pause.millis", 0)) * time.Millisecond):
+		case <-time.After(duration.Millis(s.o.Number("http.retry.pause.millis", 0))):
 		case <-ctx.Done():
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/sasl"
 )
 
@@ -34,8 +35,8 @@ type nameClaim struct {
 // NewRules returns the rules of a listener.
 func NewRules(o Options) (*Rules, error) {
 	r := &Rules{o: o, Signed: o.Has("jwks.endpoint.uri"),
-		Refresh: time.Duration(o.Number("jwks.refresh.seconds", 300)) * time.Second,
-		Expiry:  time.Duration(o.Number("jwks.expiry.seconds", 360)) * time.Second,
+		Refresh: duration.Of(o.Number("jwks.refresh.seconds", 300), time.Second),
+		Expiry:  duration.Of(o.Number("jwks.expiry.seconds", 360), time.Second),
 	}
 	err := cmp.Or(r.checkOptions(), r.parseNames())
 	if err != nil {
@@ -79,7 +80,7 @@ func (r *Rules) checkOptions() error {
 		return errors.New("oauth.check.audience needs the audience in oauth.client.id")
 	case r.Signed && !o.Flag("access.token.is.jwt", !o.Flag("tokens.not.jwt", false)):
 		return errors.New("oauth.jwks.endpoint.uri can only verify JWTs; other tokens need oauth.introspection.endpoint.uri")
-	case r.Signed && (r.Refresh <= 0 || r.Expiry < r.Refresh+time.Minute):
+	case r.Signed && (r.Refresh <= 0 || r.Expiry < duration.Sum(r.Refresh, time.Minute)):
 		return errors.New("oauth.jwks.refresh.seconds must be positive, and at least 60 less than oauth.jwks.expiry.seconds")
 	}
 	return nil

@@ -1,9 +1,8 @@
 package sharing
 
 import (
-	"time"
-
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/share/delivery"
@@ -34,7 +33,7 @@ func (s *Set) Settings(name string) (out Settings) {
 	c, image := s.opts.Config(), s.opts.Image()
 	value := func(key string) config.Value { return GroupValue(c, image, name, key) }
 	// The broker's limits may have changed since the group's value was checked.
-	lock := time.Duration(value("share.record.lock.duration.ms").Int) * time.Millisecond
+	lock := duration.Millis(value("share.record.lock.duration.ms").Int)
 	out.LockDuration = min(max(lock, c.GroupShareMinRecordLockDuration()), c.GroupShareMaxRecordLockDuration())
 	within := func(key string, low, high int) int { return min(max(int(value(key).Int), low), high) }
 	out.DeliveryLimit = int16(within("share.delivery.count.limit", c.GroupShareMinDeliveryCountLimit(), c.GroupShareMaxDeliveryCountLimit()))

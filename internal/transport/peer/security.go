@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
@@ -74,8 +75,7 @@ func (c *connection) authenticate(ctx context.Context, m sasl.Mechanism) (time.D
 		if a.ErrorCode != 0 {
 			return 0, kerr.SASLAuthenticationFailed.With("%s", *cmp.Or(a.ErrorMessage, new("Authentication failed")))
 		}
-		const longest = 1 << 40 // 35 years
-		lifetime, message = time.Duration(min(a.SessionLifetimeMillis, longest))*time.Millisecond, nil
+		lifetime, message = duration.Millis(a.SessionLifetimeMillis), nil
 		if !done {
 			done, message, err = session.Challenge(a.SASLAuthBytes)
 		}

@@ -5,6 +5,8 @@ import (
 	"math/bits"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // wheel handles all deadlines of a server: those of Pendings, mutes and idle connections. Most
@@ -178,7 +180,7 @@ func (w *wheel) arm(t int64) {
 		return
 	}
 	w.armed = t
-	d := time.Until(w.base.Add(time.Duration(t) * time.Millisecond))
+	d := time.Until(w.base.Add(duration.Millis(t)))
 	if w.timer == nil {
 		w.timer = time.AfterFunc(d, w.fire)
 		return

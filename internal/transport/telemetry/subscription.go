@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -70,7 +71,7 @@ func parseSubscription(c *metadata.Config) (*subscription, error) {
 	}
 	s := &subscription{
 		metrics:  values["metrics"].List,
-		interval: time.Duration(values["interval.ms"].Int) * time.Millisecond,
+		interval: duration.Millis(values["interval.ms"].Int),
 		match:    make(map[string]*regexp.Regexp),
 	}
 	for _, pair := range values["match"].List {

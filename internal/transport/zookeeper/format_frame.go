@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // A frame is a length and that many bytes. All numbers are big-endian. Strings and byte arrays
@@ -65,7 +67,7 @@ func frameOf(numbers []int32, data []byte) []byte {
 // connectRequest asks for a new session. The version, the last zxid (64 bits), the session's id
 // (64 bits) and its password are zero.
 func connectRequest(timeout time.Duration) []byte {
-	return frameOf([]int32{0, 0, 0, int32(timeout.Milliseconds()), 0, 0}, make([]byte, 16))
+	return frameOf([]int32{0, 0, 0, duration.WireMillis(timeout), 0, 0}, make([]byte, 16))
 }
 
 // parseConnectResponse returns the timeout of the session.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
@@ -83,8 +84,8 @@ func OptionsOf(properties map[string]string) (Options, error) {
 	p := parser{properties: properties}
 	o := Options{Connect: p.text("zookeeper.connect"), SetACL: p.flag("zookeeper.set.acl")}
 	session := p.number("zookeeper.session.timeout.ms", 18000) // Kafka's default
-	o.SessionTimeout = time.Duration(session) * time.Millisecond
-	o.ConnectionTimeout = time.Duration(p.number("zookeeper.connection.timeout.ms", session)) * time.Millisecond
+	o.SessionTimeout = duration.Millis(session)
+	o.ConnectionTimeout = duration.Millis(p.number("zookeeper.connection.timeout.ms", session))
 	p.number("zookeeper.max.in.flight.requests", 1)
 	o.Servers, o.Chroot = p.connect(o.Connect)
 	o.CanonicalHost = strings.EqualFold(cmp.Or(tlsconf.JavaOption("zookeeper.sasl.client.canonicalize.hostname"), "true"), "true")

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/highwater/highwater/internal/duration"
 )
 
 // The source's metadata is read so often, and more often while a partition fails.
@@ -189,5 +191,5 @@ func (r *runner) delaysPoints(p *partition) bool {
 		c = p.next
 	}
 	unfinished := c.Began != 0 && c.FirstBytes == 0
-	return r.hasPoint && !r.o.Once && unfinished && r.rt.Now().Sub(time.UnixMilli(c.Began)) > max(intervals*r.o.Interval, r.o.Patience)
+	return r.hasPoint && !r.o.Once && unfinished && r.rt.Now().Sub(time.UnixMilli(c.Began)) > max(duration.Of(intervals, r.o.Interval), r.o.Patience)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -141,7 +142,7 @@ func (w *producer) flush(ctx context.Context, progress func(records int64)) erro
 		records, bytes := w.acknowledged()
 		progress(records)
 		if o.BytesPerSecond > 0 {
-			due := began.Add(time.Duration(bytes-before) * time.Second / time.Duration(o.BytesPerSecond))
+			due := began.Add(duration.Of(bytes-before, time.Second) / time.Duration(o.BytesPerSecond))
 			o.Runtime.Sleep(max(0, due.Sub(o.Runtime.Now())))
 		}
 	}
