@@ -9,5 +9,8 @@
 //
 //	go test -tags integration ./test/extremes -requests=1000000 -seed=7 -timeout=1h
 //
+// TestLargestBrokerValues and TestLargestResourceValues give extreme values to the config keys
+// instead. They take the keys from the tables of package config, so a new key needs no new test.
+//
 // Start reading at TestExtremeRequests. Goroutines end with the test.
 package extremes
