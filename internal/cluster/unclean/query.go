@@ -61,11 +61,19 @@ type Copy struct {
 	low, high kafka.LeaderEpoch    // the inclusive range of epochs that remain to be tried
 	found     kafka.LeaderEpoch    // the lowest epoch so far that reaches End, or -1
 	leader    *Copy                // the last leader's copy, until this one is compared with it
-	comparing bool                 // that comparison is needed, and has no result yet
-	extends   bool                 // it has all records of the last leader's copy
-	diverges  bool                 // it is known to lack some of them
+	compared  comparison           // with that copy
 	epochs    []extension.EpochEnd // only from a heartbeat
 }
+
+// comparison says whether a copy has all records of the last leader's copy.
+type comparison int8
+
+const (
+	unknown  comparison = iota // no answer is needed, or none will come
+	awaited                    // an answer is needed, and may still come
+	contains                   // it has them all
+	diverges                   // it lacks some
+)
 
 func (c Copy) String() string {
 	switch {
@@ -84,7 +92,7 @@ func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 
 // Comparing reports whether the copy is longer and newer than the last leader's, but has not yet
 // said whether it has that one's records. A record of the last leader's epoch proves that it has.
-func (c Copy) Comparing() bool { return c.comparing && c.Epoch != c.of.LeaderEpoch-1 }
+func (c Copy) Comparing() bool { return c.compared == awaited && c.Epoch != c.of.LeaderEpoch-1 }
 
 // HalfAnswered reports whether the copy's end is known, but another query may say more.
 func (c Copy) HalfAnswered() bool { return c.Comparing() || c.End >= 0 && c.MayAnswer() }
@@ -179,11 +187,11 @@ func BestBeside(copies []Copy, trusted kafka.BrokerID) kafka.BrokerID {
 	best := Best(slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool {
 		otherLastRecord := c.End == own.End && c.Epoch != own.Epoch && own.Epoch >= 0
 		unproven := c.Broker != trusted && own.End > 0 && (c.HalfAnswered() || own.MayAnswer())
-		return c.End < own.End || c.diverges || unproven || otherLastRecord
+		return c.End < own.End || c.compared == diverges || unproven || otherLastRecord
 	}))
-	unknown := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })
-	if unknown >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return c.End > 0 }) {
-		return copies[unknown].Broker
+	silent := slices.IndexFunc(copies, func(c Copy) bool { return c.End < 0 })
+	if silent >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return c.End > 0 }) {
+		return copies[silent].Broker
 	}
 	return best
 }
@@ -211,7 +219,7 @@ func Containing(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (fo
 	own := copies[i]
 	for _, c := range copies {
 		sameHistory := own.Epoch < 0 || c.Epoch == own.Epoch
-		continuesOwn := c.End > own.End && (c.Epoch == led || c.extends)
+		continuesOwn := c.End > own.End && (c.Epoch == led || c.compared == contains)
 		if c.Err == nil && c.End >= own.End && (sameHistory || continuesOwn) {
 			found = append(found, c)
 		}
@@ -355,7 +363,7 @@ func (s *LogEndQuery) compare(copies []*Copy) {
 					brokers = append(brokers, c.Broker)
 				}
 				due[c.Broker], leaders[c], c.leader = append(due[c.Broker], c), l, nil
-				c.comparing = true
+				c.compared = awaited
 			}
 		}
 	}
@@ -374,12 +382,7 @@ func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 			if err == nil {
 				err = kerr.ForCode(p.ErrorCode)
 			}
-			if err == nil {
-				c.extends = p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
-				c.diverges = !c.extends && p.DivergingEpoch.EndOffset >= 0 && p.DivergingEpoch.EndOffset < leaders[c].End
-			}
-			c.comparing = err != nil && !permanent(err) && kerr.Code(err) != kerr.OffsetOutOfRange.Code
-			if c.comparing {
+			if c.compared = comparisonOf(p, err, leaders[c]); c.compared == awaited {
 				failed = append(failed, c)
 			}
 		}
@@ -387,4 +390,19 @@ func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 			s.retry(func() { s.askExtends(failed, leaders) })
 		}
 	})
+}
+
+// comparisonOf interprets the answer to askExtends. p may be nil after an error.
+func comparisonOf(p *kmsg.FetchResponseTopicPartition, err error, leader *Copy) comparison {
+	switch {
+	case permanent(err) || kerr.Code(err) == kerr.OffsetOutOfRange.Code:
+		return unknown
+	case err != nil:
+		return awaited
+	case p.DivergingEpoch.Epoch == int32(leader.Epoch) && p.DivergingEpoch.EndOffset >= leader.End:
+		return contains
+	case p.DivergingEpoch.EndOffset >= 0 && p.DivergingEpoch.EndOffset < leader.End:
+		return diverges
+	}
+	return unknown
 }

@@ -110,7 +110,7 @@ func TestBestBeside(t *testing.T) {
 		}
 	}
 	diverged := logOf(2, 3, 12)
-	diverged.diverges = true
+	diverged.compared = diverges
 	f("longer", logOf(2, 2, 12), 2)
 	f("longer and newer", logOf(2, 3, 12), 2)
 	f("newer, but shorter", logOf(2, 3, 8), 1)
@@ -123,7 +123,7 @@ func TestBestBeside(t *testing.T) {
 		}
 	}
 	uncompared := logOf(2, 3, 12)
-	uncompared.comparing = true
+	uncompared.compared = awaited
 	f("longer and newer, but not compared", uncompared, 1)
 	if got := BestBeside([]Copy{logOf(1, 2, 10), uncompared}, 2); got != 2 {
 		t.Errorf("a copy that has become the trusted one: broker %d wins", got)

@@ -40,10 +40,13 @@ func WithReports(copies []Copy, trusted kafka.BrokerID, report func(kafka.Broker
 // Otherwise that is left to a query.
 func (c *Copy) compareEpochs(trusted Copy) {
 	if len(c.epochs) == 0 || c.epochs[0].Epoch > trusted.Epoch {
-		neverAsked := c.leader != nil && c.needsComparison(&trusted)
-		c.comparing = c.comparing || neverAsked
+		if neverAsked := c.leader != nil && c.needsComparison(&trusted); neverAsked {
+			c.compared = awaited
+		}
 		return
 	}
-	c.extends = slices.ContainsFunc(c.epochs, func(e extension.EpochEnd) bool { return e.Epoch == trusted.Epoch && e.End >= trusted.End })
-	c.diverges, c.comparing = !c.extends, false
+	c.compared = diverges
+	if slices.ContainsFunc(c.epochs, func(e extension.EpochEnd) bool { return e.Epoch == trusted.Epoch && e.End >= trusted.End }) {
+		c.compared = contains
+	}
 }
