@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -216,6 +217,11 @@ func TestUncleanElectionByDynamicDefault(t *testing.T) {
 // afterBothCrashed returns a cluster whose next tick compares the two copies of a partition.
 // Broker 1 was its last leader. Before that, the given brokers were away in turn.
 func afterBothCrashed(t *testing.T, away ...int32) *cluster {
+	return afterBothCrashedWith(t, func(*cluster) {}, away...)
+}
+
+// afterBothCrashedWith calls report when broker 1 has registered again, and is still fenced.
+func afterBothCrashedWith(t *testing.T, report func(*cluster), away ...int32) *cluster {
 	k := newCluster(t, bootstrap(33))
 	k.c.opt.CompareCopies = true
 	k.run(1, 2)
@@ -229,7 +235,9 @@ func afterBothCrashed(t *testing.T, away ...int32) *cluster {
 	k.gone(2)
 	k.gone(1)
 	for _, id := range []int32{2, 1} {
-		k.register(id, 2)
+		if k.register(id, 2); id == 1 {
+			report(k)
+		}
 		k.heartbeat(id)
 	}
 	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
@@ -284,6 +292,30 @@ func TestUnansweredComparisonIsRepeated(t *testing.T) {
 			}
 			if got := k.partition("t", 0).Leader; got != want {
 				t.Errorf("log %v, silent in %d queries, unclean elections %s: leader %d, want %d", other, silentQueries, enable, got, want)
+			}
+		}
+	}
+	f([]int32{1, 1, 3}, 1, 2)
+	f([]int32{1, 3, 3}, 1, 1)
+	f([]int32{1, 1, 3}, 100, 1) // the wait ends with Kafka's choice
+}
+
+// The last leader, broker 1, knows that it lacks records. Broker 2 names a longer end, and falls
+// silent before the two are compared. That is no answer, whether or not broker 1 still waits.
+func TestIncompleteLastLeaderWaitsForComparison(t *testing.T) {
+	f := func(other []int32, silentQueries int, want kafka.BrokerID) {
+		t.Helper()
+		for _, dir := range []kafka.DirectoryID{extension.IncompleteDir(3), extension.RankedDir} {
+			k := afterBothCrashedWith(t, func(k *cluster) { k.reportDir(1, dir) }, 1, 2, 1, 2, 1) // leader epochs 1 to 5
+			key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: "t"}, TopicID: k.c.Image().Topic("t").ID, LeaderEpoch: k.partition("t", 0).LeaderEpoch}
+			for n, res := 1, k.apply(k.c.Tick(k.now)); res.Query != nil; n, res = n+1, k.apply(res.Then()) {
+				answerLogsUnless(k.now, res.Query, map[kafka.BrokerID][]int32{1: {1, 1}, 2: other}, func() bool {
+					copies, _ := res.Query.Copies(key, k.c.candidates([]kafka.BrokerID{1, 2}))
+					return n <= silentQueries && slices.ContainsFunc(copies, unclean.Copy.Comparing)
+				})
+			}
+			if got := k.partition("t", 0).Leader; got != want {
+				t.Errorf("log %v, silent in %d queries, directory %v: leader %d, want %d", other, silentQueries, dir, got, want)
 			}
 		}
 	}
