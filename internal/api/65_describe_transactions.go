@@ -1,8 +1,10 @@
 package api
 
-// DescribeTransactions, version 0 (KIP-664).
+// DescribeTransactions, version 0 (KIP-664). On request, each state also has the coordinator's last
+// decision, from which a lost marker can be written again.
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -22,12 +25,23 @@ func (t *Transactions) DescribeTransactions(r *rpc.Request) *rpc.Pending {
 	}
 	b := t.Broker
 	states := make([]kmsg.DescribeTransactionsResponseTransactionState, len(req.TransactionalIDs))
+	decisions := make([]*extension.Decision, len(states))
+	wantsDecisions := extension.LastDecision.IsSet(&req.UnknownTags)
 	g := newGather(len(states), func(r *rpc.Request, _ bool) {
 		resp := kmsg.NewPtrDescribeTransactionsResponse()
+		hidden := func(topic string) bool { return !b.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, topic) }
 		for i := range states {
 			states[i].Topics = slices.DeleteFunc(states[i].Topics, func(in kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-				return !b.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, in.Topic)
+				return hidden(in.Topic)
 			})
+			if d := decisions[i]; d != nil {
+				for _, topic := range slices.Sorted(maps.Keys(d.Partitions)) {
+					if hidden(topic) {
+						delete(d.Partitions, topic)
+					}
+				}
+				extension.LastDecision.SetJSON(&states[i].UnknownTags, d)
+			}
 		}
 		resp.TransactionStates = states
 		respond(r, resp)
@@ -48,6 +62,9 @@ func (t *Transactions) DescribeTransactions(r *rpc.Request) *rpc.Pending {
 			done(nil, kerr.InvalidRequest)
 		default:
 			t.Shards.Do(t.Shards.Partition(id), func(s *txn.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
+				if wantsDecisions {
+					decisions[i] = s.LastDecision(id)
+				}
 				return s.Describe(call, id)
 			}, done)
 		}

@@ -80,6 +80,9 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 					b.later(timeout, func() { done(nil, errTimeout) })
 					return
 				}
+				if m, ok := req.(*kmsg.WriteTxnMarkersRequest); ok && b.n.c.data.watchMarkers != nil {
+					b.n.c.data.watchMarkers(m)
+				}
 				if m, ok := req.(*kmsg.WriteTxnMarkersRequest); ok && !slices.ContainsFunc(m.Markers, func(m kmsg.WriteTxnMarkersRequestMarker) bool { return m.TransactionVersion < 2 }) {
 					b.n.c.data.late(b.n.id, kafka.BrokerID(to.Port), req)
 				}

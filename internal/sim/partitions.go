@@ -184,6 +184,8 @@ type partitions struct {
 	*recorder
 	held         map[placement]bool // the replicas that don't fetch
 	dropsMarkers bool               // no marker reaches its partition
+	// watchMarkers, if set, sees each request with markers that a coordinator sends.
+	watchMarkers func(*kmsg.WriteTxnMarkersRequest)
 	decay
 	filesCheck
 	keepers map[int32]*raftNode        // see files.go

@@ -26,12 +26,12 @@ import (
 //
 //	U1: the replica with the highest last epoch and end offset wins
 //	U2: the reported loss is true, and the old leader saves exactly the lost batches
-//	U3: read_committed consumers continue within five seconds
-//	U4: no aborted record becomes visible, and no live transaction is aborted
+//	U3: read_committed consumers continue within five seconds, if the outcomes are known
+//	U4: each transaction with a known outcome ends with it, and the others stay open
 //	U5: clean failovers save nothing
 func TestUncleanElections(t *testing.T) {
 	sweep(t, 120, runDisaster, "by config", "by command", "controller restarts", "the first replica loses", "the longest log loses",
-		"exact starts", "earlier starts", "lost markers", "live transactions", "producers that go on", "clean truncations")
+		"exact starts", "earlier starts", "lost markers", "forgotten outcomes", "live transactions", "producers that go on", "clean truncations")
 }
 
 // disaster is one schedule. Node 1 is the controller and the transaction coordinator, and the other
@@ -50,6 +50,7 @@ type scriptedProducer struct {
 	epoch    kafka.ProducerEpoch
 	sequence int32
 	open     []uint64 // the records of its transaction
+	ended    []uint64 // those of the one before
 }
 
 var stricken = kafka.TopicPartition{Topic: "stricken"}
@@ -128,7 +129,7 @@ func (d *disaster) end(p *scriptedProducer, commit bool) {
 	for _, id := range p.open {
 		d.committed[id] = commit
 	}
-	p.epoch, p.sequence, p.open = r.ProducerEpoch, 0, nil
+	p.epoch, p.sequence, p.open, p.ended = r.ProducerEpoch, 0, nil, p.open
 }
 
 func (d *disaster) work() {
@@ -299,15 +300,19 @@ func outcomes(log []record.Batch) (visible map[uint64]bool, open map[kafka.Produ
 	return visible, open
 }
 
-// transactions lets some producers race with the repair, and commits the live transactions.
+// transactions lets some producers race with the repair, and commits the live transactions. The
+// operator ends those whose outcome the coordinator has forgotten.
 func (d *disaster) transactions(kept []record.Batch, began time.Time) {
 	_, open := outcomes(kept)
-	var alive []uint64
+	var forgotten []*scriptedProducer
 	for _, p := range d.producers {
 		switch {
 		case len(open[p.id]) == 0:
 		case slices.Contains(p.open, open[p.id][0]):
 			d.Stats["live transactions"]++
+		case !slices.Contains(p.ended, open[p.id][0]):
+			d.Stats["forgotten outcomes"]++
+			forgotten = append(forgotten, p)
 		default:
 			d.Stats["lost markers"]++
 			if len(p.open) == 0 && d.rand.IntN(3) == 0 {
@@ -317,8 +322,14 @@ func (d *disaster) transactions(kept []record.Batch, began time.Time) {
 		}
 	}
 	d.sleep(time.Duration(d.rand.IntN(2)) * 500 * time.Millisecond)
+	for _, p := range forgotten {
+		state, ok := d.openTxn(p)
+		d.must(ok, "U4", "the transaction of %s has ended, although nobody knows its outcome", p.name)
+		req := unclean.NewMarkerRequest(stricken, state, d.committed[open[p.id][0]])
+		insist(d, d.state().Leader, req, func(r *kmsg.WriteTxnMarkersResponse) int16 { return r.Markers[0].Topics[0].Partitions[0].ErrorCode })
+	}
 	for _, p := range d.producers {
-		if alive = append(alive, p.open...); len(p.open) > 0 {
+		if len(p.open) > 0 {
 			d.end(p, true)
 		}
 	}
@@ -333,6 +344,18 @@ func (d *disaster) transactions(kept []record.Batch, began time.Time) {
 	for id := range d.records {
 		is, exists := visible[id]
 		d.must(!is || d.committed[id], "U4", "record %d of an aborted transaction is visible", id)
-		d.must(is || !exists || !slices.Contains(alive, id), "U4", "record %d of a live transaction was aborted", id)
+		d.must(is || !exists || !d.committed[id], "U4", "record %d of a committed transaction was aborted", id)
 	}
+}
+
+// openTxn asks the leader for a producer's open transaction.
+func (d *disaster) openTxn(p *scriptedProducer) (unclean.Producer, bool) {
+	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: stricken.Topic, Partitions: []int32{0}}}}
+	r := insist(d, d.state().Leader, req, func(r *kmsg.DescribeProducersResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	for _, state := range r.Topics[0].Partitions[0].ActiveProducers {
+		if state.ProducerID == p.id {
+			return state, state.CurrentTxnStartOffset >= 0
+		}
+	}
+	return unclean.Producer{}, false
 }

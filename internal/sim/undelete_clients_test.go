@@ -85,8 +85,8 @@ func (m *undeletion) appendMarker(producer kafka.ProducerID, kind record.Control
 	must(err)
 }
 
-// abortHanging does what the controller does after an unclean election. Here it has no coordinator
-// to ask which transactions are over.
+// abortHanging does what an operator does after an unclean election, if no coordinator knows the
+// outcomes.
 func (m *undeletion) abortHanging() {
 	for _, r := range fatesIn(m.leader().Log()) {
 		if r.fate == "open" && r.value != m.open {

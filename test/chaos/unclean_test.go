@@ -111,7 +111,7 @@ func TestUncleanElection(t *testing.T) {
 		t.Errorf("standard output is %q, want %q", out, want)
 	}
 	contains(report, "broker 3 leads", "broker 3: end offset 3, leader epoch 1", "from offset 3 on", "brokers [1]", "transaction from offset 1")
-	read("everywhere", "kept")
+	read("everywhere", "unmarked", "kept") // the coordinator proves the commit
 
 	m.Start(old)
 	m.await(3)

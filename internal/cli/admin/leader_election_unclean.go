@@ -100,8 +100,8 @@ func (u *uncleanElection) finish(resp *kmsg.ElectLeadersResponse) {
 	repair := &unclean.Repair{
 		Leader:  u.leader,
 		Brokers: func() []kafka.BrokerID { return slices.Sorted(maps.Keys(u.addrs)) },
-		Aborted: func(t unclean.Transaction) {
-			u.e.Errorf("%v: aborted the transaction of %s (producer %d) from offset %d, which had no end marker.", t.Partition, t.TransactionalID, t.Producer, t.FirstOffset)
+		Ended: func(t unclean.Transaction, o unclean.Outcome) {
+			u.e.Errorf("%v: %v the transaction of %s (producer %d) from offset %d, which had no end marker.", t.Partition, o, t.TransactionalID, t.Producer, t.FirstOffset)
 		},
 	}
 	var elected []kafka.TopicPartition
@@ -134,7 +134,7 @@ func (u *uncleanElection) finish(resp *kmsg.ElectLeadersResponse) {
 		}
 	}
 	if len(left) > 0 {
-		u.e.Errorf("read_committed consumers may be stuck. Run this command again with these partitions named, or use kafka-transactions find-hanging and abort.")
+		u.e.Errorf("read_committed consumers may be stuck. Run this command again with these partitions named, or run highwater doctor, which says how to end a transaction.")
 	}
 }
 

@@ -261,7 +261,7 @@ func TestIncompleteMemberOfISRNeedsTxnRepair(t *testing.T) {
 	for leader, want := range map[int32][]kafka.TopicPartition{1: {{Topic: "t"}}, 3: nil} {
 		election := schema.NewPartitionChangeRecord()
 		election.TopicID, election.PartitionID, election.Leader = k.c.Image().Topic("t").ID, 0, leader
-		if got := k.c.UncleanElections([]Record{{Message: election}}); !slices.Equal(got, want) {
+		if got, _ := k.c.UncleanElections([]Record{{Message: election}}); !slices.Equal(got, want) {
 			t.Errorf("leader %d: got %v, want %v", leader, got, want)
 		}
 	}
@@ -282,7 +282,7 @@ func TestUnreportedLastLeaderNeedsTxnRepair(t *testing.T) {
 	}
 	election := schema.NewPartitionChangeRecord()
 	election.TopicID, election.PartitionID, election.Leader = id, 0, 1
-	if got := k.c.UncleanElections([]Record{{Message: election}}); len(got) != 1 {
+	if got, _ := k.c.UncleanElections([]Record{{Message: election}}); len(got) != 1 {
 		t.Errorf("got %v for %+v", got, k.partition("t", 0))
 	}
 }

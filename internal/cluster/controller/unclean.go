@@ -201,10 +201,10 @@ func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Re
 }
 
 // UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
-// It must be called before Apply. The return of the last known leader doesn't count, because that
-// follows every crash of a partition's only replica. It does count if that is known to lack
-// records, because it may have lost the markers of transactions.
-func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
+// It must be called before Apply. The return of a last known leader that knows of no loss is listed
+// apart, because that follows every crash of a partition's only replica. It may still have lost the
+// markers of transactions.
+func (c *Controller) UncleanElections(records []Record) (elected, returned []kafka.TopicPartition) {
 	for _, r := range records {
 		x, ok := r.Message.(*schema.PartitionChangeRecord)
 		if !ok || x.Leader < 0 {
@@ -215,12 +215,16 @@ func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPa
 			after, err := p.Changed(x)
 			knownLoss := p.Incomplete(after.Leader) || p.CleanSince > p.LeaderEpoch
 			returns := slices.Contains(p.LastKnownELR, after.Leader) && !knownLoss
-			if err == nil && after.CleanSince > p.LeaderEpoch && !returns {
-				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
+			switch tp := (kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID}); {
+			case err != nil || after.CleanSince <= p.LeaderEpoch:
+			case returns:
+				returned = append(returned, tp)
+			default:
+				elected = append(elected, tp)
 			}
 		}
 	}
-	return elected
+	return elected, returned
 }
 
 // PendingTxnRepairs returns the partitions in which an earlier controller may have held an unclean

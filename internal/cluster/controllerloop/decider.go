@@ -152,7 +152,7 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 		}
 	}
 	d.active.SetSuspects(d.suspects)
-	d.repair(now, d.active.PendingTxnRepairs())
+	d.repair(now, d.active.PendingTxnRepairs(), nil)
 	_, err = d.write(res, now)
 	return err
 }
@@ -271,7 +271,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	}
 	res = controller.NoteUnclean(d.active.Image(), res)
 	records := res.Records
-	elected := d.active.UncleanElections(records)
+	elected, returned := d.active.UncleanElections(records)
 	for len(records) > 0 {
 		values, n, err := encode(records)
 		if err != nil {
@@ -299,7 +299,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	for _, n := range res.Notices {
 		d.log.Info(n.Text, n.Args...)
 	}
-	d.repair(now, elected)
+	d.repair(now, elected, returned)
 	if res.Query != nil || res.Survey != nil && d.opt.Ask != nil {
 		d.runQuery(now, res, nil)
 	}

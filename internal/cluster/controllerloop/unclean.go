@@ -2,6 +2,7 @@ package controllerloop
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -25,7 +26,7 @@ type task struct {
 	answered bool     // an answer has arrived since the last Step
 }
 
-// repairTime is how long the controller tries to abort transactions after an unclean election. It
+// repairTime is how long the controller tries to write lost markers after an unclean election. It
 // may have to wait for their coordinator and for min.insync.replicas. The value is a guess.
 const repairTime = 15 * time.Minute
 
@@ -111,24 +112,37 @@ func (d *Decider) logRecovery(s *controller.RecoveryState) {
 	}
 }
 
-// repair starts to abort the transactions that lost their end marker in unclean elections.
-func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
-	if len(elected) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil || !pair.Of(d.active.Image()).Role.Serves() {
+// repair starts to write the end markers again that the new leaders have lost; see
+// Controller.UncleanElections.
+func (d *Decider) repair(now time.Time, elected, returned []kafka.TopicPartition) {
+	if len(elected)+len(returned) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil || !pair.Of(d.active.Image()).Role.Serves() {
 		return
 	}
 	about := func(t unclean.Transaction) *slog.Logger {
 		return d.log.With("partition", t.Partition.String(), "transactionalId", t.TransactionalID, "producerId", t.Producer, "firstOffset", t.FirstOffset)
 	}
-	r := &unclean.Repair{Leader: d.leaderOf, Brokers: d.unfenced, Aborted: func(t unclean.Transaction) {
-		about(t).Warn("aborted transaction that lost its end marker")
-	}}
-	for _, p := range elected {
+	r := &unclean.Repair{
+		Leader: d.leaderOf, Brokers: d.unfenced,
+		Ended: func(t unclean.Transaction, o unclean.Outcome) {
+			about(t).Warn("wrote the lost end marker of a transaction again", "outcome", o.String())
+		},
+		LeftOpen: func(t unclean.Transaction) {
+			about(t).Warn("a transaction has lost its end marker, and stays open because its outcome is unknown", "fix", "run highwater doctor")
+		},
+	}
+	knownLoss := map[kafka.TopicPartition]bool{}
+	for i, p := range slices.Concat(elected, returned) {
+		knownLoss[p] = i < len(elected)
 		r.Add(p)
 	}
 	r.Start(now, repairTime)
 	d.tasks = append(d.tasks, &task{Task: &r.Task, then: func(time.Time) error {
 		for _, t := range r.MissingMarkers() {
-			about(t).Warn("a transaction may have lost its end marker; run kafka-leader-election --election-type unclean for the partition", "error", t.Err)
+			// A controller without access to the brokers must not warn after every crash.
+			suspect := t.Producer != kafka.NoProducerID || knownLoss[t.Partition]
+			if suspect && !errors.Is(t.Err, unclean.ErrUnknownOutcome) {
+				about(t).Warn("a transaction may have lost its end marker", "error", t.Err, "fix", "run highwater doctor")
+			}
 		}
 		return nil
 	}})

@@ -31,7 +31,7 @@ type Loss struct {
 func (s *LogEndQuery) AskOpen(p Partition) {
 	s.at(time.Time{}, func() {
 		for _, c := range s.copies[p] {
-			askOpen(&s.Task, c.Broker, p.TopicPartition, func(open []producer, _ error) {
+			askOpen(&s.Task, c.Broker, p.TopicPartition, func(open []Producer, _ error) {
 				for _, o := range open {
 					c.open = append(c.open, Transaction{Partition: p.TopicPartition, Producer: o.ProducerID, FirstOffset: o.CurrentTxnStartOffset})
 				}
@@ -111,7 +111,7 @@ func (l Loss) Lines() (lines []string) {
 		add("Only brokers %v can know where the lost range ends. A Highwater broker logs the range and saves its records when it returns.", l.Away)
 	}
 	for _, t := range l.Open {
-		add("Producer %d has a transaction from offset %d without an end marker. If the marker was lost, it gets aborted, even if it was committed.", t.Producer, t.FirstOffset)
+		add("Producer %d has a transaction from offset %d without an end marker. If the marker was lost, it stays open unless its coordinator proves the outcome.", t.Producer, t.FirstOffset)
 	}
 	return lines
 }

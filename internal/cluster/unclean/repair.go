@@ -7,12 +7,10 @@ package unclean
 //  1. Find its transactional id, and the coordinator of that id.
 //  2. Ask the coordinator. If it still has the transaction, it will write the marker itself.
 //  3. Ask the leader again, because the transaction may have ended normally before step 2.
-//  4. Write an abort marker with the transaction's own producer epoch. The leader refuses it if the
-//     producer has written with a newer epoch since.
+//  4. If the coordinator has proven the outcome, write that marker again; see OutcomeOf.
 //
-// A Repair never commits. The coordinator knows only the outcome of the producer's latest
-// transaction, and nothing proves that this is the same one. Nor does a Repair abort without the
-// coordinator's answer: the transaction may be alive, and only hidden by ACLs or an outage.
+// Without proof the transaction stays open, as in Kafka. Either marker could contradict the other
+// partitions of the transaction, and no marker can be taken back.
 
 import (
 	"cmp"
@@ -26,15 +24,17 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// Repair aborts the transactions that have lost their end marker.
+// Repair writes lost end markers again.
 type Repair struct {
 	Task
 	// Leader returns a partition's current leader, or -1.
 	Leader func(kafka.TopicPartition) kafka.BrokerID
 	// Brokers returns the brokers that are not fenced.
 	Brokers func() []kafka.BrokerID
-	// Aborted is called for each transaction that the Repair has aborted.
-	Aborted func(Transaction)
+	// Ended is called for each transaction that the Repair has committed or aborted.
+	Ended func(Transaction, Outcome)
+	// LeftOpen is called for each transaction whose outcome is unknown. It may be nil.
+	LeftOpen func(Transaction)
 
 	all []*Transaction
 }
@@ -48,12 +48,13 @@ type Transaction struct {
 	Err             error  // why the transaction is not settled; nil once it is
 }
 
-type producer = kmsg.DescribeProducersResponseTopicPartitionActiveProducer
-
 var (
 	errUnknownProducer = errors.New("no coordinator lists this producer: it is offline, the id has expired, or ACLs hide it")
 	errUndecided       = errors.New("the coordinator may still end the transaction")
 )
+
+// ErrUnknownOutcome is why a Repair leaves a transaction open for good.
+var ErrUnknownOutcome = errors.New("its coordinator won't end it, and can't prove whether it was committed")
 
 // Add adds a partition. It must be called before Start.
 func (r *Repair) Add(p kafka.TopicPartition) {
@@ -81,7 +82,7 @@ func (r *Repair) failed(t *Transaction, errs ...error) {
 
 // check is the first step, for one transaction or for a whole partition.
 func (r *Repair) check(t *Transaction) {
-	r.askLeader(t, func(leader kafka.BrokerID, open []producer) {
+	r.askLeader(t, func(leader kafka.BrokerID, open []Producer) {
 		if t.Producer != kafka.NoProducerID {
 			r.findID(t, leader, open[0])
 			return
@@ -96,7 +97,7 @@ func (r *Repair) check(t *Transaction) {
 }
 
 // askLeader calls then with the open transactions that t stands for. Without any, t is settled.
-func (r *Repair) askLeader(t *Transaction, then func(leader kafka.BrokerID, open []producer)) {
+func (r *Repair) askLeader(t *Transaction, then func(leader kafka.BrokerID, open []Producer)) {
 	leader := r.Leader(t.Partition)
 	if leader == kafka.NoBroker {
 		r.failed(t, kerr.LeaderNotAvailable)
@@ -112,8 +113,8 @@ func (r *Repair) askLeader(t *Transaction, then func(leader kafka.BrokerID, open
 			r.failed(t, err, kerr.ForCode(first(p).ErrorCode))
 			return
 		}
-		askOpen(&r.Task, leader, t.Partition, func(open []producer, err error) {
-			open = slices.DeleteFunc(open, func(p producer) bool {
+		askOpen(&r.Task, leader, t.Partition, func(open []Producer, err error) {
+			open = slices.DeleteFunc(open, func(p Producer) bool {
 				return t.Producer != kafka.NoProducerID && (p.ProducerID != t.Producer || p.CurrentTxnStartOffset != t.FirstOffset)
 			})
 			switch {
@@ -129,7 +130,7 @@ func (r *Repair) askLeader(t *Transaction, then func(leader kafka.BrokerID, open
 }
 
 // askOpen asks a replica for the producers that have an open transaction.
-func askOpen(t *Task, to kafka.BrokerID, of kafka.TopicPartition, then func([]producer, error)) {
+func askOpen(t *Task, to kafka.BrokerID, of kafka.TopicPartition, then func([]Producer, error)) {
 	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: of.Topic, Partitions: []int32{of.Partition}}}}
 	ask(t, to, req, func(resp *kmsg.DescribeProducersResponse, err error) {
 		p := first(resp.Topics).Partitions
@@ -137,12 +138,12 @@ func askOpen(t *Task, to kafka.BrokerID, of kafka.TopicPartition, then func([]pr
 			then(nil, cmp.Or(err, errNoAnswer))
 			return
 		}
-		then(slices.DeleteFunc(p[0].ActiveProducers, func(p producer) bool { return p.CurrentTxnStartOffset < 0 }), kerr.ForCode(p[0].ErrorCode))
+		then(slices.DeleteFunc(p[0].ActiveProducers, func(p Producer) bool { return p.CurrentTxnStartOffset < 0 }), kerr.ForCode(p[0].ErrorCode))
 	})
 }
 
 // findID asks all brokers for a producer's transactional id, and continues with the first match.
-func (r *Repair) findID(t *Transaction, leader kafka.BrokerID, p producer) {
+func (r *Repair) findID(t *Transaction, leader kafka.BrokerID, p Producer) {
 	if t.TransactionalID != "" {
 		r.askCoordinator(t, leader, p)
 		return
@@ -166,7 +167,7 @@ func (r *Repair) findID(t *Transaction, leader kafka.BrokerID, p producer) {
 
 // askCoordinator looks the coordinator up, because the broker that listed the id may be a former
 // one.
-func (r *Repair) askCoordinator(t *Transaction, leader kafka.BrokerID, p producer) {
+func (r *Repair) askCoordinator(t *Transaction, leader kafka.BrokerID, p Producer) {
 	ids := []string{t.TransactionalID}
 	ask(&r.Task, leader, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: ids}, func(resp *kmsg.FindCoordinatorResponse, err error) {
 		c := first(resp.Coordinators)
@@ -174,46 +175,46 @@ func (r *Repair) askCoordinator(t *Transaction, leader kafka.BrokerID, p produce
 			r.failed(t, err, kerr.ForCode(c.ErrorCode))
 			return
 		}
-		ask(&r.Task, kafka.BrokerID(c.NodeID), &kmsg.DescribeTransactionsRequest{TransactionalIDs: ids}, func(resp *kmsg.DescribeTransactionsResponse, err error) {
+		ask(&r.Task, kafka.BrokerID(c.NodeID), NewOutcomeRequest(ids...), func(resp *kmsg.DescribeTransactionsResponse, err error) {
 			s := first(resp.TransactionStates)
-			included := slices.ContainsFunc(s.Topics, func(in kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-				return in.Topic == t.Partition.Topic && slices.Contains(in.Partitions, t.Partition.Partition)
-			})
-			switch epoch := int32(s.ProducerEpoch); {
+			switch outcome := OutcomeOf(t.Partition, p, &s); {
 			case len(resp.TransactionStates) == 0 || s.ErrorCode != 0:
 				r.failed(t, err, kerr.ForCode(s.ErrorCode))
-			case s.ProducerID != t.Producer:
-				r.failed(t, errUnknownProducer)
-			case epoch < p.ProducerEpoch, included && s.State != "Ongoing":
-				r.failed(t, errUndecided)
-			case included && epoch == p.ProducerEpoch:
+			case outcome != Running:
+				r.settle(t, p, outcome)
+			case s.State == "Ongoing" && int32(s.ProducerEpoch) == p.ProducerEpoch:
 				t.Err = nil // the transaction is alive
 			default:
-				r.abort(t, p)
+				r.failed(t, errUndecided)
 			}
 		})
 	})
 }
 
-// abort writes the marker, unless the producer has written since it was in the state p.
-func (r *Repair) abort(t *Transaction, p producer) {
-	r.askLeader(t, func(leader kafka.BrokerID, open []producer) {
-		if open[0].ProducerEpoch != p.ProducerEpoch || open[0].LastSequence != p.LastSequence {
+// settle takes steps 3 and 4, unless the producer has written since it was in the state p.
+func (r *Repair) settle(t *Transaction, p Producer, outcome Outcome) {
+	r.askLeader(t, func(leader kafka.BrokerID, open []Producer) {
+		switch {
+		case open[0].ProducerEpoch != p.ProducerEpoch || open[0].LastSequence != p.LastSequence:
 			r.failed(t, errUndecided)
+		case outcome == Unknown:
+			if t.Err = ErrUnknownOutcome; r.LeftOpen != nil {
+				r.LeftOpen(*t)
+			}
+		default:
+			r.writeMarker(t, leader, p, outcome)
+		}
+	})
+}
+
+func (r *Repair) writeMarker(t *Transaction, leader kafka.BrokerID, p Producer, outcome Outcome) {
+	ask(&r.Task, leader, NewMarkerRequest(t.Partition, p, outcome == Committed), func(resp *kmsg.WriteTxnMarkersResponse, err error) {
+		if p := first(first(resp.Markers).Topics).Partitions; len(p) == 0 || p[0].ErrorCode != 0 {
+			r.failed(t, err, kerr.ForCode(first(p).ErrorCode))
 			return
 		}
-		req := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
-			ProducerID: p.ProducerID, ProducerEpoch: int16(p.ProducerEpoch), CoordinatorEpoch: max(p.CoordinatorEpoch, 0),
-			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: t.Partition.Topic, Partitions: []int32{t.Partition.Partition}}},
-		}}}
-		ask(&r.Task, leader, req, func(resp *kmsg.WriteTxnMarkersResponse, err error) {
-			if p := first(first(resp.Markers).Topics).Partitions; len(p) == 0 || p[0].ErrorCode != 0 {
-				r.failed(t, err, kerr.ForCode(first(p).ErrorCode))
-				return
-			}
-			t.Err = nil
-			r.Aborted(*t)
-		})
+		t.Err = nil
+		r.Ended(*t, outcome)
 	})
 }
 

@@ -1,20 +1,22 @@
 package unclean
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // TestRepair has an open transaction with producer epoch 5, and varies the coordinator's answer.
 func TestRepair(t *testing.T) {
-	type state = kmsg.DescribeTransactionsResponseTransactionState
+	type state = CoordinatorState
 	f := func(s state, writesPerLook int32, want string) {
 		t.Helper()
-		got, p := "left alone", producer{ProducerEpoch: 5}
+		got, p := "left alone", Producer{ProducerEpoch: 5}
 		answer := func(req kmsg.Request) kmsg.Response {
 			resp := req.ResponseKind()
 			switch r := resp.(type) {
@@ -22,7 +24,7 @@ func TestRepair(t *testing.T) {
 				one(&one(&r.Topics).Partitions)
 			case *kmsg.DescribeProducersResponse:
 				p.LastSequence += writesPerLook
-				one(&one(&r.Topics).Partitions).ActiveProducers = []producer{p}
+				one(&one(&r.Topics).Partitions).ActiveProducers = []Producer{p}
 			case *kmsg.ListTransactionsResponse:
 				if s.State != "" {
 					one(&r.TransactionStates).TransactionalID = "x"
@@ -32,7 +34,7 @@ func TestRepair(t *testing.T) {
 			case *kmsg.DescribeTransactionsResponse:
 				r.TransactionStates = []state{s}
 			case *kmsg.WriteTxnMarkersResponse:
-				if m := req.(*kmsg.WriteTxnMarkersRequest).Markers[0]; m.Committed || m.ProducerEpoch != 5 {
+				if m := req.(*kmsg.WriteTxnMarkersRequest).Markers[0]; m.Committed != (want == "committed") || m.ProducerEpoch != 5 {
 					t.Errorf("marker %+v", m)
 				}
 				one(&one(&one(&r.Markers).Topics).Partitions)
@@ -42,7 +44,7 @@ func TestRepair(t *testing.T) {
 		r := Repair{
 			Leader:  func(kafka.TopicPartition) kafka.BrokerID { return 1 },
 			Brokers: func() []kafka.BrokerID { return []kafka.BrokerID{1, 2} },
-			Aborted: func(Transaction) { got = "aborted" },
+			Ended:   func(_ Transaction, o Outcome) { got = o.String() },
 		}
 		r.Add(kafka.TopicPartition{Topic: "t"})
 		now := time.Unix(1e9, 0)
@@ -51,7 +53,9 @@ func TestRepair(t *testing.T) {
 				q.Answer(now, answer(q.Request), nil)
 			}
 		}
-		if len(r.MissingMarkers()) > 0 {
+		if left := r.MissingMarkers(); len(left) > 0 && errors.Is(left[0].Err, ErrUnknownOutcome) {
+			got = "left open"
+		} else if len(left) > 0 {
 			got = "reported"
 		}
 		if got != want {
@@ -59,14 +63,30 @@ func TestRepair(t *testing.T) {
 		}
 	}
 	here := []kmsg.DescribeTransactionsResponseTransactionStateTopic{{Topic: "t", Partitions: []int32{0}}}
-	f(state{State: "CompleteCommit", ProducerEpoch: 6}, 0, "aborted")
-	f(state{State: "CompleteAbort", ProducerEpoch: 5}, 0, "aborted")
-	f(state{State: "Ongoing", ProducerEpoch: 5}, 0, "aborted")
-	f(state{State: "Ongoing", ProducerEpoch: 6, Topics: here}, 0, "aborted")
 	f(state{State: "Ongoing", ProducerEpoch: 5, Topics: here}, 0, "left alone")
+	f(state{State: "Ongoing", ProducerEpoch: 6, Topics: here}, 0, "reported")
 	f(state{State: "PrepareCommit", ProducerEpoch: 6, Topics: here}, 0, "reported")
-	f(state{State: "CompleteCommit", ProducerEpoch: 4}, 0, "reported")
-	f(state{State: "CompleteCommit", ProducerEpoch: 5}, 1, "reported")
+
+	// States and epochs prove nothing.
+	f(state{State: "CompleteCommit", ProducerEpoch: 6}, 0, "left open")
+	f(state{State: "CompleteAbort", ProducerEpoch: 6}, 0, "left open")
+	f(state{State: "CompleteAbort", ProducerEpoch: 5}, 0, "left open")
+	f(state{State: "Ongoing", ProducerEpoch: 5}, 0, "left open")
+	f(state{State: "CompleteCommit", ProducerEpoch: 4}, 0, "left open")
+	f(state{State: "Ongoing", ProducerEpoch: 4, Topics: here}, 0, "left open")
+
+	decided := func(s state, d extension.Decision) state {
+		extension.LastDecision.SetJSON(&s.UnknownTags, d)
+		return s
+	}
+	complete, this := state{State: "CompleteCommit", ProducerEpoch: 6}, map[string][]int32{"t": {0}}
+	f(decided(complete, extension.Decision{Epoch: 5, Partitions: this, Committed: true}), 0, "committed")
+	f(decided(complete, extension.Decision{Epoch: 5, Partitions: this}), 0, "aborted")
+	f(decided(state{State: "Ongoing", ProducerEpoch: 6, Topics: here}, extension.Decision{Epoch: 5, Partitions: this}), 0, "aborted")
+	f(decided(complete, extension.Decision{Epoch: 6, Partitions: this}), 0, "left open")
+	f(decided(complete, extension.Decision{Epoch: 5, Partitions: this, Producer: 1}), 0, "left open")
+	f(decided(complete, extension.Decision{Epoch: 5, Partitions: map[string][]int32{"t": {1}}}), 0, "left open")
+	f(decided(complete, extension.Decision{Epoch: 5, Partitions: this}), 1, "reported")
 	f(state{}, 0, "reported")
 }
 

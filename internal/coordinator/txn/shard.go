@@ -105,6 +105,7 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	old := t.value
 	t.value, t.previous, t.lastEpoch = v, v.PreviousProducerID, kafka.NoProducerEpoch
 	t.unmarked, t.failed, t.epochExhausted = nil, nil, false
+	t.remember(old)
 	if t.state().preparing() {
 		t.decided = v.TransactionLastUpdateTimestampMs
 	}

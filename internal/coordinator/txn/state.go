@@ -65,6 +65,7 @@ type transaction struct {
 	failed []kafka.TopicPartition
 	// epochExhausted is set if value has timed out, and the abort is waiting for a new producer id.
 	epochExhausted bool
+	past           past
 }
 
 func (t *transaction) state() State { return State(t.value.TransactionStatus) }

@@ -48,6 +48,7 @@ var (
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)
+	LastDecision    = field("DescribeTransactions", 18519)
 )
 
 // Names with a special meaning in Kafka's own fields.

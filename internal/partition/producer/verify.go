@@ -141,21 +141,16 @@ func (vs *Verifications) Expire(now time.Time, after time.Duration) {
 	}
 }
 
-// HangingTxn describes b's producer, and reports whether b proves that its transaction has ended
-// without a marker.
-func (vs *Verifications) HangingTxn(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, tv int16) (Description, bool) {
+// OvertakenTxn describes b's producer, and reports whether it has an open transaction that is older
+// than b's.
+func (ps *State) OvertakenTxn(b *record.Facts) (Description, bool) {
 	p := ps.byID[b.ProducerID]
-	if p == nil || p.TxnFirstOffset < 0 || b.ProducerEpoch <= p.Epoch || ps.Check(b, origin, tv, tp) != nil {
+	if p == nil || p.TxnFirstOffset < 0 {
 		return Description{}, false
 	}
-	var ended bool
+	epoch := b.ProducerEpoch
 	if b.Control {
-		// A transaction's own marker may raise the epoch by one. tv can't tell, because older
-		// coordinators don't send it.
-		ended = b.Marker == record.Commit && b.ProducerEpoch-1 > p.Epoch
-	} else {
-		v := vs.byID[b.ProducerID]
-		ended = v != nil && v.verified == b.ProducerEpoch
+		epoch-- // a transaction's own marker may raise the epoch by one
 	}
-	return p.Describe(), ended
+	return p.Describe(), epoch > p.Epoch
 }

@@ -34,12 +34,11 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 	if _, err := r.serving(kafka.NoLeaderEpoch, true); err != nil {
 		return a, err
 	}
-	rolled := false
 	err = r.appendStep(o.Wakeups, func(s *after) error {
 		if err = r.endInheritedLocked(s, now); err != nil {
 			return err
 		}
-		if rolled, err = r.abortOrphanLocked(s, now, v, o); err != nil {
+		if err = r.awaitLostMarkerLocked(now, v); err != nil {
 			return err
 		}
 		if a, err = r.appendLocked(now, v, o); err != nil {
@@ -48,7 +47,7 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 		r.appendedLocked(s, now, a, o.Acks, ack)
 		return nil
 	})
-	if rolled || err == nil && a.Rolled {
+	if err == nil && a.Rolled {
 		r.set.opts.Rolled(r.Log())
 	}
 	return a, err

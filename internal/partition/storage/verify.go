@@ -24,11 +24,10 @@ func (l *Log) Verified(id kafka.ProducerID, epoch kafka.ProducerEpoch, g produce
 	l.verifying.Confirm(id, epoch, g)
 }
 
-// HangingTxn returns the state of b's producer, if b is acceptable and proves that the producer's
-// open transaction has ended without a marker in this log. tv is the transaction.version of a
-// marker.
-func (l *Log) HangingTxn(b *record.Facts, origin record.Origin, tv int16) (producer.Description, bool) {
+// OvertakenTxn returns the state of b's producer, if that has an open transaction that is older
+// than b's.
+func (l *Log) OvertakenTxn(b *record.Facts) (producer.Description, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.verifying.HangingTxn(l.producers, l.partition, b, origin, tv)
+	return l.producers.OvertakenTxn(b)
 }

@@ -1,0 +1,288 @@
+package sim
+
+import (
+	"encoding/binary"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// TestFloorWithTransactions cuts the power of all nodes while producers of both protocols run
+// transactions. The partition loses its tail, and sometimes the coordinator does too (F8 and F9).
+func TestFloorWithTransactions(t *testing.T) {
+	sweep(t, 200, runLostMarkers, "transaction.version 1", "transaction.version 2", "coordinators that lose power",
+		"commits written again", "aborts written again", "commits of old clients left open", "commits of new clients left open",
+		"producers that go on")
+}
+
+// lostMarkers is one schedule. Node 1 is the controller and the coordinator, and has the partition
+// spared. The other nodes have the partition stricken.
+type lostMarkers struct {
+	*disaster
+	clients  []*txnClient
+	byRecord map[uint64]*clientTxn
+	// coordinatorKeepsLog is set unless the coordinator loses its unsynced records too.
+	coordinatorKeepsLog bool
+	// sent has the markers that the coordinator has sent to stricken since the power failure.
+	sent map[sentMarker]bool
+}
+
+var spared = kafka.TopicPartition{Topic: "spared"}
+
+type sentMarker struct {
+	epochOf
+	committed bool
+}
+
+type txnClient struct {
+	epochOf
+	name      string
+	modern    bool // it uses the protocol of transaction.version 2
+	sequences map[kafka.TopicPartition]int32
+	open      *clientTxn // or nil
+	ended     *clientTxn // the last one, or nil
+}
+
+type clientTxn struct {
+	by        *txnClient
+	committed bool // the coordinator has acknowledged its commit
+}
+
+func runLostMarkers(w *World) (*RaftCluster, error) {
+	r := w.Rand("lost markers")
+	data := calmData(1 << 20)
+	data.KeepLeaders, data.TxnVersion = true, int16(min(1+r.IntN(4), 2))
+	m := &lostMarkers{
+		disaster: newDisaster(NewDataCluster(w, calmQuorum(1, 2, 1+r.IntN(5)), data), r),
+		byRecord: map[uint64]*clientTxn{}, sent: map[sentMarker]bool{}, coordinatorKeepsLog: r.IntN(3) > 0,
+	}
+	return m.RaftCluster, m.play(func() {
+		m.createTopics()
+		m.work(m.rand.IntN(25))
+		m.send(m.clients[0], stricken)
+		m.syncReplicas()
+		m.work(1 + m.rand.IntN(8))
+		epoch := m.state().LeaderEpoch
+		m.cutPower()
+		m.until("a leader", func() bool {
+			p := m.state()
+			return p.LeaderEpoch > epoch && p.Leader != kafka.NoBroker && m.serving()
+		})
+		provable := m.provable(epoch)
+		for _, c := range m.clients {
+			if m.rand.IntN(3) == 0 {
+				m.goOn(c)
+			}
+		}
+		m.sleep(10 * time.Second)
+		m.checkMarkers(provable)
+	})
+}
+
+func (m *lostMarkers) createTopics() {
+	m.boot()
+	version := m.data.cfg.TxnVersion
+	m.data.lowerTxnVersion()
+	m.until("the version", func() bool { return m.data.newest.FeatureLevel(metadata.TransactionVersionFeature) == version })
+	m.Stats[[]string{1: "transaction.version 1", 2: "transaction.version 2"}[version]]++
+	m.create(newTopic(stricken.Topic, 0, []int32{2, 3}[:1+m.rand.IntN(2)]))
+	m.create(newTopic(spared.Topic, 0, []int32{1}))
+	m.create(newTopic(kafka.TransactionStateTopic, 0, []int32{1}, []int32{1}))
+	m.sleep(time.Second)
+	for _, name := range []string{"a", "b", "c"} {
+		c := &txnClient{name: name, modern: version == 2 && m.rand.IntN(3) > 0}
+		m.clients = append(m.clients, c)
+		m.restart(c)
+	}
+}
+
+func (m *lostMarkers) work(steps int) {
+	for range steps {
+		switch c, n := m.clients[m.rand.IntN(len(m.clients))], m.rand.IntN(12); {
+		case n == 0:
+			m.restart(c)
+		case n == 1:
+			m.send(c, spared)
+		case n < 9 && c.open != nil:
+			m.finish(c, n < 6)
+		default:
+			m.send(c, stricken)
+		}
+	}
+}
+
+// restart replaces a producer by a new one, which aborts its open transaction.
+func (m *lostMarkers) restart(c *txnClient) {
+	req := &kmsg.InitProducerIDRequest{TransactionalID: &c.name, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1}
+	r := insist(m.disaster, 1, atMost{req, 5}, func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
+	c.epochOf, c.sequences = epochOf{r.ProducerID, r.ProducerEpoch}, map[kafka.TopicPartition]int32{}
+	if c.open != nil {
+		c.open, c.ended = nil, c.open
+	}
+}
+
+// send writes one record. It returns false if the producer has to start again.
+func (m *lostMarkers) send(c *txnClient, to kafka.TopicPartition) bool {
+	if c.open == nil {
+		c.open = &clientTxn{by: c}
+	}
+	version := int16(12)
+	if !c.modern {
+		version = 11
+		add := &kmsg.AddPartitionsToTxnRequest{TransactionalID: c.name, ProducerID: c.producer, ProducerEpoch: c.epoch,
+			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: to.Topic, Partitions: []int32{0}}}}
+		r := insist(m.disaster, 1, atMost{add, 3}, func(r *kmsg.AddPartitionsToTxnResponse) int16 { return retriable(r.Topics[0].Partitions[0].ErrorCode) })
+		if r.Topics[0].Partitions[0].ErrorCode != 0 {
+			return false
+		}
+	}
+	m.records++
+	m.byRecord[m.records] = c.open
+	o := record.DefaultBatchOptions(0)
+	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = c.producer, c.epoch, c.sequences[to], true
+	c.sequences[to]++
+	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 15_000, TransactionID: &c.name}
+	req.Topics = toPartition(to.Topic, 0, batchOf(o, m.w.Now, nil, binary.BigEndian.AppendUint64(nil, m.records)))
+	r := insist(m.disaster, m.stateOf(to.Topic, 0).Leader, atMost{req, version}, func(r *kmsg.ProduceResponse) int16 {
+		return retriable(r.Topics[0].Partitions[0].ErrorCode)
+	})
+	return r.Topics[0].Partitions[0].ErrorCode == 0
+}
+
+// retriable returns 0 for the errors after which a producer has to start again.
+func retriable(code int16) int16 {
+	fatal := []*kerr.Error{kerr.InvalidProducerEpoch, kerr.ProducerFenced, kerr.InvalidProducerIDMapping, kerr.OutOfOrderSequenceNumber, kerr.InvalidTxnState}
+	if slices.ContainsFunc(fatal, func(e *kerr.Error) bool { return e.Code == code }) {
+		return 0
+	}
+	return code
+}
+
+func (m *lostMarkers) finish(c *txnClient, commit bool) {
+	req, version := &kmsg.EndTxnRequest{TransactionalID: c.name, ProducerID: c.producer, ProducerEpoch: c.epoch, Commit: commit}, int16(4)
+	if c.modern {
+		version = 5
+	}
+	r := insist(m.disaster, 1, atMost{req, version}, func(r *kmsg.EndTxnResponse) int16 { return retriable(r.ErrorCode) })
+	if r.ErrorCode != 0 {
+		// The coordinator has given an epoch out again, in which the partition has a transaction.
+		m.must(!m.coordinatorKeepsLog, "X1", "%s can't end its transaction: %v", c.name, kerr.ForCode(r.ErrorCode))
+		m.restart(c)
+		return
+	}
+	c.open.committed = commit
+	c.open, c.ended = nil, c.open
+	if c.modern {
+		c.epoch, c.sequences = r.ProducerEpoch, map[kafka.TopicPartition]int32{}
+	}
+}
+
+func (m *lostMarkers) syncReplicas() {
+	for _, id := range m.state().Replicas {
+		m.node(id).syncLog(m.replica(id).Log())
+	}
+}
+
+func (m *lostMarkers) cutPower() {
+	m.sleep(time.Second) // the markers arrive, and the followers learn that they are committed
+	for _, id := range m.state().Replicas {
+		m.inspect(m.replica(id).Log().Dir().Checkpoints().WriteHighWatermarks)
+	}
+	if !m.coordinatorKeepsLog {
+		m.Stats["coordinators that lose power"]++
+	}
+	for _, n := range m.nodes {
+		n.crashWith(n.id == 1 && m.coordinatorKeepsLog, false)
+	}
+	m.data.watchMarkers = func(req *kmsg.WriteTxnMarkersRequest) {
+		for _, x := range req.Markers {
+			if slices.ContainsFunc(x.Topics, func(t kmsg.WriteTxnMarkersRequestMarkerTopic) bool { return t.Topic == stricken.Topic }) {
+				m.sent[sentMarker{epochOf{x.ProducerID, x.ProducerEpoch}, x.Committed}] = true
+			}
+		}
+	}
+	for _, n := range m.nodes {
+		n.start()
+	}
+}
+
+// provable returns the transactions whose outcome the coordinator still knows, if the election
+// was not a clean one. epoch is the leader epoch before the failure.
+func (m *lostMarkers) provable(epoch kafka.LeaderEpoch) map[*clientTxn]bool {
+	found := map[*clientTxn]bool{}
+	for _, c := range m.clients {
+		if c.modern && c.ended != nil && c.open == nil && m.coordinatorKeepsLog && m.state().CleanSince > epoch {
+			found[c.ended] = true
+		}
+	}
+	return found
+}
+
+// goOn runs another transaction, which races with the repair.
+func (m *lostMarkers) goOn(c *txnClient) {
+	m.Stats["producers that go on"]++
+	if c.open != nil || m.rand.IntN(3) == 0 {
+		m.restart(c)
+	}
+	to := stricken
+	if !m.coordinatorKeepsLog && m.rand.IntN(2) == 0 {
+		to = spared // this may use an epoch again that the coordinator has forgotten
+	}
+	for !m.send(c, to) {
+		m.restart(c)
+	}
+	m.finish(c, m.rand.IntN(2) == 0)
+}
+
+// checkMarkers compares the end of each transaction in the log with its outcome.
+func (m *lostMarkers) checkMarkers(provable map[*clientTxn]bool) {
+	open := map[kafka.ProducerID][]*clientTxn{}
+	epochs := map[kafka.ProducerID]kafka.ProducerEpoch{}
+	for _, b := range m.logOf(m.state().Leader) {
+		id := b.ProducerID()
+		for r := range b.All() {
+			if !b.Control() {
+				open[id], epochs[id] = append(open[id], m.byRecord[binary.BigEndian.Uint64(r.Value)]), b.ProducerEpoch()
+				continue
+			}
+			kind, _ := record.ParseControlKey(r.Key)
+			commits := kind == record.Commit
+			byCoordinator := m.sent[sentMarker{epochOf{id, b.ProducerEpoch()}, commits}]
+			for _, t := range open[id] {
+				m.must(t.committed == commits || byCoordinator, "F8", "the marker at %d contradicts the outcome of a transaction of %s: committed %v", b.BaseOffset(), t.by.name, t.committed)
+				m.must(t.committed == commits || !provable[t], "F9", "a transaction of %s has merged with the next one at %d", t.by.name, b.BaseOffset())
+			}
+			// The coordinator's own markers raise the epoch of such a producer.
+			if n := len(open[id]); n > 0 && open[id][n-1].by.modern && b.ProducerEpoch() == epochs[id] {
+				m.Stats[map[bool]string{true: "commits written again", false: "aborts written again"}[commits]]++
+			}
+			delete(open, id)
+		}
+	}
+	for _, c := range m.clients {
+		for _, t := range open[c.producer] {
+			m.must(!provable[t], "F9", "a transaction of %s stays open, although its coordinator knows the outcome", c.name)
+			if t.committed {
+				m.Stats[map[bool]string{true: "commits of new clients left open", false: "commits of old clients left open"}[c.modern]]++
+			}
+		}
+	}
+}
+
+// lostMarkerMutants break the rules for transactions that have lost their marker.
+var lostMarkerMutants = []smallMutant{
+	{"AbortWithoutProof", "a transaction without a known outcome stays open", mutant.Edit{judgeFile, `return Unknown`, `return Aborted`}, runLostMarkers},
+	{"OutcomeOfAnyEpoch", "a decision proves only the outcome of its own epoch", mutant.Edit{judgeFile, `&& int32(d.Epoch) == p.ProducerEpoch`, ``}, runLostMarkers},
+	{"OutcomeOfSharedEpoch", "a decision proves nothing if its epoch had other transactions", mutant.Edit{"coordinator/txn/decision.go", `&& !h.epochShared`, ``}, runLostMarkers},
+	{"MergeAtOnce", "a producer's next transaction waits for the repair", mutant.Edit{"partition/replica/lost_marker.go", `return errAwaitsMarker`, `return nil`}, runLostMarkers},
+}
+
+const judgeFile = "cluster/unclean/outcome.go"
