@@ -166,7 +166,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have an open transaction that should have timed out."
-          action: "Run kafka-transactions.sh find-hanging, and then abort."
+          action: "Run highwater doctor. Find out whether the transaction was committed before you end it, because an abort can tear it."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/transaction-open.md
 
       - alert: HighwaterConsumerLagGrowing

@@ -136,7 +136,7 @@ var packages = []row{
 	{"internal/observe", live, "internal/observe/jolokia internal/transport/meter internal/security/tlsconf"},
 	{"internal/observe/rulefile", live, "internal/observe/jolokia"},
 	{"internal/observe/agents", live, "internal/observe internal/observe/rulefile"},
-	{"internal/maintenance/clusterview", live, "internal/partition/tiered internal/cluster/standby internal/metadata/kept internal/metadata/safeguard internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness"},
+	{"internal/maintenance/clusterview", live, "internal/partition/tiered internal/cluster/standby internal/metadata/kept internal/metadata/safeguard internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness internal/cluster/unclean"},
 	{"internal/observe/console", live, "internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
 	{"internal/observe/logging", live, ""},
 	{"internal/observe/cruisecontrol", live, "internal/client/clientconf internal/partition/replica internal/transport/meter"},

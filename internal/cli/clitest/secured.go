@@ -26,5 +26,5 @@ func (v SecuredNode) Until(user string, run func(*tool.Env) int, args, want stri
 	v.T.Helper()
 	file := tooltest.WriteIn(v.T, v.T.TempDir(), "client.properties",
 		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+tooltest.PlainModule+"username="+user+" password=p;")
-	return v.Await(want, run, append(strings.Fields(args), "--command-config", file)...)
+	return v.Await(want, run, append([]string{"--command-config", file}, strings.Fields(args)...)...)
 }

@@ -12,7 +12,8 @@ import (
 )
 
 const aboutDoctor = `Finds what is wrong with a cluster, and shows the evidence: brokers that are down or lag, full or failed disks,
-damaged records, offline and under-replicated partitions, stalled uploads, and a quorum without a leader. Changes nothing.
+damaged records, offline and under-replicated partitions, stalled uploads, hanging transactions, and a quorum without a leader.
+Changes nothing.
 
   highwater doctor --bootstrap-server HOST:PORT
 
@@ -52,8 +53,8 @@ func doctorCommand(m *maintenance) error {
 		m.recovering = true
 		m.Env.Println(line)
 	}
-	unknown := clusterview.Reader{Links: m.Links}.UnknownDefaults()
-	if m.printDiagnosis(x, unknown...) || m.recovering || x.NoQuorum != nil {
+	reader := clusterview.Reader{Links: m.Links}
+	if m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), reader.TransactionNotices(x))...) || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}
 	m.Env.Println("All replicas and controllers are in sync.")

@@ -118,9 +118,12 @@ func (s Reader) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica i
 }
 
 func (s Reader) listOffsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64, each func(kafka.TopicPartition, kmsg.ListOffsetsResponseTopicPartition)) {
-	if len(keys) == 0 {
-		return
+	if len(keys) > 0 {
+		s.askOffsets(link, s.offsetsRequest(keys, replica, timestamp), each)
 	}
+}
+
+func (s Reader) offsetsRequest(keys []kafka.TopicPartition, replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	// A broker whose remote store hangs must answer before the request is given up.
 	req.ReplicaID, req.TimeoutMillis = replica, int32(s.Admin.Config.Duration("request.timeout.ms").Milliseconds()/2)
@@ -131,6 +134,10 @@ func (s Reader) listOffsets(link *kgo.Broker, keys []kafka.TopicPartition, repli
 		}
 		req.Topics = append(req.Topics, t)
 	})
+	return req
+}
+
+func (s Reader) askOffsets(link *kgo.Broker, req *kmsg.ListOffsetsRequest, each func(kafka.TopicPartition, kmsg.ListOffsetsResponseTopicPartition)) {
 	if resp, err := s.AskOnce(link, req); err == nil {
 		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
