@@ -50,11 +50,13 @@ func (c *cluster) create(topic, replicas string, configs ...string) *partition {
 func (p *partition) write(n int) {
 	p.c.t.Helper()
 	for range n {
-		key := fmt.Sprintf("%s/%03d", p.topic, len(p.written))
+		key := p.nextKey()
 		wait.For(p.c.t, "the write of "+key, func() error { return p.produce(key) })
 		p.written = append(p.written, key)
 	}
 }
+
+func (p *partition) nextKey() string { return fmt.Sprintf("%s/%03d", p.topic, len(p.written)) }
 
 // roll makes the next record begin a segment, because it is more than segment.ms younger.
 func (p *partition) roll() { p.timestamp = p.timestamp.AddDate(0, 0, 8) }
@@ -100,8 +102,8 @@ func (p *partition) batch(key string) []byte {
 	return b
 }
 
-// read returns the keys that a consumer gets from the log's start to the last write, or up to the
-// first error.
+// read returns the keys that a consumer with read_committed gets from the log's start to the last
+// write, or up to the first error.
 func (p *partition) read() (keys []string, err error) {
 	offset, err := p.startOffset()
 	if err != nil {
@@ -111,11 +113,12 @@ func (p *partition) read() (keys []string, err error) {
 		req, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		from.FetchOffset, from.PartitionMaxBytes = offset, 512<<10
 		req.Version, req.Topics = 11, []kmsg.FetchRequestTopic{{Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+		req.IsolationLevel = 1
 		var resp kmsg.FetchResponse
 		if err := p.askLeader(req, &resp); err != nil {
 			return keys, err
 		}
-		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: offset}, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted()}, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
 		for _, r := range fetched.Records {
 			keys = append(keys, string(r.Key))
 		}

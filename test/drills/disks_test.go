@@ -150,8 +150,14 @@ func (p *partition) cutSegment(id int, segment string, first int) {
 	if key < 0 {
 		p.c.t.Fatalf("record %d is not in %s", first, segment)
 	}
+	p.cutAt(id, segment, content, key)
+}
+
+// cutAt truncates a segment before the last batch that begins below a position.
+func (p *partition) cutAt(id int, segment string, content []byte, position int) {
+	p.c.t.Helper()
 	batch := 0
-	for next := 0; next < key; next += 12 + int(binary.BigEndian.Uint32(content[next+8:])) {
+	for next := 0; next < position; next += 12 + int(binary.BigEndian.Uint32(content[next+8:])) {
 		batch = next
 	}
 	if offset := int64(binary.BigEndian.Uint64(content[batch:])); offset < p.checkpoint(id, recoveryPoints) {
