@@ -32,7 +32,6 @@ type listed struct {
 	ImportPath, Dir, Name, Export      string
 	Standard                           bool
 	GoFiles, TestGoFiles, XTestGoFiles []string
-	IgnoredGoFiles                     []string
 	Imports, TestImports, XTestImports []string
 	Error                              *struct{ Err string }
 }
@@ -47,7 +46,7 @@ var compiled = sync.OnceValues(func() (t struct {
 	ours    []*listed
 	exports map[string]string
 }, err error) {
-	c := exec.Command("go", "list", "-e", "-buildvcs=false", "-tags=integration,system", "-deps", "-export", "-json=ImportPath,Dir,Name,Export,Standard,GoFiles,TestGoFiles,XTestGoFiles,IgnoredGoFiles,Imports,TestImports,XTestImports,Error", "./...", "maps", "slices", "time", "sync", "math/rand/v2")
+	c := exec.Command("go", "list", "-e", "-buildvcs=false", "-tags=integration,system", "-deps", "-export", "-json=ImportPath,Dir,Name,Export,Standard,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Error", "./...", "maps", "slices", "time", "sync", "math/rand/v2")
 	c.Dir = tree.Path(".")
 	var stderr bytes.Buffer
 	c.Stderr = &stderr
