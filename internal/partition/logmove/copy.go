@@ -169,7 +169,7 @@ func (m *Copy) align(from *storage.Log, now time.Time) error {
 	next := l.EndOffset()
 	to := min(next, end)
 	if epoch, ok := l.LatestEpoch(); ok {
-		if found, ends := from.EndOffsetForEpoch(epoch); found != epoch || ends < next {
+		if found, ends := from.EndOffsetForEpoch(epoch); (found != epoch || ends < next) && !hasBatch(from, next, epoch) {
 			to = min(to, commonEnd(l.Epochs(), next, from.Epochs(), end))
 		}
 	}
@@ -180,6 +180,13 @@ func (m *Copy) align(from *storage.Log, now time.Time) error {
 		return l.StartCopyAt(from, start, now)
 	}
 	return nil
+}
+
+// hasBatch reports whether a batch of l ends before an offset and has a leader epoch. Its history
+// may not list that epoch, after a restore or a flipped bit.
+func hasBatch(l *storage.Log, end kafka.Offset, epoch kafka.LeaderEpoch) bool {
+	own, ok := l.EpochOfBatchBefore(end)
+	return ok && own == epoch
 }
 
 // commonEnd returns the offset up to which two logs are identical. a and b are their leader epochs,
@@ -232,6 +239,9 @@ func (m *Copy) copySlice(from *storage.Log, s *storage.Slice, buf []byte, now ti
 	defer v.Release()
 	if len(v.Batches) == 0 {
 		return 0, s.Corrupt("no batch where offset %d should be", l.EndOffset())
+	}
+	if err := l.KeepConfirmed(v); err != nil {
+		return 0, s.Corrupt("%v", err)
 	}
 	if first := v.Batches[0].FirstOffset; first < l.EndOffset() {
 		// The log start offset may be inside a batch, and batches are copied as a whole.

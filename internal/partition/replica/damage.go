@@ -61,6 +61,10 @@ func (r *Replica) readForFollower(log *storage.Log, q ReadRequest, limit kafka.O
 			}
 		}
 	}
+	if err := log.CheckFirstBatch(&records, q.LastFetchedEpoch); err != nil {
+		records.Release()
+		return storage.Slice{}, err
+	}
 	return records, err
 }
 

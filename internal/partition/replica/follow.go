@@ -118,6 +118,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			return err
 		}
 		defer v.Release()
+		if err := r.Log().KeepConfirmed(v); err != nil {
+			return err
+		}
 	}
 	var log *storage.Log
 	var a storage.Appended

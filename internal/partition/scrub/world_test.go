@@ -111,6 +111,17 @@ func (w *world) setISR(isr ...int32) {
 	}
 }
 
+// raiseLeaderEpoch lets broker 2 lead alone in a leader epoch.
+func (w *world) raiseLeaderEpoch(epoch kafka.LeaderEpoch) {
+	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
+	p.Leader, p.ISR, p.LeaderEpoch = 2, []int32{2}, int32(epoch)
+	metadatatest.Replay(w.t, delta, metadatatest.Topic(1, partition.Topic), p)
+	w.image, _ = delta.Apply()
+	for _, n := range w.nodes {
+		n.restart()
+	}
+}
+
 func (w *world) must(err error) {
 	if err != nil {
 		panic(failure{err})

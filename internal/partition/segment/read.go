@@ -83,7 +83,7 @@ func (s *Segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, l
 		}
 		next = h.NextOffset()
 		if h.LastOffset() >= offset {
-			return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
+			return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), Last: h.LastOffset(), Epoch: h.PartitionLeaderEpoch()}, true, nil
 		}
 	}
 }
@@ -92,8 +92,8 @@ func (s *Segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, l
 type BatchPlace struct {
 	Pos        int64
 	Size       int
-	Base, last kafka.Offset
-	epoch      kafka.LeaderEpoch
+	Base, Last kafka.Offset
+	Epoch      kafka.LeaderEpoch
 }
 
 // eachHeader calls visit with the batch headers of a segment from pos on, until it returns false or

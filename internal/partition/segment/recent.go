@@ -87,7 +87,7 @@ func (c *Recent) add(s *Segment, pos int64, v *record.Validated, leads bool) {
 	rest := v.Bytes
 	for i := range v.Batches {
 		f := &v.Batches[i]
-		b := recentBatch{BatchPlace{Pos: pos, Size: f.Size, Base: f.FirstOffset, last: f.LastOffset, epoch: f.LeaderEpoch}, newest, -1}
+		b := recentBatch{BatchPlace{Pos: pos, Size: f.Size, Base: f.FirstOffset, Last: f.LastOffset, Epoch: f.LeaderEpoch}, newest, -1}
 		if f.Size < min(recentLargest, len(r.bytes)) {
 			b.at = r.written
 			n := copy(r.bytes[r.written%int64(len(r.bytes)):], rest[:f.Size])
@@ -119,7 +119,7 @@ func (c *Recent) locate(s *Segment, offset kafka.Offset, limit int64) (BatchPlac
 	defer r.mu.RUnlock()
 	for b, steps := r.batch(n), 0; b != nil && steps < recentSteps; b, steps = r.batch(b.before), steps+1 {
 		if b.Base <= offset {
-			return b.BatchPlace, offset <= b.last && b.Pos+int64(b.Size) <= limit
+			return b.BatchPlace, offset <= b.Last && b.Pos+int64(b.Size) <= limit
 		}
 	}
 	return BatchPlace{}, false

@@ -251,7 +251,7 @@ func (s *Segment) batchAt(offsets *entryFile, i int, f vfs.File) (at BatchPlace,
 	if err != nil || !ok || h.LastOffset() != s.Base+int64(e.Relative) {
 		return at, false, nil
 	}
-	return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
+	return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), Last: h.LastOffset(), Epoch: h.PartitionLeaderEpoch()}, true, nil
 }
 
 // soundTimes loads the time index up to the batch at, which belongs to the last entry of the offset
@@ -263,7 +263,7 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *log
 	last := prev
 	n, err := idx.times.sound(func(b []byte) bool {
 		e := logfile.DecodeTimeEntry(b)
-		good := e.Timestamp > prev.Timestamp && e.Relative >= prev.Relative && s.Base+int64(e.Relative) <= at.last
+		good := e.Timestamp > prev.Timestamp && e.Relative >= prev.Relative && s.Base+int64(e.Relative) <= at.Last
 		prev = e
 		if good {
 			last = e

@@ -19,7 +19,8 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// EpochDoubt is a batch with the right checksum, and a higher leader epoch than the history has.
+// EpochDoubt is a batch with the right checksum, and another leader epoch than the history has. A
+// scan doubts only a higher one, because it can judge a lower one by itself.
 type EpochDoubt struct {
 	LastOffset kafka.Offset
 	Epoch      kafka.LeaderEpoch // in the batch
@@ -40,6 +41,7 @@ type epochDoubts struct {
 	mu    sync.Mutex
 	open  []EpochDoubt
 	wrong []EpochDoubt // scans count these as damage
+	ended []EpochDoubt // a copy doesn't raise these again
 }
 
 // withDoubt adds d to a list that lacks it. A full list drops its oldest entry.
@@ -74,6 +76,12 @@ func (e *epochDoubts) isWrong(d EpochDoubt) bool {
 	return slices.Contains(e.wrong, d)
 }
 
+func (e *epochDoubts) hasEnded(d EpochDoubt) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Contains(e.ended, d)
+}
+
 // EpochDoubts returns the doubts that wait for EndDoubt.
 func (e *epochDoubts) EpochDoubts() []EpochDoubt {
 	e.mu.Lock()
@@ -86,6 +94,7 @@ func (e *epochDoubts) EndDoubt(d EpochDoubt) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = slices.DeleteFunc(e.open, func(o EpochDoubt) bool { return o == d })
+	e.ended = withDoubt(e.ended, d)
 	if len(e.open) == 0 {
 		e.holding.Store(false)
 	}
@@ -119,9 +128,13 @@ func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool,
 	s, err := l.ReadToCopy(offset, maxBytes, minOneBatch, limit)
 	if err == nil && limit < end && s.Len() == 0 && !s.FirstEntryIncomplete {
 		s.Release()
-		return Slice{}, kerr.KafkaStorageError.With("the leader epoch at offset %d of %v is being compared with other replicas", limit, l.partition)
+		return Slice{}, l.doubtedAt(limit)
 	}
 	return s, err
+}
+
+func (l *Log) doubtedAt(offset kafka.Offset) error {
+	return kerr.KafkaStorageError.With("the leader epoch at offset %d of %v is being compared with other replicas", offset, l.partition)
 }
 
 // doubt puts the log into the repair queue with these doubts, if there are any.
@@ -153,6 +166,13 @@ func (l *Log) EpochOfBatchBefore(end kafka.Offset) (epoch kafka.LeaderEpoch, ok 
 		return kafka.NoLeaderEpoch, false
 	}
 	return b.PartitionLeaderEpoch(), true
+}
+
+// EpochOfBatchFrom is like EpochOfBatchBefore, for the batch that begins at an offset.
+func (l *Log) EpochOfBatchFrom(first kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	s, _ := l.ReadToCopy(first, 1, true, l.EndOffset()) // it reports its own errors
+	defer s.Release()
+	return s.first.Epoch, s.Len() > 0 && s.first.Base == first
 }
 
 // firstHeader reads the header of the slice's first batch, if that has a leader epoch.

@@ -24,8 +24,8 @@ func TestWrongIndexEntry(t *testing.T) {
 		t.Helper()
 		for o := range kafka.Offset(2 * batches) {
 			s, err := l.Read(o, 1, true, l.EndOffset())
-			if err != nil || s.Len() == 0 || s.first != o {
-				t.Fatalf("a read at %d finds %d bytes at %d (%v)", o, s.Len(), s.first, err)
+			if err != nil || s.Len() == 0 || s.first.Base != o {
+				t.Fatalf("a read at %d finds %d bytes at %d (%v)", o, s.Len(), s.first.Base, err)
 			}
 			if upper, err := s.upperBound(s.view); err != nil || upper <= o {
 				t.Fatalf("the transactions for a read at %d end at %d (%v)", o, upper, err)

@@ -29,8 +29,8 @@ type Slice struct {
 	f      vfs.File
 	pos    int64
 	n      int
-	offset kafka.Offset // the requested offset
-	first  kafka.Offset // first offset of the batch containing it
+	offset kafka.Offset       // the requested offset
+	first  segment.BatchPlace // the batch containing it
 }
 
 // OlderSegment reports whether offset is in an older segment than end. It returns false if offset
@@ -47,7 +47,7 @@ func (s *Slice) BatchStart(offset kafka.Offset) kafka.Offset {
 	if s.log == nil {
 		return offset
 	}
-	return min(s.first, offset)
+	return min(s.first.Base, offset)
 }
 
 // Len returns the number of bytes.
@@ -224,7 +224,8 @@ func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.F
 	if damaged != nil {
 		return Slice{}, false, damaged
 	}
-	if err == nil && (!ok || first.Base > offset) && !l.Compacted() {
+	// Consumers of a compacted log meet gaps all the time. A copy would keep a wrong one for good.
+	if atGap := !ok || first.Base > offset; err == nil && atGap && (by == disk.Upkeep || !l.Compacted()) {
 		err = seg.CheckAround(f, offset, next, size)
 	}
 	if err != nil || !ok {
@@ -247,7 +248,7 @@ func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.F
 	if minOneBatch {
 		maxBytes = max(maxBytes, first.Size)
 	}
-	s := Slice{by: by, log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first.Base, FirstEntryIncomplete: maxBytes < first.Size}
+	s := Slice{by: by, log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first, FirstEntryIncomplete: maxBytes < first.Size}
 	s.n = int(min(limit-first.Pos, int64(max(maxBytes, 0))))
 	n, err := seg.Verify(f, by, s.pos, s.pos+int64(s.n), size)
 	if err != nil {

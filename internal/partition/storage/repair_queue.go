@@ -101,13 +101,14 @@ func (t *RepairQueue) CheckRereads(n int) {
 	}
 }
 
-// intact reports whether the batches that begin in the slice have the right checksums, and ascend.
+// intact reports whether the batches that begin in the slice have the right checksums, ascend, and
+// have leader epochs that a follower accepts.
 func (s *Slice) intact() bool {
 	w := segment.NewWindow(s.f, s.seg.Size(), nil)
 	defer w.Close()
-	for pos, next := s.pos, s.first; pos < s.pos+int64(s.n); {
+	for pos, next := s.pos, s.first.Base; pos < s.pos+int64(s.n); {
 		b, fault := w.Batch(pos)
-		if fault != "" || b.First < next {
+		if fault != "" || b.First < next || b.Epoch < kafka.NoLeaderEpoch {
 			return false
 		}
 		pos, next = b.To, b.Next

@@ -124,8 +124,8 @@ func TestTruncationDuringLookup(t *testing.T) {
 	s, err := l.Read(offset, 1, true, offset+1)
 	must(t, err)
 	defer s.Release()
-	if s.Len() == 0 || s.first != offset {
-		t.Errorf("%d bytes from offset %d", s.Len(), s.first)
+	if s.Len() == 0 || s.first.Base != offset {
+		t.Errorf("%d bytes from offset %d", s.Len(), s.first.Base)
 	}
 }
 

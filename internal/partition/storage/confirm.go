@@ -1,0 +1,67 @@
+package storage
+
+// No checksum covers the offset and the leader epoch of a batch. A log that copies a flipped bit
+// there skips records or gets a wrong history, and nothing shows that afterwards. The source can
+// check both, but it only looks at the first batch that it sends. So the two share the work:
+//
+//   - A batch is irregular if it doesn't continue the one before, or begins another leader epoch.
+//   - The copy takes an irregular batch only if it is the first one, or if the next one confirms
+//     it. Otherwise it stops there, so that the batch comes first in the next read.
+//   - The source checks an irregular first batch: a gap in readSegment, and the rest in
+//     CheckFirstBatch.
+
+import (
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// KeepConfirmed shortens another log's batches to those that this log may copy. That includes at
+// least the first one. If two batches overlap, either may have moved, and it returns an
+// *UnexpectedOffsetError. The source then checks them, because they are read again.
+func (l *Log) KeepConfirmed(v *record.Validated) error {
+	batches := v.Batches
+	n := len(batches)
+	for i := n - 1; i > 0; i-- {
+		b, before := &batches[i], &batches[i-1]
+		if b.FirstOffset <= before.LastOffset && v.Batch(i).Magic() >= 2 {
+			return &UnexpectedOffsetError{l.partition, b.FirstOffset, before.LastOffset + 1}
+		}
+		isLast := i == len(batches)-1
+		unconfirmedGap := b.FirstOffset > before.LastOffset+1 && isLast
+		unconfirmedEpoch := b.LeaderEpoch != before.LeaderEpoch && (isLast || batches[i+1].LeaderEpoch != b.LeaderEpoch)
+		if unconfirmedGap || unconfirmedEpoch {
+			n = i
+		}
+	}
+	if n < len(batches) {
+		*v = v.Part(0, n)
+	}
+	return nil
+}
+
+// CheckFirstBatch checks a slice for a follower whose last batch has a leader epoch. If the first
+// batch begins another epoch than the history has there, the follower gets KAFKA_STORAGE_ERROR
+// until the other replicas were asked about that.
+func (l *Log) CheckFirstBatch(s *Slice, copied kafka.LeaderEpoch) error {
+	if s.seg == nil {
+		return nil
+	}
+	if overlaps := s.first.Base < s.offset; overlaps { // that is normal at the log start
+		if err := s.seg.CheckAround(s.f, max(s.first.Base, s.seg.Base), s.view.baseAfter(s.seg), s.seg.Size()); err != nil {
+			l.reportCorruption(err)
+			return l.readFailed(err)
+		}
+	}
+	if s.first.Epoch == copied || s.first.Epoch == kafka.NoLeaderEpoch {
+		return nil
+	}
+	listed, known := l.epochs.at(s.first.Last)
+	doubt := EpochDoubt{s.first.Last, s.first.Epoch, listed}
+	if !known || listed == doubt.Epoch || l.doubts.hasEnded(doubt) {
+		return nil
+	}
+	if l.Health().doubt(doubt); !l.doubts.holding.Load() {
+		return nil
+	}
+	return l.doubtedAt(doubt.LastOffset)
+}
