@@ -152,6 +152,9 @@ func (w *controllerWatch) reason(s raft.Status) (text, unreachable string) {
 	if s.CatchingUp {
 		return "no active controller is known, and this controller can't vote because it has lost its metadata log: start a majority of the others. If a majority has lost the log, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
 	}
+	if s.TornLog {
+		return "no active controller is known, and this controller votes only when all the others run, because a power failure has damaged the end of its metadata log: start them. If one is permanently lost, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
+	}
 	if len(list) == 0 {
 		return "no active controller is known, although the addresses in " + key + " answer: they may be the ports of brokers instead of controllers, or belong to another cluster. " +
 			"If they are right, a majority of the controllers must run, each with the same voters and a node.id of its own", "none"

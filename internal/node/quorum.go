@@ -98,7 +98,7 @@ func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) 
 		if err != nil {
 			return nil, err
 		}
-		short, err := m.rules.Shortened(l.EndOffset(), synced)
+		short, err := m.rules.Shortened(l.EndOffset(), synced, raftloop.EndsAtTear(l))
 		if err != nil {
 			return nil, errors.Join(m.metadataError(err), l.Close())
 		}

@@ -826,7 +826,7 @@ func (b *broker) Failed(r *replica.Replica, err error) {
 		w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
 	} else if b.n.c.data.rotten(b.n.id, r.Partition(), err) {
 		b.n.c.Stats["damaged logs failed"]++
-		if d := b.n.c.data; d.losesFiles() || d.cfg.Scripted {
+		if d := b.n.c.data; d.losesFiles() || d.cfg.Scripted || d.tearsSectors {
 			r.HandOver() // it must heal without a restart
 		} else {
 			w.After(time.Second, func() { b.exit(false) }) // as an operator would

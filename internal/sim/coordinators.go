@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -242,12 +243,12 @@ func (x *shard[S]) handle(err error) bool {
 	switch {
 	case err == nil:
 		return true
-	case errors.Is(err, coordloop.ErrReload):
+	case errors.Is(err, coordloop.ErrReload), x.of.b.n.c.data.tearsSectors && errors.As(err, new(*logfile.CorruptError)):
 		x.of.b.n.c.Stats["coordinators loaded again"]++
 		x.loaded = false
 		x.run.End(kerr.NotCoordinator)
 		x.run.Reset()
-		if now := x.of.b.n.clock(); now.Equal(x.reloaded) { // package coordloop pauses too
+		if now := x.of.b.n.clock(); now.Equal(x.reloaded) || !errors.Is(err, coordloop.ErrReload) { // package coordloop pauses too
 			x.of.b.later(time.Second, x.load)
 		} else {
 			x.reloaded = now

@@ -10,7 +10,8 @@
 // segments, compacts, and revives directories. TestLostMetadata takes parts of a metadata log.
 // TestRestoredNodes restores all nodes from copies of different ages.
 //
-// TestFloor cuts the power of all nodes, and compares the elections with Kafka's.
+// TestFloor cuts the power of all nodes, and compares the elections with Kafka's. TestTornSectors
+// and TestTornVoters let it destroy the sector in which a sync has ended.
 //
 // TestTogether draws features independently, and lets them act on one topic. TestUndelete,
 // TestTiered and TestStandby are scripts for one feature each, which may lose or delete records on

@@ -254,6 +254,8 @@ type decay struct {
 	// step leave out what lies below it, and repaired looks at it in the end.
 	rotBelow map[rotPlace]kafka.Offset
 	stats    scrub.Stats
+	// tearsSectors is set if a script damages the logs in power failures.
+	tearsSectors bool
 }
 
 type rotPlace struct {

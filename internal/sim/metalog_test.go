@@ -129,10 +129,15 @@ func (s *loss) damage() error {
 
 // open does the first step of a start.
 func (s *loss) open() error {
-	s.n.files = storage.NewFiles(s.n.disk, 10)
-	_, err := s.n.openLog(metadataDir, 0)
-	s.inspect(s.n.logDir.Abandon)
+	_, err := s.openLog()
 	return err
+}
+
+func (s *loss) openLog() (raftloop.Log, error) {
+	s.n.files = storage.NewFiles(s.n.disk, 10)
+	l, err := s.n.openLog(metadataDir, 0)
+	s.inspect(s.n.logDir.Abandon)
+	return l, err
 }
 
 func (s *loss) refuses() {

@@ -47,7 +47,7 @@ func TestMutants(t *testing.T) {
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.runs))
 	}
-	for _, m := range slices.Concat(lossMutants(), floorMutants, lostMarkerMutants, rackMutants) {
+	for _, m := range slices.Concat(lossMutants(), floorMutants, tornMutants, lostMarkerMutants, rackMutants) {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
 	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
@@ -259,7 +259,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
 		{"partition/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
-		{"node/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
+		{"node/metalog/start.go", `if end >= synced || torn {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 
 	// Changes of the voters (KIP-853).

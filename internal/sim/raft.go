@@ -242,7 +242,7 @@ func (c *RaftCluster) observe(n *raftNode) {
 			c.Stats["resignations"]++
 		}
 	}
-	if n.forgot && !s.CatchingUp && s.HighWatermark >= n.regain {
+	if n.forgot && !s.CatchingUp && !s.TornLog && s.HighWatermark >= n.regain {
 		c.Stats["caught up"]++
 		n.forgot, n.emptied = false, false
 	}

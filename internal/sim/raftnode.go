@@ -482,7 +482,7 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 	if err != nil {
 		return nil, err
 	}
-	short, err := rules.Shortened(l.EndOffset(), synced)
+	short, err := rules.Shortened(l.EndOffset(), synced, raftloop.EndsAtTear(l))
 	if n.short = lost || short; n.short && n.rotten {
 		n.c.excuse(n)
 	}

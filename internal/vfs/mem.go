@@ -200,6 +200,36 @@ func (m *Mem) FlipBit(name string, bit int64) error {
 	return nil
 }
 
+// Tear destroys the sector in which the last sync of a file ended, as a power failure can while the
+// disk writes that sector again. The sector gets the content of junk, whose length is its size.
+// Tear returns the destroyed range of synced bytes, which is empty if the sync ended between two
+// sectors. Call Crash next.
+func (m *Mem) Tear(name string, junk []byte) (from, to int64, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n, err := m.find(name)
+	if err != nil || n.dir {
+		return 0, 0, fmt.Errorf("tear %s: %w", name, fs.ErrInvalid)
+	}
+	to = int64(len(n.durable))
+	from = to - to%int64(len(junk))
+	if from == to {
+		return from, to, nil
+	}
+	overwrite := func(data []byte, off int64) []byte {
+		data = slices.Clone(data)
+		for at := max(off, from); at < min(off+int64(len(data)), from+int64(len(junk))); at++ {
+			data[at-off] = junk[at-from]
+		}
+		return data
+	}
+	n.data, n.durable = overwrite(n.data, 0), overwrite(n.durable, 0)
+	for i, c := range n.pending {
+		n.pending[i].data = overwrite(c.data, c.off)
+	}
+	return from, to, nil
+}
+
 // op counts an operation and calls the function installed by SetFault. The caller must hold mu.
 func (m *Mem) op(kind OpKind, name string) error {
 	if m.crashed {

@@ -238,6 +238,14 @@ func (e *segmentWalk) defect(check string, pos int64, cuts bool, b record.Batch,
 // keeps describes what Highwater does with a bad position that was synced, and where it therefore
 // doesn't truncate the log. It returns "" if Highwater does truncate the log there.
 func (e *segmentWalk) keeps() string {
+	text := e.keepsDamage()
+	if mayBeTorn := !e.p.clean && e.i == len(e.p.segments)-1; text != "" && mayBeTorn {
+		text += " But if no intact batch follows, a power failure may have torn the last sector. It then truncates the log here, and keeps the bytes in an " + logfile.AsideSuffix + " file."
+	}
+	return text
+}
+
+func (e *segmentWalk) keepsDamage() string {
 	p, next := e.p, e.p.walk.next
 	synced := p.synced()
 	switch {

@@ -100,9 +100,10 @@ func (s *Start) lost(format string, args ...any) error {
 }
 
 // Shortened reports whether the opened log ends before the offset up to which it was synced. The
-// error is an OnlyCopyError.
-func (s *Start) Shortened(end, synced kafka.Offset) (bool, error) {
-	if end >= synced {
+// error is an OnlyCopyError. A torn end doesn't count, because it is short: raft/torn.go protects
+// the other voters' copies of it, and the only voter goes on without it, as in Kafka.
+func (s *Start) Shortened(end, synced kafka.Offset, torn bool) (bool, error) {
+	if end >= synced || torn {
 		return false, nil
 	}
 	reason := fmt.Errorf("the log in %s ends at offset %d, but everything below %d was synced: a file is missing or truncated", s.Files.Path(), end, synced)

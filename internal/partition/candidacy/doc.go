@@ -6,7 +6,7 @@
 // long the partition waits therefore depends on what the log has lost:
 //
 //	loss                                       the wait ends
-//	only a tail that was never synced          after highwater.election.wait.ms
+//	only an unsynced tail, or a torn sector    after highwater.election.wait.ms
 //	segments that the partition has waived     at once
 //	other segments                             when all replicas run, and each lacks records
 //	synced records at its end                  never

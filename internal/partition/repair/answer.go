@@ -113,7 +113,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 		return lacks(id, "has batches out of order at offset %d", offset)
 	}
 	own, ok := r.EpochAt(b.Last)
-	if same := r.Leads && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
+	if same := r.TakesUncommitted() && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
 		return fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, b.Last)
 	}
 	if r.contradictsEpochs(id, b) {

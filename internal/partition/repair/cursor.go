@@ -32,7 +32,7 @@ var errMisfit = errors.New("doesn't fit")
 func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
 	a := r.fetchBatch(c.From, c.Next)
 	endsWithGap := c.afterBatch && a.Resume == NoEnd && a.GapEnd > c.Next
-	if endsWithGap && r.Leads {
+	if endsWithGap && r.TakesUncommitted() {
 		return c.passTrailingGap(r, min(a.GapEnd, end))
 	}
 	batches, err := r.usable(c.From, &a, c.Next)

@@ -1,7 +1,9 @@
 package repair
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -27,6 +29,44 @@ func (r *Replicas) contradictsEpochs(id kafka.BrokerID, b Batch) bool {
 	}
 	nextEpoch, _ := r.EpochAt(next.Last)
 	return next.First <= b.Last || b.Epoch > nextEpoch
+}
+
+// EpochStart returns where a leader epoch begins within a torn range, or the end of the range. The
+// batch after the range has that epoch. Recovery took it for the first one, because a history is
+// only written with a sync. The error says that only a silent replica may know better.
+func (r *Replicas) EpochStart(torn Span, epoch kafka.LeaderEpoch) (start kafka.Offset, unknown error) {
+	start = NoEnd
+	for _, id := range r.Others {
+		first, err := r.firstInEpoch(id, torn, epoch)
+		start, unknown = min(start, first), cmp.Or(unknown, err)
+	}
+	if start <= torn.End {
+		return start, nil
+	}
+	return torn.End, unknown
+}
+
+// firstInEpoch returns the offset of a replica's first batch with an epoch, or NoEnd. It reads the
+// span and one more batch.
+func (r *Replicas) firstInEpoch(id kafka.BrokerID, s Span, epoch kafka.LeaderEpoch) (kafka.Offset, error) {
+	for next := s.First; next <= s.End; {
+		a := r.Fetch(id, next)
+		if i := slices.IndexFunc(a.Batches, func(b Batch) bool { return b.Epoch == epoch }); i >= 0 {
+			return max(a.Batches[i].First, s.First), nil
+		}
+		lacksOffset := a.Err == nil || errors.Is(a.Err, kerr.CorruptMessage) || errors.Is(a.Err, kerr.OffsetOutOfRange)
+		switch n := len(a.Batches); {
+		case !lacksOffset:
+			return NoEnd, &failedFetch{id, a.Err}
+		case n > 0 && a.Batches[n-1].Last >= next:
+			next = a.Batches[n-1].Last + 1
+		case a.Resume > next:
+			next = a.Resume
+		default:
+			return NoEnd, nil
+		}
+	}
+	return NoEnd, nil
 }
 
 // Doubt is an intact batch with a higher leader epoch than the one that its log's history lists.

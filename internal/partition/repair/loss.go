@@ -52,7 +52,7 @@ func (q *inquiry) findLoss() (loss, error) {
 	}
 	if err != nil && q.followerAwaitsLostEnd() {
 		l, err = loss{spans: []Span{{q.held.reached, q.d.End}}, why: joined(q.held.refusals)}, nil
-		if q.d.Missing && !l.within(q.d.Skip) {
+		if q.d.needsNoOperator() && !l.within(q.d.Skip) {
 			l.inTransaction, err = q.mayEndInTransaction(q.held.furthest, q.held.reached)
 		}
 	}
@@ -109,14 +109,22 @@ func (r *Replicas) confirmLost(lost []Span) error {
 	return nil
 }
 
-// lossIsHarmless reports whether a missing range can be given up without an operator. It has no
-// bytes that one could save, and may be gone on purpose. But a holder's gap may stand for an
-// expired tombstone. Its cleaner has then also removed an earlier record, which would stay here.
+// needsNoOperator reports whether lost offsets of the range may be given up unasked. A missing one
+// has no bytes that an operator could save, and may be gone on purpose. A torn one is part of what
+// a power failure takes.
+func (d Range) needsNoOperator() bool { return d.Missing || d.Torn }
+
+// lossIsHarmless reports whether a gap in place of the lost offsets leaves the other records right.
+// A holder's gap may stand for an expired tombstone. Its cleaner has then also removed an earlier
+// record, which would stay here.
 func (q *inquiry) lossIsHarmless(l loss) bool {
 	if l.rest == nil { // there is no holder
 		return !l.inTransaction
 	}
-	if q.compaction && q.d.First <= q.Start { // the log start would move, although nothing is lost
+	if q.d.Torn && q.held.holders == nil { // this log takes over no cleaner's gap
+		return true
+	}
+	if q.d.Missing && q.compaction && q.d.First <= q.Start { // the log start would move, although nothing is lost
 		return false
 	}
 	mayLackEarlier := func(c comparison) bool { return min(c.lacks, c.end) < q.d.First }

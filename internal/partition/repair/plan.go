@@ -9,7 +9,7 @@ package repair
 //	3  Others have a record for every offset, and the log is gapless from there.    Patch
 //	4  Segments overlap, or others have the offsets only in another leader epoch.   Copy
 //	5  Offsets are lost, and an operator has named them.                            GiveUp
-//	6  Offsets of a missing file are lost, and no cleaner's work can hide there.    GiveUp
+//	6  Missing or torn offsets are lost, and no cleaner's work can hide there.      GiveUp
 //	7  A source exists, and compaction, gaps or readable bytes rule out a patch.    Copy
 //	8  A segment only differs from the list, and each holder lacks intact records.  Keep
 //	9  Offsets are lost, unless a holder exists and compaction is proven.           Lost
@@ -134,6 +134,11 @@ func (q *inquiry) decide() (_ Plan, err error) {
 	if q.held.same != nil { // row 1
 		return Plan{Verdict: Patch, Holders: q.held.holders, Fill: q.held.same, Size: q.d.Size}, nil
 	}
+	if q.isUncleanedTear() {
+		dense := *q.Replicas
+		dense.Compacted = false
+		return dense.Plan(q.d), nil
+	}
 	if q.d.MayBeIntact {
 		if q.held.holders == nil { // row 2
 			return Plan{Verdict: Keep}, q.held.unknown
@@ -171,7 +176,7 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	// In a gapless log that nobody has compacted, a copy would only hide a loss from the operator.
 	needsCopy := q.compaction || !q.gapless || q.d.MayBeIntact
 	switch {
-	case lost && q.d.Missing && q.lossIsHarmless(loss): // row 6
+	case lost && q.d.needsNoOperator() && q.lossIsHarmless(loss): // row 6
 		return q.planLoss(GiveUp, loss), nil
 	case sources != nil && needsCopy: // row 7
 		why := errors.New("no replica provably has the same batches; " + CopyAgain)
@@ -187,6 +192,13 @@ func (q *inquiry) decideWithoutPatch() (Plan, error) {
 		return Plan{}, cmp.Or(q.held.unknown, q.whyNoSource())
 	}
 	return Plan{}, notLost
+}
+
+// isUncleanedTear reports whether a range of a compacted log is planned as in any other log. A tear
+// destroys the newest batches. If no replica gets past them, no cleaner can have reached them.
+func (q *inquiry) isUncleanedTear() bool {
+	noneGetsPast := q.held.holders == nil && q.held.unknown == nil
+	return q.Compacted && q.d.Torn && noneGetsPast && q.d.First >= q.Cleaned && !q.sawPartial
 }
 
 // gatheredSame reports whether batches with a record for every offset are those that the range had.

@@ -7,8 +7,8 @@ type Replicas struct {
 	Others       []kafka.BrokerID // in the order in which to ask them
 	ISR          []kafka.BrokerID
 	Self, Leader kafka.BrokerID
-	// Fetch reads a replica's batches from an offset on. Unless Leads is set, committed ones
-	// are enough.
+	// Fetch reads a replica's batches from an offset on. Unless TakesUncommitted holds,
+	// committed ones are enough.
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
 	// StartOf returns a replica's log start offset.
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
@@ -27,6 +27,9 @@ type Replicas struct {
 	// watermark. So it also takes uncommitted batches of its own epochs. So does the end of a copy
 	// that the ISR is waiting for.
 	Leads bool
+	// CannotAppend is set for a follower that waits for its repair. It takes such batches too,
+	// because its leader may be unable to commit anything without it.
+	CannotAppend bool
 	// Lagging is set if the rest of the log will come from Leader, which may have dropped the
 	// tombstones for another replica's records.
 	Lagging   bool
@@ -45,6 +48,9 @@ type Replicas struct {
 	planned    Range // of the current plan
 	sawPartial bool  // a replica has sent a batch that lacks records, which only a cleaner makes
 }
+
+// TakesUncommitted reports whether the log may use uncommitted batches of its own leader epochs.
+func (r *Replicas) TakesUncommitted() bool { return r.Leads || r.CannotAppend }
 
 // Key stands for a record with a key.
 type Key struct {
@@ -69,6 +75,8 @@ type Range struct {
 	Digest uint64
 	// Missing is set if no byte of the range is left.
 	Missing bool
+	// Torn is set if a power failure explains the damage.
+	Torn bool
 	// MayBeIntact is set if the range may have no damage. LocalDigest is the digest of its batches.
 	MayBeIntact bool
 	LocalDigest uint64

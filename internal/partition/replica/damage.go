@@ -45,7 +45,8 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	if len(r.Findings()) == 0 && !r.damage.noted.Swap(true) {
 		r.set.opts.Note("records are damaged, and can't be read from this replica", r.partition, err)
 	}
-	if p, _ := r.state(); !reader.Repairing && len(p.Replicas) > 1 && !r.damage.hopeless.Load() {
+	p, _ := r.state()
+	if mayHeal := len(p.Replicas) > 1 || r.Log().Health().HasTears(); mayHeal && !reader.Repairing && !r.damage.hopeless.Load() {
 		return kerr.KafkaStorageError.With("%v", err)
 	}
 	return kerr.CorruptMessage.With("%v", err)

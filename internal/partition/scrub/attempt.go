@@ -37,7 +37,9 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
-	if a.standing.AwaitsFollowers { // no follower gets past the damage to commit it
+	others.CannotAppend = j.cannotAppend()
+	// No follower gets past a leader's damage to commit it. A tear may never have been committed.
+	if a.standing.AwaitsFollowers || l.Health().HasTears() && a.standing.Follows {
 		others.HighWatermark = l.EndOffset()
 	}
 	others.Memory, others.Keys = &j.memory, keysOf
@@ -98,8 +100,8 @@ func (a *attempt) skipFailed(lost []repair.Span, err error) {
 
 func waits(p repair.Plan) bool { return p.Verdict != repair.Patch && p.Verdict != repair.GiveUp }
 
-// findLoss returns what the patch of a segment would give up. It changes the plan of a missing
-// segment to Lost if that needs an operator.
+// findLoss returns what the patch of a segment would give up. It changes the plan of a missing or
+// torn range to Lost if that needs an operator.
 func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restore.Loss, error) {
 	lost := lostIn(plans)
 	if lost == nil || slices.ContainsFunc(plans, waits) {
@@ -112,10 +114,13 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 		aborts = append(aborts, p.Aborts...)
 	}
 	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, aborts, began, a.unpaced)
-	if last := len(plans) - 1; err == nil { // only the last range can be missing, and need no operator
-		plans[last], loss.Markers = plans[last].WithMarkers(loss.Markers)
+	if err != nil {
+		return loss, err
 	}
-	return loss, err
+	for i := range plans {
+		plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers)
+	}
+	return loss, nil
 }
 
 // chooseSource reports whether the log is to be copied again. If another range forbids that, the
@@ -143,10 +148,29 @@ func replaceCopyAdvice(findings []repair.Finding, text string) {
 func (a *attempt) plan(d segment.Damage) repair.Plan {
 	defer a.pauseAfter(a.o.Now())
 	a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
+	if err := a.learnEpochStart(d); err != nil {
+		return repair.Plan{Verdict: repair.Wait, Why: err}
+	}
 	if a.primaryMayHave(d) {
 		return a.others.PlanOnStandby(a.rangeOf(d))
 	}
 	return a.sourcesFor(d).Plan(a.rangeOf(d))
+}
+
+// learnEpochStart corrects the history if a leader epoch has begun within a torn range.
+func (a *attempt) learnEpochStart(d segment.Damage) error {
+	if !a.log.Health().Torn(d) {
+		return nil
+	}
+	after, readable := a.log.EpochOfBatchFrom(d.End)
+	if listed, _ := a.log.EpochAt(d.End - 1); !readable || after <= listed {
+		return nil
+	}
+	start, err := a.others.EpochStart(span(d), after)
+	if err != nil || start == d.End {
+		return err
+	}
+	return a.log.Health().BeginEpochEarlier(after, start)
 }
 
 // primaryMayHave reports whether a standby must ask its primary before it gives a range up.
@@ -213,7 +237,7 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	resized := d.Kind == segment.Differs && d.Size != d.To
 	return repair.Range{
 		Span: span(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment),
-		Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
+		Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), Torn: a.log.Health().Torn(d), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
 		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: cmp.Or(a.skip, a.passed),
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
@@ -258,7 +282,7 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss resto
 	for _, p := range plans {
 		holders, size = append(holders, p.Holders...), size+p.Size
 	}
-	began := a.o.Now()
+	began, torn := a.o.Now(), slices.ContainsFunc(damage, a.log.Health().Torn)
 	aside, err := restore.Patch(a.log, damage, fillsOf(plans), size, loss, began, a.unpaced)
 	if err != nil {
 		if !passing(err) {
@@ -278,6 +302,8 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss resto
 		a.repaired(damage, holders, aside)
 	case damage[0].Kind.Gone():
 		a.noteGivenUp(dropped...)
+	case torn && a.skip == (repair.Span{}):
+		a.o.Log.Warn("no replica has the records that a power failure has destroyed; readers skip them", "partition", a.log.Partition(), "offsets", text(dropped...), "damagedBytesIn", strings.Join(aside, ","))
 	default:
 		a.o.Log.Warn("skipped lost records, as an operator has asked", "partition", a.log.Partition(), "offsets", text(dropped...), "damagedBytesIn", strings.Join(aside, ","))
 	}

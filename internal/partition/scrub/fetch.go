@@ -49,7 +49,7 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 	}
 	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
 		req := fetchRequest(tp, t.ID, offset)
-		if r.Leads {
+		if r.TakesUncommitted() {
 			req.Rack = extension.UncommittedRack
 		}
 		resp, err := ask(from, req)

@@ -297,6 +297,7 @@ func TestPowerCuts(t *testing.T) {
 		"A repair fills a gap in a log that had no list of segments.":         "gap",
 		"A repair restores a segment that only the list knows.":               "listed",
 		"A copy of another replica's log replaces the partition's directory.": "copy",
+		"A repair drops the offsets of a torn range.":                         "torn",
 		"A repair drops lost offsets.":                                        "skip",
 		"A repair replaces the empty segment that stands for missing ones.":   "missing",
 		"Missing segments are given up.":                                      "give up",
@@ -317,6 +318,9 @@ func TestPowerCuts(t *testing.T) {
 func powerCuts(t testing.TB, kind string, seed uint64) error {
 	if kind == "copy" {
 		return copyPowerCuts(t, seed)
+	}
+	if kind == "torn" {
+		return tornPowerCuts(t, seed)
 	}
 	for calls, more := 0, true; more; calls++ {
 		w := newWorld(t, seed, false)
@@ -457,7 +461,7 @@ func TestMutants(t *testing.T) {
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
-	}, "repair/plan.go", `lost && q.d.Missing &&`, `lost &&`)
+	}, "repair/plan.go", `lost && q.d.needsNoOperator() &&`, `lost &&`)
 	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")

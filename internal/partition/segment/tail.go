@@ -136,10 +136,21 @@ func (s *Segment) EndsInsideBatch(f vfs.File, next kafka.Offset, pos, size int64
 	if at, err := s.NextIntact(f, next, pos, size); err != nil || at < size {
 		return false, err
 	}
+	intact, err := RestIsOneBatch(f, pos, size)
+	return !intact, err
+}
+
+// RestIsOneBatch reports whether the bytes from pos to size have the checksum that the header at
+// pos names. The length in that header doesn't matter.
+func RestIsOneBatch(f vfs.File, pos, size int64) (bool, error) {
+	h := record.Batch(make([]byte, min(record.HeaderSize, size-pos)))
+	if err := ReadFull(f, h, pos); err != nil || !headerWhole(h) {
+		return false, err
+	}
 	start, table := h.Checksummed()
 	sum := crc32.New(table)
 	_, err := io.Copy(sum, io.NewSectionReader(f, pos+int64(start), size-pos-int64(start)))
-	return sum.Sum32() != h.CRC(), err
+	return sum.Sum32() == h.CRC(), err
 }
 
 // maxFalseHeaders limits the checksums that NextIntact computes, because records can contain

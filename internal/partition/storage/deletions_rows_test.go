@@ -451,6 +451,19 @@ func startRows() map[string]deletion {
 				}
 			},
 		},
+		"After a crash, the start truncates destroyed batches at the end of a synced log.": {
+			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) { must(t, damageAt(fsys, 29)) }),
+			act:     start(c),
+			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+				l, got := restarted(t, fsys, c)
+				if aside := namesWith(t, fsys, logfile.AsideSuffix); !slices.Equal(got, span(0, 29)) || l.Health().MissingEnd() != 30 || len(aside) == 0 {
+					t.Errorf("the log has %v, misses the end %d, and has set aside %v", got, l.Health().MissingEnd(), aside)
+				}
+			},
+			without: func(t *testing.T) {
+				unchanged(t, "an intact batch follows", c, synced, func(fsys *vfs.Mem) error { return damageAt(fsys, 28) }, false)
+			},
+		},
 		"After a crash, segments behind a gap get the suffix `.aside`.": {
 			prepare: gap,
 			act:     start(c),

@@ -260,10 +260,13 @@ func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
 func (d *Dir) Open(p logfile.PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
-	if d.clean && !d.needRecovery[p.Partition] {
-		return d.open(p, c, now, afterShutdown)
+	switch {
+	case !d.clean:
+		return d.open(p, c, now, afterCrash)
+	case d.needRecovery[p.Partition]:
+		return d.open(p, c, now, afterFailure)
 	}
-	return d.open(p, c, now, afterFailure)
+	return d.open(p, c, now, afterShutdown)
 }
 
 // lastUse says how the last use of a log has ended.
@@ -271,6 +274,7 @@ type lastUse int8
 
 const (
 	afterFailure  lastUse = iota // the log needs a recovery
+	afterCrash                   // the same, and the power may have failed
 	afterShutdown                // it was closed
 	afterDeletion                // it was closed while writes were waiting for their replication
 )
@@ -279,7 +283,8 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse
 	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
 	l.future = p.Kind == logfile.Future
 	o := d.checkpoints.restore(l)
-	o.clean, o.cutWrites = last != afterFailure, last == afterDeletion
+	o.clean = last == afterShutdown || last == afterDeletion
+	o.crashed, o.cutWrites = last == afterCrash, last == afterDeletion
 	o.now, o.entries = now, p.Entries
 	listed := l.listed.Load()
 	r, err := d.load(l, o)
@@ -307,6 +312,7 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse
 		return nil, r, err
 	}
 	l.Health().checkMarked(r.suspects)
+	l.Health().forgetHealedTears()
 	if l.Damage() != nil {
 		d.repairQueue.add(l)
 	}
@@ -415,7 +421,7 @@ func (l *Log) reportCorruption(err error) {
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 	l := &Log{dir: d, folder: folder{fs: d.o.FS, partition: p, path: path}, files: d.o.Files}
-	l.snapshots.folder, l.tier.folder = &l.folder, &l.folder
+	l.snapshots.folder, l.tier.folder, l.tears.folder = &l.folder, &l.folder, &l.folder
 	l.missing.init(&l.folder)
 	l.list = segmentList{folder: &l.folder, view: &l.view, epochs: &l.epochs, wanted: l.hasCheckpoints()}
 	l.config.Store(d.settings.shared(&c))
@@ -500,8 +506,8 @@ func (d *Dir) register(l *Log) error {
 // OpenLog opens or creates the log of __cluster_metadata. Kafka has no checkpoint for this log: it
 // always recovers it from the start and truncates it at the first bad batch, wherever that is. Here
 // the log has a recovery point: the given one or the checkpoint's, whichever is larger. Everything
-// below it was synced and may be committed, so it must not be truncated. The owner closes the log
-// and calls WriteRecoveryPoints to save the recovery point.
+// below it was synced and may be committed, so only a tear may truncate it (torn.go). The owner
+// closes the log and calls WriteRecoveryPoints to save the recovery point.
 func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recoveryPoint, logStart kafka.Offset, now time.Time) (*Log, Recovery, error) {
 	path := d.path + "/" + p.String()
 	l := d.newLog(p, path, c)
@@ -512,7 +518,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 		}
 	}
 	synced := d.checkpoints.RecoveryPoint(p)
-	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
+	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true, crashed: !d.clean})
 	if err == nil && l.topicID.IsZero() {
 		err = l.SetTopicID(id)
 	}

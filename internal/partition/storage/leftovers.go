@@ -92,14 +92,14 @@ func (l *opening) noteEvidence(name string) {
 	switch suffix {
 	case logfile.LogSuffix + logfile.DeletedSuffix, logfile.LogSuffix + logfile.SwapSuffix:
 		l.found.leftovers = append(l.found.leftovers, base)
-	case suspectSuffix:
+	case suspectSuffix, tornSuffix:
 		l.found.suspects = append(l.found.suspects, base)
 	}
 }
 
 // sortFile adds a name to one of the lists. The first mark of a truncation goes to l.found instead.
 func (l *opening) sortFile(files *listing, name string) {
-	staysDespiteSuffix := IsMissingMark(name) || name == logfile.SegmentListFile || name == logfile.ResumeFile
+	staysDespiteSuffix := IsMissingMark(name) || strings.HasSuffix(name, tornSuffix) || name == logfile.SegmentListFile || name == logfile.ResumeFile
 	switch {
 	case staysDespiteSuffix:
 		files.regular = append(files.regular, name)

@@ -77,6 +77,7 @@ type Log struct {
 	missing   missingRecords
 	doubts    epochDoubts
 	gaps      acceptedGaps
+	tears     tearMarks
 	refetches refetches
 	givenUp   givenUpRepair
 

@@ -41,8 +41,8 @@ func (h Health) MissingEnd() kafka.Offset {
 	return 0
 }
 
-// LacksSyncedEnd reports whether the missing end includes records that had been synced. A power
-// failure can't have caused that.
+// LacksSyncedEnd reports whether the missing end includes records that had been synced, and more of
+// them than a power failure explains.
 func (h Health) LacksSyncedEnd() bool { return h.log.missing.synced.end.Load() > h.log.EndOffset() }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
@@ -162,10 +162,16 @@ func (l *Log) isReplica() bool { return l.hasCheckpoints() && !l.future }
 // markMissingEnd compares the end of the recovered log with its checkpoints and marks.
 func (l *opening) markMissingEnd(names []string, end kafka.Offset) error {
 	synced, tail := &l.missing.synced, &l.missing.tail
-	if err := synced.load(names, l.syncedEnd(), end, l.isReplica()); err != nil {
+	syncedEnd, tailEnd := l.syncedEnd(), l.highWatermark
+	// A power failure that tears a sector has nearly always taken unsynced records too. So it gets
+	// the same limited wait, unless the topic promises that every record is synced.
+	if l.tornTail != nil && l.tornTail.fitsSector && l.config.Load().FlushMessages != 1 {
+		syncedEnd, tailEnd = 0, max(tailEnd, syncedEnd)
+	}
+	if err := synced.load(names, syncedEnd, end, l.isReplica()); err != nil {
 		return err
 	}
-	return tail.load(names, l.highWatermark, max(end, synced.end.Load()), l.isReplica())
+	return tail.load(names, tailEnd, max(end, synced.end.Load()), l.isReplica())
 }
 
 // syncedEnd returns an offset below which the log had synced all records. The checkpoint of the

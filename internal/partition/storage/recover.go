@@ -27,11 +27,12 @@ import (
 // truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
 // the previous one. The segments after that are dropped. Indexes and producer state are rebuilt.
 // Segments below the recovery point are trusted at first, and verified when they are first read
-// (segment.unverified).
+// (segment.unverified). torn.go has the exception for the last batches that were synced.
 
 // openOptions contains what is already known about a log before it is opened.
 type openOptions struct {
 	clean         bool
+	crashed       bool // its process has ended without closing it, so the power may have failed
 	cutWrites     bool // the log is clean, but producers may resend batches that it has
 	recoveryPoint kafka.Offset
 	startOffset   kafka.Offset // from the checkpoint; 0 if it has no entry
@@ -59,8 +60,9 @@ type opening struct {
 
 	formerEnds  []kafka.Offset // the offsets of the producer snapshots before recovery
 	foundDoubts []EpochDoubt
-	fromSaved   bool // the recovery of the last segment has begun at the resume point
-	epochFell   bool // recovery has accepted a lower leader epoch after a higher one
+	tornTail    *tornTail // nil unless recovery has truncated one
+	fromSaved   bool      // the recovery of the last segment has begun at the resume point
+	epochFell   bool      // recovery has accepted a lower leader epoch after a higher one
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.
@@ -110,6 +112,7 @@ func (l *opening) open() error {
 // loadFiles finds the segments, and reads the small files that describe them.
 func (l *opening) loadFiles(names []string) error {
 	l.tier.load(names)
+	l.tears.load(names)
 	if err := l.findSegments(names); err != nil {
 		return err
 	}
@@ -149,6 +152,9 @@ func (l *opening) settleEnd(names []string) (kafka.Offset, error) {
 	}
 	if err := l.markMissingEnd(names, end); err != nil {
 		return 0, err
+	}
+	if l.whole {
+		l.tears.keepOnly(func(offset kafka.Offset) bool { return offset == end })
 	}
 	active := l.segments[len(l.segments)-1]
 	active.SetEnd(end, active.Size())
@@ -236,7 +242,7 @@ func (l *opening) emptyIfBelowStart(end kafka.Offset) error {
 	if truncating {
 		l.found.note("finishing a truncation below the log start offset", "end", to, "dir", l.path)
 		l.startOffset = to
-	} else if end < l.recoveryPoint {
+	} else if end < l.recoveryPoint && l.tornTail == nil {
 		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
 	}
 	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
@@ -640,6 +646,9 @@ func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool
 	tailBytes, zeros, err = l.recoverFrom(s, from, below)
 	if l.Health().repairable(err) && l.scanned != s {
 		if err = l.scanAtStart(s); err == nil {
+			err = l.explainTear(i)
+		}
+		if err == nil {
 			return l.recoverSegment(i, below)
 		}
 	}
@@ -747,19 +756,32 @@ func (l *opening) keepBatch(p *recoveryPass, b *record.Facts, pos, end int64) er
 }
 
 // endAtBadBatch handles the error of the next batch. It returns nil if the segment ends before that
-// batch, and reports whether the rest of the file has only zeros.
+// batch, and reports whether the rest of the file has only zeros that were never synced.
 func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (zeros bool, _ error) {
 	c, corrupt := errors.AsType[*logfile.CorruptError](cause)
 	if !corrupt {
 		return false, cause
 	}
 	mayEnd, err := l.mayEndBeforeBadBatch(p)
-	if err != nil {
-		return false, err
+	if err == nil && !mayEnd && l.tornTail == nil {
+		err = l.findTornTail(p)
 	}
-	if !mayEnd {
+	switch {
+	case err != nil:
+		return false, err
+	case l.tornTail != nil && l.tornTail.from == p.pos:
+		l.found.note("truncating log before its last synced records, because they are destroyed, as after a power failure", "end", p.next, "syncedTo", l.recoveryPoint, "error", c)
+		if l.whole {
+			return false, l.tears.add(p.next)
+		}
+		return false, nil
+	case !mayEnd:
 		c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", p.next, l.recoveryPoint, c.Reason)
 		return false, cause
+	case l.whole:
+		if err := l.markDoubtfulEnd(p); err != nil {
+			return false, err
+		}
 	}
 	if zeros, err = segment.OnlyZeros(p.f, p.pos, p.size); err == nil && !zeros {
 		l.found.note("truncating log before a damaged or incomplete batch", "end", p.next, "error", c)
@@ -771,20 +793,15 @@ func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (zeros bool, _ err
 //
 //  1. It may if the batch wasn't synced.
 //  2. It may if the last file of a replica ends inside the batch, because nothing follows then.
-//  3. Any other batch is damage, and stays.
+//  3. Any other batch is damage, and stays, unless it begins a torn tail.
 func (l *opening) mayEndBeforeBadBatch(p *recoveryPass) (bool, error) {
 	if unsynced := !p.below && p.next >= l.recoveryPoint; unsynced {
 		return true, nil
 	}
-	if l.mayBeTorn(p.s) {
+	if isLast := p.s == l.segments[len(l.segments)-1]; isLast && l.isReplica() {
 		return p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
 	}
 	return false, nil
-}
-
-// mayBeTorn reports whether a segment may end inside a synced batch, and be truncated there.
-func (l *opening) mayBeTorn(s *segment.Segment) bool {
-	return l.isReplica() && s == l.segments[len(l.segments)-1]
 }
 
 // checkInPlace verifies a batch, and compares its offset and leader epoch with its neighbors. The

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// keepTail copies the tail of s to an .aside file, unless it is only the torn end of the log.
+// keepTail copies the tail of s to an .aside file, unless it is only an unfinished write.
 // followed is set if later segments have data.
 func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 	f, err := s.File.Use()
@@ -26,13 +26,17 @@ func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 		return err
 	}
 	next, from := s.End()
-	if !followed {
+	if mayBeSynced := l.tornTail != nil || l.tears.has(next); !followed && !mayBeSynced {
 		if at, err := s.NextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
 			return err
 		}
 	}
+	to, err := endOfContent(f, from, st.Size())
+	if err != nil {
+		return err
+	}
 	// A full disk would stop the producers of all partitions in the directory.
-	n := st.Size() - from
+	n := to - from
 	free := l.dir.space.Free()
 	noSpace := logfile.CorruptAt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
 		next, n, max(2*n+l.dir.space.Usage().Reserve-free, n))
@@ -56,4 +60,15 @@ func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 	}
 	l.found.note("kept the damaged batch and the rest of its segment", "file", name, "bytes", n)
 	return nil
+}
+
+// endOfContent returns where a tail ends without the unused space of a preallocated file.
+func endOfContent(f vfs.File, from, size int64) (int64, error) {
+	for size-segment.ChunkSize > from {
+		if unused, err := segment.OnlyZeros(f, size-segment.ChunkSize, size); err != nil || !unused {
+			return size, err
+		}
+		size -= segment.ChunkSize
+	}
+	return size, nil
 }

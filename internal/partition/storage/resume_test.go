@@ -450,7 +450,10 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		return b
 	})
 	fsys.SetFault(vfs.FailNth(100_000, errors.New("recovery doesn't end"), func(vfs.Op) bool { return true }))
-	opensDamaged(t, fsys, c, 3, true)
+	_, l, err := startLogs(fsys, c)
+	if err != nil || l.EndOffset() != 3 || !l.Incomplete() {
+		t.Errorf("the damaged batch isn't truncated as a torn tail (%v)", err)
+	}
 }
 
 func syncAll(t *testing.T, fsys *vfs.Mem) {

@@ -127,6 +127,7 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 			_ = l.removeMark(s.Base, missingSegmentSuffix)
 		}
 	}
+	l.Health().forgetHealedTearsLocked()
 	_ = l.Health().resumeProducersLocked(now) // appends get the error
 	return nil
 }

@@ -9,7 +9,8 @@ package storage
 //
 // The length isn't covered either. So after a damaged batch, the scan has to search for the next
 // one. Records can contain anything, also whole batches. Therefore a find only counts if intact
-// batches lead from it to a position that the index or the end of the file confirms.
+// batches lead from it to a position that the index or the end of the file confirms. After a crash,
+// they may also lead to an unfinished write.
 
 import (
 	"encoding/binary"
@@ -35,7 +36,9 @@ type scanner struct {
 	end    kafka.Offset // no batch of the segment reaches it
 	sealed bool         // end is the base offset of the next segment
 	// known is the offset up to which the log and its history are known to reach.
-	known     kafka.Offset
+	known kafka.Offset
+	// crashed is set if the batches from the recovery point on may end with an unfinished write.
+	crashed   bool
 	size      int64
 	listed    logfile.ListedSegment
 	compacted bool
@@ -91,6 +94,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.recovery.Store(l.recoveryPoint)
 	l.scanned = s
 	v := l.Health().newScanner(s)
+	v.crashed = l.mayHaveTear(s)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
@@ -418,8 +422,11 @@ func (v *scanner) search(pos, claimed int64) int64 {
 		if offset := int64(binary.BigEndian.Uint64(v.Bytes(pos, 8))); offset <= v.next || offset >= v.end {
 			continue
 		}
-		for to := pos; ; {
+		for to, next := pos, kafka.NoOffset; ; {
 			b, fault := v.Batch(to)
+			if fault != "" && v.endsWithCrash(to, next) {
+				return pos
+			}
 			if fault != "" {
 				pos = to
 				break
@@ -427,10 +434,16 @@ func (v *scanner) search(pos, claimed int64) int64 {
 			if _, ok := v.indexed(to); ok || b.To == v.Size || b.To-pos >= confirmingBytes {
 				return pos
 			}
-			to = b.To
+			to, next = b.To, b.Next
 		}
 	}
 	return v.Size
+}
+
+// endsWithCrash reports whether a crash explains why intact batches end at a position, before the
+// offset next.
+func (v *scanner) endsWithCrash(pos int64, next kafka.Offset) bool {
+	return v.crashed && next >= v.log.recovery.Load() && mayBeTornWrite(v.Bytes(pos, record.PeekHeader), next)
 }
 
 // indexed returns the offset that the index has for a position.

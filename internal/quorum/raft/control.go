@@ -51,6 +51,9 @@ type Election struct {
 	// CatchingUp means that this voter has lost its vote, or records that it had acknowledged. See
 	// catchup.go.
 	CatchingUp bool
+	// TornLog means that a power failure may have destroyed the last records that this voter had
+	// acknowledged. See torn.go.
+	TornLog bool
 	// VoteLost means that there was no quorum-state, although the log has records.
 	VoteLost bool
 	// Committed is the high watermark when the file was written, or 0. It protects committed

@@ -24,6 +24,6 @@
 //
 // Start reading at Raft in raft.go. Then read event.go for the inputs and outputs, request.go for
 // the server's side, response.go for the client's side, leader.go for the high watermark, and
-// membership.go and voters.go for changes of the voter set. catchup.go, newcomers.go and
+// membership.go and voters.go for changes of the voter set. catchup.go, torn.go, newcomers.go and
 // recovery.go deal with voters that lack a part of the history.
 package raft

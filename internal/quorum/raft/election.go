@@ -107,6 +107,7 @@ func (r *Raft) stand(now time.Time) {
 func (r *Raft) electionMaybeWon(now time.Time) {
 	switch {
 	case count(r.Voters(), r.granted) <= r.Voters().Len()/2:
+	case !r.coversTornEnd(r.log.endOffsetAndEpoch()):
 	case r.role == Prospective && !r.awaitsAll(now):
 		r.stand(now)
 	case r.role == Candidate:

@@ -156,6 +156,8 @@ type Raft struct {
 
 	// catchUp is set while this replica may not vote, because it has lost a part of its state.
 	catchUp *catchUp
+	// torn is set while this replica may lack the last records that it has acknowledged.
+	torn *tornLog
 
 	highWatermark   kafka.Offset // -1 if unknown
 	leaderCommitted kafka.Offset // the first high watermark from a leader; 0 before that
@@ -197,6 +199,7 @@ type Status struct {
 	Observers    int
 	Stopped      bool // the process may end after a Shutdown
 	CatchingUp   bool // this controller has lost its metadata log and doesn't vote yet
+	TornLog      bool // this controller may lack its last records, and votes only once it knows all logs
 	Superseded   bool // this replica has seen the epoch of a recovered quorum, but lacks its log
 	// Current is an offset at which this replica has everything that was committed before it
 	// started. It is 0 until a leader has confirmed that, unlike HighWatermark, which begins at the
@@ -231,6 +234,10 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	case election.VoteLost:
 		r.awaitLostVote(now)
 	}
+	if election.TornLog && cfg.CanVote {
+		r.persisted.TornLog = false // the caller may have set it, so write it again
+		r.doubtLogEnd()
+	}
 	r.start(now, election)
 	return r
 }
@@ -261,7 +268,7 @@ func (r *Raft) start(now time.Time, e Election) {
 		} else {
 			r.become(now, Unattached) // the responses of other replicas will name the leader
 		}
-	case e.Voted.ID == r.cfg.ID && (e.Voted.Directory.IsZero() || e.Voted.Directory == r.cfg.Directory) && r.cfg.CanVote && r.catchUp == nil:
+	case e.Voted.ID == r.cfg.ID && (e.Voted.Directory.IsZero() || e.Voted.Directory == r.cfg.Directory) && r.cfg.CanVote && r.catchUp == nil && r.torn == nil:
 		// This node was a candidate when it stopped. It may request votes again if it missed the
 		// responses.
 		r.voted = e.Voted
@@ -362,7 +369,7 @@ func (r *Raft) electionToPersist() {
 	catchesUp := r.catchUp != nil && !r.catchUp.voteOnly
 	keepsMark := r.persisted.CatchingUp && !r.cfg.CanVote
 	e := Election{Epoch: r.epoch, Leader: r.leader, Voted: r.voted, KRaftVersion: r.KRaftVersion(), Joined: r.joined,
-		CatchingUp: catchesUp || keepsMark}
+		CatchingUp: catchesUp || keepsMark, TornLog: r.torn != nil}
 	if r.leader == r.cfg.ID {
 		// a leader has always voted for itself, so Kafka leaves it out
 		e.Voted = ReplicaKey{ID: kafka.NoBroker}
@@ -371,7 +378,7 @@ func (r *Raft) electionToPersist() {
 	p, due := &r.persisted, r.saveCommitted
 	r.saveCommitted = false
 	if !due && e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion &&
-		e.CatchingUp == p.CatchingUp && e.Joined == p.Joined && e.Committed >= p.Committed {
+		e.CatchingUp == p.CatchingUp && e.TornLog == p.TornLog && e.Joined == p.Joined && e.Committed >= p.Committed {
 		return
 	}
 	invariant.Check(e.Epoch >= p.Epoch, "K5: new epoch %d follows epoch %d", e.Epoch, p.Epoch)
@@ -402,7 +409,7 @@ func (r *Raft) Status() Status {
 		HighWatermark: r.highWatermark, LogStart: r.log.start, LogEnd: r.log.end, LogEndEpoch: r.log.lastEpoch(), EpochStart: -1,
 		Voters: r.Voters(), VotersOffset: r.log.votersOffset(), KRaftVersion: r.KRaftVersion(), Stopped: r.stopped, CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly,
 	}
-	s.MajorityGone = r.majorityGone()
+	s.MajorityGone, s.TornLog = r.majorityGone(), r.torn != nil
 	s.Superseded, s.Current, s.Committed = r.superseded(), r.leaderCommitted, r.committed()
 	if r.lead != nil {
 		if s.Current == 0 && r.highWatermark > r.lead.epochStart {

@@ -153,7 +153,8 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 		r.rejected = slices.DeleteFunc(r.rejected, func(id kafka.BrokerID) bool { return id == candidate.ID })
 	}
 	theirs := kafka.OffsetAndEpoch{Offset: p.LastOffset, Epoch: lastEpoch}
-	upToDate := compareOffsetAndEpoch(theirs, r.log.endOffsetAndEpoch()) >= 0
+	r.hearLogEnd(candidate, theirs)
+	upToDate := compareOffsetAndEpoch(theirs, r.log.endOffsetAndEpoch()) >= 0 && r.coversTornEnd(theirs)
 	bothWithoutHistory := p.PreVote && p.LastOffset == 0 && r.lacksHistory()
 	granted := r.canVoteFor(candidate, upToDate, p.PreVote) || bothWithoutHistory
 	if granted && !p.PreVote {

@@ -353,6 +353,9 @@ func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kms
 			r.leaderCommitted = max(p.HighWatermark, 0)
 		}
 		r.catchUpFetched(now, p.HighWatermark, len(p.RecordBatches) == 0)
+		if atEnd := len(p.RecordBatches) == 0; atEnd {
+			r.trustLogEnd()
+		}
 	}
 	r.awaitAllSince, r.awaitAllUntil = time.Time{}, time.Time{}
 	// The request may have reached the leader through a bootstrap server.

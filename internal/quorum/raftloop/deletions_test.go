@@ -438,7 +438,7 @@ func TestDeletions(t *testing.T) {
 			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, _ bool) {
 				all(t, n)
 				for _, name := range n.names(t, fsys) {
-					if strings.HasSuffix(name, partSuffix) || strings.HasSuffix(name, deletedSuffix) {
+					if strings.HasSuffix(name, partSuffix) || strings.HasSuffix(name, checkpointSuffix+deletedSuffix) {
 						t.Errorf("%s is still there", name)
 					}
 				}

@@ -38,12 +38,15 @@ func AppendQuorumState(dst []byte, e raft.Election) []byte {
 	}
 	dst = s.AppendJSON(dst, version)
 	dst = dst[:len(dst)-1]
-	// Kafka ignores the following three fields.
+	// Kafka ignores the following four fields.
 	if e.Joined {
 		dst = append(dst, `,"joined":true`...)
 	}
 	if e.CatchingUp {
 		dst = append(dst, `,"catchingUp":true`...)
+	}
+	if e.TornLog {
+		dst = append(dst, `,"tornLog":true`...)
 	}
 	if e.Committed > 0 {
 		dst = fmt.Appendf(dst, `,"committed":%d`, e.Committed)
@@ -67,6 +70,7 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 		VotedID          *int32  `json:"votedId"`
 		VotedDirectoryID *string `json:"votedDirectoryId"`
 		CatchingUp       bool    `json:"catchingUp"`
+		TornLog          bool    `json:"tornLog"`
 		Joined           bool    `json:"joined"`
 		Committed        int64   `json:"committed"`
 		CurrentVoters    []struct {
@@ -93,7 +97,7 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 		return raft.Election{}, errors.New("leaderEpoch is missing or negative")
 	}
 	e := raft.Election{Epoch: kafka.LeaderEpoch(*s.LeaderEpoch), Leader: kafka.BrokerID(s.LeaderID), KRaftVersion: *s.DataVersion,
-		Joined: s.Joined, CatchingUp: s.CatchingUp, Committed: max(s.Committed, 0)}
+		Joined: s.Joined, CatchingUp: s.CatchingUp, TornLog: s.TornLog, Committed: max(s.Committed, 0)}
 	e.Voted.ID = kafka.NoBroker
 	if s.VotedID != nil {
 		e.Voted.ID = kafka.BrokerID(*s.VotedID)

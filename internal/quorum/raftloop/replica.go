@@ -133,6 +133,7 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 	if r.log, err = opt.OpenLog(r.dir, recoveryPoint); err != nil {
 		return nil, err
 	}
+	torn := EndsAtTear(r.log)
 	if w := opt.Rewind; w != nil {
 		saved, err := r.rewind(now, *w)
 		if err != nil {
@@ -144,6 +145,9 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 	state, committed, err := r.recover(now)
 	if err != nil {
 		return nil, errors.Join(err, r.log.Close())
+	}
+	if torn { // the records that take the place of the lost ones may not be committed
+		election.TornLog, election.Committed = true, min(election.Committed, state.EndOffset)
 	}
 	if opt.ProposesWhenActive {
 		election.Committed = max(election.Committed, committed)

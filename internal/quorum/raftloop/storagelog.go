@@ -40,6 +40,10 @@ func OpenStorageLog(dir *storage.Dir, opt *Options, recoveryPoint kafka.Offset, 
 	return &storageLog{log: log}, r.Notes, nil
 }
 
+// EndsAtTear reports whether a power failure may have destroyed synced records at the end of a log
+// that was just opened.
+func EndsAtTear(l Log) bool { return l.Storage() != nil && l.Storage().Health().EndsAtTear() }
+
 func (l *storageLog) StartOffset() kafka.Offset { return l.log.LogStartOffset() }
 func (l *storageLog) EndOffset() kafka.Offset   { return l.log.EndOffset() }
 func (l *storageLog) Storage() *storage.Log     { return l.log }

@@ -91,7 +91,7 @@ func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	}
 	c.Image, _ = delta.Apply()
 	c.End = log.EndOffset()
-	c.Shortened = c.End < max(synced, c.Election.Committed)
+	c.Shortened = c.End < max(synced, c.Election.Committed) || c.Election.TornLog || raftloop.EndsAtTear(log)
 	if c.End == 0 || c.Image.IsEmpty() {
 		return nil, ErrNone
 	}

@@ -1,0 +1,107 @@
+package scrub
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// tear destroys a batch with which the last sync ended, and cuts the power. Each batch must have
+// one record.
+func (n *node) tear(offset kafka.Offset) {
+	n.must(n.log().LowerRecoveryPoint(offset + 1))
+	b := n.batches()[offset]
+	n.zero(b, 0, len(b.Batch))
+	n.crash()
+}
+
+func (w *world) tearAll(offset kafka.Offset) {
+	for _, n := range w.nodes {
+		n.tear(offset)
+	}
+}
+
+func TestTornRangeWaitsForAllAnswers(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		inWorld(t, compact, func(w *world, n *node) {
+			w.script("a lost b", "", "", "")
+			w.tearAll(1)
+			w.asked = func(to *node) error { return map[bool]error{true: kerr.NetworkException}[to.id == 3] }
+			if n.steps(4); n.log().Damage() == nil {
+				w.failf("the range was given up, although broker 3 hasn't answered")
+			}
+			w.asked = nil
+			n.restart()
+			w.settle()
+			for _, n := range w.nodes {
+				if n.wantCommitted("a b"); len(n.files(isAside)) != 1 {
+					w.failf("node %d hasn't kept the damaged bytes", n.id)
+				}
+			}
+			if !strings.Contains(w.output.String(), "no replica has the records that a power failure has destroyed") {
+				w.failf("there is no warning")
+			}
+		})
+	}
+}
+
+// A tear must give no transaction another outcome, unless an operator accepts that.
+func TestTornTransactions(t *testing.T) {
+	f := func(words string, torn kafka.Offset, keepsIndex, waits bool, want string) {
+		t.Run(words, func(t *testing.T) {
+			inWorld(t, false, func(w *world, _ *node) {
+				w.script(words, "", "", "")
+				for _, n := range w.nodes {
+					if !keepsIndex { // its entries weren't synced yet
+						n.removeAll(logfile.TxnIndexSuffix)
+						n.must(n.disk.SyncDir(logPath))
+					}
+					n.tear(torn)
+				}
+				if w.settle(); waits {
+					w.skipOnAll(torn, torn+1)
+				}
+				for _, n := range w.nodes {
+					n.wantCommitted(want)
+				}
+			})
+		})
+	}
+	f("a txn abort next commit-next b", 2, true, false, "a next b")
+	f("a txn commit next abort-next b", 2, true, true, "a txn b")
+	f("a lost txn abort b", 1, false, false, "a b")
+	f("a txn lost abort b", 2, false, false, "a b")
+}
+
+// tornPowerCuts cuts the power after every disk call of a repair that gives a torn range up.
+func tornPowerCuts(t testing.TB, seed uint64) error {
+	for calls, more := 0, true; more; calls++ {
+		w := newWorld(t, seed, false)
+		err := w.try(func() {
+			n := w.nodes[0]
+			w.script("a lost b", "", "", "")
+			w.tearAll(1)
+			w.rng = rand.New(rand.NewPCG(seed, uint64(calls)))
+			n.disk.FailPowerAfter(calls)
+			n.repairer.Step()
+			_, err := n.disk.List("/d")
+			more = errors.Is(err, vfs.ErrPowerFailure)
+			n.crash()
+			w.settle()
+			if !slices.Equal(n.keys(), []string{"a", "b"}) || len(n.files(isAside)) == 0 {
+				w.failf("after %d calls, the log has %v, or its damaged bytes are gone", calls, n.keys())
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

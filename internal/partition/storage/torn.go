@@ -1,0 +1,264 @@
+package storage
+
+// A sync usually ends in the middle of a sector, and the next append writes that sector again. If
+// the power fails just then, a disk without protection can return zeros or garbage for all of it.
+// So a power failure can destroy the last batches that were synced. Call that a tear.
+//
+// After an unclean stop, recovery explains damage by a tear in two cases:
+//
+//  1. No intact batch follows it. The log has then lost its tail. Recovery keeps the bytes aside
+//     and truncates them, and the replica counts as incomplete.
+//  2. Intact batches follow, but none that was synced. They stay, and the damage gets a mark. A
+//     repair gives such a range up without an operator, if no replica has it.
+//
+// The metadata log has no second case, because it must have no gap. Its recovery point is also far
+// behind its last sync. So its end gets a mark whenever the bytes there may have been synced.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Disks write sectors of either size.
+const (
+	smallSector = 512
+	largeSector = 4096
+)
+
+// tornSuffix marks the first offset that a tear has destroyed.
+const tornSuffix = ".torn" + logfile.DeletedSuffix
+
+// tearMarks has the marks of a log's tears. Hold Log.mu to change them. Readers need no lock.
+type tearMarks struct {
+	*folder
+	offsets atomic.Pointer[[]kafka.Offset]
+}
+
+func (t *tearMarks) list() []kafka.Offset {
+	if offsets := t.offsets.Load(); offsets != nil {
+		return *offsets
+	}
+	return nil
+}
+
+func (t *tearMarks) load(names []string) {
+	if offsets := namedOffsets(names, tornSuffix); offsets != nil {
+		t.offsets.Store(&offsets)
+	}
+}
+
+func (t *tearMarks) has(offset kafka.Offset) bool { return slices.Contains(t.list(), offset) }
+
+func (t *tearMarks) add(offset kafka.Offset) error {
+	if t.has(offset) {
+		return nil
+	}
+	if err := t.writeMark(offset, tornSuffix); err != nil {
+		return err
+	}
+	t.offsets.Store(new(append(slices.Clone(t.list()), offset)))
+	return nil
+}
+
+// keepOnly removes the marks that are no longer needed.
+func (t *tearMarks) keepOnly(needed func(kafka.Offset) bool) {
+	all := t.list()
+	if len(all) == 0 {
+		return
+	}
+	var kept []kafka.Offset
+	for _, offset := range all {
+		if needed(offset) {
+			kept = append(kept, offset)
+		} else {
+			_ = t.removeMark(offset, tornSuffix) // the next start checks a mark that stays
+		}
+	}
+	t.offsets.Store(&kept)
+}
+
+// Torn reports whether a power failure explains a damaged range.
+func (h Health) Torn(d segment.Damage) bool {
+	return d.Kind == segment.Corrupt && h.log.tears.has(d.First)
+}
+
+// HasTears reports whether Torn holds for any range.
+func (h Health) HasTears() bool { return len(h.log.tears.list()) > 0 }
+
+// EndsAtTear reports whether the metadata log may have had synced records after its end.
+func (h Health) EndsAtTear() bool { return h.log.tears.has(h.log.EndOffset()) }
+
+// BeginEpochEarlier durably moves the start of a leader epoch back into a torn range.
+func (h Health) BeginEpochEarlier(epoch kafka.LeaderEpoch, start kafka.Offset) error {
+	l := h.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	// A follower may have truncated its log while the other replicas were asked.
+	if latest, _ := l.epochs.latest(); latest.Epoch < epoch || !h.HasTears() {
+		return ErrChanged
+	}
+	l.epochs.insert(logfile.EpochStart{Epoch: epoch, Start: start})
+	return l.epochs.write(l.fs, l.path, l.EndOffset())
+}
+
+// forgetHealedTears removes the marks whose damage is gone, so that they can't explain a later one.
+func (h Health) forgetHealedTears() {
+	h.log.mu.Lock()
+	defer h.log.mu.Unlock()
+	h.forgetHealedTearsLocked()
+}
+
+func (h Health) forgetHealedTearsLocked() {
+	h.log.tears.keepOnly(func(offset kafka.Offset) bool {
+		return slices.ContainsFunc(h.log.Damage(), func(d segment.Damage) bool { return d.First == offset })
+	})
+}
+
+// tornTail is what recovery truncates in the first case.
+type tornTail struct {
+	from int64 // its position in the segment
+	// fitsSector is set if one sector explains all of it. Otherwise the disk may have lost any
+	// number of synced records.
+	fitsSector bool
+}
+
+// findTornTail sets l.tornTail if one begins with the bad batch of a pass. That needs no scan if
+// the rest of the log has no intact batch at all.
+func (l *opening) findTornTail(p *recoveryPass) error {
+	if !l.crashed || p.below || p.s != l.segments[len(l.segments)-1] {
+		return nil
+	}
+	bad, err := examineBadBatch(p.s, p.f, p.next, p.pos, p.size)
+	if err != nil || !bad.destroyed || bad.intactAt < p.size {
+		return err
+	}
+	// The owner of the metadata log has a safer way for a larger loss.
+	if tail := bad.tailUpTo(p.size); tail.fitsSector || !l.whole {
+		l.tornTail = tail
+	}
+	return nil
+}
+
+// badBatch describes a position at which recovery has found no usable batch.
+type badBatch struct {
+	// destroyed is false if it has the right checksum. A tear doesn't change only its offset, its
+	// length or its leader epoch.
+	destroyed  bool
+	pos        int64
+	claimedEnd int64 // by its header, or its position if that is unreadable
+	// intactAt is the position of the next intact batch, or the size of the file.
+	intactAt     int64
+	intactOffset kafka.Offset
+}
+
+func examineBadBatch(s *segment.Segment, f vfs.File, next kafka.Offset, pos, size int64) (d badBatch, err error) {
+	w := segment.NewWindow(f, size, nil)
+	defer w.Close()
+	b, fault := w.Batch(pos)
+	if d.intactAt, err = s.NextIntact(f, next, pos, size); err != nil {
+		return d, err
+	}
+	onlyLengthIsWrong, err := segment.RestIsOneBatch(f, pos, d.intactAt)
+	if err != nil {
+		return d, err
+	}
+	d.destroyed, d.pos, d.claimedEnd = fault != "" && !onlyLengthIsWrong, pos, max(b.To, pos)
+	if d.intactAt < size {
+		d.intactOffset = int64(binary.BigEndian.Uint64(w.Bytes(d.intactAt, 8)))
+	}
+	return d, w.Err
+}
+
+func (b badBatch) tailUpTo(size int64) *tornTail {
+	// The sector may begin within the header, and then hides the batch's size.
+	return &tornTail{from: b.pos, fitsSector: size-b.claimedEnd <= largeSector+record.PeekHeader}
+}
+
+// mayHaveTear reports whether the power may have failed while a segment had the end of the last
+// sync, and was appended to.
+func (l *opening) mayHaveTear(s *segment.Segment) bool {
+	return l.crashed && l.recoveryPoint < (&view{l.segments}).baseAfter(s)
+}
+
+// explainTear looks for a tear among the damage that a scan has found in segment i. In the first
+// case it sets l.tornTail instead of that damage, and in the second it writes the mark.
+func (l *opening) explainTear(i int) error {
+	s, later := l.segments[i], l.segments[i+1:]
+	all := slices.Clone(s.Damages())
+	n := slices.IndexFunc(all, func(d segment.Damage) bool {
+		return d.Kind == segment.Corrupt && d.First < l.recoveryPoint && l.recoveryPoint <= d.End
+	})
+	if n < 0 || !l.mayHaveTear(s) {
+		return nil
+	}
+	f, err := s.File.Use()
+	if err != nil {
+		return err
+	}
+	defer s.File.Release()
+	d := &all[n]
+	bad, err := examineBadBatch(s, f, d.First, d.From, s.Size())
+	// The scan counts an intact batch as damaged if nothing confirms its place.
+	hasSyncedBatch := bad.intactAt < d.To && bad.intactOffset < l.recoveryPoint
+	if err != nil || !bad.destroyed || hasSyncedBatch {
+		return err
+	}
+	if endsSegment := d.To == s.Size(); endsSegment {
+		if !beginIntact(later) {
+			l.tornTail = bad.tailUpTo(s.Size())
+			s.SetDamages(all[:n])
+			return nil
+		}
+		d.End = later[0].Base
+		s.SetDamages(all)
+	}
+	l.found.note("a power failure has destroyed the last synced records; they are repaired from another replica, or given up if none has them",
+		"firstDamaged", d.First, "lastDamaged", d.End-1, "file", s.File.Path())
+	return l.tears.add(d.First)
+}
+
+// markDoubtfulEnd marks the end of the metadata log before a bad batch, unless the bytes prove that
+// this batch was never synced.
+func (l *opening) markDoubtfulEnd(p *recoveryPass) error {
+	if incomplete, err := p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size); err != nil || incomplete {
+		return err
+	}
+	if unwritten, err := neverWritten(p.f, p.pos, p.size); err != nil || unwritten {
+		return err
+	}
+	return l.tears.add(p.next)
+}
+
+// neverWritten reports whether the sector with the end of an intact batch has no header after it.
+// That sector wasn't torn if some of the batch's bytes in it aren't zeros.
+func neverWritten(f vfs.File, pos, size int64) (bool, error) {
+	const sizeEnd = 12 // a header begins with the offset and the size
+	sector := pos - pos%smallSector
+	if pos+sizeEnd > sector+smallSector {
+		return false, nil
+	}
+	if mayBeTorn, err := segment.OnlyZeros(f, sector, pos); err != nil || mayBeTorn {
+		return false, err
+	}
+	return segment.OnlyZeros(f, pos, min(pos+sizeEnd, size))
+}
+
+// mayBeTornWrite reports whether some bytes can be what a power failure has left of the batch with
+// a base offset: its beginning, or zeros.
+func mayBeTornWrite(b []byte, offset kafka.Offset) bool {
+	want := binary.BigEndian.AppendUint64(nil, uint64(offset))
+	return bytes.HasPrefix(want, b[:min(len(b), len(want))]) || len(bytes.Trim(b, "\x00")) == 0
+}
