@@ -54,7 +54,7 @@ func TestDrills(t *testing.T) {
 	case testing.Short():
 		sides = []peer.Software{peer.Highwater}
 	}
-	for _, d := range slices.Concat(recoveries, restores, incidents, lostMarkers) {
+	for _, d := range slices.Concat(recoveries, tears, restores, incidents, lostMarkers) {
 		if testing.Short() && !d.quick {
 			continue
 		}
