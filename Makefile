@@ -75,6 +75,7 @@ stress: ## the tests of node and cli, 20 times beside a process that takes one c
 seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -first $(SEED) -seeds 20000
 	$(long) ./internal/sim -run 'TestFloor$$' -first $(SEED) -seeds 5000
+	$(long) ./internal/sim -run 'TestTorn' -first $(SEED) -seeds 2000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -first $(SEED) -seeds 10000
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -first $(SEED) -seeds 500 -losses 200
 	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestSalvage$$|TestScenarios$$' -first $(SEED) -seeds 100
