@@ -18,7 +18,7 @@ var syncOften = []string{"highwater.log.sync.interval.ms=1000"}
 // tears are power failures that destroy the sector in which a sync has ended.
 var tears = []drill{
 	{name: "torn-sector", setup: setup{brokers: 3, voters: firstNode}, run: tornLeader, quick: true},
-	{name: "torn-sector-under-kafka", setup: setup{brokers: 3, voters: dedicated, kafkaControllers: true}, run: tornLeader},
+	{name: "torn-sector-under-kafka", setup: setup{brokers: 2, voters: dedicated, kafkaControllers: true, properties: syncOften}, run: tornLastLeader},
 	{name: "torn-sector-before-records", setup: setup{brokers: 1, voters: firstNode}, run: tornBeforeRecords, quick: true},
 	{name: "torn-offsets-and-metadata", setup: setup{brokers: 1, voters: firstNode, properties: syncOften}, run: tornInternalLogs, quick: true},
 	{name: "torn-voters", setup: setup{brokers: 3, voters: allThree}, run: tornVoters},
@@ -42,8 +42,23 @@ func tornLeader(c *cluster) {
 	segment := c.newestSegment(p.dir(1))
 	c.tear(segment, c.sizeOf(segment))
 	p.giveUpDestroyed(segment)
-	if c.softwareOf(c.voters[0]) == peer.Kafka { // its controller may elect a follower
+	if c.software == peer.Kafka { // its controller may elect a follower
 		p.giveUp(20, 40)
+	}
+	c.bringBack(c.ids()...)
+}
+
+// The follower has failed first, and lost the same sector. The partition waits for its last leader.
+func tornLastLeader(c *cluster) {
+	p := c.create("t", "1:2")
+	p.write(40)
+	p.awaitSync(1)
+	p.awaitSync(2)
+	c.killFollowerFirst(2)
+	for _, id := range []int{1, 2} {
+		segment := c.newestSegment(p.dir(id))
+		c.tear(segment, c.sizeOf(segment))
+		p.giveUpDestroyed(segment)
 	}
 	c.bringBack(c.ids()...)
 }
