@@ -79,11 +79,15 @@ func (b *buffer) put() {
 // Waiting connections are served in order. A release takes their bytes for them before it wakes
 // them, so nobody is woken in vain, and nobody depends on another one to pass its turn on. The
 // order only changes behind stalled clients: see nextLocked.
+//
+// Slow senders of large frames can keep that queue waiting for a minute. So a part of the budget is
+// a reserve, which only serves small claims that would otherwise wait. Its bytes never mix with the
+// others, so small claims can't take a large one's turn.
 type budget struct {
 	limited   bool
 	half      int64
-	available atomic.Int64
-	watch     func() // starts the goroutine of stalls.go; may be nil
+	available atomic.Int64 // without the reserve
+	watch     func()       // starts the goroutine of stalls.go; may be nil
 
 	mu   sync.Mutex // guards the fields below, and the place of each claim
 	huge int64      // bytes left for frames above maxPooled
@@ -91,8 +95,23 @@ type budget struct {
 	waiting, waitingHuge list.List
 	claims               int64 // how many there have been
 	fromBack             bool  // see nextLocked
+	reserve              reserve
 	shortage
 }
+
+// These values are guesses. With the default budget, the reserve holds 128 to 512 frames.
+const (
+	reserveFraction = 8
+	maxSmallClaim   = 256 << 10
+)
+
+// reserve is the part of a budget that is kept for small claims. It is never overdrawn.
+type reserve struct {
+	size, left int64
+	waiting    list.List // the small claims of budget.waiting, oldest first
+}
+
+func (r *reserve) serves(n int) bool { return int64(n) <= min(maxSmallClaim, r.size) }
 
 // claim is the wish of a waiting connection.
 type claim struct {
@@ -101,16 +120,20 @@ type claim struct {
 	since  time.Time
 	number int64         // orders the claims of both queues
 	place  *list.Element // in its queue; nil once the bytes are taken for it
+
+	reservePlace *list.Element // in the reserve's queue as well, if it is small
+	fromReserve  bool          // the bytes were taken there
 }
 
 func newBudget(bytes int64) *budget {
 	b := &budget{limited: bytes > 0, half: bytes / 2, huge: bytes - bytes/2}
-	b.available.Store(bytes)
+	b.reserve.size, b.reserve.left = bytes/reserveFraction, bytes/reserveFraction
+	b.available.Store(bytes - b.reserve.size)
 	return b
 }
 
 // try takes n bytes. If nothing is left, it returns false and wakes c when it is its turn. c must
-// then call try again, or forget.
+// then call try again, or forget. If the bytes come from the reserve, it sets c.fromReserve.
 func (b *budget) try(c *conn, n int) bool {
 	if c.claim != nil && c.claim.bytes != n {
 		b.forget(c)
@@ -124,6 +147,9 @@ func (b *budget) try(c *conn, n int) bool {
 		b.claims++
 		c.claim = &claim{c: c, bytes: n, since: time.Now(), number: b.claims}
 		c.claim.place = b.queueOf(n).PushBack(c.claim)
+		if b.reserve.serves(n) {
+			c.claim.reservePlace = b.reserve.waiting.PushBack(c.claim)
+		}
 		if b.grantLocked(c); c.claim.place != nil {
 			b.totals.Waits++
 			b.missLocked()
@@ -132,7 +158,7 @@ func (b *budget) try(c *conn, n int) bool {
 	if c.claim.place != nil {
 		return false
 	}
-	c.claim = nil
+	c.fromReserve, c.claim = c.claim.fromReserve, nil
 	return true
 }
 
@@ -147,27 +173,61 @@ func (b *budget) queueOf(n int) *list.List {
 // except for the caller's.
 func (b *budget) grantLocked(caller *conn) {
 	for {
-		next := b.nextLocked()
-		if h := b.waitingHuge.Front(); h != nil && b.huge > 0 && (next == nil || h.Value.(*claim).number < next.Value.(*claim).number) {
-			next = h
+		w := b.takeForNextLocked()
+		if w == nil {
+			w = b.takeFromReserveLocked()
 		}
-		if next == nil {
+		if w == nil {
 			return
 		}
-		w := next.Value.(*claim)
-		if !b.take(w.bytes) {
-			return
-		}
-		if w.bytes > maxPooled {
-			b.huge -= int64(w.bytes)
-		}
-		b.queueOf(w.bytes).Remove(next)
-		b.fromBack = !b.fromBack
-		if w.place = nil; w.c != caller {
+		if b.dequeueLocked(w); w.c != caller {
 			b.totals.Waited += time.Since(w.since)
 			w.c.wake()
 		}
 	}
+}
+
+// takeForNextLocked takes the bytes of the claim whose turn it is, and returns that claim or nil.
+func (b *budget) takeForNextLocked() *claim {
+	next := b.nextLocked()
+	if h := b.waitingHuge.Front(); h != nil && b.huge > 0 && (next == nil || h.Value.(*claim).number < next.Value.(*claim).number) {
+		next = h
+	}
+	if next == nil {
+		return nil
+	}
+	w := next.Value.(*claim)
+	if !b.take(w.bytes) {
+		return nil
+	}
+	if w.bytes > maxPooled {
+		b.huge -= int64(w.bytes)
+	}
+	b.fromBack = !b.fromBack
+	return w
+}
+
+// takeFromReserveLocked does the same for the oldest small claim.
+func (b *budget) takeFromReserveLocked() *claim {
+	next := b.reserve.waiting.Front()
+	if next == nil {
+		return nil
+	}
+	w := next.Value.(*claim)
+	if int64(w.bytes) > b.reserve.left {
+		return nil
+	}
+	b.reserve.left -= int64(w.bytes)
+	w.fromReserve = true
+	return w
+}
+
+func (b *budget) dequeueLocked(w *claim) {
+	b.queueOf(w.bytes).Remove(w.place)
+	if w.reservePlace != nil {
+		b.reserve.waiting.Remove(w.reservePlace)
+	}
+	w.place, w.reservePlace = nil, nil
 }
 
 // nextLocked returns the next claim up to maxPooled, or nil. After stalled connections have been
@@ -217,11 +277,30 @@ func (b *budget) release(n int) {
 	b.grantLocked(nil)
 }
 
+// releaseTo returns bytes that try has granted to the place they came from.
+func (b *budget) releaseTo(reserve bool, n int) {
+	if !reserve {
+		b.release(n)
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.reserve.left += int64(n)
+	b.grantLocked(nil)
+}
+
+// left returns the bytes that nobody holds, including those of the reserve.
+func (b *budget) left() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.available.Load() + b.reserve.left
+}
+
 // forget ends the wait of a connection, if there is one. If its turn has come, it passes to others.
 func (b *budget) forget(c *conn) {
 	if w := c.claim; w != nil {
 		if c.claim = nil; !b.withdraw(w) {
-			b.release(w.bytes)
+			b.releaseTo(w.fromReserve, w.bytes)
 		}
 	}
 }
@@ -230,9 +309,11 @@ func (b *budget) forget(c *conn) {
 func (b *budget) withdraw(w *claim) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if w.place != nil {
-		b.queueOf(w.bytes).Remove(w.place)
-		b.totals.Waited += time.Since(w.since)
+	if w.place == nil {
+		return false
 	}
-	return w.place != nil
+	b.dequeueLocked(w)
+	b.totals.Waited += time.Since(w.since)
+	b.grantLocked(nil) // the reserve may have enough for a smaller claim behind it
+	return true
 }

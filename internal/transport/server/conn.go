@@ -53,12 +53,13 @@ type conn struct {
 	r, w int
 	// lastSize is the size of the last frame above 16 KB, or 0 if there was none recently. It is
 	// used to predict the size of the next one.
-	lastSize  int
-	quiet     int  // number of small frames since then
-	budgeted  int  // number of bytes of win that count towards the server's budget
-	inHandler int  // the part of budgeted that Progress.Large counts
-	partial   bool // budgeted is only a part of what the first frame needs
-	maxFrame  int32
+	lastSize    int
+	quiet       int  // number of small frames since then
+	budgeted    int  // number of bytes of win that count towards the server's budget
+	inHandler   int  // the part of budgeted that Progress.Large counts
+	partial     bool // budgeted is only a part of what the first frame needs
+	fromReserve bool // budgeted was taken from the budget's reserve
+	maxFrame    int32
 	// now is the time of the last wake-up. It is the receive time of all requests from a single
 	// read.
 	now      time.Time

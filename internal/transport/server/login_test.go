@@ -188,7 +188,7 @@ func TestEndlessHandshake(t *testing.T) {
 	if err := <-result; err == nil || !strings.Contains(err.Error(), "handshake is larger") {
 		t.Errorf("the handshake ended with %v", err)
 	}
-	wait.Until(t, "the budget is free", func() bool { return w.loginBudget.available.Load() == loginBytes })
+	wait.Until(t, "the budget is free", func() bool { return w.loginBudget.left() == loginBytes })
 }
 
 func TestLoginsAreCounted(t *testing.T) {

@@ -92,6 +92,6 @@ func (s *Server) RequestMemory(controller bool) (used, available int64, ok bool)
 	if controller {
 		b = s.controllerBudget
 	}
-	available = b.available.Load()
+	available = b.left()
 	return s.cfg.QueuedBytes - available, available, b.limited
 }

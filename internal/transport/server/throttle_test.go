@@ -64,5 +64,5 @@ func TestMutedConnectionReturnsBudget(t *testing.T) {
 	for id := range int32(3) {
 		c.expect(id+1, "")
 	}
-	wait.Until(t, "the budget is free", func() bool { return w.budget.available.Load() == newBudget(budget).available.Load() })
+	wait.Until(t, "the budget is free", func() bool { return w.budget.left() == newBudget(budget).left() })
 }

@@ -758,7 +758,7 @@ func TestFrameSizes(t *testing.T) {
 		}
 		clients.Wait()
 		if budget > 0 {
-			wait.Until(t, "the budget is whole again", func() bool { return w.budget.available.Load() == budget })
+			wait.Until(t, "the budget is whole again", func() bool { return w.budget.left() == budget })
 		}
 	}
 }
@@ -786,7 +786,7 @@ func TestBudget(t *testing.T) {
 	if id, body := b.answer(); id != 1 || len(body) != 200_000 {
 		t.Errorf("answer %d of %d bytes", id, len(body))
 	}
-	wait.Until(t, "the budget is whole again", func() bool { return w.budget.available.Load() == 100_000 })
+	wait.Until(t, "the budget is whole again", func() bool { return w.budget.left() == 100_000 })
 }
 
 func TestPanicEndsTheConnectionOnly(t *testing.T) {

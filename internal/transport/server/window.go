@@ -88,14 +88,14 @@ func (c *conn) charge(part, whole int) bool {
 			return false
 		}
 	}
-	c.releaseShare()
+	c.budget.release(c.budgeted) // the earlier part, which never comes from the reserve
 	c.budgeted, c.partial = share, partial
 	return true
 }
 
 func (c *conn) releaseShare() {
-	c.budget.release(c.budgeted)
-	c.budgeted, c.partial = 0, false
+	c.budget.releaseTo(c.fromReserve, c.budgeted)
+	c.budgeted, c.partial, c.fromReserve = 0, false, false
 }
 
 // readInto returns the memory for the next read. If there is no window, it gets one from the pool.

@@ -46,11 +46,11 @@ func TestMemoryFollowsBytes(t *testing.T) {
 			c := newReceiver(newBudget(total))
 			c.receive(size, 0, sent)
 			most := max(window, 2*growth*sent)
-			if taken := total - int(c.budget.available.Load()); len(c.win.b) > most || taken > most {
+			if taken := total - int(c.budget.left()); len(c.win.b) > most || taken > most {
 				t.Errorf("%d of %d bytes take a window of %d bytes, and %d of the budget", sent, size, len(c.win.b), taken)
 			}
 			c.dropWindow()
-			if left := c.budget.available.Load(); left != total {
+			if left := c.budget.left(); left != total {
 				t.Errorf("%d of %d bytes: %d bytes of the budget are left afterwards", sent, size, left)
 			}
 		}
