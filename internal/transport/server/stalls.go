@@ -78,11 +78,18 @@ func (c *conn) countMoved(n int) {
 	}
 }
 
-// blockedByClient reports whether the client has chosen the wait that blocks its connection, as
-// with a quota or a long poll. A Produce waits for the cluster instead.
+const joinGroupKey, syncGroupKey = 11, 14
+
+// blockedByClient reports whether clients decide how long the connection is blocked: by a quota, a
+// long poll or a rebalance. All other requests wait for the cluster.
 func (c *conn) blockedByClient() bool {
-	blocker := cmp.Or(c.holding, c.head)
-	return !c.mutedUntil.IsZero() || blocker != nil && blocker.req.Key != produceKey
+	if blocker := cmp.Or(c.holding, c.head); blocker != nil {
+		switch blocker.req.Key {
+		case fetchKey, shareFetchKey, joinGroupKey, syncGroupKey:
+			return true
+		}
+	}
+	return !c.mutedUntil.IsZero()
 }
 
 // sighting is a connection that held memory and waited for its client during a look.

@@ -271,9 +271,15 @@ func TestWaitsForTheNodeDontCount(t *testing.T) {
 		t.Errorf("sighted in a handler: %v", all)
 	}
 	close(leave)
-	for key, want := range map[int16]bool{produceKey: false, fetchKey: true} {
-		if c := (&conn{head: &slot{req: rpc.Request{Key: key}}}); c.blockedByClient() != want {
-			t.Errorf("behind API %d, the client counts as the cause: %v", key, !want)
+	for key, want := range map[kmsg.Key]bool{
+		kmsg.Produce: false, kmsg.OffsetCommit: false, kmsg.EndTxn: false, kmsg.CreateTopics: false,
+		kmsg.Fetch: true, kmsg.ShareFetch: true, kmsg.JoinGroup: true, kmsg.SyncGroup: true,
+	} {
+		blocker := &slot{req: rpc.Request{Key: int16(key)}}
+		for _, c := range []*conn{{head: blocker}, {head: new(slot), holding: blocker}} {
+			if c.blockedByClient() != want {
+				t.Errorf("behind %s, the client counts as the cause: %v", key.Name(), !want)
+			}
 		}
 	}
 }
