@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
 
@@ -26,7 +25,8 @@ func TestTornVoters(t *testing.T) {
 
 func (c *RaftCluster) tearVoter(r *rand.Rand) {
 	torn := c.victim(r)
-	if !torn.up || !c.intact() {
+	// A log that loses its first batch counts as damaged, so wait until that has left the sector.
+	if !torn.up || !c.intact() || torn.log.StartOffset() == 0 && torn.log.Size() < 8192 {
 		return
 	}
 	all := r.IntN(2) == 0
@@ -59,8 +59,6 @@ func (n *raftNode) tearMetadata(r *rand.Rand) bool {
 	}
 	// With intact batches after the tear, the log would be damaged; see TestLostMetadata.
 	n.c.inspect(func() error { return truncateFile(n.disk, newest.name, syncEnd) })
-	// A real controller leaves no such mark in its directory.
-	n.c.inspect(func() error { return logfile.UnlessNotExist(n.disk.Remove("data/" + logfile.CleanShutdownFile)) })
 	n.c.Stats["metadata logs torn"]++
 	n.c.excuse(n)
 	return true
@@ -110,7 +108,21 @@ var tornQuorums = map[string]simulation{
 		leader.crashWith(false, false)
 		s.progress(s.except(leader))
 	}),
+	// After a clean stop, no power failure explains the damage.
+	"StoppedVoter": tornQuorum(1, func(s *scenario, n *raftNode) {
+		n.stop()
+		s.await("the stop", func() bool { return !n.up })
+		stopped := &loss{scenario: s, n: n}
+		if n.tear(s.rand, stopped.segment()) > 0 {
+			s.must(n.stored().IsDamage(stopped.open()), "K15", "the only voter gives up committed records after a clean stop")
+		}
+	}),
 	"OnlyVoter": tornQuorum(1, func(s *scenario, n *raftNode) {
+		if s.oneIn(2) { // the sector has the end of the last stop
+			n.stop()
+			s.await("the stop", func() bool { return !n.up })
+			s.begin()
+		}
 		if !n.tearMetadata(s.rand) {
 			return
 		}

@@ -518,7 +518,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 		}
 	}
 	synced := d.checkpoints.RecoveryPoint(p)
-	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true, crashed: !d.clean})
+	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
 	if err == nil && l.topicID.IsZero() {
 		err = l.SetTopicID(id)
 	}

@@ -74,6 +74,9 @@ func (l *opening) open() error {
 	if err := l.loadFiles(files); err != nil {
 		return err
 	}
+	if l.whole {
+		l.crashed = !l.closedAtRecoveryPoint()
+	}
 	if err := l.findLosses(files); err != nil {
 		return err
 	}
@@ -105,6 +108,9 @@ func (l *opening) open() error {
 	}
 	if end > l.recovery.Load() {
 		l.noteWritten(l.now)
+	}
+	if l.whole {
+		return l.forgetClose()
 	}
 	return nil
 }

@@ -145,8 +145,8 @@ func (l *opening) findTornTail(p *recoveryPass) error {
 	if err != nil || !bad.destroyed || bad.intactAt < p.size {
 		return err
 	}
-	// The owner of the metadata log has a safer way for a larger loss.
-	if tail := bad.tailUpTo(p.size); tail.fitsSector || !l.whole {
+	// The owner of the metadata log has a safer way for a larger loss, and for that of all records.
+	if tail := bad.tailUpTo(p.size); !l.whole || tail.fitsSector && p.next > 0 {
 		l.tornTail = tail
 	}
 	return nil
@@ -228,6 +228,17 @@ func (l *opening) explainTear(i int) error {
 	l.found.note("a power failure has destroyed the last synced records; they are repaired from another replica, or given up if none has them",
 		"firstDamaged", d.First, "lastDamaged", d.End-1, "file", s.File.Path())
 	return l.tears.add(d.First)
+}
+
+// closedAtRecoveryPoint reports whether the metadata log was closed, and not opened since. A
+// controller's directory has no clean-shutdown mark, but Close leaves a producer snapshot at the end.
+func (l *opening) closedAtRecoveryPoint() bool { return slices.Contains(l.formerEnds, l.recoveryPoint) }
+
+// forgetClose removes that snapshot until the next Close.
+func (l *opening) forgetClose() error {
+	base := l.segments[len(l.segments)-1].Base
+	l.producers.Snapshot = min(l.producers.Snapshot, base)
+	return l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > base })
 }
 
 // markDoubtfulEnd marks the end of the metadata log before a bad batch, unless the bytes prove that
