@@ -29,7 +29,14 @@ var metadataLosses = map[string]simulation{
 
 	"OnlyCopyRemoved": bereaved(1, func(s *loss) { s.remove(metadataDir + "/*.log"); s.refuses() }),
 	"OnlyCopyShort":   bereaved(1, func(s *loss) { s.shorten(); s.refuses() }),
-	"OnlyCopyWiped":   bereaved(1, func(s *loss) { s.removeLog(s.n); s.addPartition(); s.refuses() }),
+	// No torn sector explains a file that is shorter than its synced records.
+	"OnlyCopyCut": bereaved(1, func(s *loss) {
+		f := s.segment()
+		size, _, _ := record.PeekSize(f.data)
+		s.inspect(func() error { return truncateFile(s.n.disk, f.name, size+record.HeaderSize) })
+		s.must(s.n.stored().IsDamage(s.open()), "K14", "the only controller starts without its metadata")
+	}),
+	"OnlyCopyWiped": bereaved(1, func(s *loss) { s.removeLog(s.n); s.addPartition(); s.refuses() }),
 	// These records name no topic, like the rest of a damaged log that Kafka has written.
 	"OnlyCopyWithoutTopics": bereaved(1, func(s *loss) { s.remove("data/recovery-*"); s.addPartition(); s.refuses() }),
 

@@ -84,7 +84,7 @@ var tornQuorums = map[string]simulation{
 		holder.crashWith(false, false) // the doubt must outlast a restart
 		holder.start()
 		s.sleep(30 * time.Second)
-		s.must(s.leader() == nil, "K15", "node %d has helped to elect a leader without the records that it had acknowledged", holder.id)
+		s.must(s.leader() == nil, "K16", "node %d has helped to elect a leader without the records that it had acknowledged", holder.id)
 		leader.start()
 		s.progress(s.everyone())
 	}),
@@ -98,6 +98,16 @@ var tornQuorums = map[string]simulation{
 		s.voterAfter(whole).tearMetadata(s.rand)
 		s.begin()
 		s.await("the end of the doubt", s.intact)
+	}),
+	// A voter without a log names no end, and has nothing to wait for.
+	"BesideLostLog": tornQuorum(3, func(s *scenario, leader *raftNode) {
+		torn := s.voterAfter(leader)
+		lost := s.voterAfter(torn)
+		s.await("a leader with all records", func() bool { return leader.durable[len(leader.durable)-1].last+1 == s.logEnd() })
+		leader.crashWith(true, false)
+		torn.tearMetadata(s.rand)
+		s.removeLog(lost)
+		s.begin()
 	}),
 	"Follower": tornQuorum(3, func(s *scenario, leader *raftNode) {
 		torn := s.voterAfter(leader)
@@ -114,7 +124,7 @@ var tornQuorums = map[string]simulation{
 		s.await("the stop", func() bool { return !n.up })
 		stopped := &loss{scenario: s, n: n}
 		if n.tear(s.rand, stopped.segment()) > 0 {
-			s.must(n.stored().IsDamage(stopped.open()), "K15", "the only voter gives up committed records after a clean stop")
+			s.must(n.stored().IsDamage(stopped.open()), "K16", "the only voter gives up committed records after a clean stop")
 		}
 	}),
 	"OnlyVoter": tornQuorum(1, func(s *scenario, n *raftNode) {
@@ -128,8 +138,8 @@ var tornQuorums = map[string]simulation{
 		}
 		for range 2 { // the first start may end before it appends
 			l, err := (&loss{scenario: s, n: n}).openLog()
-			s.must(err == nil, "K15", "the only voter doesn't start: %v", err)
-			s.must(raftloop.EndsAtTear(l), "K15", "the only voter doesn't know of its loss")
+			s.must(err == nil, "K16", "the only voter doesn't start: %v", err)
+			s.must(raftloop.EndsAtTear(l), "K16", "the only voter doesn't know of its loss")
 		}
 	}),
 }

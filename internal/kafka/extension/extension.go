@@ -49,6 +49,7 @@ var (
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)
 	LastDecision    = field("DescribeTransactions", 18519)
+	LostLog         = field("Vote, partition", 18519)
 )
 
 // Names with a special meaning in Kafka's own fields.

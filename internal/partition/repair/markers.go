@@ -15,6 +15,9 @@ package repair
 // or if the producer snapshot at the segment's end lists its producer without it. Row 2 is a guess,
 // because a lost index looks like one without aborts. A commit keeps the records visible, as they
 // are in Kafka.
+//
+// Row 3 joins two transactions if a marker was lost after all, and their producer kept its epoch.
+// A tear often takes the index's entry with the marker, so it waits for an operator there too.
 
 import (
 	"cmp"
@@ -54,6 +57,8 @@ type TxnEvidence struct {
 	// After has the producers in the snapshot after the segment, with the first offset of their
 	// open transaction, or -1. Nothing is known of the others: Kafka can write an empty snapshot.
 	After map[kafka.ProducerID]kafka.Offset
+	// GoesOn is set if later segments have batches.
+	GoesOn bool
 
 	doubtful []AbortedTxn // see AddAborts
 }
@@ -69,11 +74,15 @@ type MarkerSearch struct {
 	aborted map[kafka.ProducerID][]AbortedTxn
 	aborts  []Marker
 	commits []Marker // the Offset of each is the one before which it must be
+	// crossing has the producers whose open transaction goes on after lost offsets, by row 3.
+	crossing map[kafka.ProducerID]bool
+	mayJoin  bool
 }
 
 // NewMarkerSearch returns a search at the segment's start.
 func NewMarkerSearch(e TxnEvidence) *MarkerSearch {
 	s := &MarkerSearch{TxnEvidence: e, open: map[kafka.ProducerID]Txn{}, aborted: map[kafka.ProducerID][]AbortedTxn{}}
+	s.crossing = map[kafka.ProducerID]bool{}
 	for _, t := range e.Before {
 		s.open[t.Producer] = t
 	}
@@ -89,7 +98,15 @@ func (s *MarkerSearch) Add(b Txn, isMarker bool) {
 		// A marker may raise the epoch of its own transaction.
 		newEpoch := !isMarker && b.Epoch > t.Epoch
 		if !s.endBefore(t, b.First, newEpoch) {
+			s.noteCrossing(t, b.First)
 			b.First = t.First
+		}
+		if isMarker && b.Epoch > t.Epoch { // each transaction of this producer has an epoch to itself
+			delete(s.crossing, b.Producer)
+		}
+		if isMarker || b.First != t.First {
+			s.mayJoin = s.mayJoin || s.crossing[b.Producer]
+			delete(s.crossing, b.Producer)
 		}
 	}
 	if isMarker {
@@ -103,7 +120,9 @@ func (s *MarkerSearch) Add(b Txn, isMarker bool) {
 func (s *MarkerSearch) Finish(end kafka.Offset) []Marker {
 	for _, t := range s.open { // in any order
 		first, listed := s.After[t.Producer]
-		s.endBefore(t, end, listed && first < 0)
+		if ended := s.endBefore(t, end, listed && first < 0); !ended && !listed && s.GoesOn {
+			s.noteCrossing(t, end)
+		}
 	}
 	// The commit with the fewest choices goes first.
 	slices.SortFunc(s.commits, func(a, b Marker) int { return cmp.Compare(b.Last, a.Last) })
@@ -117,6 +136,17 @@ func (s *MarkerSearch) Finish(end kafka.Offset) []Marker {
 	slices.SortFunc(markers, func(a, b Marker) int { return cmp.Compare(a.Offset, b.Offset) })
 	return markers
 }
+
+// noteCrossing notes that t seems to go on at an offset, unless nothing is lost before that or an
+// index proves it.
+func (s *MarkerSearch) noteCrossing(t Txn, offset kafka.Offset) {
+	if own, _ := s.entriesAround(t); own == nil && s.lastFree(t.Last+1, offset, nil) != kafka.NoOffset {
+		s.crossing[t.Producer] = true
+	}
+}
+
+// MayJoin reports whether the gap may join two transactions of a producer. Call it after Finish.
+func (s *MarkerSearch) MayJoin() bool { return s.mayJoin || len(s.crossing) > 0 }
 
 // endBefore reports whether t has ended before an offset, and notes its marker if so. proven is set
 // if the caller knows that.
@@ -188,3 +218,14 @@ func (p Plan) WithMarkers(markers []Marker) (Plan, []Marker) {
 
 // UnknownOutcome is the reason why missing offsets wait for an operator in row 2.
 const UnknownOutcome = "a transaction has ended within these offsets, and a skip commits it even if it was aborted"
+
+// WithJoin changes the plan for a torn range whose gap may join two transactions. The outcome of the
+// second would count for both, which only an operator may accept. A holder has that gap already.
+func (p Plan) WithJoin() Plan {
+	if p.Verdict == GiveUp && p.d.Torn && p.Holders == nil && !(loss{spans: p.Lost}).within(p.d.Skip) {
+		p.Verdict, p.Why = Lost, fmt.Errorf("%w; %s", p.Why, mayJoin)
+	}
+	return p
+}
+
+const mayJoin = "a transaction may have ended within these offsets, and a skip gives it the outcome of its producer's next one"

@@ -23,6 +23,7 @@ type Loss struct {
 	Markers []repair.Marker // the patch writes these again
 	// Indexed is set if the segment's transaction index has a marker at a lost offset.
 	Indexed bool
+	MayJoin bool // see repair.MarkerSearch.MayJoin
 }
 
 // NeedsPatch reports whether a plain gap would give a transaction a wrong outcome.
@@ -46,6 +47,7 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 	}
 	s, end := found[0], found[1].Base
 	e := repair.TxnEvidence{Lost: lost, LogStart: l.LogStartOffset()}
+	e.GoesOn = slices.ContainsFunc(found[1:], func(s *segment.Segment) bool { return s.Size() > 0 })
 	if err := readOutcomes(&e, rw, found); err != nil {
 		return loss, err
 	}
@@ -62,6 +64,7 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 		return nil
 	}, pace)
 	loss.Markers = search.Finish(end)
+	loss.MayJoin = search.MayJoin()
 	return loss, err
 }
 

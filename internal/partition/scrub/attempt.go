@@ -118,7 +118,9 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 		return loss, err
 	}
 	for i := range plans {
-		plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers)
+		if plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers); loss.MayJoin {
+			plans[i] = plans[i].WithJoin()
+		}
 	}
 	return loss, nil
 }

@@ -115,6 +115,30 @@ func TestFlippedHeaderDoesNotSpread(t *testing.T) {
 	})
 }
 
+// In a log that a cleaner has left with gaps, the leader must not take a jump for one of them, even
+// if no batch follows it in the response.
+func TestFlippedOffsetAmongGaps(t *testing.T) {
+	for i := range 40 {
+		inWorld(t, true, func(w *world, n *node) {
+			leader := w.nodes[1]
+			leader.config.SegmentBytes = 1000
+			leader.restart()
+			w.plain = true
+			w.writeRange(150)
+			leader.clean()
+			b := leader.batches()[i]
+			leader.flip(b, 5, 3)
+			w.must(n.log().TruncateFullyAndStartAt(0, 0, w.now))
+			for range i + 2 {
+				n.fetch(leader, 1)
+			}
+			if end := n.log().EndOffset(); end > b.BaseOffset() {
+				w.failf("the follower has passed the damaged offset %d, and ends at %d", b.BaseOffset(), end)
+			}
+		})
+	}
+}
+
 // A move to another directory ends. It either refuses the damage, or its copy has every batch at
 // the right offset, and the scrub can still find a wrong epoch there.
 func TestFlippedHeaderDuringMove(t *testing.T) {

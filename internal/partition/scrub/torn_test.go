@@ -77,7 +77,12 @@ func TestTornTransactions(t *testing.T) {
 	f("a txn abort next commit-next b", 2, true, false, "a next b")
 	f("a txn commit next abort-next b", 2, true, true, "a txn b")
 	f("a lost txn abort b", 1, false, false, "a b")
-	f("a txn lost abort b", 2, false, false, "a b")
+	f("a txn lost abort b", 2, true, false, "a b")
+	f("a txn lost commit-next b", 2, false, false, "a txn b") // the marker has raised the epoch
+	// With one epoch, these look like a single transaction. The operator accepts that.
+	f("a txn abort txn commit b", 2, false, true, "a txn txn b")
+	f("a txn commit txn abort b", 2, false, true, "a b")
+	f("a txn abort b | txn commit", 2, false, true, "a txn b txn")
 }
 
 // tornPowerCuts cuts the power after every disk call of a repair that gives a torn range up.

@@ -8,7 +8,8 @@ package storage
 //   - The copy takes an irregular batch only if it is the first one, or if the next one confirms
 //     it. Otherwise it stops there, so that the batch comes first in the next read.
 //   - The source checks an irregular first batch: a gap in readSegment, and the rest in
-//     CheckFirstBatch.
+//     CheckFirstBatch. A move needs no more than the first, because it inherits the history, with
+//     which a later scan finds a wrong epoch.
 
 import (
 	"github.com/highwater/highwater/internal/kafka"

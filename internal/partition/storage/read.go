@@ -226,7 +226,7 @@ func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.F
 	}
 	// Consumers of a compacted log meet gaps all the time. A copy would keep a wrong one for good.
 	if atGap := !ok || first.Base > offset; err == nil && atGap && (by == disk.Upkeep || !l.Compacted()) {
-		err = seg.CheckAround(f, offset, next, size)
+		err = seg.CheckAround(f, max(offset, seg.Base), next, size)
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err

@@ -33,6 +33,9 @@ const (
 	largeSector = 4096
 )
 
+// smallestRecord is the size of a record without key, value and compression.
+const smallestRecord = 7
+
 // tornSuffix marks the first offset that a tear has destroyed.
 const tornSuffix = ".torn" + logfile.DeletedSuffix
 
@@ -145,20 +148,48 @@ func (l *opening) findTornTail(p *recoveryPass) error {
 	if err != nil || !bad.destroyed || bad.intactAt < p.size {
 		return err
 	}
-	// The owner of the metadata log has a safer way for a larger loss, and for that of all records.
-	if tail := bad.tailUpTo(p.size); !l.whole || tail.fitsSector && p.next > 0 {
-		l.tornTail = tail
+	if l.whole {
+		if ok, err := l.metadataFitsSector(p, bad); !ok {
+			return err
+		}
 	}
-	return nil
+	l.tornTail, err = l.tailFrom(bad, p.f, p.size)
+	return err
+}
+
+// metadataFitsSector reports whether the metadata log has lost no more than one sector explains.
+// Its owner has safer ways for a larger loss, and for that of all records. A tear leaves the file as
+// long as its synced records.
+func (l *opening) metadataFitsSector(p *recoveryPass, bad badBatch) (bool, error) {
+	cutShort, err := p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
+	hasAllRecords := !cutShort && (l.recoveryPoint-p.next)*smallestRecord <= p.size-p.pos
+	return err == nil && hasAllRecords && p.size <= bad.sectorEnd() && p.next > 0, err
+}
+
+// tailFrom returns the torn tail from a bad batch to the end of its file.
+//
+// The bytes after the sector may belong to the append that tore it. They don't if more synced
+// records are lost than a sector can have. If they are zeros, they may have been synced too.
+func (l *opening) tailFrom(bad badBatch, f vfs.File, size int64) (*tornTail, error) {
+	tail := &tornTail{from: bad.pos, fitsSector: size <= bad.sectorEnd()}
+	if tail.fitsSector || (l.recoveryPoint-bad.claimedNext)*smallestRecord > largeSector {
+		return tail, nil
+	}
+	zeros, err := segment.OnlyZeros(f, bad.sectorEnd(), min(bad.sectorEnd()+smallSector, size))
+	tail.fitsSector = !zeros
+	return tail, err
 }
 
 // badBatch describes a position at which recovery has found no usable batch.
 type badBatch struct {
 	// destroyed is false if it has the right checksum. A tear doesn't change only its offset, its
 	// length or its leader epoch.
-	destroyed  bool
-	pos        int64
-	claimedEnd int64 // by its header, or its position if that is unreadable
+	destroyed bool
+	pos       int64
+	// claimedEnd and claimedNext are where it ends according to its header. If that is unreadable,
+	// they are where it begins.
+	claimedEnd  int64
+	claimedNext kafka.Offset
 	// intactAt is the position of the next intact batch, or the size of the file.
 	intactAt     int64
 	intactOffset kafka.Offset
@@ -176,16 +207,19 @@ func examineBadBatch(s *segment.Segment, f vfs.File, next kafka.Offset, pos, siz
 		return d, err
 	}
 	d.destroyed, d.pos, d.claimedEnd = fault != "" && !onlyLengthIsWrong, pos, max(b.To, pos)
+	d.claimedNext = next
+	if h := record.Batch(w.Bytes(pos, record.HeaderSize)); b.To > 0 && len(h) == record.HeaderSize && h.BaseOffset() == next {
+		d.claimedNext = max(h.NextOffset(), next)
+	}
 	if d.intactAt < size {
 		d.intactOffset = int64(binary.BigEndian.Uint64(w.Bytes(d.intactAt, 8)))
 	}
 	return d, w.Err
 }
 
-func (b badBatch) tailUpTo(size int64) *tornTail {
-	// The sector may begin within the header, and then hides the batch's size.
-	return &tornTail{from: b.pos, fitsSector: size-b.claimedEnd <= largeSector+record.PeekHeader}
-}
+// sectorEnd returns the last position at which a sector that begins within the batch can end. If
+// that begins within the header, it hides the batch's size.
+func (b badBatch) sectorEnd() int64 { return b.claimedEnd + largeSector + record.PeekHeader }
 
 // mayHaveTear reports whether the power may have failed while a segment had the end of the last
 // sync, and was appended to.
@@ -218,9 +252,9 @@ func (l *opening) explainTear(i int) error {
 	}
 	if endsSegment := d.To == s.Size(); endsSegment {
 		if !beginIntact(later) {
-			l.tornTail = bad.tailUpTo(s.Size())
 			s.SetDamages(all[:n])
-			return nil
+			l.tornTail, err = l.tailFrom(bad, f, s.Size())
+			return err
 		}
 		d.End = later[0].Base
 		s.SetDamages(all)

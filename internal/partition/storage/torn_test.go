@@ -72,6 +72,19 @@ func TestTornSyncedTail(t *testing.T) {
 	f("after a clean stop", usual, stop, 100, 40, false)
 }
 
+// The rest of the append that tore a sector doesn't count as lost.
+func TestTornByLargeAppend(t *testing.T) {
+	c := DefaultConfig()
+	fsys, syncEnd := syncedAt40(t, c, 0, (*Dir).Abandon)
+	edit(t, fsys, firstSegment, func(b []byte) []byte { return append(b, strings.Repeat("v", 16<<10)...) })
+	zeroBytes(t, fsys, syncEnd-100, syncEnd+412)
+	_, l, err := startLogs(fsys, c)
+	must(t, err)
+	if h := l.Health(); l.EndOffset() != 39 || h.MissingEnd() != 40 || h.LacksSyncedEnd() {
+		t.Errorf("the log ends at %d, and misses the end %d; synced: %v", l.EndOffset(), h.MissingEnd(), h.LacksSyncedEnd())
+	}
+}
+
 func TestTornRange(t *testing.T) {
 	c := DefaultConfig()
 	f := func(what string, damage func(fsys *vfs.Mem, syncEnd int), wantEnd kafka.Offset, wantTorn bool) {

@@ -54,6 +54,8 @@ type Election struct {
 	// TornLog means that a power failure may have destroyed the last records that this voter had
 	// acknowledged. See torn.go.
 	TornLog bool
+	// HadOthers means that quorum-state shows that there were other voters. It isn't written.
+	HadOthers bool
 	// VoteLost means that there was no quorum-state, although the log has records.
 	VoteLost bool
 	// Committed is the high watermark when the file was written, or 0. It protects committed

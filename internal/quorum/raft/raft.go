@@ -223,6 +223,9 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	r.persisted, r.floor, r.joined = election, election.Committed, election.Joined
 	r.saveAt = now.Add(cfg.SaveCommitted)
 	r.noteOldVoters(log.Control, election)
+	if election.TornLog && election.HadOthers && r.onlyVoter() { // the tear has taken the other voters
+		election.CatchingUp = true
+	}
 	switch {
 	case !cfg.CanVote:
 	case r.onlyVoter() && (r.KRaftVersion() == 0 || !election.CatchingUp):

@@ -111,6 +111,7 @@ func (r *Raft) handleVote(now time.Time, listener string, m *kmsg.VoteRequest) k
 	part := kmsg.NewVoteResponseTopicPartition()
 	part.ErrorCode, part.VoteGranted = code(err), granted
 	part.LeaderID, part.LeaderEpoch = int32(r.leader), int32(r.epoch)
+	extension.LostLog.SetIf(&part.UnknownTags, err == nil && r.catchUp != nil && !r.catchUp.voteOnly)
 	t := kmsg.NewVoteResponseTopic()
 	t.Topic, t.Partitions = kafka.ClusterMetadataTopic, append(t.Partitions, part)
 	resp.Topics = append(resp.Topics, t)

@@ -164,6 +164,7 @@ func (r *Raft) voteAnswered(now time.Time, n Node, q *kmsg.VoteRequest, m *kmsg.
 	}
 	p := &m.Topics[0].Partitions[0]
 	r.noteRefusal(now, p)
+	r.hearLostLog(n.ID, p)
 	var endpoints []Endpoint
 	for _, e := range m.NodeEndpoints {
 		if e.NodeID == p.LeaderID {

@@ -1,6 +1,11 @@
 package raft
 
-import "github.com/highwater/highwater/internal/kafka"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+)
 
 // This file protects the quorum from a voter whose last records a power failure may have destroyed,
 // although they were synced.
@@ -41,6 +46,14 @@ func (r *Raft) trustLogEnd() {
 func (r *Raft) hearLogEnd(from ReplicaKey, end kafka.OffsetAndEpoch) {
 	if r.torn != nil && r.Voters().Contains(from) {
 		r.torn.ends[from.ID] = end
+	}
+}
+
+// hearLostLog notes a voter that has lost its log. It sends no vote requests, and has no end that
+// this replica could wait for.
+func (r *Raft) hearLostLog(from kafka.BrokerID, p *kmsg.VoteResponseTopicPartition) {
+	if r.torn != nil && extension.LostLog.IsSet(&p.UnknownTags) {
+		r.torn.ends[from] = kafka.OffsetAndEpoch{}
 	}
 }
 

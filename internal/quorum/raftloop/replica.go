@@ -147,7 +147,8 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 		return nil, errors.Join(err, r.log.Close())
 	}
 	if torn { // the records that take the place of the lost ones may not be committed
-		election.TornLog, election.Committed = true, min(election.Committed, state.EndOffset)
+		election.TornLog, election.HadOthers = true, election.Committed > 0 // the only voter saves none
+		election.Committed = min(election.Committed, state.EndOffset)
 	}
 	if opt.ProposesWhenActive {
 		election.Committed = max(election.Committed, committed)
