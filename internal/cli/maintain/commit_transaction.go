@@ -102,12 +102,14 @@ func (m *maintenance) refuseCommit(format string, args ...any) error {
 func markerError(resp *kmsg.WriteTxnMarkersResponse) error {
 	for _, marker := range resp.Markers {
 		for _, t := range marker.Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-					return errors.New("the user needs ClusterAction or Alter on the cluster")
-				}
-				return kerr.ForCode(p.ErrorCode)
+			if len(t.Partitions) == 0 {
+				continue
 			}
+			code := t.Partitions[0].ErrorCode
+			if code == kerr.ClusterAuthorizationFailed.Code {
+				return errors.New("the user needs ClusterAction or Alter on the cluster")
+			}
+			return kerr.ForCode(code)
 		}
 	}
 	return errors.New("the leader's response doesn't name the partition")

@@ -239,8 +239,12 @@ func (e *segmentWalk) defect(check string, pos int64, cuts bool, b record.Batch,
 // doesn't truncate the log. It returns "" if Highwater does truncate the log there.
 func (e *segmentWalk) keeps() string {
 	text := e.keepsDamage()
-	if mayBeTorn := !e.p.clean && e.i == len(e.p.segments)-1; text != "" && mayBeTorn {
-		text += " But if no intact batch follows, a power failure may have torn the last sector. It then truncates the log here, and keeps the bytes in an " + logfile.AsideSuffix + " file."
+	if mayBeTorn := !e.p.clean && e.i == len(e.p.segments)-1; text == "" || !mayBeTorn {
+		return text
+	}
+	text += " But if no intact batch follows, a power failure may have torn the last sector. It then truncates the log here, and keeps the bytes in an " + logfile.AsideSuffix + " file."
+	if !e.p.meta {
+		text += " If only unsynced batches follow, it keeps those, and repairs the range from another replica, or gives it up if none has it."
 	}
 	return text
 }
@@ -270,7 +274,10 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		f := p.findings.add(Warning, e.s.log, "zero-tail", "", "the last %d bytes, from byte %d on, are zeros: preallocated space, or a write interrupted by a power failure", left, pos).at(pos, w.next)
 		switch {
 		case p.recovers(e.i):
-			f.Kafka = fmt.Sprintf("truncates the log to offset %d when it recovers the segment. No record is lost.", w.next)
+			f.Kafka = fmt.Sprintf("truncates the log to offset %d when it recovers the segment.", w.next)
+			if w.next >= p.synced() {
+				f.Kafka += " No record is lost."
+			}
 			f.Highwater = e.keeps()
 			p.forecast.TruncatedTo, p.forecast.TruncatedBytes = w.next, left
 		case last:

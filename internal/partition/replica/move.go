@@ -244,7 +244,8 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 		s.opts.Note("move to another log directory was cancelled, because that directory lacks room", r.partition, fmt.Errorf("free space in %s, and ask again", m.dir.Name))
 		s.cancelMove(r)
 	case errors.As(err, &bad):
-		s.opts.Note("replica can't move to another log directory, because its log is corrupt", r.partition, err)
+		s.opts.Note("replica can't move to another log directory, because its log is corrupt", r.partition,
+			fmt.Errorf("%w. When that is repaired, cancel the reassignment and execute it again", err))
 		r.mu.Lock()
 		m.failed = true
 		r.mu.Unlock()

@@ -32,7 +32,7 @@ func (r *Raft) doubtLogEnd() {
 		return
 	}
 	r.torn = &tornLog{ends: map[kafka.BrokerID]kafka.OffsetAndEpoch{}}
-	r.note(true, "a power failure may have destroyed records that this controller has acknowledged; it votes again when it has caught up with a leader, or when all controllers run", "logEndOffset", r.log.end)
+	r.note(true, "a power failure may have destroyed records that this controller has acknowledged; it votes again when it has caught up with a leader, or when all controllers run. If one is lost for good, see highwater help quorum-recover", "logEndOffset", r.log.end)
 }
 
 func (r *Raft) trustLogEnd() {
