@@ -143,6 +143,9 @@ func (n *Node) steps() []step {
 		add("register broker", n.registerBroker, n.unregisterBroker)
 		add("recover logs", n.recoverLogs, n.stopLogs)
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
+	} else {
+		c := &metadataCheckpoints{dirs: n.dirs, fail: n.fail}
+		add("write recovery points", c.start, c.stop)
 	}
 	if n.static.IsBroker && n.static.ReportsToCruiseControl() {
 		start, stop := n.monitor.CruiseControl(n.log)

@@ -64,12 +64,16 @@ func (m *metadataLog) open(ctx context.Context, rewind *raftloop.Rewind) (*raftl
 	return m.openOnce(nil) // like the next start after a crash here
 }
 
+// metadataDir returns metadata.log.dir. The start has ended earlier if it couldn't be opened.
+func (l *logDirs) metadataDir() *storage.Dir {
+	dirs := storageDirs(l.list)
+	return dirs[slices.IndexFunc(dirs, func(d *storage.Dir) bool { return d.Path() == l.static.MetadataLogDir })]
+}
+
 func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) {
-	dirs := storageDirs(m.dirs.list)
-	// The start has ended earlier if this directory couldn't be opened.
-	dir := dirs[slices.IndexFunc(dirs, func(d *storage.Dir) bool { return d.Path() == m.static.MetadataLogDir })]
+	dir := m.dirs.metadataDir()
 	synced := dir.Checkpoints().RecoveryPoint(metadataPartition)
-	lost, err := m.rules.Lost(synced, dirs)
+	lost, err := m.rules.Lost(synced, storageDirs(m.dirs.list))
 	if err != nil {
 		return nil, m.lostError(err)
 	}

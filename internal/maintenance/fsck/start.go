@@ -200,7 +200,10 @@ func (h *rehearsal) metadata() error {
 	o := raftloop.Options{NodeID: h.c.NodeID, DirectoryID: dir.ID, FS: h.fs, MetadataLogDir: dir.Path(), Rand: rand.New(rand.NewPCG(1, 1))}
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		l, _, err := raftloop.OpenStorageLog(dir.Dir, &o, recoveryPoint, time.Now())
-		if err == nil && l.EndOffset() < synced && !raftloop.EndsAtTear(l) && h.c.alone() {
+		if err != nil || l.EndOffset() >= synced || !h.c.alone() {
+			return l, err
+		}
+		if stored := (raftloop.Stored{FS: h.fs, LogDir: dir.Path()}); !raftloop.EndsAtTear(l) || stored.NamesBrokerBesides(h.c.NodeID) {
 			err = errors.Join(fmt.Errorf("%s/%v ends at offset %d, but was synced up to %d", dir.Path(), tp, l.EndOffset(), synced), l.Close())
 		}
 		return l, err

@@ -29,6 +29,7 @@ type Files interface {
 	Contents() (records, snapshot, formatted bool, err error)
 	FirstVoters() raft.VoterSet
 	NamesTopics() bool
+	NamesBrokerBesides(id kafka.BrokerID) bool
 	QuorumState() (raft.Election, error)
 	SampleBatch(committed kafka.Offset) (record.Batch, error)
 	IsDamage(err error) bool
@@ -100,13 +101,22 @@ func (s *Start) lost(format string, args ...any) error {
 }
 
 // Shortened reports whether the opened log ends before the offset up to which it was synced. The
-// error is an OnlyCopyError. A torn end doesn't count, because it is short: raft/torn.go protects
-// the other voters' copies of it, and the only voter goes on without it, as in Kafka.
+// error is an OnlyCopyError.
+//
+// A torn end counts only if the operator must fetch it: raft/torn.go protects the copies of other
+// voters, and without other brokers there is no copy.
 func (s *Start) Shortened(end, synced kafka.Offset, torn bool) (bool, error) {
-	if end >= synced || torn {
+	if end >= synced {
 		return false, nil
 	}
-	reason := fmt.Errorf("the log in %s ends at offset %d, but everything below %d was synced: a file is missing or truncated", s.Files.Path(), end, synced)
+	cause := "a file is missing or truncated"
+	if torn {
+		if !s.SoleVoter() || !s.Files.NamesBrokerBesides(s.ID) {
+			return false, nil
+		}
+		cause = "a power failure has destroyed the last sector"
+	}
+	reason := fmt.Errorf("the log in %s ends at offset %d, but everything below %d was synced: %s", s.Files.Path(), end, synced, cause)
 	return true, s.fetchOrRefuse("metadata log lacks records; fetching them from the other controllers", reason)
 }
 

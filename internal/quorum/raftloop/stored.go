@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -50,6 +51,18 @@ func (s Stored) FirstVoters() raft.VoterSet { return FirstVoters(s.FS, s.LogDir)
 
 // NamesTopics reports whether the part that a start would keep may have a topic.
 func (s Stored) NamesTopics() bool { return NamesTopics(s.FS, s.LogDir) }
+
+// NamesBrokerBesides reports whether another broker may have registered in that part.
+func (s Stored) NamesBrokerBesides(id kafka.BrokerID) bool {
+	found := false
+	err := ScanStored(s.FS, s.LogDir, func(value []byte) {
+		var r schema.RegisterBrokerRecord
+		if kind, version, body, err := schema.ReadFrameHeader(value); err == nil && kind == schema.IDRegisterBrokerRecord {
+			found = found || schema.ReadAll(&r, body, version) != nil || kafka.BrokerID(r.BrokerID) != id
+		}
+	})
+	return err != nil || found
+}
 
 // QuorumState reads quorum-state. The epoch is negative if the file is missing.
 func (s Stored) QuorumState() (raft.Election, error) { return ReadQuorumState(s.FS, s.Path()) }
