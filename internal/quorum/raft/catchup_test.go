@@ -32,3 +32,19 @@ func TestCatchUpWithOutdatedVoters(t *testing.T) {
 		}
 	}
 }
+
+// TestTearTakesOtherVoters starts the first voter without the records that added the other two.
+func TestTearTakesOtherVoters(t *testing.T) {
+	s := newScenario(t, "nodes 1 observers=2 dynamic")
+	s.play("ask 1 add id=2", "ask 1 add id=3", "crash 1")
+	m := s.nodes[0]
+	m.log, m.election.TornLog, m.election.HadOthers = m.log[:1], true, true
+	s.step("start 1")
+	if got := m.r.Status(); got.Role == raft.Leader || !got.CatchingUp {
+		t.Fatalf("node 1 is %v; catching up: %v", got.Role, got.CatchingUp)
+	}
+	s.play("status", "propose 2 1", "propose 3 1")
+	if got := m.r.Status(); got.CatchingUp || got.Voters.Len() != 3 || m.election.TornLog {
+		t.Errorf("node 1 has not caught up: voters %v, %+v", ids(got.Voters), m.election)
+	}
+}

@@ -27,7 +27,7 @@ type tornLog struct {
 }
 
 func (r *Raft) doubtLogEnd() {
-	if r.onlyVoter() {
+	if r.onlyVoter() && r.catchUp == nil {
 		r.note(true, "a power failure may have destroyed committed changes at the end of the metadata log; going on without them, because this is the only controller", "logEndOffset", r.log.end)
 		return
 	}
