@@ -143,3 +143,48 @@ func TestRunningTransactionIsLeftAlone(t *testing.T) {
 		}
 	}
 }
+
+// loseCoordinator creates the transaction log with one partition that has no leader.
+func (v transactions) loseCoordinator() {
+	lost := v.AddBroker(2)
+	v.Until("admin", admin.RunTopics, "--create --topic __transaction_state --replica-assignment 1,2,1", "Created")
+	lost.Fence()
+}
+
+func TestDoctorSaysWhatItCouldNotCheck(t *testing.T) {
+	v := startTransactions(t)
+	for _, what := range []string{"Describe --cluster", "DescribeConfigs --cluster", "Describe --topic *", "DescribeConfigs --topic *"} {
+		v.allow(what)
+	}
+	f := func(user, want string) {
+		t.Helper()
+		out := v.Until(user, RunDoctor, "", "Examined")
+		if got := regexp.MustCompile(`Could not check .*`).FindString(out); got != want {
+			t.Errorf("%s reads %q, want %q in\n%s", user, got, want, out)
+		}
+	}
+	f("ops", "")
+	v.writeUnverified(1<<40, 0, "forgotten")
+	const line = "Could not check whether an open transaction hangs in t-0: "
+	f("ops", line+"the user needs Read on the topic.")
+	v.Until("ops", RunDoctor, "", "All replicas and controllers are in sync.") // the exit status is 0
+	v.allow("Read --topic t")
+	f("ops", line+"the user lacks Describe on all transactional ids.")
+	f("admin", "")
+	v.loseCoordinator()
+	f("admin", line+"a partition of __transaction_state has no leader that answers.")
+}
+
+func TestCommitWithHiddenCoordinator(t *testing.T) {
+	v := startTransactions(t)
+	v.loseCoordinator()
+	v.writeUnverified(1<<40, 0, "running")
+	for _, what := range []string{"Read --topic t", "Describe --transactional-id *", "ClusterAction --cluster"} {
+		v.allow(what)
+	}
+	const args = "--topic t --partition 0 --start-offset 0"
+	v.Until("admin", RunCommitTransaction, args, "its coordinator can't be asked")
+	if out := v.Until("ops", RunCommitTransaction, args, "Committed"); !strings.Contains(out, "because the user lacks Describe on the topic __transaction_state.") {
+		t.Errorf("no warning in\n%s", out)
+	}
+}

@@ -54,7 +54,12 @@ func doctorCommand(m *maintenance) error {
 		m.Env.Println(line)
 	}
 	reader := clusterview.Reader{Links: m.Links}
-	if m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), reader.TransactionNotices(x))...) || m.recovering || x.NoQuorum != nil {
+	hanging, unchecked := reader.CheckTransactions(x, m.someOf)
+	found := m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), hanging)...)
+	if unchecked != "" { // the transaction may just be running, so it fails no health check
+		m.Env.Println(unchecked)
+	}
+	if found || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}
 	m.Env.Println("All replicas and controllers are in sync.")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -29,31 +30,61 @@ type OpenTransaction struct {
 	Err     error                     // why the coordinator's answer is missing
 }
 
-// ErrHiddenTransaction means that a coordinator may know a producer, but not say so.
-var ErrHiddenTransaction = errors.New("the user lacks Describe on all transactional ids")
+// ErrHiddenTransaction means that a coordinator may know a producer, but ACLs hide that. The error
+// that wraps it names the resource.
+var ErrHiddenTransaction = errors.New("the user lacks Describe")
 
 // secondLook is the pause before a search is repeated. A coordinator that moves between two
 // requests is missing from both answers. The value is a guess.
 const secondLook = 500 * time.Millisecond
 
-// TransactionNotices names the open transactions that no coordinator will end. It leaves out those
-// about which it can't ask the leader or the coordinator, because most transactions are just
-// running.
-func (s Reader) TransactionNotices(x *Diagnosis) []Notice {
+// CheckTransactions names the open transactions that no coordinator will end. unchecked is empty,
+// or a sentence about the partitions whose leader or coordinator it couldn't ask. Most transactions
+// are just running, so that names only partitions whose last stable offset stands still.
+func (s Reader) CheckTransactions(x *Diagnosis, someOf func([]string) string) (hanging []Notice, unchecked string) {
 	if x.Pair != nil && (!x.Pair.Role.Serves() || x.Pair.Waiting) {
-		return nil // its coordinators don't run
+		return nil, "" // its coordinators don't run
 	}
-	open := s.withoutCoordinator(x.View, s.blocking(x.View))
-	if len(open) == 0 || client.Sleep(s.Admin.Context, secondLook) != nil {
-		return nil
+	q := transactionSearch{Reader: s, view: x.View, failed: map[kafka.TopicPartition]error{}}
+	stable := q.lastStableOffsets()
+	open := q.withoutCoordinator(q.openIn(stable))
+	if len(open)+len(q.failed) == 0 || client.Sleep(s.Admin.Context, secondLook) != nil {
+		return nil, ""
 	}
 	var names, lines []string
-	for _, t := range s.withoutCoordinator(x.View, open) {
+	for _, t := range q.withoutCoordinator(open) {
 		names, lines = append(names, t.Partition.String()), append(lines, t.advice()...)
 	}
 	var all notices
 	all.add(slices.Compact(names), "Transactions that no coordinator will end", hangingAdvice+"\n"+strings.Join(lines, "\n"))
-	return all
+	return all, q.unchecked(stable, someOf)
+}
+
+// transactionSearch is one search for hanging transactions.
+type transactionSearch struct {
+	Reader
+	view   *View
+	failed map[kafka.TopicPartition]error // why the search has left a partition's transaction out
+}
+
+// unchecked describes the failures in partitions whose last stable offset is still as before.
+func (q transactionSearch) unchecked(before map[kafka.TopicPartition]int64, someOf func([]string) string) string {
+	if len(q.failed) == 0 {
+		return ""
+	}
+	var names, reasons []string
+	after := q.lastStableOffsets()
+	for _, key := range client.SortedPartitions(q.failed) {
+		if offset, behind := after[key]; behind && offset == before[key] {
+			names, reasons = append(names, key.String()), append(reasons, q.failed[key].Error())
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(reasons)
+	why := strings.TrimSuffix(strings.Join(slices.Compact(reasons), "; "), ".")
+	return fmt.Sprintf("Could not check whether an open transaction hangs in %s: %s.", someOf(names), why)
 }
 
 const hangingAdvice = `Consumers with read_committed stop at them. If the producer writes to the partition again, its next transaction decides the outcome of both.
@@ -89,19 +120,31 @@ func (t OpenTransaction) evidence() string {
 	return fmt.Sprintf("The outcome is unknown. The coordinator of %q is in the state %s, and has no last outcome.", id, t.State.State)
 }
 
-// blocking returns the open transactions. It asks only about partitions in which one holds
-// consumers back, because that request needs Read on the topic.
-func (s Reader) blocking(v *View) (open []OpenTransaction) {
+// byLeader calls each for every leader that answers, with those of its partitions that are wanted.
+func (v *View) byLeader(wanted func(kafka.TopicPartition) bool, each func(*kgo.Broker, []kafka.TopicPartition)) {
 	led := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, p := range v.Partitions {
-		led[p.Leader] = append(led[p.Leader], KeyOf(p.ID))
+		if key := KeyOf(p.ID); wanted(key) {
+			led[p.Leader] = append(led[p.Leader], key)
+		}
 	}
 	for _, b := range v.Brokers {
 		if link := v.linkTo(b.ID); link != nil && len(led[b.ID]) > 0 {
-			found, _ := s.openAt(link, s.unstable(link, led[b.ID]))
-			open = append(open, found...)
+			each(link, led[b.ID])
 		}
 	}
+}
+
+// openIn returns the open transactions. It asks only about partitions in which one holds consumers
+// back, because that request needs Read on the topic.
+func (q transactionSearch) openIn(stable map[kafka.TopicPartition]int64) (open []OpenTransaction) {
+	v := q.view
+	behind := func(key kafka.TopicPartition) bool { _, ok := stable[key]; return ok }
+	v.byLeader(behind, func(leader *kgo.Broker, keys []kafka.TopicPartition) {
+		found, failed := q.openAt(leader, keys)
+		open = append(open, found...)
+		maps.Copy(q.failed, failed)
+	})
 	slices.SortFunc(open, func(a, b OpenTransaction) int {
 		return cmp.Or(v.Index[a.Partition]-v.Index[b.Partition], cmp.Compare(a.CurrentTxnStartOffset, b.CurrentTxnStartOffset))
 	})
@@ -116,16 +159,19 @@ func (v *View) linkTo(id kafka.BrokerID) *kgo.Broker {
 	return nil
 }
 
-// unstable returns the partitions whose last stable offset is below the high watermark.
-func (s Reader) unstable(leader *kgo.Broker, keys []kafka.TopicPartition) (found []kafka.TopicPartition) {
+// lastStableOffsets returns those last stable offsets that are below the high watermark.
+func (q transactionSearch) lastStableOffsets() map[kafka.TopicPartition]int64 {
 	const consumer, latest, readCommitted = -1, -1, 1
-	ends := s.Offsets(leader, keys, consumer, latest)
-	req := s.offsetsRequest(keys, consumer, latest)
-	req.IsolationLevel = readCommitted
-	s.askOffsets(leader, req, func(key kafka.TopicPartition, p kmsg.ListOffsetsResponseTopicPartition) {
-		if p.ErrorCode == 0 && p.Offset < ends[key] {
-			found = append(found, key)
-		}
+	found := map[kafka.TopicPartition]int64{}
+	q.view.byLeader(func(kafka.TopicPartition) bool { return true }, func(leader *kgo.Broker, keys []kafka.TopicPartition) {
+		ends := q.Offsets(leader, keys, consumer, latest)
+		req := q.offsetsRequest(keys, consumer, latest)
+		req.IsolationLevel = readCommitted
+		q.askOffsets(leader, req, func(key kafka.TopicPartition, p kmsg.ListOffsetsResponseTopicPartition) {
+			if p.ErrorCode == 0 && p.Offset < ends[key] {
+				found[key] = p.Offset
+			}
+		})
 	})
 	return found
 }
@@ -140,50 +186,66 @@ func (s Reader) OpenTransactions(v *View, key kafka.TopicPartition) ([]OpenTrans
 	if link == nil {
 		return nil, errors.New("it has no leader that answers")
 	}
-	return s.openAt(link, []kafka.TopicPartition{key})
+	open, failed := s.openAt(link, []kafka.TopicPartition{key})
+	return open, failed[key]
 }
 
-// openAt returns what it has found, and the first error.
-func (s Reader) openAt(leader *kgo.Broker, keys []kafka.TopicPartition) (open []OpenTransaction, err error) {
-	if len(keys) == 0 {
-		return nil, nil
-	}
+// openAt returns what it has found, and the errors of the other partitions.
+func (s Reader) openAt(leader *kgo.Broker, keys []kafka.TopicPartition) (open []OpenTransaction, failed map[kafka.TopicPartition]error) {
+	failed = map[kafka.TopicPartition]error{}
 	req := kmsg.NewPtrDescribeProducersRequest()
 	client.ByTopic(keys, func(topic string, partitions []int32) {
 		req.Topics = append(req.Topics, kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: partitions})
 	})
 	resp, err := s.AskOnce(leader, req)
 	if err != nil {
-		return nil, err
+		for _, key := range keys {
+			failed[key] = err
+		}
+		return nil, failed
 	}
 	for _, t := range resp.(*kmsg.DescribeProducersResponse).Topics {
 		for _, p := range t.Partitions {
+			key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 			if p.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-				err = cmp.Or(err, errors.New("the user needs Read on the topic"))
+				failed[key] = errors.New("the user needs Read on the topic")
+			} else if p.ErrorCode != 0 {
+				failed[key] = kerr.ForCode(p.ErrorCode)
 			}
-			err = cmp.Or(err, kerr.ForCode(p.ErrorCode))
 			for _, producer := range p.ActiveProducers {
 				if producer.CurrentTxnStartOffset >= 0 {
-					open = append(open, OpenTransaction{Partition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, Producer: producer})
+					open = append(open, OpenTransaction{Partition: key, Producer: producer})
 				}
 			}
 		}
 	}
-	return open, err
+	return open, failed
 }
 
 // withoutCoordinator returns those of the transactions that are still open after their coordinator
 // has said that it won't end them.
-func (s Reader) withoutCoordinator(v *View, open []OpenTransaction) []OpenTransaction {
-	s.AskCoordinators(v, open)
+func (q transactionSearch) withoutCoordinator(open []OpenTransaction) []OpenTransaction {
+	q.AskCoordinators(q.view, open)
+	for _, t := range open {
+		q.fail(t.Partition, t.Err)
+	}
 	open = slices.DeleteFunc(open, func(t OpenTransaction) bool { return t.Err != nil || t.Outcome == unclean.Running })
 	again := map[kafka.TopicPartition][]OpenTransaction{}
 	return slices.DeleteFunc(open, func(t OpenTransaction) bool {
 		if _, asked := again[t.Partition]; !asked {
-			again[t.Partition], _ = s.OpenTransactions(v, t.Partition)
+			found, err := q.OpenTransactions(q.view, t.Partition)
+			again[t.Partition] = found
+			q.fail(t.Partition, err)
 		}
 		return !slices.ContainsFunc(again[t.Partition], t.Unchanged)
 	})
+}
+
+// fail records err, unless it is nil.
+func (q transactionSearch) fail(key kafka.TopicPartition, err error) {
+	if err != nil {
+		q.failed[key] = err
+	}
 }
 
 // Unchanged reports whether later is the same transaction, without a new record.
@@ -216,7 +278,7 @@ func (s Reader) AskCoordinators(v *View, open []OpenTransaction) {
 		}
 	}
 	if missing == nil && len(states) < len(producers) {
-		missing = s.checkHiddenIDs()
+		missing = cmp.Or(s.checkHiddenIDs(), s.checkHiddenCoordinators(v))
 	}
 	for i := range open {
 		t := &open[i]
@@ -263,7 +325,27 @@ func (s Reader) checkHiddenIDs() error {
 	}
 	for _, state := range resp.(*kmsg.DescribeTransactionsResponse).TransactionStates {
 		if state.ErrorCode == kerr.TransactionalIDAuthorizationFailed.Code {
-			return ErrHiddenTransaction
+			return fmt.Errorf("%w on all transactional ids", ErrHiddenTransaction)
+		}
+	}
+	return nil
+}
+
+// checkHiddenCoordinators finds out why a view lacks the transaction log. If ACLs hide it, a
+// coordinator may be offline unnoticed.
+func (s Reader) checkHiddenCoordinators(v *View) error {
+	if _, listed := v.Partition(kafka.TopicPartition{Topic: kafka.TransactionStateTopic}); listed {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: new(kafka.TransactionStateTopic)}}, false
+	resp, err := s.Admin.Any("describeTopics", req)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return fmt.Errorf("%w on the topic %s", ErrHiddenTransaction, kafka.TransactionStateTopic)
 		}
 	}
 	return nil
