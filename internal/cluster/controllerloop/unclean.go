@@ -26,8 +26,9 @@ type task struct {
 	answered bool     // an answer has arrived since the last Step
 }
 
-// repairTime is how long the controller tries to write lost markers after an unclean election. It
-// may have to wait for their coordinator and for min.insync.replicas. The value is a guess.
+// repairTime is how long the controller tries to write lost markers after an unclean election, or
+// after the partition has last refused writes. It may have to wait for their coordinator. The value
+// is a guess.
 const repairTime = 15 * time.Minute
 
 // stepTasks sends the questions that are due, and continues after the tasks that are done.
@@ -122,7 +123,7 @@ func (d *Decider) repair(now time.Time, elected, returned []kafka.TopicPartition
 		return d.log.With("partition", t.Partition.String(), "transactionalId", t.TransactionalID, "producerId", t.Producer, "firstOffset", t.FirstOffset)
 	}
 	r := &unclean.Repair{
-		Leader: d.leaderOf, Brokers: d.unfenced,
+		Leader: d.leaderOf, Brokers: d.unfenced, AfterRefusal: repairTime,
 		Ended: func(t unclean.Transaction, o unclean.Outcome) {
 			about(t).Warn("wrote the lost end marker of a transaction again", "outcome", o.String())
 		},

@@ -35,6 +35,9 @@ type Repair struct {
 	Ended func(Transaction, Outcome)
 	// LeftOpen is called for each transaction whose outcome is unknown. It may be nil.
 	LeftOpen func(Transaction)
+	// AfterRefusal is the least time that the Repair has left after a partition has refused writes.
+	// Once that takes writes again, its leader holds the producers back for only a few seconds.
+	AfterRefusal time.Duration
 
 	all []*Transaction
 }
@@ -77,6 +80,10 @@ func (r *Repair) MissingMarkers() (left []Transaction) {
 func (r *Repair) failed(t *Transaction, errs ...error) {
 	if t.Err = cmp.Or(cmp.Or(errs...), errNoAnswer); !permanent(t.Err) {
 		r.retry(func() { r.check(t) })
+	}
+	refused := errors.Is(t.Err, kerr.NotEnoughReplicas) || errors.Is(t.Err, kerr.KafkaStorageError)
+	if end := r.now.Add(r.AfterRefusal); refused && end.After(r.end) {
+		r.end = end
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // TestRepair has an open transaction with producer epoch 5, and varies the coordinator's answer.
@@ -88,6 +89,59 @@ func TestRepair(t *testing.T) {
 	f(decided(complete, extension.Decision{Epoch: 5, Partitions: map[string][]int32{"t": {1}}}), 0, "left open")
 	f(decided(complete, extension.Decision{Epoch: 5, Partitions: this}), 1, "reported")
 	f(state{}, 0, "reported")
+}
+
+// TestRepairOutlastsRefusedWrites has a partition that takes no writes for ten times the limit.
+func TestRepairOutlastsRefusedWrites(t *testing.T) {
+	f := func(patient bool, refuses kmsg.Key, refusal *kerr.Error, want bool) {
+		t.Helper()
+		began, ended := time.Unix(1e9, 0), false
+		now := began
+		answer := func(req kmsg.Request) kmsg.Response {
+			resp, code := req.ResponseKind(), int16(0)
+			if req.Key() == refuses.Int16() && now.Sub(began) < 10*time.Minute {
+				code = refusal.Code
+			}
+			switch r := resp.(type) {
+			case *kmsg.ListOffsetsResponse:
+				one(&one(&r.Topics).Partitions)
+			case *kmsg.DescribeProducersResponse:
+				p := one(&one(&r.Topics).Partitions)
+				p.ActiveProducers, p.ErrorCode = []Producer{{}}, code
+			case *kmsg.ListTransactionsResponse:
+				one(&r.TransactionStates).TransactionalID = "x"
+			case *kmsg.FindCoordinatorResponse:
+				one(&r.Coordinators)
+			case *kmsg.DescribeTransactionsResponse:
+				extension.LastDecision.SetJSON(&one(&r.TransactionStates).UnknownTags, extension.Decision{Partitions: map[string][]int32{"t": {0}}})
+			case *kmsg.WriteTxnMarkersResponse:
+				one(&one(&one(&r.Markers).Topics).Partitions).ErrorCode = code
+			}
+			return resp
+		}
+		r := Repair{
+			Leader:  func(kafka.TopicPartition) kafka.BrokerID { return 1 },
+			Brokers: func() []kafka.BrokerID { return []kafka.BrokerID{1} },
+			Ended:   func(Transaction, Outcome) { ended = true },
+		}
+		if patient {
+			r.AfterRefusal = time.Minute
+		}
+		r.Add(kafka.TopicPartition{Topic: "t"})
+		for r.Start(now, time.Minute); !r.Done(); now = now.Add(100 * time.Millisecond) {
+			for _, q := range r.Step(now) {
+				q.Answer(now, answer(q.Request), nil)
+			}
+		}
+		if ended != want {
+			t.Errorf("%v from %s: wrote the marker: %v", refusal, refuses.Name(), ended)
+		}
+	}
+	f(true, kmsg.WriteTxnMarkers, kerr.NotEnoughReplicas, true)
+	f(true, kmsg.WriteTxnMarkers, kerr.KafkaStorageError, true)
+	f(true, kmsg.DescribeProducers, kerr.KafkaStorageError, true) // the log awaits a repair
+	f(true, kmsg.WriteTxnMarkers, kerr.TransactionCoordinatorFenced, false)
+	f(false, kmsg.WriteTxnMarkers, kerr.NotEnoughReplicas, false)
 }
 
 // one gives a list one element, and returns it.
