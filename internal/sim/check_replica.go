@@ -164,7 +164,7 @@ func countRacks(image *metadata.Image, p replication.Partition, isr []kafka.Brok
 // online reports whether a replica answers requests.
 func online(r *replica.Replica) bool {
 	_, err := r.Producers()
-	return err == nil
+	return err == nil || err == replica.ErrProducersHidden // errors.Is compares only codes
 }
 
 // followed is a partition and one of its followers.

@@ -20,7 +20,7 @@ import (
 func TestFloorWithTransactions(t *testing.T) {
 	sweep(t, 200, runLostMarkers, "transaction.version 1", "transaction.version 2", "coordinators that lose power",
 		"commits written again", "aborts written again", "commits of old clients left open", "commits of new clients left open",
-		"producers that go on")
+		"producers that go on", "late followers")
 }
 
 // lostMarkers is one schedule. Node 1 is the controller and the coordinator, and has the partition
@@ -31,6 +31,9 @@ type lostMarkers struct {
 	byRecord map[uint64]*clientTxn
 	// coordinatorKeepsLog is set unless the coordinator loses its unsynced records too.
 	coordinatorKeepsLog bool
+	// followerDelay is how long after the election node 3 returns, or 0 if all return together.
+	// Until then, stricken is below its min.insync.replicas of 2.
+	followerDelay time.Duration
 	// sent has the markers that the coordinator has sent to stricken since the power failure.
 	sent map[sentMarker]bool
 }
@@ -64,21 +67,32 @@ func runLostMarkers(w *World) (*RaftCluster, error) {
 		disaster: newDisaster(NewDataCluster(w, calmQuorum(1, 2, 1+r.IntN(5)), data), r),
 		byRecord: map[uint64]*clientTxn{}, sent: map[sentMarker]bool{}, coordinatorKeepsLog: r.IntN(3) > 0,
 	}
+	if late := w.Rand("late follower"); data.TxnVersion == 2 && late.IntN(3) == 0 {
+		m.followerDelay = 6*time.Second + time.Duration(late.Int64N(int64(20*time.Second)))
+		m.coordinatorKeepsLog = true
+	}
 	return m.RaftCluster, m.play(func() {
 		m.createTopics()
 		m.work(m.rand.IntN(25))
 		m.send(m.clients[0], stricken)
 		m.syncReplicas()
-		m.work(1 + m.rand.IntN(8))
+		if m.followerDelay > 0 {
+			m.finish(m.clients[0], m.rand.IntN(2) == 0) // its coordinator keeps the proof
+		} else {
+			m.work(1 + m.rand.IntN(8))
+		}
 		epoch := m.state().LeaderEpoch
 		m.cutPower()
+		if m.followerDelay > 0 {
+			m.electWithoutFollower()
+		}
 		m.until("a leader", func() bool {
 			p := m.state()
 			return p.LeaderEpoch > epoch && p.Leader != kafka.NoBroker && m.serving()
 		})
 		provable := m.provable(epoch)
 		for _, c := range m.clients {
-			if m.rand.IntN(3) == 0 {
+			if m.followerDelay > 0 || m.rand.IntN(3) == 0 {
 				m.goOn(c)
 			}
 		}
@@ -93,7 +107,11 @@ func (m *lostMarkers) createTopics() {
 	m.data.lowerTxnVersion()
 	m.until("the version", func() bool { return m.data.newest.FeatureLevel(metadata.TransactionVersionFeature) == version })
 	m.Stats[[]string{1: "transaction.version 1", 2: "transaction.version 2"}[version]]++
-	m.create(newTopic(stricken.Topic, 0, []int32{2, 3}[:1+m.rand.IntN(2)]))
+	if m.followerDelay > 0 {
+		m.create(newTopic(stricken.Topic, 2, []int32{2, 3}))
+	} else {
+		m.create(newTopic(stricken.Topic, 0, []int32{2, 3}[:1+m.rand.IntN(2)]))
+	}
 	m.create(newTopic(spared.Topic, 0, []int32{1}))
 	m.create(newTopic(kafka.TransactionStateTopic, 0, []int32{1}, []int32{1}))
 	m.sleep(time.Second)
@@ -210,8 +228,24 @@ func (m *lostMarkers) cutPower() {
 		}
 	}
 	for _, n := range m.nodes {
-		n.start()
+		if n.id != 3 || m.followerDelay == 0 {
+			n.start()
+		}
 	}
+}
+
+// electWithoutFollower makes node 2 the leader, and schedules the return of node 3.
+func (m *lostMarkers) electWithoutFollower() {
+	m.Stats["late followers"]++
+	m.until("the fencing of node 3", func() bool { return m.serving() && !slices.Contains(m.state().ISR, 3) })
+	req := &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: stricken.Topic, Partitions: []int32{0}}}}
+	insist(m.disaster, 1, req, func(r *kmsg.ElectLeadersResponse) int16 {
+		if m.state().Leader == 2 {
+			return 0
+		}
+		return r.Topics[0].Partitions[0].ErrorCode
+	})
+	m.w.After(m.followerDelay, m.node(3).start)
 }
 
 // provable returns the transactions whose outcome the coordinator still knows, if the election

@@ -38,10 +38,7 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 		if err = r.endInheritedLocked(s, now); err != nil {
 			return err
 		}
-		if err = r.awaitLostMarkerLocked(now, v); err != nil {
-			return err
-		}
-		if a, err = r.appendLocked(now, v, o); err != nil {
+		if a, err = r.appendAfterMarkerLocked(now, v, o); err != nil {
 			return err
 		}
 		r.appendedLocked(s, now, a, o.Acks, ack)
@@ -85,25 +82,34 @@ func (r *Replica) awaitCommitLocked(ack *Ack) {
 	}
 }
 
-func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptions) (storage.Appended, error) {
+// admitLocked returns the leader's role, or the reason why it takes no append with these options.
+func (r *Replica) admitLocked(o AppendOptions) (*role, error) {
 	ro, err := r.serving(kafka.NoLeaderEpoch, true)
 	if err != nil {
-		return storage.Appended{}, err
+		return nil, err
 	}
 	if ro.mode != open {
-		return storage.Appended{}, kerr.NotLeaderOrFollower
+		return nil, kerr.NotLeaderOrFollower
 	}
 	if o.Since != kafka.NoLeaderEpoch && o.Since != ro.since {
-		return storage.Appended{}, kerr.NotLeaderOrFollower
+		return nil, kerr.NotLeaderOrFollower
 	}
 	if err := r.CheckRestored(); err != nil {
-		return storage.Appended{}, err
+		return nil, err
 	}
 	r.countSessionsLocked()
 	if err := r.leader.CheckAppend(o.Acks); err != nil {
-		return storage.Appended{}, err
+		return nil, err
 	}
 	if err := r.set.checkLost(r.leader); err != nil && (o.Acks == -1 || o.Acks == 1 && r.replaceableLocked()) {
+		return nil, err
+	}
+	return ro, nil
+}
+
+func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptions) (storage.Appended, error) {
+	ro, err := r.admitLocked(o)
+	if err != nil {
 		return storage.Appended{}, err
 	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{

@@ -102,13 +102,21 @@ func (r *Replica) TopicID() kafka.TopicID { return r.topicID }
 // After a move to another log directory, Log returns a different log with the same content.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
+// ErrProducersHidden is the answer of a log that awaits a repair. An empty list would tell the
+// controller that no transaction lacks its marker.
+var ErrProducersHidden = kerr.KafkaStorageError.With("Damage hides the producers of this replica until it is repaired.")
+
 // Producers returns the state of the partition's idempotent and transactional producers. It is also
 // available on followers.
 func (r *Replica) Producers() ([]producer.Description, error) {
 	if _, err := r.serving(kafka.NoLeaderEpoch, false); err != nil {
 		return nil, err
 	}
-	return r.Log().Producers(), nil
+	log := r.Log()
+	if log.Health().AwaitsRepair() {
+		return nil, ErrProducersHidden
+	}
+	return log.Producers(), nil
 }
 
 // HighWatermark returns the exclusive end of the committed records, as known to this broker.
