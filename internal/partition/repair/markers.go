@@ -35,6 +35,16 @@ type Txn struct {
 	Timestamp   int64        // of its last batch
 }
 
+// BatchKind is what a transactional batch holds.
+type BatchKind int8
+
+// The kinds of transactional batches.
+const (
+	Records BatchKind = iota
+	CommitMarker
+	OtherMarker // an abort, or a marker that compaction has emptied
+)
+
 // AbortedTxn is an entry of a transaction index.
 type AbortedTxn struct {
 	Producer      kafka.ProducerID
@@ -93,7 +103,8 @@ func NewMarkerSearch(e TxnEvidence) *MarkerSearch {
 }
 
 // Add takes the next transactional batch, as if it were a transaction of its own.
-func (s *MarkerSearch) Add(b Txn, isMarker bool) {
+func (s *MarkerSearch) Add(b Txn, kind BatchKind) {
+	isMarker := kind != Records
 	if t, open := s.open[b.Producer]; open {
 		// A marker may raise the epoch of its own transaction.
 		newEpoch := !isMarker && b.Epoch > t.Epoch
@@ -101,7 +112,9 @@ func (s *MarkerSearch) Add(b Txn, isMarker bool) {
 			s.noteCrossing(t, b.First)
 			b.First = t.First
 		}
-		if isMarker && b.Epoch > t.Epoch { // each transaction of this producer has an epoch to itself
+		// Only transaction.version 2 raises the epoch with a commit, and it does so for each
+		// transaction. In any version, an abort raises it if the producer is fenced.
+		if kind == CommitMarker && b.Epoch > t.Epoch {
 			delete(s.crossing, b.Producer)
 		}
 		if isMarker || b.First != t.First {
@@ -219,8 +232,8 @@ func (p Plan) WithMarkers(markers []Marker) (Plan, []Marker) {
 // UnknownOutcome is the reason why missing offsets wait for an operator in row 2.
 const UnknownOutcome = "a transaction has ended within these offsets, and a skip commits it even if it was aborted"
 
-// WithJoin changes the plan for a torn range whose gap may join two transactions. The outcome of the
-// second would count for both, which only an operator may accept. A holder has that gap already.
+// WithJoin changes the plan for a torn range whose gap may join two transactions. The second
+// one's outcome would count for both, which only an operator may accept. A holder has that gap.
 func (p Plan) WithJoin() Plan {
 	if p.Verdict == GiveUp && p.d.Torn && p.Holders == nil && !(loss{spans: p.Lost}).within(p.d.Skip) {
 		p.Verdict, p.Why = Lost, fmt.Errorf("%w; %s", p.Why, mayJoin)

@@ -15,7 +15,7 @@ func TestMarkerSearch(t *testing.T) {
 		e.Before = []Txn{{Producer: 1, First: 1, Last: 1}, {Producer: 2, First: 2, Last: 2}}
 		s := NewMarkerSearch(e)
 		for _, b := range later {
-			s.Add(b, false)
+			s.Add(b, Records)
 		}
 		got := ""
 		for _, m := range s.Finish(20) {

@@ -59,7 +59,7 @@ func FindLoss(l *storage.Log, ds []segment.Damage, fills []Fill, lost []repair.S
 	search := repair.NewMarkerSearch(e)
 	err = splice(s, ds, fills, func(b record.Batch) error {
 		if emptied := b.Count() == 0 && !b.Control(); b.Transactional() && !emptied {
-			search.Add(repair.Txn{Producer: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseOffset(), Last: b.LastOffset(), Timestamp: b.MaxTimestamp()}, b.Control())
+			search.Add(repair.Txn{Producer: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseOffset(), Last: b.LastOffset(), Timestamp: b.MaxTimestamp()}, kindOf(b))
 		}
 		return nil
 	}, pace)
@@ -158,4 +158,18 @@ func (m *replacement) addMarkers(markers []repair.Marker, below kafka.Offset) ([
 		}
 	}
 	return markers, nil
+}
+
+func kindOf(b record.Batch) repair.BatchKind {
+	if !b.Control() {
+		return repair.Records
+	}
+	r := record.NewReader(b)
+	defer r.Close()
+	if r.Next() {
+		if kind, _ := record.ParseControlKey(r.Record().Key); kind == record.Commit {
+			return repair.CommitMarker
+		}
+	}
+	return repair.OtherMarker
 }

@@ -82,6 +82,7 @@ func TestTornTransactions(t *testing.T) {
 	// With one epoch, these look like a single transaction. The operator accepts that.
 	f("a txn abort txn commit b", 2, false, true, "a txn txn b")
 	f("a txn commit txn abort b", 2, false, true, "a b")
+	f("a txn commit txn abort-next b", 2, false, true, "a b") // fencing raises the epoch too
 	f("a txn abort b | txn commit", 2, false, true, "a txn b txn")
 }
 
