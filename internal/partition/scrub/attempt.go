@@ -165,11 +165,12 @@ func (a *attempt) learnEpochStart(d segment.Damage) error {
 		return nil
 	}
 	after, readable := a.log.EpochOfBatchFrom(d.End)
-	if listed, _ := a.log.EpochAt(d.End - 1); !readable || after <= listed {
+	if listed, _ := a.log.EpochAt(d.First); !readable || after <= listed {
 		return nil
 	}
+	// Each attempt asks again, because the replica that answered first may be torn there too.
 	start, err := a.others.EpochStart(span(d), after)
-	if err != nil || start == d.End {
+	if listed, _ := a.log.EpochAt(start); err != nil || start == d.End || after <= listed {
 		return err
 	}
 	return a.log.Health().BeginEpochEarlier(after, start)
