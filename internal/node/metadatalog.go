@@ -177,7 +177,7 @@ func (m *metadataLog) metadataError(err error) error {
 	hint := m.fetchAgain()
 	if m.rules.SoleVoter() {
 		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. "+useOtherCopy+
-			"If there is no copy, run `highwater metadata-rewind --accept-loss %[1]s`. "+
+			"If there is no copy, or the restored one ends too early, run `highwater metadata-rewind --accept-loss %[1]s`. "+
 			"The node then continues with the intact beginning of the log, and renames partitions that are not in it to -stray.",
 			m.static.MetadataLogDir, metadataPartition, m.noOthers())
 	}

@@ -36,7 +36,7 @@ func (c *metadataCheckpoints) run() {
 		if dir.Space().Usage().Full { // the log needs the space more
 			continue
 		}
-		if err := dir.Checkpoints().WriteRecoveryPoints(); err != nil {
+		if err := dir.Checkpoints().WriteEarlierMetadataRecoveryPoint(); err != nil {
 			c.fail(err)
 			return
 		}

@@ -28,7 +28,7 @@ func TestOnlyControllerLosesSyncedRecords(t *testing.T) {
 			t.Parallel()
 			voters := formatCluster(t, 1)[0].StaticMap()["controller.quorum.voters"]
 			c := formatCluster(t, 1, "process.roles=controller", "controller.quorum.voters="+voters, "listeners=CONTROLLER://"+voters[len("1@"):],
-				"log.flush.offset.checkpoint.interval.ms=10", "metadata.max.idle.interval.ms=20")[0]
+				"log.flush.offset.checkpoint.interval.ms=10", "metadata.max.idle.interval.ms=5")[0]
 			n := start(t, c)
 			if withBroker {
 				stop(t, startBrokerOf(t, voters))
@@ -38,6 +38,10 @@ func TestOnlyControllerLosesSyncedRecords(t *testing.T) {
 				batches := batchesOf(t, c)
 				return len(batches) > before+5 && savedRecoveryPoint(c) > batches[before+5].BaseOffset()
 			})
+			point, batches := savedRecoveryPoint(c), batchesOf(t, c)
+			if after := slices.DeleteFunc(batches, func(b record.Batch) bool { return b.BaseOffset() < point }); len(slices.Concat(after...)) < 4096 {
+				t.Errorf("a sector of no-op records reaches below the recovery point %d", point)
+			}
 			n.Kill()
 			snapshots, err := filepath.Glob(c.MetadataLogDir + metadataDir + "/*.snapshot")
 			noError(t, err)

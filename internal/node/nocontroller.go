@@ -62,7 +62,7 @@ func (n *Node) warnOfVoterPort() {
 
 // warnIfAlone warns if this node is a quorum by itself although it knows of other controllers.
 func (w *controllerWatch) warnIfAlone(s raft.Status) {
-	if s.KRaftVersion > 0 && s.Voters.Only(w.id) && w.listsOtherControllers() {
+	if s.KRaftVersion > 0 && s.Voters.Only(w.id) && !s.CatchingUp && w.listsOtherControllers() {
 		w.log.Warn("this node is the only voter, although controller.quorum.bootstrap.servers lists other addresses. " +
 			"Each node that is formatted with --standalone is a cluster of its own: format the other controllers with --no-initial-controllers, " +
 			"and add them with kafka-metadata-quorum.sh add-controller")

@@ -29,7 +29,7 @@ func lossMutants() []smallMutant {
 	restarted := losing("plain/disk", func(c *RaftConfig, d *DataConfig) { eligible(c, d); c.StopEvery = 2 * time.Second })
 	return []smallMutant{
 		{"EmptyMetadataVotes", "a metadata log without the format's checkpoint is lost", mutant.Edit{opening, `records || formatted ||`, `true || formatted ||`}, m["Wiped"]},
-		{"ShortMetadataVotes", "a metadata log below its recovery point lacks records", mutant.Edit{opening, `if end >= synced || torn {`, `if true {`}, m["Short"]},
+		{"ShortMetadataVotes", "a metadata log below its recovery point lacks records", mutant.Edit{opening, `if end >= synced {`, `if true {`}, m["Short"]},
 		{"OpenRemovedMetadata", "a lost metadata log is noticed before a new one is created", mutant.Edit{opening, `case synced > 0:`, `case false:`}, m["OnlyCopyRemoved"]},
 		{"OnlyControllerFetches", "the only controller doesn't start without its metadata", mutant.Edit{opening, `if s.SoleVoter() {`, `if false {`}, m["OnlyCopyShort"]},
 		{"IgnoreOwnPartitions", "partitions prove that there was metadata", mutant.Edit{opening, `case !records:`, `case !records: return false, nil; case false:`}, m["OnlyCopyWiped"]},

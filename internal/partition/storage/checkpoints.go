@@ -213,8 +213,8 @@ func (c *Checkpoints) highWatermarksDue() bool {
 }
 
 // replace replaces one file with the offsets of the open logs. An error takes the directory
-// offline.
-func (c *Checkpoints) replace(kind checkpointKind) error {
+// offline. metadataBehind is subtracted from the metadata log's recovery point.
+func (c *Checkpoints) replace(kind checkpointKind, metadataBehind kafka.Offset) error {
 	d := c.dir
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -237,7 +237,7 @@ func (c *Checkpoints) replace(kind checkpointKind) error {
 		}
 	}
 	if kind == recoveryPoints && metadata != nil {
-		entries = append(entries, logfile.CheckpointEntry{Partition: metadata.partition, Offset: max(metadata.trusted(), lostUpTo)})
+		entries = append(entries, logfile.CheckpointEntry{Partition: metadata.partition, Offset: max(metadata.trusted()-metadataBehind, lostUpTo, 0)})
 	}
 	content := logfile.EncodeOffsets(append(entries, others...))
 	// On an idle broker, the content is usually unchanged.

@@ -7,10 +7,18 @@ import (
 	"errors"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // WriteRecoveryPoints writes recovery-point-offset-checkpoint.
 func (c *Checkpoints) WriteRecoveryPoints() error { return c.write(recoveryPoints) }
+
+// WriteEarlierMetadataRecoveryPoint is WriteRecoveryPoints for a running controller without
+// partitions. It stays as many offsets behind as a sector can have batches. A tear of an idle log's
+// no-op records then proves no loss, which would stop the only controller.
+func (c *Checkpoints) WriteEarlierMetadataRecoveryPoint() error {
+	return c.replace(recoveryPoints, largeSector/record.HeaderSize+1)
+}
 
 // WriteStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that
 // differ from the first segment's base offset.
@@ -37,7 +45,7 @@ func (c *Checkpoints) write(kind checkpointKind) error {
 			return err
 		}
 	}
-	return c.replace(kind)
+	return c.replace(kind, 0)
 }
 
 // forget removes the checkpoint entries of an earlier log with the same name, to prevent them from

@@ -148,22 +148,26 @@ func (l *opening) findTornTail(p *recoveryPass) error {
 	if err != nil || !bad.destroyed || bad.intactAt < p.size {
 		return err
 	}
+	tail, err := l.tailFrom(bad, p.f, p.size)
+	if err != nil {
+		return err
+	}
 	if l.whole {
-		if ok, err := l.metadataFitsSector(p, bad); !ok {
+		if ok, err := l.metadataFitsSector(p, tail); !ok {
 			return err
 		}
 	}
-	l.tornTail, err = l.tailFrom(bad, p.f, p.size)
-	return err
+	l.tornTail = tail
+	return nil
 }
 
 // metadataFitsSector reports whether the metadata log has lost no more than one sector explains.
-// Its owner has safer ways for a larger loss, and for that of all records. A tear leaves the file as
-// long as its synced records.
-func (l *opening) metadataFitsSector(p *recoveryPass, bad badBatch) (bool, error) {
+// Its owner has safer ways for a larger loss, and for that of all records. A tear leaves the file
+// as long as its synced records.
+func (l *opening) metadataFitsSector(p *recoveryPass, tail *tornTail) (bool, error) {
 	cutShort, err := p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
 	hasAllRecords := !cutShort && (l.recoveryPoint-p.next)*smallestRecord <= p.size-p.pos
-	return err == nil && hasAllRecords && p.size <= bad.sectorEnd() && p.next > 0, err
+	return err == nil && hasAllRecords && tail.fitsSector && p.next > 0, err
 }
 
 // tailFrom returns the torn tail from a bad batch to the end of its file.
@@ -265,7 +269,7 @@ func (l *opening) explainTear(i int) error {
 }
 
 // closedAtRecoveryPoint reports whether the metadata log was closed, and not opened since. A
-// controller's directory has no clean-shutdown mark, but Close leaves a producer snapshot at the end.
+// controller's directory has no clean-shutdown mark, but Close leaves a producer snapshot there.
 func (l *opening) closedAtRecoveryPoint() bool { return slices.Contains(l.formerEnds, l.recoveryPoint) }
 
 // forgetClose removes that snapshot until the next Close.

@@ -32,6 +32,9 @@ func (r *Raft) doubtLogEnd() {
 		return
 	}
 	r.torn = &tornLog{ends: map[kafka.BrokerID]kafka.OffsetAndEpoch{}}
+	if r.catchUp != nil && !r.catchUp.voteOnly { // it has said what it waits for, which is more
+		return
+	}
 	r.note(true, "a power failure may have destroyed records that this controller has acknowledged; it votes again when it has caught up with a leader, or when all controllers run. If one is lost for good, see highwater help quorum-recover", "logEndOffset", r.log.end)
 }
 

@@ -73,8 +73,8 @@ func shareOf(n int) int {
 // charge takes a part of a frame's share from the budget, or else the whole share.
 //
 // Connections that each hold a part could wait for each other forever. So parts only come from the
-// first half of the budget, and a connection keeps nothing but a part while it waits. The other
-// half goes to whole shares, whose frames can be completed.
+// first three eighths of the budget, and a connection keeps nothing but a part while it waits. The
+// rest goes to whole shares, whose frames can be completed.
 func (c *conn) charge(part, whole int) bool {
 	if whole <= c.budgeted {
 		return true
