@@ -26,6 +26,8 @@ var meantByLeader = []meant{
 	{`^produce/twice: `, "Both batches for a partition that is named twice are written."},
 	{`^follow/(diverging|below-high-watermark|inside-batch): `, "We cut whole batches."},
 	{`^follow/(log-start-high|overlap|repeated|gap-large-inside|fenced): `, "A partition that can't be copied is tried again."},
+	{`^follow/overlap-inside: `, "Of two batches that overlap, either may have a damaged offset. Neither is copied."},
+	{`^follow/gaps: `, "A last batch after a gap is asked for again, so that the leader checks its offset. The script doesn't send it twice."},
 	{`^follow/(range-errors|hangs|error-.*): 2 asked.* after 800: recorded true, now false$`, "A partition that can't be copied is tried again sooner."},
 	{`^follow/both: 2 asked within=400 answer.request.topics\[0\].partitions: `, "The partition that failed may be back after 10 ms."},
 	{`^follow/session-incomplete: 2 asked answer.request.sessionId: `, "After an incomplete answer the session begins anew."},
