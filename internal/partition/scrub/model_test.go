@@ -284,9 +284,27 @@ func startModel(t testing.TB, seed uint64) error {
 			n.spoil(all[len(all)-4:], 16)
 		}
 		n.crash()
+		if l := n.log(); l != nil && l.EndOffset() < w.end() {
+			n.copyTornTail(all)
+		}
 		w.settle()
 		n.verify()
 	})
+}
+
+// copyTornTail does what a follower does after its start has truncated a torn tail. That must have
+// had none of the intact batches.
+func (n *node) copyTornTail(intact []stored) {
+	kept := slices.Concat(slices.Collect(maps.Values(n.files(isAside)))...)
+	if len(kept) == 0 || !n.log().Incomplete() {
+		n.failf("node %d has dropped its end without keeping it, or without counting as incomplete", n.id)
+	}
+	for _, b := range intact[len(n.batches()):] {
+		if bytes.Contains(kept, b.Batch) {
+			n.failf("node %d has truncated the intact batch at offset %d", n.id, b.BaseOffset())
+		}
+		n.append(b.Batch)
+	}
 }
 
 // TestPowerCuts cuts the power after every disk call of a repair, and of the start after that.
