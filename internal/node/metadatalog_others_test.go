@@ -43,6 +43,20 @@ func noError(t *testing.T, err error) {
 	}
 }
 
+// withLines returns a configuration in which some lines replace those of c.
+func withLines(t *testing.T, c *config.Broker, lines ...string) *config.Broker {
+	t.Helper()
+	var text strings.Builder
+	for key, value := range c.StaticMap() {
+		fmt.Fprintf(&text, "%s=%s\n", key, value)
+	}
+	p, err := config.ParseProperties([]byte(text.String() + strings.Join(lines, "\n")))
+	noError(t, err)
+	changed, err := config.NewBroker(p)
+	noError(t, err)
+	return changed
+}
+
 // damageMetadata flips a bit in a file of a stopped node's metadata, and returns the new content.
 func damageMetadata(t *testing.T, c *config.Broker, file string) []byte {
 	t.Helper()
@@ -218,7 +232,12 @@ func TestControllerKeepsDamagedMetadata(t *testing.T) {
 	f := func(name string, damaged, down int, change func(*testing.T, *config.Broker), reason string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cs := formatCluster(t, 3, shortWait...)
+			// Only the damaged nodes get short timeouts. An election among the others at the end of
+			// the wait would change the reason.
+			cs := formatCluster(t, 3, "controller.quorum.fetch.timeout.ms=10000")
+			for i := range damaged {
+				cs[i] = withLines(t, cs[i], shortWait...)
+			}
 			nodes := startAll(t, cs)
 			defer killAll(nodes...)
 			for i := range damaged {
