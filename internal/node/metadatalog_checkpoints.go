@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 )
 
@@ -11,40 +10,25 @@ import (
 // A broker saves it with those of its partitions. Without it, a start would take damage anywhere
 // in the log for an unfinished write, and truncate committed records.
 type metadataCheckpoints struct {
-	dirs    *logDirs
-	fail    func(error)
-	stopped chan struct{}
-	running sync.WaitGroup
+	dirs  *logDirs
+	fail  func(error)
+	ticks ticker
 }
 
 func (c *metadataCheckpoints) start(context.Context) error {
-	c.stopped = make(chan struct{})
-	c.running.Go(c.run)
-	return nil
-}
-
-func (c *metadataCheckpoints) run() {
 	dir := c.dirs.metadataDir()
-	due := time.NewTicker(cmp.Or(c.dirs.static.LogFlushOffsetCheckpointInterval(), time.Minute))
-	defer due.Stop()
-	for {
-		select {
-		case <-c.stopped:
-			return
-		case <-due.C:
-		}
+	c.ticks.start(cmp.Or(c.dirs.static.LogFlushOffsetCheckpointInterval(), time.Minute), func(time.Time) {
 		if dir.Space().Usage().Full { // the log needs the space more
-			continue
+			return
 		}
 		if err := dir.Checkpoints().WriteEarlierMetadataRecoveryPoint(); err != nil {
 			c.fail(err)
-			return
 		}
-	}
+	})
+	return nil
 }
 
 func (c *metadataCheckpoints) stop(context.Context) error {
-	close(c.stopped)
-	c.running.Wait()
+	c.ticks.stop()
 	return nil
 }
