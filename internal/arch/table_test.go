@@ -163,7 +163,7 @@ var packages = []row{
 	{"internal/maintenance/backup/restore", live, "internal/maintenance/backup/archive"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},
 	{"internal/maintenance/saved", deterministic, "internal/partition/storage"},
-	{"internal/maintenance/fsck", live, "internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
+	{"internal/maintenance/fsck", live, "internal/node/metalog internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/node/strimzi", live, "internal/observe/monitor"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},

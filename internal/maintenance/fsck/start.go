@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/metalog"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
@@ -200,13 +201,14 @@ func (h *rehearsal) metadata() error {
 	o := raftloop.Options{NodeID: h.c.NodeID, DirectoryID: dir.ID, FS: h.fs, MetadataLogDir: dir.Path(), Rand: rand.New(rand.NewPCG(1, 1))}
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		l, _, err := raftloop.OpenStorageLog(dir.Dir, &o, recoveryPoint, time.Now())
-		if err != nil || l.EndOffset() >= synced || !h.c.alone() {
+		if err != nil || !h.c.alone() {
 			return l, err
 		}
-		if stored := (raftloop.Stored{FS: h.fs, LogDir: dir.Path()}); !raftloop.EndsAtTear(l) || stored.NamesBrokerBesides(h.c.NodeID) {
-			err = errors.Join(fmt.Errorf("%s/%v ends at offset %d, but was synced up to %d", dir.Path(), tp, l.EndOffset(), synced), l.Close())
+		only := metalog.Start{ID: h.c.NodeID, Controller: true, Voters: []kafka.BrokerID{h.c.NodeID}, Files: raftloop.Stored{FS: h.fs, LogDir: dir.Path()}}
+		if _, err := only.Shortened(l.EndOffset(), synced, raftloop.EndsAtTear(l)); err != nil {
+			return nil, errors.Join(err, l.Close())
 		}
-		return l, err
+		return l, nil
 	}
 	// The node reads the newest snapshot, followed by the log after it.
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
