@@ -41,6 +41,7 @@ func lossMutants() []smallMutant {
 		{"RefetchWithoutEpoch", "a controller without quorum-state keeps its log", mutant.Edit{refetch, `own.Epoch < 0`, `false`}, m["DamagedWithoutEpoch"]},
 		{"RefetchWithoutSample", "a log that can't be compared is kept", mutant.Edit{refetch, `if sample == nil {`, `if sample == nil { return nil }; if false {`}, m["DamagedThroughout"]},
 		{"RefetchOtherHistory", "the leader must have a batch of the damaged log", mutant.Edit{refetch, `case bytes.HasPrefix(`, `case true || bytes.HasPrefix(`}, m["DamagedWithOtherHistory"]},
+		{"RefetchOnlyOldSample", "a later batch proves a common history too", mutant.Edit{refetch, `if !errors.As(err, &gone) {`, `if true {`}, m["DamagedBeforeOthersBegin"]},
 		{"KeepBootstrapFile", "a controller that has set its log aside doesn't look newly formatted", mutant.Edit{"quorum/raftloop/stored.go", `if controller {`, `if false {`}, m["Damaged"]},
 
 		{"ShortLogIsClean", "a broker with a short log registers as after a crash", mutant.Edit{trust, `len(s.Short) > 0 ||`, ``}, short},

@@ -76,6 +76,17 @@ var metadataLosses = map[string]simulation{
 		s.others.begin()
 		s.refetches(s.damage(), false)
 	}),
+	// The saved high watermark lags, and the others have replaced their logs with newer snapshots.
+	"DamagedBeforeOthersBegin": bereavedWithSnapshots(3, 1000, func(s *loss) {
+		s.n.start()
+		for other := s.voterAfter(s.n); other != s.n; other = s.voterAfter(other) {
+			s.replaceLog(other)
+		}
+		s.inspect(s.n.logDir.Checkpoints().WriteRecoveryPoints)
+		s.n.crashWith(true, true)
+		s.refetch.Files = earlierCommitted{s.n.stored(), 10}
+		s.refetches(s.damage(), true)
+	}),
 	"Unreadable": bereaved(3, func(s *loss) { s.refetches(errDisk, false) }),
 }
 
@@ -88,9 +99,13 @@ type loss struct {
 }
 
 func bereaved(voters int, script func(*loss)) simulation {
+	return bereavedWithSnapshots(voters, 1<<40, script)
+}
+
+func bereavedWithSnapshots(voters int, snapshotBytes int64, script func(*loss)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		c := NewRaftCluster(w, RaftConfig{
-			Voters: voters, Dynamic: w.Seed%2 == 0, Storage: true, SegmentBytes: 1 << 20, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
+			Voters: voters, Dynamic: w.Seed%2 == 0, Storage: true, SegmentBytes: 1 << 20, SnapshotBytes: snapshotBytes, Retention: 1 << 40, FetchBytes: 1 << 20,
 			ProposeEvery: 100 * time.Millisecond, RecordSize: 50, Net: NetConfig{MinDelay: 200 * time.Microsecond, MaxDelay: 5 * time.Millisecond},
 		}, nil)
 		c.workload(start.Add(time.Hour))
@@ -102,6 +117,31 @@ func bereaved(voters int, script func(*loss)) simulation {
 			script(&loss{s, n, metalog.Refetch{Start: n.metadataRules(), Directory: n.dir, Wait: 5 * time.Second}, s})
 		})
 	}
+}
+
+// earlierCommitted is a metadata log whose quorum-state has an old high watermark.
+type earlierCommitted struct {
+	metalog.Files
+	committed kafka.Offset
+}
+
+func (f earlierCommitted) QuorumState() (raft.Election, error) {
+	e, err := f.Files.QuorumState()
+	e.Committed = f.committed
+	return e, err
+}
+
+// replaceLog lets a running voter fetch its metadata again, so that its log begins at a snapshot.
+func (s *loss) replaceLog(n *raftNode) {
+	s.progress(s.everyone())
+	s.progress(s.everyone())
+	n.crashWith(true, true)
+	s.excuse(n)
+	s.removeLog(n)
+	n.start()
+	s.await("the end of catching up", s.intact)
+	s.progress(s.everyone())
+	s.must(n.role.LogStart > 0, "K14", "node %d has fetched no snapshot", n.id)
 }
 
 func (s *loss) files(pattern string) []file {

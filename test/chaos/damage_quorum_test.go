@@ -144,6 +144,7 @@ func TestQuorumDamage(t *testing.T) {
 				createReplicated(t, c.Nodes[(i+1)%3].Addr(), name, 1, 2)
 			}
 			create(name)
+			c.voting(n) // its log must reach into that of the node which has just fetched a snapshot
 			snapshots := filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint")
 			wait.Until(t, "a snapshot", func() bool {
 				files, err := filepath.Glob(snapshots)

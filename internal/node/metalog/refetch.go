@@ -94,7 +94,7 @@ func (r *Refetch) awaitOthers() error {
 		switch {
 		case err == nil:
 			if err = refetch.Add(q); err == nil {
-				err = r.compareSample(others[i], q.LeaderEpoch, sample)
+				err = r.compareLogs(others[i], q.LeaderEpoch, sample)
 			}
 			if err == nil {
 				return nil
@@ -149,9 +149,32 @@ func (r *Refetch) askOther(to raft.Node) (q *kmsg.DescribeQuorumResponseTopicPar
 	return q, leader, kerr.ForCode(q.ErrorCode)
 }
 
-// compareSample returns nil if the leader has a batch of this node's log. Epochs and offsets don't
+// compareLogs returns nil if the leader has a batch of this node's log. Epochs and offsets don't
 // prove that: controllers with empty disks count them again, under the same cluster ID. The damaged
 // log would then be the last copy of the old history.
+//
+// The leader's log may begin after the sample, for example if it has just fetched a snapshot. A
+// later batch proves as much. The earliest one is the most likely to be committed.
+func (r *Refetch) compareLogs(leader raft.Node, epoch int32, sample record.Batch) error {
+	err := r.compareSample(leader, epoch, sample)
+	var gone *sampleGoneError
+	if !errors.As(err, &gone) {
+		return err
+	}
+	later, err := r.Files.BatchAfter(gone.logStart)
+	if err != nil || later == nil {
+		return cmp.Or(err, error(gone))
+	}
+	return r.compareSample(leader, epoch, later)
+}
+
+// sampleGoneError says that the leader's log begins after the batch at offset.
+type sampleGoneError struct{ offset, logStart kafka.Offset }
+
+func (e *sampleGoneError) Error() string {
+	return fmt.Sprintf("the leader has only a snapshot of offset %d, so the logs can't be compared", e.offset)
+}
+
 func (r *Refetch) compareSample(leader raft.Node, epoch int32, sample record.Batch) error {
 	offset := sample.BaseOffset()
 	fetched, err := r.fetchOnce(leader, kmsg.FetchRequestTopicPartition{CurrentLeaderEpoch: epoch,
@@ -166,7 +189,7 @@ func (r *Refetch) compareSample(leader raft.Node, epoch int32, sample record.Bat
 	case bytes.HasPrefix(p.RecordBatches, sample):
 		return nil
 	case p.SnapshotID.EndOffset >= 0:
-		return fmt.Errorf("the leader has only a snapshot of offset %d, so the logs can't be compared", offset)
+		return &sampleGoneError{offset, p.LogStartOffset}
 	}
 	return fmt.Errorf("the leader doesn't have this node's batch at offset %d, so the quorum may have another history", offset)
 }

@@ -32,6 +32,7 @@ type Files interface {
 	NamesBrokerBesides(id kafka.BrokerID) bool
 	QuorumState() (raft.Election, error)
 	SampleBatch(committed kafka.Offset) (record.Batch, error)
+	BatchAfter(offset kafka.Offset) (record.Batch, error)
 	IsDamage(err error) bool
 }
 

@@ -46,6 +46,31 @@ func SampleBatch(fsys vfs.FS, dir string, committed kafka.Offset) (sample record
 	return sample, nil
 }
 
+// batchAfter returns the first intact batch that begins after offset, or nil.
+func batchAfter(fsys vfs.FS, dir string, offset kafka.Offset) (first record.Batch, err error) {
+	entries, err := fsys.List(dir)
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", dir, err)
+	}
+	for _, e := range entries {
+		if _, suffix, ok := logfile.ParseSegmentName(e.Name()); !ok || suffix != ".log" {
+			continue
+		}
+		err := intactBatches(fsys, dir+"/"+e.Name(), func(b record.Batch) {
+			if first == nil && b.BaseOffset() > offset {
+				first = slices.Clone(b)
+			}
+		})
+		if err != nil {
+			return nil, fmt.Errorf("read %s/%s: %w", dir, e.Name(), err)
+		}
+		if first != nil {
+			break
+		}
+	}
+	return first, nil
+}
+
 // intactBatches calls each for the batches of a segment that match their checksums, up to the first
 // impossible length field. A batch is valid until each returns.
 func intactBatches(fsys vfs.FS, name string, each func(record.Batch)) (err error) {

@@ -72,6 +72,11 @@ func (s Stored) SampleBatch(committed kafka.Offset) (record.Batch, error) {
 	return SampleBatch(s.FS, s.Path(), committed)
 }
 
+// BatchAfter returns the first intact batch that begins after offset. It is nil if there is none.
+func (s Stored) BatchAfter(offset kafka.Offset) (record.Batch, error) {
+	return batchAfter(s.FS, s.Path(), offset)
+}
+
 // IsDamage reports whether an error of Open is about the content of a file. An error of the disk
 // isn't, and neither is a file of a later version.
 func (Stored) IsDamage(err error) bool {
