@@ -131,7 +131,7 @@ func (p Properties) strimziTokens(entry map[string]string) (tokenSource, error) 
 	o := s.o
 	switch other := slices.IndexFunc(strimzi.OtherGrants, o.Has); {
 	case o.Has("access.token.location"):
-		return fileTokens(&endpoint{key: "oauth.access.token.location", url: &url.URL{Scheme: "file", Path: o["access.token.location"]}}), nil
+		return fileTokens(&endpoint{key: "oauth.access.token.location", url: &url.URL{Scheme: "file", Path: o["access.token.location"]}}, checkOpaque), nil
 	case o.Has("access.token"):
 		return localTokens(func(context.Context) (string, error) { return o["access.token"], nil }), nil
 	case other >= 0:

@@ -128,6 +128,11 @@ func TestStrimziLogin(t *testing.T) {
 	for options, want := range map[string]string{
 		"oauth.client.id=a oauth.client.secret=b+ oauth.scope=s oauth.http.retries=1 oauth.token.endpoint.uri=" + url: "Bearer a,b%2B,client_credentials,s\x01",
 		"oauth.access.token=t oauth.sasl.extension.pool=p":                                                            "Bearer t\x01pool=p",
+		"oauth.access.token.location=" + file(t, "2Yot~n/F|Z=\r\n"):                                                   "Bearer 2Yot~n/F|Z=\x01",
+		"oauth.access.token.is.jwt=false oauth.access.token.location=" + file(t, "a.b.c"):                             "Bearer a.b.c\x01",
+		"oauth.access.token.location=" + file(t, ""):                                                                  "must contain one token",
+		"oauth.access.token.location=" + file(t, "user=a\npassword=b\n"):                                              "must contain one token",
+		"oauth.access.token.location=" + file(t, "a\x01pool=p"):                                                       "must contain one token",
 		"oauth.access.token.location=" + file(t, "e30.e30.c\n"):                                                       "Bearer e30.e30.c\x01",
 	} {
 		m, err := withStrimzi(options).Client()

@@ -144,7 +144,7 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 		return nil, err
 	}
 	if from.isFile() {
-		return fileTokens(from), nil
+		return fileTokens(from, checkJWT), nil
 	}
 	id := cmp.Or(p.Get("sasl.oauthbearer.client.credentials.client.id"), options["clientId"])
 	secret := cmp.Or(p.Get("sasl.oauthbearer.client.credentials.client.secret"), options["clientSecret"])
@@ -169,17 +169,33 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 	}), nil
 }
 
-// fileTokens reads a JWT from a file for each login.
-func fileTokens(from *endpoint) localTokens {
+// fileTokens reads a token from a file for each login. check keeps it from sending another kind of
+// file.
+func fileTokens(from *endpoint, check func(token string) error) localTokens {
 	return func(ctx context.Context) (string, error) {
 		data, err := from.read(ctx, nil, "", "")
 		if err != nil {
 			return "", err
 		}
 		token := strings.TrimSpace(string(config.DecodeText(data)))
-		if _, err := sasl.ParseClaims(token); err != nil { // never send another kind of file
+		if err := check(token); err != nil {
 			return "", fmt.Errorf("%s: %w", from.key, err)
 		}
 		return token, nil
 	}
+}
+
+// checkJWT is for Kafka's login handler, which only sends JWTs.
+func checkJWT(token string) error {
+	_, err := sasl.ParseClaims(token)
+	return err
+}
+
+// checkOpaque is for Strimzi's login handler, which sends any token, whatever
+// oauth.access.token.is.jwt says.
+func checkOpaque(token string) error {
+	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return errors.New("the file must contain one token: a single line of ASCII without blanks")
+	}
+	return nil
 }
