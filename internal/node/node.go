@@ -168,6 +168,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, incarnation: randomUUID(), failed: make(chan error, 1)}
 	n.watch.shared, n.telemetry.shared, n.security = n.shared, n.shared, newSecurity(n.shared)
 	warnOfLateFiles(o.Config, o.FS, n.log)
+	n.security.warnOfStores(storeWarnings(o.Config, o.FS))
 	n.dirs = &logDirs{shared: n.shared, fs: n.gates.FS(o.FS), openFiles: o.OpenFiles}
 	var err error
 	if n.monitor, err = monitor.New(o.Config, o.Getenv); err != nil {

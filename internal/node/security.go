@@ -30,6 +30,8 @@ type security struct {
 	toControllers, toBrokers peer.Security
 	noBrokers                bool // toBrokers is unusable
 
+	warned sync.Map // the keys are the tlsconf.Warnings that have been logged
+
 	mu     sync.Mutex
 	stores map[string]stores // by listener name; guarded by mu
 }
@@ -185,6 +187,7 @@ func (s *security) setStores(listener string, st stores) {
 	if err := st.CheckDates(time.Now()); err != nil {
 		s.log.Warn("certificate is not valid now; renew it, or correct the clock", "listener", listener, "error", err)
 	}
+	s.warnOfStores(st.warnings())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stores[listener] = st

@@ -418,6 +418,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 		r.Add(f)
 	}
 	r.Add(k.run(r.RolesValid())...)
+	r.Add(storeFindings(c, disk)...)
 	r.Add(checkLateFiles(c, disk, here, checkDirectory)...)
 	r.Add(monitor.CheckCruiseControl(c)...)
 	if c.Migrates() {

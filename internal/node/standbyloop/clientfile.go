@@ -69,6 +69,21 @@ func CheckClientFile(disk vfs.FS, path string) (problems []error) {
 	return problems
 }
 
+// StoreWarnings returns the warnings of the stores that a file names, if it can be read.
+func StoreWarnings(disk vfs.FS, path string) (warnings []tlsconf.Warning) {
+	c, err := readClientFile(disk, path)
+	if err != nil {
+		return nil
+	}
+	if c.tls != nil {
+		warnings = c.tls.Warnings()
+	}
+	if config.UsesSASL(c.protocol) {
+		warnings = append(warnings, c.login(nil).StoreWarnings()...)
+	}
+	return warnings
+}
+
 // suspect returns why a line probably doesn't do what was meant, or "".
 func (c clientFile) suspect(key string, known []string) string {
 	if !slices.Contains(known, key) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 // PluginError indicates that a key names a class that isn't built in.
@@ -57,6 +58,28 @@ func (p Properties) check(build func(Properties) error) []error {
 		return get(key)
 	}
 	return append([]error{err}, p.check(build)...)
+}
+
+// StoreWarnings returns the warnings of the TLS stores for the identity provider, if there is one.
+func (p Properties) StoreWarnings() (warnings []tlsconf.Warning) {
+	var endpoints []*endpoint
+	if p.namesStrimzi(serverHandlerKey) || p.namesStrimzi(loginHandlerKey) {
+		entry, _ := p.options() // CheckServer and CheckClient report errors
+		if s, err := p.strimziProvider(entry); err == nil {
+			endpoints = []*endpoint{s.keys, s.introspection, s.userInfo, s.token}
+		}
+	}
+	if p.Mechanism == oauth {
+		keys, _ := p.endpoint(keysKey)
+		token, _ := p.endpoint(tokenKey)
+		endpoints = append(endpoints, keys, token)
+	}
+	for _, e := range endpoints {
+		if e != nil && e.url.Scheme == "https" {
+			warnings = append(warnings, e.tls.Warnings()...)
+		}
+	}
+	return warnings
 }
 
 // Weakness returns how a listener checks tokens less strictly than its operator may think, and what

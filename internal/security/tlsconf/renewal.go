@@ -84,7 +84,7 @@ func (s *Settings) CheckTrust(next *Settings, use x509.ExtKeyUsage, now time.Tim
 // accept returns an error if peer has certificates, but s trusts none of them for the given use.
 func (s *Settings) accept(peer *Settings, use x509.ExtKeyUsage, at time.Time) (failure error) {
 	for _, k := range peer.keys {
-		err := s.verifyAt(append([]*x509.Certificate{k.Leaf}, issuers(k)...), use, at)
+		_, err := s.verifyAt(append([]*x509.Certificate{k.Leaf}, issuers(k)...), use, at)
 		if err == nil {
 			return nil
 		}
@@ -134,4 +134,4 @@ func alternativeNames(c *x509.Certificate) []string {
 	return names
 }
 
-func isRoot(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, c.RawIssuer) }
+func isRoot(c *x509.Certificate) bool { return sameName(c.RawSubject, c.RawIssuer) }

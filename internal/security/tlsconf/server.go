@@ -87,10 +87,12 @@ func (l *Server) explainHandshake(err error) error {
 	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return bad.Err // explained by verify
 	}
-	// Package tls has no error types for the last two cases.
+	// Package tls has no error types for the last three cases.
 	switch text := err.Error(); {
 	case errors.As(err, &tls.RecordHeaderError{}):
 		return errors.New("the client doesn't use TLS; set its security.protocol to SSL or SASL_SSL")
+	case unreadablePeer(err):
+		return fmt.Errorf("%w; %s", err, fixOfUnreadable(err))
 	case strings.Contains(text, "didn't provide a certificate"):
 		return fmt.Errorf("the client sent no certificate, but ssl.client.auth is required; give it one from an authority in %s", l.trustStore)
 	case strings.Contains(text, "remote error") && strings.Contains(text, "certificate"):

@@ -6,6 +6,8 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -25,8 +27,37 @@ import (
 type store struct {
 	keys    []any
 	certs   []*x509.Certificate
-	skipped error // why a certificate is not in certs, or nil
+	skipped []skippedCert // not in certs
 }
+
+// skippedCert is a certificate that package x509 can't parse.
+type skippedCert struct {
+	subject []byte // nil if not even that can be read
+	err     error
+}
+
+func skip(shell certificateShell, err error) skippedCert {
+	var content struct {
+		Version                                   int `asn1:"optional,explicit,tag:0"`
+		Serial, Algorithm, Issuer, Dates, Subject asn1.RawValue
+	}
+	decode(shell.Content.FullBytes, &content)
+	return skippedCert{content.Subject.FullBytes, err}
+}
+
+// cause names the certificate and its fault.
+func (c skippedCert) cause() string {
+	var sets []namePartSET
+	decode(c.subject, &sets)
+	var subject pkix.Name
+	for _, a := range slices.Concat(sets...) {
+		text, _ := a.text()
+		subject.ExtraNames = append(subject.ExtraNames, pkix.AttributeTypeAndValue{Type: a.Type, Value: text})
+	}
+	return fmt.Sprintf("the certificate %.200q is skipped: %v", subject, c.err)
+}
+
+func (c skippedCert) Error() string { return c.cause() + "; " + fixOfUnreadable(c.err) }
 
 // secrets contains the passwords of a store.
 type secrets struct {
@@ -58,6 +89,7 @@ func (s *Settings) loadKeys(get func(string) string) error {
 	}
 	if err == nil {
 		s.keys, err = st.pairs()
+		s.skippedOwn = st.skipped
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.keyStore, err)
@@ -186,7 +218,7 @@ func (st *store) addCert(der []byte) error {
 		return errors.New("a certificate is damaged")
 	}
 	if c, err := x509.ParseCertificate(shell.Raw); err != nil {
-		st.skipped = err
+		st.skipped = append(st.skipped, skip(shell, err))
 	} else {
 		st.certs = append(st.certs, c)
 	}
@@ -195,8 +227,8 @@ func (st *store) addCert(der []byte) error {
 
 // orSkipped adds the reason for a skipped certificate to an error that it may have caused.
 func (st *store) orSkipped(text string) error {
-	if st.skipped != nil {
-		return fmt.Errorf("%s; one was skipped: %w", text, st.skipped)
+	if len(st.skipped) > 0 {
+		return fmt.Errorf("%s; %w", text, st.skipped[0])
 	}
 	return errors.New(text)
 }
@@ -241,7 +273,9 @@ func (st *store) parseJKS(data []byte, pass secrets) error {
 	}
 	for _, alias := range jks.Aliases() {
 		if e, err := jks.GetTrustedCertificateEntry(alias); err == nil {
-			st.skipped = cmp.Or(st.addCert(e.Certificate.Content), st.skipped)
+			if err := st.addCert(e.Certificate.Content); err != nil {
+				st.skipped = append(st.skipped, skippedCert{err: err})
+			}
 			continue
 		}
 		chain, err := jks.GetPrivateKeyEntryCertificateChain(alias)
@@ -304,10 +338,8 @@ func (st *store) pairs() ([]tls.Certificate, error) {
 func (st *store) chain(c *x509.Certificate) (chain []*x509.Certificate) {
 	for left := slices.Clone(st.certs); ; {
 		chain, left = append(chain, c), slices.DeleteFunc(left, c.Equal)
-		i := slices.IndexFunc(left, func(issuer *x509.Certificate) bool { return issued(issuer, c) })
-		if i < 0 {
+		if c = issuerOf(c, left); c == nil {
 			return chain
 		}
-		c = left[i]
 	}
 }

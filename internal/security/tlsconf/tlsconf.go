@@ -20,11 +20,13 @@ type Settings struct {
 	keys     []tls.Certificate
 	trusted  *x509.CertPool      // nil means the system's authorities
 	anchors  []*x509.Certificate // the content of trusted
-	skipped  error               // why a certificate in the trust store is not in trusted, or nil
+	own      []*x509.Certificate // the intermediates that only For has added to anchors
+	skipped  []skippedCert       // the certificates in the trust store that are not in trusted
 	keyStore string              // where keys came from, for messages
 	// trustStore is where trusted came from, for messages.
 	trustStore string
-	unreadable error // why trusted is empty, or nil
+	unreadable error         // why trusted is empty, or nil
+	skippedOwn []skippedCert // the certificates in the key store that can't be sent
 
 	minVersion, maxVersion uint16
 	ciphers                []uint16 // nil means Go's defaults
@@ -97,23 +99,20 @@ func (s *Settings) config() *tls.Config {
 // Client returns the configuration for a connection to host.
 func (s *Settings) Client(host string) *tls.Config { return s.ClientOr(host, nil) }
 
+// OtherHosts reports whether a trusted certificate is good for a server, although it lacks the host
+// that was asked for. isFor reports whether it is valid for another host or address.
+type OtherHosts func(cert *x509.Certificate, isFor func(host string) bool) bool
+
 // ClientOr is like Client, but also accepts a trusted certificate for another host, if other does.
-func (s *Settings) ClientOr(host string, other func(*x509.Certificate) bool) *tls.Config {
+func (s *Settings) ClientOr(host string, other OtherHosts) *tls.Config {
 	c := s.config()
 	c.ServerName = host
-	if s.insist {
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &s.keys[0], nil }
+	if len(s.keys) > 0 {
+		c.GetClientCertificate = s.chooseKey
 	}
 	c.InsecureSkipVerify = true // replaced by the function below
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		err := s.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
-		if err == nil && s.checkHost {
-			leaf := state.PeerCertificates[0]
-			if err = verifyHost(leaf, host); err != nil && other != nil && other(leaf) {
-				err = nil
-			}
-		}
-		if err != nil {
+		if err := s.verifyServer(state.PeerCertificates, host, other); err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 		}
 		return nil
@@ -121,9 +120,33 @@ func (s *Settings) ClientOr(host string, other func(*x509.Certificate) bool) *tl
 	return c
 }
 
+// chooseKey returns the first certificate from an issuer that the server has announced, or an empty
+// one. Package tls would do the same, but only if the names are spelled alike.
+func (s *Settings) chooseKey(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	if s.insist {
+		return &s.keys[0], nil
+	}
+	anyIssuer := *request
+	anyIssuer.AcceptableCAs = nil
+	announced := func(c *x509.Certificate) bool {
+		return slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return sameName(name, c.RawIssuer) })
+	}
+	i := slices.IndexFunc(s.keys, func(k tls.Certificate) bool { return request.SupportsCertificate(&k) == nil })
+	if i < 0 {
+		i = slices.IndexFunc(s.keys, func(k tls.Certificate) bool {
+			return anyIssuer.SupportsCertificate(&k) == nil && slices.ContainsFunc(append(issuers(k), k.Leaf), announced)
+		})
+	}
+	if i < 0 {
+		return new(tls.Certificate), nil
+	}
+	return &s.keys[i], nil
+}
+
 // Rejected reports whether a client's connection failed because one side refused the other's
 // certificate or TLS settings. Retrying won't help.
 func Rejected(err error) bool {
 	// An alert from the server has no exported type.
-	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &tls.RecordHeaderError{}) || strings.Contains(err.Error(), "remote error: tls: ")
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &tls.RecordHeaderError{}) ||
+		strings.Contains(err.Error(), "remote error: tls: ") || unreadablePeer(err)
 }

@@ -3,6 +3,7 @@ package tlsconf
 // This file lets a node connect for a user, with the user's certificate.
 
 import (
+	"bytes"
 	"crypto/x509"
 	"errors"
 	"slices"
@@ -55,13 +56,20 @@ func (s *Settings) For(user *Settings) *Settings {
 	}
 	c.anchors = slices.Concat(s.anchors, own)
 	c.trusted = newPool(c.anchors)
+	c.own = slices.DeleteFunc(slices.Clone(own), func(cert *x509.Certificate) bool { return isRoot(cert) || slices.ContainsFunc(s.anchors, cert.Equal) })
 	if s.trusted == nil {
 		if system, err := x509.SystemCertPool(); err == nil {
 			for _, cert := range own {
-				system.AddCert(cert)
+				system.AddCert(handled(cert))
 			}
 			c.trusted = system
 		}
 	}
 	return &c
+}
+
+// isOwnIntermediate reports whether an authority is only trusted because of For. Other clients
+// apply its name constraints, so this one must too.
+func (s *Settings) isOwnIntermediate(authority *x509.Certificate) bool {
+	return slices.ContainsFunc(s.own, func(c *x509.Certificate) bool { return bytes.Equal(c.RawTBSCertificate, authority.RawTBSCertificate) })
 }

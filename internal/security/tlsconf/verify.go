@@ -22,23 +22,77 @@ import (
 
 // verify checks that a trusted authority has issued a chain for the given use.
 func (s *Settings) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
-	return s.verifyAt(chain, use, time.Now())
+	_, err := s.verifyAt(chain, use, time.Now())
+	return err
 }
 
-func (s *Settings) verifyAt(chain []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) error {
+// verifyAt returns the paths from the first certificate to a trusted authority. There is at least
+// one, or an error.
+func (s *Settings) verifyAt(chain []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
 	if s.unreadable != nil {
-		return fmt.Errorf("%s: %w", s.trustStore, s.unreadable)
+		return nil, fmt.Errorf("%s: %w", s.trustStore, s.unreadable)
 	}
+	paths, err := s.findPaths(chain, use, now)
+	if errors.As(err, &x509.UnknownAuthorityError{}) {
+		if respelled := respellIssuers(chain, s.anchors); !slices.Equal(respelled, chain) {
+			paths, err = s.findPaths(respelled, use, now)
+		}
+	}
+	if err != nil {
+		return nil, s.explain(chain, use, err)
+	}
+	return s.allowedPaths(paths, "")
+}
+
+func (s *Settings) findPaths(chain []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
 	roots := s.trusted
 	adjusted, anchors := vouchForPSS(chain, s.anchors)
 	if len(anchors) > 0 {
 		roots = newPool(slices.Concat(s.anchors, anchors))
 	}
-	_, err := adjusted[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: newPool(adjusted[1:]), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: now})
-	if err != nil {
-		return s.explain(chain, use, err)
+	return handled(adjusted[0]).Verify(x509.VerifyOptions{Roots: roots, Intermediates: newPool(adjusted[1:]), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: now})
+}
+
+// allowedPaths returns the paths whose name constraints hold, or an error if there are none.
+func (s *Settings) allowedPaths(paths [][]*x509.Certificate, host string) (allowed [][]*x509.Certificate, err error) {
+	for _, path := range paths {
+		if err = s.checkConstraints(path, host); err == nil {
+			allowed = append(allowed, path)
+		}
 	}
-	return nil
+	if len(allowed) == 0 {
+		return nil, fmt.Errorf("certificate %.200q: %w", paths[0][0].Subject, err)
+	}
+	return allowed, nil
+}
+
+// handled returns a copy in which the names and their constraints don't count as unknown critical
+// extensions, whatever their types. Only use it for paths that go to checkConstraints.
+func handled(c *x509.Certificate) *x509.Certificate {
+	if len(c.UnhandledCriticalExtensions) == 0 {
+		return c
+	}
+	adjusted := *c
+	adjusted.UnhandledCriticalExtensions = slices.DeleteFunc(slices.Clone(c.UnhandledCriticalExtensions), func(id asn1.ObjectIdentifier) bool {
+		return id.Equal(oidAltNames) || id.Equal(oidConstraints)
+	})
+	return &adjusted
+}
+
+// respellIssuers handles certificates that spell their issuer's name differently than the issuer
+// does. They are replaced with copies that have the issuer's spelling. The signed bytes stay.
+func respellIssuers(chain, trusted []*x509.Certificate) []*x509.Certificate {
+	if len(chain) > maxChain {
+		return chain
+	}
+	adjusted, candidates := slices.Clone(chain), slices.Concat(trusted, chain)
+	for i, c := range chain {
+		if issuer := issuerOf(c, candidates); issuer != nil && !bytes.Equal(issuer.RawSubject, c.RawIssuer) {
+			respelled := *c
+			respelled.RawIssuer, adjusted[i] = issuer.RawSubject, &respelled
+		}
+	}
+	return adjusted
 }
 
 // timeless returns copies of trusted certificates that never expire. Java takes only the name and
@@ -53,7 +107,7 @@ func timeless(certs []*x509.Certificate) (out []*x509.Certificate) {
 	return out
 }
 
-// maxChain is Java's limit for the certificates of a peer. It bounds the work of vouchForPSS.
+// maxChain is Java's limit for the certificates of a peer. It bounds the work of adjusting them.
 const maxChain = 10
 
 // vouchForPSS handles RSA-PSS signatures whose salt is not as long as their hash. That is openssl's
@@ -69,9 +123,9 @@ func vouchForPSS(chain, trusted []*x509.Certificate) (adjusted, anchors []*x509.
 	for i, c := range chain {
 		if _, ok := pssHash(c); ok {
 			public, private, _ := ed25519.GenerateKey(nil) // never fails
-			signed := *c
-			signed.SignatureAlgorithm, signed.Signature = x509.PureEd25519, ed25519.Sign(private, c.RawTBSCertificate)
-			adjusted[i], keys[i] = &signed, public
+			vouched := *c
+			vouched.SignatureAlgorithm, vouched.Signature = x509.PureEd25519, ed25519.Sign(private, c.RawTBSCertificate)
+			adjusted[i], keys[i] = &vouched, public
 		}
 	}
 	for i, key := range keys {
@@ -94,11 +148,23 @@ func vouchForPSS(chain, trusted []*x509.Certificate) (adjusted, anchors []*x509.
 	return adjusted, anchors
 }
 
-// issued reports whether c has the issuer's name and signature.
+// issued reports whether c has the issuer's signature, and its name in the same spelling.
 func issued(issuer, c *x509.Certificate) bool {
-	if !bytes.Equal(issuer.RawSubject, c.RawIssuer) {
-		return false
+	return bytes.Equal(issuer.RawSubject, c.RawIssuer) && signed(issuer, c)
+}
+
+// issuerOf returns the first candidate whose name and signature c has, or nil.
+func issuerOf(c *x509.Certificate, candidates []*x509.Certificate) *x509.Certificate {
+	named := equalTo(c.RawIssuer, javaSpelling)
+	for _, issuer := range candidates {
+		if named(issuer.RawSubject) && signed(issuer, c) {
+			return issuer
+		}
 	}
+	return nil
+}
+
+func signed(issuer, c *x509.Certificate) bool {
 	hash, isPSS := pssHash(c)
 	key, isRSA := issuer.PublicKey.(*rsa.PublicKey)
 	if !isPSS || !isRSA {
@@ -133,53 +199,6 @@ type certificateShell struct {
 	Signature asn1.BitString
 }
 
-// explain adds the certificate's subject and the fix to an error of its verification.
-func (s *Settings) explain(chain []*x509.Certificate, use x509.ExtKeyUsage, err error) error {
-	cert, fix := chain[0], "replace the certificate"
-	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	switch {
-	case errors.As(err, &x509.UnknownAuthorityError{}):
-		fix = s.fixOfUnknown(chain)
-	case isInvalid && invalid.Reason == x509.Expired && !bytes.Equal(invalid.Cert.RawTBSCertificate, cert.RawTBSCertificate):
-		fix = fmt.Sprintf("renew its issuer %.200q, or correct the clock", invalid.Cert.Subject)
-	case isInvalid && invalid.Reason == x509.Expired:
-		fix = "renew the certificate, or correct the clock"
-	case isInvalid && invalid.Reason == x509.IncompatibleUsage:
-		fix = "a client needs the extended key usage clientAuth, and a server needs serverAuth"
-		above := slices.Concat(chain[1:], s.anchorsOf(chain))
-		if i := slices.IndexFunc(above, func(c *x509.Certificate) bool { return !allows(c, use) }); i >= 0 && allows(cert, use) {
-			fix = fmt.Sprintf("its issuer %.200q lacks the extended key usage %v; reissue that with this usage", above[i].Subject, use)
-		}
-	}
-	return fmt.Errorf("certificate %.200q: %w; %s", cert.Subject, err, fix)
-}
-
-// anchorsOf returns the trusted certificates that the end of a chain names as its issuer.
-func (s *Settings) anchorsOf(chain []*x509.Certificate) []*x509.Certificate {
-	return slices.DeleteFunc(slices.Clone(s.anchors), func(c *x509.Certificate) bool { return !bytes.Equal(c.RawSubject, chain[len(chain)-1].RawIssuer) })
-}
-
-// fixOfUnknown returns the fix for a chain that leads to no trusted authority. Package x509 also
-// says that if it can't use a signature.
-func (s *Settings) fixOfUnknown(chain []*x509.Certificate) string {
-	for _, c := range chain {
-		_, isPSS := pssHash(c)
-		switch algorithm := c.SignatureAlgorithm; {
-		case bytes.Equal(c.RawSubject, c.RawIssuer): // nobody checks a root's signature
-		case algorithm == x509.UnknownSignatureAlgorithm && !isPSS:
-			return fmt.Sprintf("%.200q is signed with an algorithm that is not supported; reissue it with RSA or ECDSA and SHA-256", c.Subject)
-		case slices.Contains([]x509.SignatureAlgorithm{x509.MD5WithRSA, x509.SHA1WithRSA, x509.ECDSAWithSHA1, x509.DSAWithSHA1, x509.DSAWithSHA256}, algorithm):
-			return fmt.Sprintf("%.200q is signed with %v, which is not supported; reissue it with RSA or ECDSA and SHA-256", c.Subject, algorithm)
-		}
-	}
-	fix := fmt.Sprintf("add its issuer %.200q to %s", chain[0].Issuer, s.trustStore)
-	fix += ", but only if you trust every certificate from that issuer, under any name" // a stranger may have sent it
-	if s.skipped != nil {
-		fix += fmt.Sprintf(" (a certificate in it was skipped: %v)", s.skipped)
-	}
-	return fix
-}
-
 // allows reports whether a certificate's extended key usages include one.
 func allows(c *x509.Certificate, use x509.ExtKeyUsage) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, use) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
@@ -199,8 +218,24 @@ func verifyHost(cert *x509.Certificate, host string) error {
 	return nil
 }
 
-// IsFor reports whether a certificate names a host or an address.
-func IsFor(cert *x509.Certificate, host string) bool { return verifyHost(cert, host) == nil }
+// verifyServer checks a server's chain. See ClientOr for other.
+func (s *Settings) verifyServer(chain []*x509.Certificate, host string, other OtherHosts) error {
+	paths, err := s.verifyAt(chain, x509.ExtKeyUsageServerAuth, time.Now())
+	if err != nil || !s.checkHost {
+		return err
+	}
+	check := func(host string) error {
+		if err := verifyHost(chain[0], host); err != nil {
+			return err
+		}
+		_, err := s.allowedPaths(paths, host)
+		return err
+	}
+	if err = check(host); err != nil && other != nil && other(chain[0], func(host string) bool { return check(host) == nil }) {
+		return nil
+	}
+	return err
+}
 
 // matchesInLabel reports whether a name such as kafka-*.example.com matches a host.
 func matchesInLabel(name, host string) bool {
@@ -216,7 +251,7 @@ func matchesInLabel(name, host string) bool {
 func newPool(certs []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, c := range certs {
-		pool.AddCert(c)
+		pool.AddCert(handled(c))
 	}
 	return pool
 }

@@ -11,8 +11,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/sasl"
-
-	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 type resolver interface {
@@ -58,10 +56,9 @@ func (id identity) name(ctx context.Context) string {
 }
 
 // owns reports whether a certificate has the server's address or its name.
-func (id identity) owns(ctx context.Context, cert *x509.Certificate) bool {
+func (id identity) owns(ctx context.Context, cert *x509.Certificate, isFor func(host string) bool) bool {
 	onlySubject := len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.URIs)+len(cert.EmailAddresses) == 0
-	return tlsconf.IsFor(cert, id.address.String()) || onlySubject && cert.Subject.CommonName == id.address.String() ||
-		tlsconf.IsFor(cert, id.name(ctx))
+	return isFor(id.address.String()) || onlySubject && cert.Subject.CommonName == id.address.String() || isFor(id.name(ctx))
 }
 
 // authenticate begins a login. Kerberos needs the host in the server's principal. If the KDC has no

@@ -26,11 +26,21 @@ type Pair struct {
 // Authority returns a new root authority.
 func Authority(t testing.TB, name string) *Pair {
 	t.Helper()
-	return (*Pair)(nil).Issue(t, name, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true })
+	return (*Pair)(nil).Issue(t, name, IsAuthority)
 }
 
 // Issue returns a certificate for 127.0.0.1 with the common name, after applying the changes.
 func (issuer *Pair) Issue(t testing.TB, name string, changes ...func(*x509.Certificate)) *Pair {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return issuer.Reissue(t, &Pair{key: key}, name, changes...)
+}
+
+// Reissue is like Issue, but keeps the key of another certificate.
+func (issuer *Pair) Reissue(t testing.TB, old *Pair, name string, changes ...func(*x509.Certificate)) *Pair {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -38,8 +48,7 @@ func (issuer *Pair) Issue(t testing.TB, name string, changes ...func(*x509.Certi
 			t.Fatal(err)
 		}
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(err)
+	key := old.key
 	p := &Pair{key: key, File: filepath.Join(t.TempDir(), "pair.pem"), Cert: &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{{127, 0, 0, 1}},
 		NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
@@ -52,8 +61,11 @@ func (issuer *Pair) Issue(t testing.TB, name string, changes ...func(*x509.Certi
 	}
 	der, err := x509.CreateCertificate(rand.Reader, p.Cert, issuer.Cert, key.Public(), issuer.key)
 	must(err)
-	p.Cert, err = x509.ParseCertificate(der)
-	must(err)
+	if parsed, err := x509.ParseCertificate(der); err == nil {
+		p.Cert = parsed
+	} else { // some tests need an irregular certificate
+		p.Cert.Raw, p.Cert.PublicKey = der, key.Public()
+	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	must(err)
 	p.CertPEM = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
@@ -61,6 +73,17 @@ func (issuer *Pair) Issue(t testing.TB, name string, changes ...func(*x509.Certi
 	must(os.WriteFile(p.File, []byte(p.KeyPEM+p.CertPEM), 0o600))
 	return p
 }
+
+// Respelled returns an authority that writes its name differently into the certificates that it
+// issues. The name has the format of Subject.
+func (issuer *Pair) Respelled(name string) *Pair {
+	p, cert := *issuer, *issuer.Cert
+	cert.RawSubject, p.Cert = distinguishedName(name), &cert
+	return &p
+}
+
+// IsAuthority is a change for Issue.
+func IsAuthority(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }
 
 // Expired is a change for Issue.
 func Expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) }
