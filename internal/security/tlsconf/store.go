@@ -30,10 +30,10 @@ type store struct {
 	skipped []skippedCert // not in certs
 }
 
-// skippedCert is a certificate that package x509 can't parse.
+// skippedCert is a certificate that package x509 can't parse. Only err is set if it is damaged.
 type skippedCert struct {
-	subject []byte // nil if not even that can be read
-	err     error
+	raw, issuer, subject []byte
+	err                  error
 }
 
 func skip(shell certificateShell, err error) skippedCert {
@@ -42,7 +42,28 @@ func skip(shell certificateShell, err error) skippedCert {
 		Serial, Algorithm, Issuer, Dates, Subject asn1.RawValue
 	}
 	decode(shell.Content.FullBytes, &content)
-	return skippedCert{content.Subject.FullBytes, err}
+	return skippedCert{shell.Raw, content.Issuer.FullBytes, content.Subject.FullBytes, err}
+}
+
+// rescueAnchors parses the skipped certificates again whose only fault is a PrintableString in
+// their issuer's name. That name doesn't matter in a trust store. The copies can't be sent to
+// anybody, because their signatures no longer fit.
+func (st *store) rescueAnchors() {
+	st.skipped = slices.DeleteFunc(st.skipped, func(c skippedCert) bool {
+		var sets []namePartSET
+		issuer := slices.Clone(c.issuer)
+		decode(issuer, &sets)
+		for _, part := range slices.Concat(sets...) {
+			if part.Value.Tag == asn1.TagPrintableString {
+				part.Value.FullBytes[0] = asn1.TagUTF8String // a part of issuer
+			}
+		}
+		adjusted, err := x509.ParseCertificate(bytes.Replace(c.raw, c.issuer, issuer, 1))
+		if err == nil {
+			st.certs = append(st.certs, adjusted)
+		}
+		return err == nil
+	})
 }
 
 // cause names the certificate and its fault.
@@ -117,7 +138,8 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore = "-D" + javaTrustStore + "=" + path
 		// The option also reaches listeners that check no certificates, and they must start. So an
 		// unreadable store only fails the handshakes that need it.
-		if err := st.read(path, pass); err != nil || len(st.certs) == 0 {
+		err := st.read(path, pass)
+		if st.rescueAnchors(); err != nil || len(st.certs) == 0 {
 			s.trusted, s.unreadable = newPool(nil), cmp.Or(err, st.orSkipped("no certificate found"))
 			return nil
 		}
@@ -125,7 +147,7 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore = "a trust store (ssl.truststore.location is not set)"
 		return nil
 	}
-	if err == nil && len(st.certs) == 0 {
+	if st.rescueAnchors(); err == nil && len(st.certs) == 0 {
 		err = st.orSkipped("no certificate found")
 	}
 	if err != nil {

@@ -248,6 +248,8 @@ func (l *caseList) irregular() {
 	l.add("_ in a PrintableString", nil, named("CN(printable)=svc_orders")).weRefuse(printable)
 	l.add("@ in a server's PrintableString", nil, named("O(printable)=a@b/CN=b.shop.example.test")).at("b.shop.example.test").weRefuse("invalid PrintableString")
 	l.add("_ in a root's PrintableString", named("CN(printable)=Corp_CA"), orders).weRefuse(printable)
+	below := l.addTrusting(2, "a trusted intermediate of such a root", named("CN(printable)=Other_CA"), nil, orders)
+	below.Chain.Certificate = below.Chain.Certificate[:1]
 	l.add("a URI with a blank", nil, named("CN=orders", altNames(false, "uri:spiffe://the shop/orders"))).weRefuse("cannot parse URI")
 
 	// These limits are in the certificates for a reason.
