@@ -117,12 +117,15 @@ growth:
 
 disruptionBudget:
   enabled: true
+  # A broker that has started is not ready until its replicas are in sync, or for this long. A drain
+  # then waits before it evicts the next one. With 0, a broker is ready as soon as it serves clients.
+  catchUpSeconds: 1800
 
 # Never put two brokers, or two controllers, on one Kubernetes node. Otherwise that is only preferred.
 requireSeparateHosts: false
 
 clusterDomain: cluster.local
-podAnnotations: {}
+podAnnotations: {} # of the nodes and the backup
 podLabels: {}
 nodeSelector: {}
 tolerations: []
@@ -138,7 +141,8 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# For the node's container, such as files that keys in config refer to.
+# For the containers of the nodes, the backup and its expiry.
 extraEnv: []
+# For the node's container, such as files that keys in config refer to.
 extraVolumes: []
 extraVolumeMounts: []

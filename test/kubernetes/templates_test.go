@@ -38,6 +38,8 @@ func TestTemplates(t *testing.T) {
 	f("template a", all, true, "kind: PodMonitor", `{"name":"b2"}`, `storage: "2Gi"`, `storage: "10Gi"`, `{"pool":"small"}`, "requiredDuringScheduling")
 	f("template a", "nodes=2", true, `\"voters\":1`, `\"replicas\":2`)
 	f("template a", "nodes=4 controllers.count=5", true, `\"voters\":3`, `\"replicas\":3`)
+	f("template a", "disruptionBudget.catchUpSeconds=null", true, `"/readyz?catch-up-seconds=1800"`) // as with --reuse-values
+	f("template a", "disruptionBudget.catchUpSeconds=0", true, `"/readyz?catch-up-seconds=0"`)
 	f("template a", "config.a=$(B)", true, "$$(B)")
 	f("template a", "extraVolumeMounts[0].name=more", true, "- name: more\n      containers:")
 
@@ -60,11 +62,31 @@ func TestTemplates(t *testing.T) {
 	const fullBackup = backup + "backup.secret=put backup.keySecret=k backup.caSecret=ca backup.clientSecret=c " +
 		"backup.extraArgs={--throttle=5MB} backup.expire.keep=7d backup.expire.secret=delete " + all
 	f("lint --strict", fullBackup, true, "0 chart(s) failed")
-	run, _, _ := strings.Cut(f("template a -n n1 -s templates/backup.yaml", fullBackup, true, "kind: PodMonitor", `name: "put"`, `name: "delete"`,
+	run, _, _ := strings.Cut(f("template a -n n1 -s templates/backup.yaml", fullBackup, true, "kind: PodMonitor", `"name":"put"`, `"name":"delete"`,
 		`["run","--bootstrap-server","a-highwater.n1.svc.cluster.local:9092"`, `"--throttle=5MB"`, "mountPath: /etc/highwater-client",
 		`["expire","--keep","7d","--store","s3://b/east"`, `"/etc/highwater-key/key"]`), "kind: CronJob")
 	if strings.Contains(run, `"delete"`) || strings.Contains(f("template a", backup+"backup.expire=null", true, "kind: Deployment"), "CronJob") {
 		t.Error("something can delete points, although the values don't say so")
+	}
+	const backupPods = "template a -s templates/backup.yaml"
+	const extras = backup + "backup.expire.keep=7d podAnnotations.team=shop extraEnv[0].name=HTTPS_PROXY extraEnv[1].name=AWS_PROFILE "
+	run, expiry, _ := strings.Cut(f(backupPods, extras, true, `"prometheus.io/port":"9406"`), "kind: CronJob")
+	const env = `env: [{"name":"HTTPS_PROXY"},{"name":"AWS_PROFILE"}]`
+	if !strings.Contains(run, env) || !strings.Contains(expiry, env) || !strings.Contains(run, `"team":"shop"`) || strings.Contains(expiry, "shop") {
+		t.Errorf("both pods must get extraEnv, and only the backup's gets podAnnotations:\n%s%s", run, expiry)
+	}
+	for _, identity := range []string{"backup.secret=put", "backup.serviceAccountAnnotations.role=old"} {
+		if out := f(backupPods, extras+identity, true, "HTTPS_PROXY"); strings.Contains(out, "AWS_PROFILE") {
+			t.Errorf("with %s, the backup gets the nodes' profile:\n%s", identity, out)
+		}
+	}
+	f(backupPods, fullBackup, true, "highwater/s3-version", "highwater/client-version", "highwater/key-version", "highwater/store-version")
+	podWithRole := func(role string) string {
+		_, pod, _ := strings.Cut(f(backupPods, backup+"backup.serviceAccountAnnotations.role="+role, true, role), "kind: Deployment")
+		return pod
+	}
+	if podWithRole("old") == podWithRole("new") {
+		t.Error("a new role doesn't replace the backup's pod")
 	}
 	f("template a", "backup=null", true, "kind: StatefulSet")
 	f("template a", "backup.store=s3://b", false, "needs backup.region")

@@ -1,4 +1,4 @@
-{{- /* The pod of a backup command. It takes top, component, args, and the secret for S3. */}}
+{{- /* The pod of a backup command. It takes top, component, args, and the secret and the account's annotations for S3. */}}
 {{- define "highwater.backupPod" -}}
 {{- $v := .top.Values }}
 {{- $b := $v.backup }}
@@ -18,14 +18,43 @@
 {{- if and $isRun $b.clientSecret }}
 {{- $_ := set $secrets "client" $b.clientSecret }}
 {{- $args = concat $args (list "--command-config" "/etc/highwater-client/client.properties") }}
+{{- end }}
+{{- /* The nodes' credentials must not replace those that the values give to the backup. */}}
+{{- $hasIdentity := or .secret .account }}
+{{- $identity := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" "AWS_SESSION_TOKEN" "AWS_ACCESS_KEY" "AWS_SECRET_KEY" "AWS_PROFILE" "AWS_DEFAULT_PROFILE"
+      "AWS_CONFIG_FILE" "AWS_SHARED_CREDENTIALS_FILE" "AWS_ROLE_ARN" "AWS_WEB_IDENTITY_TOKEN_FILE" }}
+{{- $env := list }}
+{{- range $v.extraEnv }}
+{{- if not (and $hasIdentity (has .name $identity)) }}{{ $env = append $env . }}{{ end }}
+{{- end }}
+{{- with $secret := .secret }}
+{{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+{{- $env = append $env (dict "name" $key "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" $key))) }}
+{{- end }}
+{{- end }}
+{{- /* An expiry gets no podAnnotations: they may add a sidecar, with which a job never ends. */}}
+{{- $annotations := dict }}
+{{- if $isRun }}
+{{- $annotations = deepCopy (default dict $v.podAnnotations) }}
+{{- /* A pod reads its secrets and gets its role once. With these, a change replaces it. */}}
+{{- range $kind, $secret := merge (dict "s3" .secret) $secrets }}
+{{- with $secret }}
+{{- $version := lookup "v1" "Secret" $.top.Release.Namespace . | dig "metadata" "resourceVersion" "" }}
+{{- $_ := set $annotations (printf "highwater/%s-version" $kind) $version }}
+{{- end }}
+{{- end }}
+{{- with .account }}{{ $_ := set $annotations "highwater/serviceAccount-version" (toJson . | sha256sum) }}{{ end }}
+{{- if $v.metrics.annotations }}
+{{- $annotations = mergeOverwrite $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9406") }}
+{{- end }}
 {{- end -}}
 metadata:
   labels:
     {{- include "highwater.labels" .top | nindent 4 }}
     app.kubernetes.io/component: {{ .component }}
     {{- with $v.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- if and $isRun $v.metrics.annotations }}
-  annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9406"}
+  {{- with $annotations }}
+  annotations: {{ toJson . }}
   {{- end }}
 spec:
   {{- include "highwater.pod" .top | nindent 2 }}
@@ -38,10 +67,8 @@ spec:
       command: [/opt/kafka/bin/highwater, backup]
       args: {{ toJson $args | replace "$" "$$" }}
       resources: {{ default (dict "requests" (dict "cpu" "100m" "memory" "256Mi")) $b.resources | toJson }}
-      {{- with .secret }}
-      env:
-        - {name: AWS_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: AWS_ACCESS_KEY_ID}}}
-        - {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: AWS_SECRET_ACCESS_KEY}}}
+      {{- with $env }}
+      env: {{ toJson . }}
       {{- end }}
       {{- if $isRun }}
       ports:
@@ -94,7 +121,7 @@ spec:
   selector: {{ $selector }}
   {{- $brokers := printf "%s.%s.svc.%s:9092" $cluster .Release.Namespace .Values.clusterDomain }}
   {{- $args := concat (list "run" "--bootstrap-server" $brokers "--metrics-listener" ":9406") (default list $b.extraArgs) }}
-  template: {{- include "highwater.backupPod" (dict "top" . "component" "backup" "args" $args "secret" $b.secret) | nindent 4 }}
+  template: {{- include "highwater.backupPod" (dict "top" . "component" "backup" "args" $args "secret" $b.secret "account" $accounts.backup) | nindent 4 }}
 {{- if $expire.keep }}
 ---
 apiVersion: batch/v1
@@ -108,7 +135,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
-      {{- $pod := dict "top" . "component" "expire" "args" (list "expire" "--keep" $expire.keep) "secret" (default $b.secret $expire.secret) }}
+      {{- $pod := dict "top" . "component" "expire" "args" (list "expire" "--keep" $expire.keep) "secret" (default $b.secret $expire.secret) "account" $accounts.expire }}
       template: {{- include "highwater.backupPod" $pod | nindent 8 }}
 {{- end }}
 {{- if .Values.metrics.podMonitor.enabled }}

@@ -105,7 +105,9 @@ spec:
             {{- end }}
           # A node is live while it recovers its logs, so it needs no startup probe.
           livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2, timeoutSeconds: 2}
+          {{- /* The budget counts ready pods. --reuse-values may bring no catchUpSeconds. */}}
+          {{- $catchUp := dig "catchUpSeconds" 1800 $v.disruptionBudget }}
+          readinessProbe: {httpGet: {path: "/readyz?catch-up-seconds={{ int64 $catchUp }}", port: metrics}, periodSeconds: 2, timeoutSeconds: 2}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             - {name: config, mountPath: /etc/highwater, readOnly: true}

@@ -48,6 +48,7 @@ type Monitor struct {
 	requests *meter.Requests // nil unless Enabled
 	idle     observe.Idle
 	rates    rates
+	catchUp  catchUp
 	// counting has capacity 1. It is taken while a goroutine of replicaStats runs.
 	counting chan struct{}
 
@@ -174,7 +175,7 @@ func (m *Monitor) listen(descriptors int, log *slog.Logger) (err error) {
 	}
 	m.server, err = observe.Listen(observe.Options{
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
-		Probes:  map[string]observe.Check{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
+		Probes:  map[string]observe.Check{"/livez": check(m.liveness), "/readyz": m.ready},
 		Checks:  m.checks(),
 		Metrics: m.scrape, Jolokia: true, Site: m.node.Console, Hosts: m.hosts,
 	})
