@@ -83,6 +83,7 @@ func TestDoctor(t *testing.T) {
 	f(func(x *Diagnosis) { x.Partitions = x.Partitions[:1] }, "no evidence")
 	f(func(x *Diagnosis) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
 	f(func(x *Diagnosis) { x.Brokers[2].Live = false }, "network path to the active controller")
+	f(func(x *Diagnosis) { x.Brokers[2].Live, x.Reports[3].Addr = false, "host2:9092" }, "broker 2 now has its address host2:9092")
 	f(func(x *Diagnosis) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
 	f(func(x *Diagnosis) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
 	f(func(x *Diagnosis) {

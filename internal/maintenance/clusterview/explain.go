@@ -144,7 +144,10 @@ func (x *Diagnosis) absence(id kafka.BrokerID) string {
 	if b.Live {
 		state = "The controller has not fenced it, but "
 	}
-	switch {
+	switch successor, replaced := x.liveBrokerAt(addr, id); {
+	case replaced && !b.Live: // the probe has reached the other broker
+		return fmt.Sprintf("%sbroker %d now has its address %s. If that broker replaces it, move its replicas with `highwater drain %d`. "+
+			"Otherwise start it with an address of its own in advertised.listeners.", state, successor, addr, id)
 	case errors.Is(p.dial, syscall.ECONNREFUSED):
 		return state + "nothing listens at " + addr + ". Start the broker if it is stopped."
 	case p.dial != nil:
@@ -162,13 +165,22 @@ func (x *Diagnosis) absence(id kafka.BrokerID) string {
 // sharedAddress explains a broker that advertises the address of another live one, or returns "".
 func (x *Diagnosis) sharedAddress(id kafka.BrokerID) string {
 	addr := x.Reports[id].Addr
+	other, shared := x.liveBrokerAt(addr, id)
+	if !shared {
+		return ""
+	}
+	return fmt.Sprintf("It advertises %s, and so does broker %d. Requests for one of them reach the other. "+
+		"Give each its own address in advertised.listeners, and restart the one that you change.", addr, other)
+}
+
+// liveBrokerAt returns a live broker besides id that advertises addr.
+func (x *Diagnosis) liveBrokerAt(addr string, id kafka.BrokerID) (kafka.BrokerID, bool) {
 	for _, other := range x.Brokers {
 		if other.ID != id && other.Live && x.Reports[other.ID].Addr == addr {
-			return fmt.Sprintf("It advertises %s, and so does broker %d. Requests for one of them reach the other. "+
-				"Give each its own address in advertised.listeners, and restart the one that you change.", addr, other.ID)
+			return other.ID, true
 		}
 	}
-	return ""
+	return kafka.NoBroker, false
 }
 
 // strain lists a broker's failed or full disks, overloads and pauses. The limits are guesses.
