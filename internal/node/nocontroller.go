@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -139,25 +140,65 @@ func (w *controllerWatch) reason(s raft.Status) (text, unreachable string) {
 		list = append(list, fmt.Sprintf("%s (%s)", addr, why))
 	}
 	slices.Sort(list)
+	return "no active controller is known" + w.adviceLocked(s), cmp.Or(strings.Join(list, ", "), "none")
+}
+
+// adviceLocked returns the second half of reason's sentence.
+func (w *controllerWatch) adviceLocked(s raft.Status) string {
+	const lostDisks = "If their disks are permanently lost, see highwater help quorum-recover"
 	key := "controller.quorum.voters"
 	if len(w.static.Voters) == 0 {
 		key = "controller.quorum.bootstrap.servers"
 	}
-	if s.Superseded {
-		return "no active controller is known, and quorum-recover has replaced the quorum that this node belongs to: put the new controller into " + key + ". If it is gone, run quorum-recover again", cmp.Or(strings.Join(list, ", "), "none")
+	self, votes := s.Voters.Get(w.id)
+	addressesInLog := votes && w.static.IsController && s.KRaftVersion > 0
+	switch {
+	case s.Superseded:
+		return ", and quorum-recover has replaced the quorum that this node belongs to: put the new controller into " + key + ". If it is gone, run quorum-recover again"
+	case w.lacksVoters(s):
+		return ", and " + staticQuorumAdvice
+	case s.CatchingUp:
+		return ", and this controller can't vote because it has lost its metadata log: start a majority of the others. If a majority has lost the log, see highwater help quorum-recover"
+	case s.TornLog:
+		return ", and this controller votes only when all the others run, because a power failure has damaged the end of its metadata log: start them. If one is permanently lost, see highwater help quorum-recover"
+	case addressesInLog && w.hasMoved(self):
+		return ", and this voter's address has changed: voters look for each other at the addresses in the metadata log (" + voterAddresses(s.Voters) + "), and only an active controller can change those. " +
+			"Start a majority at these addresses, and then move one voter at a time. If they are gone for good, see highwater help quorum-recover"
+	case addressesInLog:
+		return ": start a majority of the voters at their addresses in the metadata log (" + voterAddresses(s.Voters) + "). " + lostDisks
+	case w.listedAddressFailsLocked():
+		return ": start a majority of the controllers in " + key + ", or correct their addresses there. " + lostDisks
 	}
-	if w.lacksVoters(s) {
-		return "no active controller is known, and " + staticQuorumAdvice, cmp.Or(strings.Join(list, ", "), "none")
+	return ", although the addresses in " + key + " answer: they may be the ports of brokers instead of controllers, or belong to another cluster. " +
+		"If they are right, a majority of the controllers must run, each with the same voters and a node.id of its own. Their logs say what they are waiting for"
+}
+
+// hasMoved reports whether this voter advertises another address than the metadata log has for it.
+// An empty host and port 0 are filled in only at the start, so they match anything.
+func (w *controllerWatch) hasMoved(self raft.Voter) bool {
+	return !slices.ContainsFunc(w.static.AdvertisedController, func(now config.Endpoint) bool {
+		return slices.ContainsFunc(self.Endpoints, func(known raft.Endpoint) bool {
+			return (now.Host == "" || now.Host == known.Host) && (now.Port == 0 || now.Port == int(known.Port))
+		})
+	})
+}
+
+func voterAddresses(voters raft.VoterSet) string {
+	var list []string
+	for _, v := range voters.Voters() {
+		if len(v.Endpoints) > 0 {
+			list = append(list, fmt.Sprintf("%d@%s", v.Key.ID, peer.Endpoint{Host: v.Endpoints[0].Host, Port: v.Endpoints[0].Port}))
+		}
 	}
-	if s.CatchingUp {
-		return "no active controller is known, and this controller can't vote because it has lost its metadata log: start a majority of the others. If a majority has lost the log, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
+	return strings.Join(list, ", ")
+}
+
+// listedAddressFailsLocked reports whether an address from the configuration doesn't answer. Other
+// addresses come from the metadata log or from other nodes, so no key can correct them.
+func (w *controllerWatch) listedAddressFailsLocked() bool {
+	fails := func(host string, port int) bool {
+		return w.failed[peer.Endpoint{Host: host, Port: uint16(port)}.String()] != nil
 	}
-	if s.TornLog {
-		return "no active controller is known, and this controller votes only when all the others run, because a power failure has damaged the end of its metadata log: start them. If one is permanently lost, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
-	}
-	if len(list) == 0 {
-		return "no active controller is known, although the addresses in " + key + " answer: they may be the ports of brokers instead of controllers, or belong to another cluster. " +
-			"If they are right, a majority of the controllers must run, each with the same voters and a node.id of its own", "none"
-	}
-	return "no active controller is known: start a majority of the controllers in " + key + ", or correct their addresses there. If their disks are permanently lost, see highwater help quorum-recover", strings.Join(list, ", ")
+	return slices.ContainsFunc(w.static.Voters, func(v config.Voter) bool { return fails(v.Host, v.Port) }) ||
+		slices.ContainsFunc(w.static.Bootstrap, func(b config.HostPort) bool { return fails(b.Host, b.Port) })
 }

@@ -14,7 +14,7 @@ import (
 
 // TestNoController verifies that the warning names the config key and the unreachable controllers.
 func TestNoController(t *testing.T) {
-	w := &controllerWatch{shared: &shared{static: &config.Broker{Voters: []config.Voter{{ID: 1}}}}}
+	w := &controllerWatch{shared: &shared{static: &config.Broker{Voters: []config.Voter{{ID: 1, Host: "a", Port: 1}, {ID: 2, Host: "b", Port: 2}}}}}
 	f := func(wantText, wantUnreachable string) {
 		t.Helper()
 		if text, unreachable := w.reason(raft.Status{}); !strings.Contains(text, wantText) || unreachable != wantUnreachable {
@@ -28,14 +28,37 @@ func TestNoController(t *testing.T) {
 	f("correct their addresses", "a:1 (no answer in time), b:2 (no such host)")
 	w.answered(one, nil)
 	f("correct their addresses", "b:2 (no such host)")
-	w.static.Voters = nil
-	f("controller.quorum.bootstrap.servers", "b:2 (no such host)")
+	w.static.Voters, w.static.Bootstrap = nil, []config.HostPort{{Host: "b", Port: 2}}
+	f("controller.quorum.bootstrap.servers, or correct their addresses", "b:2 (no such host)")
+	w.static.Bootstrap[0].Host = "new"
+	f("controller.quorum.bootstrap.servers answer", "b:2 (no such host)")
 	if text, _ := w.reason(raft.Status{Superseded: true}); !strings.Contains(text, "quorum-recover has replaced") {
 		t.Error(text)
 	}
 	if text, _ := w.reason(raft.Status{CatchingUp: true}); !strings.Contains(text, "has lost its metadata log") {
 		t.Errorf("while it catches up: %q", text)
 	}
+}
+
+// A voter of a dynamic quorum finds the others in its log, so the warning must not blame a key.
+func TestNoControllerInDynamicQuorum(t *testing.T) {
+	voter := func(id kafka.BrokerID, host string) raft.Voter {
+		return raft.Voter{Key: raft.ReplicaKey{ID: id}, Endpoints: []raft.Endpoint{{Host: host, Port: 1}}}
+	}
+	status := raft.Status{KRaftVersion: 1, Voters: raft.NewVoterSet(voter(1, "a"), voter(2, "b"))}
+	f := func(host string, port int, want string) {
+		t.Helper()
+		c := &config.Broker{IsController: true, AdvertisedController: []config.Endpoint{{Host: host, Port: port}}, Bootstrap: []config.HostPort{{Host: "b", Port: 1}}}
+		w := &controllerWatch{shared: &shared{id: 1, static: c}}
+		w.answered(raft.Node{ID: 2, Host: "b", Port: 1}, errors.New("connection refused"))
+		if text, _ := w.reason(status); !strings.Contains(text, want) || !strings.Contains(text, "(1@a:1, 2@b:1)") || strings.Contains(text, "bootstrap") {
+			t.Errorf("at %s:%d: %q, want %q", host, port, text, want)
+		}
+	}
+	f("a", 1, "start a majority of the voters")
+	f("", 1, "start a majority of the voters")
+	f("a", 2, "this voter's address has changed")
+	f("new", 1, "this voter's address has changed")
 }
 
 // TestDeadLeader verifies that a follower whose leader doesn't respond counts as having no
