@@ -2,7 +2,9 @@ package serve
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -82,7 +84,9 @@ type runningNode struct {
 
 func runningNodes(proc string) ([]runningNode, error) {
 	entries, err := os.ReadDir(proc)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("this system has no %s in which to find the nodes: stop a node with kill PID, which sends the same signal", proc)
+	} else if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
 	var out []runningNode

@@ -39,3 +39,10 @@ func TestServerArgs(t *testing.T) {
 		t.Error("properties of a node")
 	}
 }
+
+// macOS has no /proc.
+func TestServerStopWithoutProc(t *testing.T) {
+	if _, err := runningNodes(filepath.Join(t.TempDir(), "proc")); err == nil || !strings.Contains(err.Error(), "kill PID") {
+		t.Errorf("got %v, want the way to stop a node", err)
+	}
+}

@@ -34,10 +34,25 @@ func FindPageCache(fsys vfs.FS, sample string) vfs.PageCache {
 	if cached, err := byCachestat(fd, 0, 1); cached && err == nil {
 		return pageCache(byCachestat)
 	}
-	if cached, err := byMincore(fd, 0, 1); cached && err == nil {
+	if cached, err := byMincore(fd, 0, 1); cached && err == nil && canSayNo(resident) {
 		return pageCache(byReadOrMincore)
 	}
 	return nil
+}
+
+// canSayNo reports whether a page that was never touched counts as missing. gVisor's mincore calls
+// every page resident, so each large read would pay for a mapping, and learn nothing.
+//
+// The page isn't one of the sample, because Linux too calls all pages of a file resident if the
+// process may not write it.
+func canSayNo(resident func(mapped unsafe.Pointer, pages int64) (bool, error)) bool {
+	mapped, err := unix.MmapPtr(-1, 0, nil, uintptr(pageSize), unix.PROT_READ, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return false
+	}
+	defer unix.MunmapPtr(mapped, uintptr(pageSize)) //nolint:errcheck // never touched
+	yes, err := resident(mapped, 1)
+	return !yes && err == nil
 }
 
 func (ask pageCache) Has(f vfs.File, from, to int64) bool {
@@ -104,8 +119,13 @@ func byMincore(fd uintptr, from, to int64) (bool, error) {
 		return false, err
 	}
 	defer unix.MunmapPtr(mapped, uintptr(to-from)) //nolint:errcheck // never touched
+	return resident(mapped, pagesOf(from, to))
+}
+
+// resident asks mincore whether all pages of a mapping are in memory.
+func resident(mapped unsafe.Pointer, pages int64) (bool, error) {
 	var states [512]byte
-	for done, pages := int64(0), pagesOf(from, to); done < pages; done += int64(len(states)) {
+	for done := int64(0); done < pages; done += int64(len(states)) {
 		n := min(pages-done, int64(len(states)))
 		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(mapped)+uintptr(done*pageSize), uintptr(n*pageSize), uintptr(unsafe.Pointer(&states)))
 		if errno != 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -93,6 +94,15 @@ func TestPageCache(t *testing.T) {
 				t.Error("loaded bytes beyond the end")
 			}
 		})
+	}
+}
+
+func TestMincoreCanSayNo(t *testing.T) {
+	if !canSayNo(resident) {
+		t.Error("this kernel's mincore would not be used")
+	}
+	if canSayNo(func(unsafe.Pointer, int64) (bool, error) { return true, nil }) {
+		t.Error("a mincore that calls every page resident would be used")
 	}
 }
 
