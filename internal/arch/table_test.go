@@ -150,9 +150,9 @@ var packages = []row{
 	{"internal/node/standbyloop", live, "internal/node/standbyagent internal/transport/peer internal/client/clientconf"},
 	{"internal/node/assembly", deterministic, "internal/api internal/partition/remote internal/quorum/raft internal/partition/scrub"},
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
-	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
+	{"internal/maintenance/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
 	{"internal/node/addressee", pure, "internal/coordinator/share"},
-	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/maintenance/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/backup/backuploop", live, "internal/maintenance/backup internal/vfs/objstore internal/transport/peer internal/client/clientconf"},
 	{"internal/maintenance/backup", pure, "internal/cluster/standby"},
@@ -163,7 +163,7 @@ var packages = []row{
 	{"internal/maintenance/backup/restore", live, "internal/maintenance/backup/archive"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},
 	{"internal/maintenance/saved", deterministic, "internal/partition/storage"},
-	{"internal/maintenance/fsck", live, "internal/node/metalog internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
+	{"internal/maintenance/fsck", live, "internal/maintenance/metalog internal/partition/remote internal/partition/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/node/strimzi", live, "internal/observe/monitor"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},
@@ -183,7 +183,7 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/node/standbyagent internal/node/assembly internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/node/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},

@@ -1,6 +1,6 @@
 // Package node assembles a broker, a controller or both from the packages that do the work. It
 // defines the order in which they start, stop and apply metadata, and makes no other decisions.
-// Those about lost data and disks are in the packages logdirs and metalog.
+// Those about lost data and disks are in the packages logdirs and maintenance/metalog.
 //
 // node.go contains the life cycle of a node: Start runs a list of steps, and Stop undoes them in
 // reverse order. stop.go lists the steps with which a serving broker hands over its work first.

@@ -16,7 +16,7 @@ type smallMutant struct {
 // lossMutants break rules of the packages metalog and logdirs.
 func lossMutants() []smallMutant {
 	const (
-		opening, refetch = "node/metalog/start.go", "node/metalog/refetch.go"
+		opening, refetch = "maintenance/metalog/start.go", "maintenance/metalog/refetch.go"
 		trust, revival   = "node/logdirs/trust.go", "node/logdirs/revival.go"
 	)
 	m := metadataLosses

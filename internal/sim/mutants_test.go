@@ -259,7 +259,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
 		{"partition/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
-		{"node/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
+		{"maintenance/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 
 	// Changes of the voters (KIP-853).

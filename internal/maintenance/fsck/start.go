@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/metalog"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/node/metalog"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
