@@ -40,7 +40,8 @@ var packages = []row{
 	{"internal/quota/admission/admissionloop", live, ""},
 	{"internal/vfs/osfs", live, ""},
 	{"internal/vfs/scratch", live, ""},
-	{"internal/vfs/objstore", live, ""},
+	{"internal/vfs/timeout", live, ""},
+	{"internal/vfs/objstore", live, "internal/vfs/timeout"},
 	{"internal/transport/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
@@ -119,7 +120,7 @@ var packages = []row{
 
 	{"internal/partition/readloop", live, "internal/partition/disk"},
 	{"internal/partition/storageloop", live, "internal/partition/compaction internal/partition/scrub"},
-	{"internal/partition/tieredloop", live, "internal/vfs/scratch internal/partition/remote"},
+	{"internal/partition/tieredloop", live, "internal/vfs/scratch internal/vfs/timeout internal/partition/remote"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
 	{"internal/quorum/raftloop", live, "internal/quorum/fork internal/quorum/raft internal/partition/storage internal/transport/peer"},
 	{"internal/cluster/controllerloop", live, "internal/cluster/controller internal/cluster/migration internal/transport/meter"},

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"os"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
 func modes(t testing.TB, chunkSize int) map[string]Options {
@@ -152,6 +155,37 @@ func TestUploadRate(t *testing.T) {
 		must(New(new(objstoretest.Faulty), Options{ChunkSize: 512, UploadRate: 10_000}).Copy(t.Context(), seg, u))
 		if took := time.Since(start).Round(time.Second); took != 9*time.Second {
 			t.Errorf("took %v", took)
+		}
+	})
+}
+
+// greedyBucket reads with a large buffer, as S3 does for a part.
+type greedyBucket struct{ objstore.Bucket }
+
+func (greedyBucket) Put(_ context.Context, _ string, content io.Reader) error {
+	_, err := bytes.NewBuffer(make([]byte, 0, 8<<20)).ReadFrom(content)
+	return err
+}
+
+func TestUploadsShareTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(greedyBucket{}, Options{ChunkSize: 512, UploadRate: 1 << 20})
+		upload := func(size int) {
+			ctx, cancel := timeout.Within(t.Context(), time.Millisecond)
+			defer cancel()
+			if err := s.put(ctx, "key", bytes.NewReader(make([]byte, size))); err != nil {
+				t.Errorf("%d bytes: %v", size, err)
+			}
+		}
+		var large sync.WaitGroup
+		defer large.Wait()
+		for range 4 {
+			large.Go(func() { upload(4 << 20) })
+		}
+		synctest.Wait()
+		began := time.Now()
+		if upload(1000); time.Since(began) > time.Second {
+			t.Errorf("the small upload took %v", time.Since(began))
 		}
 	})
 }

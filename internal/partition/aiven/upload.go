@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
 // Copy implements tiered.Store. The manifest comes last, so a segment that has one is complete.
@@ -182,8 +183,15 @@ type paced struct {
 	pace *pace
 }
 
+// turnsPerSecond is a guess. An upload charges only the bytes of one turn at a time. If it charged
+// a whole part, a small upload would wait until that part is paid.
+const turnsPerSecond = 16
+
 func (p paced) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b)
+	turn := max(1, int(p.pace.rate/turnsPerSecond))
+	n, err := p.r.Read(b[:min(len(b), turn)])
+	resume := timeout.Pause(p.ctx)
+	defer resume()
 	select {
 	case <-time.After(p.pace.charge(n)):
 		return n, err

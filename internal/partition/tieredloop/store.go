@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
 // A call of the store may take callTime, and the time for its bytes at slowestRate. A store may
@@ -15,11 +16,12 @@ const (
 	slowestRate = 64 << 10 // bytes per second
 )
 
-// timedStore keeps a call that hangs from stalling its partition for ever.
+// timedStore keeps a call that hangs from stalling its partition for ever. The time that an
+// upload waits for the limit on its rate, or for memory, doesn't count.
 type timedStore struct{ store tiered.Store }
 
 func within(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, callTime+duration.Of(bytes/slowestRate, time.Second))
+	return timeout.Within(ctx, callTime+duration.Of(bytes/slowestRate, time.Second))
 }
 
 func (t timedStore) Copy(ctx context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {

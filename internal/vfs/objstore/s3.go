@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,7 @@ type S3 struct {
 	credentials *credentials.Credentials
 	transport   *http.Transport
 	buffers     chan struct{} // has a value for each upload that holds a part in memory
+	spare       sync.Pool     // of *[]byte with PartSize bytes
 
 	byPath, byHost *minio.Core                // they differ in where a request names the bucket
 	client         atomic.Pointer[minio.Core] // one of the two, or nil while the style is unknown
@@ -54,7 +56,7 @@ type S3 struct {
 }
 
 const (
-	// uploadMemory bounds the parts in memory, unless a single one is larger.
+	// uploadMemory bounds the parts in memory that exceed smallPart, unless a single one is larger.
 	uploadMemory = 100 << 20
 	// idleConnections is a guess at the concurrent requests of a busy broker. With fewer, requests
 	// would wait for new handshakes.

@@ -9,6 +9,8 @@ import (
 	"io"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
 // nextPart returns the next part of an object. Only the last one is shorter than PartSize.
@@ -24,25 +26,79 @@ func (s *S3) Put(ctx context.Context, key string, content io.Reader) error {
 			return part, nil
 		})
 	}
+	parts := streamParts{s: s, content: content, small: make([]byte, min(smallPart, s.opt.PartSize))}
+	err := s.put(ctx, key, func() (*io.SectionReader, error) { return parts.next(ctx) })
+	parts.release(err == nil)
+	return err
+}
+
+// smallPart is a guess. Each upload may hold this much outside of uploadMemory.
+const smallPart = 1 << 20
+
+// streamParts buffers the parts of content that can be read only once. A small part waits for
+// nobody. For each other part, the upload queues for memory again, so no upload waits for the whole
+// of a larger one.
+type streamParts struct {
+	s       *S3
+	content io.Reader
+	small   []byte
+	large   *[]byte // nil unless the upload has a value in s.buffers
+}
+
+func (p *streamParts) next(ctx context.Context) (*io.SectionReader, error) {
+	p.release(true)
+	size, ended, err := readFull(p.small, p.content)
+	if ended || err != nil {
+		return Bytes(p.small[:size]), err
+	}
+	if err := p.acquire(ctx); err != nil {
+		return nil, err
+	}
+	large := *p.large
+	copy(large, p.small)
+	more, _, err := readFull(large[size:], p.content)
+	return Bytes(large[:size+more]), err
+}
+
+func (p *streamParts) acquire(ctx context.Context) error {
+	resume := timeout.Pause(ctx)
+	defer resume()
 	select {
-	case s.buffers <- struct{}{}:
-		defer func() { <-s.buffers }()
+	case p.s.buffers <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	buffer := make([]byte, s.opt.PartSize)
-	return s.put(ctx, key, func() (*io.SectionReader, error) {
-		// io.ReadFull can't tell the end from a source that fails with io.ErrUnexpectedEOF.
-		for size := 0; size < len(buffer); {
-			n, err := content.Read(buffer[size:])
-			if size += n; err == io.EOF {
-				return Bytes(buffer[:size]), nil
-			} else if err != nil {
-				return nil, err
-			}
+	if p.large, _ = p.s.spare.Get().(*[]byte); p.large == nil {
+		p.large = new(make([]byte, p.s.opt.PartSize))
+	}
+	return nil
+}
+
+// release gives up the memory of the last part. Its buffer is reused only if the part has arrived,
+// because a request that has failed may still read it.
+func (p *streamParts) release(arrived bool) {
+	if p.large == nil {
+		return
+	}
+	if arrived {
+		p.s.spare.Put(p.large)
+	}
+	p.large = nil
+	<-p.s.buffers
+}
+
+// readFull exists because io.ReadFull can't tell the end from a source that fails with
+// io.ErrUnexpectedEOF.
+func readFull(buffer []byte, content io.Reader) (size int, ended bool, _ error) {
+	for size < len(buffer) {
+		n, err := content.Read(buffer[size:])
+		if size += n; err == io.EOF {
+			return size, true, nil
+		} else if err != nil {
+			return size, false, err
 		}
-		return Bytes(buffer), nil
-	})
+	}
+	return size, false, nil
 }
 
 func (s *S3) put(ctx context.Context, key string, next nextPart) error {
