@@ -41,7 +41,8 @@ var packages = []row{
 	{"internal/vfs/osfs", live, ""},
 	{"internal/vfs/scratch", live, ""},
 	{"internal/vfs/timeout", live, ""},
-	{"internal/vfs/objstore", live, "internal/vfs/timeout"},
+	{"internal/vfs/awsconf", live, ""},
+	{"internal/vfs/objstore", live, "internal/vfs/timeout internal/vfs/awsconf"},
 	{"internal/transport/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
@@ -198,6 +199,7 @@ var packages = []row{
 	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
+	{"internal/vfs/awsconf/awstest", tool, ""},
 	{"internal/vfs/objstore/objstoretest", tool, "internal/vfs/objstore"},
 	{"internal/partition/tiered/tieredtest", tool, "internal/partition/tiered internal/vfs/objstore"},
 	{"internal/transport/znode/znodetest", tool, "internal/transport/znode internal/testkit/fixture"},
@@ -250,7 +252,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
+	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/vfs/awsconf", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
@@ -269,6 +271,7 @@ var outside = map[string][]string{
 	"github.com/go-zookeeper/zk":              {"internal/transport/zookeeper"},
 	"github.com/klauspost/compress":           {"internal/codec", "internal/observe", "internal/partition/aiven"},
 	"github.com/minio/minio-go/v7":            {"internal/vfs/objstore"},
+	"github.com/aws/aws-sdk-go-v2":            {"internal/vfs/awsconf"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }
 

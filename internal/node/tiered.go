@@ -105,7 +105,7 @@ func (t *tiers) stop() {
 		t.loop.Stop()
 	}
 	if c, ok := t.store.(io.Closer); ok {
-		_ = c.Close() // it only has idle connections
+		_ = c.Close() // it has nothing to write
 	}
 }
 

@@ -34,11 +34,12 @@ type command struct {
 	// resume tells the operator how to continue after an error or an interrupt.
 	resume string
 
-	where      storeOptions
-	verbose    *tool.Option
-	repeatable []*tool.Option
-	reported   time.Time // when progress last printed a line
-	closers    []func()
+	where        storeOptions
+	verbose      *tool.Option
+	dryRunOption *tool.Option // nil if the command has none
+	repeatable   []*tool.Option
+	reported     time.Time // when progress last printed a line
+	closers      []func()
 }
 
 // Run implements highwater backup. It returns 0 for success, 1 for a problem or a refusal, and 2

@@ -19,7 +19,7 @@ It doesn't ask. It can be repeated after an interruption. The exit status is 2 f
 
 func expireCommand(c *command) error {
 	keepOption := c.Value("keep", "duration", "REQUIRED: Keep the points of this long a time, such as 36h, 7d or 4w.")
-	dryRun := c.Flag("dry-run", "Show what would be removed, and change nothing.")
+	dryRun := c.addDryRun("Show what would be removed, and change nothing.")
 	if err := c.parse(aboutExpire); err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (r *restoring) readOptions() error {
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")
 	throttle := r.addThrottle()
-	dryRun := r.Flag("dry-run", "Show the plan and change nothing.")
+	dryRun := r.addDryRun("Show the plan and change nothing.")
 	yes := r.Flag("yes", "Don't ask for confirmation.")
 	if err := r.parse(aboutRestore); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/backup/capture"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
 const aboutRun = `Copies a cluster of Highwater or Kafka to a store, and completes a point every minute. It goes on where the last run ended.
@@ -61,8 +62,15 @@ func runCommand(c *command) error {
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
 	o.NeedsTopic = len(r.include) > 0
 
+	if bucket, ok := place.Bucket.(*objstore.S3); ok {
+		bucket.LogAccess(log)
+	}
+
 	isNew := errors.Is(place.CheckExists(), backuploop.ErrNoStore)
 	if r.dryRun {
+		if err := c.printAccess(place); err != nil {
+			return err
+		}
 		if isNew {
 			place.AssumeEmpty()
 			o.Store.Bucket = place.Bucket
@@ -87,7 +95,7 @@ func (r *running) readOptions() error {
 	throttle := r.addThrottle()
 	full := r.Flag("full", "Copy everything again, and use no older object. Use it once after verify has found damage.")
 	listener := r.Value("metrics-listener", "[host]:port", "Serve /metrics and /livez over HTTP, without a password.")
-	dryRun := r.Flag("dry-run", "Show what a point would have and lack, and write nothing.")
+	dryRun := r.addDryRun("Show what a point would have and lack, and write nothing.")
 	r.repeatable = []*tool.Option{include, exclude}
 	if err := r.parse(aboutRun); err != nil {
 		return err

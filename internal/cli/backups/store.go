@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
 // storeOptions has the options that name a store. All commands take all of them, so that a script
@@ -23,7 +24,7 @@ func newStoreOptions(c *command) storeOptions {
 		url:          c.Value("store", "URL", "REQUIRED: file:///DIRECTORY or s3://BUCKET/PREFIX. Credentials come from AWS's variables, profiles or roles."),
 		keyFile:      c.Value("encryption-key-file", "file", "The key that encrypts the store: 32 random bytes, raw, in hex or in base64."),
 		cluster:      c.Value("cluster-id", "id", "The cluster that is backed up. Needed only if the store has several."),
-		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL."),
+		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's."),
 		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION or AWS_DEFAULT_REGION."),
 		pathStyle:    c.Value("s3-path-style", "true|false", "Name the bucket in the path instead of the host name. The default is what the server takes."),
 		caFile:       c.Value("s3-ca-file", "file", "More authorities to trust, in PEM format. The default is AWS_CA_BUNDLE."),
@@ -49,6 +50,24 @@ func (c *command) findStore() (*backuploop.Store, archive.Options, error) {
 	return place, archive.Options{Bucket: place.Bucket, Prefix: place.Prefix, Key: key, Runtime: c.runtime}, err
 }
 
+// addDryRun adds --dry-run, with which a command also says where its credentials come from.
+func (c *command) addDryRun(help string) *tool.Option {
+	c.dryRunOption = c.Flag("dry-run", help)
+	return c.dryRunOption
+}
+
+// printAccess does nothing unless this is a dry run with a bucket of S3.
+func (c *command) printAccess(place *backuploop.Store) error {
+	if c.dryRunOption == nil || !c.Has(c.dryRunOption) {
+		return nil
+	}
+	access, err := objstore.AccessOf(c.ctx, place.Bucket)
+	if access != nil {
+		c.Env.Println(access.String())
+	}
+	return err
+}
+
 // openStore opens a store in which a backup has run.
 func (c *command) openStore() error {
 	place, options, err := c.findStore()
@@ -56,6 +75,9 @@ func (c *command) openStore() error {
 		return err
 	}
 	if err := place.CheckExists(); err != nil {
+		return err
+	}
+	if err := c.printAccess(place); err != nil {
 		return err
 	}
 	url, wanted := c.text(c.where.url), c.text(c.where.cluster)

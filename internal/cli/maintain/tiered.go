@@ -182,7 +182,14 @@ func (t *tieredTool) openStore(file *tool.Option) error {
 		return cmp.Or(err, wrongFile)
 	}
 	t.reader = remote.NewInspector(t.store)
-	return nil
+	if !t.Has(t.dryRun) {
+		return nil
+	}
+	access, err := t.store.Access(t.Env.Context)
+	if access != nil {
+		t.Env.Println(access.String())
+	}
+	return err
 }
 
 // survey reads the bucket before the catalogue. So an upload that begins meanwhile doesn't look

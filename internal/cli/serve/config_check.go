@@ -20,7 +20,9 @@ import (
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/observe/agents"
+	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -46,6 +48,8 @@ type checked struct {
 
 	AgentPorts map[string][]agents.Summary `json:"agentPorts,omitempty"` // by file
 	StoreWorks []string                    `json:"storeWorks,omitempty"` // the files that passed --remote
+
+	StoreAccess map[string]*objstore.Access `json:"storeAccess,omitempty"` // by file, with --remote
 }
 
 // RunConfig implements `highwater config`, which has only one command, check.
@@ -61,14 +65,14 @@ func RunConfig(e *tool.Env) int {
 		o.PrintHelp(e.Stderr)
 		return 2
 	}
-	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}}
+	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}, StoreAccess: map[string]*objstore.Access{}}
 	for _, name := range p.Rest[1:] {
 		r, err := all.explainFile(name, p.All(override))
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)
 			return 2
 		}
-		if p.Has(remote) && probeStore(e.Context, r) {
+		if p.Has(remote) && all.probeStore(e.Context, r) {
 			all.StoreWorks = append(all.StoreWorks, name)
 		}
 		all.Files = append(all.Files, r)
@@ -154,6 +158,7 @@ func explainNode(name string, p *config.Properties) *config.Report {
 	})
 	checkJAAS(r, p)
 	checkCatalogRetention(r, p)
+	r.Add(storeconf.CheckAccess(c)...)
 	r.AddVariables(os.Getenv)
 	return r
 }
@@ -233,13 +238,7 @@ func (c *checked) print(e *tool.Env) {
 			e.Println()
 		}
 		printReport(e, r, c.AgentPorts[r.File])
-		if slices.Contains(c.StoreWorks, r.File) {
-			tested := "written, read and deleted"
-			if !r.Broker().HighwaterRemoteDeletionsEnable() { // it passes without the right to delete
-				tested = "written and read"
-			}
-			e.Printf("\nRemote storage\n  ok  An object was %s.\n", tested)
-		}
+		c.printStore(e, r)
 	}
 	if len(c.Together) > 0 {
 		e.Println("\nThe files together")

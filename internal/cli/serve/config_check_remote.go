@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
@@ -16,7 +17,7 @@ import (
 
 // probeStore reports whether the remote store of a file works, and adds findings about it. None is
 // an error, because a node starts without its store.
-func probeStore(ctx context.Context, r *config.Report) bool {
+func (all *checked) probeStore(ctx context.Context, r *config.Report) bool {
 	c := r.Broker()
 	if c == nil || !c.IsBroker {
 		return false
@@ -32,6 +33,12 @@ func probeStore(ctx context.Context, r *config.Report) bool {
 		return fail("The remote store was not tested, because remote.log.storage.system.enable is false.", "")
 	}
 	defer store.Close()
+	access, err := store.Access(ctx)
+	if err != nil {
+		return fail("The remote store does not work: "+err.Error(), "Run this with the node's user and its variables.")
+	} else if access != nil {
+		all.StoreAccess[r.File] = access
+	}
 	result, works := store.Probe(ctx), true
 	for _, failure := range result.Failures {
 		finding := explainProbeFailure(failure, c.HighwaterRemoteDeletionsEnable())
@@ -48,6 +55,24 @@ func probeStore(ctx context.Context, r *config.Report) bool {
 			"Remove the expiry of current objects from that rule. The brokers delete them by each topic's retention.")
 	}
 	return works
+}
+
+// printStore names the credentials also after a failure, because they may be its cause.
+func (all *checked) printStore(e *tool.Env, r *config.Report) {
+	works, access := slices.Contains(all.StoreWorks, r.File), all.StoreAccess[r.File]
+	if works || access != nil {
+		e.Println("\nRemote storage")
+	}
+	if works {
+		tested := "written, read and deleted"
+		if !r.Broker().HighwaterRemoteDeletionsEnable() { // it passes without the right to delete
+			tested = "written and read"
+		}
+		e.Printf("  ok  An object was %s.\n", tested)
+	}
+	if access != nil {
+		e.Printf("      %s\n", access)
+	}
 }
 
 // explainProbeFailure gives only advice if the broker can do its work without the step.

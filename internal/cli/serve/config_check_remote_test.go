@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
 
@@ -53,7 +54,7 @@ func TestProbeStore(t *testing.T) {
 		}
 		r := config.Explain("a", p)
 		r.Findings = nil
-		works := probeStore(t.Context(), r)
+		works := (&checked{StoreAccess: map[string]*objstore.Access{}}).probeStore(t.Context(), r)
 		says := func(f config.Finding, want string) bool { return strings.Contains(f.Text+f.Fix, want) }
 		hasMistake := slices.ContainsFunc(r.Findings, func(f config.Finding) bool { return f.Level != config.LevelAdvice })
 		if works != wantWorks || works == hasMistake || !slices.EqualFunc(r.Findings, wants, says) {

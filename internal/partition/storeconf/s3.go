@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
@@ -62,14 +63,12 @@ const (
 	endpointHint = "Use https://HOST or https://HOST:PORT, without a user or a path. AWS needs no endpoint."
 )
 
-// endpoint returns nil for AWS. The variables are those of AWS's Java client.
+// endpoint returns nil if the profile decides. That is read later, so it can't stop the start.
 func (k *keys) endpoint() *url.URL {
 	text, origin := k.text(endpointKey), ""
 	_, set := k.values[endpointKey] // an empty value must not send the records to AWS
-	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
-		if value := os.Getenv(name); !set && value != "" {
-			text, origin, set = value, "is not set, and "+name+" ", true
-		}
+	if e := awsconf.EndpointVariable("s3"); !set && e.URL != "" {
+		text, origin, set = e.URL, "is not set, and "+e.Origin+" ", true
 	}
 	if !set {
 		return nil
@@ -83,13 +82,13 @@ func (k *keys) endpoint() *url.URL {
 
 const providerPackage = "software.amazon.awssdk.auth.credentials."
 
-var providers = map[string][]objstore.Source{
-	providerPackage + "DefaultCredentialsProvider":              objstore.DefaultChain,
-	providerPackage + "EnvironmentVariableCredentialsProvider":  {objstore.Environment},
-	providerPackage + "WebIdentityTokenFileCredentialsProvider": {objstore.WebIdentity},
-	providerPackage + "ProfileCredentialsProvider":              {objstore.Profile},
-	providerPackage + "ContainerCredentialsProvider":            {objstore.Container},
-	providerPackage + "InstanceProfileCredentialsProvider":      {objstore.Instance},
+var providers = map[string][]awsconf.Source{
+	providerPackage + "DefaultCredentialsProvider":              awsconf.DefaultSources,
+	providerPackage + "EnvironmentVariableCredentialsProvider":  {awsconf.Environment},
+	providerPackage + "WebIdentityTokenFileCredentialsProvider": {awsconf.WebIdentity},
+	providerPackage + "ProfileCredentialsProvider":              {awsconf.Profile},
+	providerPackage + "ContainerCredentialsProvider":            {awsconf.Container},
+	providerPackage + "InstanceProfileCredentialsProvider":      {awsconf.Instance},
 }
 
 // reloadInterval is how often the plug-in looks for a new credentials file.
@@ -110,16 +109,16 @@ func (k *keys) credentials(region string) objstore.Credentials {
 	case explicit:
 		k.required(idKey, "the id of the secret key")
 		k.required("storage.aws.secret.access.key", "the secret of the access key")
-		return objstore.Reloaded(func() (objstore.AccessKey, error) { return key, nil }, math.MaxInt64)
+		return objstore.Reloaded(k.prefix+idKey, func() (objstore.AccessKey, error) { return key, nil }, math.MaxInt64)
 	case file != "":
 		if _, err := readAccessKey(file); err != nil {
 			k.fail(fileKey, "can't be used: "+err.Error(), "Name a properties file with aws.access.key.id and aws.secret.access.key that the node's user may read.", err)
 		}
-		return objstore.Reloaded(func() (objstore.AccessKey, error) { return readAccessKey(file) }, reloadInterval)
+		return objstore.Reloaded("the file "+file, func() (objstore.AccessKey, error) { return readAccessKey(file) }, reloadInterval)
 	case class == "":
-		return objstore.Chain(region, objstore.DefaultChain...)
+		return awsconf.NewChain(region, awsconf.DefaultSources...)
 	case providers[class] != nil:
-		return objstore.Chain(region, providers[class]...)
+		return awsconf.NewChain(region, providers[class]...)
 	default:
 		k.fail(classKey, "is "+class+", but Java plug-ins cannot be loaded", "In its place, name a file with the same user's keys in "+k.prefix+fileKey+". The file may change while the node runs.")
 	}

@@ -3,11 +3,11 @@ package objstore
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -23,7 +23,7 @@ import (
 // S3Options says how to reach a bucket.
 type S3Options struct {
 	Bucket, Region string
-	Endpoint       *url.URL // nil for AWS
+	Endpoint       *url.URL // nil for that of AWS's profile, or else for AWS
 	PathStyle      *bool    // nil finds out what the server takes
 	Credentials    Credentials
 	SkipVerify     bool                // accept any certificate
@@ -42,14 +42,20 @@ type S3Options struct {
 // S3 is a Bucket on a server with Amazon S3's API.
 type S3 struct {
 	opt         S3Options
-	credentials *credentials.Credentials
+	keys        keyring
+	credentials *credentials.Credentials // the library's view of keys
 	transport   *http.Transport
 	buffers     chan struct{} // has a value for each upload that holds a part in memory
 	spare       sync.Pool     // of *[]byte with PartSize bytes
 
+	endpoint       *url.URL
 	byPath, byHost *minio.Core                // they differ in where a request names the bucket
 	client         atomic.Pointer[minio.Core] // one of the two, or nil while the style is unknown
 	lacksCRC       atomic.Bool
+
+	access atomic.Pointer[Access] // nil until the first key is loaded
+	log    *slog.Logger           // may be nil
+	loaded bool                   // the last load has succeeded; only loadAndWarn uses it
 
 	partsLeft     func(permission string, err error)
 	partsReported atomic.Pointer[time.Time]
@@ -81,7 +87,6 @@ func CheckBucketName(name string) error { return s3utils.CheckValidBucketName(na
 // NewS3 returns a client for a bucket, without connecting.
 func NewS3(opt S3Options) (*S3, error) {
 	opt.StallTimeout = cmp.Or(opt.StallTimeout, 30*time.Second)
-	opt.Endpoint = cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})
 	transport, err := minio.DefaultTransport(true)
 	if err != nil {
 		return nil, err
@@ -90,26 +95,32 @@ func NewS3(opt S3Options) (*S3, error) {
 	transport.ResponseHeaderTimeout = 0 // attempt has a watchdog
 	transport.TLSClientConfig.InsecureSkipVerify = opt.SkipVerify
 	if len(opt.Authorities) > 0 {
-		roots := withAuthorities(transport.TLSClientConfig.RootCAs, opt.Authorities)
-		transport.TLSClientConfig.RootCAs = roots
-		if c, ok := opt.Credentials.(*chain); ok {
-			c.transport.TLSClientConfig = &tls.Config{RootCAs: roots}
-		}
+		transport.TLSClientConfig.RootCAs = withAuthorities(transport.TLSClientConfig.RootCAs, opt.Authorities)
 	}
-	s := &S3{opt: opt, credentials: credentials.New(opt.Credentials), transport: transport,
-		buffers: make(chan struct{}, max(1, uploadMemory/opt.PartSize))}
-	if s.byPath, err = s.newClient(minio.BucketLookupPath, watchedTransport{next: transport}); err != nil {
+	s := &S3{opt: opt, transport: transport, buffers: make(chan struct{}, max(1, uploadMemory/opt.PartSize))}
+	s.keys.load, s.credentials = s.loadAndWarn, credentials.New(&s.keys)
+	if err := s.setEndpoint(cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})); err != nil {
 		return nil, err
 	}
-	if s.byHost, err = s.newClient(minio.BucketLookupDNS, watchedTransport{next: transport}); err != nil {
-		return nil, err
-	}
-	s.client.Store(s.knownStyle())
 	return s, nil
 }
 
-func (s *S3) newClient(style minio.BucketLookupType, transport watchedTransport) (*minio.Core, error) {
-	endpoint := s.opt.Endpoint
+// setEndpoint makes the clients. It must not be called after the first request.
+func (s *S3) setEndpoint(endpoint *url.URL) error {
+	byPath, err := s.newClient(endpoint, minio.BucketLookupPath, watchedTransport{next: s.transport})
+	if err != nil {
+		return err
+	}
+	byHost, err := s.newClient(endpoint, minio.BucketLookupDNS, watchedTransport{next: s.transport})
+	if err != nil {
+		return err
+	}
+	s.endpoint, s.byPath, s.byHost = endpoint, byPath, byHost
+	s.client.Store(s.knownStyle())
+	return nil
+}
+
+func (s *S3) newClient(endpoint *url.URL, style minio.BucketLookupType, transport watchedTransport) (*minio.Core, error) {
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
 		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport,
 		Region: s.opt.Region, BucketLookup: style,
@@ -136,8 +147,9 @@ func withAuthorities(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPo
 // isDirectoryBucket relies on the suffix that S3 reserves for such buckets.
 func (s *S3) isDirectoryBucket() bool { return strings.HasSuffix(s.opt.Bucket, "--x-s3") }
 
-// Close closes the idle connections.
+// Close closes the idle connections, and ends a renewal of the credentials.
 func (s *S3) Close() error {
+	s.keys.stop()
 	s.transport.CloseIdleConnections()
 	return nil
 }
@@ -238,7 +250,7 @@ func (s *S3) listPage(ctx context.Context, prefix, token string) (page minio.Lis
 		if shared == s.byHost {
 			style = minio.BucketLookupDNS
 		}
-		client, err := s.newClient(style, watchedTransport{s.transport, ctx})
+		client, err := s.newClient(s.endpoint, style, watchedTransport{s.transport, ctx})
 		if err == nil {
 			page, err = client.ListObjectsV2(s.opt.Bucket, prefix, "", token, "", 0)
 		}

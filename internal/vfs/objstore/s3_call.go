@@ -48,6 +48,9 @@ func (s *S3) call(ctx context.Context, op operation, r request) error {
 	defer cancel()
 	var firstFailure time.Time
 	for attempts := 1; ; attempts++ {
+		if err := s.keys.await(ctx); err != nil {
+			return s.explain(op, err)
+		}
 		err := s.attemptInRightStyle(ctx, op, r)
 		if err == nil {
 			return nil

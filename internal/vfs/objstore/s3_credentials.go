@@ -1,152 +1,154 @@
 package objstore
 
 import (
-	"cmp"
-	"errors"
+	"context"
+	"crypto/x509"
 	"fmt"
-	"net/http"
-	"os"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/highwater/highwater/internal/vfs/awsconf"
 )
 
-// Credentials supplies the keys with which requests are signed.
-type Credentials = credentials.Provider
+// Credentials supplies the keys with which requests are signed. *awsconf.Chain is one.
+type Credentials interface {
+	// Load returns a new key. It returns soon after ctx has ended, and is not called concurrently.
+	Load(ctx context.Context, roots *x509.CertPool) (awsconf.Key, error)
+}
 
 // AccessKey is a key of an S3 user. Only temporary keys have a token.
 type AccessKey struct{ ID, Secret, Token string }
 
 // Reloaded returns credentials that call load again when their key is older than maxAge. If that
-// fails, the last key stays in use, because a file may be in the middle of its rotation.
-func Reloaded(load func() (AccessKey, error), maxAge time.Duration) Credentials {
-	return &reloaded{load: load, maxAge: maxAge}
+// fails, the last key stays in use, because a file may be in the middle of its rotation. origin
+// tells people where the key comes from.
+func Reloaded(origin string, load func() (AccessKey, error), maxAge time.Duration) Credentials {
+	return &reloaded{origin: origin, load: load, maxAge: maxAge}
 }
 
-// The library holds a lock while it calls the methods of reloaded and chain.
 type reloaded struct {
+	origin string
 	load   func() (AccessKey, error)
 	maxAge time.Duration
-	key    AccessKey
-	loaded time.Time
+	last   *AccessKey
 }
 
-func (r *reloaded) IsExpired() bool { return time.Since(r.loaded) >= r.maxAge }
-
-func (r *reloaded) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
-
-func (r *reloaded) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+func (r *reloaded) Load(context.Context, *x509.CertPool) (awsconf.Key, error) {
 	if key, err := r.load(); err == nil {
-		r.key, r.loaded = key, time.Now()
-	} else if r.loaded.IsZero() {
-		return credentials.Value{}, err
+		r.last = &key
+	} else if r.last == nil {
+		return awsconf.Key{}, err
 	}
-	return credentials.Value{AccessKeyID: r.key.ID, SecretAccessKey: r.key.Secret, SessionToken: r.key.Token, SignerType: credentials.SignatureV4}, nil
+	return awsconf.Key{ID: r.last.ID, Secret: r.last.Secret, Token: r.last.Token, Origin: r.origin}.Lease(r.maxAge, r.maxAge), nil
 }
 
-// Source is a place where AWS's libraries look for credentials.
-type Source string
+// keyring has the current key. It loads the next one in the background, one at a time, because the
+// S3 library would do so under a lock that ignores contexts. A request waits only if there is no
+// usable key, and only as long as its context allows.
+type keyring struct {
+	load func(context.Context) (awsconf.Key, error)
 
-// The sources.
+	mu      sync.Mutex
+	key     awsconf.Key
+	isNew   bool          // the library doesn't have key yet
+	err     error         // of the last load
+	next    time.Time     // no load begins before this
+	loading chan struct{} // closed when the load ends; nil if none runs
+	cancel  func()        // ends the load
+}
+
+// The pause between two loads is a guess. It spares a source that fails, or gives expired keys.
 const (
-	Environment Source = "environment"
-	WebIdentity Source = "web identity"
-	Profile     Source = "profile"
-	Container   Source = "container"
-	Instance    Source = "instance"
+	minLoadPause = time.Second
+	maxLoadPause = 30 * time.Second
 )
 
-// DefaultChain has all sources, in the order of AWS's Java client.
-var DefaultChain = []Source{Environment, WebIdentity, Profile, Container, Instance}
-
-// Chain returns the credentials of the first source that has any. Unlike the library's chain, it
-// never falls back to anonymous requests, and says why each source failed.
-func Chain(region string, sources ...Source) Credentials {
-	transport := &http.Transport{DisableKeepAlives: true}
-	if role() == WebIdentity { // the other services are on this machine
-		transport.Proxy = http.ProxyFromEnvironment
-	}
-	return &chain{region: region, sources: sources, transport: transport, client: &http.Client{Transport: transport, Timeout: 5 * time.Second}}
-}
-
-type chain struct {
-	region    string
-	sources   []Source
-	client    *http.Client
-	transport *http.Transport // of client
-	current   Credentials
-	key       credentials.Value // the last one from current
-	failed    time.Time         // when its renewal last failed
-}
-
-// renewalPause is a guess. It keeps most requests from waiting for a service that is down.
-const renewalPause = 30 * time.Second
-
-func (c *chain) IsExpired() bool {
-	return c.current == nil || c.current.IsExpired() && time.Since(c.failed) >= renewalPause
-}
-
-func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
-
-func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	// A temporary key is renewed early, so it outlasts a short outage of its source.
-	if time.Until(c.key.Expiration) > renewalPause {
-		if v, err := c.current.RetrieveWithCredContext(cc); err == nil && complete(v) {
-			c.key = v
-		} else {
-			c.failed = time.Now()
+// await returns when requests can be signed, or the reason why they can't.
+func (k *keyring) await(ctx context.Context) error {
+	if loading := k.renew(); loading != nil {
+		select {
+		case <-loading:
+		case <-ctx.Done():
+			return k.gaveUp(ctx)
 		}
-		return c.key, nil
 	}
-	var reasons []string
-	for _, source := range c.sources {
-		why := errors.New("not configured")
-		if p := c.provider(source); p != nil {
-			v, err := p.RetrieveWithCredContext(cc)
-			if err == nil && complete(v) {
-				c.current, c.key = p, v
-				return v, nil
-			}
-			if err != nil && source == Profile { // the parser quotes lines of the file
-				err = errors.New("no usable file or profile")
-			}
-			why = cmp.Or(err, why)
-		}
-		reasons = append(reasons, fmt.Sprintf("%s: %v", source, why))
-	}
-	return credentials.Value{}, fmt.Errorf("no AWS credentials (%s)", strings.Join(reasons, "; "))
-}
-
-func complete(v credentials.Value) bool { return v.AccessKeyID != "" && v.SecretAccessKey != "" }
-
-// provider returns nil if the environment rules the source out.
-func (c *chain) provider(source Source) Credentials {
-	iam := &credentials.IAM{Client: c.client, Region: c.region}
-	switch {
-	case source == Environment:
-		return &credentials.EnvAWS{}
-	case source == Profile:
-		return &credentials.FileAWSCredentials{}
-	case source != role():
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if time.Now().Before(k.key.Expires) {
 		return nil
-	case source == WebIdentity:
-		iam.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
-	case source == Instance:
-		iam.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
 	}
-	return iam
+	return k.err // if the source has just given an expired key, the server decides
 }
 
-// role returns the service that credentials.IAM would ask, or "" if it must ask none.
-func role() Source {
-	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return WebIdentity
-	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-		return Container
-	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		return ""
+// renew begins a load if one is due. It returns nil unless the caller has to wait for it.
+func (k *keyring) renew() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now := time.Now()
+	if k.loading == nil && !now.Before(k.next) {
+		ctx, cancel := context.WithCancel(context.Background())
+		k.loading, k.cancel = make(chan struct{}), cancel
+		go func() { k.finish(k.load(ctx)) }()
 	}
-	return Instance
+	if now.Before(k.key.Expires) {
+		return nil
+	}
+	return k.loading
+}
+
+func (k *keyring) finish(key awsconf.Key, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	pause := min(time.Until(k.key.Expires)/4, maxLoadPause)
+	if k.err = err; err == nil {
+		k.key, k.isNew, pause = key, true, time.Until(key.RenewAt)
+	}
+	k.next = time.Now().Add(max(pause, minLoadPause))
+	k.cancel()
+	close(k.loading)
+	k.loading = nil
+}
+
+func (k *keyring) gaveUp(ctx context.Context) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.err != nil {
+		return fmt.Errorf("wait for AWS credentials: %w; the last attempt: %v", ctx.Err(), k.err)
+	}
+	return fmt.Errorf("wait for AWS credentials: %w", ctx.Err())
+}
+
+// stop ends a load that is running.
+func (k *keyring) stop() {
+	if loading := k.interrupt(); loading != nil {
+		<-loading
+	}
+}
+
+func (k *keyring) interrupt() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.loading != nil {
+		k.cancel()
+	}
+	return k.loading
+}
+
+// The following methods are for the library. They never wait.
+
+func (k *keyring) IsExpired() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.isNew
+}
+
+func (k *keyring) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
+
+func (k *keyring) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.isNew = false
+	return credentials.Value{AccessKeyID: k.key.ID, SecretAccessKey: k.key.Secret, SessionToken: k.key.Token, SignerType: credentials.SignatureV4}, nil
 }

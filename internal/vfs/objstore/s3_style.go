@@ -27,9 +27,9 @@ import (
 func (s *S3) knownStyle() *minio.Core {
 	pathStyle := s.opt.PathStyle
 	switch {
-	case pathStyle == nil && s3utils.IsVirtualHostSupported(*s.opt.Endpoint, s.opt.Bucket):
+	case pathStyle == nil && s3utils.IsVirtualHostSupported(*s.endpoint, s.opt.Bucket):
 		return s.byHost
-	case !fitsHostName(s.opt.Bucket, s.opt.Endpoint):
+	case !fitsHostName(s.opt.Bucket, s.endpoint):
 		return s.byPath
 	case pathStyle == nil:
 		return nil

@@ -23,7 +23,7 @@ func connect(t *testing.T, opt S3Options, h http.HandlerFunc) *S3 {
 	t.Cleanup(server.Close)
 	opt.Bucket, opt.Region, opt.PartSize = "bucket", "test", 8
 	opt.Endpoint, _ = url.Parse(server.URL)
-	opt.Credentials = Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)
+	opt.Credentials = Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)
 	s, err := NewS3(opt)
 	must(t, err)
 	return s
@@ -65,7 +65,7 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 // withoutNetwork returns a client for tests with a simulated clock.
 func withoutNetwork(t *testing.T, server roundTripper) *S3 {
 	s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, PartSize: 8,
-		Credentials: Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
+		Credentials: Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
 	must(t, err)
 	s.transport.RegisterProtocol("http", server)
 	return s
@@ -132,8 +132,9 @@ func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
 	f := func(scheme, host, bucket, want string) {
 		t.Helper()
 		s, err := NewS3(S3Options{Bucket: bucket, Region: "test", Endpoint: &url.URL{Scheme: scheme, Host: host}, PathStyle: new(false), PartSize: 8,
-			Credentials: Reloaded(func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
+			Credentials: Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
 		must(t, err)
+		must(t, s.keys.await(t.Context()))
 		u, err := s.client.Load().PresignedGetObject(t.Context(), bucket, "a", time.Hour, nil) // sends nothing
 		must(t, err)
 		if got := u.Host + u.Path; got != want {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
@@ -53,12 +54,21 @@ func newS3(path string, given S3Options) (*Store, error) {
 func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 	opt.PartSize, opt.TryCRC = partSize, true
 	region, regionFrom := setting(o.Region, "--s3-region", "AWS_REGION", "AWS_DEFAULT_REGION")
-	if endpoint, from := setting(o.Endpoint, "--s3-endpoint", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"); endpoint != "" {
+	endpoint := awsconf.EndpointVariable("s3")
+	if o.Endpoint != "" {
+		endpoint = awsconf.Endpoint{URL: strings.TrimSpace(o.Endpoint), Origin: "--s3-endpoint"}
+	}
+	if endpoint.URL != "" {
 		var ok bool
-		if opt.Endpoint, ok = objstore.ParseEndpoint(endpoint); !ok {
-			return opt, fmt.Errorf("%s must be https://HOST or https://HOST:PORT, without a user or a path", from)
+		if opt.Endpoint, ok = objstore.ParseEndpoint(endpoint.URL); !ok {
+			return opt, fmt.Errorf("%s must be https://HOST or https://HOST:PORT, without a user or a path", endpoint.Origin)
 		}
-		region = cmp.Or(region, "us-east-1") // what servers without regions expect
+		region = cmp.Or(region, anyRegion)
+	} else if region == "" {
+		regionFrom = "the profile's region"
+		if region, err = profileRegion(); err != nil {
+			return opt, err
+		}
 	}
 	if region == "" {
 		return opt, errors.New("name the bucket's region with --s3-region or AWS_REGION, or a server other than AWS with --s3-endpoint")
@@ -66,7 +76,7 @@ func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(region) {
 		return opt, fmt.Errorf("%s is %q; use a name such as eu-west-1", regionFrom, region)
 	}
-	opt.Region, opt.Credentials = region, objstore.Chain(region, objstore.DefaultChain...)
+	opt.Region, opt.Credentials = region, awsconf.NewChain(region, awsconf.DefaultSources...)
 
 	if o.PathStyle != "" {
 		pathStyle, err := strconv.ParseBool(o.PathStyle)
@@ -86,6 +96,22 @@ func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 		}
 	}
 	return opt, nil
+}
+
+// anyRegion is what servers without regions expect.
+const anyRegion = "us-east-1"
+
+// profileRegion returns "" if AWS's profile has neither a region nor an endpoint.
+func profileRegion() (string, error) {
+	region, err := awsconf.Region()
+	if region != "" || err != nil {
+		return region, err
+	}
+	endpoint, _, err := objstore.ProfileEndpoint()
+	if endpoint == nil {
+		return "", err
+	}
+	return anyRegion, nil
 }
 
 // setting returns the value of an option, or else of the first variable that has one, and its name.

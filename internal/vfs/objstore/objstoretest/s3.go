@@ -143,7 +143,7 @@ func (s *S3) ClientOptions() objstore.S3Options {
 	key := func() (objstore.AccessKey, error) { return objstore.AccessKey{ID: AccessKeyID, Secret: SecretKey}, nil }
 	opt := objstore.S3Options{
 		Bucket: s.opt.Bucket, Region: "us-east-1", Endpoint: endpoint,
-		Credentials: objstore.Reloaded(key, time.Hour), PartSize: int64(s.opt.MinPartSize),
+		Credentials: objstore.Reloaded("a test", key, time.Hour), PartSize: int64(s.opt.MinPartSize),
 	}
 	if s.opt.PrivateAuthority {
 		opt.Authorities = []*x509.Certificate{s.server.Certificate()}

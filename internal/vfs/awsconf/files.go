@@ -1,0 +1,192 @@
+package awsconf
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+// files has the content of AWS's config and credentials files.
+type files struct {
+	sections map[string]section // by "profile NAME", "sso-session NAME" or "services NAME"
+	paths    []string           // where they were looked for
+	missing  error              // about a file that a variable names, and that doesn't exist
+	unusual  bool               // a key has capitals, or a file is in UTF-16
+}
+
+// section has keys in lower case. A key that is indented below "s3 =" begins with "s3.".
+type section map[string]string
+
+const (
+	idKey     = "aws_access_key_id"
+	secretKey = "aws_secret_access_key"
+	tokenKey  = "aws_session_token"
+)
+
+func readFiles() (*files, error) {
+	f := &files{sections: map[string]section{}}
+	if err := f.read("AWS_CONFIG_FILE", "config", ""); err != nil {
+		return nil, err
+	}
+	return f, f.read("AWS_SHARED_CREDENTIALS_FILE", "credentials", "profile ")
+}
+
+// read adds a file, whose keys replace those that were read earlier. The file's headings lack the
+// prefix.
+func (f *files) read(pathVariable, name, prefix string) error {
+	path, named := filePath(pathVariable, name)
+	if path == "" {
+		return nil
+	}
+	f.paths = append(f.paths, path)
+	// A service's user often has no home, or one that it may not enter.
+	if _, err := os.Stat(path); err != nil && !named {
+		return nil
+	}
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		f.missing = fmt.Errorf("%s names %s, which doesn't exist", pathVariable, path)
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("read AWS's profiles: %w", err)
+	}
+	f.unusual = f.unusual || bytes.IndexByte(data, 0) >= 0
+	sections, err := f.parse(string(config.DecodeText(data)), prefix)
+	if err != nil {
+		return fmt.Errorf("read AWS's profiles: %s: %w", path, err)
+	}
+	for name, later := range sections {
+		merged := section{}
+		maps.Copy(merged, f.sections[name])
+		if later.hasKeys() { // the parts of two keys don't make one
+			maps.DeleteFunc(merged, func(key, _ string) bool { return key == idKey || key == secretKey || key == tokenKey })
+		}
+		maps.Copy(merged, later)
+		f.sections[name] = merged
+	}
+	return nil
+}
+
+// filePath returns "" if the file has no place.
+func filePath(pathVariable, name string) (path string, named bool) {
+	home, _ := os.UserHomeDir()
+	path = variable(pathVariable)
+	if rest, ok := strings.CutPrefix(path, "~/"); ok && home != "" {
+		return filepath.Join(home, rest), true
+	}
+	if path == "" && home != "" {
+		return filepath.Join(home, ".aws", name), false
+	}
+	return path, true
+}
+
+var (
+	headingLine = regexp.MustCompile(`^\[([^\]]*)\]\s*([#;].*)?$`)
+	keyLine     = regexp.MustCompile(`^([^\s=:\[][^=:]*?)\s*[=:](.*)$`)
+	comment     = regexp.MustCompile(`\s[#;].*`)
+)
+
+// parse refuses a line that it doesn't understand. After a broken heading, the following keys would
+// otherwise go to another profile. Its errors quote no line, because that may be a secret.
+func (f *files) parse(text, prefix string) (map[string]section, error) {
+	sections := map[string]section{}
+	var current section
+	var parent string // the last key that isn't nested
+	var parentIndent int
+	for i, raw := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(text), "\n") {
+		line := strings.TrimSpace(raw)
+		indent := strings.Index(raw, line)
+		isBelow := parent != "" && indent > parentIndent
+		heading, pair := headingLine.FindStringSubmatch(line), keyLine.FindStringSubmatch(line)
+		switch {
+		case line == "" || line[0] == '#' || line[0] == ';':
+		case heading != nil:
+			name := sectionName(prefix + heading[1])
+			if sections[name] == nil {
+				sections[name] = section{}
+			}
+			current, parent = sections[name], ""
+		case isBelow && parent == processKey && (pair == nil || strings.ContainsAny(pair[1], " /") || line[0] == '-'):
+			current[parent] += " " + line
+		case pair == nil:
+			return nil, fmt.Errorf("line %d is neither [NAME] nor KEY = VALUE", i+1)
+		case current == nil:
+			return nil, fmt.Errorf("line %d comes before the first [NAME]", i+1)
+		default:
+			key := strings.ToLower(pair[1])
+			f.unusual = f.unusual || key != pair[1]
+			if isBelow && current[parent] == "" {
+				key = parent + "." + key
+			} else {
+				parent, parentIndent = key, indent
+			}
+			current[key] = value(key, pair[2])
+		}
+	}
+	return sections, nil
+}
+
+func sectionName(heading string) string {
+	kind, name, _ := strings.Cut(strings.Join(strings.Fields(heading), " "), " ")
+	kind, name = strings.ToLower(kind), unquote(name)
+	if kind == "default" && name == "" || kind == "profile" && strings.EqualFold(name, "default") {
+		return "profile default"
+	}
+	return kind + " " + name
+}
+
+// value leaves the quotes and comments of a command to splitCommand.
+func value(key, text string) string {
+	if key == processKey {
+		return strings.TrimSpace(text)
+	}
+	return unquote(strings.TrimSpace(comment.ReplaceAllString(text, "")))
+}
+
+func unquote(s string) string {
+	if len(s) >= 2 && s[0] == s[len(s)-1] && (s[0] == '"' || s[0] == '\'') {
+		return s[1 : len(s)-1]
+	}
+	return s
+}
+
+func (s section) hasKeys() bool { return s[idKey] != "" || s[secretKey] != "" }
+
+// namedProfile returns an empty variable if none names a profile.
+func namedProfile() (from, name string) {
+	for _, from := range []string{"AWS_PROFILE", "AWS_DEFAULT_PROFILE"} {
+		if name := variable(from); name != "" {
+			return from, name
+		}
+	}
+	return "", "default"
+}
+
+func (f *files) profile(name string) section { return f.sections[sectionName("profile "+name)] }
+
+// selected reads the profile that applies. A default profile that nobody has named may be nil.
+func selected() (f *files, name string, _ section, err error) {
+	from, name := namedProfile()
+	if f, err = readFiles(); err != nil {
+		return nil, name, nil, err
+	}
+	p := f.profile(name)
+	if p == nil && from != "" {
+		err = f.notFound(from, name)
+	}
+	return f, name, p, err
+}
+
+func (f *files) notFound(from, name string) error {
+	return fmt.Errorf("%s names the profile %q, which is not in %s; its heading is [profile %[2]s] in the config file, or [%[2]s] in the credentials file",
+		from, name, cmp.Or(strings.Join(f.paths, " or "), "any file, because HOME is not set"))
+}

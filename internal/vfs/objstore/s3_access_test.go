@@ -1,0 +1,59 @@
+package objstore
+
+import (
+	"crypto/x509"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/highwater/highwater/internal/vfs/awsconf"
+	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
+)
+
+func TestProfileIsRepairedWhileTheClientRuns(t *testing.T) {
+	m := awstest.New(t)
+	m.Set("PROFILE=b EC2_METADATA_DISABLED=true")
+	profile := func(id, endpoint string) {
+		m.Write(".aws/config", "[profile b]\nendpoint_url = "+endpoint+"\n"+awstest.Keys(id))
+	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWitness(t, nil, awsconf.NewChain("test", awsconf.DefaultSources...))
+		w.expect(0, `names the profile "b"`)
+		profile("a", "east")
+		w.expect(time.Minute, "endpoint_url of the profile")
+		profile("a", "http://east")
+		w.expect(time.Minute, "a@east")
+		profile("b", "http://east")
+		w.expect(time.Minute, "b@east")
+		profile("c", "http://west")
+		w.expect(time.Minute, "has changed from http://east to http://west")
+		profile("d", "http://east")
+		w.expect(time.Minute, "d@east")
+
+		newWitness(t, &url.URL{Scheme: "http", Host: "own"}, awsconf.NewChain("test", awsconf.Profile)).expect(0, "d@own")
+	})
+}
+
+func TestAuthoritiesApplyToSTS(t *testing.T) {
+	m, sts := awstest.New(t), httptest.NewTLSServer(http.HandlerFunc(awstest.Serve))
+	defer sts.Close()
+	m.Write("token", "token")
+	m.Set("WEB_IDENTITY_TOKEN_FILE=$HOME/token ENDPOINT_URL_STS=" + sts.URL)
+	endpoint, err := url.Parse(sts.URL)
+	must(t, err)
+	retrieve := func(authorities ...*x509.Certificate) error {
+		c := awsconf.NewChain("test", awsconf.WebIdentity)
+		s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: endpoint, PartSize: 5 << 20, Credentials: c, Authorities: authorities})
+		must(t, err)
+		_, err = AccessOf(t.Context(), s)
+		return err
+	}
+	must(t, retrieve(sts.Certificate()))
+	if err := retrieve(); err == nil || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("without the authority: %v", err)
+	}
+}
