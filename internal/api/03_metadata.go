@@ -53,7 +53,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 				resp.Topics = append(resp.Topics, describe(t))
 			}
 		}
-		b.listSilent(r, &req, resp)
+		b.omitSilent(r, &req, resp)
 		respond(r, resp)
 		return nil
 	}
@@ -119,7 +119,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	if len(create) > 0 {
 		b.AutoCreate(r, create)
 	}
-	b.listSilent(r, &req, resp)
+	b.omitSilent(r, &req, resp)
 	respond(r, resp)
 	return nil
 }

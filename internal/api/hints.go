@@ -327,34 +327,21 @@ func (b *Broker) afterImage(handle rpc.Handler) rpc.Handler {
 	}
 }
 
-// listSilent changes how a Metadata response lists the silent brokers; see hints.Listing.
-func (b *Broker) listSilent(r *rpc.Request, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
+// omitSilent may remove the silent brokers from a Metadata response.
+func (b *Broker) omitSilent(r *rpc.Request, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
 	conn := hinted(r)
 	if conn == nil {
 		return
 	}
 	v := b.verdict()
-	listing := conn.AsksMetadata(r.Now, v, len(req.Topics) > 0)
-	if listing == hints.AsUsual {
+	if !conn.AsksMetadata(r.Now, v, len(req.Topics) > 0) {
 		return
 	}
-	for _, alias := range aliases(r, v) {
+	for _, alias := range aliases(r, v) { // there are none if no survivor has this listener
 		id := int32(alias.NodeID)
 		resp.Brokers = slices.DeleteFunc(resp.Brokers, func(n kmsg.MetadataResponseBroker) bool { return n.NodeID == id })
 		if resp.ControllerID == id {
 			resp.ControllerID = int32(b.ID)
 		}
-		if listing == hints.Aliased && !namesLeader(resp, id) { // the substitute would refuse those writes
-			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: alias.Host, Port: alias.Port, Rack: alias.Rack})
-		}
 	}
-}
-
-func namesLeader(resp *kmsg.MetadataResponse, id int32) bool {
-	for i := range resp.Topics {
-		if slices.ContainsFunc(resp.Topics[i].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == id }) {
-			return true
-		}
-	}
-	return false
 }

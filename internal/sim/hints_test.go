@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// TestHints silences a broker, and checks what the survivors say to each library (A1 to A6).
+// TestHints silences a broker, and checks what the survivors say to each library (A1 to A8).
 func TestHints(t *testing.T) {
 	f := func(name string, script func(*trial)) {
 		t.Run(name, func(t *testing.T) { sweep(t, 3, tried(script)) })
@@ -206,7 +206,7 @@ func (s *trial) hintsForProducers() {
 
 	alias := s.substitute(rd.produce(trailed, plain, 0))
 	s.expect("A4", "librdkafka's next batch", rd.produce(trailed, plain, 0), answer{})
-	s.expect("A2", "a producer's Metadata", rd.hostOfA(trailed), alias)
+	s.expect("A7", "a producer's Metadata", rd.hostOfA(trailed), "")
 	s.expect("A2", "the same with a topic that a still leads", rd.hostOfA(trailed, twoCopies), "")
 	s.expect("A1", "the list of brokers", rd.hostOfA(), "")
 	s.expect("A1", "an admin client's Metadata", s.connect(librdkafka, s.b).hostOfA(trailed), "")

@@ -14,13 +14,14 @@ import (
 //  2. librdkafka and franz-go get an alias. Java would keep its dead connection, and gets none.
 //  3. A consumer gets a refresh, unless it has asked for metadata by itself. The alias comes
 //     first, or the client might ask the silent broker.
-//  4. Metadata doesn't take a hint back; see Listing.
+//  4. Metadata leaves the silent broker out, so that it doesn't take a hint back. It never has an
+//     alias: a proxy may take any Metadata response as its routes for all clients.
 type Connection struct {
 	Library Library
 	// StandsInFor is the other broker that the client takes this one for, or NoBroker.
 	StandsInFor kafka.BrokerID
 
-	produces, fetches bool
+	fetches bool
 
 	round                kafka.Offset
 	began                time.Time // the first request or response in this round
@@ -76,7 +77,6 @@ func (c *Connection) Produces(now time.Time, v *Verdict, version int16, transact
 		// so the substitute couldn't send it away.
 		return false
 	}
-	c.produces = true
 	c.follow(now, v)
 	return c.aliasDue && version >= produceWithEndpoints
 }
@@ -107,35 +107,15 @@ func (c *Connection) Gave(k Kind) {
 	}
 }
 
-// Listing says how a Metadata response shows a silent broker. That holds even while it leads
-// partitions that wait for its fencing: with its address, the client would wait for it again.
-type Listing int8
-
-const (
-	// AsUsual changes nothing.
-	AsUsual Listing = iota
-	// Omitted leaves the broker out, as after its fencing. That makes librdkafka's consumer leave a
-	// silent coordinator.
-	Omitted
-	// Aliased keeps the alias. librdkafka's producer would otherwise abort its requests to the
-	// substitute, and write their records twice.
-	Aliased
-)
-
-// AsksMetadata notes a Metadata request. namesTopics is false if it asks for all topics or for
+// AsksMetadata notes a Metadata request, and reports whether its response leaves the silent brokers
+// out, as it will after their fencing. That makes librdkafka's consumer leave a silent coordinator.
+// It holds even while they lead partitions that wait for the fencing: with their addresses, the
+// client would wait for them again. namesTopics is false if the request asks for all topics or for
 // none, as admin clients do.
-func (c *Connection) AsksMetadata(now time.Time, v *Verdict, namesTopics bool) Listing {
+func (c *Connection) AsksMetadata(now time.Time, v *Verdict, namesTopics bool) (omitsSilent bool) {
 	c.follow(now, v)
 	if namesTopics {
 		c.refreshDue = false
 	}
-	switch {
-	case len(v.Silent) == 0:
-		return AsUsual
-	case c.Library == Librdkafka && c.produces && namesTopics:
-		return Aliased
-	case c.Library == Java && !c.fetches:
-		return AsUsual
-	}
-	return Omitted
+	return len(v.Silent) > 0 && (c.Library != Java || c.fetches)
 }
