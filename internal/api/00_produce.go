@@ -198,6 +198,7 @@ func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
 	c.pause = quotas.add(quotas.account(quota.Produce, r), float64(r.Size))
 	r.Response.Throttle = c.pause
 	c.acks.Reset(len(c.parts), c.wake)
+	noteNoConsumer(r)
 	c.refuseForAlias(r)
 	for i := range c.parts {
 		c.parts[i].err = c.append(r, &c.parts[i])

@@ -123,6 +123,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	}
 	c.maxSize = min(int(req.MaxBytes), b.Limits.FetchMaxBytes)
 	c.findQuota(r)
+	noteRack(r, req.RackID)
 	c.sparesEpochs = req.ReplicaID == kafka.NoBroker && b.sparesEpochs(r)
 	c.minSize = min(int(req.MinBytes), c.maxSize)
 	if !follower && r.Version >= 11 {

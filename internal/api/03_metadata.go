@@ -31,7 +31,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = b.Authorize.clusterOperations(r)
 	}
-	for _, n := range alive {
+	for _, n := range b.listed(r, &req, image, alive) {
 		if e, ok := n.Endpoint(listener); ok {
 			rb := kmsg.NewMetadataResponseBroker()
 			rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(n.ID), e.Host, int32(e.Port), n.Rack

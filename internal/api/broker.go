@@ -26,7 +26,7 @@ type Broker struct {
 	CheckSecurity func(*config.Broker) error
 	Observe       Observe
 	// HiddenBrokers, if not nil, returns the brokers that Metadata leaves out because they seem to
-	// have failed.
+	// have failed. Clients that need their racks still see them; see listed.
 	HiddenBrokers func() []kafka.BrokerID
 	// Hints may be nil, unless ApiVersions calls Greet.
 	Hints *Hints

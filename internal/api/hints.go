@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -43,10 +44,18 @@ func (b *Broker) verdict() *hints.Verdict {
 	return v
 }
 
-// hinted returns nil unless the client uses a library that gets hints.
-func hinted(r *rpc.Request) *hints.Connection {
+// known returns nil unless the client uses a known library, in any release.
+func known(r *rpc.Request) *hints.Connection {
 	c, _ := r.Conn.Hints.(*hints.Connection)
 	return c
+}
+
+// hinted returns nil unless the client's release and its listener get hints.
+func (b *Broker) hinted(r *rpc.Request) *hints.Connection {
+	if c := known(r); c != nil && c.Tested && b.Config().AllowsHintsOn(r.Conn.Listener) {
+		return c
+	}
+	return nil
 }
 
 func (b *Broker) gave(c *hints.Connection, k hints.Kind) {
@@ -56,17 +65,13 @@ func (b *Broker) gave(c *hints.Connection, k hints.Kind) {
 
 // Greet is for APIVersions.Greet.
 func (b *Broker) Greet(r *rpc.Request, software, version string, node kafka.BrokerID) (standsIn bool) {
-	library, ok := hints.Recognize(software, version, r.Version)
-	if !ok {
-		return false
+	v := b.verdict()
+	if c := known(r); c == nil || !c.Tested { // a later ApiVersions may have a higher version
+		r.Conn.Hints = hints.NewConnection(software, version, r.Version, v)
 	}
-	v, c := b.verdict(), hinted(r)
-	if c == nil {
-		c = hints.NewConnection(library, v)
-		r.Conn.Hints = c
-	}
+	c := b.hinted(r)
 	meansAnother := node != kafka.NoBroker && node != b.ID
-	if !meansAnother || library == hints.Java || !v.MayStandIn(node) {
+	if c == nil || !meansAnother || c.Library == hints.Java || !v.MayStandIn(node) {
 		return false
 	}
 	c.StandsInFor = node
@@ -85,6 +90,8 @@ func (b *Broker) Hinted(routes []Route) []Route {
 	for i, route := range routes {
 		switch kmsg.Key(route.Key) {
 		case kmsg.Produce, kmsg.Fetch: // a broker answers them for its own replicas, or names the leader
+		case kmsg.InitProducerID, kmsg.ShareFetch:
+			routes[i].Handle = fromNoConsumer(b.onlyAsItself(route.Handle))
 		case kmsg.Metadata:
 			routes[i].Handle = b.afterImage(route.Handle) // its answer replaces an old alias
 		default:
@@ -94,10 +101,30 @@ func (b *Broker) Hinted(routes []Route) []Route {
 	return routes
 }
 
+// fromNoConsumer is for an API that no member of a consumer group sends.
+func fromNoConsumer(handle rpc.Handler) rpc.Handler {
+	return func(r *rpc.Request) *rpc.Pending {
+		noteNoConsumer(r)
+		return handle(r)
+	}
+}
+
+func noteNoConsumer(r *rpc.Request) {
+	if c := known(r); c != nil {
+		c.NoteNoConsumer()
+	}
+}
+
+func noteRack(r *rpc.Request, rack string) {
+	if c := known(r); c != nil {
+		c.NoteRack(rack)
+	}
+}
+
 // onlyAsItself closes a connection on which this broker would act as another.
 func (b *Broker) onlyAsItself(handle rpc.Handler) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
-		c, key := hinted(r), kmsg.Key(r.Key)
+		c, key := known(r), kmsg.Key(r.Key)
 		if c == nil || c.StandsInFor == kafka.NoBroker {
 			return handle(r)
 		}
@@ -127,7 +154,10 @@ func aliases(r *rpc.Request, v *hints.Verdict) (nodes []wire.NodeEndpoint) {
 
 // withoutSilent removes the true addresses of the silent brokers, which would take an alias back.
 func (b *Broker) withoutSilent(r *rpc.Request, nodes []wire.NodeEndpoint) []wire.NodeEndpoint {
-	if c := hinted(r); len(nodes) == 0 || c == nil || c.Library == hints.Java {
+	if len(nodes) == 0 {
+		return nodes
+	}
+	if c := b.hinted(r); c == nil || c.Library == hints.Java {
 		return nodes
 	}
 	v := b.verdict()
@@ -140,7 +170,7 @@ func (b *Broker) addAliases(r *rpc.Request, nodes []wire.NodeEndpoint) []wire.No
 	if added == nil {
 		return nodes
 	}
-	b.gave(hinted(r), hints.Alias)
+	b.gave(known(r), hints.Alias)
 	return append(nodes, added...)
 }
 
@@ -149,7 +179,7 @@ var errCarriesAlias = fmt.Errorf("hint for the client: %w", kerr.NotLeaderOrFoll
 
 // refuseForAlias may refuse one batch of franz-go, before the appends.
 func (c *produceCall) refuseForAlias(r *rpc.Request) {
-	conn := hinted(r)
+	conn := c.broker.hinted(r)
 	if conn == nil || conn.Library != hints.FranzGo || c.Acks == 0 {
 		return
 	}
@@ -192,7 +222,7 @@ func (p *producePart) isNextInSequence() bool {
 
 // addAlias adds an alias to the response, if one is due.
 func (c *produceCall) addAlias(r *rpc.Request) {
-	b, conn := c.broker, hinted(r)
+	b, conn := c.broker, c.broker.hinted(r)
 	if conn == nil || len(c.parts) == 0 {
 		return
 	}
@@ -212,13 +242,13 @@ func (c *produceCall) addAlias(r *rpc.Request) {
 
 // sparesEpochs reports whether a consumer may go on in an older epoch of the same leader.
 func (b *Broker) sparesEpochs(r *rpc.Request) bool {
-	return b.Hints != nil && hinted(r) == nil && b.verdict().SparesEpochs(r.Conn.Software, r.Version)
+	return b.Hints != nil && b.verdict().SparesEpochs(r.Conn.Software, r.Version) && b.hinted(r) == nil
 }
 
 // maxWait returns how long a fetch may wait for records.
 func (c *fetchCall) maxWait(r *rpc.Request) time.Duration {
 	asked := time.Duration(c.req.MaxWaitMs) * time.Millisecond
-	if conn := hinted(r); conn != nil {
+	if conn := c.broker.hinted(r); conn != nil {
 		return conn.FetchWait(c.broker.verdict(), asked)
 	}
 	return asked
@@ -226,7 +256,7 @@ func (c *fetchCall) maxWait(r *rpc.Request) time.Duration {
 
 // dueHints returns the hints for a fetch. Only consumers get any.
 func (c *fetchCall) dueHints(r *rpc.Request) (conn *hints.Connection, alias, refresh bool) {
-	if conn = hinted(r); conn != nil && c.req.ReplicaID == kafka.NoBroker {
+	if conn = c.broker.hinted(r); conn != nil && c.req.ReplicaID == kafka.NoBroker {
 		alias, refresh = conn.Fetches(r.Now, c.broker.verdict(), c.version)
 	}
 	return conn, alias, refresh
@@ -309,7 +339,7 @@ const imageWait = 500 * time.Millisecond
 // hint, so it must not get the old leaders.
 func (b *Broker) afterImage(handle rpc.Handler) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
-		if hinted(r) == nil || b.AfterMetadata == nil {
+		if b.hinted(r) == nil || b.AfterMetadata == nil {
 			return handle(r)
 		}
 		v := b.verdict()
@@ -327,9 +357,27 @@ func (b *Broker) afterImage(handle rpc.Handler) rpc.Handler {
 	}
 }
 
+// listed returns the brokers of a Metadata response: those in alive, and those whose racks the
+// client needs. Racks only matter together with topics, so an admin client's list has no more.
+func (b *Broker) listed(r *rpc.Request, req *kmsg.MetadataRequest, image *metadata.Image, alive []*metadata.Broker) []*metadata.Broker {
+	c := known(r)
+	if noTopics := req.Topics != nil && len(req.Topics) == 0; c == nil || noTopics {
+		return alive
+	}
+	v, listed := b.verdict(), make([]*metadata.Broker, 0, len(alive))
+	for n := range image.Brokers() { // alive has the same order
+		if len(alive) > 0 && alive[0].ID == n.ID {
+			listed, alive = append(listed, n), alive[1:]
+		} else if c.NeedsRackOf(n, v) {
+			listed = append(listed, n)
+		}
+	}
+	return listed
+}
+
 // omitSilent may remove the silent brokers from a Metadata response.
 func (b *Broker) omitSilent(r *rpc.Request, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
-	conn := hinted(r)
+	conn := b.hinted(r)
 	if conn == nil {
 		return
 	}

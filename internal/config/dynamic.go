@@ -124,7 +124,7 @@ var pools = []string{"num.io.threads", "num.network.threads", "num.replica.fetch
 // validateChange checks whether the configuration may change from b to n while the node is running.
 // It performs the checks of Kafka's reconfigurable components and our own.
 func (b *Broker) validateChange(n *Broker) error {
-	for _, check := range []func(*Broker) *Error{b.changePools, b.changeCleaner, b.changeTiers, b.changeLimits, b.changeReporters, b.changeListeners} {
+	for _, check := range []func(*Broker) *Error{b.changePools, b.changeCleaner, b.changeTiers, b.changeLimits, b.changeReporters, b.changeListeners, b.changeHints} {
 		if err := check(n); err != nil {
 			err.Text = "Invalid value " + err.Class + ": " + err.Text + " for configuration Invalid dynamic configuration"
 			return err

@@ -27,6 +27,9 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.failover.client.hints.enable", Type: Boolean, Default: "false", Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Whether the surviving brokers make clients leave a silent broker, so that they don't wait for their timeouts. " +
 			"A hint names a survivor's address for the silent broker. It must be true on all brokers. Controllers read it from their registrations."},
+	{Name: "highwater.failover.client.hints.listeners", Type: List, Default: "", Check: list(true, false), Importance: Medium, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "The listeners whose clients get hints while highwater.failover.client.hints.enable is true. Empty means all. " +
+			"Leave out those behind a proxy. Give all brokers the same value."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},

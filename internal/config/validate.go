@@ -193,6 +193,7 @@ func (b *validation) validate() {
 		b.fail(b.validateBrokerListeners())
 	}
 	b.validateRest()
+	b.validateHints()
 }
 
 func (b *Broker) validateCordoned() error {

@@ -540,6 +540,11 @@ func (b *Broker) HighwaterFailoverClientHintsEnable() bool {
 	return b.value("highwater.failover.client.hints.enable").Bool
 }
 
+// HighwaterFailoverClientHintsListeners returns highwater.failover.client.hints.listeners.
+func (b *Broker) HighwaterFailoverClientHintsListeners() []string {
+	return b.value("highwater.failover.client.hints.listeners").List
+}
+
 // HighwaterFailureDetectionEnable returns highwater.failure.detection.enable.
 func (b *Broker) HighwaterFailureDetectionEnable() bool {
 	return b.value("highwater.failure.detection.enable").Bool

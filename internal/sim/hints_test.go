@@ -22,6 +22,7 @@ func TestHints(t *testing.T) {
 	f("Consumers", (*trial).hintsForConsumers)
 	f("Producers", (*trial).hintsForProducers)
 	f("Off", (*trial).hintsOff)
+	f("Racks", (*trial).hintsWithRacks)
 	f("StandIn", (*trial).hintsStandIn)
 	f("Flapping", (*trial).hintsFlapping)
 }
@@ -38,6 +39,7 @@ func hintedOutages(d *DataConfig) {
 
 var (
 	java       = software{"apache-kafka-java", "4.4.0"}
+	oldJava    = software{"apache-kafka-java", "3.9.0"}
 	librdkafka = software{"librdkafka", "2.16.1"}
 	untested   = software{"librdkafka", "9.0.0"}
 )
@@ -69,6 +71,7 @@ type application struct {
 	k               *client
 	transactionalID *string
 	waitMs          int32 // of its fetches
+	rack            string
 }
 
 // answer is a response without its records.
@@ -123,7 +126,7 @@ func (app application) answerOf(code int16, hosts map[int32]string) (got answer)
 // fetch reads in a leader epoch, or in any with -1.
 func (app application) fetch(topic string, epoch int32) answer {
 	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	req.MinBytes, req.MaxWaitMillis = 1, app.waitMs
+	req.MinBytes, req.MaxWaitMillis, req.Rack = 1, app.waitMs, app.rack
 	p.CurrentLeaderEpoch, p.PartitionMaxBytes = epoch, 1000
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: app.s.data.newest.Topic(topic).ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, hosts := app.ask(req).(*kmsg.FetchResponse), map[int32]string{}
@@ -236,6 +239,33 @@ func (s *trial) hintsOff() {
 		s.expect("A1", "a fetch in the first leader epoch", app.fetch(trailed, 0), answer{})
 	}
 	s.expect("A1", "a connection meant for a", s.connect(franzGo, s.b).meanA(), kerr.RebootstrapRequired.Code)
+}
+
+func (s *trial) hintsWithRacks() {
+	for i, n := range []*raftNode{s.a, s.b, s.c, s.d} {
+		n.rack = "abcd"[i : i+1]
+	}
+	s.beginWithHints()
+	racked, plain, idle, producer := s.connect(oldJava, s.b), s.connect(oldJava, s.b), s.connect(oldJava, s.c), s.connect(oldJava, s.b)
+	tolerant := s.connect(java, s.b)
+	racked.rack, tolerant.rack = "b", "b"
+	producer.produce(trailed, kafka.NoProducerID, 0)
+	s.hush(s.a)
+	s.announced()
+
+	host := s.a.endpoint().Host
+	s.expect("A8", "a fetch with a rack", racked.fetch(trailed, -1), answer{})
+	s.expect("A8", "that consumer's Metadata", racked.hostOfA(trailed), host)
+	s.expect("A2", "a fetch without a rack", plain.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
+	s.expect("A2", "a release that doesn't rebalance", tolerant.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
+
+	s.until("the fencing", func() bool { return s.fenced(s.a) })
+	s.sleep(2 * prompt)
+	s.expect("A8", "Metadata after the fencing", racked.hostOfA(trailed), host)
+	s.expect("A8", "the same on a connection that hasn't fetched", idle.hostOfA(trailed), host)
+	s.expect("A1", "an admin client's list", idle.hostOfA(), "")
+	s.expect("A1", "a producer's Metadata", producer.hostOfA(trailed), "")
+	s.expect("A1", "a new client's Metadata", s.connect(oldJava, s.b).hostOfA(trailed), "")
 }
 
 // meanA says that the client takes the broker for a, and returns the error code.

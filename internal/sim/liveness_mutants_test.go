@@ -27,6 +27,9 @@ var livenessMutants = []mutantOf[simulation]{
 	{"HintsForNewConnections", "only a connection that is older than the round gets hints", []mutant.Edit{
 		{"cluster/hints/connection.go", `, round: v.Round}`, `}`},
 	}, tried((*trial).hintsForConsumers)},
+	{"RackVanishes", "a consumer that compares racks keeps seeing a silent broker", []mutant.Edit{
+		{"api/hints.go", `c.NeedsRackOf(n, v)`, `c.NeedsRackOf(n, v) && !n.Fenced`},
+	}, tried((*trial).hintsWithRacks)},
 	{"FencesBystanders", "a new epoch doesn't interrupt consumers without hints", []mutant.Edit{
 		{"api/01_fetch.go", `if c.sparesEpochs {`, `if false {`},
 	}, tried((*trial).hintsForConsumers)},

@@ -6,7 +6,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// Connection is the state of the hints on one connection of a tested library.
+// Connection is the state of the hints on one connection of a known library.
 //
 // The rules:
 //  1. Only a connection that is older than the round gets its hints, and each of them once. So
@@ -16,12 +16,18 @@ import (
 //     first, or the client might ask the silent broker.
 //  4. Metadata leaves the silent broker out, so that it doesn't take a hint back. It never has an
 //     alias: a proxy may take any Metadata response as its routes for all clients.
+//  5. Some consumers with client.rack must not see a broker vanish; see racks.go.
 type Connection struct {
 	Library Library
+	// Tested is false for a release that gets no hints. Only the rules for racks apply to it.
+	Tested bool
 	// StandsInFor is the other broker that the client takes this one for, or NoBroker.
 	StandsInFor kafka.BrokerID
 
-	fetches bool
+	fetches       bool
+	comparesRacks bool
+	rack          rackUse
+	opened        kafka.Offset // the round at that time
 
 	round                kafka.Offset
 	began                time.Time // the first request or response in this round
@@ -54,15 +60,22 @@ const (
 	fetchWithTopicIDs    = 13
 )
 
-// NewConnection returns the state of a connection that has just been opened.
-func NewConnection(library Library, v *Verdict) *Connection {
-	return &Connection{Library: library, StandsInFor: kafka.NoBroker, round: v.Round}
+// NewConnection returns the state of a connection that has just been opened, or nil if its library
+// is unknown. software, version and requestVersion are those of its ApiVersions request.
+func NewConnection(software, version string, requestVersion int16, v *Verdict) *Connection {
+	library, version, known := recognize(software, version)
+	if !known {
+		return nil
+	}
+	c := &Connection{Library: library, StandsInFor: kafka.NoBroker, opened: v.Round, round: v.Round}
+	c.Tested, c.comparesRacks = library.isTested(version, requestVersion), comparesRacks(library, version)
+	return c
 }
 
 // follow makes the hints due when a round begins, and cancels them when the silence ends.
 func (c *Connection) follow(now time.Time, v *Verdict) {
 	switch {
-	case len(v.Silent) == 0:
+	case len(v.Silent) == 0 || c.stalledByHints(v):
 		c.aliasDue, c.refreshDue = false, false
 	case v.Round > c.round:
 		c.round, c.began = v.Round, now
@@ -117,5 +130,5 @@ func (c *Connection) AsksMetadata(now time.Time, v *Verdict, namesTopics bool) (
 	if namesTopics {
 		c.refreshDue = false
 	}
-	return len(v.Silent) > 0 && (c.Library != Java || c.fetches)
+	return len(v.Silent) > 0 && (c.Library != Java || c.fetches) && !c.stalledByHints(v)
 }

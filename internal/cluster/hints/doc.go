@@ -8,6 +8,6 @@
 //   - A refresh fails one fetch with an error that makes a consumer ask for metadata.
 //
 // The active controller writes a Note to the metadata log. Each broker reads it as a Verdict, and
-// keeps a Connection for each client of a tested Library. Start reading at Connection.
+// keeps a Connection for each client of a known Library. Start reading at Connection.
 // docs/internals/client-hints.md has the reasons.
 package hints

@@ -31,23 +31,28 @@ const (
 	ownSoftware  = "highwater"
 )
 
-// Recognize returns the library behind an ApiVersions request, and whether it gets hints.
-func Recognize(software, version string, requestVersion int16) (Library, bool) {
+// recognize returns the library behind the software in an ApiVersions request, and its version.
+func recognize(software, version string) (_ Library, libraryVersion string, known bool) {
 	switch software {
 	case javaSoftware:
-		return Java, Java.isTested(version)
+		return Java, version, true
 	case "kgo":
-		// franz-go can send any request to an alias. From version 5, it says whom it means.
-		return FranzGo, FranzGo.isTested(version) && requestVersion >= 5
+		return FranzGo, version, true
 	case "librdkafka", "confluent-kafka-go", "confluent-kafka-dotnet":
-		return Librdkafka, Librdkafka.isTested(version)
+		return Librdkafka, version, true
 	case "confluent-kafka-python": // its own version comes first: 2.16.1-rdkafka-2.16.1
 		_, version, _ = strings.Cut(version, "-rdkafka-")
-		return Librdkafka, Librdkafka.isTested(version)
+		return Librdkafka, version, true
 	}
-	return 0, false
+	return 0, "", false
 }
 
-func (l Library) isTested(version string) bool {
-	return slices.ContainsFunc(tested[l], func(release string) bool { return strings.HasPrefix(version, release+".") })
+// isTested reports whether a release gets hints. requestVersion is that of its ApiVersions.
+func (l Library) isTested(version string, requestVersion int16) bool {
+	if l == FranzGo && requestVersion < 5 {
+		return false // franz-go can send any request to an alias. From version 5, it says whom it means.
+	}
+	return slices.ContainsFunc(tested[l], func(release string) bool { return isRelease(version, release) })
 }
+
+func isRelease(version, release string) bool { return strings.HasPrefix(version, release+".") }

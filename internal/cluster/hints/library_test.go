@@ -6,8 +6,8 @@ func TestRecognize(t *testing.T) {
 	f := func(software, version string, request int16, want string) {
 		t.Helper()
 		got := ""
-		if l, ok := Recognize(software, version, request); ok {
-			got = l.String()
+		if c := NewConnection(software, version, request, &Verdict{}); c != nil && c.Tested {
+			got = c.Library.String()
 		}
 		if got != want {
 			t.Errorf("%s %s in version %d is %q, want %q", software, version, request, got, want)

@@ -15,6 +15,8 @@ type Verdict struct {
 	On     bool             // see Setting.On
 	Silent []kafka.BrokerID // empty unless On is set
 	Round  kafka.Offset     // 0 if Silent is empty
+	// silentRack is set if one of the silent brokers has a rack.
+	silentRack bool
 	// aliased has the brokers that have been silent in this verdict or an earlier one.
 	aliased []kafka.BrokerID
 }
@@ -30,6 +32,7 @@ func VerdictOf(image *metadata.Image, self kafka.BrokerID) *Verdict {
 		// A broker that returns reads about its own silence.
 		if p.ID != self && p.Registered(image) {
 			v.Silent, v.Round = append(v.Silent, p.ID), note.Round
+			v.silentRack = v.silentRack || image.Broker(p.ID).Rack != nil
 		}
 	}
 	return v
