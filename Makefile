@@ -113,10 +113,12 @@ faults: ## the history test with 22 faults of each of the 17 kinds, and one of e
 drills: ## the same disasters for Kafka and for Highwater, which must not do worse; a quarter of an hour
 	$(long) ./test/drills -parallel 4 $(ARGS)
 
-failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 35 minutes
+failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 40 minutes
 	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
 	$(long) ./test/chaos -seed $(SEED) -run 'TestSilentClients$$' -silent-clients 10
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHintedClients$$' -hinted-clusters 5
+	test/peer/install 3.9.0 && test/peer/python 2.10.0 # the matrix runs in a network without a registry
+	$(long) ./test/chaos -run 'TestHintsMatrix$$' -hints-matrix 40s
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -hints -faults 40
 
 sites: ## loses a site, in the simulator and 40 times under load; half an hour

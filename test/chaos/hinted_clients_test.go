@@ -40,6 +40,8 @@ type hintedSetup struct {
 	name, fault string
 	nodes       int
 	secure      bool
+	racks       bool // node N is in rackN
+	hintsOff    bool
 }
 
 // TestHintedClients silences a node under clients with default settings. That node leads some of
@@ -58,7 +60,11 @@ func TestHintedClients(t *testing.T) {
 		followHints(t, rng, hintedSetup{fault: "frozen", nodes: 3, secure: true}, 1)
 		return
 	}
-	for _, setup := range []hintedSetup{{"frozen", "frozen", 3, false}, {"dropped", "dropped", 3, false}, {"six-secure", "frozen", 6, true}} {
+	for _, setup := range []hintedSetup{
+		{name: "frozen", fault: "frozen", nodes: 3},
+		{name: "dropped", fault: "dropped", nodes: 3},
+		{name: "six-secure", fault: "frozen", nodes: 6, secure: true},
+	} {
 		took := map[string][]time.Duration{}
 		for range *hintedClusters {
 			t.Run(setup.name, func(t *testing.T) {
@@ -190,6 +196,19 @@ func newHintingCluster(t *testing.T, setup hintedSetup) (*cluster, clientAccess)
 		Software: peer.Highwater, Places: places(setup.nodes), FormatArgs: []string{"--add-scram", "SCRAM-SHA-256=[name=shop,password=secret]"},
 		Properties: append([]string{"min.insync.replicas=2"}, withHints...),
 	})}
+	configure := func(n peer.Node, lines ...string) {
+		old, err := os.ReadFile(n.Config())
+		c.must(err)
+		c.must(os.WriteFile(n.Config(), append(old, strings.Join(lines, "\n")+"\n"...), 0o644))
+	}
+	for _, n := range c.Nodes {
+		if setup.racks {
+			configure(n, fmt.Sprint("broker.rack=rack", n.ID()))
+		}
+		if setup.hintsOff {
+			configure(n, "highwater.failover.client.hints.enable=false")
+		}
+	}
 	if !setup.secure {
 		c.Start()
 		return c, clientAccess{addrs: c.Addrs()}
@@ -207,14 +226,12 @@ func newHintingCluster(t *testing.T, setup hintedSetup) (*cluster, clientAccess)
 		host := places(setup.nodes)[i].Host
 		cert := ca.Issue(t, host, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.ParseIP(host)} })
 		listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,CLIENT://%s:9094", n.Addr(), host)
-		old, err := os.ReadFile(n.Config())
-		c.must(err)
-		c.must(os.WriteFile(n.Config(), append(old, strings.Join([]string{
-			listeners + ",CONTROLLER://" + n.Controller(), "advertised." + listeners,
+		configure(n,
+			listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:SASL_SSL",
-			"ssl.keystore.location=" + cert.File, "sasl.enabled.mechanisms=SCRAM-SHA-256",
-			"listener.name.client.scram-sha-256.sasl.jaas.config=" + module + " required;",
-		}, "\n")...), 0o644))
+			"ssl.keystore.location="+cert.File, "sasl.enabled.mechanisms=SCRAM-SHA-256",
+			"listener.name.client.scram-sha-256.sasl.jaas.config="+module+" required;",
+		)
 		access.addrs = append(access.addrs, host+":9094")
 	}
 	c.Start()

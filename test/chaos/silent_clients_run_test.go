@@ -34,21 +34,22 @@ type clientPair struct {
 // noProducer in place of the settings leaves Java's producer out.
 const noProducer = "none"
 
-// runPairs runs the pairs of one library until ctx ends. pairs has them by topic.
+// runPairs runs the pairs of one library until ctx ends. pairs has them by topic. Java and
+// librdkafka may be followed by an older release, as in "Java 3.9.0".
 func runPairs(ctx context.Context, library string, pairs map[string]clientPair, addrs []string, j *journal) error {
 	args := []string{strings.Join(addrs, ","), strconv.Itoa(partitions)}
 	for name, p := range pairs {
 		args = append(args, name, p.producer, p.consumer)
 	}
-	switch library {
+	switch library, release, _ := strings.Cut(library, " "); library {
 	case "Java":
-		c, err := peer.Java(filepath.Join("clients", "Follow.java"), args...)
+		c, err := peer.JavaOf(release, filepath.Join("clients", "Follow.java"), args...)
 		if err != nil {
 			return err
 		}
 		return runProgram(ctx, c, j)
 	case "librdkafka":
-		python, err := peer.Python()
+		python, err := peer.PythonWith(release)
 		if err != nil {
 			return err
 		}

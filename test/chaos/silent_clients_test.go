@@ -169,7 +169,14 @@ type journal struct {
 	mu    sync.Mutex // guards the fields below
 	since time.Time
 	first map[activity]map[int32]time.Duration // by partition, counted from since
-	err   error
+	// latest and longest are the last time that each partition was used, and its longest pause.
+	latest, longest map[usage]time.Duration
+	err             error
+}
+
+type usage struct {
+	activity
+	partition int32
 }
 
 func (j *journal) note(a activity, partition int32, began time.Time) {
@@ -178,6 +185,24 @@ func (j *journal) note(a activity, partition int32, began time.Time) {
 	if first := j.first[a]; first != nil && first[partition] == 0 && began.After(j.since) {
 		first[partition] = time.Since(j.since)
 	}
+	if u, now := (usage{a, partition}), time.Since(j.since); j.latest != nil {
+		j.longest[u], j.latest[u] = max(j.longest[u], now-j.latest[u]), now
+	}
+}
+
+// longestPauses returns the longest pause of each activity since reset, in any partition.
+func (j *journal) longestPauses() map[activity]time.Duration {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	pauses := map[activity]time.Duration{}
+	for a := range j.first {
+		for p := range int32(partitions) {
+			if u := (usage{a, p}); a.verb != "commit" || p == 0 {
+				pauses[a] = max(pauses[a], j.longest[u], time.Since(j.since)-j.latest[u])
+			}
+		}
+	}
+	return pauses
 }
 
 func (j *journal) fail(err error) {
@@ -207,6 +232,7 @@ func (j *journal) reset(topics []string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.since, j.first = time.Now(), map[activity]map[int32]time.Duration{}
+	j.latest, j.longest = map[usage]time.Duration{}, map[usage]time.Duration{}
 	for _, name := range topics {
 		for _, verb := range []string{"write", "read", "commit"} {
 			if a := (activity{name, verb}); !slices.Contains(j.ignored, a) {

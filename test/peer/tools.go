@@ -117,7 +117,20 @@ func JavaWithSpring(source string, args ...string) (*exec.Cmd, error) {
 // JavaWithOnly is like Java, for a framework that brings its own Kafka client. part names it for
 // the script install.
 func JavaWithOnly(part, source string, args ...string) (*exec.Cmd, error) {
-	dir, err := script("install", "4.4.0/"+part)
+	return javaWithJars("4.4.0/"+part, source, args)
+}
+
+// JavaOf is like Java, with the client of another release of Kafka. "" means the usual one.
+func JavaOf(release, source string, args ...string) (*exec.Cmd, error) {
+	if release == "" {
+		return Java(source, args...)
+	}
+	return javaWithJars(release, source, args)
+}
+
+// javaWithJars runs a program with only the jars that the script install has for what.
+func javaWithJars(what, source string, args []string) (*exec.Cmd, error) {
+	dir, err := script("install", what)
 	if err != nil {
 		return nil, err
 	}
@@ -293,4 +306,9 @@ func (t *Tools) Must(tb testing.TB, tool, stdin string, args ...string) Result {
 // use.
 func Python() (string, error) {
 	return output(exec.Command(filepath.Join(here(), "python")))
+}
+
+// PythonWith is like Python, with only another release of confluent-kafka. "" means the usual one.
+func PythonWith(release string) (string, error) {
+	return output(exec.Command(filepath.Join(here(), "python"), release))
 }
