@@ -124,7 +124,6 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c.maxSize = min(int(req.MaxBytes), b.Limits.FetchMaxBytes)
 	c.findQuota(r)
 	noteRack(r, req.RackID)
-	c.sparesEpochs = req.ReplicaID == kafka.NoBroker && b.sparesEpochs(r)
 	c.minSize = min(int(req.MinBytes), c.maxSize)
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
@@ -185,6 +184,7 @@ func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 	c.resp.Reset()
 	c.size, c.urgent, c.open, c.seen, c.absent = 0, false, c.open[:0], c.seen[:0], c.absent[:0]
 	c.throttled, c.remote = throttledReads{}, remoteReads{}
+	c.sparesEpochs = c.req.ReplicaID == kafka.NoBroker && c.broker.sparesEpochs(r) // a round may begin during the wait
 	left, minOne := c.maxSize, true
 	valid := c.session.Each(func(p *SessionPartition) {
 		n++

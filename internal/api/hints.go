@@ -242,7 +242,15 @@ func (c *produceCall) addAlias(r *rpc.Request) {
 
 // sparesEpochs reports whether a consumer may go on in an older epoch of the same leader.
 func (b *Broker) sparesEpochs(r *rpc.Request) bool {
-	return b.Hints != nil && b.verdict().SparesEpochs(r.Conn.Software, r.Version) && b.hinted(r) == nil
+	if b.Hints == nil {
+		return false
+	}
+	v := b.verdict()
+	if !v.SparesEpochs(r.Conn.Software, r.Version) {
+		return false
+	}
+	conn := b.hinted(r)
+	return conn == nil || !conn.TakesFence(r.Now, v, r.Version)
 }
 
 // maxWait returns how long a fetch may wait for records.

@@ -166,6 +166,7 @@ func (s *trial) substitute(got answer) string {
 func (s *trial) hintsForConsumers() {
 	s.beginWithHints()
 	rd, rdAtC, franz, jvm := s.connect(librdkafka, s.b), s.connect(librdkafka, s.c), s.connect(franzGo, s.b), s.connect(java, s.b)
+	late := s.connect(franzGo, s.b) // the new epoch reaches its partition after the refresh
 	others := []application{s.connect(untested, s.b), s.connect(untested, s.c)}
 	s.hush(s.a)
 	s.announced()
@@ -176,7 +177,12 @@ func (s *trial) hintsForConsumers() {
 	s.expect("A2", "Java's refresh", jvm.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 	s.expect("A2", "a consumer's Metadata", rdAtC.hostOfA(second), "")
 	s.expect("A2", "Metadata with a topic that a still leads", rdAtC.hostOfA(twoCopies), "")
+	late.fetch(trailed, -1)
 	s.sleep(time.Second)
+	s.expect("A2", "a refresh before the alias", late.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
+	s.expect("A2", "the alias after the refresh", late.fetch(trailed, 0), answer{kerr.NotLeaderOrFollower, alias})
+	s.expect("A2", "an old epoch after the alias", late.fetch(trailed, 0), answer{})
+	s.expect("A2", "an old epoch on a new connection", s.connect(franzGo, s.b).fetch(trailed, 0), answer{})
 	s.expect("A2", "librdkafka's refresh", rd.fetch(trailed, -1), answer{err: kerr.NotLeaderOrFollower})
 	s.expect("A2", "franz-go's refresh", franz.fetch(trailed, -1), answer{err: kerr.FetchSessionTopicIDError})
 

@@ -112,9 +112,20 @@ func (c *Connection) FetchWait(v *Verdict, asked time.Duration) time.Duration {
 	return asked
 }
 
-// Gave notes that a response has carried a hint. After a refresh, the client needs no alias.
+// TakesFence reports whether a consumer's fetch should fail in an older epoch of the same leader.
+// franz-go then leaves the partition unread until it has new metadata. It may ask the silent broker
+// for that, unless the error carries the alias.
+func (c *Connection) TakesFence(now time.Time, v *Verdict, version int16) bool {
+	alias, _ := c.Fetches(now, v, version)
+	return c.Library != FranzGo || alias
+}
+
+// Gave notes that a response has carried a hint. After a refresh, only franz-go still needs its
+// alias: a busy broker may apply the new epochs so late that the refresh has come first.
 func (c *Connection) Gave(k Kind) {
-	c.aliasDue = false
+	if k == Alias || c.Library != FranzGo {
+		c.aliasDue = false
+	}
 	if k == Refresh {
 		c.refreshDue = false
 	}
