@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -68,7 +69,7 @@ func (b *broker) syncPeriodically(dir *storage.Dir, now time.Time) error {
 		return nil
 	}
 	var errs []error
-	due, _ := dir.PendingWork().SyncsDue(now, time.Duration(b.n.id*b.n.id)*2*time.Second)
+	due, _ := dir.PendingWork().SyncsDue(now, time.Duration(b.n.id*b.n.id)*2*time.Second, math.MaxInt)
 	for _, y := range due {
 		errs = append(errs, b.unlessRotten(y.Log, y.Sync(now)))
 	}

@@ -500,7 +500,20 @@ func (d *Dir) register(l *Log) error {
 	}
 	d.checkpoints.moved()
 	d.pendingWork.enlist(l)
+	d.pendingWork.syncs.join(l)
 	return nil
+}
+
+// unregisterLocked takes a log off the directory's lists, if it is there.
+func (d *Dir) unregisterLocked(l *Log) {
+	if d.logs[l.partition] == l {
+		delete(d.logs, l.partition)
+		d.sorted = nil
+	}
+	if d.futures[l.partition] == l {
+		delete(d.futures, l.partition)
+	}
+	d.pendingWork.syncs.leave(l)
 }
 
 // OpenLog opens or creates the log of __cluster_metadata. Kafka has no checkpoint for this log: it
@@ -733,13 +746,7 @@ func (d *Dir) retire(l *Log, name string, shut bool) (_ string, err error) {
 		return "", d.fail(fmt.Errorf("rename log %s: %w", l.path, err))
 	}
 	d.mu.Lock()
-	if d.logs[l.partition] == l {
-		delete(d.logs, l.partition)
-		d.sorted = nil
-	}
-	if d.futures[l.partition] == l {
-		delete(d.futures, l.partition)
-	}
+	d.unregisterLocked(l)
 	d.mu.Unlock()
 	d.checkpoints.markStale(l)
 	if shut {
@@ -898,8 +905,7 @@ func (d *Dir) TakeOffline(l *Log) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.logs[l.partition] == l {
-		delete(d.logs, l.partition)
-		d.sorted = nil
+		d.unregisterLocked(l)
 	}
 	if errors.Is(err, ErrClosed) {
 		return nil

@@ -161,9 +161,6 @@ func TestChores(t *testing.T) {
 	now := time.UnixMilli(0).Add(time.Hour)
 	f := func(want ...*Log) {
 		t.Helper()
-		for _, l := range logs {
-			l.writtenSince.Store(nil) // periodic syncs have their own test
-		}
 		if got := d.PendingWork().FlushDue(now); !slices.Equal(got, want) || len(d.pendingWork.logs) != len(want) {
 			t.Errorf("%d logs are due and %d listed, want %d", len(got), len(d.pendingWork.logs), len(want))
 		}

@@ -49,8 +49,9 @@ type Log struct {
 	moving    atomic.Bool
 	enlisted  atomic.Bool // see PendingWork
 	lastFlush atomic.Pointer[time.Time]
-	// writtenSince is the time of the first append after the last periodic sync, or nil.
-	writtenSince atomic.Pointer[time.Time]
+	// written is set from the first append after a periodic sync until the next one; see syncLine.
+	written atomic.Bool
+	inLine  linePlace
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64

@@ -76,13 +76,7 @@ func (d *Dir) Drop(l *Log) {
 	l.mu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.logs[l.partition] == l {
-		delete(d.logs, l.partition)
-		d.sorted = nil
-	}
-	if d.futures[l.partition] == l {
-		delete(d.futures, l.partition)
-	}
+	d.unregisterLocked(l)
 }
 
 // SetAside renames the directory of a future replica that can't be opened to …-stray.

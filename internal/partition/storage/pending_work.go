@@ -16,7 +16,8 @@ type PendingWork struct {
 	// Writeback has the appended bytes that the kernel should begin to write.
 	Writeback disk.Writeback
 
-	dir *Dir
+	dir   *Dir
+	syncs syncLine // these wait for a minute, so they aren't among the logs below
 
 	mu   sync.Mutex // taken last
 	logs []*Log
@@ -36,7 +37,7 @@ func (c *PendingWork) enlist(l *Log) {
 }
 
 func (l *Log) hasPendingWork() bool {
-	return l.writtenSince.Load() != nil || l.removals.next.Load() != nil || l.needsPrepareRoll() || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
+	return l.removals.next.Load() != nil || l.needsPrepareRoll() || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has

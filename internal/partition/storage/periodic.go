@@ -40,38 +40,34 @@ const resumeIntervals = 4
 
 // noteWritten puts the log in line for a periodic sync. The caller holds mu.
 func (l *Log) noteWritten(now time.Time) {
-	if l.writtenSince.Load() == nil {
-		l.writtenSince.Store(new(now))
-		l.dir.pendingWork.enlist(l)
+	if !l.written.Load() {
+		l.dir.pendingWork.syncs.pushBack(l, now)
 	}
 }
 
-// SyncsDue returns a sync for each log that was first written to at least age ago, oldest first.
-// written is the number of all logs that are in line.
-func (c *PendingWork) SyncsDue(now time.Time, age time.Duration) (due []*PeriodicSync, written int) {
-	c.due(func(l *Log) bool {
-		if since := l.writtenSince.Load(); since != nil && l.Err() == nil {
-			if written++; now.Sub(*since).Abs() >= age {
-				due = append(due, &PeriodicSync{Log: l, since: *since})
-			}
+// SyncsDue returns a sync for up to limit logs that were first written to at least age ago, oldest
+// first. written is the number of all logs that are in line.
+func (c *PendingWork) SyncsDue(now time.Time, age time.Duration, limit int) (due []*PeriodicSync, written int) {
+	for l, since := range c.syncs.waiting() {
+		if len(due) == limit || now.Sub(since).Abs() < age {
+			break
 		}
-		return false
-	})
-	slices.SortFunc(due, func(a, b *PeriodicSync) int {
+		due = append(due, &PeriodicSync{Log: l, since: since})
+	}
+	slices.SortFunc(due, func(a, b *PeriodicSync) int { // logs are opened in any order
 		return cmp.Or(a.since.Compare(b.since), comparePartitions(a.Log.partition, b.Log.partition))
 	})
-	return due, written
+	return due, c.syncs.len()
 }
 
 // OldestUnsynced returns an upper bound for the age of the oldest record that isn't synced, or 0.
-func (c *PendingWork) OldestUnsynced(now time.Time) (oldest time.Duration) {
-	c.due(func(l *Log) bool {
-		if since := l.writtenSince.Load(); since != nil && l.Err() == nil && l.EndOffset() > l.recovery.Load() {
-			oldest = max(oldest, now.Sub(*since))
+func (c *PendingWork) OldestUnsynced(now time.Time) time.Duration {
+	for l, since := range c.syncs.waiting() {
+		if l.EndOffset() > l.recovery.Load() {
+			return max(now.Sub(since), 0)
 		}
-		return false
-	})
-	return oldest
+	}
+	return 0
 }
 
 // Sync syncs the log. Appends go on meanwhile.
@@ -121,9 +117,10 @@ func (y *PeriodicSync) end(began time.Time, synced kafka.Offset) {
 	l := y.Log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.writtenSince.Store(nil)
 	if l.EndOffset() != synced || l.generation.Load() != y.generation {
-		l.noteWritten(began)
+		l.dir.pendingWork.syncs.pushBack(l, began)
+	} else {
+		l.dir.pendingWork.syncs.synced(l)
 	}
 }
 

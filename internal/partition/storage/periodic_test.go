@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 
 // syncPeriodically gives all written logs their periodic sync.
 func syncPeriodically(d *Dir, now time.Time) error {
-	due, _ := d.PendingWork().SyncsDue(now, 0)
+	due, _ := d.PendingWork().SyncsDue(now, 0, math.MaxInt)
 	for _, y := range due {
 		if err := y.Sync(now); err != nil {
 			return err
@@ -106,7 +107,7 @@ func TestOnlyWrittenLogsAreSynced(t *testing.T) {
 	f := func(second int64, want string) {
 		t.Helper()
 		now := time.Unix(second, 0)
-		due, written := d.PendingWork().SyncsDue(now, time.Minute)
+		due, written := d.PendingWork().SyncsDue(now, time.Minute, 10)
 		if got := fmt.Sprintf("%d of %d, %v", len(due), written, d.PendingWork().OldestUnsynced(now)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -120,4 +121,34 @@ func TestOnlyWrittenLogsAreSynced(t *testing.T) {
 	f(60, "1 of 1, 1m0s")
 	must(t, syncPeriodically(d, time.Unix(60, 0)))
 	f(500, "0 of 0, 0s")
+}
+
+// Logs that only wait for their periodic sync cost nothing each second, and leave nothing behind.
+func TestSyncLine(t *testing.T) {
+	d, logs := writtenLogs(t, vfs.NewMem())
+	work, now := d.PendingWork(), time.Unix(1000, 0)
+	if work.FlushDue(now); len(work.logs) > 0 {
+		t.Errorf("%d logs are visited every second", len(work.logs))
+	}
+	f := func(limit int, want string) []*PeriodicSync {
+		t.Helper()
+		due, written := work.SyncsDue(now, time.Minute, limit)
+		var partitions []int32
+		for _, y := range due {
+			partitions = append(partitions, y.Log.partition.Partition)
+		}
+		if got := fmt.Sprintf("%v of %d", partitions, written); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+		return due
+	}
+	must(t, f(2, "[0 1] of 5")[0].Sync(now))
+	f(2, "[1 2] of 4")
+	write(t, logs[0], 1, 10)
+	f(4, "[1 2 3 4] of 5")
+	_, err := d.Delete(logs[1], [16]byte{1})
+	must(t, err, d.TakeOffline(logs[2]))
+	_, err = d.MarkStrayOpen(logs[3], [16]byte{2})
+	must(t, err)
+	f(10, "[0 4] of 2")
 }

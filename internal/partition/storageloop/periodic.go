@@ -10,11 +10,15 @@ import (
 
 // These limits leave most of a volume with 3,000 operations per second to other work.
 const (
-	roundsPerInterval = 12 // each round ends with one checkpoint
+	roundsPerInterval = 12
 	minSyncPause      = 10 * time.Millisecond
 	maxSyncPause      = 100 * time.Millisecond
 	maxSyncsAtOnce    = 4
 )
+
+// checkpointPause is the time between two checkpoints for each log in the directory. A checkpoint
+// lists all logs, so this keeps its cost per second constant. The value is a guess.
+const checkpointPause = 3 * time.Millisecond
 
 // syncPeriodically is the goroutine that keeps the recovery points near the ends of the logs; see
 // storage/periodic.go. Its calls are not among the directory's Waits.
@@ -22,20 +26,31 @@ func (d *dirLoop) syncPeriodically() {
 	round := max(d.o.SyncInterval/roundsPerInterval, maxSyncPause)
 	t := time.NewTicker(round)
 	defer t.Stop()
+	var unsaved []*storage.PeriodicSync
+	var saved time.Time
 	for d.dir.Err() == nil {
 		select {
 		case <-d.stop:
 			return
 		case <-t.C:
 		}
-		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round)
-		begun := d.syncSome(due, syncPause(d.o.SyncInterval, written), time.Now().Add(round))
-		if d.exhausted() {
+		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round, int(round/minSyncPause)+1)
+		unsaved = append(unsaved, d.syncSome(due, syncPause(d.o.SyncInterval, written), time.Now().Add(round))...)
+		pause := min(time.Duration(d.dir.Count())*checkpointPause, d.o.SyncInterval)
+		if len(unsaved) == 0 || time.Since(saved) < pause || d.stopping() {
 			continue
 		}
-		if err := d.dir.PendingWork().Save(begun); err != nil && d.dir.Err() == nil {
-			d.o.Log.Warn("could not save the result of a sync; a start after a crash will take longer", "error", err)
-		}
+		d.saveSyncs(unsaved)
+		unsaved, saved = nil, time.Now()
+	}
+}
+
+func (d *dirLoop) saveSyncs(syncs []*storage.PeriodicSync) {
+	if d.exhausted() {
+		return
+	}
+	if err := d.dir.PendingWork().Save(syncs); err != nil && d.dir.Err() == nil {
+		d.o.Log.Warn("could not save the result of a sync; a start after a crash will take longer", "error", err)
 	}
 }
 

@@ -11,18 +11,23 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
+// withWrittenLogs returns a loop whose only regular checkpoints are those of the periodic syncs.
+func withWrittenLogs(t *testing.T, fsys *vfs.Mem, logs int32) *Loop {
+	d := openDir(t, fsys, "d")
+	for p := range logs {
+		log, err := d.Create(kafka.TopicPartition{Topic: "t", Partition: p}, kafka.TopicID{1}, storage.DefaultConfig(), time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		appendTo(t, log, 1, 0)
+	}
+	return New(Options{Dirs: []*storage.Dir{d}, Log: quiet, SyncInterval: time.Minute, RecoveryPointCheckpoint: time.Hour})
+}
+
 func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fsys := vfs.NewMem()
-		d := openDir(t, fsys, "d")
-		for p := range int32(200) {
-			log, err := d.Create(kafka.TopicPartition{Topic: "t", Partition: p}, kafka.TopicID{1}, storage.DefaultConfig(), time.Now())
-			if err != nil {
-				t.Fatal(err)
-			}
-			appendTo(t, log, 1, 0)
-		}
-		l := New(Options{Dirs: []*storage.Dir{d}, Log: quiet, SyncInterval: time.Minute, RecoveryPointCheckpoint: time.Hour})
+		l := withWrittenLogs(t, fsys, 200)
 		l.Start()
 		defer l.Stop()
 		synced := func() int { return strings.Count(text(t, fsys, "d/recovery-point-offset-checkpoint"), " 1\n") }
@@ -31,6 +36,29 @@ func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 		}
 		if pass(20 * time.Second); synced() != 200 {
 			t.Errorf("%d logs are synced", synced())
+		}
+	})
+}
+
+// A checkpoint lists all logs, so a large directory doesn't write one after each round.
+func TestCheckpointsOfManyLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const logs, file = 4000, "d/recovery-point-offset-checkpoint"
+		fsys := vfs.NewMem()
+		l := withWrittenLogs(t, fsys, logs)
+		l.Start()
+		defer l.Stop()
+		pass(55 * time.Second)
+		contents := map[string]bool{}
+		for range 60 {
+			pass(time.Second)
+			if b, err := fsys.ReadFile(file, 1<<20); err == nil {
+				contents[string(b)] = true
+			}
+		}
+		pass(3 * time.Minute)
+		if synced := strings.Count(text(t, fsys, file), " 1\n"); synced != logs || len(contents) > 5 {
+			t.Errorf("%d checkpoints in the first minute, and the last one has %d synced logs", len(contents), synced)
 		}
 	})
 }
