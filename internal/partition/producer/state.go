@@ -351,28 +351,36 @@ func (ps *State) Sorted() []*Producer {
 
 // Entries returns the content of a snapshot, sorted by id.
 func (ps *State) Entries() []logfile.SnapshotEntry {
-	all := ps.Sorted()
-	out := make([]logfile.SnapshotEntry, len(all))
-	for i, p := range all {
-		e := logfile.SnapshotEntry{
-			ProducerID: p.ID, ProducerEpoch: p.Epoch, LastSequence: kafka.NoSequence, LastOffset: -1, Timestamp: p.LastTimestamp,
-			CoordinatorEpoch: p.CoordinatorEpoch, TxnFirstOffset: p.TxnFirstOffset,
-		}
-		if p.n > 0 {
-			b := &p.batches[p.n-1]
-			e.LastSequence, e.LastOffset, e.OffsetDelta = b.LastSequence, b.LastOffset, b.delta
-		}
-		out[i] = e
+	out := make([]logfile.SnapshotEntry, 0, len(ps.byID))
+	for _, p := range ps.byID { // any order
+		out = append(out, p.entry())
 	}
-	return out
+	return SortEntries(out)
+}
+
+func (p *Producer) entry() logfile.SnapshotEntry {
+	e := logfile.SnapshotEntry{
+		ProducerID: p.ID, ProducerEpoch: p.Epoch, LastSequence: kafka.NoSequence, LastOffset: -1, Timestamp: p.LastTimestamp,
+		CoordinatorEpoch: p.CoordinatorEpoch, TxnFirstOffset: p.TxnFirstOffset,
+	}
+	if p.n > 0 {
+		b := &p.batches[p.n-1]
+		e.LastSequence, e.LastOffset, e.OffsetDelta = b.LastSequence, b.LastOffset, b.delta
+	}
+	return e
 }
 
 // AllEntries is like Entries, but puts one more entry before a producer's for each of its older
 // batches.
-func (ps *State) AllEntries() (all []logfile.SnapshotEntry) {
-	for _, last := range ps.Entries() {
-		p := ps.byID[last.ProducerID]
-		for _, b := range p.batches[:max(int(p.n)-1, 0)] {
+func (ps *State) AllEntries() []logfile.SnapshotEntry { return SortEntries(ps.UnsortedEntries()) }
+
+// UnsortedEntries returns AllEntries with the producers in any order. A caller that holds up
+// appends can leave SortEntries for later, which takes most of the time.
+func (ps *State) UnsortedEntries() []logfile.SnapshotEntry {
+	all := make([]logfile.SnapshotEntry, 0, len(ps.byID))
+	for _, p := range ps.byID { // any order
+		last := p.entry()
+		for _, b := range p.batches[:max(p.n-1, 0)] {
 			e := last
 			e.LastSequence, e.LastOffset, e.OffsetDelta, e.Timestamp = b.LastSequence, b.LastOffset, b.delta, b.Timestamp
 			all = append(all, e)
@@ -380,6 +388,17 @@ func (ps *State) AllEntries() (all []logfile.SnapshotEntry) {
 		all = append(all, last)
 	}
 	return all
+}
+
+// SortEntries sorts entries by producer, and those of one producer by offset. It returns them.
+func SortEntries(entries []logfile.SnapshotEntry) []logfile.SnapshotEntry {
+	slices.SortFunc(entries, func(a, b logfile.SnapshotEntry) int {
+		if a.ProducerID != b.ProducerID {
+			return cmp.Compare(a.ProducerID, b.ProducerID)
+		}
+		return cmp.Compare(a.LastOffset, b.LastOffset)
+	})
+	return entries
 }
 
 // FromAllEntries returns the state at offset that AllEntries has described.

@@ -94,6 +94,7 @@ type Log struct {
 	suspension producerSuspension
 	verifying  producer.Verifications
 	snapshots  snapshotFiles
+	lastResume lastResume
 	created    time.Time     // of the active segment
 	jitter     time.Duration // how much earlier than segment.ms the active segment rolls
 	removals   pendingRemovals

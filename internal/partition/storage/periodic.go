@@ -21,6 +21,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -37,6 +38,27 @@ type PeriodicSync struct {
 // resumeIntervals is the size of the active segment, in index intervals, from which a resume point
 // saves more reads than it costs.
 const resumeIntervals = 4
+
+// resumeRatio is how many times the size of its producers a segment must grow by before a log gets
+// another resume point. Without it, each sync would write all producers of the last day, however
+// little has changed. A start reads the headers in at most that many bytes more. The value is a
+// guess.
+const resumeRatio = 8
+
+// lastResume says where a log was at its last resume point.
+type lastResume struct {
+	segment kafka.Offset
+	size    int64
+}
+
+// resumePaysLocked reports whether enough was appended since the last resume point for a new one.
+func (l *Log) resumePaysLocked(active *segment.Segment) bool {
+	appended := active.Size()
+	if last := l.lastResume; last.segment == active.Base && last.size <= appended {
+		appended -= last.size
+	}
+	return appended >= resumeRatio*logfile.SnapshotEntrySize*int64(l.producers.Len())
+}
 
 // noteWritten puts the log in line for a periodic sync. The caller holds mu.
 func (l *Log) noteWritten(now time.Time) {
@@ -106,8 +128,9 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 		return active, end, nil
 	}
 	// If the indexes can't be written, recovery reads more, and the next append reports why.
-	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil {
-		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.AllEntries()}
+	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil && l.resumePaysLocked(active) {
+		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.UnsortedEntries()}
+		l.lastResume = lastResume{active.Base, active.Size()}
 	}
 	return active, end, nil
 }
@@ -146,6 +169,8 @@ func (y *PeriodicSync) save() error {
 	if y.point == nil || l.dir.Space().Full() {
 		return nil
 	}
+	producer.SortEntries(y.point.Producers)
+	content := logfile.EncodeResumePoint(y.point)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if l.isClosed() || l.Err() != nil || l.generation.Load() != y.generation {
@@ -159,7 +184,7 @@ func (y *PeriodicSync) save() error {
 	if err != nil {
 		return logfile.UnlessNotExist(err) // the partition may just have been deleted
 	}
-	_, err = f.WriteAt(logfile.EncodeResumePoint(y.point), 0)
+	_, err = f.WriteAt(content, 0)
 	return errors.Join(err, f.Close())
 }
 

@@ -152,3 +152,30 @@ func TestSyncLine(t *testing.T) {
 	must(t, err)
 	f(10, "[0 4] of 2")
 }
+
+// The producers of the last day are written only in proportion to the records.
+func TestResumePointFollowsChange(t *testing.T) {
+	const file, past = "d/f-0/" + logfile.ResumeFile, 300
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	for id := range kafka.ProducerID(past) {
+		produceAs(t, l, id, 1)
+	}
+	points := map[string]bool{}
+	for id := range kafka.ProducerID(50) {
+		produceAs(t, l, past+id, 5)
+		must(t, syncPeriodically(d, time.UnixMilli(0)))
+		b, err := fsys.ReadFile(file, 1<<20)
+		must(t, err)
+		points[string(b)] = true
+	}
+	if len(points) != 3 {
+		t.Errorf("250 KB of records have caused %d resume points of 15 KB, want 3", len(points))
+	}
+	want := l.producers.AllEntries()
+	must(t, d.Abandon())
+	_, l, _ = reopen(t, fsys, DefaultConfig())
+	if got := l.producers.AllEntries(); !reflect.DeepEqual(got, want) {
+		t.Errorf("after a kill, the producers are\n%v, want\n%v", got, want)
+	}
+}
