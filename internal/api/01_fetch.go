@@ -351,6 +351,7 @@ func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*repl
 	}
 	if rep, ok := p.Handle.(*replica.Replica); ok && !rep.Stopped() {
 		p.Quiet = quiet
+		p.watch.Renew()
 		return rep, nil
 	}
 	if p.Close != nil {
@@ -376,6 +377,8 @@ func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*repl
 		w := &replica.Watch{Notify: p.Touch, Moved: p.Mark, Log: c.reader.Follower >= 0}
 		if w.Log {
 			w.Session = &p.session.fetches
+		} else {
+			w.Once = true // it marks the partition, so the next fetch comes here and renews it
 		}
 		rep.Watch(w)
 		p.Handle, p.Quiet, p.Close, p.watch = rep, quiet, w.Unwatch, w

@@ -190,3 +190,54 @@ func TestNewBrokerEpochVisitsAll(t *testing.T) {
 		t.Error("a new epoch skips a quiet partition")
 	}
 }
+
+// A consumer that no longer fetches hears of one append, and misses none when it returns.
+func TestDeadConsumerCostsNothing(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	s, _ := quietSession(w, nil, 0)
+	watch, calls := w.Sessions.byID[s.id].all.first.watch, 0
+	mark, touch := watch.Moved, watch.Notify
+	watch.Moved, watch.Notify = func() { calls++; mark() }, func() { calls++; touch() }
+	for range 3 {
+		w.fill(to{1, "a", 0, nil}, "x")
+	}
+	if calls != 2 {
+		t.Errorf("three appends have called the watch %d times, want one Mark and one Touch", calls)
+	}
+	s.want("1-0[x,x,x]3")
+
+	r, waiting := s.begin(from{1, "a", 0, 3, 0})
+	w.fill(to{1, "a", 0, nil}, "y")
+	if done, _ := waiting.Done(); !done {
+		t.Error("the consumer still waits")
+	}
+	if got := s.end(r, waiting); got != "1-0[y]4" {
+		t.Errorf("the consumer got %q", got)
+	}
+}
+
+func TestUnusedSessionExpires(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	dead, _ := quietSession(w, nil, 0)
+	alive, _ := quietSession(w, nil, 0)
+	patient, _ := quietSession(w, func(q *kmsg.FetchRequest) { q.MaxWaitMillis = 3600_000 }, 0)
+	r, waiting := patient.begin()
+	f := func(after time.Duration, want int) {
+		t.Helper()
+		w.now = w.now.Add(after)
+		alive.want("")
+		if w.Sessions.Expire(w.now); w.Sessions.Stats() != (SessionStats{Sessions: want, Partitions: want}) {
+			t.Errorf("%+v, want %d sessions", w.Sessions.Stats(), want)
+		}
+	}
+	f(sessionExpiry, 3)
+	f(time.Second, 2)
+
+	dead.want("FETCH_SESSION_ID_NOT_FOUND")
+	w.fill(to{1, "a", 0, nil}, "x")
+	if done, _ := waiting.Done(); !done || patient.end(r, waiting) != "1-0[x]1" {
+		t.Error("a fetch that waits for longer than the expiry has missed a record")
+	}
+}

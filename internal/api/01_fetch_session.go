@@ -52,6 +52,11 @@ type Sessions struct {
 // replace a consumer's.
 const evictionTime = 120 * time.Second
 
+// sessionExpiry is how long a session may be unused. A consumer that is killed leaves its session
+// behind, and Kafka keeps that until it needs the slot. This is the default of
+// connections.max.idle.ms, and twice that of max.poll.interval.ms.
+const sessionExpiry = 10 * time.Minute
+
 // NewSessions returns an empty cache with the given number of slots
 // (max.incremental.fetch.session.cache.slots). random is used to generate session IDs.
 func NewSessions(slots int, random *rand.Rand) *Sessions {
@@ -777,6 +782,32 @@ func (s *Sessions) remove(id int32) {
 		f.close()
 	}
 }
+
+// Expire closes the sessions that nobody uses. A client that returns gets
+// FETCH_SESSION_ID_NOT_FOUND, as after an eviction, and opens a new one.
+func (s *Sessions) Expire(now time.Time) {
+	for _, f := range s.takeUnused(now) {
+		f.close()
+	}
+}
+
+func (s *Sessions) takeUnused(now time.Time) (unused []*fetchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.all {
+		idle := now.Sub(s.origin) - time.Duration(f.used.Load())
+		if idle > sessionExpiry && !f.hasWaitingFetch() {
+			unused = append(unused, f)
+		}
+	}
+	for _, f := range unused {
+		s.dropLocked(f)
+	}
+	return unused
+}
+
+// hasWaitingFetch reports whether a long poll depends on the session's watches.
+func (s *fetchSession) hasWaitingFetch() bool { return s.interrupt() != nil }
 
 func (s *Sessions) dropLocked(f *fetchSession) {
 	delete(s.byID, f.id)

@@ -63,6 +63,7 @@ type brokerSide struct {
 	fetchers *fetchloop.Loop
 	ticks    ticker
 	reviews  ticker
+	expiries ticker
 	judged   atomic.Pointer[replica.Set] // replicas, once they have started
 
 	listening map[string]config.Endpoint // the bound listeners by name; guarded by Node.applyMu
@@ -119,6 +120,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		Fetchers: b.fetchers.Stats, ShareStates: b.coordinators.shares, QueuedAssignments: b.uplink.QueuedAssignments,
 	})
 	b.reviews.start(time.Second, b.replicas.Review)
+	b.expiries.start(time.Minute, b.assembled.ExpireSessions)
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)
@@ -204,6 +206,7 @@ func (n *Node) stopLogs(context.Context) error {
 	b.fetchers.Stop()
 	b.ticks.stop()
 	b.reviews.stop()
+	b.expiries.stop()
 	b.mover.Stop()
 	b.syncer.Stop()
 	b.alters.close()

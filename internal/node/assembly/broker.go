@@ -3,6 +3,7 @@ package assembly
 import (
 	"cmp"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -96,6 +97,9 @@ type Broker struct {
 	network  Network
 	o        Options
 	replicas *replica.Set
+
+	mu       sync.Mutex
+	sessions []*api.Sessions // of all listeners, also those that were removed
 }
 
 // New returns a broker without replicas. It calls nothing yet.
@@ -201,6 +205,7 @@ func (b *Broker) Handlers(h *api.Broker, sessions *rand.Rand) *api.Broker {
 	h.Ask, h.ProducerID = b.network.Ask, b.network.ProducerID
 	h.Pair = b.o.Standby
 	h.Sessions = api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), sessions)
+	b.addSessions(h.Sessions)
 	h.Limits = api.Limits{
 		FetchMaxBytes:           c.FetchMaxBytes(),
 		MaxRequestPartitionSize: c.MaxRequestPartitionSizeLimit(),
@@ -209,6 +214,23 @@ func (b *Broker) Handlers(h *api.Broker, sessions *rand.Rand) *api.Broker {
 		RackAware:               c.ReplicaSelectorClass() == config.RackAwareReplicaSelector,
 	}
 	return h
+}
+
+func (b *Broker) addSessions(s *api.Sessions) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sessions = append(b.sessions, s)
+}
+
+// ExpireSessions closes the fetch sessions that nobody uses. Call it about once a minute, from any
+// goroutine.
+func (b *Broker) ExpireSessions(now time.Time) {
+	b.mu.Lock()
+	all := b.sessions
+	b.mu.Unlock()
+	for _, s := range all {
+		s.Expire(now)
+	}
 }
 
 func (b *Broker) topicConfig(image *metadata.Image, topic string) replica.TopicConfig {

@@ -17,16 +17,20 @@ type Watch struct {
 	Log bool
 	// Session is set if the watch belongs to the fetch session of a follower.
 	Session *Session
+	// Once makes a consumer's watch rest after it was notified, until Renew is called. A reader that
+	// has died or paused then costs the appends nothing.
+	Once bool
 
 	replica *Replica
 	refused bool
+	resting bool
 	at      int // index in its watchList, -1 if in none
 }
 
 // watches has the long polls of a replica. It has its own lock, which comes after the replica's, so
 // that a poll can begin and end while an append waits for the disk.
 type watches struct {
-	mu sync.Mutex // also guards Watch.refused
+	mu sync.Mutex // also guards Watch.refused and Watch.resting
 	// consumers watch the high watermark, followers the log end offset.
 	consumers, followers watchList
 }
@@ -40,6 +44,21 @@ func (r *Replica) Watch(w *Watch) {
 	r.watches.listOf(w).add(w)
 }
 
+// Renew makes a watch with Once report the next change. As after Watch, the caller must check the
+// partition afterwards. It does nothing after Unwatch.
+func (w *Watch) Renew() {
+	if !w.Once {
+		return
+	}
+	x := &w.replica.watches
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if w.resting {
+		w.resting = false
+		x.consumers.add(w)
+	}
+}
+
 // Unwatch ends the watch. Notify may still be running when it returns.
 func (w *Watch) Unwatch() {
 	r := w.replica
@@ -49,6 +68,7 @@ func (w *Watch) Unwatch() {
 	w.count()
 	r.watches.mu.Lock()
 	defer r.watches.mu.Unlock()
+	w.resting = false
 	r.watches.listOf(w).remove(w)
 }
 
@@ -75,6 +95,7 @@ func (x *watches) changed(a *after, moved bool, w *Wakeups) {
 	}
 	if a.consumers {
 		w.watches = append(w.watches, x.consumers...)
+		x.consumers.rest()
 	}
 }
 
@@ -92,6 +113,16 @@ func (l watchList) moved() {
 	for _, w := range l {
 		if w.Moved != nil {
 			w.Moved()
+		}
+	}
+}
+
+// rest takes the watches with Once off the list.
+func (l *watchList) rest() {
+	for i := len(*l) - 1; i >= 0; i-- {
+		if w := (*l)[i]; w.Once {
+			w.resting = true
+			l.remove(w)
 		}
 	}
 }
