@@ -19,11 +19,13 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/highwater/highwater/internal/security/principal"
@@ -122,17 +124,35 @@ func bindsWhenTrusted(authority *x509.Certificate) bool {
 		(err != nil || slices.ContainsFunc(slices.Concat(k.Permitted, k.Excluded), func(t subtree) bool { return !knownToGo(t.Base) }))
 }
 
+// bindsSubjectsWhenTrusted reports whether an authority in the trust store limits principals.
+func bindsSubjectsWhenTrusted(authority *x509.Certificate) bool {
+	k, err := constraintsOf(authority)
+	onSubjects := func(t subtree) bool { return t.Base.Tag == directoryName }
+	return bindsWhenTrusted(authority) && (err != nil || slices.ContainsFunc(slices.Concat(k.Permitted, k.Excluded), onSubjects))
+}
+
+func hasConstraints(authority *x509.Certificate) bool {
+	_, ok := extension(authority, oidConstraints)
+	return ok
+}
+
 // knownToGo reports whether package x509 handles a name.
 func knownToGo(n asn1.RawValue) bool {
 	return n.Class == asn1.ClassContextSpecific && !n.IsCompound && slices.Contains(checkedByGo, n.Tag)
 }
+
+// maxConstraintWork bounds the number of names times the bytes of an authority's constraints,
+// because each name is compared with all of them. A limited authority could otherwise keep a node
+// busy for minutes. The value is a guess: it allows ten names below 50 KB of constraints.
+const maxConstraintWork = 512 << 10
 
 // checkConstraints checks a chain that package x509 has verified. host is "" if none is checked.
 func (s *Settings) checkConstraints(chain []*x509.Certificate, host string) error {
 	for i := 1; i < len(chain); i++ {
 		authority := chain[i]
 		trusted := i == len(chain)-1 && !s.isOwnIntermediate(authority)
-		if _, ok := extension(authority, oidConstraints); !ok || trusted && !bindsWhenTrusted(authority) {
+		encoded, ok := extension(authority, oidConstraints)
+		if !ok || trusted && !bindsWhenTrusted(authority) {
 			continue
 		}
 		k, err := constraintsOf(authority)
@@ -150,6 +170,9 @@ func (s *Settings) checkConstraints(chain []*x509.Certificate, host string) erro
 		}
 		if host != "" {
 			names = append(names, hostName(host))
+		}
+		if len(names)*len(encoded) > maxConstraintWork {
+			return fmt.Errorf("its issuer %.200q has too many name constraints for %d names; reissue the certificate with fewer names", authority.Subject, len(names))
 		}
 		for _, n := range names {
 			if err := k.check(n); err != nil {
@@ -189,6 +212,9 @@ var likeHost = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9-]*(\.[a-zA-Z0-9][a-zA-
 func impliedNames(c *x509.Certificate) (out []name) {
 	if all := subjectValues(c, oidCommonName); len(all) > 0 {
 		common := all[len(all)-1][0]
+		if address, ok := shortAddress(common); ok {
+			common = address.String()
+		}
 		isAddress := net.ParseIP(common) != nil
 		if isAddress && len(c.IPAddresses) == 0 || !isAddress && len(c.DNSNames) == 0 && likeHost.MatchString(common) {
 			host := hostName(common)
@@ -201,6 +227,28 @@ func impliedNames(c *x509.Certificate) (out []name) {
 		}
 	}
 	return out
+}
+
+// shortAddress parses an IPv4 address as Java does. It may have fewer than four numbers, and the
+// last one then fills the rest. So the number of an employee or a device is no host name.
+func shortAddress(text string) (_ net.IP, ok bool) {
+	numbers := strings.Split(text, ".")
+	if len(text) > len("255.255.255.255") || len(numbers) > net.IPv4len {
+		return nil, false
+	}
+	var address uint64
+	for i, number := range numbers {
+		bits := 8
+		if i == len(numbers)-1 {
+			bits = 32 - 8*i
+		}
+		n, err := strconv.ParseUint(number, 10, bits)
+		if err != nil {
+			return nil, false
+		}
+		address = address<<bits | n
+	}
+	return binary.BigEndian.AppendUint32(nil, uint32(address)), true
 }
 
 // check returns an error that continues a sentence about the authority.
@@ -220,10 +268,11 @@ func (k constraints) check(n name) error {
 	if !slices.Contains([]int{emailName, dnsName, directoryName, ipName}, n.tag) {
 		return errors.New("has name constraints for an alternative name such as a UPN, and those are not supported; reissue the certificate without that name")
 	}
-	isPermitted := len(permitted) == 0 || slices.ContainsFunc(permitted, func(base []byte) bool { return n.within(base, javaSpelling) })
+	isPermitted := len(permitted) == 0 || slices.ContainsFunc(permitted, n.within(javaSpelling))
 	// Another string type gives the same principal, so it must not evade an exclusion. An authority
 	// for people may exclude all hosts with an empty base, and still issue CN=jane.
-	isExcluded := slices.ContainsFunc(excluded, func(base []byte) bool { return n.within(base, anySpelling) && (len(base) > 0 || !n.implied) })
+	within := n.within(anySpelling)
+	isExcluded := slices.ContainsFunc(excluded, func(base []byte) bool { return within(base) && (len(base) > 0 || !n.implied) })
 	if isPermitted && !isExcluded {
 		return nil
 	}
@@ -234,23 +283,31 @@ func (k constraints) check(n name) error {
 	return fmt.Errorf("may not issue %s; use names within that authority's name constraints, or another authority", text)
 }
 
-// within reports whether a name is in the subtree below base.
-func (n name) within(base []byte, spelling func(namePart) string) bool {
-	if n.tag == directoryName {
+// within returns a function that reports whether the name is in the subtree below a base. It reads
+// the name only once.
+func (n name) within(spelling func(namePart) string) func(base []byte) bool {
+	switch n.tag {
+	case directoryName:
 		own, ok := components(n.value, spelling)
-		prefix, _ := components(base, spelling) // constraintsOf has checked it
-		return ok && len(prefix) <= len(own) && slices.Equal(own[:len(prefix)], prefix)
+		return func(base []byte) bool {
+			prefix, _ := components(base, spelling) // constraintsOf has checked it
+			return ok && len(prefix) <= len(own) && slices.Equal(own[:len(prefix)], prefix)
+		}
+	case ipName:
+		return func(base []byte) bool { // an address and a mask
+			size := len(n.value)
+			return len(base) == 2*size && bytes.Equal(net.IP(n.value).Mask(base[size:]), net.IP(base[:size]).Mask(base[size:]))
+		}
 	}
-	if n.tag == ipName { // base is an address and a mask
-		size := len(n.value)
-		return len(base) == 2*size && bytes.Equal(net.IP(n.value).Mask(base[size:]), net.IP(base[:size]).Mask(base[size:]))
+	own := strings.ToLower(string(n.value))
+	return func(base []byte) bool {
+		switch suffix := strings.ToLower(string(base)); {
+		case suffix == "" || suffix[0] == '.':
+			return strings.HasSuffix(own, suffix)
+		case n.tag == emailName:
+			return own == suffix || strings.HasSuffix(own, "@"+suffix)
+		default:
+			return own == suffix || strings.HasSuffix(own, "."+suffix)
+		}
 	}
-	own, suffix := strings.ToLower(string(n.value)), strings.ToLower(string(base))
-	switch {
-	case suffix == "" || suffix[0] == '.':
-		return strings.HasSuffix(own, suffix)
-	case n.tag == emailName:
-		return own == suffix || strings.HasSuffix(own, "@"+suffix)
-	}
-	return own == suffix || strings.HasSuffix(own, "."+suffix)
 }

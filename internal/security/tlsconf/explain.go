@@ -173,12 +173,23 @@ func (s *Settings) Warnings() (out []Warning) {
 // bind the subjects of clients.
 func (l *Server) Warnings() []Warning {
 	out := l.Settings.Warnings()
+	if !l.ChecksClients() {
+		return out
+	}
+	limited := slices.DeleteFunc(slices.Clone(l.anchors), func(c *x509.Certificate) bool { return !hasConstraints(c) })
 	for _, c := range l.anchors {
-		if _, ok := extension(c, oidConstraints); ok && l.ChecksClients() && !bindsWhenTrusted(c) {
-			out = append(out, Warning{
-				fmt.Sprintf("%s: the authority %.200q can issue any subject despite its name constraints, because it is itself in the trust store", l.trustStore, c.Subject),
-				"Kafka does the same. To limit its subjects, reissue it with a critical constraint on directory names. " +
-					"If its issuer is in the trust store too, you can instead remove it, once all peers send it with their certificates."})
+		warn := func(whose, fix string) {
+			text := fmt.Sprintf("%s: the authority %.200q can issue any subject despite %s, because it is itself in the trust store", l.trustStore, c.Subject, whose)
+			out = append(out, Warning{text, "Kafka does the same. " + fix})
+		}
+		if !c.IsCA || bindsSubjectsWhenTrusted(c) {
+			continue
+		}
+		if hasConstraints(c) {
+			warn("its name constraints", "To limit its subjects, reissue it with a critical constraint on directory names. "+
+				"If its issuer is in the trust store too, you can instead remove it, once all peers send it with their certificates.")
+		} else if issuer := issuerOf(c, limited); issuer != nil {
+			warn(fmt.Sprintf("the name constraints of its issuer %.200q", issuer.Subject), "Remove it from the trust store, once all peers send it with their certificates.")
 		}
 	}
 	return out

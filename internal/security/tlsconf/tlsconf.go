@@ -100,8 +100,9 @@ func (s *Settings) config() *tls.Config {
 func (s *Settings) Client(host string) *tls.Config { return s.ClientOr(host, nil) }
 
 // OtherHosts reports whether a trusted certificate is good for a server, although it lacks the host
-// that was asked for. isFor reports whether it is valid for another host or address.
-type OtherHosts func(cert *x509.Certificate, isFor func(host string) bool) bool
+// that was asked for. isFor reports whether it is valid for another host or address. mayBeFor only
+// reports whether its authorities may issue that name.
+type OtherHosts func(cert *x509.Certificate, isFor, mayBeFor func(host string) bool) bool
 
 // ClientOr is like Client, but also accepts a trusted certificate for another host, if other does.
 func (s *Settings) ClientOr(host string, other OtherHosts) *tls.Config {

@@ -231,7 +231,12 @@ func (s *Settings) verifyServer(chain []*x509.Certificate, host string, other Ot
 		_, err := s.allowedPaths(paths, host)
 		return err
 	}
-	if err = check(host); err != nil && other != nil && other(chain[0], func(host string) bool { return check(host) == nil }) {
+	isFor := func(host string) bool { return check(host) == nil }
+	mayBeFor := func(host string) bool {
+		_, err := s.allowedPaths(paths, host)
+		return err == nil
+	}
+	if err = check(host); err != nil && other != nil && other(chain[0], isFor, mayBeFor) {
 		return nil
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
@@ -143,7 +144,7 @@ func TestConstraintsOfOtherClients(t *testing.T) {
 	s := load(t, "truststore.certificates="+root.CertPEM)
 	console := load(t, inline([]*tlstest.Pair{team.Issue(t, "a.example.test"), team}, "truststore.location=testdata/ca.pem")...).For(nil)
 	for host, allowed := range map[string]bool{"a.example.test": true, "b.example.test": false, "B.example.test.": false} {
-		other := func(_ *x509.Certificate, isFor func(string) bool) bool { return isFor(host) }
+		other := func(_ *x509.Certificate, isFor, _ func(string) bool) bool { return isFor(host) }
 		if err := s.verifyServer(chain, "alias", other); (err == nil) != allowed {
 			t.Errorf("as another host, %s: %v", host, err)
 		}
@@ -168,6 +169,29 @@ func TestUnusualDomains(t *testing.T) {
 	f("-dns:", "jane", "<nil>")
 	people := root.Issue(t, "people", tlstest.IsAuthority, tlstest.Constraints(true, "-dns:"))
 	contains(t, s.verifyServer([]*x509.Certificate{people.Issue(t, "broker").Cert, people.Cert}, "broker", nil), "may not issue")
+}
+
+// A limited authority must not be able to keep a node busy with the certificates that it issues.
+func TestWorkOfConstraints(t *testing.T) {
+	root := tlstest.Authority(t, "root")
+	s := load(t, "truststore.certificates="+root.CertPEM)
+	var excluded []string
+	for i := range 500 {
+		excluded = append(excluded, fmt.Sprint("-dir:O=", i))
+	}
+	team := root.Issue(t, "team", tlstest.IsAuthority, tlstest.Constraints(false, excluded...))
+	verify := func(changes ...func(*x509.Certificate)) func() error {
+		leaf := team.Issue(t, "", changes...)
+		return func() error { return s.verify([]*x509.Certificate{leaf.Cert, team.Cert}, x509.ExtKeyUsageClientAuth) }
+	}
+	allocations := func(subject string) float64 {
+		f := verify(tlstest.Subject(subject))
+		return testing.AllocsPerRun(1, func() { contains(t, f(), "<nil>") })
+	}
+	if short, long := allocations("O=a"), allocations("O=a"+strings.Repeat("/O=a", 100)); long > 2*short {
+		t.Errorf("a long subject takes %v allocations, and a short one %v", long, short)
+	}
+	contains(t, verify(tlstest.Subject("O=a"+strings.Repeat("/E(ia5)=a@b", 100)), noAddress)(), "too many name constraints")
 }
 
 // Package x509 skips a constraint in another encoding, and nobody else would apply it.
@@ -207,7 +231,12 @@ func TestWarnings(t *testing.T) {
 	f("none", root(tlstest.Extension(asn1.ObjectIdentifier{1, 2, 3}, true, asn1.NullBytes)).CertPEM, `"CN=odd" can't be used, because it has the critical extension 1.2.3`)
 	f("required", root(tlstest.Constraints(false, "+dir:OU=Shop")).CertPEM, `"CN=odd" can issue any subject`)
 	f("none", root(tlstest.Constraints(false, "+dir:OU=Shop")).CertPEM, "[]")
-	f("required", root(tlstest.Constraints(true, "+dir:OU=Shop")).CertPEM, "[]")
+	limited := root(tlstest.Constraints(true, "+dir:OU=Shop"))
+	f("required", limited.CertPEM, "[]")
+	f("required", root(tlstest.Constraints(true, "+upn:@shop.test", "+dns:shop.test")).CertPEM, `"CN=odd" can issue any subject`)
+	issuing := limited.Issue(t, "", tlstest.Subject("OU=Shop/CN=Issuing"), tlstest.IsAuthority)
+	f("required", limited.CertPEM+issuing.CertPEM, `"CN=Issuing,OU=Shop" can issue any subject despite the name constraints of its issuer`)
+	f("required", good.Issue(t, "issuing", tlstest.IsAuthority).CertPEM, "[]")
 	contains(t, load(t, inline([]*tlstest.Pair{own, at})...).Warnings(), `ssl.keystore.certificate.chain: the certificate "CN=ca@corp" is skipped`)
 
 	// The certificate itself can be read, because it spells the name in another way.

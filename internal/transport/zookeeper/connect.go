@@ -114,8 +114,8 @@ func dial(ctx context.Context, server string) (conn net.Conn, err error) {
 func (c *Client) handshake(ctx context.Context, conn *conn, server string) error {
 	id := c.identityOf(conn.Conn, server)
 	if c.options.TLS != nil {
-		conn.Conn = tls.Client(conn.Conn, c.options.TLS.ClientOr(id.host, func(cert *x509.Certificate, isFor func(string) bool) bool {
-			return id.owns(ctx, cert, isFor)
+		conn.Conn = tls.Client(conn.Conn, c.options.TLS.ClientOr(id.host, func(cert *x509.Certificate, isFor, mayBeFor func(string) bool) bool {
+			return id.owns(ctx, cert, isFor, mayBeFor)
 		}))
 	}
 	conn.in = bufio.NewReaderSize(conn.Conn, 64<<10)

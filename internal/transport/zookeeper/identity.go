@@ -56,9 +56,10 @@ func (id identity) name(ctx context.Context) string {
 }
 
 // owns reports whether a certificate has the server's address or its name.
-func (id identity) owns(ctx context.Context, cert *x509.Certificate, isFor func(host string) bool) bool {
+func (id identity) owns(ctx context.Context, cert *x509.Certificate, isFor, mayBeFor func(host string) bool) bool {
 	onlySubject := len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.URIs)+len(cert.EmailAddresses) == 0
-	return isFor(id.address.String()) || onlySubject && cert.Subject.CommonName == id.address.String() || isFor(id.name(ctx))
+	address := id.address.String()
+	return isFor(address) || onlySubject && cert.Subject.CommonName == address && mayBeFor(address) || isFor(id.name(ctx))
 }
 
 // authenticate begins a login. Kerberos needs the host in the server's principal. If the KDC has no

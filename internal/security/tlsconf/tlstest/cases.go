@@ -147,6 +147,13 @@ func (l *caseList) commonNames() {
 	f("+"+domain, "CN=*.example.test")
 	f("+"+domain, "CN=192.0.2.1")
 	f("+"+domain, "O=Example")
+	// Java takes a number for a short form of an address.
+	f("+"+domain, "CN=100234")
+	f("+"+domain, "CN=12.34")
+	f("+"+domain, "CN=4294967296").bothRefuse(notPermitted)
+	f("+"+domain, "CN=256.1").bothRefuse(notPermitted)
+	f("+"+network, "CN=10.258")
+	f("+"+network, "CN=100234").bothRefuse(notPermitted)
 
 	f("+"+network, "CN=10.1.2.3")
 	f("+"+network, "CN=192.0.2.1").bothRefuse(notPermitted)
