@@ -52,6 +52,7 @@ backup:
   # Required with tls or sasl: a secret with client.properties. It is mounted at /etc/highwater-client.
   clientSecret: ""
   extraArgs: [] # more options of highwater backup run, such as --throttle=50MB
+  extraEnv: [] # variables of the backup and its expiry, beside those of extraEnv below
   resources: {} # with {}, the pods request 100m and 256Mi
   expire:
     keep: "" # such as 7d; without it, points stay for ever
@@ -141,7 +142,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# For the containers of the nodes, the backup and its expiry.
+# For the containers of the nodes, the backup and its expiry. AWS_* and GOMEMLIMIT only go to the nodes.
 extraEnv: []
 # For the node's container, such as files that keys in config refer to.
 extraVolumes: []

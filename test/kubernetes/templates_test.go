@@ -69,16 +69,13 @@ func TestTemplates(t *testing.T) {
 		t.Error("something can delete points, although the values don't say so")
 	}
 	const backupPods = "template a -s templates/backup.yaml"
-	const extras = backup + "backup.expire.keep=7d podAnnotations.team=shop extraEnv[0].name=HTTPS_PROXY extraEnv[1].name=AWS_PROFILE "
-	run, expiry, _ := strings.Cut(f(backupPods, extras, true, `"prometheus.io/port":"9406"`), "kind: CronJob")
-	const env = `env: [{"name":"HTTPS_PROXY"},{"name":"AWS_PROFILE"}]`
-	if !strings.Contains(run, env) || !strings.Contains(expiry, env) || !strings.Contains(run, `"team":"shop"`) || strings.Contains(expiry, "shop") {
-		t.Errorf("both pods must get extraEnv, and only the backup's gets podAnnotations:\n%s%s", run, expiry)
-	}
-	for _, identity := range []string{"backup.secret=put", "backup.serviceAccountAnnotations.role=old"} {
-		if out := f(backupPods, extras+identity, true, "HTTPS_PROXY"); strings.Contains(out, "AWS_PROFILE") {
-			t.Errorf("with %s, the backup gets the nodes' profile:\n%s", identity, out)
-		}
+	const extras = backup + `backup.expire.keep=7d podAnnotations.team=shop podAnnotations.container\.apparmor/highwater=a ` +
+		"extraEnv[0].name=HTTPS_PROXY extraEnv[1].name=AWS_PROFILE extraEnv[2].name=GOMEMLIMIT extraEnv[3].name=TZ extraEnv[3].value=a " +
+		"extraEnv[4].name=CPUS extraEnv[4].valueFrom.resourceFieldRef.containerName=highwater backup.extraEnv[0].name=TZ backup.extraEnv[1].name=AWS_REGION"
+	run, expiry, _ := strings.Cut(f(backupPods, extras, true, `{"prometheus.io/port":"9406","prometheus.io/scrape":"true","team":"shop"}`), "kind: CronJob")
+	const env = `env: [{"name":"HTTPS_PROXY"},{"name":"TZ"},{"name":"AWS_REGION"}]`
+	if !strings.Contains(run, env) || !strings.Contains(expiry, env) || strings.Contains(expiry, "shop") {
+		t.Errorf("both pods must get %s, and only the backup's gets podAnnotations:\n%s%s", env, run, expiry)
 	}
 	f(backupPods, fullBackup, true, "highwater/s3-version", "highwater/client-version", "highwater/key-version", "highwater/store-version")
 	podWithRole := func(role string) string {

@@ -1,4 +1,4 @@
-{{- /* The pod of a backup command. It takes top, component, args, and the secret and the account's annotations for S3. */}}
+{{- /* The pod of a backup command. It takes top, component, args, the secret for S3, and for the run its account's annotations. */}}
 {{- define "highwater.backupPod" -}}
 {{- $v := .top.Values }}
 {{- $b := $v.backup }}
@@ -19,14 +19,16 @@
 {{- $_ := set $secrets "client" $b.clientSecret }}
 {{- $args = concat $args (list "--command-config" "/etc/highwater-client/client.properties") }}
 {{- end }}
-{{- /* The nodes' credentials must not replace those that the values give to the backup. */}}
-{{- $hasIdentity := or .secret .account }}
-{{- $identity := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" "AWS_SESSION_TOKEN" "AWS_ACCESS_KEY" "AWS_SECRET_KEY" "AWS_PROFILE" "AWS_DEFAULT_PROFILE"
-      "AWS_CONFIG_FILE" "AWS_SHARED_CREDENTIALS_FILE" "AWS_ROLE_ARN" "AWS_WEB_IDENTITY_TOKEN_FILE" }}
+{{- /* The nodes' store, credentials and memory are not the backup's. Its own variables win. */}}
+{{- $own := default list $b.extraEnv }}
+{{- $ownNames := list }}
+{{- range $own }}{{ $ownNames = append $ownNames .name }}{{ end }}
 {{- $env := list }}
 {{- range $v.extraEnv }}
-{{- if not (and $hasIdentity (has .name $identity)) }}{{ $env = append $env . }}{{ end }}
+{{- $ofNodes := or (regexMatch "^(AWS_|GOMEMLIMIT$)" .name) (dig "valueFrom" "resourceFieldRef" "containerName" "" .) }}
+{{- if not (or $ofNodes (has .name $ownNames)) }}{{ $env = append $env . }}{{ end }}
 {{- end }}
+{{- $env = concat $env $own }}
 {{- with $secret := .secret }}
 {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 {{- $env = append $env (dict "name" $key "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" $key))) }}
@@ -35,7 +37,10 @@
 {{- /* An expiry gets no podAnnotations: they may add a sidecar, with which a job never ends. */}}
 {{- $annotations := dict }}
 {{- if $isRun }}
-{{- $annotations = deepCopy (default dict $v.podAnnotations) }}
+{{- range $key, $value := $v.podAnnotations }}
+{{- /* Kubernetes refuses an annotation for a container that the pod doesn't have. */}}
+{{- if not (hasPrefix "container." $key) }}{{ $_ := set $annotations $key $value }}{{ end }}
+{{- end }}
 {{- /* A pod reads its secrets and gets its role once. With these, a change replaces it. */}}
 {{- range $kind, $secret := merge (dict "s3" .secret) $secrets }}
 {{- with $secret }}
@@ -135,7 +140,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
-      {{- $pod := dict "top" . "component" "expire" "args" (list "expire" "--keep" $expire.keep) "secret" (default $b.secret $expire.secret) "account" $accounts.expire }}
+      {{- $pod := dict "top" . "component" "expire" "args" (list "expire" "--keep" $expire.keep) "secret" (default $b.secret $expire.secret) }}
       template: {{- include "highwater.backupPod" $pod | nindent 8 }}
 {{- end }}
 {{- if .Values.metrics.podMonitor.enabled }}

@@ -73,7 +73,7 @@ func (f *finisher) step() error {
 	for _, id := range wanted {
 		if !slices.ContainsFunc(members, func(m member) bool { return m.id == id && m.ready }) {
 			// A new pod can't become ready if the state has lost the cluster's id.
-			return errors.Join(fmt.Errorf("pod %s is not ready", f.podOf(id)), f.restoreID(members))
+			return errors.Join(fmt.Errorf("pod %s is not ready; if it runs, its replicas may be catching up, and `highwater doctor` may know more", f.podOf(id)), f.restoreID(members))
 		}
 	}
 	return f.withCluster(f.goal.Nodes, func(v *view) error { return f.stepCluster(v, members) })
