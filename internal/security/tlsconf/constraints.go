@@ -211,13 +211,8 @@ var likeHost = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9-]*(\.[a-zA-Z0-9][a-zA-
 // the subject count too.
 func impliedNames(c *x509.Certificate) (out []name) {
 	if all := subjectValues(c, oidCommonName); len(all) > 0 {
-		common := all[len(all)-1][0]
-		if address, ok := shortAddress(common); ok {
-			common = address.String()
-		}
-		isAddress := net.ParseIP(common) != nil
-		if isAddress && len(c.IPAddresses) == 0 || !isAddress && len(c.DNSNames) == 0 && likeHost.MatchString(common) {
-			host := hostName(common)
+		host, ok := hostIn(all[len(all)-1][0])
+		if ok && (host.tag == ipName && len(c.IPAddresses) == 0 || host.tag == dnsName && len(c.DNSNames) == 0) {
 			out = append(out, name{host.tag, host.value, true})
 		}
 	}
@@ -229,8 +224,17 @@ func impliedNames(c *x509.Certificate) (out []name) {
 	return out
 }
 
+// hostIn returns the host name or the address that Java sees in a common name. A single number, such
+// as that of an employee or a device, is neither.
+func hostIn(common string) (_ name, ok bool) {
+	if address, ok := shortAddress(common); ok {
+		return name{tag: ipName, value: address}, strings.Contains(common, ".")
+	}
+	return hostName(common), net.ParseIP(common) != nil || likeHost.MatchString(common)
+}
+
 // shortAddress parses an IPv4 address as Java does. It may have fewer than four numbers, and the
-// last one then fills the rest. So the number of an employee or a device is no host name.
+// last one then fills the rest.
 func shortAddress(text string) (_ net.IP, ok bool) {
 	numbers := strings.Split(text, ".")
 	if len(text) > len("255.255.255.255") || len(numbers) > net.IPv4len {

@@ -153,7 +153,8 @@ func (l *caseList) commonNames() {
 	f("+"+domain, "CN=4294967296").bothRefuse(notPermitted)
 	f("+"+domain, "CN=256.1").bothRefuse(notPermitted)
 	f("+"+network, "CN=10.258")
-	f("+"+network, "CN=100234").bothRefuse(notPermitted)
+	f("+"+network, "CN=12.34").bothRefuse(notPermitted)
+	f("+"+network, "CN=100234") // but no constraint binds one without a dot
 
 	f("+"+network, "CN=10.1.2.3")
 	f("+"+network, "CN=192.0.2.1").bothRefuse(notPermitted)
