@@ -47,14 +47,32 @@ func TestQuietBehindStalledProduce(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, "a", 1, 1, 2)
 	s, rep := quietSession(w, asFollower, 0)
-	v, err := record.Validate(batchOf(t, "x"), new(rep.Log().Config().Validation(rep.Partition(), record.Client, w.now)))
+	appendAndHang(w, rep)
+	s.want("1-0[x]0")
+}
+
+// Another producer still wakes a consumer that waits for the same partition.
+func TestWakeBesideStalledProduce(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	s, rep := quietSession(w, nil, 0)
+	_, waiting := s.begin()
+	appendAndHang(w, rep)
+	w.fill(to{1, "a", 0, nil}, "y")
+	if done, _ := waiting.Done(); !done {
+		t.Error("the consumer still waits")
+	}
+}
+
+// appendAndHang appends a record, and never delivers the wake-ups.
+func appendAndHang(w *world, rep *replica.Replica) {
+	v, err := record.Validate(batchOf(w.t, "x"), new(rep.Log().Config().Validation(rep.Partition(), record.Client, w.now)))
 	if err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	if _, err := rep.Append(w.now, v, replica.AppendOptions{Origin: record.Client, Since: -1, Wakeups: new(replica.Wakeups)}, nil); err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	s.want("1-0[x]0")
 }
 
 // A follower's fetch has committed a record in one partition, and hangs at the next.

@@ -23,7 +23,7 @@ func (w *Wakeups) Deliver() {
 		w.syncs[0].set.opts.Sync(w.syncs)
 	}
 	for _, watch := range w.watches {
-		watch.Notify()
+		watch.notify()
 	}
 	clear(w.watches)
 	clear(w.syncs)

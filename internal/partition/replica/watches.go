@@ -17,7 +17,7 @@ type Watch struct {
 	Log bool
 	// Session is set if the watch belongs to the fetch session of a follower.
 	Session *Session
-	// Once makes a consumer's watch rest after it was notified, until Renew is called. A reader that
+	// Once makes a consumer's watch rest from a call of Notify until Renew is called. A reader that
 	// has died or paused then costs the appends nothing.
 	Once bool
 
@@ -42,6 +42,25 @@ func (r *Replica) Watch(w *Watch) {
 	defer r.watches.mu.Unlock()
 	w.replica = r
 	r.watches.listOf(w).add(w)
+}
+
+// notify calls Notify. A watch with Once begins to rest only now. The request that has changed the
+// partition may hang before it gets here, and other requests must still wake the reader then.
+func (w *Watch) notify() {
+	if w.Once {
+		w.rest()
+	}
+	w.Notify()
+}
+
+func (w *Watch) rest() {
+	x := &w.replica.watches
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if w.at >= 0 {
+		w.resting = true
+		x.consumers.remove(w)
+	}
 }
 
 // Renew makes a watch with Once report the next change. As after Watch, the caller must check the
@@ -95,7 +114,6 @@ func (x *watches) changed(a *after, moved bool, w *Wakeups) {
 	}
 	if a.consumers {
 		w.watches = append(w.watches, x.consumers...)
-		x.consumers.rest()
 	}
 }
 
@@ -113,16 +131,6 @@ func (l watchList) moved() {
 	for _, w := range l {
 		if w.Moved != nil {
 			w.Moved()
-		}
-	}
-}
-
-// rest takes the watches with Once off the list.
-func (l *watchList) rest() {
-	for i := len(*l) - 1; i >= 0; i-- {
-		if w := (*l)[i]; w.Once {
-			w.resting = true
-			l.remove(w)
 		}
 	}
 }
