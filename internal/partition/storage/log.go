@@ -52,6 +52,8 @@ type Log struct {
 	// written is set from the first append after a periodic sync until the next one; see syncLine.
 	written atomic.Bool
 	inLine  linePlace
+	// lastResume is the place of the last resume point that this process has saved, or nil.
+	lastResume atomic.Pointer[resumePlace]
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
@@ -94,7 +96,6 @@ type Log struct {
 	suspension producerSuspension
 	verifying  producer.Verifications
 	snapshots  snapshotFiles
-	lastResume lastResume
 	created    time.Time     // of the active segment
 	jitter     time.Duration // how much earlier than segment.ms the active segment rolls
 	removals   pendingRemovals

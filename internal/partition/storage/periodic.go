@@ -29,10 +29,12 @@ import (
 // PeriodicSync is one sync of one log.
 type PeriodicSync struct {
 	Log *Log
+	// Spares is about how many bytes a start need not read once the sync is saved. Sync sets it.
+	Spares int64
 
-	since      time.Time            // of the log's first append after its previous sync
-	point      *logfile.ResumePoint // nil if there is nothing to save
-	generation uint64
+	since time.Time            // of the log's first append after its previous sync
+	point *logfile.ResumePoint // nil if there is nothing to save
+	at    resumePlace
 }
 
 // resumeIntervals is the size of the active segment, in index intervals, from which a resume point
@@ -45,19 +47,20 @@ const resumeIntervals = 4
 // guess.
 const resumeRatio = 8
 
-// lastResume says where a log was at its last resume point.
-type lastResume struct {
-	segment kafka.Offset
-	size    int64
+// resumePlace is the state of a log at a sync.
+type resumePlace struct {
+	segment    kafka.Offset
+	size       int64 // of that segment
+	generation uint64
 }
 
-// resumePaysLocked reports whether enough was appended since the last resume point for a new one.
-func (l *Log) resumePaysLocked(active *segment.Segment) bool {
-	appended := active.Size()
-	if last := l.lastResume; last.segment == active.Base && last.size <= appended {
-		appended -= last.size
+// bytesAfter returns how many bytes lie between an earlier resume point and p. If a start can't use
+// that point, usable is false, and they count from the beginning of the segment.
+func (p resumePlace) bytesAfter(last *resumePlace) (bytes int64, usable bool) {
+	if last == nil || last.segment != p.segment || last.generation != p.generation {
+		return p.size, false
 	}
-	return appended >= resumeRatio*logfile.SnapshotEntrySize*int64(l.producers.Len())
+	return p.size - last.size, true
 }
 
 // noteWritten puts the log in line for a periodic sync. The caller holds mu.
@@ -121,16 +124,18 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 		return nil, 0, err
 	}
 	active = l.view.Load().active()
-	end, y.generation = active.Next(), l.generation.Load()
+	end, y.at = active.Next(), resumePlace{active.Base, active.Size(), l.generation.Load()}
+	appended, hasPoint := y.at.bytesAfter(l.lastResume.Load())
+	y.Spares = appended
+	pointPays := !hasPoint || appended >= resumeRatio*logfile.SnapshotEntrySize*int64(l.producers.Len())
 	small := active.Size() <= resumeIntervals*int64(l.config.Load().IndexIntervalBytes)
 	producersKnown := !l.suspension.active() && l.producers.End == end && !l.producers.PassesDamage
 	if small || !producersKnown || !active.Loaded() || active.Damages() != nil {
 		return active, end, nil
 	}
 	// If the indexes can't be written, recovery reads more, and the next append reports why.
-	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil && l.resumePaysLocked(active) {
+	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil && pointPays {
 		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.UnsortedEntries()}
-		l.lastResume = lastResume{active.Base, active.Size()}
 	}
 	return active, end, nil
 }
@@ -140,7 +145,7 @@ func (y *PeriodicSync) end(began time.Time, synced kafka.Offset) {
 	l := y.Log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.EndOffset() != synced || l.generation.Load() != y.generation {
+	if l.EndOffset() != synced || l.generation.Load() != y.at.generation {
 		l.dir.pendingWork.syncs.pushBack(l, began)
 	} else {
 		l.dir.pendingWork.syncs.synced(l)
@@ -173,7 +178,7 @@ func (y *PeriodicSync) save() error {
 	content := logfile.EncodeResumePoint(y.point)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if l.isClosed() || l.Err() != nil || l.generation.Load() != y.generation {
+	if l.isClosed() || l.Err() != nil || l.generation.Load() != y.at.generation {
 		return nil
 	}
 	name := l.Path() + "/" + logfile.ResumeFile
@@ -185,7 +190,12 @@ func (y *PeriodicSync) save() error {
 		return logfile.UnlessNotExist(err) // the partition may just have been deleted
 	}
 	_, err = f.WriteAt(content, 0)
-	return errors.Join(err, f.Close())
+	if err = errors.Join(err, f.Close()); err != nil {
+		l.lastResume.Store(nil) // it may be damaged
+		return err
+	}
+	l.lastResume.Store(new(y.at))
+	return nil
 }
 
 // readResumePoint returns the resume point in a partition's directory, or nil if there is no intact

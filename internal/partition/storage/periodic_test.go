@@ -90,6 +90,13 @@ func TestStartAfterAPeriodicSync(t *testing.T) {
 		produceAs(t, l, 9, 20)
 		must(t, l.view.Load().active().WriteIndexes(), l.Flush(l.EndOffset()), l.dir.checkpoints.WriteRecoveryPoints())
 	})
+	f("truncated and synced since, with many producers", true, func(t *testing.T, _ *vfs.Mem, l *Log) {
+		must(t, l.TruncateTo(l.EndOffset()-3, time.UnixMilli(0)))
+		for id := range kafka.ProducerID(30) {
+			appendBatch(t, l, recordtest.Batch(t, recordtest.Sequenced(100+id, 0), 1000, strings.Repeat("v", 100)), record.Client, 1000)
+		}
+		must(t, syncPeriodically(l.dir, time.UnixMilli(0)))
+	})
 	f("removed", false, func(t *testing.T, fsys *vfs.Mem, _ *Log) { must(t, fsys.Remove(file)) })
 	f("torn", false, func(t *testing.T, fsys *vfs.Mem, _ *Log) {
 		edit(t, fsys, file, func(b []byte) []byte { return b[:100] })

@@ -16,9 +16,12 @@ const (
 	maxSyncsAtOnce    = 4
 )
 
-// checkpointPause is the time between two checkpoints for each log in the directory. A checkpoint
-// lists all logs, so this keeps its cost per second constant. The value is a guess.
-const checkpointPause = 3 * time.Millisecond
+// A checkpoint lists all logs of the directory. So it is written when a time has passed or bytes were
+// synced for each of them, which keeps its cost in proportion. The values are guesses.
+const (
+	checkpointPause = 3 * time.Millisecond
+	checkpointBytes = 1 << 10
+)
 
 // syncPeriodically is the goroutine that keeps the recovery points near the ends of the logs; see
 // storage/periodic.go. Its calls are not among the directory's Waits.
@@ -36,13 +39,20 @@ func (d *dirLoop) syncPeriodically() {
 		}
 		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round, int(round/minSyncPause)+1)
 		unsaved = append(unsaved, d.syncSome(due, syncPause(d.o.SyncInterval, written), time.Now().Add(round))...)
-		pause := min(time.Duration(d.dir.Count())*checkpointPause, d.o.SyncInterval)
-		if len(unsaved) == 0 || time.Since(saved) < pause || d.stopping() {
-			continue
+		if d.worthSaving(unsaved, time.Since(saved)) && !d.stopping() {
+			d.saveSyncs(unsaved)
+			unsaved, saved = nil, time.Now()
 		}
-		d.saveSyncs(unsaved)
-		unsaved, saved = nil, time.Now()
 	}
+}
+
+func (d *dirLoop) worthSaving(syncs []*storage.PeriodicSync, sinceLast time.Duration) bool {
+	logs, spared := int64(d.dir.Count()), int64(0)
+	for _, y := range syncs {
+		spared += y.Spares
+	}
+	pause := min(time.Duration(logs)*checkpointPause, d.o.SyncInterval)
+	return len(syncs) > 0 && (sinceLast >= pause || spared >= logs*checkpointBytes)
 }
 
 func (d *dirLoop) saveSyncs(syncs []*storage.PeriodicSync) {
