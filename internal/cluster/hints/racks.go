@@ -1,6 +1,8 @@
 package hints
 
 import (
+	"regexp"
+
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -19,7 +21,8 @@ import (
 //     connection must name a rack first. It may be a new producer's, which would wait for that
 //     broker.
 //  3. A Java consumer that names a rack gets no hints about a broker with a rack.
-//  4. librdkafka gets its hints. It leaves a coordinator that Metadata leaves out.
+//  4. None of this applies to librdkafka from 2.10 on. It leaves a coordinator that Metadata leaves
+//     out, so it goes on sooner without the broker.
 
 // rackUse is what a connection has shown about its client's client.rack.
 type rackUse int8
@@ -30,11 +33,18 @@ const (
 	rackUnused // or the client can't be a member of a consumer group
 )
 
-// comparesRacks reports whether a release rebalances when a broker is missing from Metadata. Java
-// does from 3.5 to 4.3. Vendors number their builds differently, so only a known release is exempt.
+// comparesRacks reports whether a release may rebalance through a broker that is missing from
+// Metadata. Java does from 3.5 to 4.3. Vendors number their builds differently, so only a known
+// release is exempt.
 func comparesRacks(library Library, version string) bool {
-	return library == Librdkafka || library == Java && !isRelease(version, "4.4")
+	if library == Librdkafka {
+		return !leavesOmitted.MatchString(version)
+	}
+	return library == Java && !isRelease(version, "4.4")
 }
+
+// leavesOmitted matches librdkafka from 2.10 on.
+var leavesOmitted = regexp.MustCompile(`^(2\.\d\d|[3-9]\.)`)
 
 // NoteRack notes the rack in a consumer's Fetch request.
 func (c *Connection) NoteRack(rack string) {

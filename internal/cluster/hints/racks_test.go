@@ -58,9 +58,10 @@ func TestNeedsRackOf(t *testing.T) {
 		f(java, "a batch", "")
 	}
 	f(newJava, "a rack", "")
-	f(oldLibrdkafka, "a rack", "hidden")
+	f(oldLibrdkafka, "a rack", "")
+	f("librdkafka 2.8.0", "a rack", "hidden")
 	f("librdkafka 2.3.0", "nothing", "hidden")
-	f(oldLibrdkafka, "a batch", "")
+	f("librdkafka 2.3.0", "a batch", "")
 	f("kgo v1.22.0", "a rack", "")
 }
 
