@@ -67,32 +67,36 @@ func (c *catchUp) problem(now time.Time, limit time.Duration, image *metadata.Im
 	if c.done || left <= 0 {
 		return ""
 	}
-	behind := replicasBehind(image)
-	c.done = behind[id] == 0
+	behind, leaderless := replicasOutOfSync(image)
+	c.done = behind[id]+leaderless[id] == 0
 	// After a cold start, every broker can be behind somewhere. Clients must still find one.
-	if c.done || !anyBrokerInSync(image, behind) {
+	if behind[id] == 0 || !anyBrokerInSync(image, behind) {
 		return ""
 	}
 	return fmt.Sprintf("replicas that are catching up: %d; the broker counts as ready in %v at the latest", behind[id], left.Round(time.Second))
 }
 
-// replicasBehind counts each broker's replicas that are not in sync. It leaves out those that a
-// reassignment adds, and those that have no leader to catch up with.
-func replicasBehind(image *metadata.Image) map[kafka.BrokerID]int {
-	behind := map[kafka.BrokerID]int{}
+// replicasOutOfSync counts each broker's replicas that are not in sync, except those that a
+// reassignment adds. Those without a leader are counted apart, because they can't catch up yet.
+func replicasOutOfSync(image *metadata.Image) (behind, leaderless map[kafka.BrokerID]int) {
+	behind, leaderless = map[kafka.BrokerID]int{}, map[kafka.BrokerID]int{}
 	for t := range image.Topics() {
 		for _, p := range t.Partitions() {
-			if p.Leader == kafka.NoBroker || len(p.ISR) == len(p.Replicas) {
+			if len(p.ISR) == len(p.Replicas) {
 				continue
+			}
+			count := behind
+			if p.Leader == kafka.NoBroker {
+				count = leaderless
 			}
 			for _, id := range p.Replicas {
 				if !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) {
-					behind[id]++
+					count[id]++
 				}
 			}
 		}
 	}
-	return behind
+	return behind, leaderless
 }
 
 // anyBrokerInSync reports whether some broker serves clients and has nothing to catch up with.

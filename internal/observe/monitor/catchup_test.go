@@ -84,7 +84,12 @@ func TestCatchUp(t *testing.T) {
 		n.fence(2)
 		n.wantReady(patient, "")
 	})
-	f("no leader", func(n *testNode) { n.addPartition(-1, []int32{2}); n.wantReady(patient, "") })
+	f("no leader for a while", func(n *testNode) {
+		n.addPartition(-1, []int32{2})
+		n.wantReady(patient, "")
+		n.setISR(0, 2)
+		n.wantReady(patient, behind)
+	})
 	f("a reassignment", func(n *testNode) { n.addPartition(2, []int32{2, 3}, 1); n.wantReady(patient, "") })
 	f("a wrong parameter", func(n *testNode) { n.wantReady("catch-up-seconds=30m", "must be a number of seconds") })
 }
