@@ -51,7 +51,7 @@ Continue in this order. A broker with an empty disk that starts too early may be
 
 // aboutOldControllers considers that a controller may have the only copy of a partition.
 const aboutOldControllers = `Old controllers that aren't part of the new quorum must never start with their metadata. Empty the directories of one that is only a controller.
-If it is a broker too, they hold its records: move only __cluster_metadata-0 out of its log directory, and start it with process.roles=broker and without the controller's listener.`
+If it is a broker too, they hold its records: move only __cluster_metadata-0 out of its log directory, and start it with process.roles=broker and without the controller's listener and controller.quorum.auto.join.enable.`
 
 // afterLost replaces afterQuorumRecover if the new quorum elects the leaders itself.
 const afterLost = `
