@@ -71,6 +71,12 @@ func (k *securityCheck) checkStores(listener string, st stores) {
 		}
 	}
 	report(st.CheckDates(time.Now()), "Renew it, or correct the clock.")
+	const reissue = "Peers refuse it, unless they trust that issuer itself. Releases up to 0.5.0 accepted it, so reissue it before you upgrade."
+	if err := st.CheckConstraints(); betweenNodes(k.c, listener) {
+		report(err, reissue)
+	} else if err != nil {
+		k.report(config.LevelAdvice, listener, err.Error(), reissue)
+	}
 	for _, use := range st.uses {
 		// A single controller connects to nobody. A broker only guesses what is needed.
 		if st.server != nil && (use == x509.ExtKeyUsageServerAuth || k.c.IsBroker || len(k.c.Voters) != 1) {

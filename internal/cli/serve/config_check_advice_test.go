@@ -9,8 +9,10 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -259,6 +261,27 @@ func TestOwnRightsFromAnACL(t *testing.T) {
 	if started, log := b.start(file, nil); !started {
 		t.Error(log)
 	}
+}
+
+// The other controllers would refuse it, although 0.5.0 didn't.
+func TestOwnCertificateOutsideItsConstraints(t *testing.T) {
+	b, root := newBench(t), tlstest.Authority(t, "root")
+	team := root.Issue(t, "team", tlstest.IsAuthority, tlstest.Constraints(true, "+dns:example.test"))
+	f := func(name string, want bool) {
+		t.Helper()
+		store := filepath.Join(t.TempDir(), "node.pem")
+		own, err := os.ReadFile(team.Issue(t, name).File)
+		if err = errors.Join(err, os.WriteFile(store, append(own, team.CertPEM...), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		file := b.prepare(singleFile, controllerTLS, "ssl.truststore.location="+root.File, "ssl.keystore.location="+store)
+		b.follow(file, "controller.quorum.bootstrap.servers=c1.example.test:9093,c2.example.test:9093,c3.example.test:9093")
+		if _, _, findings := b.check(file); strings.Contains(findings, "reissue it before you upgrade") != want {
+			t.Errorf("CN=%s:\n%s", name, findings)
+		}
+	}
+	f("kafka", true)
+	f("kafka.example.test", false)
 }
 
 // After a dynamic change of the stores, the file may name one that has expired.

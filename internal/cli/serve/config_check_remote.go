@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -83,6 +84,9 @@ func explainProbeFailure(f objstore.ProbeFailure, deletes bool) config.Finding {
 		fix = "Give the broker the permission " + f.Permission + ", and check that no policy denies it."
 	}
 	switch {
+	case errors.As(f.Err, new(x509.UnhandledCriticalExtension)):
+		return config.Finding{Level: config.LevelMistake, Text: "The remote store's certificate was refused: " + what,
+			Fix: "It or one of its authorities has a critical extension that is not supported here, such as a constraint on directory names. Give the store a certificate from another authority."}
 	case errors.As(f.Err, new(*tls.CertificateVerificationError)):
 		return config.Finding{Level: config.LevelMistake, Text: "The remote store's certificate was refused: " + what,
 			Fix: "Check its authority, names and dates. Run this with the node's variables."}

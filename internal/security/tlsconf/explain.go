@@ -186,8 +186,8 @@ func (l *Server) Warnings() []Warning {
 			continue
 		}
 		if hasConstraints(c) {
-			warn("its name constraints", "To limit its subjects, reissue it with a critical constraint on directory names. "+
-				"If its issuer is in the trust store too, you can instead remove it, once all peers send it with their certificates.")
+			warn("its name constraints", "To limit the subjects, issue the certificates from an intermediate with a constraint on directory names. "+
+				"Let the peers send that intermediate, and keep only its root in the trust store.")
 		} else if issuer := issuerOf(c, limited); issuer != nil {
 			warn(fmt.Sprintf("the name constraints of its issuer %.200q", issuer.Subject), "Remove it from the trust store, once all peers send it with their certificates.")
 		}

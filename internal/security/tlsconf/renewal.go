@@ -62,6 +62,25 @@ func (s *Settings) CheckUse(use x509.ExtKeyUsage) error {
 	return fmt.Errorf("the certificate in %s lacks the extended key usage %v", s.keyStore, use)
 }
 
+// CheckConstraints returns an error if a certificate in the key store has a name that its own
+// authorities may not issue. Peers are taken to trust the same authorities, or else the root.
+func (s *Settings) CheckConstraints() error {
+	for _, k := range s.keys {
+		chain, err := x509.ParseCertificates(bytes.Join(k.Certificate, nil))
+		if err != nil {
+			continue // a handshake has the cause
+		}
+		path := s.pathOf(chain)
+		if last := path[len(path)-1]; !isRoot(last) && !slices.Contains(s.anchors, last) {
+			path = append(path, new(x509.Certificate)) // stands for the root
+		}
+		if _, err := s.allowedPaths([][]*x509.Certificate{path}, ""); err != nil {
+			return fmt.Errorf("%s: %w", s.keyStore, err)
+		}
+	}
+	return nil
+}
+
 // CheckTrust returns an error if nodes with the stores of s and next would reject each other's
 // certificates for the given use. The other nodes' stores are unknown, so s stands in for them. If
 // s rejects its own certificate, the nodes must have different stores, and nothing can be said.

@@ -50,7 +50,29 @@ func (s *Settings) findPaths(chain []*x509.Certificate, use x509.ExtKeyUsage, no
 	if len(anchors) > 0 {
 		roots = newPool(slices.Concat(s.anchors, anchors))
 	}
-	return handled(adjusted[0]).Verify(x509.VerifyOptions{Roots: roots, Intermediates: newPool(adjusted[1:]), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: now})
+	return verifyLeaf(handled(adjusted[0]), x509.VerifyOptions{Roots: roots, Intermediates: newPool(adjusted[1:]), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: now})
+}
+
+// verifyLeaf handles URIs without a host, such as urn:uuid:… or Microsoft's tag:…:sid:…. Package
+// x509 refuses those below any name constraint. A copy without URIs is tried then, but only the
+// paths without a constraint on URIs count for it.
+func verifyLeaf(leaf *x509.Certificate, options x509.VerifyOptions) ([][]*x509.Certificate, error) {
+	paths, err := leaf.Verify(options)
+	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)
+	if invalid.Reason != x509.CANotAuthorizedForThisName || len(leaf.URIs) == 0 {
+		return paths, err
+	}
+	withoutURIs := *leaf
+	withoutURIs.URIs = nil
+	paths, otherErr := withoutURIs.Verify(options)
+	if otherErr != nil {
+		return nil, otherErr
+	}
+	bindsURIs := func(c *x509.Certificate) bool { return len(c.PermittedURIDomains)+len(c.ExcludedURIDomains) > 0 }
+	if paths = slices.DeleteFunc(paths, func(path []*x509.Certificate) bool { return slices.ContainsFunc(path[1:], bindsURIs) }); len(paths) == 0 {
+		return nil, err
+	}
+	return paths, nil
 }
 
 // allowedPaths returns the paths whose name constraints hold, or an error if there are none.

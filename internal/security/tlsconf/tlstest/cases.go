@@ -174,11 +174,16 @@ func (l *caseList) commonNames() {
 
 func (l *caseList) otherNames() {
 	f := func(subtree, name string) *Case {
-		return l.add(name+" under "+subtree, nil, spec{Constraints(true, subtree)}, named("O=Example/OU=Shop/CN=orders", altNames(false, name)))
+		return l.add(name+" under "+subtree, nil, spec{Constraints(true, subtree)}, named("O=Example/OU=Shop/CN=the orders", altNames(false, name)))
 	}
 	f("+"+shop, shop+"/CN=orders")
 	f("+"+shop, ops).bothRefuse(notPermitted)
 	f("+"+shop, "upn:orders@example.test")
+	f("+dns:example.test", "uri:urn:uuid:f81d4fae-7dec-11d0-a765-00a0c91e6bf6")
+	f("+dns:example.test", "uri:tag:microsoft.com,2022-09-14:sid:S-1-5-21-1")
+	f("+uri:.example.test", "uri:spiffe://shop.example.test/orders")
+	f("+uri:.example.test", "uri:spiffe://other.test/orders").bothRefuse("is not permitted")
+	f("+uri:.example.test", "uri:urn:uuid:f81d4fae-7dec-11d0-a765-00a0c91e6bf6").bothRefuse("URI with empty host")
 	f("+upn:@example.test", "dns:example.test")
 	f("+upn:@example.test", "upn:orders@example.test").bothRefuse("are not supported")
 	f("-upn:@example.test", "upn:orders@example.test").bothRefuse("are not supported")
