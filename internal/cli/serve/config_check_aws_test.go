@@ -35,8 +35,11 @@ func TestCheckOfAWSProfiles(t *testing.T) {
 	f(plain+endpoint, "", 0, `advice .*from endpoint_url of the profile "b". Releases up to 0.5.0`, true)
 	f(plain+"role_arn = r", "", 0, `advice .*the role r of the profile "b".*0.5.0`, true)
 	f(strings.ReplaceAll(plain, "aws_", "AWS_"), "", 0, `advice .*the keys of the profile "b".*0.5.0`, true)
+	f(strings.Replace(plain, " b]", ` "b"]`, 1), "", 0, `advice .*the keys of the profile "b".*0.5.0`, true)
 	f("", "", 0, `advice .*the node starts, but .* names the profile "b"`, true)
 	f("", own+" --remote", 1, `mistake The remote store does not work: .* names the profile "b"`, true)
 	f(plain+endpoint, "--remote", 0, `deleted.\n +The credentials come from the keys of the profile "b". The server is http`, true)
 	f(plain+"role_arn = r", own+" --remote", 1, `The credentials come from the role r`, true)
+	m.Set("IGNORE_CONFIGURED_ENDPOINT_URLS=true ENDPOINT_URL_S3=" + s3.URL())
+	f(plain, "", 0, `advice .*turns AWS_ENDPOINT_URL_S3 off`, true)
 }

@@ -45,7 +45,7 @@ func (s Reader) TryTiers(v *View) []Notice {
 	all.add(slices.Concat(off...), "Brokers with "+systemKey+"=false",
 		"They neither upload nor read remote records, and don't start again with a replica of a tiered topic. Give them the other brokers' settings for tiered storage, and restart them.")
 	all.add(slices.Concat(failing...), "Remote records that can't be read",
-		"The broker's log has the reason. All brokers need the same bucket or shared directory, key.prefix and key pairs. highwater fsck --config FILE --remote lists the affected segments.")
+		"The broker's log has the reason. All brokers need working credentials, and the same bucket or shared directory, key.prefix and key pairs. highwater fsck --config FILE --remote lists the affected segments.")
 	return all
 }
 

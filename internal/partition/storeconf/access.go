@@ -37,6 +37,10 @@ func CheckAccess(cfg *config.Broker) (out []config.Finding) {
 	if endpoint != nil {
 		return out
 	}
+	if ignored := awsconf.IgnoredEndpoint("s3"); ignored.URL != "" {
+		say("Remote storage uses AWS, because AWS_IGNORE_CONFIGURED_ENDPOINT_URLS turns "+ignored.Origin+" off. Releases up to 0.5.0 used that server.",
+			"Name the server that has the segments in "+cfg.RemoteLogStorageManagerImplPrefix()+endpointKey+".")
+	}
 	if u, origin, err := objstore.ProfileEndpoint(); err != nil {
 		return unusable(err)
 	} else if u != nil {

@@ -117,7 +117,8 @@ func (c *Chain) Load(ctx context.Context, roots *x509.CertPool) (Key, error) {
 	id, err := c.Choose()
 	// The instance is only a guess until it has answered.
 	isGuess := id.Source == Instance && c.chosen == "" && len(c.sources) > 1
-	if id.Source != "" && !isGuess {
+	// A file that can't be read may turn out to have no credentials.
+	if id.Source != "" && !isGuess && !errors.Is(err, errFiles) {
 		c.chosen = id.Source
 	}
 	if err != nil {
@@ -192,10 +193,10 @@ func (c *Chain) fromWebIdentity() (Identity, error) {
 	case file == "":
 		return Identity{}, errAbsent
 	}
-	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod.
-	// A profile that can't be read may have a role.
+	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod,
+	// unless it has a web identity too. A profile that can't be read may have a role.
 	if profileVariable != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
-		if _, _, p, err := selected(); err != nil || p["role_arn"] != "" {
+		if _, _, p, err := selected(); err != nil || p["role_arn"] != "" && p["web_identity_token_file"] == "" {
 			return Identity{}, errAbsent
 		}
 	}

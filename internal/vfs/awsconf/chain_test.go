@@ -67,6 +67,7 @@ func TestOrderOfSources(t *testing.T) {
 	check(t, withPod+"ROLE_ARN=", "", "", "<pod")
 	check(t, withPod+"PROFILE=b", "[profile b]\nregion = a\n", "", "web<pod")
 	check(t, withPod+"PROFILE=b", "[profile b]\nrole_arn = r\nsource_profile = default\n", profile, "r<profile")
+	check(t, withPod+"PROFILE=b", "[profile b]\nrole_arn = r\nweb_identity_token_file = $HOME/token\n", "", "web<pod")
 	check(t, withContainer+withPod+withKeys, "", profile, "environment")
 	check(t, "ACCESS_KEY=environment SECRET_KEY=hidden", "broken", "", "environment")
 }
@@ -131,6 +132,7 @@ func TestProfiles(t *testing.T) {
 	f(sso+"sso_start_url = old", "!aws sso login")
 	f(sso+"sso_session = work", "!no [sso-session work]")
 	f("credential_process = $HOME/none hidden", "!no such file")
+	f("credential_process = TOKEN=hidden true", "!put env before it")
 	f("credential_process = true", "!not JSON")
 	f("credential_process = echo hidden", "!not JSON")
 	f("credential_process = echo {}", "!lacks AccessKeyId")
@@ -156,6 +158,9 @@ func TestSpellings(t *testing.T) {
 	f(strings.ReplaceAll(clean, "\n", "\r\n"), "user")
 	f(strings.ReplaceAll(clean, "\n", "\n  "), "user")
 	f("; caf\xe9\n[ b ] # a\nAWS_ACCESS_KEY_ID: user ; b\nAws_Secret_Access_Key=\"hidden\"", "user")
+	f("[old] not used\nnote = goes\n  on here\n"+clean, "user")
+	check(t, "", "", "[Default]\n"+keys("other"), "other")
+	check(t, "", "", "[default]\n"+keys("user")+"[Default]\n"+keys("other"), "user")
 	f("[b]\naws_access_key_id = user", "!only one of")
 	f("[default]\n[b\n"+keys("user"), "!line 2 is neither")
 	f("[b]\nhidden", "!line 2 is neither")
@@ -183,6 +188,14 @@ func TestRenewalStaysWithItsSource(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, c, "!no such file")
+}
+
+func TestRepairedFileWithoutCredentials(t *testing.T) {
+	m, c := awstest.New(t), newChain()
+	m.Write(".aws/config", "[default]\nregion eu-west-1\n")
+	expect(t, c, "!line 2 is neither")
+	m.Write(".aws/config", "[default]\nregion = eu-west-1\n")
+	expect(t, c, "instance")
 }
 
 func TestSingleSources(t *testing.T) {

@@ -18,8 +18,24 @@ const ignoreVariable = "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
 // EndpointVariable returns the endpoint that a variable sets. service is its name in a profile,
 // such as "s3".
 func EndpointVariable(service string) Endpoint {
+	if isTrue(variable(ignoreVariable)) {
+		return Endpoint{}
+	}
+	return endpointInVariable(service)
+}
+
+// IgnoredEndpoint returns the endpoint of a variable that AWS_IGNORE_CONFIGURED_ENDPOINT_URLS turns
+// off.
+func IgnoredEndpoint(service string) Endpoint {
+	if !isTrue(variable(ignoreVariable)) {
+		return Endpoint{}
+	}
+	return endpointInVariable(service)
+}
+
+func endpointInVariable(service string) Endpoint {
 	for _, name := range []string{"AWS_ENDPOINT_URL_" + strings.ToUpper(service), "AWS_ENDPOINT_URL"} {
-		if value := variable(name); value != "" && !isTrue(variable(ignoreVariable)) {
+		if value := variable(name); value != "" {
 			return Endpoint{value, name}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
@@ -20,7 +21,7 @@ type files struct {
 	sections map[string]section // by "profile NAME", "sso-session NAME" or "services NAME"
 	paths    []string           // where they were looked for
 	missing  error              // about a file that a variable names, and that doesn't exist
-	unusual  bool               // a key has capitals, or a file is in UTF-16
+	unusual  bool               // it is written in a way that releases up to 0.5.0 didn't read
 }
 
 // section has keys in lower case. A key that is indented below "s3 =" begins with "s3.".
@@ -31,6 +32,9 @@ const (
 	secretKey = "aws_secret_access_key"
 	tokenKey  = "aws_session_token"
 )
+
+// errFiles begins each error about a whole file.
+var errFiles = errors.New("read AWS's profiles")
 
 func readFiles() (*files, error) {
 	f := &files{sections: map[string]section{}}
@@ -57,12 +61,13 @@ func (f *files) read(pathVariable, name, prefix string) error {
 		f.missing = fmt.Errorf("%s names %s, which doesn't exist", pathVariable, path)
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("read AWS's profiles: %w", err)
+		return fmt.Errorf("%w: %w", errFiles, err)
 	}
-	f.unusual = f.unusual || bytes.IndexByte(data, 0) >= 0
+	isUTF16, hasTilde := bytes.IndexByte(data, 0) >= 0, strings.HasPrefix(variable(pathVariable), "~/")
+	f.unusual = f.unusual || isUTF16 || hasTilde
 	sections, err := f.parse(string(config.DecodeText(data)), prefix)
 	if err != nil {
-		return fmt.Errorf("read AWS's profiles: %s: %w", path, err)
+		return fmt.Errorf("%w: %s: %w", errFiles, path, err)
 	}
 	for name, later := range sections {
 		merged := section{}
@@ -90,7 +95,7 @@ func filePath(pathVariable, name string) (path string, named bool) {
 }
 
 var (
-	headingLine = regexp.MustCompile(`^\[([^\]]*)\]\s*([#;].*)?$`)
+	headingLine = regexp.MustCompile(`^\[([^\]]*)\](\s*[#;].*|[^=]*)$`)
 	keyLine     = regexp.MustCompile(`^([^\s=:\[][^=:]*?)\s*[=:](.*)$`)
 	comment     = regexp.MustCompile(`\s[#;].*`)
 )
@@ -111,11 +116,12 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 		case line == "" || line[0] == '#' || line[0] == ';':
 		case heading != nil:
 			name := sectionName(prefix + heading[1])
+			f.unusual = f.unusual || strings.ContainsAny(heading[1], `"'`)
 			if sections[name] == nil {
 				sections[name] = section{}
 			}
 			current, parent = sections[name], ""
-		case isBelow && parent == processKey && (pair == nil || strings.ContainsAny(pair[1], " /") || line[0] == '-'):
+		case isBelow && pair == nil, isBelow && parent == processKey && (strings.ContainsAny(pair[1], " /") || line[0] == '-'):
 			current[parent] += " " + line
 		case pair == nil:
 			return nil, fmt.Errorf("line %d is neither [NAME] nor KEY = VALUE", i+1)
@@ -132,16 +138,27 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 			current[key] = value(key, pair[2])
 		}
 	}
+	f.respellDefault(sections)
 	return sections, nil
 }
 
+// respellDefault lets a heading such as [Default] count, unless the file also has [default].
+func (f *files) respellDefault(sections map[string]section) {
+	for _, name := range slices.Sorted(maps.Keys(sections)) {
+		if sections[defaultSection] == nil && strings.EqualFold(name, defaultSection) {
+			sections[defaultSection], f.unusual = sections[name], true
+		}
+	}
+}
+
+const defaultSection = "profile default"
+
 func sectionName(heading string) string {
 	kind, name, _ := strings.Cut(strings.Join(strings.Fields(heading), " "), " ")
-	kind, name = strings.ToLower(kind), unquote(name)
-	if kind == "default" && name == "" || kind == "profile" && strings.EqualFold(name, "default") {
-		return "profile default"
+	if name == "" && strings.EqualFold(kind, "default") {
+		return "profile " + kind
 	}
-	return kind + " " + name
+	return strings.ToLower(kind) + " " + unquote(name)
 }
 
 // value leaves the quotes and comments of a command to splitCommand.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"syscall"
 	"time"
 	"unicode"
@@ -24,9 +25,14 @@ const (
 	maxOutput = 64 << 10
 )
 
+var assignment = regexp.MustCompile(`^\w+=`)
+
 // fromProcess runs the command without a shell, as AWS's CLI does.
 func fromProcess(command string) (Identity, error) {
 	words, err := splitCommand(command)
+	if err == nil && assignment.MatchString(words[0]) { // an error must not show its value
+		err = errors.New(processKey + " begins with a variable, but runs without a shell; put env before it")
+	}
 	return Identity{IsNew: true, fetch: func(ctx context.Context, _ *x509.CertPool) (Key, error) {
 		output, err := run(ctx, words)
 		if err != nil {

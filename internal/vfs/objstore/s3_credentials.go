@@ -54,6 +54,7 @@ type keyring struct {
 	key     awsconf.Key
 	isNew   bool          // the library doesn't have key yet
 	err     error         // of the last load
+	failed  time.Time     // when the loads began to fail, if err is set
 	next    time.Time     // no load begins before this
 	loading chan struct{} // closed when the load ends; nil if none runs
 	cancel  func()        // ends the load
@@ -101,7 +102,15 @@ func (k *keyring) renew() <-chan struct{} {
 func (k *keyring) finish(key awsconf.Key, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	pause := min(time.Until(k.key.Expires)/4, maxLoadPause)
+	if k.err == nil {
+		k.failed = time.Now()
+	}
+	// The attempts get closer as the key's end nears, and then further apart while the failure lasts.
+	distance := time.Until(k.key.Expires)
+	if distance <= 0 {
+		distance = min(time.Since(k.key.Expires), time.Since(k.failed))
+	}
+	pause := min(distance/4, maxLoadPause)
 	if k.err = err; err == nil {
 		k.key, k.isNew, pause = key, true, time.Until(key.RenewAt)
 	}
@@ -114,10 +123,11 @@ func (k *keyring) finish(key awsconf.Key, err error) {
 func (k *keyring) gaveUp(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	// Below timeout.Within, only the cause tells a timeout from a stop.
 	if k.err != nil {
-		return fmt.Errorf("wait for AWS credentials: %w; the last attempt: %v", ctx.Err(), k.err)
+		return fmt.Errorf("wait for AWS credentials: %w; the last attempt: %v", context.Cause(ctx), k.err)
 	}
-	return fmt.Errorf("wait for AWS credentials: %w", ctx.Err())
+	return fmt.Errorf("wait for AWS credentials: %w", context.Cause(ctx))
 }
 
 // stop ends a load that is running.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
+	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
 func TestReloadedKeepsTheLastKey(t *testing.T) {
@@ -124,5 +125,32 @@ func TestKeyIsKeptUntilItExpires(t *testing.T) {
 		if calls := source.offer(""); calls != 1 {
 			t.Errorf("the hanging service got %d calls", calls)
 		}
+	})
+}
+
+func TestFailingSourceIsAskedLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := &service{}
+		w := newWitness(t, &url.URL{Scheme: "http", Host: "own"}, source)
+		for range 600 {
+			w.expect(time.Second, "the service is down")
+		}
+		if calls := source.offer("a"); calls > 40 {
+			t.Errorf("the failing service got %d calls in ten minutes", calls)
+		}
+		w.expect(maxLoadPause, "a@own")
+	})
+}
+
+// A caller takes a cancellation for a node that stops, and reports nothing.
+func TestWaitForKeyTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWitness(t, &url.URL{Scheme: "http", Host: "own"}, &service{id: "hang"})
+		ctx, cancel := timeout.Within(t.Context(), time.Second)
+		defer cancel()
+		if err := w.Delete(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout", err)
+		}
+		must(t, w.Close())
 	})
 }
