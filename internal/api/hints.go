@@ -93,7 +93,7 @@ func (b *Broker) Hinted(routes []Route) []Route {
 		case kmsg.InitProducerID, kmsg.ShareFetch:
 			routes[i].Handle = fromNoConsumer(b.onlyAsItself(route.Handle))
 		case kmsg.Metadata:
-			routes[i].Handle = b.afterImage(route.Handle) // its answer replaces an old alias
+			routes[i].Handle = b.afterResend(b.afterImage(route.Handle)) // its answer replaces an old alias
 		default:
 			routes[i].Handle = b.onlyAsItself(route.Handle)
 		}
@@ -355,14 +355,31 @@ func (b *Broker) afterImage(handle rpc.Handler) rpc.Handler {
 		if !v.On || !applying {
 			return handle(r)
 		}
-		body := slices.Clone(r.Body)
-		p := &rpc.Pending{Deadline: r.Now.Add(imageWait), Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
-			r.Body = body
-			return handle(r)
-		}}
+		p := handleLater(r, imageWait, handle)
 		b.AfterMetadata(p.Complete)
 		return p
 	}
+}
+
+// afterResend delays a Metadata request while the client uses its alias.
+func (b *Broker) afterResend(handle rpc.Handler) rpc.Handler {
+	return func(r *rpc.Request) *rpc.Pending {
+		if conn := b.hinted(r); conn != nil {
+			if wait := conn.MetadataWait(r.Now, b.verdict()); wait > 0 {
+				return handleLater(r, wait, handle)
+			}
+		}
+		return handle(r)
+	}
+}
+
+// handleLater returns a Pending that handles the request when it is completed, or after wait.
+func handleLater(r *rpc.Request, wait time.Duration, handle rpc.Handler) *rpc.Pending {
+	body := slices.Clone(r.Body)
+	return &rpc.Pending{Deadline: r.Now.Add(wait), Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
+		r.Body = body
+		return handle(r)
+	}}
 }
 
 // listed returns the brokers of a Metadata response: those in alive, and those whose racks the

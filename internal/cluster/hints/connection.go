@@ -51,6 +51,9 @@ const (
 	usualFetchWait = 500 * time.Millisecond
 	// aliasTime is how long a refresh waits for the alias, which may come from another broker.
 	aliasTime = usualFetchWait
+	// resendTime is how long librdkafka's producer gets to repeat its writes through the alias. With
+	// this value it was measured to go on as soon as with an alias in Metadata.
+	resendTime = 150 * time.Millisecond
 )
 
 // The first versions that can carry a hint.
@@ -129,6 +132,15 @@ func (c *Connection) Gave(k Kind) {
 	if k == Refresh {
 		c.refreshDue = false
 	}
+}
+
+// MetadataWait returns how long a Metadata request should wait. The response makes librdkafka drop
+// the alias. If its producer is still repeating its writes there, it goes on up to a second later.
+func (c *Connection) MetadataWait(now time.Time, v *Verdict) time.Duration {
+	if c.follow(now, v); c.Library != Librdkafka || c.fetches || len(v.Silent) == 0 {
+		return 0
+	}
+	return max(c.began.Add(resendTime).Sub(now), 0)
 }
 
 // AsksMetadata notes a Metadata request, and reports whether its response leaves the silent brokers
