@@ -196,7 +196,9 @@ func (c *Chain) fromWebIdentity() (Identity, error) {
 	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod,
 	// unless it has a web identity too. A profile that can't be read may have a role.
 	if profileVariable != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
-		if _, _, p, err := selected(); err != nil || p["role_arn"] != "" && p["web_identity_token_file"] == "" {
+		_, _, p, err := selected()
+		bothHaveRoles := r.arn != "" && p["web_identity_token_file"] != ""
+		if err != nil || p["role_arn"] != "" && !bothHaveRoles {
 			return Identity{}, errAbsent
 		}
 	}

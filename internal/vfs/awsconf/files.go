@@ -41,7 +41,11 @@ func readFiles() (*files, error) {
 	if err := f.read("AWS_CONFIG_FILE", "config", ""); err != nil {
 		return nil, err
 	}
-	return f, f.read("AWS_SHARED_CREDENTIALS_FILE", "credentials", "profile ")
+	if err := f.read("AWS_SHARED_CREDENTIALS_FILE", "credentials", "profile "); err != nil {
+		return nil, err
+	}
+	f.respellDefault()
+	return f, nil
 }
 
 // read adds a file, whose keys replace those that were read earlier. The file's headings lack the
@@ -121,7 +125,7 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 				sections[name] = section{}
 			}
 			current, parent = sections[name], ""
-		case isBelow && pair == nil, isBelow && parent == processKey && (strings.ContainsAny(pair[1], " /") || line[0] == '-'):
+		case isBelow && parent == processKey && (pair == nil || strings.ContainsAny(pair[1], " /") || line[0] == '-'):
 			current[parent] += " " + line
 		case pair == nil:
 			return nil, fmt.Errorf("line %d is neither [NAME] nor KEY = VALUE", i+1)
@@ -138,17 +142,23 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 			current[key] = value(key, pair[2])
 		}
 	}
-	f.respellDefault(sections)
 	return sections, nil
 }
 
-// respellDefault lets a heading such as [Default] count, unless the file also has [default].
-func (f *files) respellDefault(sections map[string]section) {
-	for _, name := range slices.Sorted(maps.Keys(sections)) {
-		if sections[defaultSection] == nil && strings.EqualFold(name, defaultSection) {
-			sections[defaultSection], f.unusual = sections[name], true
+// respellDefault lets a heading such as [Default] count, unless [default] names credentials.
+func (f *files) respellDefault() {
+	for _, name := range slices.Sorted(maps.Keys(f.sections)) {
+		exact := f.sections[defaultSection]
+		if name != defaultSection && strings.EqualFold(name, defaultSection) && !exact.namesCredentials() {
+			merged := maps.Clone(f.sections[name])
+			maps.Copy(merged, exact)
+			f.sections[defaultSection], f.unusual = merged, true
 		}
 	}
+}
+
+func (s section) namesCredentials() bool {
+	return s.hasKeys() || s["role_arn"]+s["credential_source"]+s[processKey]+s["sso_account_id"]+s["login_session"] != ""
 }
 
 const defaultSection = "profile default"

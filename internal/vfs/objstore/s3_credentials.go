@@ -105,7 +105,7 @@ func (k *keyring) finish(key awsconf.Key, err error) {
 	if k.err == nil {
 		k.failed = time.Now()
 	}
-	// The attempts get closer as the key's end nears, and then further apart while the failure lasts.
+	// The attempts get closer as the key's end nears, and further apart after it.
 	distance := time.Until(k.key.Expires)
 	if distance <= 0 {
 		distance = min(time.Since(k.key.Expires), time.Since(k.failed))
