@@ -141,18 +141,34 @@ func knownToGo(n asn1.RawValue) bool {
 	return n.Class == asn1.ClassContextSpecific && !n.IsCompound && slices.Contains(checkedByGo, n.Tag)
 }
 
-// maxConstraintWork bounds the number of names times the bytes of an authority's constraints,
-// because each name is compared with all of them. A limited authority could otherwise keep a node
-// busy for minutes. The value is a guess: it allows ten names below 50 KB of constraints.
+// maxConstraintWork bounds the bytes that are read to check all paths of one chain. Each name is
+// compared with all constraints above it, so a limited authority could otherwise keep a node busy
+// for minutes. The value is a guess: it allows about ten names below 50 KB of constraints.
 const maxConstraintWork = 512 << 10
 
+// workLeft is what remains of maxConstraintWork.
+type workLeft int
+
+func (w *workLeft) take(bytes int) error {
+	if *w -= workLeft(bytes); *w < 0 {
+		return errors.New("its chain has too many name constraints for its names; reissue it with fewer names or authorities")
+	}
+	return nil
+}
+
 // checkConstraints checks a chain that package x509 has verified. host is "" if none is checked.
-func (s *Settings) checkConstraints(chain []*x509.Certificate, host string) error {
+func (s *Settings) checkConstraints(chain []*x509.Certificate, host string, work *workLeft) error {
 	for i := 1; i < len(chain); i++ {
 		authority := chain[i]
 		trusted := i == len(chain)-1 && !s.isOwnIntermediate(authority)
 		encoded, ok := extension(authority, oidConstraints)
-		if !ok || trusted && !bindsWhenTrusted(authority) {
+		if !ok {
+			continue
+		}
+		if err := work.take(len(encoded)); err != nil {
+			return err
+		}
+		if trusted && !bindsWhenTrusted(authority) {
 			continue
 		}
 		k, err := constraintsOf(authority)
@@ -164,6 +180,9 @@ func (s *Settings) checkConstraints(chain []*x509.Certificate, host string) erro
 			if j > 0 && isRoot(c) {
 				continue
 			}
+			if err := work.take(len(c.RawTBSCertificate)); err != nil {
+				return err
+			}
 			if names = append(names, statedNames(c)...); !trusted {
 				names = append(names, impliedNames(c)...)
 			}
@@ -171,8 +190,8 @@ func (s *Settings) checkConstraints(chain []*x509.Certificate, host string) erro
 		if host != "" {
 			names = append(names, hostName(host))
 		}
-		if len(names)*len(encoded) > maxConstraintWork {
-			return fmt.Errorf("its issuer %.200q has too many name constraints for %d names; reissue the certificate with fewer names", authority.Subject, len(names))
+		if err := work.take(len(names) * len(encoded)); err != nil {
+			return err
 		}
 		for _, n := range names {
 			if err := k.check(n); err != nil {
@@ -224,8 +243,8 @@ func impliedNames(c *x509.Certificate) (out []name) {
 	return out
 }
 
-// hostIn returns the host name or the address that Java sees in a common name. A single number, such
-// as that of an employee or a device, is neither.
+// hostIn returns the host name or the address that Java sees in a common name. A single number of
+// up to 32 bits, such as that of an employee or a device, is neither.
 func hostIn(common string) (_ name, ok bool) {
 	if address, ok := shortAddress(common); ok {
 		return name{tag: ipName, value: address}, strings.Contains(common, ".")

@@ -173,10 +173,9 @@ func (s *Settings) Warnings() (out []Warning) {
 // bind the subjects of clients.
 func (l *Server) Warnings() []Warning {
 	out := l.Settings.Warnings()
-	if !l.ChecksClients() {
+	if !l.ChecksClients() || !slices.ContainsFunc(l.anchors, hasConstraints) {
 		return out
 	}
-	limited := slices.DeleteFunc(slices.Clone(l.anchors), func(c *x509.Certificate) bool { return !hasConstraints(c) })
 	for _, c := range l.anchors {
 		warn := func(whose, fix string) {
 			text := fmt.Sprintf("%s: the authority %.200q can issue any subject despite %s, because it is itself in the trust store", l.trustStore, c.Subject, whose)
@@ -188,9 +187,22 @@ func (l *Server) Warnings() []Warning {
 		if hasConstraints(c) {
 			warn("its name constraints", "To limit the subjects, issue the certificates from an intermediate with a constraint on directory names. "+
 				"Let the peers send that intermediate, and keep only its root in the trust store.")
-		} else if issuer := issuerOf(c, limited); issuer != nil {
+		} else if issuer := l.constrainedIssuer(c); issuer != nil {
 			warn(fmt.Sprintf("the name constraints of its issuer %.200q", issuer.Subject), "Remove it from the trust store, once all peers send it with their certificates.")
 		}
 	}
 	return out
+}
+
+// constrainedIssuer returns the nearest trusted authority above c with name constraints, or nil.
+func (s *Settings) constrainedIssuer(c *x509.Certificate) *x509.Certificate {
+	for range maxChain { // two authorities may have signed each other
+		if isRoot(c) {
+			return nil
+		}
+		if c = issuerOf(c, s.anchors); c == nil || hasConstraints(c) {
+			return c
+		}
+	}
+	return nil
 }

@@ -67,8 +67,8 @@ func (s *Settings) CheckUse(use x509.ExtKeyUsage) error {
 func (s *Settings) CheckConstraints() error {
 	for _, k := range s.keys {
 		chain, err := x509.ParseCertificates(bytes.Join(k.Certificate, nil))
-		if err != nil {
-			continue // a handshake has the cause
+		if err != nil || slices.ContainsFunc(s.anchors, chain[0].Equal) {
+			continue // a handshake has the cause of the first, and needs no issuer for the second
 		}
 		path := s.pathOf(chain)
 		if last := path[len(path)-1]; !isRoot(last) && !slices.Contains(s.anchors, last) {

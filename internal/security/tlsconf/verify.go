@@ -77,8 +77,9 @@ func verifyLeaf(leaf *x509.Certificate, options x509.VerifyOptions) ([][]*x509.C
 
 // allowedPaths returns the paths whose name constraints hold, or an error if there are none.
 func (s *Settings) allowedPaths(paths [][]*x509.Certificate, host string) (allowed [][]*x509.Certificate, err error) {
+	work := workLeft(maxConstraintWork)
 	for _, path := range paths {
-		if err = s.checkConstraints(path, host); err == nil {
+		if err = s.checkConstraints(path, host, &work); err == nil {
 			allowed = append(allowed, path)
 		}
 	}

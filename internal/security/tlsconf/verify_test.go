@@ -192,6 +192,14 @@ func TestWorkOfConstraints(t *testing.T) {
 		t.Errorf("a long subject takes %v allocations, and a short one %v", long, short)
 	}
 	contains(t, verify(tlstest.Subject("O=a"+strings.Repeat("/E(ia5)=a@b", 100)), noAddress)(), "too many name constraints")
+
+	// Each of these authorities alone stays within the bound.
+	chain, issuer := []*x509.Certificate{team.Cert}, team
+	for i := range 8 {
+		issuer = issuer.Issue(t, fmt.Sprint("level ", i), tlstest.IsAuthority, tlstest.Constraints(false, excluded...))
+		chain = slices.Insert(chain, 0, issuer.Cert)
+	}
+	contains(t, s.verify(slices.Insert(chain, 0, issuer.Issue(t, "orders").Cert), x509.ExtKeyUsageClientAuth), "too many name constraints")
 }
 
 // Package x509 skips a constraint in another encoding, and nobody else would apply it.
@@ -236,6 +244,8 @@ func TestWarnings(t *testing.T) {
 	f("required", root(tlstest.Constraints(true, "+upn:@shop.test", "+dns:shop.test")).CertPEM, `"CN=odd" can issue any subject`)
 	issuing := limited.Issue(t, "", tlstest.Subject("OU=Shop/CN=Issuing"), tlstest.IsAuthority)
 	f("required", limited.CertPEM+issuing.CertPEM, `"CN=Issuing,OU=Shop" can issue any subject despite the name constraints of its issuer`)
+	below := issuing.Issue(t, "", tlstest.Subject("OU=Shop/CN=Below"), tlstest.IsAuthority)
+	f("required", below.CertPEM+limited.CertPEM+issuing.CertPEM, `"CN=Below,OU=Shop" can issue any subject despite the name constraints of its issuer "CN=odd"`)
 	f("required", good.Issue(t, "issuing", tlstest.IsAuthority).CertPEM, "[]")
 	contains(t, load(t, inline([]*tlstest.Pair{own, at})...).Warnings(), `ssl.keystore.certificate.chain: the certificate "CN=ca@corp" is skipped`)
 
