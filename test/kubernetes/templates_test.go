@@ -77,6 +77,8 @@ func TestTemplates(t *testing.T) {
 	if !strings.Contains(run, env) || !strings.Contains(expiry, env) || strings.Contains(expiry, "shop") {
 		t.Errorf("both pods must get %s, and only the backup's gets podAnnotations:\n%s%s", env, run, expiry)
 	}
+	f(backupPods, backup+"extraEnv[0].name=TZ extraEnv[0].valueFrom=null", true, `"name":"TZ"`)
+	f(backupPods, backup+"backup.secret=put backup.extraEnv[0].name=AWS_ACCESS_KEY_ID", false, "keep one")
 	f(backupPods, fullBackup, true, "highwater/s3-version", "highwater/client-version", "highwater/key-version", "highwater/store-version")
 	podWithRole := func(role string) string {
 		_, pod, _ := strings.Cut(f(backupPods, backup+"backup.serviceAccountAnnotations.role="+role, true, role), "kind: Deployment")

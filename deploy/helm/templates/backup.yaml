@@ -25,10 +25,13 @@
 {{- range $own }}{{ $ownNames = append $ownNames .name }}{{ end }}
 {{- $env := list }}
 {{- range $v.extraEnv }}
-{{- $ofNodes := or (regexMatch "^(AWS_|GOMEMLIMIT$)" .name) (dig "valueFrom" "resourceFieldRef" "containerName" "" .) }}
+{{- $ofNodes := or (regexMatch "^(AWS_|GOMEMLIMIT$)" .name) ((.valueFrom).resourceFieldRef).containerName }}
 {{- if not (or $ofNodes (has .name $ownNames)) }}{{ $env = append $env . }}{{ end }}
 {{- end }}
 {{- $env = concat $env $own }}
+{{- if and .secret (or (has "AWS_ACCESS_KEY_ID" $ownNames) (has "AWS_SECRET_ACCESS_KEY" $ownNames)) }}
+{{- fail "backup.extraEnv sets a key for AWS, and so does a secret of the backup; keep one" }}
+{{- end }}
 {{- with $secret := .secret }}
 {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 {{- $env = append $env (dict "name" $key "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" $key))) }}
