@@ -51,8 +51,8 @@ const (
 	usualFetchWait = 500 * time.Millisecond
 	// aliasTime is how long a refresh waits for the alias, which may come from another broker.
 	aliasTime = usualFetchWait
-	// resendTime is how long librdkafka's producer gets to repeat its writes through the alias. With
-	// this value it was measured to go on as soon as with an alias in Metadata.
+	// resendTime is how long librdkafka's producer gets to repeat its writes through the alias.
+	// With this value it was measured to go on as soon as with an alias in Metadata.
 	resendTime = 150 * time.Millisecond
 )
 

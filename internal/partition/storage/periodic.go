@@ -29,7 +29,7 @@ import (
 // PeriodicSync is one sync of one log.
 type PeriodicSync struct {
 	Log *Log
-	// Spares is about how many bytes a start need not read once the sync is saved. Sync sets it.
+	// Spares is about how many bytes a start need not read once the resume point is saved.
 	Spares int64
 
 	since time.Time            // of the log's first append after its previous sync
@@ -126,7 +126,6 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 	active = l.view.Load().active()
 	end, y.at = active.Next(), resumePlace{active.Base, active.Size(), l.generation.Load()}
 	appended, hasPoint := y.at.bytesAfter(l.lastResume.Load())
-	y.Spares = appended
 	pointPays := !hasPoint || appended >= resumeRatio*logfile.SnapshotEntrySize*int64(l.producers.Len())
 	small := active.Size() <= resumeIntervals*int64(l.config.Load().IndexIntervalBytes)
 	producersKnown := !l.suspension.active() && l.producers.End == end && !l.producers.PassesDamage
@@ -136,6 +135,7 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 	// If the indexes can't be written, recovery reads more, and the next append reports why.
 	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil && pointPays {
 		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.UnsortedEntries()}
+		y.Spares = appended
 	}
 	return active, end, nil
 }

@@ -16,8 +16,8 @@ const (
 	maxSyncsAtOnce    = 4
 )
 
-// A checkpoint lists all logs of the directory. So it is written when a time has passed or bytes were
-// synced for each of them, which keeps its cost in proportion. The values are guesses.
+// A checkpoint lists all logs of the directory. So it is written when a time has passed or bytes
+// were synced for each of them, which keeps its cost in proportion. The values are guesses.
 const (
 	checkpointPause = 3 * time.Millisecond
 	checkpointBytes = 1 << 10

@@ -62,3 +62,17 @@ func TestCheckpointsOfManyLogs(t *testing.T) {
 		}
 	})
 }
+
+// A busy log doesn't wait for the checkpoint of a large directory.
+func TestBusyLogIsSavedAtOnce(t *testing.T) {
+	d := withWrittenLogs(t, vfs.NewMem(), 10).dirs()[0]
+	f := func(spares int64, sinceLast time.Duration, want bool) {
+		t.Helper()
+		if got := d.worthSaving([]*storage.PeriodicSync{{Spares: spares}}, sinceLast); got != want {
+			t.Errorf("%d bytes after %v: %t, want %t", spares, sinceLast, got, want)
+		}
+	}
+	f(9*checkpointBytes, 9*checkpointPause, false)
+	f(10*checkpointBytes, 0, true)
+	f(0, 10*checkpointPause, true)
+}
