@@ -110,7 +110,9 @@ func (f *fetcher) run() {
 		f.takeChanges(now)
 		next := f.copier.RetryDelayed(now)
 		if f.copier.Empty() {
-			f.rest()
+			if idle := f.rest(); idle && f.l.retire(f) {
+				return
+			}
 			continue
 		}
 		if f.copier.Paused() {
@@ -127,18 +129,29 @@ func (f *fetcher) run() {
 // other lane may still be connecting, and a leader suspects a follower without any connection.
 const linger = time.Second
 
-// rest closes the connection of a fetcher without replicas, and waits for a change.
-func (f *fetcher) rest() {
+// idleTime is how long a fetcher without replicas waits for new ones before it ends. It has its
+// last response and the replicas that have left in memory until then. The value is a guess.
+const idleTime = time.Minute
+
+// rest closes the connection of a fetcher without replicas, and waits for a change. It reports
+// whether none has come for idleTime.
+func (f *fetcher) rest() (idle bool) {
 	if f.id.lane == CatchUp && f.conn != nil {
 		if expired := f.pause(linger); !expired {
-			return
+			return false
 		}
 		if req := f.copier.LastRequest(); req != nil {
 			_ = f.send(req) // otherwise the leader evicts the session when it needs the slot
 		}
 	}
 	f.disconnect() // even if a request is in flight
-	f.pause(time.Hour)
+	return f.pause(idleTime)
+}
+
+func (f *fetcher) hasChanges() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.changed) > 0
 }
 
 // lost closes the connection after an error and backs off before the next attempt.

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // All fetchers share the limit of eight truncations. Each one that ends lets one more start.
@@ -43,6 +46,36 @@ func TestTruncationsAreLimited(t *testing.T) {
 			if ended < total {
 				finish <- struct{}{}
 			}
+		}
+	})
+}
+
+// A former leader leaves no goroutine behind, and gets new fetchers when it leads again.
+func TestIdleFetchersEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts atomic.Int64
+		f := newFollower(t, nil, func(o *Options) {
+			o.Endpoint = func(kafka.BrokerID) (peer.Endpoint, bool) { attempts.Add(1); return peer.Endpoint{}, false }
+		})
+		want := func(fetching bool) {
+			t.Helper()
+			time.Sleep(3 * idleTime)
+			attempts.Store(0)
+			time.Sleep(time.Second)
+			f.loop.mu.Lock()
+			defer f.loop.mu.Unlock()
+			if n := len(f.loop.fetchers); (n > 0) != fetching || (attempts.Load() > 0) != fetching {
+				t.Errorf("%d fetchers have tried to connect %d times, want fetching: %t", n, attempts.Load(), fetching)
+			}
+		}
+		for topic := range 2 {
+			if topic > 0 {
+				f.apply(metadatatest.Topic(2, "t"))
+			}
+			f.apply(metadatatest.Partition(topic+1, 0, 1, 2))
+			want(true)
+			f.apply(&schema.RemoveTopicRecord{TopicID: metadatatest.Topic(topic+1, "t").(*schema.TopicRecord).TopicID})
+			want(false)
 		}
 	})
 }

@@ -134,6 +134,19 @@ func (l *Loop) fetcherLocked(id fetcherID) *fetcher {
 	return f
 }
 
+// retire forgets a fetcher without replicas, unless it has just been given one. A fetcher of the
+// lane InSync outlives its twin, because they share a counter.
+func (l *Loop) retire(f *fetcher) (retired bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	twin := fetcherID{f.id.leader, f.id.dir, f.id.index, CatchUp}
+	if f.hasChanges() || f.id.lane == InSync && l.fetchers[twin] != nil {
+		return false
+	}
+	delete(l.fetchers, f.id)
+	return true
+}
+
 // maxDefaultFetchers can copy about 2 GB/s from one leader.
 const maxDefaultFetchers = 4
 
