@@ -63,9 +63,9 @@ type Dir struct {
 
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
 	logs map[kafka.TopicPartition]*Log
-	// sorted contains all of logs in order, except those in added. Any change other than an
-	// addition sets it to nil, and added then has no meaning.
-	sorted, added []*Log
+	// sorted contains logs in order, as of the last call of logsLocked. added and removed have the
+	// changes since then. All are nil before the first call.
+	sorted, added, removed []*Log
 	// futures contains the logs of replicas moving into this directory.
 	futures    map[kafka.TopicPartition]*Log
 	metadata   *Log                           // see OpenLog
@@ -508,7 +508,9 @@ func (d *Dir) register(l *Log) error {
 func (d *Dir) unregisterLocked(l *Log) {
 	if d.logs[l.partition] == l {
 		delete(d.logs, l.partition)
-		d.sorted = nil
+		if d.sorted != nil {
+			d.removed = append(d.removed, l)
+		}
 	}
 	if d.futures[l.partition] == l {
 		delete(d.futures, l.partition)
@@ -651,12 +653,29 @@ func (d *Dir) logsLocked() []*Log {
 			d.sorted = append(d.sorted, l)
 		}
 		slices.SortFunc(d.sorted, compareLogs)
-	} else if d.sorted != nil && len(d.added) > 0 {
-		slices.SortFunc(d.added, compareLogs)
-		d.sorted = mergeLogs(d.sorted, d.added)
 	}
-	d.added = nil
+	if len(d.removed) > 0 {
+		slices.SortFunc(d.removed, compareLogs)
+		d.sorted = withoutLogs(d.sorted, d.removed)
+	}
+	if added := slices.DeleteFunc(d.added, func(l *Log) bool { return d.logs[l.partition] != l }); len(added) > 0 {
+		slices.SortFunc(added, compareLogs)
+		d.sorted = mergeLogs(d.sorted, slices.Compact(added))
+	}
+	d.added, d.removed = nil, nil
 	return d.sorted
+}
+
+// withoutLogs returns a sorted list without the partitions of another. It is fast if removed is
+// short.
+func withoutLogs(sorted, removed []*Log) []*Log {
+	out := make([]*Log, 0, len(sorted))
+	for _, l := range removed {
+		if i, found := slices.BinarySearchFunc(sorted, l, compareLogs); found {
+			out, sorted = append(out, sorted[:i]...), sorted[i+1:]
+		}
+	}
+	return append(out, sorted...)
 }
 
 // mergeLogs merges two sorted lists into a new one. It is fast if added is short.

@@ -23,10 +23,13 @@ func TestLogsAfterChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got, want []*Log
-	for i := range 200 {
+	for i := range 400 {
 		p := kafka.TopicPartition{Topic: fmt.Sprint("t", random.IntN(10)), Partition: random.Int32N(30)}
+		if i >= 200 { // the same partition comes and goes between two calls
+			p = kafka.TopicPartition{Topic: "t5", Partition: random.Int32N(2)}
+		}
 		if l := d.Log(p); l != nil {
-			_, err = d.Delete(l, [16]byte{byte(i)})
+			_, err = d.Delete(l, [16]byte{byte(i), byte(i >> 8)})
 		} else {
 			_, err = d.Create(p, kafka.TopicID{1}, DefaultConfig(), time.Unix(1, 0))
 		}
