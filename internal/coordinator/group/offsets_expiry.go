@@ -88,16 +88,17 @@ func (o *offset) expired(now, since, keep int64) bool {
 // already exist, so the ids must match if the offset contains one.
 func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Result {
 	var deleted []*metadata.TopicChange
+	names := map[string]bool{}
 	for t := range changes.Topics() {
 		if t.Deleted && !kept.Has(s.image, t.ID) {
-			deleted = append(deleted, t)
+			deleted, names[t.Name] = append(deleted, t), true
 		}
 	}
 	if len(deleted) == 0 {
 		return coordinator.Result{}
 	}
 	var out []coordinator.Record
-	for _, name := range slices.Sorted(maps.Keys(s.offsets.groups)) {
+	for _, name := range s.groupsWithOffsetsOf(names) {
 		for _, t := range deleted {
 			of := func(o *offset) bool { return o.at >= 0 && (o.topic.IsZero() || o.topic == t.ID) }
 			for n, p := range s.offsets.groups[name].topic(t.Name).all() {
@@ -109,4 +110,19 @@ func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Res
 		}
 	}
 	return coordinator.Result{Records: out, Write: coordinator.Split{}}
+}
+
+// groupsWithOffsetsOf returns the groups that have offsets in one of the topics, in order. Most
+// groups of an old cluster have none, and then cost no sort and no search for each topic.
+func (s *Shard) groupsWithOffsetsOf(topics map[string]bool) (groups []string) {
+	for group, offsets := range s.offsets.groups { // any order
+		for i := range offsets {
+			if topics[offsets[i].name] {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	slices.Sort(groups)
+	return groups
 }
