@@ -56,7 +56,7 @@ func (b *Broker) checkPurge(r *rpc.Request, rep *replica.Replica, offset kafka.O
 	_, inheritedEnd := log.EndOffsetForEpoch(promotion.Epoch - 1)
 	hasInherited := inheritedEnd > log.LogStartOffset()
 	// The promotion has appended at most one marker for each producer.
-	if hasInherited && offset <= inheritedEnd+kafka.Offset(len(log.Producers())) {
+	if producers, _ := log.CountProducers(true); hasInherited && offset <= inheritedEnd+producers {
 		return errStalePurge
 	}
 	return nil

@@ -1,6 +1,8 @@
 package producer
 
 import (
+	"slices"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
@@ -18,6 +20,15 @@ type Description struct {
 // Describe returns the producer's description.
 func (p *Producer) Describe() Description {
 	return Description{p.ID, p.Epoch, p.LastSequence(), p.LastTimestamp, p.CoordinatorEpoch, p.TxnFirstOffset}
+}
+
+// Describe returns the descriptions of all producers, in any order.
+func (ps *State) Describe() (all []Description) {
+	all = slices.Grow(all, len(ps.byID))
+	for _, p := range ps.byID { // any order
+		all = append(all, p.Describe())
+	}
+	return all
 }
 
 // Batches returns the producer's last batches, oldest first.

@@ -1,8 +1,10 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -315,13 +317,15 @@ func (l *Log) Epochs() []logfile.EpochStart { return l.epochs.list() }
 
 // Producers returns the state of the log's producers, sorted by id.
 func (l *Log) Producers() []producer.Description {
+	all := l.unsortedProducers() // appends need not wait for the sort
+	slices.SortFunc(all, func(a, b producer.Description) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	return all
+}
+
+func (l *Log) unsortedProducers() []producer.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var out []producer.Description
-	for _, p := range l.producers.Sorted() {
-		out = append(out, p.Describe())
-	}
-	return out
+	return l.producers.Describe()
 }
 
 // Expects reports whether a batch is the next one of a producer that the log knows.
