@@ -494,14 +494,27 @@ func (d *Dir) register(l *Log) error {
 	if of[l.partition] != nil {
 		return fmt.Errorf("log of %v is already open in %s", l.partition, d.path)
 	}
-	of[l.partition] = l
-	if d.sorted != nil && !l.future {
-		d.added = append(d.added, l)
+	if l.future {
+		d.futures[l.partition] = l
+	} else {
+		d.listLocked(l)
 	}
 	d.checkpoints.moved()
 	d.pendingWork.enlist(l)
 	d.pendingWork.syncs.join(l)
 	return nil
+}
+
+// listLocked makes l the log of its partition. Only it and unregisterLocked may change logs, so
+// that sorted follows.
+func (d *Dir) listLocked(l *Log) {
+	if old := d.logs[l.partition]; old != nil {
+		d.unregisterLocked(old)
+	}
+	d.logs[l.partition] = l
+	if d.sorted != nil {
+		d.added = append(d.added, l)
+	}
 }
 
 // unregisterLocked takes a log off the directory's lists, if it is there.

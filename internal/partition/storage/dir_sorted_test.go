@@ -30,6 +30,10 @@ func TestLogsAfterChanges(t *testing.T) {
 		}
 		if l := d.Log(p); l != nil {
 			_, err = d.Delete(l, [16]byte{byte(i), byte(i >> 8)})
+		} else if i%3 == 0 { // it has moved here from another directory
+			if l, err = d.CreateFuture(p, kafka.TopicID{1}, [16]byte{1}, DefaultConfig(), time.Unix(1, 0)); err == nil {
+				err = l.TakeOver(nil)
+			}
 		} else {
 			_, err = d.Create(p, kafka.TopicID{1}, DefaultConfig(), time.Unix(1, 0))
 		}

@@ -257,7 +257,7 @@ func (l *Log) TakeOver(from *Log) error {
 	l.future = false
 	l.dir.mu.Lock()
 	delete(l.dir.futures, l.partition)
-	l.dir.logs[l.partition], l.dir.sorted = l, nil
+	l.dir.listLocked(l)
 	l.dir.checkpoints.moved()
 	l.dir.mu.Unlock()
 
