@@ -101,6 +101,7 @@ func filePath(pathVariable, name string) (path string, named bool) {
 var (
 	headingLine = regexp.MustCompile(`^\[([^\]]*)\](\s*[#;].*|[^=]*)$`)
 	keyLine     = regexp.MustCompile(`^([^\s=:\[][^=:]*?)\s*[=:](.*)$`)
+	nestedLine  = regexp.MustCompile(`^\w+\s*=`)
 	comment     = regexp.MustCompile(`\s[#;].*`)
 )
 
@@ -127,7 +128,8 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 			current, parent = sections[name], ""
 		case isBelow && parent == processKey && (pair == nil || strings.ContainsAny(pair[1], " /") || line[0] == '-'):
 			current[parent] += " " + line
-		case pair == nil:
+		// An ARN or a URL has a colon, so a line that lacks its key or its = would look like a pair.
+		case pair == nil, strings.ContainsAny(pair[1], " \t"), isBelow && current[parent] == "" && !nestedLine.MatchString(line):
 			return nil, fmt.Errorf("line %d is neither [NAME] nor KEY = VALUE", i+1)
 		case current == nil:
 			return nil, fmt.Errorf("line %d comes before the first [NAME]", i+1)
