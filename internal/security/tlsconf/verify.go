@@ -79,8 +79,10 @@ func verifyLeaf(leaf *x509.Certificate, options x509.VerifyOptions) ([][]*x509.C
 func (s *Settings) allowedPaths(paths [][]*x509.Certificate, host string) (allowed [][]*x509.Certificate, err error) {
 	work := workLeft(maxConstraintWork)
 	for _, path := range paths {
-		if err = s.checkConstraints(path, host, &work); err == nil {
+		if refusal := s.checkConstraints(path, host, &work); refusal == nil {
 			allowed = append(allowed, path)
+		} else if err == nil { // later paths may only have run out of work
+			err = refusal
 		}
 	}
 	if len(allowed) == 0 {
