@@ -30,7 +30,7 @@
 {{- end }}
 {{- $env = concat $env $own }}
 {{- if and .secret (or (has "AWS_ACCESS_KEY_ID" $ownNames) (has "AWS_SECRET_ACCESS_KEY" $ownNames)) }}
-{{- fail "backup.extraEnv sets a key for AWS, and so does a secret of the backup; keep one" }}
+{{- fail "backup.extraEnv sets a key for AWS, and so does backup.secret or backup.expire.secret; keep one" }}
 {{- end }}
 {{- with $secret := .secret }}
 {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
