@@ -15,7 +15,6 @@ package tlsconf
 //     constraint that package x509 would refuse, because that must not be accepted unchecked.
 
 import (
-	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
@@ -319,7 +318,7 @@ func (n name) within(spelling func(namePart) string) func(base []byte) bool {
 	case ipName:
 		return func(base []byte) bool { // an address and a mask
 			size := len(n.value)
-			return len(base) == 2*size && bytes.Equal(net.IP(n.value).Mask(base[size:]), net.IP(base[:size]).Mask(base[size:]))
+			return len(base) == 2*size && net.IP(n.value).Mask(base[size:]).Equal(net.IP(base[:size]).Mask(base[size:]))
 		}
 	}
 	own := strings.ToLower(string(n.value))
