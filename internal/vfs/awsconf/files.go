@@ -128,7 +128,7 @@ func (f *files) parse(text, prefix string) (map[string]section, error) {
 			current, parent = sections[name], ""
 		case isBelow && parent == processKey && (pair == nil || strings.ContainsAny(pair[1], " /") || line[0] == '-'):
 			current[parent] += " " + line
-		// An ARN or a URL has a colon, so a line that lacks its key or its = would look like a pair.
+		// An ARN or a URL has a colon, so it would look like a pair without its key or its =.
 		case pair == nil, strings.ContainsAny(pair[1], " \t"), isBelow && current[parent] == "" && !nestedLine.MatchString(line):
 			return nil, fmt.Errorf("line %d is neither [NAME] nor KEY = VALUE", i+1)
 		case current == nil:
