@@ -47,6 +47,12 @@ func (k *KeptLogs) Topics() []kafka.TopicID {
 	return slices.SortedFunc(maps.Keys(k.topics), kafka.TopicID.Compare)
 }
 
+func (k *KeptLogs) empty() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.topics) == 0
+}
+
 // Of returns the logs of a topic, those of the latest deletion first.
 func (k *KeptLogs) Of(id kafka.TopicID) []KeptLog {
 	k.mu.Lock()
@@ -211,16 +217,16 @@ const NeverGivenUp = math.MaxInt64
 // GiveUpOldest erases the logs of the topic that was deleted first, if the disk is about to be
 // full. It returns them.
 func (k *KeptLogs) GiveUpOldest() (erased []KeptLog) {
-	topics, space := k.Topics(), k.dir.space
-	if topics == nil {
+	if k.empty() {
 		return nil
 	}
+	space := k.dir.space
 	hasSpace := !space.Full() && space.Free() >= space.Usage().Resume
 	if hasSpace {
 		return nil
 	}
 	var oldest []KeptLog
-	for _, id := range topics {
+	for _, id := range k.Topics() {
 		// Erasing a log on another disk would free nothing here.
 		logs := slices.DeleteFunc(k.Of(id), func(l KeptLog) bool { return k.dir.isLink(l.Name) })
 		if len(logs) == 0 {
