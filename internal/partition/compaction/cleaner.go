@@ -76,7 +76,7 @@ type cleaning struct {
 	uncleanable kafka.Offset // the end of what may be cleaned
 	stats       Stats
 	txns        *producer.Outcomes
-	producers   map[kafka.ProducerID]producer.Last
+	producers   producer.Lasts
 	tombFrom    int64
 	legacy      bool // keep the tombstones of magic 0 and 1 in this segment
 	current     record.Batch
@@ -459,7 +459,7 @@ func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Bat
 	} else {
 		o.DropAll = c.txns.Data(b)
 	}
-	if last, ok := c.producers[b.ProducerID()]; ok && b.HasProducerID() {
+	if last, ok := c.producers.Of(b.ProducerID()); ok && b.HasProducerID() {
 		if last.Offset >= 0 {
 			o.KeepEmpty = b.LastOffset() == last.Offset
 		} else {

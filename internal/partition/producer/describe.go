@@ -1,6 +1,7 @@
 package producer
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -22,10 +23,10 @@ func (p *Producer) Describe() Description {
 	return Description{p.ID, p.Epoch, p.LastSequence(), p.LastTimestamp, p.CoordinatorEpoch, p.TxnFirstOffset}
 }
 
-// Describe returns the descriptions of all producers, in any order.
+// Describe returns the descriptions of all producers, sorted by id.
 func (ps *State) Describe() (all []Description) {
 	all = slices.Grow(all, len(ps.byID))
-	for _, p := range ps.byID { // any order
+	for _, p := range ps.Sorted() {
 		all = append(all, p.Describe())
 	}
 	return all
@@ -60,21 +61,30 @@ func (ps *State) OldestTransaction() int64 {
 // Last identifies an active producer's last entry in the log: a data batch with this last
 // offset or, if the offset is -1, a marker with this epoch.
 type Last struct {
+	id     kafka.ProducerID
 	Offset kafka.Offset
 	Epoch  kafka.ProducerEpoch
 }
 
+// Lasts has the last entry of each producer, sorted by id.
+type Lasts []Last
+
 // Lasts returns the last entry of each producer.
-func (ps *State) Lasts() map[kafka.ProducerID]Last {
-	out := make(map[kafka.ProducerID]Last, len(ps.byID))
-	for id, p := range ps.byID {
-		e := Last{-1, p.Epoch}
-		if p.n > 0 {
-			e.Offset = p.batches[p.n-1].LastOffset
-		}
-		out[id] = e
+func (ps *State) Lasts() Lasts {
+	out := make(Lasts, 0, len(ps.byID))
+	for _, p := range ps.Sorted() {
+		out = append(out, Last{p.ID, p.entry().LastOffset, p.Epoch})
 	}
 	return out
+}
+
+// Of returns the last entry of one producer.
+func (ls Lasts) Of(id kafka.ProducerID) (_ Last, found bool) {
+	i, found := slices.BinarySearchFunc(ls, id, func(l Last, id kafka.ProducerID) int { return cmp.Compare(l.id, id) })
+	if !found {
+		return Last{}, false
+	}
+	return ls[i], true
 }
 
 // Entry returns the snapshot entry of a producer.
@@ -83,6 +93,5 @@ func (ps *State) Entry(id kafka.ProducerID) (logfile.SnapshotEntry, bool) {
 	if p == nil {
 		return logfile.SnapshotEntry{}, false
 	}
-	one := State{byID: map[kafka.ProducerID]*Producer{id: p}}
-	return one.Entries()[0], true
+	return p.entry(), true
 }

@@ -46,11 +46,15 @@ func (ps *State) Rewind(writers TailWriters, end kafka.Offset, replay func() (re
 		if p == nil {
 			return false, nil // it has expired
 		}
-		if p.since >= end {
-			delete(ps.byID, id)
-		} else {
+		if p.since < end {
 			left = append(left, p)
 		}
+	}
+	if len(left) < len(writers) {
+		ps.remove(func(p *Producer) bool {
+			_, wrote := writers[p.ID]
+			return wrote && p.since >= end
+		})
 	}
 	for len(left) > 0 {
 		recent, more, err := replay()

@@ -19,7 +19,7 @@ import (
 // An append has two steps: Check changes nothing, and Apply is called after the bytes have been
 // written. A rejected or failed append therefore has no effect on the state.
 type State struct {
-	byID map[kafka.ProducerID]*Producer
+	table
 
 	// ongoing contains the open transactions. unreplicated contains those that have ended but whose
 	// marker is at or above the high watermark. Both are sorted by first offset. unreplicated omits
@@ -74,15 +74,6 @@ type Txn struct {
 // NewState returns the state of a log that is empty below start.
 func NewState(start kafka.Offset) *State {
 	return &State{End: start, Snapshot: start}
-}
-
-// add adds a producer. It allocates the map lazily because most partitions have no idempotent
-// producers.
-func (ps *State) add(p *Producer) {
-	if ps.byID == nil {
-		ps.byID = map[kafka.ProducerID]*Producer{}
-	}
-	ps.byID[p.ID] = p
 }
 
 // FirstSequence returns the first record's sequence number.
@@ -332,30 +323,16 @@ func (p *Producer) expired(now time.Time, after time.Duration) bool {
 
 // Expire drops producers that haven't written anything for the duration after.
 func (ps *State) Expire(now time.Time, after time.Duration) {
-	for id, p := range ps.byID {
-		if p.expired(now, after) {
-			delete(ps.byID, id)
-		}
-	}
-}
-
-// Sorted returns the producers, sorted by id.
-func (ps *State) Sorted() []*Producer {
-	out := make([]*Producer, 0, len(ps.byID))
-	for _, p := range ps.byID {
-		out = append(out, p)
-	}
-	slices.SortFunc(out, func(a, b *Producer) int { return cmp.Compare(a.ID, b.ID) })
-	return out
+	ps.remove(func(p *Producer) bool { return p.expired(now, after) })
 }
 
 // Entries returns the content of a snapshot, sorted by id.
 func (ps *State) Entries() []logfile.SnapshotEntry {
 	out := make([]logfile.SnapshotEntry, 0, len(ps.byID))
-	for _, p := range ps.byID { // any order
+	for _, p := range ps.Sorted() {
 		out = append(out, p.entry())
 	}
-	return SortEntries(out)
+	return out
 }
 
 func (p *Producer) entry() logfile.SnapshotEntry {
@@ -372,13 +349,9 @@ func (p *Producer) entry() logfile.SnapshotEntry {
 
 // AllEntries is like Entries, but puts one more entry before a producer's for each of its older
 // batches.
-func (ps *State) AllEntries() []logfile.SnapshotEntry { return SortEntries(ps.UnsortedEntries()) }
-
-// UnsortedEntries returns AllEntries with the producers in any order. A caller that holds up
-// appends can leave SortEntries for later, which takes most of the time.
-func (ps *State) UnsortedEntries() []logfile.SnapshotEntry {
+func (ps *State) AllEntries() []logfile.SnapshotEntry {
 	all := make([]logfile.SnapshotEntry, 0, len(ps.byID))
-	for _, p := range ps.byID { // any order
+	for _, p := range ps.Sorted() {
 		last := p.entry()
 		for _, b := range p.batches[:max(p.n-1, 0)] {
 			e := last
@@ -388,17 +361,6 @@ func (ps *State) UnsortedEntries() []logfile.SnapshotEntry {
 		all = append(all, last)
 	}
 	return all
-}
-
-// SortEntries sorts entries by producer, and those of one producer by offset. It returns them.
-func SortEntries(entries []logfile.SnapshotEntry) []logfile.SnapshotEntry {
-	slices.SortFunc(entries, func(a, b logfile.SnapshotEntry) int {
-		if a.ProducerID != b.ProducerID {
-			return cmp.Compare(a.ProducerID, b.ProducerID)
-		}
-		return cmp.Compare(a.LastOffset, b.LastOffset)
-	})
-	return entries
 }
 
 // FromAllEntries returns the state at offset that AllEntries has described.
@@ -446,7 +408,7 @@ func (p *Producer) Expects(b record.Batch) bool {
 // Clone returns a deep copy.
 func (ps *State) Clone() *State {
 	c := &State{ongoing: slices.Clone(ps.ongoing), unreplicated: slices.Clone(ps.unreplicated), End: ps.End, Snapshot: ps.Snapshot}
-	for _, p := range ps.byID {
+	for _, p := range ps.list {
 		q := *p
 		c.add(&q)
 	}
@@ -457,7 +419,7 @@ func (ps *State) Clone() *State {
 // transaction.
 func (ps *State) Below(offset kafka.Offset) *State {
 	c := &State{End: offset, Snapshot: -1}
-	for _, p := range ps.byID {
+	for _, p := range ps.list {
 		if p.n > 0 && p.batches[p.n-1].LastOffset < offset && p.TxnFirstOffset < 0 {
 			q := *p
 			c.add(&q)

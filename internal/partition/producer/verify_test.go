@@ -16,9 +16,10 @@ import (
 func TestLateCopyHoldsUpNoBatch(t *testing.T) {
 	f := func(last, earlier, sequence int32, want error) {
 		t.Helper()
-		p := &Producer{TxnFirstOffset: kafka.NoOffset}
+		p := &Producer{ID: 7, TxnFirstOffset: kafka.NoOffset}
 		p.addBatch(Batch{LastSequence: last})
-		ps, vs := &State{byID: map[kafka.ProducerID]*Producer{7: p}}, new(Verifications)
+		ps, vs := NewState(0), new(Verifications)
+		ps.add(p)
 		for _, s := range []int32{earlier, sequence} {
 			guard, err := vs.Begin(ps, time.Time{}, 7, 0, s, false)
 			if err != nil {

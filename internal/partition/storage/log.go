@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -317,12 +315,6 @@ func (l *Log) Epochs() []logfile.EpochStart { return l.epochs.list() }
 
 // Producers returns the state of the log's producers, sorted by id.
 func (l *Log) Producers() []producer.Description {
-	all := l.unsortedProducers() // appends need not wait for the sort
-	slices.SortFunc(all, func(a, b producer.Description) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
-	return all
-}
-
-func (l *Log) unsortedProducers() []producer.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.Describe()

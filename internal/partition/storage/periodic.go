@@ -21,7 +21,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -134,7 +133,7 @@ func (y *PeriodicSync) begin() (active *segment.Segment, end kafka.Offset, err e
 	}
 	// If the indexes can't be written, recovery reads more, and the next append reports why.
 	if summary, err := active.Summary(); err == nil && active.WriteIndexes() == nil && pointPays {
-		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.UnsortedEntries()}
+		y.point = &logfile.ResumePoint{Segment: active.Base, End: end, MaxTimestamp: summary.MaxTimestamp, Producers: l.producers.AllEntries()}
 		y.Spares = appended
 	}
 	return active, end, nil
@@ -174,7 +173,6 @@ func (y *PeriodicSync) save() error {
 	if y.point == nil || l.dir.Space().Full() {
 		return nil
 	}
-	producer.SortEntries(y.point.Producers)
 	content := logfile.EncodeResumePoint(y.point)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()

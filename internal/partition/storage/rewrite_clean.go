@@ -60,7 +60,7 @@ func (r *Rewrite) Aborted(from, to kafka.Offset) ([]logfile.AbortedEntry, error)
 }
 
 // LastOfProducers returns the last entry of each active producer.
-func (r *Rewrite) LastOfProducers() map[kafka.ProducerID]producer.Last {
+func (r *Rewrite) LastOfProducers() producer.Lasts {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
