@@ -232,7 +232,7 @@ func TestMixedTakeOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.complaints(m.members[2])
-		m.members[2] = sameHome(t, m.members[2], s, "")
+		m.members[2] = peer.SameHome(t, m.members[2], s, "")
 		m.Nodes[2] = m.members[2]
 		m.Start(m.members[2])
 		m.await(3)

@@ -5,8 +5,6 @@ package chaos
 import (
 	"context"
 	"fmt"
-	"net"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -34,7 +32,7 @@ func replaceKafka(t *testing.T, version string) {
 	}
 	c := &cluster{Cluster: peer.ClusterOf(t, nodes...), t: t}
 	for i, n := range nodes { // Open stops these nodes at the end of the test
-		nodes[i] = sameHome(t, n, peer.Kafka, version)
+		nodes[i] = peer.SameHome(t, n, peer.Kafka, version)
 	}
 	c.Start()
 	createReplicated(t, c.Nodes[0].Addr(), topic, partitions, 3)
@@ -65,7 +63,7 @@ func replaceKafka(t *testing.T, version string) {
 		if err := c.Nodes[i].Stop(); err != nil {
 			t.Fatal(err)
 		}
-		c.Nodes[i] = sameHome(t, c.Nodes[i], by, version)
+		c.Nodes[i] = peer.SameHome(t, c.Nodes[i], by, version)
 		took, err := c.Nodes[i].Start()
 		if err != nil {
 			t.Fatalf("node %d as %s: %v", i+1, by, err)
@@ -93,22 +91,4 @@ func replaceKafka(t *testing.T, version string) {
 	b.verify(t, c.Addrs()...)
 	c.Stop()
 	c.compare()
-}
-
-// sameHome returns a node that runs other software with the directory, configuration and ports of
-// n. version is Kafka's, and empty for the default.
-func sameHome(t *testing.T, n peer.Node, software peer.Software, version string) peer.Node {
-	t.Helper()
-	port := func(addr string) int {
-		_, p, err := net.SplitHostPort(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		i, err := strconv.Atoi(p)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return i
-	}
-	return peer.Open(t, peer.Existing{Software: software, Version: version, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})
 }

@@ -121,7 +121,7 @@ func TestUncleanElection(t *testing.T) {
 	out, _ = tool("fsck", old.Data())
 	contains(out, name, "saved before it truncated")
 	if *uncleanWithKafka {
-		m.Nodes[0] = sameHome(t, old, peer.Kafka, "")
+		m.Nodes[0] = peer.SameHome(t, old, peer.Kafka, "")
 		m.Start(m.Nodes[0])
 		m.await(3)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -190,6 +191,14 @@ func Open(t testing.TB, e Existing) Node {
 		}
 	})
 	return p
+}
+
+// SameHome returns a node that runs other software with the directory, configuration and ports of
+// n. version is Kafka's, and empty for the default.
+func SameHome(t testing.TB, n Node, software Software, version string) Node {
+	t.Helper()
+	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
+	return Open(t, Existing{Software: software, Version: version, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})
 }
 
 // process implements Node.
