@@ -21,6 +21,10 @@ type API struct {
 // Removed reports whether Kafka 4.4 no longer supports any version of the API.
 func (a *API) Removed() bool { return a.Max < a.Min }
 
+// Oldest returns the first version that can be read. It is below Min if Kafka 3.9 serves clients in
+// versions that Kafka 4 has dropped (KIP-896). The API must not be a removed one.
+func (a *API) Oldest() int16 { return requestShapes[a.Key].lo }
+
 // LookupAPI returns the API with the given key, or nil if Kafka 4.4 doesn't have it.
 func LookupAPI(key int16) *API {
 	if key < 0 || key > MaxAPIKey || APIs[key].Removed() {

@@ -16,7 +16,7 @@ func TestErrorResponse(t *testing.T) {
 	f := func(req kmsg.Request, codes func(kmsg.Response) []int16, want int) {
 		t.Helper()
 		api := APIs[req.Key()]
-		for v := api.Min; v <= api.Max; v++ {
+		for v := api.Oldest(); v <= api.Max; v++ {
 			req.SetVersion(v)
 			resp := req.ResponseKind()
 			if err := ReadResponse(resp, AppendMessage(nil, ErrorResponse(req, kerr.NotController))); err != nil {
@@ -77,7 +77,7 @@ func TestErrorResponseInEveryVersion(t *testing.T) {
 			continue
 		}
 		answered++
-		for v := api.Min; v <= api.Max; v++ {
+		for v := api.Oldest(); v <= api.Max; v++ {
 			req := kmsg.RequestForKey(key)
 			fill(reflect.ValueOf(req).Elem(), 1)
 			req.SetVersion(v)

@@ -274,11 +274,11 @@ func readTags(b *Reader) (t kmsg.Tags) {
 	return t
 }
 
-// RequestForKey returns an empty request for an API and version. It returns nil if they don't exist
-// in Kafka 4.4.
+// RequestForKey returns an empty request for an API and version. It returns nil if no listener
+// can serve them.
 func RequestForKey(key, version int16) kmsg.Request {
 	a := LookupAPI(key)
-	if a == nil || version < a.Min || version > a.MaxUnstable {
+	if a == nil || version < a.Oldest() || version > a.MaxUnstable {
 		return nil
 	}
 	var r kmsg.Request

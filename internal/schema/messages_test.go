@@ -55,7 +55,7 @@ func (v *messageVector) check(b []byte) (int, error) {
 }
 
 // TestMessages reads every request and response recorded from the real Kafka. Re-encoding each
-// decoded message should produce the same bytes. Except for versions removed in Kafka 4.4, each
+// decoded message should produce the same bytes. Except for versions that only old nodes send, each
 // message should also pass the check, and fail it when truncated at any point.
 func TestMessages(t *testing.T) {
 	n := 0
@@ -65,7 +65,7 @@ func TestMessages(t *testing.T) {
 			b := v.bytes(t)
 			where := v.Name + " " + v.Type + " " + v.Case
 			m := v.message()
-			if file != "messages-removed" {
+			if file != "messages-removed" || LookupAPI(v.API) != nil && v.Name != "AlterPartition" {
 				cost, err := v.check(b)
 				if err != nil || cost < len(b) {
 					t.Errorf("%s v%d: %v, cost %d of %d bytes", where, v.Version, err, cost, len(b))
@@ -317,7 +317,7 @@ func BenchmarkCheck(b *testing.B) {
 // FuzzMessages tests that a message that passes the check never makes kmsg panic, and that a
 // message that kmsg accepts and Kafka rejects doesn't pass.
 func FuzzMessages(f *testing.F) {
-	for _, file := range []string{"messages-requests", "messages-responses", "messages-invalid"} {
+	for _, file := range []string{"messages-requests", "messages-responses", "messages-removed", "messages-invalid"} {
 		for i, v := range fixture.Lines[messageVector](f, "vectors/"+file+".jsonl.gz") {
 			if i%23 == 0 && len(v.Hex) < 2000 {
 				f.Add(v.API, v.Version, v.Type == "response", v.bytes(f))

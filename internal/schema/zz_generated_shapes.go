@@ -199,23 +199,23 @@ var shapeAlterPartitionResponse = shape{lo: 2, hi: 3, flexible: 2, fields: []sha
 	}},
 }}
 
-var shapeAlterReplicaLogDirsRequest = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 2, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 2},
-		{kind: group, array: true, lo: 1, hi: 2, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 2},
-			{kind: fixed4, array: true, lo: 1, hi: 2, size: 8},
+var shapeAlterReplicaLogDirsRequest = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 2, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 2},
+		{kind: group, array: true, lo: 0, hi: 2, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 2},
+			{kind: fixed4, array: true, lo: 0, hi: 2, size: 8},
 		}},
 	}},
 }}
 
-var shapeAlterReplicaLogDirsResponse = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 2},
-	{kind: group, array: true, lo: 1, hi: 2, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 2},
-		{kind: group, array: true, lo: 1, hi: 2, size: 24, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 1, hi: 2},
-			{kind: fixed2, array: false, lo: 1, hi: 2},
+var shapeAlterReplicaLogDirsResponse = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 2},
+	{kind: group, array: true, lo: 0, hi: 2, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 2},
+		{kind: group, array: true, lo: 0, hi: 2, size: 24, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 2},
+			{kind: fixed2, array: false, lo: 0, hi: 2},
 		}},
 	}},
 }}
@@ -507,48 +507,48 @@ var shapeControllerRegistrationResponse = shape{lo: 0, hi: 0, flexible: 0, field
 	{kind: text, array: false, lo: 0, hi: 0, null: true, nullLo: 0, nullHi: 0},
 }}
 
-var shapeCreateAclsRequest = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 3, size: 112, sub: []shapeField{
+var shapeCreateAclsRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 3, size: 112, sub: []shapeField{
+		{kind: fixed1, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
 		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: fixed1, array: false, lo: 0, hi: 3},
+		{kind: fixed1, array: false, lo: 0, hi: 3},
 	}},
 }}
 
-var shapeCreateAclsResponse = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 3},
-	{kind: group, array: true, lo: 1, hi: 3, size: 40, sub: []shapeField{
-		{kind: fixed2, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
+var shapeCreateAclsResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 3},
+	{kind: group, array: true, lo: 0, hi: 3, size: 40, sub: []shapeField{
+		{kind: fixed2, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
 	}},
 }}
 
-var shapeCreateDelegationTokenRequest = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
+var shapeCreateDelegationTokenRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
 	{kind: text, array: false, lo: 3, hi: 3, null: true, nullLo: 3, nullHi: 3},
 	{kind: text, array: false, lo: 3, hi: 3, null: true, nullLo: 3, nullHi: 3},
-	{kind: group, array: true, lo: 1, hi: 3, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
+	{kind: group, array: true, lo: 0, hi: 3, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
 	}},
-	{kind: fixed8, array: false, lo: 1, hi: 3},
+	{kind: fixed8, array: false, lo: 0, hi: 3},
 }}
 
-var shapeCreateDelegationTokenResponse = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: fixed2, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3},
+var shapeCreateDelegationTokenResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed2, array: false, lo: 0, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3},
 	{kind: text, array: false, lo: 3, hi: 3},
 	{kind: text, array: false, lo: 3, hi: 3},
-	{kind: fixed8, array: false, lo: 1, hi: 3},
-	{kind: fixed8, array: false, lo: 1, hi: 3},
-	{kind: fixed8, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3},
-	{kind: blob, array: false, lo: 1, hi: 3},
-	{kind: fixed4, array: false, lo: 1, hi: 3},
+	{kind: fixed8, array: false, lo: 0, hi: 3},
+	{kind: fixed8, array: false, lo: 0, hi: 3},
+	{kind: fixed8, array: false, lo: 0, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3},
+	{kind: blob, array: false, lo: 0, hi: 3},
+	{kind: fixed4, array: false, lo: 0, hi: 3},
 }}
 
 var shapeCreatePartitionsRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
@@ -572,31 +572,31 @@ var shapeCreatePartitionsResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []s
 	}},
 }}
 
-var shapeCreateTopicsRequest = shape{lo: 2, hi: 7, flexible: 5, fields: []shapeField{
-	{kind: group, array: true, lo: 2, hi: 7, size: 96, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 7},
-		{kind: fixed4, array: false, lo: 2, hi: 7},
-		{kind: fixed2, array: false, lo: 2, hi: 7},
-		{kind: group, array: true, lo: 2, hi: 7, size: 40, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 2, hi: 7},
-			{kind: fixed4, array: true, lo: 2, hi: 7, size: 8},
+var shapeCreateTopicsRequest = shape{lo: 0, hi: 7, flexible: 5, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 7, size: 96, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 7},
+		{kind: fixed4, array: false, lo: 0, hi: 7},
+		{kind: fixed2, array: false, lo: 0, hi: 7},
+		{kind: group, array: true, lo: 0, hi: 7, size: 40, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 7},
+			{kind: fixed4, array: true, lo: 0, hi: 7, size: 8},
 		}},
-		{kind: group, array: true, lo: 2, hi: 7, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 2, hi: 7},
-			{kind: text, array: false, lo: 2, hi: 7, null: true, nullLo: 2, nullHi: 7},
+		{kind: group, array: true, lo: 0, hi: 7, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 7},
+			{kind: text, array: false, lo: 0, hi: 7, null: true, nullLo: 0, nullHi: 7},
 		}},
 	}},
-	{kind: fixed4, array: false, lo: 2, hi: 7},
-	{kind: fixed1, array: false, lo: 2, hi: 7},
+	{kind: fixed4, array: false, lo: 0, hi: 7},
+	{kind: fixed1, array: false, lo: 1, hi: 7},
 }}
 
-var shapeCreateTopicsResponse = shape{lo: 2, hi: 7, flexible: 5, fields: []shapeField{
+var shapeCreateTopicsResponse = shape{lo: 0, hi: 7, flexible: 5, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 2, hi: 7},
-	{kind: group, array: true, lo: 2, hi: 7, size: 128, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 7},
+	{kind: group, array: true, lo: 0, hi: 7, size: 128, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 7},
 		{kind: fixed16, array: false, lo: 7, hi: 7},
-		{kind: fixed2, array: false, lo: 2, hi: 7},
-		{kind: text, array: false, lo: 2, hi: 7, null: true, nullLo: 2, nullHi: 7},
+		{kind: fixed2, array: false, lo: 0, hi: 7},
+		{kind: text, array: false, lo: 1, hi: 7, null: true, nullLo: 1, nullHi: 7},
 		{kind: fixed2, array: false, lo: 5, hi: 7, tagged: true, tag: 0, tagLo: 5, tagHi: 7},
 		{kind: fixed4, array: false, lo: 5, hi: 7},
 		{kind: fixed2, array: false, lo: 5, hi: 7},
@@ -610,33 +610,33 @@ var shapeCreateTopicsResponse = shape{lo: 2, hi: 7, flexible: 5, fields: []shape
 	}},
 }}
 
-var shapeDeleteAclsRequest = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 3, size: 112, sub: []shapeField{
+var shapeDeleteAclsRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 3, size: 112, sub: []shapeField{
+		{kind: fixed1, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
 		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-		{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+		{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+		{kind: fixed1, array: false, lo: 0, hi: 3},
+		{kind: fixed1, array: false, lo: 0, hi: 3},
 	}},
 }}
 
-var shapeDeleteAclsResponse = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 3},
-	{kind: group, array: true, lo: 1, hi: 3, size: 64, sub: []shapeField{
-		{kind: fixed2, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-		{kind: group, array: true, lo: 1, hi: 3, size: 144, sub: []shapeField{
-			{kind: fixed2, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
+var shapeDeleteAclsResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 3},
+	{kind: group, array: true, lo: 0, hi: 3, size: 64, sub: []shapeField{
+		{kind: fixed2, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+		{kind: group, array: true, lo: 0, hi: 3, size: 144, sub: []shapeField{
+			{kind: fixed2, array: false, lo: 0, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+			{kind: fixed1, array: false, lo: 0, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3},
 			{kind: fixed1, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: fixed1, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: fixed1, array: false, lo: 1, hi: 3},
-			{kind: fixed1, array: false, lo: 1, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3},
+			{kind: fixed1, array: false, lo: 0, hi: 3},
+			{kind: fixed1, array: false, lo: 0, hi: 3},
 		}},
 	}},
 }}
@@ -717,48 +717,48 @@ var shapeDeleteShareGroupStateResponse = shape{lo: 0, hi: 0, flexible: 0, fields
 	}},
 }}
 
-var shapeDeleteTopicsRequest = shape{lo: 1, hi: 6, flexible: 4, fields: []shapeField{
+var shapeDeleteTopicsRequest = shape{lo: 0, hi: 6, flexible: 4, fields: []shapeField{
 	{kind: group, array: true, lo: 6, hi: 6, size: 48, sub: []shapeField{
 		{kind: text, array: false, lo: 6, hi: 6, null: true, nullLo: 6, nullHi: 6},
 		{kind: fixed16, array: false, lo: 6, hi: 6},
 	}},
-	{kind: text, array: true, lo: 1, hi: 5, size: 24},
-	{kind: fixed4, array: false, lo: 1, hi: 6},
+	{kind: text, array: true, lo: 0, hi: 5, size: 24},
+	{kind: fixed4, array: false, lo: 0, hi: 6},
 }}
 
-var shapeDeleteTopicsResponse = shape{lo: 1, hi: 6, flexible: 4, fields: []shapeField{
+var shapeDeleteTopicsResponse = shape{lo: 0, hi: 6, flexible: 4, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 1, hi: 6},
-	{kind: group, array: true, lo: 1, hi: 6, size: 80, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 6, null: true, nullLo: 6, nullHi: 6},
+	{kind: group, array: true, lo: 0, hi: 6, size: 80, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 6, null: true, nullLo: 6, nullHi: 6},
 		{kind: fixed16, array: false, lo: 6, hi: 6},
-		{kind: fixed2, array: false, lo: 1, hi: 6},
+		{kind: fixed2, array: false, lo: 0, hi: 6},
 		{kind: text, array: false, lo: 5, hi: 6, null: true, nullLo: 5, nullHi: 6},
 	}},
 }}
 
-var shapeDescribeAclsRequest = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
+var shapeDescribeAclsRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed1, array: false, lo: 0, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
 	{kind: fixed1, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-	{kind: fixed1, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-	{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-	{kind: fixed1, array: false, lo: 1, hi: 3},
-	{kind: fixed1, array: false, lo: 1, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+	{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+	{kind: fixed1, array: false, lo: 0, hi: 3},
+	{kind: fixed1, array: false, lo: 0, hi: 3},
 }}
 
-var shapeDescribeAclsResponse = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 3},
-	{kind: fixed2, array: false, lo: 1, hi: 3},
-	{kind: text, array: false, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3},
-	{kind: group, array: true, lo: 1, hi: 3, size: 72, sub: []shapeField{
+var shapeDescribeAclsResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 3},
+	{kind: fixed2, array: false, lo: 0, hi: 3},
+	{kind: text, array: false, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3},
+	{kind: group, array: true, lo: 0, hi: 3, size: 72, sub: []shapeField{
+		{kind: fixed1, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
 		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: fixed1, array: false, lo: 1, hi: 3},
-		{kind: group, array: true, lo: 1, hi: 3, size: 72, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: fixed1, array: false, lo: 1, hi: 3},
-			{kind: fixed1, array: false, lo: 1, hi: 3},
+		{kind: group, array: true, lo: 0, hi: 3, size: 72, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3},
+			{kind: fixed1, array: false, lo: 0, hi: 3},
+			{kind: fixed1, array: false, lo: 0, hi: 3},
 		}},
 	}},
 }}
@@ -811,33 +811,34 @@ var shapeDescribeClusterResponse = shape{lo: 0, hi: 2, flexible: 0, fields: []sh
 	{kind: fixed4, array: false, lo: 0, hi: 2},
 }}
 
-var shapeDescribeConfigsRequest = shape{lo: 1, hi: 4, flexible: 4, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 4, size: 64, sub: []shapeField{
-		{kind: fixed1, array: false, lo: 1, hi: 4},
-		{kind: text, array: false, lo: 1, hi: 4},
-		{kind: text, array: true, lo: 1, hi: 4, null: true, nullLo: 1, nullHi: 4, size: 24},
+var shapeDescribeConfigsRequest = shape{lo: 0, hi: 4, flexible: 4, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 4, size: 64, sub: []shapeField{
+		{kind: fixed1, array: false, lo: 0, hi: 4},
+		{kind: text, array: false, lo: 0, hi: 4},
+		{kind: text, array: true, lo: 0, hi: 4, null: true, nullLo: 0, nullHi: 4, size: 24},
 	}},
 	{kind: fixed1, array: false, lo: 1, hi: 4},
 	{kind: fixed1, array: false, lo: 3, hi: 4},
 }}
 
-var shapeDescribeConfigsResponse = shape{lo: 1, hi: 4, flexible: 4, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 4},
-	{kind: group, array: true, lo: 1, hi: 4, size: 96, sub: []shapeField{
-		{kind: fixed2, array: false, lo: 1, hi: 4},
-		{kind: text, array: false, lo: 1, hi: 4, null: true, nullLo: 1, nullHi: 4},
-		{kind: fixed1, array: false, lo: 1, hi: 4},
-		{kind: text, array: false, lo: 1, hi: 4},
-		{kind: group, array: true, lo: 1, hi: 4, size: 136, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 4},
-			{kind: text, array: false, lo: 1, hi: 4, null: true, nullLo: 1, nullHi: 4},
+var shapeDescribeConfigsResponse = shape{lo: 0, hi: 4, flexible: 4, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 4},
+	{kind: group, array: true, lo: 0, hi: 4, size: 96, sub: []shapeField{
+		{kind: fixed2, array: false, lo: 0, hi: 4},
+		{kind: text, array: false, lo: 0, hi: 4, null: true, nullLo: 0, nullHi: 4},
+		{kind: fixed1, array: false, lo: 0, hi: 4},
+		{kind: text, array: false, lo: 0, hi: 4},
+		{kind: group, array: true, lo: 0, hi: 4, size: 144, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 4},
+			{kind: text, array: false, lo: 0, hi: 4, null: true, nullLo: 0, nullHi: 4},
+			{kind: fixed1, array: false, lo: 0, hi: 4},
+			{kind: fixed1, array: false, lo: 0, hi: 0},
 			{kind: fixed1, array: false, lo: 1, hi: 4},
-			{kind: fixed1, array: false, lo: 1, hi: 4},
-			{kind: fixed1, array: false, lo: 1, hi: 4},
+			{kind: fixed1, array: false, lo: 0, hi: 4},
 			{kind: group, array: true, lo: 1, hi: 4, size: 64, sub: []shapeField{
-				{kind: text, array: false, lo: 1, hi: 4},
-				{kind: text, array: false, lo: 1, hi: 4, null: true, nullLo: 1, nullHi: 4},
-				{kind: fixed1, array: false, lo: 1, hi: 4},
+				{kind: text, array: false, lo: 0, hi: 4},
+				{kind: text, array: false, lo: 0, hi: 4, null: true, nullLo: 0, nullHi: 4},
+				{kind: fixed1, array: false, lo: 0, hi: 4},
 			}},
 			{kind: fixed1, array: false, lo: 3, hi: 4},
 			{kind: text, array: false, lo: 3, hi: 4, null: true, nullLo: 3, nullHi: 4},
@@ -845,31 +846,31 @@ var shapeDescribeConfigsResponse = shape{lo: 1, hi: 4, flexible: 4, fields: []sh
 	}},
 }}
 
-var shapeDescribeDelegationTokenRequest = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 3, null: true, nullLo: 1, nullHi: 3, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
+var shapeDescribeDelegationTokenRequest = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 3, null: true, nullLo: 0, nullHi: 3, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
 	}},
 }}
 
-var shapeDescribeDelegationTokenResponse = shape{lo: 1, hi: 3, flexible: 2, fields: []shapeField{
-	{kind: fixed2, array: false, lo: 1, hi: 3},
-	{kind: group, array: true, lo: 1, hi: 3, size: 200, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
+var shapeDescribeDelegationTokenResponse = shape{lo: 0, hi: 3, flexible: 2, fields: []shapeField{
+	{kind: fixed2, array: false, lo: 0, hi: 3},
+	{kind: group, array: true, lo: 0, hi: 3, size: 200, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
 		{kind: text, array: false, lo: 3, hi: 3},
 		{kind: text, array: false, lo: 3, hi: 3},
-		{kind: fixed8, array: false, lo: 1, hi: 3},
-		{kind: fixed8, array: false, lo: 1, hi: 3},
-		{kind: fixed8, array: false, lo: 1, hi: 3},
-		{kind: text, array: false, lo: 1, hi: 3},
-		{kind: blob, array: false, lo: 1, hi: 3},
-		{kind: group, array: true, lo: 1, hi: 3, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 3},
-			{kind: text, array: false, lo: 1, hi: 3},
+		{kind: fixed8, array: false, lo: 0, hi: 3},
+		{kind: fixed8, array: false, lo: 0, hi: 3},
+		{kind: fixed8, array: false, lo: 0, hi: 3},
+		{kind: text, array: false, lo: 0, hi: 3},
+		{kind: blob, array: false, lo: 0, hi: 3},
+		{kind: group, array: true, lo: 0, hi: 3, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 3},
+			{kind: text, array: false, lo: 0, hi: 3},
 		}},
 	}},
-	{kind: fixed4, array: false, lo: 1, hi: 3},
+	{kind: fixed4, array: false, lo: 0, hi: 3},
 }}
 
 var shapeDescribeGroupsRequest = shape{lo: 0, hi: 6, flexible: 5, fields: []shapeField{
@@ -898,26 +899,26 @@ var shapeDescribeGroupsResponse = shape{lo: 0, hi: 6, flexible: 5, fields: []sha
 	}},
 }}
 
-var shapeDescribeLogDirsRequest = shape{lo: 1, hi: 5, flexible: 2, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 5, null: true, nullLo: 1, nullHi: 5, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 5},
-		{kind: fixed4, array: true, lo: 1, hi: 5, size: 8},
+var shapeDescribeLogDirsRequest = shape{lo: 0, hi: 5, flexible: 2, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 5, null: true, nullLo: 0, nullHi: 5, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 5},
+		{kind: fixed4, array: true, lo: 0, hi: 5, size: 8},
 	}},
 }}
 
-var shapeDescribeLogDirsResponse = shape{lo: 1, hi: 5, flexible: 2, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 5},
+var shapeDescribeLogDirsResponse = shape{lo: 0, hi: 5, flexible: 2, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 5},
 	{kind: fixed2, array: false, lo: 3, hi: 5},
-	{kind: group, array: true, lo: 1, hi: 5, size: 88, sub: []shapeField{
-		{kind: fixed2, array: false, lo: 1, hi: 5},
-		{kind: text, array: false, lo: 1, hi: 5},
-		{kind: group, array: true, lo: 1, hi: 5, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 5},
-			{kind: group, array: true, lo: 1, hi: 5, size: 40, sub: []shapeField{
-				{kind: fixed4, array: false, lo: 1, hi: 5},
-				{kind: fixed8, array: false, lo: 1, hi: 5},
-				{kind: fixed8, array: false, lo: 1, hi: 5},
-				{kind: fixed1, array: false, lo: 1, hi: 5},
+	{kind: group, array: true, lo: 0, hi: 5, size: 88, sub: []shapeField{
+		{kind: fixed2, array: false, lo: 0, hi: 5},
+		{kind: text, array: false, lo: 0, hi: 5},
+		{kind: group, array: true, lo: 0, hi: 5, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 5},
+			{kind: group, array: true, lo: 0, hi: 5, size: 40, sub: []shapeField{
+				{kind: fixed4, array: false, lo: 0, hi: 5},
+				{kind: fixed8, array: false, lo: 0, hi: 5},
+				{kind: fixed8, array: false, lo: 0, hi: 5},
+				{kind: fixed1, array: false, lo: 0, hi: 5},
 			}},
 		}},
 		{kind: fixed8, array: false, lo: 4, hi: 5},
@@ -1197,40 +1198,40 @@ var shapeEnvelopeResponse = shape{lo: 0, hi: 0, flexible: 0, fields: []shapeFiel
 	{kind: fixed2, array: false, lo: 0, hi: 0},
 }}
 
-var shapeExpireDelegationTokenRequest = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: blob, array: false, lo: 1, hi: 2},
-	{kind: fixed8, array: false, lo: 1, hi: 2},
+var shapeExpireDelegationTokenRequest = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: blob, array: false, lo: 0, hi: 2},
+	{kind: fixed8, array: false, lo: 0, hi: 2},
 }}
 
-var shapeExpireDelegationTokenResponse = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: fixed2, array: false, lo: 1, hi: 2},
-	{kind: fixed8, array: false, lo: 1, hi: 2},
-	{kind: fixed4, array: false, lo: 1, hi: 2},
+var shapeExpireDelegationTokenResponse = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: fixed2, array: false, lo: 0, hi: 2},
+	{kind: fixed8, array: false, lo: 0, hi: 2},
+	{kind: fixed4, array: false, lo: 0, hi: 2},
 }}
 
-var shapeFetchRequest = shape{lo: 4, hi: 18, flexible: 12, fields: []shapeField{
+var shapeFetchRequest = shape{lo: 0, hi: 18, flexible: 12, fields: []shapeField{
 	{kind: text, array: false, lo: 12, hi: 18, null: true, nullLo: 12, nullHi: 18, tagged: true, tag: 0, tagLo: 12, tagHi: 18},
-	{kind: fixed4, array: false, lo: 4, hi: 14},
+	{kind: fixed4, array: false, lo: 0, hi: 14},
 	{kind: group, array: false, lo: 15, hi: 18, tagged: true, tag: 1, tagLo: 15, tagHi: 18, size: 24, sub: []shapeField{
 		{kind: fixed4, array: false, lo: 15, hi: 18},
 		{kind: fixed8, array: false, lo: 15, hi: 18},
 	}},
-	{kind: fixed4, array: false, lo: 4, hi: 18},
-	{kind: fixed4, array: false, lo: 4, hi: 18},
-	{kind: fixed4, array: false, lo: 4, hi: 18},
+	{kind: fixed4, array: false, lo: 0, hi: 18},
+	{kind: fixed4, array: false, lo: 0, hi: 18},
+	{kind: fixed4, array: false, lo: 3, hi: 18},
 	{kind: fixed1, array: false, lo: 4, hi: 18},
 	{kind: fixed4, array: false, lo: 7, hi: 18},
 	{kind: fixed4, array: false, lo: 7, hi: 18},
-	{kind: group, array: true, lo: 4, hi: 18, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 4, hi: 12},
+	{kind: group, array: true, lo: 0, hi: 18, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 12},
 		{kind: fixed16, array: false, lo: 13, hi: 18},
-		{kind: group, array: true, lo: 4, hi: 18, size: 80, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 4, hi: 18},
+		{kind: group, array: true, lo: 0, hi: 18, size: 80, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 18},
 			{kind: fixed4, array: false, lo: 9, hi: 18},
-			{kind: fixed8, array: false, lo: 4, hi: 18},
+			{kind: fixed8, array: false, lo: 0, hi: 18},
 			{kind: fixed4, array: false, lo: 12, hi: 18},
 			{kind: fixed8, array: false, lo: 5, hi: 18},
-			{kind: fixed4, array: false, lo: 4, hi: 18},
+			{kind: fixed4, array: false, lo: 0, hi: 18},
 			{kind: fixed16, array: false, lo: 17, hi: 18, tagged: true, tag: 0, tagLo: 17, tagHi: 18},
 			{kind: fixed8, array: false, lo: 18, hi: 18, tagged: true, tag: 1, tagLo: 18, tagHi: 18},
 		}},
@@ -1243,17 +1244,17 @@ var shapeFetchRequest = shape{lo: 4, hi: 18, flexible: 12, fields: []shapeField{
 	{kind: text, array: false, lo: 11, hi: 18},
 }}
 
-var shapeFetchResponse = shape{lo: 4, hi: 18, flexible: 12, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 4, hi: 18},
+var shapeFetchResponse = shape{lo: 0, hi: 18, flexible: 12, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 1, hi: 18},
 	{kind: fixed2, array: false, lo: 7, hi: 18},
 	{kind: fixed4, array: false, lo: 7, hi: 18},
-	{kind: group, array: true, lo: 4, hi: 18, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 4, hi: 12},
+	{kind: group, array: true, lo: 0, hi: 18, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 12},
 		{kind: fixed16, array: false, lo: 13, hi: 18},
-		{kind: group, array: true, lo: 4, hi: 18, size: 176, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 4, hi: 18},
-			{kind: fixed2, array: false, lo: 4, hi: 18},
-			{kind: fixed8, array: false, lo: 4, hi: 18},
+		{kind: group, array: true, lo: 0, hi: 18, size: 176, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 18},
+			{kind: fixed2, array: false, lo: 0, hi: 18},
+			{kind: fixed8, array: false, lo: 0, hi: 18},
 			{kind: fixed8, array: false, lo: 4, hi: 18},
 			{kind: fixed8, array: false, lo: 5, hi: 18},
 			{kind: group, array: false, lo: 12, hi: 18, tagged: true, tag: 0, tagLo: 12, tagHi: 18, size: 24, sub: []shapeField{
@@ -1269,11 +1270,11 @@ var shapeFetchResponse = shape{lo: 4, hi: 18, flexible: 12, fields: []shapeField
 				{kind: fixed4, array: false, lo: 12, hi: 18},
 			}},
 			{kind: group, array: true, lo: 4, hi: 18, null: true, nullLo: 4, nullHi: 18, size: 24, sub: []shapeField{
-				{kind: fixed8, array: false, lo: 4, hi: 18},
-				{kind: fixed8, array: false, lo: 4, hi: 18},
+				{kind: fixed8, array: false, lo: 0, hi: 18},
+				{kind: fixed8, array: false, lo: 0, hi: 18},
 			}},
 			{kind: fixed4, array: false, lo: 11, hi: 18},
-			{kind: blob, array: false, lo: 4, hi: 18, null: true, nullLo: 4, nullHi: 18},
+			{kind: blob, array: false, lo: 0, hi: 18, null: true, nullLo: 0, nullHi: 18},
 		}},
 	}},
 	{kind: group, array: true, lo: 16, hi: 18, tagged: true, tag: 0, tagLo: 16, tagHi: 18, size: 72, sub: []shapeField{
@@ -1525,27 +1526,29 @@ var shapeListGroupsResponse = shape{lo: 0, hi: 5, flexible: 3, fields: []shapeFi
 	}},
 }}
 
-var shapeListOffsetsRequest = shape{lo: 1, hi: 11, flexible: 6, fields: []shapeField{
-	{kind: fixed4, array: false, lo: 1, hi: 11},
+var shapeListOffsetsRequest = shape{lo: 0, hi: 11, flexible: 6, fields: []shapeField{
+	{kind: fixed4, array: false, lo: 0, hi: 11},
 	{kind: fixed1, array: false, lo: 2, hi: 11},
-	{kind: group, array: true, lo: 1, hi: 11, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 11},
-		{kind: group, array: true, lo: 1, hi: 11, size: 32, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 1, hi: 11},
+	{kind: group, array: true, lo: 0, hi: 11, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 11},
+		{kind: group, array: true, lo: 0, hi: 11, size: 40, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 11},
 			{kind: fixed4, array: false, lo: 4, hi: 11},
-			{kind: fixed8, array: false, lo: 1, hi: 11},
+			{kind: fixed8, array: false, lo: 0, hi: 11},
+			{kind: fixed4, array: false, lo: 0, hi: 0},
 		}},
 	}},
 	{kind: fixed4, array: false, lo: 10, hi: 11},
 }}
 
-var shapeListOffsetsResponse = shape{lo: 1, hi: 11, flexible: 6, fields: []shapeField{
+var shapeListOffsetsResponse = shape{lo: 0, hi: 11, flexible: 6, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 2, hi: 11},
-	{kind: group, array: true, lo: 1, hi: 11, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 11},
-		{kind: group, array: true, lo: 1, hi: 11, size: 48, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 1, hi: 11},
-			{kind: fixed2, array: false, lo: 1, hi: 11},
+	{kind: group, array: true, lo: 0, hi: 11, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 11},
+		{kind: group, array: true, lo: 0, hi: 11, size: 72, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 11},
+			{kind: fixed2, array: false, lo: 0, hi: 11},
+			{kind: fixed8, array: true, lo: 0, hi: 0, size: 8},
 			{kind: fixed8, array: false, lo: 1, hi: 11},
 			{kind: fixed8, array: false, lo: 1, hi: 11},
 			{kind: fixed4, array: false, lo: 4, hi: 11},
@@ -1634,32 +1637,33 @@ var shapeMetadataResponse = shape{lo: 0, hi: 13, flexible: 9, fields: []shapeFie
 	{kind: fixed2, array: false, lo: 13, hi: 13},
 }}
 
-var shapeOffsetCommitRequest = shape{lo: 2, hi: 10, flexible: 8, fields: []shapeField{
-	{kind: text, array: false, lo: 2, hi: 10},
-	{kind: fixed4, array: false, lo: 2, hi: 10},
-	{kind: text, array: false, lo: 2, hi: 10},
+var shapeOffsetCommitRequest = shape{lo: 0, hi: 10, flexible: 8, fields: []shapeField{
+	{kind: text, array: false, lo: 0, hi: 10},
+	{kind: fixed4, array: false, lo: 1, hi: 10},
+	{kind: text, array: false, lo: 1, hi: 10},
 	{kind: text, array: false, lo: 7, hi: 10, null: true, nullLo: 7, nullHi: 10},
 	{kind: fixed8, array: false, lo: 2, hi: 4},
-	{kind: group, array: true, lo: 2, hi: 10, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 9},
+	{kind: group, array: true, lo: 0, hi: 10, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 9},
 		{kind: fixed16, array: false, lo: 10, hi: 10},
-		{kind: group, array: true, lo: 2, hi: 10, size: 56, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 2, hi: 10},
-			{kind: fixed8, array: false, lo: 2, hi: 10},
+		{kind: group, array: true, lo: 0, hi: 10, size: 64, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 10},
+			{kind: fixed8, array: false, lo: 0, hi: 10},
+			{kind: fixed8, array: false, lo: 1, hi: 1},
 			{kind: fixed4, array: false, lo: 6, hi: 10},
-			{kind: text, array: false, lo: 2, hi: 10, null: true, nullLo: 2, nullHi: 10},
+			{kind: text, array: false, lo: 0, hi: 10, null: true, nullLo: 0, nullHi: 10},
 		}},
 	}},
 }}
 
-var shapeOffsetCommitResponse = shape{lo: 2, hi: 10, flexible: 8, fields: []shapeField{
+var shapeOffsetCommitResponse = shape{lo: 0, hi: 10, flexible: 8, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 3, hi: 10},
-	{kind: group, array: true, lo: 2, hi: 10, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 9},
+	{kind: group, array: true, lo: 0, hi: 10, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 9},
 		{kind: fixed16, array: false, lo: 10, hi: 10},
-		{kind: group, array: true, lo: 2, hi: 10, size: 24, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 2, hi: 10},
-			{kind: fixed2, array: false, lo: 2, hi: 10},
+		{kind: group, array: true, lo: 0, hi: 10, size: 24, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 10},
+			{kind: fixed2, array: false, lo: 0, hi: 10},
 		}},
 	}},
 }}
@@ -1686,11 +1690,11 @@ var shapeOffsetDeleteResponse = shape{lo: 0, hi: 0, flexible: -1, fields: []shap
 	}},
 }}
 
-var shapeOffsetFetchRequest = shape{lo: 1, hi: 10, flexible: 6, fields: []shapeField{
-	{kind: text, array: false, lo: 1, hi: 7},
-	{kind: group, array: true, lo: 1, hi: 7, null: true, nullLo: 2, nullHi: 7, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 7},
-		{kind: fixed4, array: true, lo: 1, hi: 7, size: 8},
+var shapeOffsetFetchRequest = shape{lo: 0, hi: 10, flexible: 6, fields: []shapeField{
+	{kind: text, array: false, lo: 0, hi: 7},
+	{kind: group, array: true, lo: 0, hi: 7, null: true, nullLo: 2, nullHi: 7, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 7},
+		{kind: fixed4, array: true, lo: 0, hi: 7, size: 8},
 	}},
 	{kind: group, array: true, lo: 8, hi: 10, size: 88, sub: []shapeField{
 		{kind: text, array: false, lo: 8, hi: 10},
@@ -1705,16 +1709,16 @@ var shapeOffsetFetchRequest = shape{lo: 1, hi: 10, flexible: 6, fields: []shapeF
 	{kind: fixed1, array: false, lo: 7, hi: 10},
 }}
 
-var shapeOffsetFetchResponse = shape{lo: 1, hi: 10, flexible: 6, fields: []shapeField{
+var shapeOffsetFetchResponse = shape{lo: 0, hi: 10, flexible: 6, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 3, hi: 10},
-	{kind: group, array: true, lo: 1, hi: 7, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 1, hi: 7},
-		{kind: group, array: true, lo: 1, hi: 7, size: 64, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 1, hi: 7},
-			{kind: fixed8, array: false, lo: 1, hi: 7},
+	{kind: group, array: true, lo: 0, hi: 7, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 7},
+		{kind: group, array: true, lo: 0, hi: 7, size: 64, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 7},
+			{kind: fixed8, array: false, lo: 0, hi: 7},
 			{kind: fixed4, array: false, lo: 5, hi: 7},
-			{kind: text, array: false, lo: 1, hi: 7, null: true, nullLo: 1, nullHi: 7},
-			{kind: fixed2, array: false, lo: 1, hi: 7},
+			{kind: text, array: false, lo: 0, hi: 7, null: true, nullLo: 0, nullHi: 7},
+			{kind: fixed2, array: false, lo: 0, hi: 7},
 		}},
 	}},
 	{kind: fixed2, array: false, lo: 2, hi: 7},
@@ -1735,54 +1739,54 @@ var shapeOffsetFetchResponse = shape{lo: 1, hi: 10, flexible: 6, fields: []shape
 	}},
 }}
 
-var shapeOffsetForLeaderEpochRequest = shape{lo: 2, hi: 4, flexible: 4, fields: []shapeField{
+var shapeOffsetForLeaderEpochRequest = shape{lo: 0, hi: 4, flexible: 4, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 3, hi: 4},
-	{kind: group, array: true, lo: 2, hi: 4, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 4},
-		{kind: group, array: true, lo: 2, hi: 4, size: 32, sub: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 4, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 4},
+		{kind: group, array: true, lo: 0, hi: 4, size: 32, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 4},
 			{kind: fixed4, array: false, lo: 2, hi: 4},
-			{kind: fixed4, array: false, lo: 2, hi: 4},
-			{kind: fixed4, array: false, lo: 2, hi: 4},
+			{kind: fixed4, array: false, lo: 0, hi: 4},
 		}},
 	}},
 }}
 
-var shapeOffsetForLeaderEpochResponse = shape{lo: 2, hi: 4, flexible: 4, fields: []shapeField{
+var shapeOffsetForLeaderEpochResponse = shape{lo: 0, hi: 4, flexible: 4, fields: []shapeField{
 	{kind: fixed4, array: false, lo: 2, hi: 4},
-	{kind: group, array: true, lo: 2, hi: 4, size: 56, sub: []shapeField{
-		{kind: text, array: false, lo: 2, hi: 4},
-		{kind: group, array: true, lo: 2, hi: 4, size: 40, sub: []shapeField{
-			{kind: fixed2, array: false, lo: 2, hi: 4},
-			{kind: fixed4, array: false, lo: 2, hi: 4},
-			{kind: fixed4, array: false, lo: 2, hi: 4},
-			{kind: fixed8, array: false, lo: 2, hi: 4},
+	{kind: group, array: true, lo: 0, hi: 4, size: 56, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 4},
+		{kind: group, array: true, lo: 0, hi: 4, size: 40, sub: []shapeField{
+			{kind: fixed2, array: false, lo: 0, hi: 4},
+			{kind: fixed4, array: false, lo: 0, hi: 4},
+			{kind: fixed4, array: false, lo: 1, hi: 4},
+			{kind: fixed8, array: false, lo: 0, hi: 4},
 		}},
 	}},
 }}
 
-var shapeProduceRequest = shape{lo: 3, hi: 13, flexible: 9, fields: []shapeField{
+var shapeProduceRequest = shape{lo: 0, hi: 13, flexible: 9, fields: []shapeField{
 	{kind: text, array: false, lo: 3, hi: 13, null: true, nullLo: 3, nullHi: 13},
-	{kind: fixed2, array: false, lo: 3, hi: 13},
-	{kind: fixed4, array: false, lo: 3, hi: 13},
-	{kind: group, array: true, lo: 3, hi: 13, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 3, hi: 12},
+	{kind: fixed2, array: false, lo: 0, hi: 13},
+	{kind: fixed4, array: false, lo: 0, hi: 13},
+	{kind: group, array: true, lo: 0, hi: 13, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 12},
 		{kind: fixed16, array: false, lo: 13, hi: 13},
-		{kind: group, array: true, lo: 3, hi: 13, size: 40, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 3, hi: 13},
-			{kind: blob, array: false, lo: 3, hi: 13, null: true, nullLo: 3, nullHi: 13},
+		{kind: group, array: true, lo: 0, hi: 13, size: 40, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 13},
+			{kind: blob, array: false, lo: 0, hi: 13, null: true, nullLo: 0, nullHi: 13},
 		}},
 	}},
 }}
 
-var shapeProduceResponse = shape{lo: 3, hi: 13, flexible: 9, fields: []shapeField{
-	{kind: group, array: true, lo: 3, hi: 13, size: 72, sub: []shapeField{
-		{kind: text, array: false, lo: 3, hi: 12},
+var shapeProduceResponse = shape{lo: 0, hi: 13, flexible: 9, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 13, size: 72, sub: []shapeField{
+		{kind: text, array: false, lo: 0, hi: 12},
 		{kind: fixed16, array: false, lo: 13, hi: 13},
-		{kind: group, array: true, lo: 3, hi: 13, size: 120, sub: []shapeField{
-			{kind: fixed4, array: false, lo: 3, hi: 13},
-			{kind: fixed2, array: false, lo: 3, hi: 13},
-			{kind: fixed8, array: false, lo: 3, hi: 13},
-			{kind: fixed8, array: false, lo: 3, hi: 13},
+		{kind: group, array: true, lo: 0, hi: 13, size: 120, sub: []shapeField{
+			{kind: fixed4, array: false, lo: 0, hi: 13},
+			{kind: fixed2, array: false, lo: 0, hi: 13},
+			{kind: fixed8, array: false, lo: 0, hi: 13},
+			{kind: fixed8, array: false, lo: 2, hi: 13},
 			{kind: fixed8, array: false, lo: 5, hi: 13},
 			{kind: group, array: true, lo: 8, hi: 13, size: 40, sub: []shapeField{
 				{kind: fixed4, array: false, lo: 8, hi: 13},
@@ -1795,7 +1799,7 @@ var shapeProduceResponse = shape{lo: 3, hi: 13, flexible: 9, fields: []shapeFiel
 			}},
 		}},
 	}},
-	{kind: fixed4, array: false, lo: 3, hi: 13},
+	{kind: fixed4, array: false, lo: 1, hi: 13},
 	{kind: group, array: true, lo: 10, hi: 13, tagged: true, tag: 0, tagLo: 10, tagHi: 13, size: 72, sub: []shapeField{
 		{kind: fixed4, array: false, lo: 10, hi: 13},
 		{kind: text, array: false, lo: 10, hi: 13},
@@ -1885,15 +1889,15 @@ var shapeRemoveRaftVoterResponse = shape{lo: 0, hi: 0, flexible: 0, fields: []sh
 	{kind: text, array: false, lo: 0, hi: 0, null: true, nullLo: 0, nullHi: 0},
 }}
 
-var shapeRenewDelegationTokenRequest = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: blob, array: false, lo: 1, hi: 2},
-	{kind: fixed8, array: false, lo: 1, hi: 2},
+var shapeRenewDelegationTokenRequest = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: blob, array: false, lo: 0, hi: 2},
+	{kind: fixed8, array: false, lo: 0, hi: 2},
 }}
 
-var shapeRenewDelegationTokenResponse = shape{lo: 1, hi: 2, flexible: 2, fields: []shapeField{
-	{kind: fixed2, array: false, lo: 1, hi: 2},
-	{kind: fixed8, array: false, lo: 1, hi: 2},
-	{kind: fixed4, array: false, lo: 1, hi: 2},
+var shapeRenewDelegationTokenResponse = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
+	{kind: fixed2, array: false, lo: 0, hi: 2},
+	{kind: fixed8, array: false, lo: 0, hi: 2},
+	{kind: fixed4, array: false, lo: 0, hi: 2},
 }}
 
 var shapeSaslAuthenticateRequest = shape{lo: 0, hi: 2, flexible: 2, fields: []shapeField{
@@ -2563,28 +2567,28 @@ var shapeWriteShareGroupStateResponse = shape{lo: 0, hi: 1, flexible: 0, fields:
 	}},
 }}
 
-var shapeWriteTxnMarkersRequest = shape{lo: 1, hi: 2, flexible: 1, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 2, size: 72, sub: []shapeField{
-		{kind: fixed8, array: false, lo: 1, hi: 2},
-		{kind: fixed2, array: false, lo: 1, hi: 2},
-		{kind: fixed1, array: false, lo: 1, hi: 2},
-		{kind: group, array: true, lo: 1, hi: 2, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 2},
-			{kind: fixed4, array: true, lo: 1, hi: 2, size: 8},
+var shapeWriteTxnMarkersRequest = shape{lo: 0, hi: 2, flexible: 1, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 2, size: 72, sub: []shapeField{
+		{kind: fixed8, array: false, lo: 0, hi: 2},
+		{kind: fixed2, array: false, lo: 0, hi: 2},
+		{kind: fixed1, array: false, lo: 0, hi: 2},
+		{kind: group, array: true, lo: 0, hi: 2, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 2},
+			{kind: fixed4, array: true, lo: 0, hi: 2, size: 8},
 		}},
-		{kind: fixed4, array: false, lo: 1, hi: 2},
+		{kind: fixed4, array: false, lo: 0, hi: 2},
 		{kind: fixed1, array: false, lo: 2, hi: 2},
 	}},
 }}
 
-var shapeWriteTxnMarkersResponse = shape{lo: 1, hi: 2, flexible: 1, fields: []shapeField{
-	{kind: group, array: true, lo: 1, hi: 2, size: 40, sub: []shapeField{
-		{kind: fixed8, array: false, lo: 1, hi: 2},
-		{kind: group, array: true, lo: 1, hi: 2, size: 56, sub: []shapeField{
-			{kind: text, array: false, lo: 1, hi: 2},
-			{kind: group, array: true, lo: 1, hi: 2, size: 24, sub: []shapeField{
-				{kind: fixed4, array: false, lo: 1, hi: 2},
-				{kind: fixed2, array: false, lo: 1, hi: 2},
+var shapeWriteTxnMarkersResponse = shape{lo: 0, hi: 2, flexible: 1, fields: []shapeField{
+	{kind: group, array: true, lo: 0, hi: 2, size: 40, sub: []shapeField{
+		{kind: fixed8, array: false, lo: 0, hi: 2},
+		{kind: group, array: true, lo: 0, hi: 2, size: 56, sub: []shapeField{
+			{kind: text, array: false, lo: 0, hi: 2},
+			{kind: group, array: true, lo: 0, hi: 2, size: 24, sub: []shapeField{
+				{kind: fixed4, array: false, lo: 0, hi: 2},
+				{kind: fixed2, array: false, lo: 0, hi: 2},
 			}},
 		}},
 	}},

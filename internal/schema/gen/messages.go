@@ -78,6 +78,7 @@ func shapeTable(td fs.FS) (string, error) {
 		if m.APIKey == nil || m.Versions.empty() {
 			continue
 		}
+		m.addOldVersions()
 		m.root = m.structOf(m.Name, m.Name, m.Versions, m.Fields)
 		e.f("var shape%s = shape{lo: %d, hi: %d, flexible: %d, fields: %s}\n", m.Name, m.Versions.lo, m.Versions.hi, firstOf(m.Flexible), shapeOf(&m.schema, m.root))
 		if m.Kind == "request" {
