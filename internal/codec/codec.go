@@ -109,6 +109,17 @@ func Compress(dst []byte, t Type, level int, src []byte) ([]byte, error) {
 	return dst, fmt.Errorf("unknown compression type id: %d", int8(t))
 }
 
+// CompressLegacy is like Compress, but for the content of a wrapper message of magic 0. Its readers
+// expect an lz4 frame whose header checksum wrongly includes the magic number (KIP-57).
+func CompressLegacy(dst []byte, t Type, level int, src []byte) ([]byte, error) {
+	out, err := Compress(dst, t, level, src)
+	if err == nil && t == LZ4 {
+		const checksum = lz4HeaderSize - 1
+		out[len(dst)+checksum] = byte(xxh32(lz4Header[:checksum]) >> 8)
+	}
+	return out, err
+}
+
 // Decompress decompresses src and appends the result to dst. It never allocates much more than
 // limit bytes and returns ErrTooLarge if the result would exceed the limit.
 func Decompress(dst []byte, t Type, src []byte, limit int) ([]byte, error) {

@@ -10,7 +10,8 @@ import (
 )
 
 // In magic 0 and 1 a "batch" is a single message, or a wrapper message whose value is a compressed
-// set of messages. They are read and converted, but never written.
+// set of messages. A leader never writes them to its log. downconvert.go builds them for old
+// clients.
 //
 // As in magic 2, a message starts with the offset (8 bytes) and the length. They are followed by
 // CRC, magic, attributes and, in magic 1, a timestamp. The rest is the key and the value, each

@@ -42,3 +42,13 @@ func Validate(t testing.TB, batch []byte, o record.Options) *record.Validated {
 	}
 	return v
 }
+
+// Messages returns a batch in the format of magic 0 or 1.
+func Messages(t testing.TB, magic int8, b record.Batch) []byte {
+	t.Helper()
+	d := record.DownConverter{Magic: magic}
+	if all, err := d.Add(b, 1<<30); !all {
+		t.Fatalf("convert to magic %d: %v", magic, err)
+	}
+	return d.Bytes
+}
