@@ -61,6 +61,11 @@ func NodeProperty(id int, key, value string) Option {
 	}
 }
 
+// RefuseOldClients makes the nodes refuse the old versions of requests, and the old logins, that
+// Kafka 4 refuses. Use it if your program will run against Kafka 4. By default, the nodes also
+// serve the clients that only work up to Kafka 3.9.
+func RefuseOldClients() Option { return Property("highwater.old.clients.enable", "false") }
+
 // Topic creates a topic.
 func Topic(name string, partitions int32, options ...TopicOption) Option {
 	return func(s *settings) {

@@ -1,6 +1,6 @@
 package api
 
-// Produce, versions 3 to 13 (KIP-98, 82 log append time, 467 record errors, 951 leaders, 890
+// Produce, versions 0 to 13 (KIP-98, 82 log append time, 467 record errors, 951 leaders, 890
 // transactions, 516 topic IDs).
 //
 // Stage one runs in request order: decode, find the replica, validate, append. With acks=all, the
@@ -15,12 +15,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quota"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -244,11 +246,17 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	}
 	c.check = rep.Log().Config().Validation(rep.Partition(), record.Client, r.Received)
 	c.check.Faults = rep
-	v, err := record.Validate(p.Records, &c.check)
+	v, err := c.validate(r, p.Records)
 	if err != nil {
 		return p.refused(err)
 	}
 	defer v.Release()
+	if len(v.Batches) == 0 { // below version 3, Kafka accepts that and answers with offset -1
+		if leads, _ := rep.Leads(); !leads {
+			return kerr.NotLeaderOrFollower
+		}
+		return nil
+	}
 	if r.ClientID == adminClientID {
 		if err := checkInternal(rep.Partition().Topic, p.Records); err != nil {
 			return explained{err}
@@ -270,6 +278,24 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	}
 	p.ack, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = ack, a.FirstOffset, a.LogAppendTime, a.LogStartOffset
 	return nil
+}
+
+// validate checks a partition's records, and converts those of an old format. A compressed message
+// is unpacked as a whole, so only a few conversions may run at once. They come before those for
+// consumers, because a request that waits keeps its memory.
+func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validated, error) {
+	if r.Version >= 3 || !isOldWrapper(records) {
+		return record.Validate(records, &c.check)
+	}
+	var v *record.Validated
+	var err error
+	r.Conn.Convert(admission.Client, func() { v, err = record.Validate(records, &c.check) })
+	return v, err
+}
+
+func isOldWrapper(records []byte) bool {
+	b, _, err := record.Next(records)
+	return err == nil && b != nil && b.Magic() < 2 && b.Codec() != codec.None
 }
 
 // refused adds the log start offset to the response and returns err. Kafka includes the log start

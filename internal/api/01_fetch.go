@@ -1,6 +1,6 @@
 package api
 
-// Fetch, versions 4 to 18 (KIP-98 isolation, 227 sessions, 392, 320 and 595 epochs, 516 topic IDs,
+// Fetch, versions 0 to 18 (KIP-98 isolation, 227 sessions, 392, 320 and 595 epochs, 516 topic IDs,
 // 903, 951, 1166).
 //
 // A fetch first reads all of its partitions once. It responds immediately if that yields enough
@@ -33,7 +33,8 @@ var errFetch = errors.New("cannot decode Fetch")
 // response has its own.
 type records struct {
 	storage.Slice
-	from *replica.Replica
+	from   *replica.Replica
+	offset kafka.Offset // that the client has asked for
 }
 
 var _ rpc.DiskSource = (*records)(nil)
@@ -149,8 +150,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		return c.waitRemote(r.Received.Add(b.Config().RemoteFetchMaxWait()), quiet)
 	}
 	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent || c.session.Overdue(n) {
-		c.respond(r)
-		return nil
+		return c.end(r)
 	}
 	c.forget()
 	return c.wait(r.Received.Add(c.throttled.shorten(c.maxWait(r))), quiet)
@@ -245,6 +245,12 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		c.fail(p, q, err)
 		return 0, false
 	}
+	if c.converts() {
+		if err := c.checkConversion(rep); err != nil {
+			c.fail(p, q, err)
+			return 0, false
+		}
+	}
 	epoch := max(p.CurrentLeaderEpoch, kafka.NoLeaderEpoch) // any negative epoch means none
 	if c.sparesEpochs {
 		epoch = rep.RenewedEpoch(epoch)
@@ -296,13 +302,14 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		c.urgent = true
 		return 0, false
 	}
+	aboveHardLimit := c.version < 3 && out.Records.Len() > int(p.MaxBytes) // KIP-74 made it soft
 	switch {
-	case out.Records.FirstEntryIncomplete:
+	case out.Records.FirstEntryIncomplete, aboveHardLimit:
 		out.Records.Release()
 		more = true
 	case out.Records.Len() > 0:
 		s := recordsPool.Get().(*records)
-		s.Slice, s.from = out.Records, rep
+		s.Slice, s.from, s.offset = out.Records, rep, p.FetchOffset
 		q.Source, size = s, s.Len()
 		more = size >= left
 	default:
@@ -430,11 +437,23 @@ func (c *fetchCall) forget() {
 	}
 }
 
+// end responds with the result of the last call of look, unless that must be converted first.
+func (c *fetchCall) end(r *rpc.Request) *rpc.Pending {
+	if c.converts() && c.size > 0 {
+		return c.awaitConversion()
+	}
+	c.respond(r)
+	return nil
+}
+
 // respond builds the response from the last call of look.
 func (c *fetchCall) respond(r *rpc.Request) {
 	if !c.admit(r) {
 		c.respondThrottled(r)
 		return
+	}
+	if c.converts() && c.size > 0 {
+		c.convert(r)
 	}
 	withAliases := c.hintPartitions(r)
 	c.session.Filter(c.seen, c.resp, c.maxSize)
@@ -476,19 +495,13 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 		return c.waitInSession(deadline)
 	}
 	w := &fetchWaiter{reader: c.reader, minSize: c.minSize}
-	finish := func(r *rpc.Request, _ bool) {
-		w.end()
-		c.reader.ProgressRecorded = true
-		c.look(r, r.Now, quiet)
-		c.respond(r)
-	}
 	w.open = slices.Clone(c.open)
 	w.watches = make([]replica.Watch, len(w.open))
 	for i := range w.watches {
 		w.watches[i] = replica.Watch{Notify: w.check, Log: c.reader.Follower >= 0}
 		w.open[i].replica.Watch(&w.watches[i])
 	}
-	p, ready := w.await(deadline, finish)
+	p, ready := c.await(w, deadline, quiet)
 	if ready { // something has changed between the read and the watch
 		p.Complete()
 	}
@@ -497,23 +510,33 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 
 // await returns a Pending that the next records complete, and whether there is enough data already.
 // Counting bytes may need the disk, so the fetch's own goroutine does that.
-func (w *fetchWaiter) await(deadline time.Time, finish func(*rpc.Request, bool)) (_ *rpc.Pending, ready bool) {
+func (c *fetchCall) await(w *fetchWaiter, deadline time.Time, quiet bool) (_ *rpc.Pending, ready bool) {
 	p := &rpc.Pending{Deadline: deadline, Abandon: w.end}
-	if w.minSize <= 1 {
-		p.Finish = finish
+	if w.minSize <= 1 && !c.converts() {
+		p.Finish = func(r *rpc.Request, _ bool) {
+			c.lookAfter(w, r, quiet)
+			c.respond(r)
+		}
 	} else {
 		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
 			if !expired && r.Now.Before(deadline) { // constant changes can forestall the timer
-				if next, ready := w.await(deadline, finish); !ready {
+				if next, ready := c.await(w, deadline, quiet); !ready {
 					return next
 				}
 			}
-			finish(r, expired)
-			return nil
+			c.lookAfter(w, r, quiet)
+			return c.end(r)
 		}
 	}
 	w.pending.Store(p)
 	return p, enough(w.reader, w.open, w.minSize)
+}
+
+// lookAfter ends a wait, and reads the partitions again.
+func (c *fetchCall) lookAfter(w *fetchWaiter, r *rpc.Request, quiet bool) {
+	w.end()
+	c.reader.ProgressRecorded = true
+	c.look(r, r.Now, quiet)
 }
 
 // waitInSession is wait for a session, which already watches its partitions.

@@ -46,8 +46,7 @@ func (c *fetchCall) waitRemote(deadline time.Time, quiet bool) *rpc.Pending {
 		} else if c.awaitsRemote() {
 			return c.waitRemote(deadline, quiet)
 		}
-		c.respond(r)
-		return nil
+		return c.end(r)
 	})
 }
 

@@ -1,6 +1,6 @@
 package api
 
-// ListOffsets, versions 1 to 11 (KIP-79, 98 isolation level, 207, 320 epochs, 734 max timestamp,
+// ListOffsets, versions 0 to 11 (KIP-79, 98 isolation level, 207, 320 epochs, 734 max timestamp,
 // 405 and 1005 tiered, 1023).
 
 import (
@@ -41,6 +41,10 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 		reader.Follower = kafka.BrokerID(max(req.ReplicaID, 0))
 		reader.AnyReplica = req.ReplicaID == debuggingReplica
 		reader.Repairing = reader.AnyReplica && b.Authorize.isBroker(r)
+	}
+	if r.Version == 0 {
+		b.listSegments(r, &req, reader)
+		return nil
 	}
 	// Kafka refuses partitions listed twice because the two responses would be indistinguishable.
 	seen := make(map[kafka.TopicPartition]int)

@@ -1,6 +1,6 @@
 package api
 
-// OffsetCommit, versions 2 to 10 (KIP-211, 345, 848). In version 10 and later, topics have IDs
+// OffsetCommit, versions 0 to 10 (KIP-211, 345, 848). In version 10 and later, topics have IDs
 // instead of names. Each topic that doesn't exist or that the client may not read gets its own
 // error, and the group's coordinator receives only the rest.
 
@@ -25,11 +25,19 @@ func (g *Groups) OffsetCommit(r *rpc.Request) *rpc.Pending {
 	if !g.mayGroup(r, kmsg.ACLOperationRead, req.Group) {
 		return refuse(r, req, kerr.GroupAuthorizationFailed)
 	}
+	var unsupported kmsg.Response
+	if req.Version == 0 { // it commits to ZooKeeper, so Kafka refuses it in KRaft mode
+		unsupported = schema.ErrorResponse(req, kerr.UnsupportedVersion)
+	}
 	refused := g.refuseOffsets(r, req)
 	if len(req.Topics) == 0 {
 		resp := kmsg.NewPtrOffsetCommitResponse()
 		resp.Topics = refused
 		respond(r, resp)
+		return nil
+	}
+	if unsupported != nil {
+		respond(r, unsupported)
 		return nil
 	}
 	return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {

@@ -1,6 +1,6 @@
 package api
 
-// OffsetFetch, versions 1 to 10 (KIP-447, 709, 848). It returns the committed offsets of one group
+// OffsetFetch, versions 0 to 10 (KIP-447, 709, 848). It returns the committed offsets of one group
 // (or multiple groups, in version 8 and later). In version 10 and later, topics have IDs instead of
 // names.
 
@@ -51,6 +51,10 @@ func (g *Groups) OffsetFetch(r *rpc.Request) *rpc.Pending {
 		fetched[i] = f
 		if !g.mayGroup(r, kmsg.ACLOperationDescribe, f.req.Group) {
 			f.err = kerr.GroupAuthorizationFailed
+			continue
+		}
+		if req.Version == 0 { // it reads from ZooKeeper, so Kafka refuses it in KRaft mode
+			f.err = kerr.UnsupportedVersion
 			continue
 		}
 		g.refuseFetches(r, req.Version >= 10, f)

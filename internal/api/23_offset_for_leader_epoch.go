@@ -1,6 +1,6 @@
 package api
 
-// OffsetForLeaderEpoch, versions 2 to 4 (KIP-101, 320).
+// OffsetForLeaderEpoch, versions 0 to 4 (KIP-101, 320).
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"

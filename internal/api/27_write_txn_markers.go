@@ -1,6 +1,6 @@
 package api
 
-// WriteTxnMarkers, versions 1 and 2 (KIP-98, 890). A transaction coordinator sends it to the
+// WriteTxnMarkers, versions 0 to 2 (KIP-98, 890). A transaction coordinator sends it to the
 // leaders of the partitions that a transaction has written to.
 
 import (

@@ -1,6 +1,6 @@
 package api
 
-// DescribeAcls, versions 1 to 3 (KIP-140, 290, 373). Each node answers from its own metadata.
+// DescribeAcls, versions 0 to 3 (KIP-140, 290, 373). Each node answers from its own metadata.
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"

@@ -1,6 +1,6 @@
 package api
 
-// CreateAcls and DeleteAcls, versions 1 to 3 (KIP-140, 290, 373). Brokers forward them.
+// CreateAcls and DeleteAcls, versions 0 to 3 (KIP-140, 290, 373). Brokers forward them.
 
 import (
 	"github.com/highwater/highwater/internal/kerr"

@@ -1,6 +1,6 @@
 package api
 
-// DescribeConfigs, versions 1 to 4 (KIP-133, 226 synonyms, 569 types and docs, 714 client metrics,
+// DescribeConfigs, versions 0 to 4 (KIP-133, 226 synonyms, 569 types and docs, 714 client metrics,
 // 848 groups).
 
 import (

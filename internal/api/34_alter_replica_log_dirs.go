@@ -1,6 +1,6 @@
 package api
 
-// AlterReplicaLogDirs, versions 1 and 2 (KIP-113). It moves this broker's replicas to other log
+// AlterReplicaLogDirs, versions 0 to 2 (KIP-113). It moves this broker's replicas to other log
 // directories. The response indicates that a move has started, not that it is complete; use
 // DescribeLogDirs to track its progress.
 

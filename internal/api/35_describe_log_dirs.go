@@ -1,6 +1,6 @@
 package api
 
-// DescribeLogDirs, versions 1 to 5 (KIP-113, 827 disk space, 1066 cordoned directories). It returns
+// DescribeLogDirs, versions 0 to 5 (KIP-113, 827 disk space, 1066 cordoned directories). It returns
 // this broker's log directories and their contents.
 
 import (

@@ -1,6 +1,6 @@
 package api
 
-// CreateDelegationToken, versions 1 to 3 (KIP-48, 373), and the checks that RenewDelegationToken
+// CreateDelegationToken, versions 0 to 3 (KIP-48, 373), and the checks that RenewDelegationToken
 // and ExpireDelegationToken share with it. The active controller decides all three. A broker checks
 // them before forwarding, because only it knows the client's security protocol.
 

@@ -1,6 +1,6 @@
 package api
 
-// DescribeDelegationToken, versions 1 to 3 (KIP-48, 373). The response contains the HMACs, so a
+// DescribeDelegationToken, versions 0 to 3 (KIP-48, 373). The response contains the HMACs, so a
 // client that may describe a token can also log in with it.
 
 import (

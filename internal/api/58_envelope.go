@@ -32,7 +32,11 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 			r.Response.Fail = err
 			return nil
 		}
-		env := wrap(r)
+		sent := inCurrentVersion(r)
+		if sent == nil {
+			return nil
+		}
+		env, version := wrap(sent), sent.Version
 		body := slices.Clone(r.Body) // for our own error, if the controller doesn't respond
 
 		var envelope *kmsg.EnvelopeResponse
@@ -43,13 +47,16 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 			}
 			if err == nil {
 				var data []byte
-				if data, err = responseBody(r, envelope.ResponseData); err == nil {
+				if data, err = responseBody(r, envelope.ResponseData); err == nil && version != r.Version {
+					err = relayInOldVersion(r, version, data)
+				} else if err == nil {
 					countForwarded(r, data)
 					relay(r, data)
-					return
 				}
 			}
-			respondError(r, body, err)
+			if err != nil {
+				respondError(r, body, err)
+			}
 		}}
 		ask(env, r.Received.Add(timeout), func(m kmsg.Response, e error) {
 			envelope, _ = m.(*kmsg.EnvelopeResponse)
@@ -60,6 +67,39 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 		})
 		return p
 	}
+}
+
+// inCurrentVersion returns a request in a version that every controller knows, also one of Kafka 4.
+// The first such version only adds fields to the dropped ones, and has the same header. It returns
+// nil if the request can't be decoded.
+func inCurrentVersion(r *rpc.Request) *rpc.Request {
+	current := schema.LookupAPI(r.Key).Min
+	if r.Version >= current {
+		return r
+	}
+	req := kmsg.RequestForKey(r.Key)
+	if !decode(r, req) {
+		return nil
+	}
+	req.SetVersion(current)
+	raised := *r
+	raised.Version, raised.Body = current, schema.AppendMessage(nil, req)
+	return &raised
+}
+
+// relayInOldVersion is relay for a body that has a later version than the client's request.
+func relayInOldVersion(r *rpc.Request, version int16, body []byte) error {
+	resp := kmsg.ResponseForKey(r.Key)
+	resp.SetVersion(version)
+	if err := schema.ReadResponse(resp, body); err != nil {
+		return err
+	}
+	if t, ok := resp.(kmsg.ThrottleResponse); ok {
+		ms, _ := t.Throttle()
+		r.Response.Throttle = time.Duration(ms) * time.Millisecond
+	}
+	respond(r, resp)
+	return nil
 }
 
 var errNoEnvelope = kerr.UnknownServerError.With("the controller's response is not an envelope")

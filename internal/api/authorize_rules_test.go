@@ -95,12 +95,15 @@ func TestEveryAPIAsks(t *testing.T) {
 			if a == nil || slices.Contains(exempt, kmsg.Key(a.Key)) {
 				continue
 			}
-			for v := a.Min; v <= a.Max; v++ {
+			for v := a.Oldest; v <= a.Max; v++ {
 				req := kmsg.RequestForKey(a.Key)
 				populate(reflect.ValueOf(req).Elem())
+				want := first[kmsg.Key(a.Key)]
 				switch q := req.(type) {
 				case *kmsg.ProduceRequest:
-					req = b.produceIn("a", 1001, 0, 0, v)
+					if req = b.produceIn("a", 1001, 0, 0, v); v < 3 { // these have no transactions
+						req, want = produceOf(v, 1, to{1, "a", 0, batchOf(t, "x")}), "WRITE TOPIC"
+					}
 				case *kmsg.MetadataRequest:
 					q.Topics = nil
 				case *kmsg.ListTransactionsRequest:
@@ -114,7 +117,7 @@ func TestEveryAPIAsks(t *testing.T) {
 				r := w.request(req)
 				r.Conn, asked = client, nil
 				finish(r, a.Handle(r))
-				if len(asked) == 0 || r.Response.Fail != nil || !strings.HasPrefix(asked[0], first[kmsg.Key(a.Key)]) {
+				if len(asked) == 0 || r.Response.Fail != nil || !strings.HasPrefix(asked[0], want) {
 					t.Errorf("%s version %d on a %v asked %q; failure: %v", a.Name, v, kind, asked, r.Response.Fail)
 				}
 			}

@@ -36,7 +36,7 @@ func TestRandomCoordinatorRequests(t *testing.T) {
 			req := kmsg.RequestForKey(route.Key)
 			f.fill(reflect.ValueOf(req).Elem(), "")
 			a := schema.LookupAPI(route.Key)
-			req.SetVersion(a.Min + int16(f.r.IntN(int(a.Max-a.Min)+1)))
+			req.SetVersion(a.Oldest() + int16(f.r.IntN(int(a.Max-a.Oldest())+1)))
 			func() {
 				defer func() {
 					if p := recover(); p != nil {

@@ -47,18 +47,24 @@ func (g *groupShards) Do(partition int32, op func(*group.Shard, time.Time, coord
 	}
 }
 
-func newGroups(t *testing.T) (*world, *Groups, *groupShards) {
-	w := newWorld(t)
-	w.topic(1, "a", 2, 1)
-	w.topic(2, "b", 1, 1)
+// configure gives the broker the default configuration.
+func (w *world) configure() *config.Broker {
 	c, err := config.NewBroker(config.NewProperties(map[string]string{
 		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/x", "listeners": "PLAINTEXT://:9092,C://:9093",
 		"controller.listener.names": "C", "controller.quorum.voters": "1@localhost:9093", "listener.security.protocol.map": "C:PLAINTEXT,PLAINTEXT:PLAINTEXT",
 	}))
 	if err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	w.Config = func() *config.Broker { return c }
+	return c
+}
+
+func newGroups(t *testing.T) (*world, *Groups, *groupShards) {
+	w := newWorld(t)
+	w.topic(1, "a", 2, 1)
+	w.topic(2, "b", 1, 1)
+	w.configure()
 	in := &groupShards{failed: map[int32]error{}}
 	for i := range in.shards {
 		in.shards[i] = coordinatortest.New(t, schema.LogGroup, w.Image(), func() *group.Shard {

@@ -17,6 +17,7 @@ import (
 // return the disk error for it.
 func TestOfflineInEveryVersion(t *testing.T) {
 	w := newWorld(t)
+	w.configure()
 	w.topic(1, "a", 2, 1)
 	w.topic(2, "b", 1, 1)
 	for _, part := range []to{{1, "a", 0, nil}, {1, "a", 1, nil}, {2, "b", 0, nil}} {
@@ -35,7 +36,7 @@ func TestOfflineInEveryVersion(t *testing.T) {
 	f := func(h rpc.Handler, req kmsg.Request, results func(kmsg.Response) []result) {
 		t.Helper()
 		api := schema.LookupAPI(req.Key())
-		for v := api.Min; v <= api.Max; v++ {
+		for v := api.Oldest(); v <= api.Max; v++ {
 			storage := kerr.KafkaStorageError.Code
 			if api.Key == int16(kmsg.Fetch) && v <= 5 {
 				storage = kerr.NotLeaderOrFollower.Code // such clients don't support the other code

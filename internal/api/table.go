@@ -60,10 +60,24 @@ func NewTable(kind Listener, unstable bool, routes ...Route) *rpc.Table {
 		if unstable {
 			highest = a.MaxUnstable
 		}
+		oldest := a.Oldest()
+		if kind == ControllerListener && kmsg.Key(r.Key) == kmsg.Fetch {
+			oldest = a.Min // only the quorum fetches there
+		}
 		t.APIs[r.Key] = &rpc.API{
 			Key: a.Key, Name: a.Name, Min: a.Min, Max: highest, Advertised: a.Advertised, Flexible: a.Flexible,
-			Urgent: slices.Contains(urgent, kmsg.Key(r.Key)), Handle: r.Handle,
+			Oldest: oldest, Current: a.Min, Urgent: slices.Contains(urgent, kmsg.Key(r.Key)), Handle: r.Handle,
 		}
 	}
 	return t
+}
+
+// ServeOldVersions adds the versions that Kafka 3.9 serves to clients, and Kafka 4 has dropped
+// (KIP-896). A controller needs them too, because Kafka's brokers forward requests as they are.
+func ServeOldVersions(t *rpc.Table) {
+	for _, a := range t.APIs {
+		if a != nil {
+			a.Min, a.Advertised = a.Oldest, a.Oldest
+		}
+	}
 }

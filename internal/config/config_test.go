@@ -71,6 +71,9 @@ func TestTablesAreKafkas(t *testing.T) {
 		}
 		own := 0
 		for _, k := range table.Keys {
+			if k.Former {
+				own++
+			}
 			if k.Ours {
 				own++
 				if k.Doc == "" || !strings.HasPrefix(k.Name, "highwater.") {

@@ -31,7 +31,7 @@ func Markdown() string {
 		var used, ignored []*Key
 		for _, k := range t.table.Sorted() {
 			switch {
-			case k.Internal:
+			case k.Internal && !k.Former:
 			case k.Effect == NoEffect && builtInPlugins[k.Name] == nil:
 				ignored = append(ignored, k)
 			default:

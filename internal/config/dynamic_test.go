@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -140,6 +141,9 @@ func TestUnknown(t *testing.T) {
 		t.Errorf("unknown: %v", got)
 	}
 	for _, row := range fixture.Table(t, "tables/configs-3.9-to-4.4.tsv") {
+		if k := cmp.Or(BrokerTable.Lookup(row["name"]), TopicTable.Lookup(row["name"])); k != nil && k.Former {
+			continue
+		}
 		h := hint(row["name"])
 		if row["change"] == "removed" && row["table"] == "broker" && h == "" || row["table"] == "topic" && row["change"] == "removed" && removedTopicKeys[row["name"]] == "" {
 			t.Errorf("%s was removed after 3.9 and is not named", row["name"])

@@ -90,6 +90,9 @@ type Key struct {
 	Synonyms []Synonym
 	Doc      string // one sentence, in our own words
 	Ours     bool   // Kafka doesn't have this key
+	// Former marks a key of Kafka 3.9 that Kafka 4 has removed. Such a key is also Internal, so
+	// that tools don't copy its default to Kafka 4.
+	Former bool
 	// Effect defines what setting the key does here. The change that makes the program read a key
 	// must set InForce; a test compares this with the sources. Why is the reason if the key has no
 	// effect or is refused, as a sentence fragment.
@@ -166,8 +169,8 @@ func (t *Table) Sorted() []*Key { return t.sorted }
 
 // The properties of each kind of resource.
 var (
-	BrokerTable        = newTable("broker", brokerKeys, ownBrokerKeys)
-	TopicTable         = newTable("topic", topicKeys).withBrokerDocs()
+	BrokerTable        = newTable("broker", brokerKeys, formerBrokerKeys, ownBrokerKeys)
+	TopicTable         = newTable("topic", topicKeys, formerTopicKeys).withBrokerDocs()
 	GroupTable         = newTable("group", groupKeys).withBrokerDocs()
 	ClientMetricsTable = newTable("client-metrics", clientMetricsKeys)
 	// UserQuotaTable contains the quotas of users, of client ids, and of combinations of both.

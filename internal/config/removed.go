@@ -7,7 +7,6 @@ var removed = map[string]string{
 	migrationKey:                                     "has an effect only if it is true, on a node with process.roles=controller",
 	"log.message.format.version":                     "removed in Kafka 4.0: records are always written in format 2",
 	"log.message.timestamp.difference.max.ms":        "removed in Kafka 4.0: use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms",
-	"log.message.downconversion.enable":              "removed in Kafka 4.0: fetches from clients older than 2.1 are rejected",
 	"leader.imbalance.per.broker.percentage":         "removed in Kafka 4.0: every imbalance is corrected, see leader.imbalance.check.interval.seconds",
 	"broker.id.generation.enable":                    "removed in Kafka 4.0: use node.id",
 	"reserved.broker.max.id":                         "removed in Kafka 4.0: use node.id",
@@ -40,7 +39,6 @@ var removed = map[string]string{
 // older version.
 var removedTopicKeys = map[string]string{
 	"message.format.version":              "removed in Kafka 4.0: records are always written in format 2",
-	"message.downconversion.enable":       "removed in Kafka 4.0: fetches from clients older than 2.1 are rejected",
 	"message.timestamp.difference.max.ms": "removed in Kafka 4.0: replaced by message.timestamp.before.max.ms and message.timestamp.after.max.ms",
 }
 

@@ -61,6 +61,9 @@ var ownBrokerKeys = []*Key{
 			"for highwater quorum-recover. Nodes can share it. Empty means no backup."},
 	{Name: "highwater.min.insync.racks", Type: Int, Default: "1", Check: atLeast(1), Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "A record is committed only when in-sync replicas in so many racks have it, or in all of the partition's racks. Set it only as the cluster's dynamic default."},
+	{Name: "highwater.old.clients.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "Whether this node serves the clients that work with Kafka 3.9, but not with Kafka 4: old versions of requests, " +
+			"and the SCRAM logins of librdkafka before 2.6.1. With false, it refuses them as Kafka 4 does."},
 	{Name: "highwater.protected.topics", Type: List, Default: "", Importance: Medium, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Topics whose name matches one of these patterns can't be deleted. Set it only as the cluster's dynamic default."},
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,

@@ -585,6 +585,11 @@ func (b *Broker) HighwaterMinInsyncRacks() int {
 	return int(b.value("highwater.min.insync.racks").Int)
 }
 
+// HighwaterOldClientsEnable returns highwater.old.clients.enable.
+func (b *Broker) HighwaterOldClientsEnable() bool {
+	return b.value("highwater.old.clients.enable").Bool
+}
+
 // HighwaterProtectedTopics returns highwater.protected.topics.
 func (b *Broker) HighwaterProtectedTopics() []string {
 	return b.value("highwater.protected.topics").List
@@ -789,6 +794,11 @@ func (b *Broker) LogLocalRetentionBytes() int64 {
 // LogLocalRetention returns log.local.retention.ms.
 func (b *Broker) LogLocalRetention() time.Duration {
 	return duration.Of(b.value("log.local.retention.ms").Int, time.Millisecond)
+}
+
+// LogMessageDownconversionEnable returns log.message.downconversion.enable.
+func (b *Broker) LogMessageDownconversionEnable() bool {
+	return b.value("log.message.downconversion.enable").Bool
 }
 
 // LogMessageTimestampAfterMax returns log.message.timestamp.after.max.ms.

@@ -132,6 +132,9 @@ func socketBuffer(c *config.Broker, key string, size int) int {
 func (n *Node) listener(e config.Endpoint) server.Listener {
 	table := func(kind api.Listener, routes []api.Route) *rpc.Table {
 		t := api.NewTable(kind, n.static.UnstableAPIVersionsEnable(), routes...)
+		if n.static.HighwaterOldClientsEnable() {
+			api.ServeOldVersions(t)
+		}
 		if n.static.HighwaterSlowRequest() > 0 {
 			api.Trace(t, kind)
 		}

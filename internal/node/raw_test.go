@@ -87,7 +87,7 @@ func TestProduceWithoutAcks(t *testing.T) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 7
 	api := schema.LookupAPI(int16(kmsg.Produce))
-	for v := api.Min; v <= api.Max; v++ {
+	for v := api.Oldest(); v <= api.Max; v++ {
 		c := frames(t, address, produce(v, 0, 0), metadata, produce(v, 0, 0), produce(v, 1, 0), produce(v, 0, 7))
 		for _, want := range []int32{2, 4} {
 			got, body, err := read(c)

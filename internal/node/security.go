@@ -123,6 +123,7 @@ func (s *security) outgoing(listener, mechanismKey, mechanism string) (peer.Secu
 
 func loginSettings(c *config.Broker, listener, mechanism string) saslconf.Properties {
 	return saslconf.Properties{Listener: listener, Mechanism: mechanism, Get: c.Security(listener, mechanism),
+		OldClients: c.HighwaterOldClientsEnable(),
 		// The right to change configs must not include the right to read files or internal URLs.
 		Trusted: func(text string) bool {
 			return slices.ContainsFunc(slices.Collect(maps.Values(c.StaticMap())), func(v string) bool { return strings.TrimSpace(v) == text })

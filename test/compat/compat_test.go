@@ -24,6 +24,9 @@ func software() peer.Software { return peer.Software(*brokerFlag) }
 // each run, so they would soon expire.
 const keep = "log.retention.ms=-1"
 
+// likeKafka4 is for the tests that compare which versions a node serves.
+const likeKafka4 = "highwater.old.clients.enable=false"
+
 // All tests in a run share one JVM. The client tests also share one node, while tests that need a
 // node in a known state start their own.
 var (

@@ -305,7 +305,7 @@ var ids = regexp.MustCompile(`\b[A-Za-z0-9_-]{22}(?:\b|$)`)
 // TestTools runs Kafka's own tools against the node and compares their output with the output for
 // Kafka.
 func TestTools(t *testing.T) {
-	n := peer.Started(t, peer.Options{Software: software(), Properties: []string{"auto.create.topics.enable=false", keep}})
+	n := peer.Started(t, peer.Options{Software: software(), Properties: []string{"auto.create.topics.enable=false", keep, likeKafka4}})
 	j := jvm(t)
 	k := newScript(t, "tools.json", n)
 	// Create two topics with known contents, for dump-log and for offsets by time.

@@ -36,7 +36,7 @@ func TestGuards(t *testing.T) {
 	f("2025-27817", "a dynamic config can't name any file or URL", "TestRefusedSettings",
 		"security/saslconf/provider.go", `p.Trusted != nil &&`, `false &&`)
 	f("2024-56128", "SCRAM's final message must have the right nonce", "TestScram",
-		"security/sasl/scram.go", `err != nil || !e.conversation.Valid()`, `err != nil && false`)
+		"security/sasl/scram.go", `case nonce != e.clientNonce+full:`, `case false:`)
 	f("2017-12610", "a user can't act as another one", "TestScram",
 		"security/sasl/scram.go", `actAs != "" &&`, `false &&`)
 	f("2024-27309", "removing an ACL keeps the others of its resource", "TestACLs",

@@ -115,8 +115,12 @@ func (s *Shard) OffsetCommit(now time.Time, call coordinator.Call, req *kmsg.Off
 		rt.Partitions, partitions = partitions[:len(t.Partitions):len(t.Partitions)], partitions[len(t.Partitions):]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
+			committed := ms
+			if req.Version == 1 && p.Timestamp != -1 { // only this version lets the client set the time
+				committed = p.Timestamp
+			}
 			code, err := c.add(schema.OffsetCommitKey{Group: req.Group, Topic: t.Topic, Partition: p.Partition},
-				schema.OffsetCommitValue{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, CommitTimestamp: ms, ExpireTimestamp: expires, TopicID: t.TopicID}, p.Metadata)
+				schema.OffsetCommitValue{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, CommitTimestamp: committed, ExpireTimestamp: expires, TopicID: t.TopicID}, p.Metadata)
 			if err != nil {
 				return coordinator.Refuse(call, err)
 			}

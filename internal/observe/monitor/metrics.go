@@ -3,6 +3,7 @@ package monitor
 // The files metrics*.go list the metrics. A value that is unknown has no sample.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -279,6 +280,34 @@ func (m *Monitor) writeRequests(w *observe.Writer) {
 	f = b.Histogram("RequestBytes")
 	for _, a := range apis {
 		f.Sizes(&a.Sizes, w.Label("request", a.Name))
+	}
+	m.writeOldClients(w)
+}
+
+// writeOldClients writes what Kafka 4 would refuse, and the versions that this node has refused.
+func (m *Monitor) writeOldClients(w *observe.Writer) {
+	old := m.requests.Old.Counts()
+	if len(old) > 0 {
+		f := w.Beans("kafka.network", "RequestMetrics").Counter("DeprecatedRequestsPerSec")
+		for _, u := range old {
+			f.Int(u.Count, w.Label("request", u.API), w.Label("version", strconv.Itoa(int(u.Version))),
+				w.Label("clientSoftwareName", cmp.Or(u.Software, "unknown")), w.Label("clientSoftwareVersion", cmp.Or(u.SoftwareVersion, "unknown")))
+		}
+	}
+	writeByVersion(w, w.Counter("highwater_old_requests_total", "Requests in a version that Kafka 4 would refuse."), old)
+	writeByVersion(w, w.Counter("highwater_refused_requests_total", "Requests in a version that this node doesn't serve."), m.requests.Refused.Counts())
+	w.Counter("highwater_old_logins_total", "Logins that Kafka 4 would refuse, such as those of librdkafka before 2.6.1 with SCRAM.").Int(m.requests.OldLogins.Load())
+}
+
+// writeByVersion sums sorted counts over the clients' software.
+func writeByVersion(w *observe.Writer, f *observe.Family, counts []meter.UsageCount) {
+	var sum int64
+	for i, u := range counts {
+		sum += u.Count
+		if i+1 == len(counts) || counts[i+1].API != u.API || counts[i+1].Version != u.Version {
+			f.Int(sum, w.Label("request", u.API), w.Label("version", strconv.Itoa(int(u.Version))))
+			sum = 0
+		}
 	}
 }
 

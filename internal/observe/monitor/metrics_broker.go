@@ -153,6 +153,7 @@ func (m *Monitor) writeTopics(w *observe.Writer, s *replica.Stats) {
 	each("TotalFetchRequestsPerSec", replica.Fetches, followersServe)
 	each("FailedFetchRequestsPerSec", replica.FailedFetches, followersServe)
 	b.Counter("ProduceMessageConversionsPerSec").Int(s.Total[replica.ConvertedMessagesIn])
+	b.Counter("FetchMessageConversionsPerSec").Int(s.Total[replica.ConvertedMessagesOut])
 	b.Counter("ReplicationBytesInPerSec").Int(s.Total[replica.ReplicationBytesIn])
 	b.Counter("ReplicationBytesOutPerSec").Int(s.Total[replica.ReplicationBytesOut])
 	b.Counter("ReassignmentBytesInPerSec").Int(s.Total[replica.ReassignmentBytesIn])

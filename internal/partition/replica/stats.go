@@ -22,6 +22,7 @@ const (
 	Produces
 	FailedProduces
 	BytesOut
+	ConvertedMessagesOut // sent in an old format
 	Fetches
 	FailedFetches
 	ReplicationBytesIn

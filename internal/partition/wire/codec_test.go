@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -66,11 +67,12 @@ type jsonMessage struct {
 		ReplicaID    *int32 `json:"replicaId"`
 		ReplicaEpoch *int64 `json:"replicaEpoch"`
 	}
-	MaxWaitMs, MinBytes, MaxBytes int32
-	IsolationLevel                int8
-	SessionID                     int32  `json:"sessionId"`
-	SessionEpoch                  *int32 `json:"sessionEpoch"`
-	Topics                        []struct {
+	MaxWaitMs, MinBytes int32
+	MaxBytes            *int32
+	IsolationLevel      int8
+	SessionID           int32  `json:"sessionId"`
+	SessionEpoch        *int32 `json:"sessionEpoch"`
+	Topics              []struct {
 		Topic      string
 		TopicID    string `json:"topicId"`
 		Partitions []struct {
@@ -240,7 +242,7 @@ func compareProduce(t *testing.T, v *vector, p *Produce) {
 
 func TestProduceRequestVectors(t *testing.T) {
 	p := new(Produce) // reused so that leftovers of earlier requests would show
-	for _, v := range vectors(t, "messages-requests", 0) {
+	for _, v := range allVersions(t, "request", 0) {
 		b := v.bytes(t)
 		if !p.Decode(b, v.Version, nil) {
 			t.Errorf("version %d %s is refused", v.Version, v.Case)
@@ -271,7 +273,7 @@ func endpoints(v *vector) (out []NodeEndpoint) {
 
 func TestProduceResponseVectors(t *testing.T) {
 	n := 0
-	for _, v := range vectors(t, "messages-responses", 0) {
+	for _, v := range allVersions(t, "response", 0) {
 		if v.Unknown != nil {
 			continue
 		}
@@ -305,7 +307,7 @@ func compareFetch(t *testing.T, v *vector, f *FetchRequest) {
 	t.Helper()
 	m := v.JSON
 	want := &FetchRequest{ClusterID: or(m.ClusterID, ""), HasClusterID: m.ClusterID != nil, ReplicaID: -1, ReplicaEpoch: -1,
-		MaxWaitMs: m.MaxWaitMs, MinBytes: m.MinBytes, MaxBytes: m.MaxBytes, Isolation: m.IsolationLevel,
+		MaxWaitMs: m.MaxWaitMs, MinBytes: m.MinBytes, MaxBytes: or(m.MaxBytes, math.MaxInt32), Isolation: m.IsolationLevel,
 		SessionID: m.SessionID, SessionEpoch: or(m.SessionEpoch, -1), RackID: m.RackID}
 	want.ReplicaID = kafka.BrokerID(or(m.ReplicaID, -1))
 	if s := m.ReplicaState; s != nil {
@@ -339,14 +341,14 @@ func compareFetch(t *testing.T, v *vector, f *FetchRequest) {
 
 func TestFetchRequestVectors(t *testing.T) {
 	f := new(FetchRequest)
-	for _, v := range vectors(t, "messages-requests", 1) {
+	for _, v := range allVersions(t, "request", 1) {
 		b := v.bytes(t)
 		if !f.Decode(b, v.Version, nil) {
 			t.Errorf("version %d %s is refused", v.Version, v.Case)
 			continue
 		}
 		compareFetch(t, &v, f)
-		if got := f.AppendTo(nil, v.Version); v.Unknown == nil && !bytes.Equal(got, b) {
+		if got := f.AppendTo(nil, v.Version); v.Version >= 4 && v.Unknown == nil && !bytes.Equal(got, b) { // followers send no older version
 			t.Errorf("version %d %s is encoded as\n%x, want\n%x", v.Version, v.Case, got, b)
 		}
 		for n := range b {
@@ -385,7 +387,7 @@ func gathered(r *rpc.Response) []byte {
 
 func TestFetchResponseVectors(t *testing.T) {
 	n := 0
-	for _, v := range vectors(t, "messages-responses", 1) {
+	for _, v := range allVersions(t, "response", 1) {
 		if v.Unknown != nil {
 			continue
 		}
@@ -621,13 +623,13 @@ func TestNoAllocations(t *testing.T) {
 }
 
 func FuzzProduceRequest(f *testing.F) {
-	for _, v := range vectors(f, "messages-requests", 0) {
+	for _, v := range allVersions(f, "request", 0) {
 		if len(v.Hex) < 4000 {
 			f.Add(v.bytes(f), v.Version)
 		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte, version int16) {
-		if version < 3 || version > 13 {
+		if version < 0 || version > 13 {
 			return
 		}
 		p := GetProduce()
@@ -647,13 +649,13 @@ func FuzzProduceRequest(f *testing.F) {
 }
 
 func FuzzFetchRequest(f *testing.F) {
-	for _, v := range vectors(f, "messages-requests", 1) {
+	for _, v := range allVersions(f, "request", 1) {
 		if len(v.Hex) < 4000 {
 			f.Add(v.bytes(f), v.Version)
 		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte, version int16) {
-		if version < 4 || version > 18 {
+		if version < 0 || version > 18 {
 			return
 		}
 		q := GetFetchRequest()
@@ -726,4 +728,11 @@ func TestElementsAddUp(t *testing.T) {
 			t.Errorf("array %d has %d elements, want %d", i, n, want)
 		}
 	}
+}
+
+// allVersions returns the requests or the responses of an API, also those that only Kafka 3.9 has.
+func allVersions(t testing.TB, kind string, key int16) []vector {
+	t.Helper()
+	old := slices.DeleteFunc(vectors(t, "messages-removed", key), func(v vector) bool { return v.Type != kind })
+	return append(old, vectors(t, "messages-"+kind+"s", key)...)
 }

@@ -1,7 +1,9 @@
 package wire
 
-// This file encodes and decodes Fetch (API 1), versions 4 to 18. The later versions added:
+// This file encodes and decodes Fetch (API 1), versions 0 to 18. The later versions added:
 //
+//	 3  a limit for the whole response (KIP-74)
+//	 4  transactions (KIP-98)
 //	 7  sessions (KIP-227)
 //	11  the client's rack (KIP-392)
 //	12  the flexible encoding, and truncation on fetch (KIP-595)
@@ -92,7 +94,13 @@ func (f *FetchRequest) Decode(body []byte, version int16, intern func([]byte) st
 	if version <= 14 {
 		f.ReplicaID = kafka.BrokerID(d.Int32())
 	}
-	f.MaxWaitMs, f.MinBytes, f.MaxBytes, f.Isolation = d.Int32(), d.Int32(), d.Int32(), d.Int8()
+	f.MaxWaitMs, f.MinBytes, f.MaxBytes, f.Isolation = d.Int32(), d.Int32(), math.MaxInt32, 0
+	if version >= 3 {
+		f.MaxBytes = d.Int32()
+	}
+	if version >= 4 {
+		f.Isolation = d.Int8()
+	}
 	f.SessionID, f.SessionEpoch = 0, -1
 	if version >= 7 {
 		f.SessionID, f.SessionEpoch = d.Int32(), d.Int32()
@@ -355,7 +363,10 @@ func (t *FetchTopicResponse) extend() *FetchPartitionResponse {
 // AppendTo appends the response to r, which then owns the file ranges.
 func (f *FetchResponse) AppendTo(r *rpc.Response, version int16) {
 	flexible := version >= 12
-	b := AppendInt32(r.Buf, f.ThrottleTimeMs)
+	b := r.Buf
+	if version >= 1 {
+		b = AppendInt32(b, f.ThrottleTimeMs)
+	}
 	if version >= 7 {
 		b = appendInt16(b, f.ErrorCode)
 		b = AppendInt32(b, f.SessionID)
@@ -407,6 +418,9 @@ func (p *FetchPartitionResponse) appendFront(b []byte, version int16) []byte {
 	b = AppendInt32(b, p.Partition)
 	b = appendInt16(b, p.ErrorCode)
 	b = appendInt64(b, p.HighWatermark)
+	if version < 4 {
+		return b
+	}
 	b = appendInt64(b, p.LastStableOffset)
 	if version >= 5 {
 		b = appendInt64(b, p.LogStartOffset)

@@ -1,6 +1,6 @@
 package wire
 
-// This file encodes and decodes Produce (API 0), versions 3 to 13. Version 9 added the flexible
+// This file encodes and decodes Produce (API 0), versions 0 to 13. Version 9 added the flexible
 // encoding, version 10 the tagged fields of the response (KIP-951), and version 13 topic IDs.
 
 import (
@@ -92,7 +92,10 @@ const KeptPartitions = 4096
 func (p *Produce) Decode(body []byte, version int16, intern func([]byte) string) bool {
 	flexible, byID := version >= 9, version >= 13
 	d := Decoder{src: body}
-	id := d.String(flexible, true)
+	var id []byte
+	if version >= 3 {
+		id = d.String(flexible, true)
+	}
 	p.HasTransactionalID = id != nil
 	if p.TransactionalID != string(id) {
 		p.TransactionalID = string(id)
@@ -185,7 +188,9 @@ func (p *Produce) AppendResponse(b []byte, version int16) []byte {
 			b = append(b, 0)
 		}
 	}
-	b = AppendInt32(b, p.ThrottleTimeMs)
+	if version >= 1 {
+		b = AppendInt32(b, p.ThrottleTimeMs)
+	}
 	if flexible {
 		b = appendNodeEndpoints(b, version >= 10, p.NodeEndpoints)
 	}
@@ -197,7 +202,9 @@ func (q *ProducePartition) appendResponse(b []byte, version int16) []byte {
 	b = AppendInt32(b, q.Index)
 	b = appendInt16(b, q.ErrorCode)
 	b = appendInt64(b, q.BaseOffset)
-	b = appendInt64(b, q.LogAppendTime)
+	if version >= 2 {
+		b = appendInt64(b, q.LogAppendTime)
+	}
 	if version >= 5 {
 		b = appendInt64(b, q.LogStartOffset)
 	}

@@ -6,6 +6,8 @@ import "time"
 type Mechanism struct {
 	Name  string
 	Begin func() Exchange
+	// WithoutHandshake lets a client begin with a token of GSSAPI, as those of Kafka 0.9 do.
+	WithoutHandshake bool
 	// MaxSession is how long a login is valid (connections.max.reauth.ms). 0 means no limit.
 	MaxSession time.Duration
 	// Maintain begins to keep up to date what the logins need. stop ends that work, and waits for
@@ -26,6 +28,8 @@ type Identity struct {
 	Principal string    // "User:alice"
 	Token     bool      // the client used a delegation token
 	Expires   time.Time // when the credential expires; zero if it doesn't
+	// Outdated says why Kafka 4 would have refused this login. It is empty for most.
+	Outdated string
 }
 
 // failure is an error of an exchange that has its own text for the client. For all other errors,

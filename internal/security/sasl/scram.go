@@ -1,9 +1,11 @@
 package sasl
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/sha512"
+	"crypto/subtle"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -33,17 +35,27 @@ type Credential struct {
 // name is the ID of a delegation token.
 type Credentials func(mechanism, name string, token bool) (Credential, Identity, error)
 
+// scramExchange leaves the first message to a library. It checks the final one itself, because the
+// library knows only one form of the nonce.
 type scramExchange struct {
-	mechanism    string
-	credentials  Credentials
-	nonce        string
-	conversation *scram.ServerConversation // nil before the first message
-	identity     Identity
+	mechanism   string
+	credentials Credentials
+	nonce       string // the server's part
+	oldClients  bool
+
+	// The first message sets these:
+	user        string
+	header      string // the GS2 header, which the final message repeats
+	clientNonce string
+	transcript  string // what the proof covers, up to the final message
+	credential  Credential
+	identity    Identity
 }
 
-// Scram returns an exchange of a SCRAM mechanism. nonce must be random and printable.
-func Scram(mechanism string, credentials Credentials, nonce string) Exchange {
-	return &scramExchange{mechanism: mechanism, credentials: credentials, nonce: nonce}
+// Scram returns an exchange of a SCRAM mechanism. nonce must be random and printable. oldClients
+// also admits librdkafka before 2.6.1, which repeats its own nonce in front of the full one.
+func Scram(mechanism string, credentials Credentials, nonce string, oldClients bool) Exchange {
+	return &scramExchange{mechanism: mechanism, credentials: credentials, nonce: nonce, oldClients: oldClients}
 }
 
 func hashOf(mechanism string) scram.HashGeneratorFcn {
@@ -54,47 +66,87 @@ func hashOf(mechanism string) scram.HashGeneratorFcn {
 }
 
 func (e *scramExchange) Step(_ time.Time, message []byte) ([]byte, *Identity, error) {
-	if e.conversation == nil {
+	if e.transcript == "" {
 		reply, err := e.first(string(message))
 		return []byte(reply), nil, err
 	}
-	// The library's errors may quote the message, so they aren't passed on.
-	reply, err := e.conversation.Step(string(message))
-	switch user := e.conversation.Username(); {
-	case reply == scram.ErrInvalidProof:
-		return nil, nil, fmt.Errorf("wrong password for %q; correct it in the client, or set a new one with kafka-configs.sh", user)
-	case err != nil || !e.conversation.Valid():
-		return nil, nil, fmt.Errorf("the final message of %q is malformed or has a wrong nonce; librdkafka before 2.6.1 must be upgraded", user)
-	}
-	return []byte(reply), &e.identity, nil
+	return e.final(string(message))
 }
+
+var errFirstMessage = errors.New("the first message is malformed")
 
 func (e *scramExchange) first(message string) (string, error) {
 	// The extensions follow the header's two fields, the user and the nonce. The library ignores
 	// them.
 	fields := strings.SplitN(message, ",", 20)
 	token := len(fields) > 4 && slices.ContainsFunc(fields[4:], func(f string) bool { return strings.EqualFold(f, "tokenauth=true") })
-	reason := errors.New("the first message is malformed")
+	var reason error
 	server, err := hashOf(e.mechanism).NewServer(func(name string) (scram.StoredCredentials, error) {
 		var c Credential
 		c, e.identity, reason = e.credentials(e.mechanism, name, token)
 		if reason == nil && c.Iterations < minIterations {
 			reason = fmt.Errorf("the credential of %q has fewer than %d iterations; set a new one with kafka-configs.sh", name, minIterations)
 		}
+		e.credential = c
 		return scram.StoredCredentials{KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations}, StoredKey: c.StoredKey, ServerKey: c.ServerKey}, reason
 	})
 	if err != nil {
 		return "", err
 	}
-	e.conversation = server.WithNonceGenerator(func() string { return e.nonce }).NewConversation()
-	reply, err := e.conversation.Step(message)
+	conversation := server.WithNonceGenerator(func() string { return e.nonce }).NewConversation()
+	reply, err := conversation.Step(message)
 	if err != nil {
-		return "", reason
+		return "", cmp.Or(reason, errFirstMessage) // the library's errors may quote the message
 	}
-	if actAs := e.conversation.AuthzID(); actAs != "" && actAs != e.conversation.Username() {
+	if actAs := conversation.AuthzID(); actAs != "" && actAs != conversation.Username() {
 		return "", &failure{public: otherAuthorizationID}
 	}
+	e.user, e.header, e.clientNonce = conversation.Username(), fields[0]+","+fields[1]+",", strings.TrimPrefix(fields[3], "r=")
+	e.transcript = message[len(e.header):] + "," + reply + ","
 	return reply, nil
+}
+
+// final checks the client's proof (RFC 5802, section 3). The proof covers the server's nonce and
+// the message as it was sent, so it is of no use in another exchange, or with another nonce.
+func (e *scramExchange) final(message string) ([]byte, *Identity, error) {
+	signed, encoded, _ := strings.Cut(message, ",p=")
+	proof, err := base64.StdEncoding.DecodeString(encoded)
+	rest, bound := strings.CutPrefix(signed, "c="+base64.StdEncoding.EncodeToString([]byte(e.header))+",r=")
+	hash := hashOf(e.mechanism)()
+	if err != nil || !bound || len(proof) != hash.Size() {
+		return nil, nil, fmt.Errorf("the final message of %q is malformed", e.user)
+	}
+	nonce, _, _ := strings.Cut(rest, ",") // extensions may follow
+	if err := e.checkNonce(nonce); err != nil {
+		return nil, nil, err
+	}
+	sign := func(key []byte) []byte {
+		mac := hmac.New(hashOf(e.mechanism), key)
+		mac.Write([]byte(e.transcript + signed))
+		return mac.Sum(nil)
+	}
+	clientKey := make([]byte, len(proof))
+	subtle.XORBytes(clientKey, proof, sign(e.credential.StoredKey))
+	hash.Write(clientKey)
+	if !hmac.Equal(hash.Sum(nil), e.credential.StoredKey) {
+		return nil, nil, fmt.Errorf("wrong password for %q; correct it in the client, or set a new one with kafka-configs.sh", e.user)
+	}
+	if nonce != e.clientNonce+e.nonce {
+		e.identity.Outdated = "the SCRAM nonce of librdkafka before 2.6.1"
+	}
+	return base64.StdEncoding.AppendEncode([]byte("v="), sign(e.credential.ServerKey)), &e.identity, nil
+}
+
+func (e *scramExchange) checkNonce(nonce string) error {
+	switch full := e.clientNonce + e.nonce; {
+	case nonce == full:
+		return nil
+	case nonce != e.clientNonce+full:
+		return fmt.Errorf("the final message of %q has a wrong nonce", e.user)
+	case !e.oldClients:
+		return fmt.Errorf("the final message of %q has the wrong nonce of librdkafka before 2.6.1; upgrade the client, or set highwater.old.clients.enable=true", e.user)
+	}
+	return nil
 }
 
 // TokenHMAC returns the secret of a delegation token. key is delegation.token.secret.key.

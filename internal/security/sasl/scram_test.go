@@ -1,6 +1,10 @@
 package sasl
 
 import (
+	"crypto/hmac"
+	"crypto/pbkdf2"
+	"crypto/sha256"
+	"crypto/subtle"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -32,7 +36,7 @@ func TestScram(t *testing.T) {
 			if name == ScramSHA512 {
 				m = auth.AsSha512Mechanism()
 			}
-			server := Scram(name, users, "NONCE")
+			server := Scram(name, users, "NONCE", true)
 			client, message, err := m.Authenticate(t.Context(), "")
 			var id *Identity
 			for err == nil && id == nil {
@@ -58,12 +62,13 @@ func TestScram(t *testing.T) {
 func FuzzExchange(f *testing.F) {
 	f.Add("n,,n=ann,r=x,tokenauth=true", "c=biws,r=xNONCE,p=AAAA")
 	f.Add("n,a=ann,\x01auth=Bearer e30.e30.\x01\x01", "\x01")
+	f.Add("n,,n=ann,r=x", "c=biws,r=xxNONCE,p="+base64.StdEncoding.EncodeToString(make([]byte, 32)))
 	f.Add("\x00ann\x00", "")
 	anyone := func(string, string, bool) (Credential, Identity, error) {
 		return Credential{StoredKey: make([]byte, 32), Iterations: minIterations}, Identity{}, nil
 	}
 	f.Fuzz(func(t *testing.T, first, second string) {
-		for _, e := range []Exchange{Plain{}, Scram(ScramSHA256, anyone, "NONCE"), OAuth(&SignedTokens{Keys: keysOf()})} {
+		for _, e := range []Exchange{Plain{}, Scram(ScramSHA256, anyone, "NONCE", true), OAuth(&SignedTokens{Keys: keysOf()})} {
 			_, id, err := e.Step(start, []byte(first))
 			if err == nil && id == nil {
 				_, id, _ = e.Step(start, []byte(second))
@@ -73,4 +78,48 @@ func FuzzExchange(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestScramNonces has the client's nonce C and the server's nonce S.
+func TestScramNonces(t *testing.T) {
+	mac := func(key []byte, text string) []byte {
+		h := hmac.New(sha256.New, key)
+		h.Write([]byte(text))
+		return h.Sum(nil)
+	}
+	salted, err := pbkdf2.Key(sha256.New, "pässword", []byte("salt"), minIterations, sha256.Size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const first = "n=a=3Db=2Cc,r=C"
+	f := func(oldClients bool, serverNonce, signed, sent, want string) {
+		t.Helper()
+		transcript := first + ",r=CS,s=c2FsdA==,i=4096,c=biws,r=" + signed
+		proof := mac(salted, "Client Key")
+		stored := sha256.Sum256(proof)
+		subtle.XORBytes(proof, proof, mac(stored[:], transcript))
+		e := Scram(ScramSHA256, users, serverNonce, oldClients)
+		if _, _, err := e.Step(start, []byte("n,,"+first)); err != nil {
+			t.Fatal(err)
+		}
+		reply, id, err := e.Step(start, []byte("c=biws,r="+sent+",p="+base64.StdEncoding.EncodeToString(proof)))
+		got := fmt.Sprint(err)
+		if id != nil && string(reply) == "v="+base64.StdEncoding.EncodeToString(mac(mac(salted, "Server Key"), transcript)) {
+			got = fmt.Sprint("accepted, outdated ", id.Outdated != "")
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", sent, got, want)
+		}
+	}
+	f(true, "S", "CS", "CS", "accepted, outdated false")
+	f(true, "S", "CS,x=1", "CS,x=1", "accepted, outdated false")
+	f(true, "S", "CCS", "CCS", "accepted, outdated true")
+	f(false, "S", "CS", "CS", "accepted, outdated false")
+	f(false, "S", "CCS", "CCS", "highwater.old.clients.enable")
+	for _, nonce := range []string{"", "C", "CC", "S", "XCS", "CCCS", "CSCS", "CSC"} {
+		f(true, "S", nonce, nonce, "has a wrong nonce")
+	}
+	f(true, "S", "CS", "CCS", "wrong password")     // the proof is of another message
+	f(true, "T", "CCS", "CCS", "has a wrong nonce") // a recorded login
+	f(true, "T", "CCS", "CCT", "wrong password")    // the same, with the new nonce
 }

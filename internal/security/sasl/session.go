@@ -24,6 +24,7 @@ type Session struct {
 	identity  *Identity  // nil before the first successful login
 	ends      time.Time  // when the login expires; zero if it doesn't
 	renewed   time.Time  // when the last reauthentication began
+	skipped   bool       // the client sent no handshake
 }
 
 type state int
@@ -65,6 +66,23 @@ func (s *Session) Permanent() bool { return s.state == loggedIn && s.ends.IsZero
 
 // ExpectsRawToken reports whether the next frame is a token without a request header.
 func (s *Session) ExpectsRawToken() bool { return s.state == wantToken }
+
+// gssToken is the first byte of GSSAPI's first token (RFC 2743, section 3.1). No request has it.
+const gssToken = 0x60
+
+// SkipHandshake begins the exchange if a connection's first frame is already a token, and reports
+// whether it has.
+func (s *Session) SkipHandshake(frame []byte) bool {
+	if s.state != wantVersions || len(frame) == 0 || frame[0] != gssToken {
+		return false
+	}
+	i := slices.IndexFunc(s.offered, func(m Mechanism) bool { return m.WithoutHandshake })
+	if i < 0 {
+		return false
+	}
+	s.mechanism, s.exchange, s.state, s.skipped = &s.offered[i], s.offered[i].Begin(), wantToken, true
+	return true
+}
 
 // Admits reports whether a request may go to the handler of its API.
 func (s *Session) Admits(now time.Time, key int16) bool {
@@ -204,6 +222,9 @@ func (s *Session) logIn(now time.Time, id *Identity) error {
 	if s.identity != nil && s.identity.Principal != id.Principal {
 		return &failure{public: fmt.Sprintf("Cannot change principals during re-authentication from %s: %s",
 			strings.Replace(s.identity.Principal, ":", ".", 1), strings.Replace(id.Principal, ":", ".", 1))}
+	}
+	if s.skipped {
+		id.Outdated = "GSSAPI without SaslHandshake"
 	}
 	s.state, s.exchange, s.identity, s.ends = loggedIn, nil, id, id.Expires
 	if !s.ends.IsZero() {

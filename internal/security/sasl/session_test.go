@@ -103,3 +103,17 @@ func TestReauthentication(t *testing.T) {
 	f("handshake0 ENDLESS: 0", "login /ann/a: bare false")
 	converse(t, "handshake0 PLAIN: 0", "login /ann/a: bare true", "2s", "produce: close")
 }
+
+func TestTokenWithoutHandshake(t *testing.T) {
+	token := []byte("\x60\x00\x60\x00a") // PLAIN stands in for GSSAPI, with a user of that first byte
+	session := func(allowed bool) *Session {
+		return NewSession([]Mechanism{{Begin: func() Exchange { return Plain{"\x60": "a"} }, WithoutHandshake: allowed}})
+	}
+	s := session(true)
+	if session(false).SkipHandshake(token) || s.SkipHandshake(nil) || s.SkipHandshake([]byte{0, 18}) || !s.SkipHandshake(token) || s.LoggedIn() {
+		t.Fatal("only a token may begin the exchange, and only if the mechanism allows it")
+	}
+	if _, err := s.Token(start, token); err != nil || s.Identity().Outdated == "" || s.SkipHandshake(token) {
+		t.Errorf("%+v, %v", s.Identity(), err)
+	}
+}

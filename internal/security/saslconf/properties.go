@@ -27,6 +27,8 @@ type Properties struct {
 	Trusted func(url string) bool
 	// Log gets the failures of a client's work in the background. It may be nil.
 	Log *slog.Logger
+	// OldClients makes a listener accept the logins that Kafka 3.9 accepts, and Kafka 4 doesn't.
+	OldClients bool
 
 	offline bool // don't ask the identity provider for its keys
 }

@@ -50,9 +50,9 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 	case gssapi:
 		var s *kerberos.Service
 		s, err = kerberos.NewService(kerberosLogin(options), p.list("sasl.kerberos.principal.to.local.rules"))
-		m.Begin = s.Begin
+		m.Begin, m.WithoutHandshake = s.Begin, p.OldClients
 	default:
-		m.Begin = func() sasl.Exchange { return sasl.Scram(p.Mechanism, credentials, rand.Text()) }
+		m.Begin = func() sasl.Exchange { return sasl.Scram(p.Mechanism, credentials, rand.Text(), p.OldClients) }
 	}
 	return m, err
 }

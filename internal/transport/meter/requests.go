@@ -22,6 +22,11 @@ const (
 // Requests holds the counters of all APIs. A nil *Requests counts nothing.
 type Requests struct {
 	apis [FetchFollower + 1]atomic.Pointer[API]
+
+	// Old counts the requests in versions that Kafka 4 has dropped, and Refused those in a version
+	// that isn't served. OldLogins counts the logins that Kafka 4 would refuse.
+	Old, Refused Usages
+	OldLogins    atomic.Int64
 }
 
 // API holds the counters of one API.

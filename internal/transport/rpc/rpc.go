@@ -66,6 +66,22 @@ type Conn struct {
 	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It
 	// limits its own rate, and any goroutine may call it.
 	LogCause func(key int16, cause error)
+	// Converter may be nil. Handlers use Convert.
+	Converter Converter
+}
+
+// Converter limits the processors that convert records for old clients.
+type Converter interface {
+	Convert(class admission.Class, work func())
+}
+
+// Convert waits for a turn, and runs one step of a conversion. The step must only compute.
+func (c *Conn) Convert(class admission.Class, work func()) {
+	if c.Converter == nil {
+		work()
+		return
+	}
+	c.Converter.Convert(class, work)
 }
 
 // Anonymous is the principal of a client that has neither a certificate nor a login.
@@ -154,6 +170,9 @@ type Pending struct {
 	// of requests when one of them must first wait for another node. Request.Body is empty in this
 	// case.
 	Resume func(r *Request, expired bool) *Pending
+	// ConversionBytes is the memory that Finish expects to need for converted records. The server
+	// waits until so much is free, and counts it until the response is sent.
+	ConversionBytes int32
 
 	state atomic.Int32
 	wake  atomic.Pointer[func()]
@@ -206,6 +225,9 @@ type API struct {
 	Key      int16
 	Name     string // Kafka's name, such as "CreateTopics"
 	Min, Max int16  // supported versions
+	// The versions from Oldest up to, but without, Current are those that Kafka 4 has dropped. Min
+	// is one of the two.
+	Oldest, Current int16
 	// Advertised is the minimum version in the ApiVersions response. It only differs from Min for
 	// Produce, where it is 0.
 	Advertised int16

@@ -84,6 +84,7 @@ type conn struct {
 
 	clientID    string // of the last request; reused to avoid an allocation per request
 	hasClientID bool
+	knownAsOld  bool // the log has named this client as an old one
 
 	progress *RequestCounter // counts the request that is being handled, or is nil
 
@@ -98,6 +99,8 @@ type conn struct {
 	traces traces
 	turns  turns
 	holder holder
+
+	conversion conversionShare
 
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
@@ -188,7 +191,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 		},
 		waking: make(chan struct{}, 1),
 	}
-	c.wakeFunc = c.wake
+	c.wakeFunc, c.info.Converter = c.wake, (*converter)(c)
 	c.info.LogCause = func(key int16, cause error) { c.s.causes.say(c.s.log, remote, key, cause) }
 	c.active.Store(stamp(time.Now()))
 	return c
@@ -336,6 +339,7 @@ func (c *conn) end(err error) {
 		c.s.cfg.Closed(&c.info)
 	}
 	c.budget.forget(c)
+	c.releaseConversion()
 	c.dropWindow()
 	if c.out != nil {
 		c.out.put()
@@ -601,7 +605,7 @@ func (c *conn) finish(err error) error {
 
 // handle calls the handler for one request.
 func (c *conn) handle(frame []byte) error {
-	if c.login != nil && c.login.ExpectsRawToken() {
+	if c.login != nil && (c.login.ExpectsRawToken() || c.login.SkipHandshake(frame)) {
 		return c.bareToken(frame)
 	}
 	var h header
@@ -610,6 +614,7 @@ func (c *conn) handle(frame []byte) error {
 	}
 	api, err := route(c.l.Table, &h)
 	if err != nil {
+		c.noteUnserved(&h, frame)
 		return &refusal{err}
 	}
 	if err := h.parseRest(frame, api.FlexibleRequest(h.version)); err != nil {
@@ -621,6 +626,9 @@ func (c *conn) handle(frame []byte) error {
 	c.beginProgress(h.key)
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
 		c.clientID, c.hasClientID = string(h.clientID), h.clientID != nil
+	}
+	if h.version < api.Current && h.key != apiVersionsKey {
+		c.noteOldRequest(api, h.version)
 	}
 	c.takeTurn(c.turns.classOfRequest(api))
 
@@ -660,7 +668,7 @@ func (c *conn) handle(frame []byte) error {
 	c.throttle(s)
 	if s.pending != nil {
 		s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}
-		if done, expired := s.pending.Done(); done && direct && s.pending.Resume == nil {
+		if done, expired := s.pending.Done(); done && direct && s.pending.Resume == nil && s.pending.ConversionBytes == 0 {
 			// The response is ready, so it can bypass the queue.
 			p := s.pending
 			s.pending = nil
@@ -758,8 +766,13 @@ func (c *conn) respondReady() error {
 				return nil
 			}
 			c.s.wheel.remove(&s.node)
-			c.takeTurn(classOfRest(s.api))
 			p := s.pending
+			if p.ConversionBytes > 0 {
+				if err := c.reserveConversion(int(p.ConversionBytes)); err != nil {
+					return err
+				}
+			}
+			c.takeTurn(classOfRest(s.api))
 			if err := c.makeRoom(s); err != nil {
 				return err
 			}
@@ -777,7 +790,12 @@ func (c *conn) respondReady() error {
 		}
 		c.queued--
 		s.next = nil
-		err := c.put(s)
+		var err error
+		if c.conversion.granted > 0 {
+			err = c.putConverted(s)
+		} else {
+			err = c.put(s)
+		}
 		if err == nil {
 			err = s.last
 		}

@@ -125,7 +125,7 @@ func route(t *rpc.Table, h *header) (*rpc.API, error) {
 		return nil, fmt.Errorf("received request api key %d which is not enabled", h.key)
 	}
 	if (h.version < a.Min || h.version > a.Max) && h.key != apiVersionsKey {
-		return nil, fmt.Errorf("received request for api %s with version %d which is not supported", a.Name, h.version)
+		return nil, fmt.Errorf("received request for api %s with version %d which is not supported; %s", a.Name, h.version, versionRemedy(a, h.version))
 	}
 	return a, nil
 }

@@ -214,6 +214,9 @@ func (c *conn) adoptLogin() {
 	} else if c.login.LoggedIn() {
 		c.l.metrics.Reauthentications.Add(1)
 	}
+	if id.Outdated != "" && c.login.LoggedIn() {
+		c.noteOldLogin(id.Outdated)
+	}
 	c.info.Token = id.Token
 	if c.login.Permanent() {
 		c.login = nil

@@ -134,6 +134,9 @@ type Server struct {
 	// brokerListeners is the number of listeners that aren't the controller's.
 	brokerListeners atomic.Int32
 
+	conversions conversions
+	oldClients  oldClients
+
 	copiesFiles atomic.Bool // sendfile was unsupported, and that is logged
 
 	nextID    atomic.Int64
@@ -202,6 +205,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s.budget, s.controllerBudget = s.newBudget("clients", cfg.QueuedBytes), s.newBudget("controller", cfg.QueuedBytes)
 	s.nodeBudget, s.loginBudget = s.newBudget("brokers", cfg.QueuedBytes/4), s.newBudget("logins", loginBytes)
+	s.conversions = s.newConversions()
 	if cfg.Progress != nil {
 		cfg.Progress.Large.server.Store(s)
 	}

@@ -45,6 +45,8 @@ type holder struct {
 	of    atomic.Pointer[budget] // nil unless it holds memory and waits for its client
 	bytes atomic.Int64           // that it holds
 	moved atomic.Int64           // bytes received and sent, at least while it held memory
+	// converted is its share of the budget for conversions, while it sends such a response.
+	converted atomic.Int64
 }
 
 // begin must precede a wait for the client, and end must follow it.
@@ -73,7 +75,7 @@ func (c *conn) awaitClient() {
 
 // countMoved counts bytes of plaintext. With TLS the cork counts, because it sees parts of records.
 func (c *conn) countMoved(n int) {
-	if c.cork == nil && c.budgeted > 0 {
+	if c.cork == nil && (c.budgeted > 0 || c.conversion.granted > 0) {
 		c.holder.moved.Add(int64(n))
 	}
 }
@@ -182,8 +184,12 @@ func (s *Server) sightings(b *budget) (all []sighting) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if h := &c.holder; h.of.Load() == b && c.dead.Load() == nil {
+		switch h, converted := &c.holder, c.holder.converted.Load(); {
+		case c.dead.Load() != nil:
+		case h.of.Load() == b:
 			all = append(all, sighting{c, h.bytes.Load(), h.moved.Load()})
+		case b == s.conversions.budget && converted > 0:
+			all = append(all, sighting{c, converted, h.moved.Load()})
 		}
 	}
 	return all

@@ -1,0 +1,182 @@
+package api
+
+// Fetch below version 4 knows only the message formats of magic 0 and 1. Such a fetch reads and
+// waits like any other, so its records may be local, cold or remote. They are converted at the very
+// end, after the quota has admitted them and the server has found memory for them.
+//
+// Kafka converts while it sends, so it must guess the size first and pad the rest. Here a response
+// has only complete messages, and is kept small instead.
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+const (
+	// maxConverted limits the records that one response reads, and those that it sends, each apart
+	// from one batch. It is twice the clients' default for a partition.
+	maxConverted = 2 << 20
+	// conversionStep is how much is read at once, and converted in one turn. It is a guess.
+	conversionStep = 64 << 10
+)
+
+func (c *fetchCall) converts() bool { return c.version < 4 }
+
+// checkConversion refuses a topic whose configs rule out a conversion.
+func (c *fetchCall) checkConversion(rep *replica.Replica) error {
+	if log := rep.Log(); log != nil && log.Config().Compression == codec.Zstd {
+		return kerr.UnsupportedCompressionType
+	}
+	const key = "message.downconversion.enable"
+	var own map[string]string
+	if text, ok := c.broker.Image().Config(metadata.Resource{Type: metadata.ResourceTopic, Name: rep.Partition().Topic}).Get(key); ok {
+		own = map[string]string{key: text}
+	}
+	if c.reader.Follower < 0 && !c.broker.Config().TopicValue(key, own).Bool {
+		return kerr.UnsupportedVersion
+	}
+	return nil
+}
+
+// awaitConversion responds as soon as the server has the memory.
+func (c *fetchCall) awaitConversion() *rpc.Pending {
+	c.size = min(c.size, maxConverted) // the quota must not charge for the rest
+	p := &rpc.Pending{
+		ConversionBytes: int32(2 * c.size), // the batches and the messages
+		Finish:          func(r *rpc.Request, _ bool) { c.respond(r) },
+		Abandon:         c.forget,
+	}
+	p.Complete()
+	return p
+}
+
+// convert replaces the response's ranges of files by messages.
+func (c *fetchCall) convert(r *rpc.Request) {
+	var parts []*wire.FetchPartitionResponse
+	for _, t := range c.resp.Topics {
+		for i := range t.Partitions {
+			if t.Partitions[i].Source != nil {
+				parts = append(parts, &t.Partitions[i])
+			}
+		}
+	}
+	// Old clients don't rotate their partitions, so the last ones would starve in full responses.
+	first, left := c.broker.Random(len(parts)), maxConverted
+	for _, q := range slices.Concat(parts[first:], parts[:first]) {
+		s := q.Source.(*records)
+		if q.Source = nil; left > 0 {
+			left -= c.convertPartition(r, q, s, left)
+		}
+		s.Release()
+	}
+	c.resp.ThrottleTimeMs = throttleTime(r)
+}
+
+// convertPartition returns how much of the response's free space it has used.
+func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionResponse, s *records, space int) (used int) {
+	v := conversion{DownConverter: record.DownConverter{From: s.offset}, conn: r.Conn, space: space, next: s.offset}
+	if c.version >= 2 {
+		v.Magic = 1
+	}
+	err := v.addSlice(&s.Slice)
+	// The consumer can't see markers and empty batches. If a segment ends with them, it would ask
+	// for them forever. A follower's read would count as its progress.
+	for at := s.offset; err == nil && len(v.Bytes) == 0 && !v.full && v.next > at && c.reader.Follower < 0; {
+		at = v.next
+		err = c.convertNext(r, s.from, &v)
+	}
+	if len(v.Bytes) > 0 { // the next fetch meets the error again
+		q.Source = converted{bytes.NewReader(v.Bytes)}
+		s.from.Count(replica.BytesOut, int64(len(v.Bytes)))
+		s.from.Count(replica.ConvertedMessagesOut, int64(v.Records))
+	} else if err != nil {
+		countFailedRead(s.from, err)
+		var p SessionPartition
+		p.Topic, p.Partition = s.from.Partition().Topic, q.Partition
+		c.fail(&p, q, err)
+	}
+	return max(v.read, len(v.Bytes))
+}
+
+// convertNext goes on behind the batches that v has seen.
+func (c *fetchCall) convertNext(r *rpc.Request, rep *replica.Replica, v *conversion) error {
+	var out replica.Read
+	err := rep.Read(r.Now, c.reader, replica.ReadRequest{
+		Offset: v.next, MaxBytes: 1, MinOneBatch: true, Download: conversionStep,
+		LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+	}, &out)
+	if _, downloads := err.(*replica.Wait); downloads {
+		return nil // a later fetch finds the records
+	} else if err != nil {
+		return err
+	}
+	defer out.Records.Release()
+	return v.addSlice(&out.Records)
+}
+
+// conversion is that of one partition.
+type conversion struct {
+	record.DownConverter
+	conn  *rpc.Conn
+	space int          // what is left of maxConverted
+	read  int          // bytes of batches so far
+	next  kafka.Offset // after those batches
+	full  bool
+}
+
+// addSlice converts the complete batches of s. It holds no turn for conversions while it reads.
+func (v *conversion) addSlice(s *storage.Slice) (err error) {
+	var buf []byte
+	for pos, need := 0, record.PeekHeader; pos+need <= s.Len() && !v.full && err == nil; {
+		n := min(max(need, conversionStep), s.Len()-pos)
+		buf = slices.Grow(buf[:0], n)[:n]
+		if got, err := s.ReadAt(buf, int64(pos)); got < n {
+			return kerr.KafkaStorageError.With("read records to convert: %v", err)
+		}
+		var rest []byte
+		v.conn.Convert(admission.Background, func() { rest, err = v.addBatches(buf, s.Len()) })
+		size, _, _ := record.PeekSize(rest) // addBatches has returned its error
+		pos, need = pos+n-len(rest), max(size, record.PeekHeader)
+	}
+	return err
+}
+
+// addBatches returns the bytes that are no complete batch. As in Kafka, only the messages of the
+// first batch may need more than the size of what the fetch has found.
+func (v *conversion) addBatches(buf []byte, found int) (rest []byte, err error) {
+	for !v.full {
+		var b record.Batch
+		if b, buf, err = record.Next(buf); b == nil {
+			return buf, err
+		}
+		limit := v.space
+		if len(v.Bytes) > 0 {
+			limit = min(limit, found)
+		}
+		v.read += len(b)
+		all, err := v.Add(b, limit)
+		if err != nil {
+			return nil, err
+		}
+		v.next, v.full = b.NextOffset(), !all || v.read >= v.space
+	}
+	return nil, nil
+}
+
+// converted is an rpc.Source in memory, which saves a copy into the response.
+type converted struct{ *bytes.Reader }
+
+func (converted) Fd() (fd uintptr, pos int64, ok bool) { return 0, 0, false }
+
+func (converted) Release() {}

@@ -1,0 +1,195 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+func compressedBatch(t testing.TB, c codec.Type, values ...string) record.Batch {
+	o := recordtest.Plain()
+	o.Codec = c
+	return recordtest.Batch(t, o, start.UnixMilli(), values...)
+}
+
+// expectRecords compares each partition's error, or its records as offset=value. It checks that
+// they are complete, and in the format of the response's version.
+func (w *world) expectRecords(resp *kmsg.FetchResponse, want string) {
+	w.t.Helper()
+	var got []string
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				got = append(got, kerr.ForCode(p.ErrorCode).(*kerr.Error).Name)
+			}
+			for data := p.RecordBatches; len(data) > 0; {
+				b, rest, err := record.Next(data)
+				if b == nil || b.Check() != nil || int16(b.Magic()) != min(resp.Version/2, 2) {
+					w.t.Fatalf("version %d: %.40x, %v", resp.Version, data, err)
+				}
+				for r, err := range b.All() {
+					if err != nil {
+						w.t.Fatal(err)
+					}
+					got = append(got, fmt.Sprintf("%d=%.1s", r.Offset, r.Value))
+				}
+				data = rest
+			}
+		}
+	}
+	if got := strings.Join(got, " "); got != want {
+		w.t.Errorf("version %d: got %q, want %q", resp.Version, got, want)
+	}
+}
+
+func TestOldProduceAndFetch(t *testing.T) {
+	for c := range codec.Zstd {
+		w, _, _ := newGroups(t)
+		for v := range int16(3) {
+			messages := recordtest.Messages(t, int8(v/2), compressedBatch(t, c, "x", "y"))
+			if p := w.produce(produceOf(v, -1, to{1, "a", 0, messages})).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != 2*int64(v) {
+				t.Errorf("%v, version %d: %+v", c, v, p)
+			}
+			for reader := range int16(5) {
+				w.expectRecords(w.fetch(fetchReq(reader, from{1, "a", 0, 2 * int64(v), 0})), fmt.Sprintf("%d=x %d=y", 2*v, 2*v+1))
+			}
+		}
+	}
+}
+
+// Small records grow, and batches cross the steps of a conversion. None may be lost or repeated.
+func TestOldFetchReadsEverything(t *testing.T) {
+	w, _, _ := newGroups(t)
+	for i := range 300 {
+		values := slices.Repeat([]string{strings.Repeat("x", i%40)}, 1+i*i%3000)
+		w.produce(produceOf(9, 1, to{1, "a", 0, compressedBatch(t, codec.Type(i%4), values...)}))
+	}
+	for next := int64(0); next < w.end("a"); {
+		data := w.fetch(fetchReq(2, from{1, "a", 0, next, 300_000})).Topics[0].Partitions[0].RecordBatches
+		if len(data) == 0 || len(data) > 300_000 {
+			t.Fatalf("%d bytes at offset %d", len(data), next)
+		}
+		for b, rest, _ := record.Next(data); b != nil; b, rest, _ = record.Next(rest) {
+			for r, err := range b.All() {
+				if err != nil || r.Offset != next {
+					t.Fatalf("got %+v, %v, want offset %d", r, err, next)
+				}
+				next++
+			}
+		}
+	}
+}
+
+func TestOldFetchLimits(t *testing.T) {
+	w, _, _ := newGroups(t)
+	for partition, letter := range []string{"x", "y"} {
+		value := strings.Repeat(letter, maxConverted/3-100)
+		w.fill(to{1, "a", int32(partition), nil}, value, value, value, value, value)
+	}
+	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 100})), "")
+	w.expectRecords(w.fetch(fetchReq(3, from{1, "a", 0, 0, 100})), "0=x")
+	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 1, 0}, from{1, "a", 1, 0, 0})), "1=x 0=y")
+	for first, want := range []string{"0=x 1=x 2=x", "0=y 1=y 2=y"} {
+		w.Random = func(int) int { return first }
+		w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 1 << 30}, from{1, "a", 1, 0, 1 << 30})), want)
+	}
+}
+
+func TestOldFetchRefusals(t *testing.T) {
+	w, _, _ := newGroups(t)
+	f := func(version int16, topic string, offset int64, want string) {
+		t.Helper()
+		w.expectRecords(w.fetch(fetchReq(version, from{1, topic, 0, offset, 0})), want)
+	}
+	w.fill(to{1, "a", 0, nil}, "x")
+	w.produce(produceOf(9, 1, to{1, "a", 0, compressedBatch(t, codec.Zstd, "y")}))
+	f(3, "a", 0, "0=x")
+	f(3, "a", 1, "UNSUPPORTED_COMPRESSION_TYPE")
+	w.config.Log.Compression = codec.Zstd
+	w.topic(3, "zstd", 1, 1)
+	f(3, "zstd", 0, "UNSUPPORTED_COMPRESSION_TYPE")
+	w.config.Log.Compression = record.ProducerCodec
+
+	set := func(value *string) {
+		w.apply(&schema.ConfigRecord{ResourceType: int8(metadata.ResourceTopic), ResourceName: "a", Name: "message.downconversion.enable", Value: value})
+	}
+	set(new("false"))
+	f(3, "a", 0, "UNSUPPORTED_VERSION")
+	f(4, "a", 0, "0=x 1=y")
+	f(3, "b", 0, "")
+	off := w.Config().WithOwn(map[string]string{"log.message.downconversion.enable": "false"})
+	w.Config = func() *config.Broker { return off }
+	set(new("true"))
+	f(3, "a", 0, "0=x")
+	f(3, "b", 0, "UNSUPPORTED_VERSION")
+}
+
+// Without the server's grant of memory, nothing may be converted.
+func TestOldFetchWaits(t *testing.T) {
+	w, _, _ := newGroups(t)
+	req := fetchReq(2, from{1, "a", 0, 0, 0})
+	req.MaxWaitMillis = 1000
+	r, p := w.begin(w.Fetch, req)
+	w.fill(to{1, "a", 0, nil}, "x")
+	if done, _ := p.Done(); !done || p.Resume == nil {
+		t.Fatal("the record doesn't resume the fetch")
+	}
+	if p = p.Resume(r, false); p == nil || p.ConversionBytes == 0 {
+		t.Fatal("the fetch asks for no memory")
+	}
+	finish(r, p)
+	w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), "0=x")
+}
+
+func TestOldFetchPassesMarkers(t *testing.T) {
+	w, _, _ := newGroups(t)
+	rep, err := w.set.Lookup("a", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		marker := record.MarkerBatch(0, 0, start.UnixMilli(), 7, 0, record.Marker{Type: record.Commit})
+		v := recordtest.Validate(t, marker, rep.Log().Config().Validation(rep.Partition(), record.Coordinator, w.now))
+		if _, err := rep.Append(w.now, v, replica.AppendOptions{Origin: record.Coordinator, Since: kafka.NoLeaderEpoch}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := rep.Log().Seal(w.now); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), "")
+	w.fill(to{1, "a", 0, nil}, "x")
+	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), "2=x")
+}
+
+func TestQuotasOfOldVersions(t *testing.T) {
+	w, _, _ := newGroups(t)
+	w.limit(1000, "producer_byte_rate", "consumer_byte_rate")
+	f := func(h rpc.Handler, req kmsg.Request) *rpc.Request {
+		t.Helper()
+		r, p := w.begin(h, req)
+		if finish(r, p); r.Response.Throttle < time.Second {
+			t.Errorf("%T is muted for %v", req, r.Response.Throttle)
+		}
+		return r
+	}
+	f(w.Produce, produceOf(0, 1, to{1, "a", 0, recordtest.Messages(t, 0, batchOf(t, strings.Repeat("x", 20_000)))}))
+	for _, want := range []string{"0=x", ""} { // the first is sent on credit
+		w.expectRecords(answer(t, f(w.Fetch, fetchReq(0, from{1, "a", 0, 0, 0})), kmsg.NewPtrFetchResponse()), want)
+	}
+}

@@ -1,0 +1,76 @@
+package server
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// converting runs a handler as a conversion that expects to need 512 KB.
+func converting(h rpc.Handler) rpc.Handler {
+	return func(*rpc.Request) *rpc.Pending {
+		p := &rpc.Pending{ConversionBytes: 512 << 10, Finish: func(r *rpc.Request, _ bool) {
+			r.Conn.Convert(admission.Background, func() { h(r) })
+		}}
+		p.Complete()
+		return p
+	}
+}
+
+var conversionHandlers = map[int16]rpc.Handler{zeroKey: silently, fileKey: converting(flood), waitKey: converting(silently)}
+
+// stallInConversion returns a client whose unread response has overdrawn the budget.
+func (w secured) stallInConversion() *client {
+	c := w.connect()
+	c.send(sized(fileKey, 0))
+	wait.Until(w.t, "the budget is used up", func() bool { return w.conversions.budget.left() < 0 })
+	return c
+}
+
+func TestConversionsWaitForTheirOwnMemory(t *testing.T) {
+	eachProtocol(t, Config{QueuedBytes: 8 << 20}, conversionHandlers, func(t *testing.T, w secured) {
+		stalled, second, producer := w.stallInConversion(), w.connect(), w.connect()
+		second.send(sized(waitKey, 130_000))
+		wait.Until(t, "the second conversion waits", func() bool { return w.count(parked) == 1 })
+		producer.send(sized(zeroKey, 1<<20))
+		producer.expect(1, "")
+		w.awaitUsed(0)
+		stalled.answer()
+		second.expect(1, "")
+		wait.Equal(t, 2<<20, w.conversions.budget.left)
+	})
+}
+
+func TestStalledConversionIsClosed(t *testing.T) {
+	w := secured{start(t, Config{QueuedBytes: 8 << 20, lookEvery: time.Millisecond}, conversionHandlers), "PLAINTEXT"}
+	w.stallInConversion()
+	second := w.connect()
+	second.send(sized(waitKey, 0))
+	second.expect(1, "")
+	wait.Equal(t, 2<<20, w.conversions.budget.left)
+}
+
+func TestConversionsTakeTurns(t *testing.T) {
+	var converted atomic.Bool
+	w := start(t, Config{}, map[int16]rpc.Handler{zeroKey: silently, waitKey: converting(func(*rpc.Request) *rpc.Pending {
+		converted.Store(true)
+		return nil
+	})})
+	gate := w.conversions.gate
+	gate.SetLimit(0)
+	defer gate.SetLimit(1)
+	consumer, producer := w.dial(), w.dial()
+	consumer.send(sized(waitKey, 0))
+	wait.Until(t, "the conversion has begun", func() bool { return gate.Waiting() == 1 || converted.Load() })
+	producer.send(sized(zeroKey, 100))
+	producer.expect(1, "")
+	if converted.Load() {
+		t.Error("converted without a turn")
+	}
+	gate.SetLimit(1)
+	consumer.expect(1, "")
+}
