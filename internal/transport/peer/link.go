@@ -134,10 +134,11 @@ func (l *link) run() {
 			l.fail(&l.queued, err)
 		}
 		switch waiting := l.waiting(); {
+		case dialing != nil: // its end wakes the link; an idle time that has passed would make it spin
 		case !waiting:
 			if !l.idle() {
 				used = now
-			} else if now.Sub(used) >= l.c.cfg.IdleTime && dialing == nil {
+			} else if now.Sub(used) >= l.c.cfg.IdleTime {
 				if l.c.forget(l) {
 					if conn != nil {
 						conn.close()
@@ -158,7 +159,6 @@ func (l *link) run() {
 				drop(fmt.Errorf("%s: %w: %w", l.to, ErrDisconnected, err))
 				continue
 			}
-		case dialing != nil:
 		case now.Before(notBefore):
 			next = earlier(next, notBefore)
 		default:

@@ -512,3 +512,18 @@ func FuzzAnswerHeader(f *testing.F) {
 		}
 	})
 }
+
+// A link that spins stops the bubble's clock, so this test would hang.
+func TestIdleTimeEndsWhileConnecting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, Config{IdleTime: 2 * time.Second, ConnectTimeout: 3 * time.Second, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}})
+		c.Send(Endpoint{Host: "pipe", Port: 1}, kmsg.NewPtrDescribeClusterRequest(), time.Second, func(kmsg.Response, error) {})
+		c.tasks.Wait()
+		if len(c.links) != 0 {
+			t.Error("the link has stayed")
+		}
+	})
+}
