@@ -221,6 +221,7 @@ func (r *Raft) pollLeader(now time.Time) {
 		}
 		r.at(l.checkQuorumAt)
 	}
+	l.observers = slices.DeleteFunc(l.observers, func(o progress) bool { return now.Sub(o.lastFetch) > observerSession })
 	r.expireChange(now)
 	if len(l.pending) > 0 {
 		// Collect records only while earlier ones are being committed. This forms batches under
@@ -360,7 +361,6 @@ func (l *leaderState) heard(now time.Time, r *Raft, key ReplicaKey) {
 func (l *leaderState) fetchedUpTo(now time.Time, key ReplicaKey, end, leaderEnd kafka.Offset) {
 	p := l.find(key)
 	if p == nil {
-		l.observers = slices.DeleteFunc(l.observers, func(o progress) bool { return now.Sub(o.lastFetch) > observerSession })
 		if key.ID < 0 || len(l.observers) >= maxObservers {
 			return
 		}

@@ -131,3 +131,21 @@ func TestRemovedLeaderResignsWithAddress(t *testing.T) {
 	}
 	t.Fatalf("node 1 has not resigned:\n%s", s.status())
 }
+
+func TestSilentObserverIsForgotten(t *testing.T) {
+	s := newScenario(t, "nodes 1 observers=2")
+	f := func(seconds, want int) {
+		t.Helper()
+		for range 4 * seconds {
+			s.step("deliver", "advance 250ms")
+		}
+		if got := s.nodes[0].r.Status().Observers; got != want {
+			t.Errorf("%d observers, want %d", got, want)
+		}
+	}
+	s.step("crash 3")
+	f(290, 2)
+	f(20, 1)
+	s.step("start 3")
+	f(5, 2)
+}
