@@ -50,6 +50,17 @@ func NewQuotas(o QuotaOptions) *Quotas { return &Quotas{opts: o, seed: maphash.M
 // SetLimits replaces the limits. The usage so far counts towards the new ones.
 func (q *Quotas) SetLimits(l *quota.Limits) { q.limits.Store(l) }
 
+// Expire forgets the groups that haven't used their quota for an hour.
+func (q *Quotas) Expire(now time.Time) {
+	for i := range q.shards {
+		s := &q.shards[i]
+		s.mu.Lock()
+		s.rates.Expire(now)
+		s.buckets.Expire(now)
+		s.mu.Unlock()
+	}
+}
+
 // account is one quota of a group of clients. Its limit is 0 if there is no quota.
 type account struct {
 	limit float64

@@ -36,7 +36,19 @@ func (l *Ledger[K, V]) Use(now time.Time, key K, size int) *V {
 	l.byUse.MoveToFront(element)
 	e := element.Value.(*entry[K, V])
 	e.used = now
-	for last := l.byUse.Back(); last != element; last = l.byUse.Back() {
+	l.trim(now, size)
+	return &e.value
+}
+
+// Expire drops the entries that have expired. Otherwise they stay until the next Use.
+func (l *Ledger[K, V]) Expire(now time.Time) {
+	if l.trim(now, len(l.entries)); len(l.entries) == 0 {
+		l.entries = nil // a map never shrinks
+	}
+}
+
+func (l *Ledger[K, V]) trim(now time.Time, size int) {
+	for last := l.byUse.Back(); last != nil; last = l.byUse.Back() {
 		old := last.Value.(*entry[K, V])
 		if len(l.entries) <= size && now.Sub(old.used) < expiry {
 			break
@@ -44,7 +56,6 @@ func (l *Ledger[K, V]) Use(now time.Time, key K, size int) *V {
 		delete(l.entries, old.key)
 		l.byUse.Remove(last)
 	}
-	return &e.value
 }
 
 // Values returns the values that haven't expired. That doesn't count as using them.

@@ -15,3 +15,15 @@ func TestLedger(t *testing.T) {
 		t.Errorf("%d entries after the expiry", len(l.entries))
 	}
 }
+
+func TestLedgerExpiresWithoutUse(t *testing.T) {
+	var l Ledger[int, int]
+	l.Use(at(0), 0, 10)
+	l.Use(at(1), 1, 10)
+	if l.Expire(at(0).Add(expiry)); len(l.entries) != 1 || l.entries[1] == nil {
+		t.Errorf("after the first expiry: %v", l.entries)
+	}
+	if l.Expire(at(1).Add(expiry)); l.entries != nil || l.byUse.Len() != 0 {
+		t.Errorf("after the last expiry: %v", l.entries)
+	}
+}
