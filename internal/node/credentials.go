@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -62,6 +63,8 @@ func (c *credentials) findToken(mechanism, id string) (cred sasl.Credential, who
 	if cred, err = sasl.TokenCredential(mechanism, secret, id); err != nil {
 		return cred, who, err
 	}
+	image := c.Image()
+	maps.DeleteFunc(c.derived, func(k [2]string, _ sasl.Credential) bool { return image.DelegationToken(k[1]) == nil })
 	if c.derived == nil || len(c.derived) >= maxDerived {
 		c.derived = map[[2]string]sasl.Credential{}
 	}
