@@ -56,12 +56,7 @@ func NewRegistry(maxBytes int) *Registry {
 // Apply takes the subscriptions from an image. After any change, it forgets all instances, so each
 // client may ask for its subscription at once. The error names the subscriptions that it ignores.
 func (r *Registry) Apply(image *metadata.Image) error {
-	var configs []*metadata.Config
-	for c := range image.Configs() {
-		if c.Resource.Type == metadata.ResourceClientMetrics {
-			configs = append(configs, c)
-		}
-	}
+	configs := slices.Collect(image.ConfigsOf(metadata.ResourceClientMetrics))
 	same := func(a, b *metadata.Config) bool {
 		return a.Resource == b.Resource && slices.Equal(a.Entries, b.Entries)
 	}
