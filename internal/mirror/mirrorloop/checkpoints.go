@@ -73,7 +73,7 @@ func (c *checkpointer) run(ctx context.Context) error {
 	}
 	progress, err := c.translate(ctx, here, there)
 	first = cmp.Or(first, err)
-	current, advances, warned := make(map[string][]mirror.Checkpoint), make(map[string]commits), make(map[string]bool)
+	current, advances, warned := make(map[mirror.CheckpointKey]bool), make(map[string]commits), make(map[string]bool)
 	for group := range there {
 		advances[group] = make(commits)
 	}
@@ -85,7 +85,7 @@ func (c *checkpointer) run(ctx context.Context) error {
 			}
 		}
 		if cp := p.Checkpoint; cp != nil {
-			if current[cp.Group] = append(current[cp.Group], *cp); p.New {
+			if current[cp.CheckpointKey] = true; p.New {
 				changed = append(changed, *cp)
 			}
 			if p.Commit != nil && advances[cp.Group] != nil {

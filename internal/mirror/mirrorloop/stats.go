@@ -205,12 +205,12 @@ func (s *stats) change(tp kafka.TopicPartition, change func(*partitionStats)) {
 }
 
 // checkpointed notes the latency of new checkpoints, and forgets those that no longer exist.
-func (s *stats) checkpointed(current map[string][]mirror.Checkpoint, written []mirror.Checkpoint, took time.Duration) {
+func (s *stats) checkpointed(current map[mirror.CheckpointKey]bool, written []mirror.Checkpoint, took time.Duration) {
 	s.locked(func() {
 		if s.checkpoints == nil {
 			s.checkpoints = make(map[mirror.CheckpointKey]*window)
 		}
-		maps.DeleteFunc(s.checkpoints, func(k mirror.CheckpointKey, _ *window) bool { return current[k.Group] == nil })
+		maps.DeleteFunc(s.checkpoints, func(k mirror.CheckpointKey, _ *window) bool { return !current[k] })
 		for _, c := range written {
 			if s.checkpoints[c.CheckpointKey] == nil {
 				s.checkpoints[c.CheckpointKey] = new(window)
