@@ -134,11 +134,12 @@ func (m *Manager) Tick() {
 	m.planned = now
 	m.woken.Store(false)
 	for n, tasks := range m.plan(now) {
-		if s := m.shards[n]; len(tasks) > 0 || s.sweeps() {
-			if s.inRound.Swap(true) {
-				m.Wake()
-				continue
-			}
+		switch s := m.shards[n]; {
+		case len(tasks) == 0 && !s.sweeps():
+			s.unload()
+		case s.inRound.Swap(true):
+			m.Wake()
+		default:
 			m.o.Go(func(ctx context.Context) {
 				defer s.inRound.Store(false)
 				m.round(ctx, s, tasks)

@@ -56,6 +56,7 @@ type shard struct {
 	catalog tiered.Catalog
 	at      Position
 	loaded  bool // it has reached the end once
+	syncing int  // calls of sync that are running
 	views   map[kafka.TopicIDPartition]*tiered.View
 	led     map[kafka.TopicIDPartition]bool // the partitions with segments that this broker led last
 	// seen has the last epoch of the quorum in which a partition with segments has existed.
@@ -76,8 +77,22 @@ func (s *shard) locked(f func()) {
 	f()
 }
 
+// unload frees the catalogue, unless work is under way. The next sync reads it from its beginning.
+// One that is running could stop at an old end, and hide records that other work has already seen.
+// seen stays, because no record can bring it back.
+func (s *shard) unload() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.syncing == 0 && !s.inRound.Load() && !s.inSweep.Load() {
+		s.catalog, s.at, s.loaded = tiered.Catalog{}, Position{}, false
+		s.views = map[kafka.TopicIDPartition]*tiered.View{}
+	}
+}
+
 // sync reads all records that were committed before the call, and at least those below end.
 func (s *shard) sync(ctx context.Context, end kafka.Offset) error {
+	s.locked(func() { s.syncing++ })
+	defer s.locked(func() { s.syncing-- })
 	for first := true; ; first = false {
 		var from Position
 		s.locked(func() { from = s.at })
