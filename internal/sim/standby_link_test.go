@@ -195,6 +195,9 @@ func (s *side) newAgent(b *broker) assembly.Standby {
 func (a *agent) copyFrom(source kafka.BrokerID) {
 	c := a.NewCopier(source, a.fetch)
 	a.b.begin(a.side.forever(600*time.Millisecond, func() {
+		if c.Obsolete() {
+			c = a.NewCopier(source, a.fetch)
+		}
 		if a.side.Now.After(a.copiesAt) {
 			c.Step()
 		}

@@ -67,7 +67,7 @@ type Agent struct {
 
 	mu       sync.Mutex
 	known    known
-	progress map[kafka.TopicIDPartition]progress
+	progress map[kafka.TopicIDPartition]*progress
 	arrived  map[[sha256.Size]byte]bool // see NoteArrival
 }
 
@@ -142,10 +142,10 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	}
 	beginsToCopy := s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term)
 	if a.progress == nil || beginsToCopy {
-		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]progress{}, nil, nil
+		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]*progress{}, nil, nil
 		k.stampings = nil
 	}
-	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ progress) bool { return image.TopicByID(id.TopicID) == nil })
+	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ *progress) bool { return image.TopicByID(id.TopicID) == nil })
 	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
 		c := standby.CatalogOf(image, a.o.Static)
 		b, _ := json.Marshal(c) // never fails, because quotas are finite

@@ -86,6 +86,17 @@ func (a *Agent) NewCopier(source kafka.BrokerID, fetch Fetch) *Copier {
 	return &Copier{a: a, source: source, fetch: fetch, byID: map[kafka.TopicIDPartition]*part{}}
 }
 
+// Obsolete reports whether the Copier can be dropped, because this cluster is no standby any more,
+// or the broker has left the source. In that case Step must first give up its partitions.
+func (c *Copier) Obsolete() bool {
+	if c.a.State().Role != pair.Standby {
+		return true
+	}
+	return len(c.parts) == 0 && !slices.ContainsFunc(c.a.Sources(), c.isSource)
+}
+
+func (c *Copier) isSource(b standby.Broker) bool { return b.ID == c.source }
+
 // Step fetches once. It returns false if there was nothing to ask for, or no response.
 func (c *Copier) Step() bool {
 	k := c.a.snapshot()
@@ -95,7 +106,7 @@ func (c *Copier) Step() bool {
 	c.assign(&k)
 	sent := c.a.o.Now()
 	c.sent, c.lead = sent, k.clocks.Range()
-	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == c.source })
+	i := slices.IndexFunc(k.peer.Brokers, c.isSource)
 	// A switch needs the log starts now, and a session reports those of idle partitions late.
 	if k.peer.State.Role == pair.Frozen {
 		c.epoch = 0
@@ -131,6 +142,8 @@ func (c *Copier) Step() bool {
 			}
 		}
 	}
+	// A response also proves that the partitions which it omits are complete. Noting that less
+	// often would make a promotion's cut earlier, so that it aborts more transactions.
 	for _, p := range c.parts {
 		switch {
 		case !p.inSession:

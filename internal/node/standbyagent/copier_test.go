@@ -3,8 +3,15 @@ package standbyagent
 import (
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replica/replicatest"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/record/recordtest"
 )
 
@@ -32,4 +39,88 @@ func TestHasGap(t *testing.T) {
 	f(slices.Concat(b, later), 5, false, false)
 	later.SetBaseOffset(7)
 	f(slices.Concat(b, later), 5, false, true)
+}
+
+// copyWorld is a standby whose broker 1 copies a topic from the source's broker 7.
+type copyWorld struct {
+	*Copier
+	now time.Time
+}
+
+func newCopyWorld(t testing.TB, partitions int32, fetch Fetch) *copyWorld {
+	w, d := &copyWorld{now: time.Unix(1000, 0)}, metadatatest.NewDelta(t)
+	var state pair.State
+	state.Role, state.Kafka, state.Version = pair.Standby, true, 1
+	metadatatest.Replay(t, d, state.Record(), metadatatest.Topic(1, "t"))
+	topic := standby.Topic{ID: metadatatest.TopicID(1), Name: "t"}
+	for n := range partitions {
+		r := metadatatest.Partition(1, n, 1)
+		r.LeaderEpoch, topic.Leaders = 1, append(topic.Leaders, standby.Leader{ID: 7})
+		metadatatest.Replay(t, d, r)
+	}
+	image, _ := d.Apply()
+	replicas := replica.NewSet(replicatest.Options(t, 1))
+	replicas.Start(w.now, image)
+	a := New(Options{ID: 1, Replicas: func() *replica.Set { return replicas }, Now: func() time.Time { return w.now }})
+	a.Apply(image, true)
+	a.known.peer = &standby.Answer{Course: standby.Continues, Brokers: []standby.Broker{{ID: 7}}, Catalog: &standby.Catalog{Topics: []standby.Topic{topic}}}
+	w.Copier = a.NewCopier(7, fetch)
+	return w
+}
+
+func TestCopierBecomesObsolete(t *testing.T) {
+	f := func(change func(*known), obsolete, problem bool) {
+		t.Helper()
+		w := newCopyWorld(t, 1, func(string, *wire.FetchRequest) (*wire.FetchResponse, error) { return nil, errUnreached })
+		w.Step()
+		change(&w.a.known)
+		for i := 0; i < 5 && !w.Obsolete(); i++ {
+			w.now = w.now.Add(retryAfter)
+			w.Step()
+		}
+		got := w.a.progressOf(kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}).problem
+		if w.Obsolete() != obsolete || (got != "") != problem {
+			t.Errorf("obsolete: %t, problem: %q", w.Obsolete(), got)
+		}
+	}
+	f(func(*known) {}, false, true)
+	f(func(k *known) { k.peer = nil }, false, true)
+	f(func(k *known) { k.peer.Catalog = new(standby.Catalog) }, false, false)
+	f(func(k *known) { k.peer.Catalog, k.peer.Brokers = new(standby.Catalog), []standby.Broker{{ID: 8}} }, true, false)
+	f(func(k *known) { k.state.Role = pair.Primary }, true, true)
+}
+
+// quietRound returns a round in which no partition has new records.
+func quietRound(t testing.TB, partitions int32) func() {
+	w := newCopyWorld(t, partitions, func(string, *wire.FetchRequest) (*wire.FetchResponse, error) {
+		return &wire.FetchResponse{SessionID: 1}, nil
+	})
+	w.a.known.clocks = standby.Clocks{}
+	w.assign(&w.a.known)
+	for _, p := range w.parts {
+		p.established.at = 1
+	}
+	w.Step()
+	for _, p := range w.parts {
+		p.last.HighWatermark = 0
+	}
+	return func() {
+		if !w.Step() {
+			t.Fatal("nothing was fetched")
+		}
+	}
+}
+
+func TestQuietPartitionsAllocateNothing(t *testing.T) {
+	if few, many := testing.AllocsPerRun(10, quietRound(t, 1)), testing.AllocsPerRun(10, quietRound(t, 100)); many > few {
+		t.Errorf("%v allocations with one partition, and %v with 100", few, many)
+	}
+}
+
+func BenchmarkQuietRound(b *testing.B) {
+	round := quietRound(b, 10_000)
+	b.ReportAllocs()
+	for b.Loop() {
+		round()
+	}
 }

@@ -50,15 +50,21 @@ func idOf(r *replica.Replica) kafka.TopicIDPartition {
 func (a *Agent) progressOf(id kafka.TopicIDPartition) progress {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.progress[id]
+	if p := a.progress[id]; p != nil {
+		return *p
+	}
+	return progress{}
 }
 
 func (a *Agent) track(id kafka.TopicIDPartition, change func(*progress)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.progress[id]
-	change(&p)
-	a.progress[id] = p
+	if p == nil {
+		p = new(progress)
+		a.progress[id] = p
+	}
+	change(p)
 }
 
 // trouble records why a partition isn't copied. err may be nil.

@@ -79,14 +79,17 @@ func (l *Loop) Apply(image *metadata.Image, changed bool) {
 		return
 	}
 	l.started = true
-	copiers := map[kafka.BrokerID]bool{}
+	var copiers sync.Map // has the source's brokers for which copyFrom runs
 	l.repeat(l.watch, watchPause, func() {
 		if l.Watch() {
 			signal(l.drive)
 		}
 		for _, b := range l.Sources() {
-			if !copiers[b.ID] {
-				copiers[b.ID] = l.spawn(func() { l.copyFrom(b.ID) })
+			if _, runs := copiers.LoadOrStore(b.ID, true); !runs {
+				l.spawn(func() {
+					defer copiers.Delete(b.ID)
+					l.copyFrom(b.ID)
+				})
 			}
 		}
 	})
@@ -137,7 +140,7 @@ func (l *Loop) sleep(wake chan struct{}, d time.Duration) {
 func (l *Loop) copyFrom(source kafka.BrokerID) {
 	f := &fetcher{links: &l.links}
 	defer f.close()
-	for c := l.NewCopier(source, f.fetch); l.ctx.Err() == nil; {
+	for c := l.NewCopier(source, f.fetch); l.ctx.Err() == nil && !c.Obsolete(); {
 		if began := time.Now(); c.Step() {
 			l.sleep(nil, fetchPause-time.Since(began))
 			continue
