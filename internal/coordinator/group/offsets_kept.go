@@ -61,10 +61,10 @@ func movesOffsets(image *metadata.Image, changes *metadata.Changes) bool {
 // settleKept returns the records that save the offsets of kept topics, return them to restored
 // ones, and remove those of erased ones. It needs only the image, so a shard may miss any change.
 // Each copy precedes the tombstone of its original, because the records may span batches.
-func (s *Shard) settleKept() (out []coordinator.Record) {
-	for _, group := range sortedKeys(s.offsets.groups) {
-		m := offsetMoves{s: s, group: group}
-		topics := s.offsets.groups[group]
+func (s *Shard) settleKept() []coordinator.Record {
+	anyKept := kept.Any(s.image)
+	return recordsByGroup(s.offsets.groups, func(group string, topics groupOffsets) []coordinator.Record {
+		m := offsetMoves{s: s, group: group, anyKept: anyKept}
 		for _, saved := range []bool{false, true} { // originals may be newer than their copies
 			for i := range topics {
 				if isSaved(topics[i].name) == saved {
@@ -72,15 +72,15 @@ func (s *Shard) settleKept() (out []coordinator.Record) {
 				}
 			}
 		}
-		out = m.appendTo(out)
-	}
-	return out
+		return m.appendTo(nil)
+	})
 }
 
 // offsetMoves collects the changes of settleKept in one group.
 type offsetMoves struct {
 	s               *Shard
 	group           string
+	anyKept         bool
 	saves, restores []coordinator.Record
 	written         map[kafka.TopicPartition]bool
 	drop            []kafka.TopicPartition
@@ -95,7 +95,7 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 			o = p.pending[0].offset
 		}
 		if o.topic = s.owner(t.name, &o); o.topic.IsZero() || named != nil && named.ID == o.topic {
-			if !kept.Any(s.image) {
+			if !m.anyKept {
 				return // without kept topics, one partition speaks for all
 			}
 			continue

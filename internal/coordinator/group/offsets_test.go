@@ -498,3 +498,27 @@ func TestOffsetsOfShareGroup(t *testing.T) {
 		t.Errorf("fetch: %s", got)
 	}
 }
+
+// A sorted list of all groups would show in the allocations.
+func TestDeletionListsNoOtherGroups(t *testing.T) {
+	allocations := func(groups int) float64 {
+		w := newWorld(t)
+		w.setTopic("t", 1)
+		w.setTopic("unread", 1)
+		s := w.run.Shard
+		for i := range groups {
+			r := coordinator.Record{Key: &schema.OffsetCommitKey{Group: fmt.Sprint(i), Topic: "t"}, Value: schema.NewOffsetCommitValue()}
+			s.Replay(&r, coordinator.Position{Producer: kafka.NoProducerID})
+		}
+		id := s.image.Topic("unread").ID
+		metadatatest.Replay(t, w.delta, &schema.RemoveTopicRecord{TopicID: id})
+		image, changes := w.delta.Apply()
+		return testing.AllocsPerRun(10, func() {
+			s.MetadataChanged(w.run.Now, image, changes)
+			s.settleKept()
+		})
+	}
+	if few, many := allocations(1), allocations(1000); many > few {
+		t.Errorf("%v allocations with one group, and %v with 1,000", few, many)
+	}
+}

@@ -152,3 +152,18 @@ func (s *Shard) Tick(now time.Time) coordinator.Result { return s.timers.Tick(no
 func (s *Shard) Deadline() time.Time { return s.timers.Deadline() }
 
 var _ coordinator.Shard = (*Shard)(nil)
+
+// recordsByGroup returns the records for all groups, in the order of their names. It sorts only the
+// few groups that have any, so records is called in any order, and must change nothing.
+func recordsByGroup[V any](groups map[string]V, records func(string, V) []coordinator.Record) (out []coordinator.Record) {
+	found := map[string][]coordinator.Record{}
+	for name, g := range groups { // any order
+		if r := records(name, g); len(r) > 0 {
+			found[name] = r
+		}
+	}
+	for _, name := range sortedKeys(found) {
+		out = append(out, found[name]...)
+	}
+	return out
+}

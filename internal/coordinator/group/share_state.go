@@ -183,7 +183,7 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 
 // forgetSharedTopics returns the records that remove deleted topics from all share groups. The
 // share coordinators delete their state on their own.
-func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Changes) (out []coordinator.Record) {
+func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Changes) []coordinator.Record {
 	deleted, keptChanged := map[kafka.TopicID]bool{}, kept.Changed(changes)
 	for t := range changes.Topics() {
 		if t.Deleted {
@@ -193,18 +193,19 @@ func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Change
 	if len(deleted) == 0 && !keptChanged {
 		return nil
 	}
-	for _, name := range sortedKeys(s.groups) {
-		if g, ok := s.groups[name].(*shareGroup); ok {
-			changed := shareState{}
-			for id := range g.stored { // any order: stateRecords sorts them
-				if s.image.TopicByID(id) == nil && !kept.Has(s.image, id) && (deleted[id] || kept.Has(old, id)) {
-					changed[id] = shareTopic{}
-				}
-			}
-			out = append(out, g.stateRecords(changed)...)
+	return recordsByGroup(s.groups, func(_ string, of group) []coordinator.Record {
+		g, ok := of.(*shareGroup)
+		if !ok {
+			return nil
 		}
-	}
-	return out
+		changed := shareState{}
+		for id := range g.stored { // any order: stateRecords sorts them
+			if s.image.TopicByID(id) == nil && !kept.Has(s.image, id) && (deleted[id] || kept.Has(old, id)) {
+				changed[id] = shareTopic{}
+			}
+		}
+		return g.stateRecords(changed)
+	})
 }
 
 // union returns the partitions of all lists, ascending and without duplicates.

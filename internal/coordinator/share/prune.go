@@ -37,11 +37,16 @@ func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *met
 }
 
 func (s *Shard) dropDeletedTopics() coordinator.Result {
-	res := coordinator.Result{Write: coordinator.Split{}}
-	for _, k := range s.keys() {
+	var deleted []Key
+	for k := range s.stored { // any order
 		if s.image.TopicByID(k.Topic) == nil && !kept.Has(s.image, k.Topic) {
-			res.Records = append(res.Records, tombstone(k))
+			deleted = append(deleted, k)
 		}
+	}
+	slices.SortFunc(deleted, Key.Compare)
+	res := coordinator.Result{Write: coordinator.Split{}}
+	for _, k := range deleted {
+		res.Records = append(res.Records, tombstone(k))
 	}
 	return res
 }

@@ -135,3 +135,14 @@ func TestKeptTopic(t *testing.T) {
 	r.SetImage(r.delta.Apply())
 	r.same(len(r.Rebuild().stored), 0)
 }
+
+// A sorted list of all keys would show in the allocations.
+func TestDeletionListsNoOtherKeys(t *testing.T) {
+	r := newRig(t)
+	allocations := func() float64 { return testing.AllocsPerRun(10, func() { r.Shard.dropDeletedTopics() }) }
+	empty := allocations()
+	for n := range int32(1000) {
+		r.Shard.stored[Key{"g", metadatatest.TopicID(1), n}] = new(stored)
+	}
+	r.same(allocations(), empty)
+}
