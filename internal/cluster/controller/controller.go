@@ -173,6 +173,7 @@ type Controller struct {
 	names    collisions
 	keeper   keeper
 	periodic periodic
+	scanned  scanned
 	tokens   tokenIndex
 	recovery recovery
 	// querying is set while electByConfig waits for a query.
@@ -237,6 +238,9 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 		}
 		c.heart.replay(at, r.Message, now)
 		c.tokens.replay(r.Message)
+		if _, idle := r.Message.(*schema.NoOpRecord); !idle {
+			c.scanned = scanned{}
+		}
 		switch x := r.Message.(type) {
 		case *schema.TopicRecord:
 			c.names.add(x.Name)
@@ -261,6 +265,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			c.recoverSoon()
 			delete(c.replacer.away, kafka.BrokerID(x.BrokerID))
 		case *schema.UnregisterBrokerRecord:
+			delete(c.absences, kafka.BrokerID(x.BrokerID))
 			c.readSafeguards(now)
 			c.electSoon() // an election may have been waiting for this broker
 		}

@@ -3,6 +3,7 @@ package controller
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -14,6 +15,14 @@ const maxElections = 1000
 // periodic holds the times when the periodic decisions are due. Zero means never.
 type periodic struct {
 	judge, noOp, fence, balance, leaderRacks, replace, unclean, recovery, tokens time.Time
+}
+
+// scanned has what periodic decisions have learned from reading all partitions. It follows from the
+// metadata alone, so it holds until a record changes that.
+type scanned struct {
+	leadersInRacks bool // no partition has a preferred replica in a better rack than its leader's
+	// inactive has the brokers that have replicas and aren't active. It is nil if that is unknown.
+	inactive map[kafka.BrokerID]bool
 }
 
 func (p *periodic) begin(o *Options, now time.Time) {

@@ -35,8 +35,11 @@ func (c *Controller) returnToRacks(now time.Time) (res Result) {
 	if c.periodic.leaderRacks = (time.Time{}); c.leaderRacks == nil {
 		return res
 	}
+	if c.periodic.leaderRacks = now.Add(rackInterval); c.scanned.leadersInRacks {
+		return res
+	}
 	records, more := c.returnLeaders(now, rackPatience, true)
-	if c.periodic.leaderRacks = now.Add(rackInterval); more {
+	if more {
 		c.periodic.leaderRacks = now.Add(stepInterval)
 	}
 	if res.Records = records; records != nil {
@@ -50,9 +53,12 @@ func (c *Controller) returnToRacks(now time.Time) (res Result) {
 func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRacks bool) (records []Record, more bool) {
 	c.findLagging(now)
 	moved, step := map[kafka.BrokerID]int{}, max(leadersPerStep, c.Image().NumPartitions()/maxSteps)
+	inRacks := true
 	records, full := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		to := c.leaderRacks.Preferred(p.Replicas, p.ISR)
-		betterRack := p.Leader != kafka.NoBroker && c.leaderRacks[to] < c.leaderRacks[p.Leader]
+		misplaced := c.leaderRacks[to] < c.leaderRacks[p.Leader]
+		inRacks = inRacks && !misplaced
+		betterRack := p.Leader != kafka.NoBroker && misplaced
 		if onlyRacks && betterRack {
 			absent := c.change(t, id, p).absent
 			unfit := func(b kafka.BrokerID) bool { return !c.mayLead(b, p) || absent(b) || c.unsteady(b, now, patience) }
@@ -81,6 +87,7 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 		}
 		return r
 	})
+	c.scanned.leadersInRacks = inRacks && !full
 	return records, more || full
 }
 

@@ -180,3 +180,35 @@ func TestLeaderReturnsToSecondOfRack(t *testing.T) {
 		k.c.SetSuspects(liveness.Suspects{At: k.now, Brokers: []liveness.Suspect{{ID: 3, Epoch: kafka.BrokerEpoch(k.epoch(3)), Absent: true}}})
 	})
 }
+
+// Each scan of the partitions allocates its result.
+func TestIdleSafeguardsScanNothing(t *testing.T) {
+	k := sitesWith(t, 3, 1)
+	k.setSafeguard(safeguard.LeaderRacksKey, "b", "")
+	check := func() {
+		k.c.returnToRacks(k.now)
+		k.c.inactiveWithReplicas()
+	}
+	if n := testing.AllocsPerRun(10, check); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+	if k.apply(Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}); !k.c.scanned.leadersInRacks {
+		t.Error("a no-op record makes a scan necessary")
+	}
+
+	// A wait ends without a record.
+	k.setSafeguard(safeguard.LeaderRacksKey, "a", "")
+	k.c.absences[1] = absences{2, k.now}
+	k.apply(k.c.returnToRacks(k.now))
+	k.expect("t", 0, "leader=3 epoch=0 replicas=[3 1] isr=[3 1]")
+	k.apply(k.c.returnToRacks(k.now.Add(rackPatience)))
+	k.expect("t", 0, "leader=1 epoch=1 replicas=[3 1] isr=[3 1]")
+}
+
+func TestUnregisteredBrokerLeavesNoAbsences(t *testing.T) {
+	k := sitesWith(t, 1, 3)
+	k.c.handedOver(4, k.now)
+	if k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 4}); len(k.c.absences) != 0 {
+		t.Errorf("absences: %v", k.c.absences)
+	}
+}

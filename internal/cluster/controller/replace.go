@@ -71,14 +71,8 @@ func (x *replacer) review(now time.Time) Result {
 // lostBroker returns the broker to replace, or NoBroker. It updates replacement.away.
 func (x *replacer) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle string) {
 	img, away := x.c.Image(), map[kafka.BrokerID]time.Time{}
-	for t := range img.Topics() {
-		for _, p := range t.Partitions() {
-			for _, id := range p.Replicas {
-				if !x.c.active(id) {
-					away[id] = cmp.Or(x.away[id], now)
-				}
-			}
-		}
+	for id := range x.c.inactiveWithReplicas() { // any order
+		away[id] = cmp.Or(x.away[id], now)
 	}
 	ids, wait := slices.Sorted(maps.Keys(away)), safeguard.Of(img).ReplaceAfter
 	// A broker that is starting or stopping isn't lost, but the others must wait for it.
@@ -98,6 +92,24 @@ func (x *replacer) lostBroker(now time.Time) (lost kafka.BrokerID, obstacle stri
 		return ids[0], ""
 	}
 	return kafka.NoBroker, obstacle
+}
+
+// inactiveWithReplicas returns scanned.inactive, which it fills if necessary.
+func (c *Controller) inactiveWithReplicas() map[kafka.BrokerID]bool {
+	if c.scanned.inactive != nil {
+		return c.scanned.inactive
+	}
+	c.scanned.inactive = map[kafka.BrokerID]bool{}
+	for t := range c.Image().Topics() {
+		for _, p := range t.Partitions() {
+			for _, id := range p.Replicas {
+				if !c.active(id) {
+					c.scanned.inactive[id] = true
+				}
+			}
+		}
+	}
+	return c.scanned.inactive
 }
 
 func (x *replacer) withObstacle(res Result, obstacle string) Result {
