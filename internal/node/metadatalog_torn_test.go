@@ -38,8 +38,8 @@ func TestOnlyControllerLosesSyncedRecords(t *testing.T) {
 				batches := batchesOf(t, c)
 				return len(batches) > before+5 && savedRecoveryPoint(c) > batches[before+5].BaseOffset()
 			})
-			// At the default interval, each no-op record has its own batch. Here they share one when a
-			// sync is slow, so the bytes in the file say nothing.
+			// At the default interval, each no-op record has its own batch. Here they share one
+			// when a sync is slow, so the bytes in the file say nothing.
 			point, batches := savedRecoveryPoint(c), batchesOf(t, c)
 			if after := batches[len(batches)-1].LastOffset() + 1 - point; after*record.HeaderSize < 4096 {
 				t.Errorf("a sector of no-op records reaches below the recovery point %d", point)
