@@ -57,15 +57,20 @@ func open(path string, flag int) (vfs.File, error) {
 	return &file{o}, nil
 }
 
+// openFile is os.OpenFile without the attempt to add the file to the network poller. That takes
+// four more system calls, and fails for a regular file.
 func openFile(path string, flag int) (*os.File, error) {
-	o, err := withReserve(func() (*os.File, error) { return os.OpenFile(path, flag, 0o644) })
-	return o, withOwner(err)
+	fd, err := openFd(path, flag)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }
 
 // openFd opens a file without the costs of an os.File. Close it with closeFd.
 func openFd(path string, flag int) (int, error) {
 	return withReserve(func() (int, error) {
-		fd, err := retry(func() (int, error) { return unix.Open(path, flag|unix.O_CLOEXEC, 0) })
+		fd, err := retry(func() (int, error) { return unix.Open(path, flag|unix.O_CLOEXEC, 0o644) })
 		if err != nil {
 			return 0, withOwner(&fs.PathError{Op: "open", Path: path, Err: err})
 		}
