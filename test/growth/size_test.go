@@ -54,16 +54,7 @@ func TestPartitions(t *testing.T) {
 			f[name+", s"] = time.Since(begun).Seconds()
 			t.Logf("%s: %.2f s", name, f[name+", s"])
 		}
-		var topics []kmsg.CreateTopicsRequestTopic
-		for i := range size / perTopic {
-			topics = append(topics, peer.NewTopic(fmt.Sprint("t", i), perTopic, 3))
-		}
-		step("create", func() {
-			for some := range slices.Chunk(topics, 10) {
-				must(t, c.create(some...))
-				c.Settle()
-			}
-		})
+		step("create", func() { c.createMany(size, 3) })
 		step("first write to each", func() { c.writeAll(size, 3) })
 		step("second write to each", func() { c.writeAll(size, 3) })
 		<-time.After(*watch) // new files are synced, and memory goes back
@@ -82,6 +73,33 @@ func TestPartitions(t *testing.T) {
 		c.writeAll(size, 3)
 		return f
 	})
+}
+
+// TestQuietPartitions gives each partition of one node a record, and then only watches. With -watch
+// 1m, it measures the two intervals that begin with the first periodic sync.
+func TestQuietPartitions(t *testing.T) {
+	compare(t, *partitions, func(t *testing.T, size int) figures {
+		c := start(t, 1)
+		c.createMany(size, 1)
+		c.writeAll(size, 1)
+		<-time.After(*watch)
+		before, _ := c.usage(c.Nodes[0])
+		<-time.After(2 * *watch)
+		after, memory := c.usage(c.Nodes[0])
+		c.saveProfiles(fmt.Sprint("quiet-", size))
+		return figures{"CPU, % of a core": (after - before) / (2 * watch.Seconds()) * 100, "memory, MB": memory}
+	})
+}
+
+func (c *cluster) createMany(partitions int, replicas int16) {
+	var topics []kmsg.CreateTopicsRequestTopic
+	for i := range partitions / perTopic {
+		topics = append(topics, peer.NewTopic(fmt.Sprint("t", i), perTopic, replicas))
+	}
+	for some := range slices.Chunk(topics, 10) {
+		must(c.t, c.create(some...))
+		c.Settle()
+	}
 }
 
 // awaitISRs waits until each partition has a leader and so many replicas in sync.

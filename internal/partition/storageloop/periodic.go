@@ -11,8 +11,8 @@ import (
 // These limits leave most of a volume with 3,000 operations per second to other work.
 const (
 	roundsPerInterval = 12
-	minSyncPause      = 10 * time.Millisecond
-	maxSyncPause      = 100 * time.Millisecond
+	syncStep          = 100 * time.Millisecond
+	maxSyncsPerStep   = 10
 	maxSyncsAtOnce    = 4
 )
 
@@ -26,7 +26,7 @@ const (
 // syncPeriodically is the goroutine that keeps the recovery points near the ends of the logs; see
 // storage/periodic.go. Its calls are not among the directory's Waits.
 func (d *dirLoop) syncPeriodically() {
-	round := max(d.o.SyncInterval/roundsPerInterval, maxSyncPause)
+	round := max(d.o.SyncInterval/roundsPerInterval, syncStep)
 	t := time.NewTicker(round)
 	defer t.Stop()
 	var unsaved []*storage.PeriodicSync
@@ -37,8 +37,8 @@ func (d *dirLoop) syncPeriodically() {
 			return
 		case <-t.C:
 		}
-		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round, int(round/minSyncPause)+1)
-		unsaved = append(unsaved, d.syncSome(due, syncPause(d.o.SyncInterval, written), time.Now().Add(round))...)
+		due, written := d.dir.PendingWork().SyncsDue(time.Now(), d.o.SyncInterval-round, int(round/syncStep)*maxSyncsPerStep)
+		unsaved = append(unsaved, d.syncSome(due, syncsPerStep(d.o.SyncInterval, written), time.Now().Add(round))...)
 		if d.worthSaving(unsaved, time.Since(saved)) && !d.stopping() {
 			d.saveSyncs(unsaved)
 			unsaved, saved = nil, time.Now()
@@ -64,14 +64,18 @@ func (d *dirLoop) saveSyncs(syncs []*storage.PeriodicSync) {
 	}
 }
 
-// syncPause spreads the syncs of all written logs over half an interval, so that a backlog shrinks.
-func syncPause(interval time.Duration, written int) time.Duration {
-	return min(max(interval/2/time.Duration(max(written, 1)), minSyncPause), maxSyncPause)
+// syncsPerStep spreads the syncs of all written logs over half an interval, so that a backlog
+// shrinks. Several begin in one step, because waking up for each costs as much CPU as its sync.
+func syncsPerStep(interval time.Duration, written int) int {
+	steps := max(int(interval/2/syncStep), 1)
+	return min(written/steps+1, maxSyncsPerStep)
 }
 
-// syncSome begins one sync after each pause until the deadline. It returns them when they have
-// ended. A full directory gets none, because a sync may have to write small files.
-func (d *dirLoop) syncSome(due []*storage.PeriodicSync, pause time.Duration, deadline time.Time) []*storage.PeriodicSync {
+// syncSome begins some syncs in each step until the deadline. It returns them when they have ended.
+// A full directory gets none, because a sync may have to write small files.
+func (d *dirLoop) syncSome(due []*storage.PeriodicSync, perStep int, deadline time.Time) []*storage.PeriodicSync {
+	steps := time.NewTicker(syncStep)
+	defer steps.Stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	slots := make(chan struct{}, maxSyncsAtOnce)
@@ -85,10 +89,13 @@ func (d *dirLoop) syncSome(due []*storage.PeriodicSync, pause time.Duration, dea
 				d.o.Log.Error("could not sync log", "partition", y.Log.Partition(), "error", err)
 			}
 		})
+		if (i+1)%perStep != 0 && !d.stopping() {
+			continue
+		}
 		select {
 		case <-d.stop:
 			return nil // closing the logs does the rest
-		case <-time.After(pause):
+		case <-steps.C:
 		}
 	}
 	return due

@@ -40,6 +40,24 @@ func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 	})
 }
 
+func TestPeriodicSyncsBeginInSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := withWrittenLogs(t, vfs.NewMem(), 3500)
+		l.Start()
+		defer l.Stop()
+		f := func(after time.Duration, want int) {
+			t.Helper()
+			pass(after)
+			if _, waiting := l.dirs()[0].dir.PendingWork().SyncsDue(time.Now(), 0, 0); 3500-waiting != want {
+				t.Errorf("%d logs are synced, want %d", 3500-waiting, want)
+			}
+		}
+		f(55*time.Second+syncStep/10, 10)
+		f(syncStep/2, 10)
+		f(6*time.Second, 610)
+	})
+}
+
 // A checkpoint lists all logs, so a large directory doesn't write one after each round.
 func TestCheckpointsOfManyLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
