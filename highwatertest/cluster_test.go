@@ -154,6 +154,21 @@ func TestOptions(t *testing.T) {
 	}
 }
 
+func TestRefuseOldClients(t *testing.T) {
+	t.Parallel()
+	f := func(want int16, options ...Option) {
+		t.Helper()
+		all, err := kadm.NewClient(connect(t, Start(t, options...))).ApiVersions(t.Context())
+		must(t, err)
+		const fetch = 1
+		if got, ok := all.Sorted()[0].KeyMinVersion(fetch); !ok || got != want {
+			t.Errorf("Fetch begins at version %d, want %d", got, want)
+		}
+	}
+	f(0)
+	f(4, RefuseOldClients())
+}
+
 func TestGroupAndTransaction(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Topic("t", 1))

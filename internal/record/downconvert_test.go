@@ -140,3 +140,19 @@ func FuzzOldFormats(f *testing.F) {
 		}
 	})
 }
+
+func BenchmarkDownConvert(b *testing.B) {
+	for c := range codec.Zstd {
+		b.Run(c.String(), func(b *testing.B) {
+			batch, d := thinBatch(b, c, 100, 200), DownConverter{Magic: 1}
+			b.SetBytes(100 * 200)
+			b.ReportAllocs()
+			for b.Loop() {
+				d.Bytes = d.Bytes[:0]
+				if all, err := d.Add(batch, math.MaxInt); !all {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

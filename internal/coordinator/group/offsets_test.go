@@ -522,3 +522,24 @@ func TestDeletionListsNoOtherGroups(t *testing.T) {
 		t.Errorf("%v allocations with one group, and %v with 1,000", few, many)
 	}
 }
+
+// Version 1 lets the client say when it has committed. The retention counts from then.
+func TestCommitTimeOfVersion1(t *testing.T) {
+	f := func(version int16, timestamp int64, kept bool) {
+		t.Helper()
+		w := newClassicWorld(t, "offsets.retention.minutes=10", "offsets.retention.check.interval.ms=60000")
+		req := kmsg.NewPtrOffsetCommitRequest()
+		req.Version, req.Group = version, "old"
+		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", TopicID: [16]byte{1}, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Timestamp: timestamp}}}}
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.OffsetCommit(now, call, req)
+		})
+		w.Wait(3 * time.Minute)
+		if _, exists := w.Shard.groups["old"]; exists != kept {
+			t.Errorf("the group exists: %v", exists)
+		}
+	}
+	f(1, -1, true)
+	f(1, 0, false)
+	f(2, 0, true)
+}

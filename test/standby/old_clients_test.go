@@ -1,0 +1,124 @@
+//go:build integration
+
+package standby
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/probe"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// noConversion is a topic config of Kafka 3.9 that Kafka 4 has removed.
+const noConversion = "message.downconversion.enable=false"
+
+// awaitOldFetch waits until Fetch 3 gets an error, or records if that is nil.
+func (s *site) awaitOldFetch(topic string, want error) {
+	s.t.Helper()
+	req := &kmsg.FetchRequest{Version: 3, ReplicaID: -1, MaxBytes: 1000, Topics: []kmsg.FetchRequestTopic{
+		{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}}},
+	}}
+	wait.For(s.t, fmt.Sprint("an old fetch of ", topic, " to get ", want), func() error {
+		resp := &kmsg.FetchResponse{Version: 3}
+		if err := probe.Call(s.Addrs()[0], req, resp); err != nil {
+			return err
+		}
+		if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.Code(want) || (len(p.RecordBatches) > 0) != (want == nil) {
+			return fmt.Errorf("error %d, and %d bytes", p.ErrorCode, len(p.RecordBatches))
+		}
+		return nil
+	})
+}
+
+func TestOldClientsOfCopies(t *testing.T) {
+	t.Parallel()
+	east, west, restored := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
+	start(east, west, restored)
+	east.create("open", 1)
+	east.await("topics --create --if-not-exists --topic closed --config "+noConversion, 0)
+	east.produce("open", "x")
+	east.produce("closed", "x")
+
+	store := " --store file://" + t.TempDir()
+	east.backup("run --once" + store)
+	restored.backup("restore --yes" + store)
+	restored.backup("restore --yes --topic closed --as copy" + store)
+	restored.awaitOldFetch("open", nil)
+	restored.awaitOldFetch("closed", kerr.UnsupportedVersion)
+	restored.awaitOldFetch("copy", kerr.UnsupportedVersion)
+
+	west.await("standby follow --yes --source "+east.servers(), 0)
+	west.catchUp()
+	west.awaitOldFetch("open", kerr.NotLeaderOrFollower)
+	west.run("standby switch --yes", 0)
+	west.awaitOldFetch("open", nil)
+	west.awaitOldFetch("closed", kerr.UnsupportedVersion)
+	east.awaitOldFetch("open", kerr.NotLeaderOrFollower)
+}
+
+// Node 1 is the only controller, and runs one program after the other. Broker 2 has the topic.
+func TestOldClientsWithOtherControllers(t *testing.T) {
+	onlyInCampaign(t)
+	installed := peer.InstallLastRelease(t)
+	first := newSite(t, 0, 1, peer.Options{Software: peer.Kafka, Version: "3.9.2"})
+	start(first)
+	broker := first.addBroker(2)
+	broker.await("topics --create --if-not-exists --topic closed --replica-assignment 2 --config "+noConversion, 0)
+	broker.produce("closed", "x")
+
+	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
+	n := first.Nodes[0]
+	for i, e := range []peer.Existing{
+		{Software: peer.Highwater},
+		{Software: peer.Highwater, Command: []string{installed.Older, "server-start", n.Config()}},
+		{Software: peer.Kafka},
+	} {
+		first.Stop()
+		e.ID, e.Home, e.Broker, e.Controller = n.ID(), n.Home(), port(n.Addr()), port(n.Controller())
+		first.Start(first.Open(e))
+		change := fmt.Sprint("retention.ms=12345678", i)
+		broker.await("configs --alter --topic closed --add-config "+change, 0)
+		broker.await("configs --describe --topic closed", 0, change, noConversion)
+		broker.awaitOldFetch("closed", kerr.UnsupportedVersion)
+
+		create, created := peer.CreateTopics(peer.NewTopic(fmt.Sprint("new", i), 1, 1)), new(kmsg.CreateTopicsResponse) // version 0
+		must(t, probe.Call(broker.Addrs()[0], create, created))
+		must(t, kerr.ForCode(created.Topics[0].ErrorCode))
+	}
+	broker.run("configs --alter --topic closed --add-config message.downconversion.enable=true", 1, "Unknown topic config")
+	// Kafka 4 has dropped the key from its view, so it finds nothing to delete.
+	broker.run("configs --alter --topic closed --delete-config message.downconversion.enable", 0)
+	broker.run("configs --alter --entity-type brokers --entity-default --add-config log."+noConversion, 0)
+	broker.await("configs --describe --topic closed", 0, "DYNAMIC_TOPIC_CONFIG:"+noConversion, "DYNAMIC_DEFAULT_BROKER_CONFIG:log."+noConversion)
+}
+
+// addBroker starts a broker of Highwater for a cluster of one node. It returns that broker alone.
+func (s *site) addBroker(id int) *site {
+	ports, err := freeport.Find(1)
+	must(s.t, err)
+	n := peer.Open(s.t, peer.Existing{Software: peer.Highwater, ID: id, Home: s.t.TempDir(), Broker: ports[0]})
+	must(s.t, os.WriteFile(n.Config(), fmt.Appendf(s.files("../server.properties"),
+		"process.roles=broker\nnode.id=%d\nlog.dirs=%s\nlisteners=PLAINTEXT://%s\nadvertised.listeners=PLAINTEXT://%[3]s\n", id, n.Data(), n.Addr()), 0o600))
+	if out, err := peer.Tool(peer.Highwater, "storage", "format", "-t", "eastAAAAAAAAAAAAAAAAAA", "-c", n.Config()).CombinedOutput(); err != nil {
+		s.t.Fatalf("%v: %s", err, out)
+	}
+	broker := &site{peer.Adopt(s.t, n), s.t}
+	start(broker)
+	return broker
+}
+
+func (s *site) backup(command string) {
+	s.t.Helper()
+	if out, err := peer.Tool(peer.Highwater, "backup", strings.Fields(command+" --bootstrap-server "+s.servers())...).CombinedOutput(); err != nil {
+		s.t.Fatalf("backup %s: %v\n%s", command, err, out)
+	}
+}
