@@ -1,7 +1,6 @@
 package group
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -24,11 +23,10 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 
 // expired returns tombstones for expired offsets, for offsets of deleted topics, and for groups
 // that then have neither offsets nor members. Share groups never expire.
-func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
+func (s *Shard) expired(now time.Time) []coordinator.Record {
 	keep := s.opts.Config().OffsetsRetention()
 	held := s.holdsRestoredOffsets(now, keep)
-	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[name]
+	return recordsByGroup(s.groups, func(name string, g group) (out []coordinator.Record) {
 		since := g.retention()
 		topics, left := s.offsets.groups[name], false
 		for i := range topics {
@@ -49,8 +47,8 @@ func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 			g.cancelTimers(s)
 			out = g.appendTombstones(out)
 		}
-	}
-	return out
+		return out
+	})
 }
 
 // clockDifference is the maximum expected clock skew between two nodes. The value is a guess.

@@ -543,3 +543,20 @@ func TestCommitTimeOfVersion1(t *testing.T) {
 	f(1, 0, false)
 	f(2, 0, true)
 }
+
+func TestExpiryListsNoOtherGroups(t *testing.T) {
+	allocations := func(groups int) float64 {
+		w := newWorld(t)
+		w.setTopic("t", 1)
+		s, v := w.run.Shard, schema.NewOffsetCommitValue()
+		v.CommitTimestamp = w.run.Now.UnixMilli()
+		for i := range groups {
+			r := coordinator.Record{Key: &schema.OffsetCommitKey{Group: fmt.Sprint(i), Topic: "t"}, Value: v}
+			s.Replay(&r, coordinator.Position{Producer: kafka.NoProducerID})
+		}
+		return testing.AllocsPerRun(100, func() { s.expired(w.run.Now) })
+	}
+	if few, many := allocations(1), allocations(100); many > few {
+		t.Errorf("%v allocations with one group, and %v with 100", few, many)
+	}
+}

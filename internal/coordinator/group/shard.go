@@ -154,7 +154,7 @@ func (s *Shard) Deadline() time.Time { return s.timers.Deadline() }
 var _ coordinator.Shard = (*Shard)(nil)
 
 // recordsByGroup returns the records for all groups, in the order of their names. It sorts only the
-// few groups that have any, so records is called in any order, and must change nothing.
+// few groups that have any, so records is called in any order, and must not affect other groups.
 func recordsByGroup[V any](groups map[string]V, records func(string, V) []coordinator.Record) (out []coordinator.Record) {
 	found := map[string][]coordinator.Record{}
 	for name, g := range groups { // any order

@@ -1,7 +1,6 @@
 package share
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -37,13 +36,7 @@ func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *met
 }
 
 func (s *Shard) dropDeletedTopics() coordinator.Result {
-	var deleted []Key
-	for k := range s.stored { // any order
-		if s.image.TopicByID(k.Topic) == nil && !kept.Has(s.image, k.Topic) {
-			deleted = append(deleted, k)
-		}
-	}
-	slices.SortFunc(deleted, Key.Compare)
+	deleted := s.keysWhere(func(k Key, _ *stored) bool { return s.image.TopicByID(k.Topic) == nil && !kept.Has(s.image, k.Topic) })
 	res := coordinator.Result{Write: coordinator.Split{}}
 	for _, k := range deleted {
 		res.Records = append(res.Records, tombstone(k))
@@ -51,7 +44,16 @@ func (s *Shard) dropDeletedTopics() coordinator.Result {
 	return res
 }
 
-func (s *Shard) keys() []Key { return slices.SortedFunc(maps.Keys(s.stored), Key.Compare) }
+// keysWhere returns the keys for which wanted returns true, in order. It sorts no others.
+func (s *Shard) keysWhere(wanted func(Key, *stored) bool) (keys []Key) {
+	for k, state := range s.stored { // any order
+		if wanted(k, state) {
+			keys = append(keys, k)
+		}
+	}
+	slices.SortFunc(keys, Key.Compare)
+	return keys
+}
 
 // Deadline implements coordinator.Shard.
 func (s *Shard) Deadline() time.Time {
@@ -72,8 +74,8 @@ func (s *Shard) Tick(now time.Time) coordinator.Result {
 	}
 	s.nextPrune = now.Add(s.opts.PruneInterval)
 	oldest := s.lastOffset
-	for _, k := range s.keys() {
-		oldest = min(oldest, s.stored[k].snapshotAt)
+	for _, state := range s.stored { // any order
+		oldest = min(oldest, state.snapshotAt)
 	}
 	// The older records are needed until the snapshots that replace them are committed. Waiting one
 	// more interval lets these reach the disks, so that a power failure can't take both.
@@ -86,19 +88,29 @@ func (s *Shard) Tick(now time.Time) coordinator.Result {
 // rewriteCold rewrites old snapshots, which would otherwise prevent pruning. It writes nothing if
 // no state has changed since it was last rewritten.
 func (s *Shard) rewriteCold(now time.Time) coordinator.Result {
-	res, keys := coordinator.Result{Write: coordinator.Split{}}, s.keys()
-	changed := func(k Key) bool { return s.stored[k].updates > 0 || s.stored[k].created == s.stored[k].written }
-	if !slices.ContainsFunc(keys, changed) {
+	res := coordinator.Result{Write: coordinator.Split{}}
+	if !s.changedSinceRewrite() {
 		return res
 	}
-	for _, k := range keys {
-		// A snapshot is from the future if the clock has been set back.
-		if next := *s.stored[k]; now.Sub(time.UnixMilli(next.written)).Abs() >= s.opts.ColdInterval {
-			next.snapshotEpoch++
-			res.Records = append(res.Records, snapshot(now, k, &next))
-		}
+	// A snapshot is from the future if the clock has been set back.
+	cold := func(_ Key, state *stored) bool {
+		return now.Sub(time.UnixMilli(state.written)).Abs() >= s.opts.ColdInterval
+	}
+	for _, k := range s.keysWhere(cold) {
+		next := *s.stored[k]
+		next.snapshotEpoch++
+		res.Records = append(res.Records, snapshot(now, k, &next))
 	}
 	return res
+}
+
+func (s *Shard) changedSinceRewrite() bool {
+	for _, state := range s.stored { // any order
+		if state.updates > 0 || state.created == state.written {
+			return true
+		}
+	}
+	return false
 }
 
 // TakeObsolete returns the offset below which the log can be deleted, once per PruneInterval. At

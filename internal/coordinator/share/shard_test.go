@@ -146,3 +146,18 @@ func TestDeletionListsNoOtherKeys(t *testing.T) {
 	}
 	r.same(allocations(), empty)
 }
+
+func TestTimersListNoOtherKeys(t *testing.T) {
+	r := newRig(t)
+	allocations := func() float64 {
+		return testing.AllocsPerRun(100, func() {
+			r.Shard.rewriteCold(r.Now)
+			r.Shard.Tick(r.Now)
+		})
+	}
+	empty := allocations()
+	for n := range int32(100) {
+		r.Shard.stored[Key{"g", metadatatest.TopicID(1), n}] = &stored{updates: 1, written: r.Now.UnixMilli()}
+	}
+	r.same(allocations(), empty)
+}

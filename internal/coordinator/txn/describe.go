@@ -142,16 +142,21 @@ func (s *Shard) sweepLater(now time.Time) {
 
 func (s *Shard) sweep(now time.Time) coordinator.Result {
 	s.sweepLater(now)
-	r := coordinator.Result{Write: coordinator.Split{}}
 	oldest := now.Add(-s.opts.Config().TransactionalIDExpiration()).UnixMilli()
-	for _, id := range s.ids() {
-		v := s.byID[id].value
+	var expired []string
+	for id, t := range s.byID { // any order
+		v := t.value
 		switch State(v.TransactionStatus) {
 		case Empty, CompleteCommit, CompleteAbort:
 			if v.TransactionLastUpdateTimestampMs <= oldest {
-				r.Records = append(r.Records, coordinator.Record{Key: &schema.TransactionLogKey{TransactionalID: id}})
+				expired = append(expired, id)
 			}
 		}
+	}
+	slices.Sort(expired)
+	r := coordinator.Result{Write: coordinator.Split{}}
+	for _, id := range expired {
+		r.Records = append(r.Records, coordinator.Record{Key: &schema.TransactionLogKey{TransactionalID: id}})
 	}
 	return r
 }

@@ -193,3 +193,16 @@ func TestFailedAppend(t *testing.T) {
 		t.Errorf("the state is %v", w.state("x"))
 	}
 }
+
+// A sorted list of all ids would show in the allocations.
+func TestSweepListsNoOtherIDs(t *testing.T) {
+	w := newWorld(t, 2)
+	allocations := func() float64 { return testing.AllocsPerRun(100, func() { w.Shard.sweep(w.Now) }) }
+	empty := allocations()
+	for i := range 100 {
+		w.begin(fmt.Sprint(i), Empty, 5)
+	}
+	if many := allocations(); many > empty {
+		t.Errorf("%v allocations without ids, and %v with 100", empty, many)
+	}
+}
