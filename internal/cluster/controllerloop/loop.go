@@ -113,16 +113,32 @@ func (m *Meters) LastHeartbeat(id kafka.BrokerID) (at time.Time, ok bool) {
 }
 
 // count counts the result of a request.
-func (m *Meters) count(req kmsg.Request, arrived time.Time, err error) {
-	heartbeat, isHeartbeat := req.(*kmsg.BrokerHeartbeatRequest)
+func (m *Meters) count(req kmsg.Request, resp kmsg.Response, arrived time.Time, err error) {
+	_, isHeartbeat := req.(*kmsg.BrokerHeartbeatRequest)
 	switch {
 	case errors.Is(err, kerr.RequestTimedOut):
 		m.TimedOut.Add(1)
 		if isHeartbeat {
 			m.TimedOutHeartbeats.Add(1)
 		}
-	case err == nil && isHeartbeat:
-		m.heartbeats.Store(kafka.BrokerID(heartbeat.BrokerID), arrived)
+	case err == nil:
+		m.trackBroker(req, resp, arrived)
+	}
+}
+
+// trackBroker updates heartbeats. A refused heartbeat counts, as in Kafka. But it adds no entry,
+// because its broker may not be registered.
+func (m *Meters) trackBroker(req kmsg.Request, resp kmsg.Response, arrived time.Time) {
+	switch req := req.(type) {
+	case *kmsg.BrokerHeartbeatRequest:
+		_, known := m.LastHeartbeat(kafka.BrokerID(req.BrokerID))
+		if r, ok := resp.(*kmsg.BrokerHeartbeatResponse); known || ok && r.ErrorCode == 0 {
+			m.heartbeats.Store(kafka.BrokerID(req.BrokerID), arrived)
+		}
+	case *kmsg.UnregisterBrokerRequest:
+		if r, ok := resp.(*kmsg.UnregisterBrokerResponse); ok && r.ErrorCode == 0 {
+			m.heartbeats.Delete(kafka.BrokerID(req.BrokerID))
+		}
 	}
 }
 
@@ -191,7 +207,7 @@ func (l *Loop) Close() {
 func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
 	arrived := time.Now()
 	counted := func(resp kmsg.Response, err error) {
-		l.Meters.count(req, arrived, err)
+		l.Meters.count(req, resp, arrived, err)
 		done(resp, err)
 	}
 	r := request{req, x, deadline, counted, arrived}

@@ -21,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -542,10 +543,30 @@ func TestPanic(t *testing.T) {
 
 func TestTimeoutsAreCounted(t *testing.T) {
 	var m Meters
-	m.count(setConfig("a"), time.Now(), kerr.RequestTimedOut)
-	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, time.Now(), kerr.RequestTimedOut)
-	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, time.Now(), kerr.NotController)
+	m.count(setConfig("a"), nil, time.Now(), kerr.RequestTimedOut)
+	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, nil, time.Now(), kerr.RequestTimedOut)
+	m.count(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, nil, time.Now(), kerr.NotController)
 	if _, heard := m.LastHeartbeat(1); heard || m.TimedOut.Load() != 2 || m.TimedOutHeartbeats.Load() != 1 {
 		t.Error(heard, m.TimedOut.Load(), m.TimedOutHeartbeats.Load())
 	}
+}
+
+func TestUnregisteredBrokerLeavesNoHeartbeat(t *testing.T) {
+	var m Meters
+	f := func(req kmsg.Request, refusal error, want bool) {
+		t.Helper()
+		resp := req.ResponseKind()
+		if refusal != nil {
+			resp = schema.ErrorResponse(req, refusal)
+		}
+		m.count(req, resp, time.Now(), nil)
+		if _, heard := m.LastHeartbeat(1); heard != want {
+			t.Errorf("heard: %t, want %t", heard, want)
+		}
+	}
+	f(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, nil, true)
+	f(&kmsg.UnregisterBrokerRequest{BrokerID: 2}, nil, true)
+	f(&kmsg.UnregisterBrokerRequest{BrokerID: 1}, kerr.NotController, true)
+	f(&kmsg.UnregisterBrokerRequest{BrokerID: 1}, nil, false)
+	f(&kmsg.BrokerHeartbeatRequest{BrokerID: 1}, kerr.StaleBrokerEpoch, false)
 }
