@@ -73,7 +73,7 @@ func (c *checkpointer) run(ctx context.Context) error {
 	}
 	progress, err := c.translate(ctx, here, there)
 	first = cmp.Or(first, err)
-	current, advances, warned := make(map[mirror.CheckpointKey]bool), make(map[string]commits), make(map[string]bool)
+	advances, warned := make(map[string]commits), make(map[string]bool)
 	for group := range there {
 		advances[group] = make(commits)
 	}
@@ -85,7 +85,7 @@ func (c *checkpointer) run(ctx context.Context) error {
 			}
 		}
 		if cp := p.Checkpoint; cp != nil {
-			if current[cp.CheckpointKey] = true; p.New {
+			if p.New {
 				changed = append(changed, *cp)
 			}
 			if p.Commit != nil && advances[cp.Group] != nil {
@@ -99,12 +99,24 @@ func (c *checkpointer) run(ctx context.Context) error {
 			return err
 		}
 		c.written = began
-		c.stats.checkpointed(current, changed, time.Since(began))
+		c.stats.checkpointed(c.keysOf(here), changed, time.Since(began))
 	}
 	if due(c.committed, c.SyncGroupOffsets) {
 		c.committed, first = began, cmp.Or(first, c.advanceGroups(ctx, advances, there))
 	}
 	return first
+}
+
+// keysOf returns the keys of the checkpoints for the source's commits. Unlike the result of
+// translate, they include the partitions that don't answer in this round.
+func (c *checkpointer) keysOf(here map[string]commits) map[mirror.CheckpointKey]bool {
+	keys := make(map[mirror.CheckpointKey]bool)
+	for group, offsets := range here {
+		for tp := range offsets {
+			keys[mirror.CheckpointKey{Group: group, TopicPartition: c.RemotePartition(tp)}] = true
+		}
+	}
+	return keys
 }
 
 // translate returns the progress of the groups in the partitions that answer, and the first error.
@@ -117,6 +129,8 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 			}
 		}
 	}
+	maps.DeleteFunc(c.verified, func(tp kafka.TopicPartition, _ bool) bool { return readers[tp] == nil })
+	maps.DeleteFunc(c.compared, func(tp kafka.TopicPartition, _ mirror.Comparisons) bool { return readers[tp] == nil })
 	if len(readers) == 0 {
 		return nil, nil
 	}

@@ -26,7 +26,7 @@ type copier struct {
 	awaited     map[kafka.TopicPartition]*chunk
 	background  sync.WaitGroup
 	batchLimits mirror.BatchLimits
-	// announced has the topics for which a status record was written.
+	// announced has the source topics for whose copy a status record was written.
 	announced map[string]bool
 	// discovered is when a plan last included new topics.
 	discovered time.Time
@@ -61,6 +61,7 @@ func (c *copier) runSession(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.forgetDeleted()
 	s := &session{copier: c, plan: p, replan: make(chan struct{}, 1)}
 	defer s.close(ctx)
 	ctx, end := context.WithCancel(ctx)
@@ -83,6 +84,20 @@ func (c *copier) runSession(ctx context.Context) error {
 	defer wg.Wait()
 	defer end()
 	return s.run(ctx)
+}
+
+// forgetDeleted drops the entries of topics that the flow no longer looks for. No session may run.
+// Such a topic may only be hidden, so a write that can still arrive and a stop at a gap stay.
+func (c *copier) forgetDeleted() {
+	deleted := func(topic string) bool {
+		_, known := c.known[topic]
+		return !known
+	}
+	maps.DeleteFunc(c.writes, func(tp kafka.TopicPartition, _ *mirror.Writes) bool { return deleted(tp.Topic) && c.awaited[tp] == nil })
+	maps.DeleteFunc(c.paused, func(tp kafka.TopicPartition, _ backoff) bool { return deleted(tp.Topic) })
+	maps.DeleteFunc(c.batchLimits, func(topic string, _ int) bool { return deleted(topic) })
+	maps.DeleteFunc(c.announced, func(topic string, _ bool) bool { return deleted(topic) })
+	maps.DeleteFunc(c.retired, func(_ kafka.TopicID, at time.Time) bool { return time.Since(at) >= retiredTime })
 }
 
 func (c *copier) nextPlan(ctx context.Context) (plan, error) {

@@ -33,6 +33,9 @@ type topicPlan struct {
 // defaultBatchBytes is Kafka's default for max.message.bytes.
 const defaultBatchBytes = 1048588
 
+// retiredTime is how long a broker may still name the id of a replaced topic. It is a guess.
+const retiredTime = 30 * time.Second
+
 // copiedTopics returns the source's topics that the flow copies, and their copies that exist.
 func (f *flow) copiedTopics(ctx context.Context) (source, target map[string]topicInfo, err error) {
 	if source, err = f.source.allTopics(ctx); err != nil {
@@ -66,7 +69,7 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 		switch err := cmp.Or(from.err, to.err); {
 		case err != nil:
 			unusable = errors.Join(unusable, fmt.Errorf("%s to %s: %w", name, f.Remote(name), err))
-		case time.Since(f.retired[from.id]) < 30*time.Second: // a broker is behind
+		case time.Since(f.retired[from.id]) < retiredTime: // a broker is behind
 		case !exists:
 			missing = append(missing, name)
 		case from.id == to.id && !from.id.IsZero():

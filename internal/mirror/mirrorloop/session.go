@@ -326,8 +326,8 @@ func (s *session) resets(ctx context.Context, conf *clientconf.Config, partition
 // announceTopics writes a status record for each topic that the task writes to.
 func (s *session) announceTopics(ctx context.Context) {
 	for _, p := range s.partitions {
-		if !s.announced[p.remote] {
-			s.announced[p.remote] = true
+		if !s.announced[p.Topic] {
+			s.announced[p.Topic] = true
 			status := mirror.TopicStatus(mirror.SourceConnector, s.turn.Task, p.remote, time.Now())
 			s.writer.TryProduce(context.WithoutCancel(ctx), internalRecord(s.Topics.Status.Name, status), nil)
 		}
