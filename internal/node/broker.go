@@ -120,10 +120,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		Fetchers: b.fetchers.Stats, ShareStates: b.coordinators.shares, QueuedAssignments: b.uplink.QueuedAssignments,
 	})
 	b.reviews.start(time.Second, b.replicas.Review)
-	b.expiries.start(time.Minute, func(now time.Time) {
-		b.assembled.ExpireSessions(now)
-		n.quotas.Expire(now)
-	})
+	b.expiries.start(time.Minute, b.assembled.ExpireSessions)
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)

@@ -123,7 +123,7 @@ func (n *Node) steps() []step {
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
 	add("serve health and metrics", n.startMonitor, n.stopMonitor)
-	s = append(s, n.stallsStep())
+	s = append(s, n.stallsStep(), n.quotaExpiryStep())
 	add("open metadata log", n.openQuorum, n.closeQuorum)
 	if n.static.Migrates() {
 		add("start migration", n.startMigration, n.stopMigration)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -37,5 +38,24 @@ func (n *Node) applyQuotas(u *update) {
 	}
 	if addresses {
 		n.server.SetAddressRates(quota.ConnectionRates(u.image.ClientQuotas()))
+	}
+}
+
+// quotaExpiryStep forgets the usage of clients that have gone. A controller has such clients too.
+func (n *Node) quotaExpiryStep() step {
+	var ticks ticker
+	return step{
+		name: "expire the usage of quotas",
+		start: func(context.Context) error {
+			ticks.start(time.Minute, func(now time.Time) {
+				n.quotas.Expire(now)
+				n.server.ExpireAddressRates(now)
+			})
+			return nil
+		},
+		stop: func(context.Context) error {
+			ticks.stop()
+			return nil
+		},
 	}
 }

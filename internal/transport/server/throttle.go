@@ -56,6 +56,15 @@ func (s *Server) SetAddressRates(rates map[string]int) {
 	}
 }
 
+// ExpireAddressRates forgets the addresses that haven't connected for an hour.
+func (s *Server) ExpireAddressRates(now time.Time) {
+	for _, r := range []*creationRates{&s.quota.rates, &s.controllerQuota.rates} {
+		r.mu.Lock()
+		r.addresses.Expire(now)
+		r.mu.Unlock()
+	}
+}
+
 // pace applies the creation rates to a new connection, and reports whether it may be served. Above
 // the rate of the listener or the broker, it waits, and further clients stay in the backlog. Above
 // the rate of the client's address, the connection is closed after a delay that holds up nobody

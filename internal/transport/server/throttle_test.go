@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -65,4 +66,20 @@ func TestMutedConnectionReturnsBudget(t *testing.T) {
 		c.expect(id+1, "")
 	}
 	wait.Until(t, "the budget is free", func() bool { return w.budget.left() == newBudget(budget).left() })
+}
+
+func TestAddressRatesExpireWithoutConnections(t *testing.T) {
+	w, now := start(t, Config{}, nil), time.Now()
+	w.SetAddressRates(map[string]int{"": 2})
+	l := w.listeners[0]
+	l.countCreation(now, netip.IPv6Loopback())
+	f := func(after time.Duration, want int) {
+		t.Helper()
+		w.ExpireAddressRates(now.Add(after))
+		if got := len(slices.Collect(l.quota.rates.addresses.Values(now))); got != want {
+			t.Errorf("%d addresses after %v, want %d", got, after, want)
+		}
+	}
+	f(time.Minute, 1)
+	f(time.Hour, 0)
 }
