@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -157,6 +157,11 @@ overload: ## too little CPU, frozen and saturated volumes, and a full link; a qu
 
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
 	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)
+
+year: ## under a fast clock, one node lives for a year, and three with a tiered topic or a standby; they must be as good as new; an hour
+	$(long) ./test/year -timed -days 365 $(ARGS)
+	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
+	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
 
 size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 25 minutes
 	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)

@@ -234,6 +234,7 @@ var packages = []row{
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
 	{"test/growth", tool, "test/peer internal/transport/freeport"},
+	{"test/year", tool, "internal/node internal/cli/maintain internal/transport/freeport internal/security/tlsconf/tlstest"}, // its nodes share its clock
 	{"test/migration", tool, "test/manual test/peer"},
 	{"test/tiered", tool, "test/manual test/peer internal/vfs/objstore/objstoretest internal/partition/tiered internal/testkit/fixture"},
 	{"test/standby", tool, "test/manual test/peer internal/security/tlsconf/tlstest"},
