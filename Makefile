@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -29,8 +29,9 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 	if [ "$$(id -u)" = 0 ]; then HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -modelled; \
 		else echo "the rows on modelled hardware are left out: they need root"; fi
 
-record: ## asks the real Kafka again for the answers that test/compat expects
+record: ## asks the real Kafka again for the answers that test/compat and test/oldclients expect
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
+	go test -tags integration -count=1 ./test/oldclients -run 'TestAnswers|TestVersions' -parallel 1 -kafka -record
 
 console: ## internal/observe/console/dist, from web; needs Node.js
 	cd web && npm ci && npm run format && npm run build
@@ -163,12 +164,16 @@ year: ## under a fast clock, one node lives for a year, and three with a tiered 
 	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
 	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
 
-size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 25 minutes
-	$(long) ./test/growth -run 'TestPartitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
+size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 35 minutes
+	$(long) ./test/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
 	$(long) ./test/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
 	$(long) ./test/takeover -seed $(SEED) -run Compact -compact-all
+
+old-clients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
+	$(long) ./test/oldclients -parallel 8
+	$(long) ./test/oldclients -parallel 8 -short -kafka
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000

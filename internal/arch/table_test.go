@@ -220,6 +220,7 @@ var packages = []row{
 	{"test/peer", tool, "internal/transport/freeport internal/testkit/tree internal/testkit/probe"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
+	{"test/oldclients", tool, "test/peer internal/schema internal/transport/freeport"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
 	{"test/guides", tool, "test/manual test/peer"},
 	{"test/dashboards", tool, "test/peer"},

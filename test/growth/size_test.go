@@ -28,7 +28,7 @@ import (
 var (
 	partitions  = flag.Int("partitions", 1000, "the size of TestPartitions; a multiple of 1,000")
 	connections = flag.Int("connections", 100, "the size of TestConnections")
-	watch       = flag.Duration("watch", 2*time.Second, "how long these two measure CPU time")
+	watch       = flag.Duration("watch", 2*time.Second, "how long these tests measure CPU time")
 )
 
 // compare measures at a size and at a tenth of it. Times depend on the machine, so a reader judges
@@ -78,6 +78,9 @@ func TestPartitions(t *testing.T) {
 // TestQuietPartitions gives each partition of one node a record, and then only watches. With -watch
 // 1m, it measures the two intervals that begin with the first periodic sync.
 func TestQuietPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only measures; make size runs it")
+	}
 	compare(t, *partitions, func(t *testing.T, size int) figures {
 		c := start(t, 1)
 		c.createMany(size, 1)
