@@ -156,3 +156,23 @@ func BenchmarkDownConvert(b *testing.B) {
 		})
 	}
 }
+
+func TestDecompressedLimitOfOldMessages(t *testing.T) {
+	bo := DefaultBatchOptions(0)
+	bo.Codec = codec.Gzip
+	builder := NewBuilder(bo)
+	builder.Append(vectorNow, nil, make([]byte, 1000))
+	b := mustBuild(t, builder)
+	for magic := range int8(2) {
+		d := DownConverter{Magic: magic}
+		if all, err := d.Add(b, 1<<20); !all {
+			t.Fatal(err)
+		}
+		for limit, want := range map[string]int16{"999": kerr.InvalidRecord.Code, "1100": 0} {
+			o := vectorOptions(t, map[string]string{"max.decompressed.message.bytes": limit})
+			if _, err := Validate(d.Bytes, &o); kerr.Code(err) != want {
+				t.Errorf("magic %d, limit %s: %v", magic, limit, err)
+			}
+		}
+	}
+}

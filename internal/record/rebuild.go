@@ -77,6 +77,9 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 		}
 		c.baseOffset, c.baseTimestamp, c.ofBatch = rec.Offset, rec.Timestamp, false
 		raw := rawRecord{keySize: sizeOrNull(rec.Key), valueSize: sizeOrNull(rec.Value)}
+		if r.legacy { // the reader limits only records of magic 2
+			raw.body = rec.Size - LogOverhead
+		}
 		if !c.look(&raw) {
 			return c.fault
 		}
