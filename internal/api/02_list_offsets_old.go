@@ -92,22 +92,12 @@ func appendSegmentEnds(offsets []kafka.Offset, log *storage.Log) []kafka.Offset 
 }
 
 // writtenUntil returns the starts of the segments that were complete at a time (ms). bounds has the
-// starts of all segments, and the end of the last one. The first segment is judged by its file, and
-// the others by their records. Without timestamps they don't count, so the consumer skips nothing.
+// starts of all segments, and the end of the last one. As in Kafka, the times of the files count.
 func writtenUntil(log *storage.Log, bounds []kafka.Offset, timestamp int64) ([]kafka.Offset, error) {
-	if oldest, err := log.Health().OldestWrite(); err != nil || oldest > timestamp {
+	base, found, err := log.Health().LastSegmentWrittenBy(timestamp)
+	if !found {
 		return nil, err
 	}
-	segmentOf := func(offset kafka.Offset) int {
-		n, _ := slices.BinarySearch(bounds, offset+1)
-		return n - 1
-	}
-	if later, found, err := log.OffsetForTimestamp(timestamp+1, bounds[len(bounds)-1]); found || err != nil {
-		return bounds[:max(segmentOf(later.Offset), 1)], err
-	}
-	newest, found, err := log.OffsetOfMaxTimestamp()
-	if !found || newest.Timestamp > timestamp { // it may have arrived just now
-		return bounds[:1], err
-	}
-	return bounds[:max(segmentOf(newest.Offset)+1, 1)], err
+	n, _ := slices.BinarySearch(bounds, base+1)
+	return bounds[:max(n, 1)], nil // the log may start within its first segment
 }

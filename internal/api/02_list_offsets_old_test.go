@@ -13,6 +13,7 @@ import (
 
 func TestListSegments(t *testing.T) {
 	w := newWorld(t)
+	w.fsys.SetClock(func() time.Time { return w.now })
 	w.topic(1, "a", 1, 1, 2)
 	f := func(timestamp int64, most int32, err *kerr.Error, want ...int64) {
 		t.Helper()
@@ -30,8 +31,9 @@ func TestListSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	ms := start.UnixMilli()
-	for i := range int64(3) {
-		w.produce(produceOf(9, 1, to{1, "a", 0, recordtest.Batch(t, recordtest.Plain(), ms+i*1000, "x", "y")}))
+	for i := range int64(3) { // only the times of the files count, not those of the records
+		w.now = time.UnixMilli(ms + i*1000)
+		w.produce(produceOf(9, 1, to{1, "a", 0, recordtest.Batch(t, recordtest.Plain(), ms, "x", "y")}))
 		if _, err := rep.Log().Seal(w.now); err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +47,9 @@ func TestListSegments(t *testing.T) {
 	f(-1, 0, nil)
 	f(-2, 9, nil, 0)
 	f(ms+1500, 9, nil, 2, 0)
-	f(ms+2500, 2, nil, 4, 2)
+	f(ms-1, 9, nil)
+	f(ms, 9, nil, 0)
+	f(ms+2500, 2, nil, 6, 4) // the empty active segment counts too
 	f(ms+90_000, 1, nil, 6)
 	f(-3, 1, kerr.UnsupportedVersion)
 	f(-1, -1, kerr.UnknownServerError)
