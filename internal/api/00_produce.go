@@ -237,13 +237,6 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	if rep.Log().Dir().Waits().AppendsStalled.Load() {
 		return errStalled
 	}
-	if memory := c.broker.Memory; memory != nil && r.Held > 0 {
-		dir := rep.Log().Dir().Path()
-		if !memory.Take(dir, r.Held) {
-			return errStalled
-		}
-		defer memory.Free(dir, r.Held)
-	}
 	c.check = rep.Log().Config().Validation(rep.Partition(), record.Client, r.Received)
 	c.check.Faults = rep
 	v, err := c.validate(r, p.Records)
@@ -261,6 +254,14 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		if err := checkInternal(rep.Partition().Topic, p.Records); err != nil {
 			return explained{err}
 		}
+	}
+	// The share is taken only now, or a wait for a conversion would look like a stalled directory.
+	if memory := c.broker.Memory; memory != nil && r.Held > 0 {
+		dir := rep.Log().Dir().Path()
+		if !memory.Take(dir, r.Held) {
+			return errStalled
+		}
+		defer memory.Free(dir, r.Held)
 	}
 	var ack *replica.Ack
 	if c.Acks != 0 {
@@ -281,15 +282,14 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 }
 
 // validate checks a partition's records, and converts those of an old format. A compressed message
-// is unpacked as a whole, so only a few conversions may run at once. They come before those for
-// consumers, because a request that waits keeps its memory.
+// is unpacked as a whole, so only a few conversions may run at once.
 func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validated, error) {
 	if r.Version >= 3 || !isOldWrapper(records) {
 		return record.Validate(records, &c.check)
 	}
 	var v *record.Validated
 	var err error
-	r.Conn.Convert(admission.Client, func() { v, err = record.Validate(records, &c.check) })
+	r.Convert(admission.Client, func() { v, err = record.Validate(records, &c.check) })
 	return v, err
 }
 

@@ -25,7 +25,8 @@ import (
 
 const (
 	// maxConverted limits the records that one response reads, and those that it sends, each apart
-	// from one batch. It is twice the clients' default for a partition.
+	// from one batch. It is twice the clients' default for a partition. Markers before the first
+	// message are read however many they are, because a response can't make a consumer skip them.
 	maxConverted = 2 << 20
 	// conversionStep is how much is read at once, and converted in one turn. It is a guess.
 	conversionStep = 64 << 10
@@ -85,14 +86,14 @@ func (c *fetchCall) convert(r *rpc.Request) {
 
 // convertPartition returns how much of the response's free space it has used.
 func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionResponse, s *records, space int) (used int) {
-	v := conversion{DownConverter: record.DownConverter{From: s.offset}, conn: r.Conn, space: space, next: s.offset}
+	v := conversion{DownConverter: record.DownConverter{From: s.offset}, request: r, space: space, found: s.Len(), next: s.offset}
 	if c.version >= 2 {
 		v.Magic = 1
 	}
 	err := v.addSlice(&s.Slice)
 	// The consumer can't see markers and empty batches. If a segment ends with them, it would ask
 	// for them forever. A follower's read would count as its progress.
-	for at := s.offset; err == nil && len(v.Bytes) == 0 && !v.full && v.next > at && c.reader.Follower < 0; {
+	for at := s.offset; err == nil && len(v.Bytes) == 0 && v.next > at && c.reader.Follower < 0; {
 		at = v.next
 		err = c.convertNext(r, s.from, &v)
 	}
@@ -113,7 +114,7 @@ func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionRespo
 func (c *fetchCall) convertNext(r *rpc.Request, rep *replica.Replica, v *conversion) error {
 	var out replica.Read
 	err := rep.Read(r.Now, c.reader, replica.ReadRequest{
-		Offset: v.next, MaxBytes: 1, MinOneBatch: true, Download: conversionStep,
+		Offset: v.next, MaxBytes: maxConverted / 2, MinOneBatch: true, Download: maxConverted / 2,
 		LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
 	}, &out)
 	if _, downloads := err.(*replica.Wait); downloads {
@@ -128,11 +129,12 @@ func (c *fetchCall) convertNext(r *rpc.Request, rep *replica.Replica, v *convers
 // conversion is that of one partition.
 type conversion struct {
 	record.DownConverter
-	conn  *rpc.Conn
-	space int          // what is left of maxConverted
-	read  int          // bytes of batches so far
-	next  kafka.Offset // after those batches
-	full  bool
+	request *rpc.Request
+	found   int          // bytes of batches that the fetch has found within its limits
+	space   int          // what is left of maxConverted
+	read    int          // bytes of batches so far
+	next    kafka.Offset // after those batches
+	full    bool
 }
 
 // addSlice converts the complete batches of s. It holds no turn for conversions while it reads.
@@ -145,7 +147,7 @@ func (v *conversion) addSlice(s *storage.Slice) (err error) {
 			return kerr.KafkaStorageError.With("read records to convert: %v", err)
 		}
 		var rest []byte
-		v.conn.Convert(admission.Background, func() { rest, err = v.addBatches(buf, s.Len()) })
+		v.request.Convert(admission.Background, func() { rest, err = v.addBatches(buf) })
 		size, _, _ := record.PeekSize(rest) // addBatches has returned its error
 		pos, need = pos+n-len(rest), max(size, record.PeekHeader)
 	}
@@ -154,7 +156,7 @@ func (v *conversion) addSlice(s *storage.Slice) (err error) {
 
 // addBatches returns the bytes that are no complete batch. As in Kafka, only the messages of the
 // first batch may need more than the size of what the fetch has found.
-func (v *conversion) addBatches(buf []byte, found int) (rest []byte, err error) {
+func (v *conversion) addBatches(buf []byte) (rest []byte, err error) {
 	for !v.full {
 		var b record.Batch
 		if b, buf, err = record.Next(buf); b == nil {
@@ -162,14 +164,14 @@ func (v *conversion) addBatches(buf []byte, found int) (rest []byte, err error) 
 		}
 		limit := v.space
 		if len(v.Bytes) > 0 {
-			limit = min(limit, found)
+			limit = min(limit, v.found)
 		}
 		v.read += len(b)
 		all, err := v.Add(b, limit)
 		if err != nil {
 			return nil, err
 		}
-		v.next, v.full = b.NextOffset(), !all || v.read >= v.space
+		v.next, v.full = b.NextOffset(), !all || len(v.Bytes) > 0 && v.read >= v.space
 	}
 	return nil, nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,10 +16,12 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 func compressedBatch(t testing.TB, c codec.Type, values ...string) record.Batch {
@@ -156,25 +159,123 @@ func TestOldFetchWaits(t *testing.T) {
 	w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), "0=x")
 }
 
-func TestOldFetchPassesMarkers(t *testing.T) {
-	w, _, _ := newGroups(t)
+// appendMarkers ends the active segment of a-0 with n markers.
+func (w *world) appendMarkers(n int) {
 	rep, err := w.set.Lookup("a", 0)
 	if err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	for range 2 {
+	for range n {
 		marker := record.MarkerBatch(0, 0, start.UnixMilli(), 7, 0, record.Marker{Type: record.Commit})
-		v := recordtest.Validate(t, marker, rep.Log().Config().Validation(rep.Partition(), record.Coordinator, w.now))
+		v := recordtest.Validate(w.t, marker, rep.Log().Config().Validation(rep.Partition(), record.Coordinator, w.now))
 		if _, err := rep.Append(w.now, v, replica.AppendOptions{Origin: record.Coordinator, Since: kafka.NoLeaderEpoch}, nil); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := rep.Log().Seal(w.now); err != nil {
-			t.Fatal(err)
+			w.t.Fatal(err)
 		}
 	}
-	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), "")
-	w.fill(to{1, "a", 0, nil}, "x")
-	w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), "2=x")
+	if _, err := rep.Log().Seal(w.now); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// Compaction can leave more markers in a row than a response may read.
+func TestOldFetchPassesMarkers(t *testing.T) {
+	for _, n := range []int{1, maxConverted / record.HeaderSize} {
+		w, _, _ := newGroups(t)
+		w.appendMarkers(1)
+		w.appendMarkers(n)
+		w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), "")
+		w.fill(to{1, "a", 0, nil}, "x")
+		w.expectRecords(w.fetch(fetchReq(2, from{1, "a", 0, 0, 0})), fmt.Sprintf("%d=x", n+1))
+	}
+}
+
+type converterFunc func(work func())
+
+func (f converterFunc) Convert(_ admission.Class, work func()) { f(work) }
+
+func TestOldFetchFromDisk(t *testing.T) {
+	w, _, _ := newGroups(t)
+	value := strings.Repeat("x", 3*conversionStep)
+	w.fill(to{1, "a", 0, nil}, value, value, value)
+	w.appendMarkers(1)
+	var inTurn bool
+	var reads int
+	var failure error
+	w.conn.Converter = converterFunc(func(work func()) {
+		inTurn = true
+		work()
+		inTurn = false
+	})
+	f := func(want string) {
+		t.Helper()
+		r, p := w.begin(w.Fetch, fetchReq(2, from{1, "a", 0, 0, 0}))
+		w.fsys.SetFault(func(op vfs.Op) error {
+			if op.Kind != vfs.OpRead {
+				return nil
+			}
+			if reads++; inTurn {
+				t.Error("a turn for conversions waits for the disk")
+			}
+			return failure
+		})
+		defer w.fsys.SetFault(nil)
+		finish(r, p)
+		w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), want)
+	}
+	if f("0=x 1=x 2=x"); reads == 0 {
+		t.Error("nothing was read from the disk")
+	}
+	failure = errors.New("bad sector")
+	f("NOT_LEADER_OR_FOLLOWER") // these clients don't know KAFKA_STORAGE_ERROR
+}
+
+func oldCompressedProduce(t testing.TB) kmsg.Request {
+	return produceOf(2, 1, to{1, "a", 0, recordtest.Messages(t, 1, compressedBatch(t, codec.Gzip, "x"))})
+}
+
+// singleShare admits one request at a time.
+type singleShare struct{ taken bool }
+
+func (s *singleShare) Take(string, int) (free bool) {
+	free, s.taken = !s.taken, true
+	return free
+}
+
+func (s *singleShare) Free(string, int) { s.taken = false }
+
+func TestWaitForConversionIsNoStalledDirectory(t *testing.T) {
+	w, _, _ := newGroups(t)
+	w.Memory = new(singleShare)
+	produce := func(req kmsg.Request) {
+		r := w.request(req)
+		r.Held = r.Size
+		finish(r, w.Produce(r))
+	}
+	w.conn.Converter = converterFunc(func(work func()) {
+		produce(produceOf(9, 1, to{1, "a", 0, batchOf(t, "y")}))
+		work()
+	})
+	produce(oldCompressedProduce(t))
+	w.expectRecords(w.fetch(fetchReq(4, from{1, "a", 0, 0, 0})), "0=y 1=x")
+}
+
+func TestRequestQuotaOfConversions(t *testing.T) {
+	w, _, _ := newGroups(t)
+	w.conn.Converter = converterFunc(func(work func()) {
+		w.now = w.now.Add(2 * time.Second) // waiting is free
+		work()
+		w.now = w.now.Add(103 * time.Millisecond)
+	})
+	f := func(h rpc.Handler, req kmsg.Request) {
+		t.Helper()
+		w.limit(1, "request_percentage")
+		r, p := w.begin(w.timed(h), req)
+		if finish(r, p); r.Response.Throttle == 0 || r.Response.Throttle >= time.Second {
+			t.Errorf("%T is muted for %v", req, r.Response.Throttle)
+		}
+	}
+	f(w.Produce, oldCompressedProduce(t))
+	f(w.Fetch, fetchReq(2, from{1, "a", 0, 0, 0}))
 }
 
 func TestQuotasOfOldVersions(t *testing.T) {

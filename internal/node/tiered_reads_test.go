@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -81,5 +83,43 @@ func TestMissingCacheDirectory(t *testing.T) {
 	w.awaitRecord(0)
 	if w.log.count("could not use the directory of fetch.chunk.cache.path") == 0 {
 		t.Error("no warning")
+	}
+}
+
+// Each segment ends with a marker, which an old consumer must get past.
+func TestOldFetchOfRemoteRecords(t *testing.T) {
+	w := startTiered(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
+	w.set("local.retention.bytes=1")
+	w.cl = client(t, w.node, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute), kgo.UnknownTopicRetries(-1))
+	for i := range int64(3) {
+		if err := w.cl.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		w.write(1, time.Now())
+		if err := w.cl.EndTransaction(patient(t), kgo.TryCommit); err != nil {
+			t.Fatal(err)
+		}
+		w.awaitOffset(replica.LatestTimestamp, 2*i+2)
+	}
+	w.awaitOffset(replica.EarliestLocalTimestamp, 4)
+	for offset, want := range []int64{0, 2, 2, 4} {
+		req := &kmsg.FetchRequest{Version: 2, ReplicaID: -1, Topics: []kmsg.FetchRequestTopic{
+			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: int64(offset), PartitionMaxBytes: 1 << 20}}},
+		}}
+		var b record.Batch
+		wait.For(t, fmt.Sprint("a message from offset ", offset), func() error {
+			resp := &kmsg.FetchResponse{Version: req.Version}
+			if err := probe.Call(w.cl.OptValue(kgo.SeedBrokers).([]string)[0], req, resp); err != nil {
+				return err
+			}
+			p := resp.Topics[0].Partitions[0]
+			if b = p.RecordBatches; len(b) == 0 {
+				return fmt.Errorf("no records, and error %d", p.ErrorCode)
+			}
+			return nil
+		})
+		if b.Check() != nil || b.Magic() != 1 || b.BaseOffset() != want {
+			t.Errorf("from offset %d: %.40x", offset, []byte(b))
+		}
 	}
 }

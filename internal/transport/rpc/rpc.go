@@ -66,7 +66,7 @@ type Conn struct {
 	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It
 	// limits its own rate, and any goroutine may call it.
 	LogCause func(key int16, cause error)
-	// Converter may be nil. Handlers use Convert.
+	// Converter may be nil. Handlers use Request.Convert.
 	Converter Converter
 }
 
@@ -75,13 +75,21 @@ type Converter interface {
 	Convert(class admission.Class, work func())
 }
 
-// Convert waits for a turn, and runs one step of a conversion. The step must only compute.
-func (c *Conn) Convert(class admission.Class, work func()) {
-	if c.Converter == nil {
+// Convert waits for a turn, and runs one step of a conversion. The step must only compute. The
+// class is Client for a producer, and Background for a consumer. The wait doesn't count as work.
+func (r *Request) Convert(class admission.Class, work func()) {
+	switch converter := r.Conn.Converter; {
+	case converter == nil:
 		work()
-		return
+	case r.TimeQuota == nil:
+		converter.Convert(class, work)
+	default:
+		asked := r.TimeQuota.Now()
+		converter.Convert(class, func() {
+			r.Uncharged = r.Uncharged.Add(r.TimeQuota.Now().Sub(asked))
+			work()
+		})
 	}
-	c.Converter.Convert(class, work)
 }
 
 // Anonymous is the principal of a client that has neither a certificate nor a login.

@@ -17,10 +17,16 @@ import (
 // node's default for that.
 const defaultConversionBytes = 64 << 20
 
+// maxConversionTurns keeps the memory of unpacked records from growing with the processors. It is
+// Kafka's default for num.io.threads.
+const maxConversionTurns = 8
+
 // conversions has the limits of a server.
 type conversions struct {
 	budget *budget
-	gate   *admission.Gate // leaves half of the processors to other work
+	// A consumer keeps its turn while it waits behind all other work for a processor. So producers,
+	// whose requests hold memory, have turns of their own.
+	consumers, producers *admission.Gate
 }
 
 func (s *Server) newConversions() conversions {
@@ -28,7 +34,8 @@ func (s *Server) newConversions() conversions {
 	if s.cfg.QueuedBytes > 0 {
 		bytes = max(s.cfg.QueuedBytes/4, 1)
 	}
-	return conversions{s.newBudget("conversions", bytes), admission.NewGate(max(runtime.GOMAXPROCS(0)/2, 1), time.Now)}
+	turns := min(max(runtime.GOMAXPROCS(0)/2, 1), maxConversionTurns)
+	return conversions{s.newBudget("conversions", bytes), admission.NewGate(turns, time.Now), admission.NewGate(turns, time.Now)}
 }
 
 // conversionShare is what a connection has taken from the budget for conversions.
@@ -96,7 +103,11 @@ func (c *conn) takeConversionTurn(class admission.Class) admission.Turn {
 		defer r.begun.Add(1)
 	}
 	c.endTurn()
-	turn := c.s.conversions.gate.Enter(class)
+	gate := c.s.conversions.producers
+	if class == admission.Background {
+		gate = c.s.conversions.consumers
+	}
+	turn := gate.Enter(class)
 	c.tick(time.Now())
 	c.takeTurn(class)
 	return turn

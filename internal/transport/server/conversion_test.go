@@ -14,7 +14,7 @@ import (
 func converting(h rpc.Handler) rpc.Handler {
 	return func(*rpc.Request) *rpc.Pending {
 		p := &rpc.Pending{ConversionBytes: 512 << 10, Finish: func(r *rpc.Request, _ bool) {
-			r.Conn.Convert(admission.Background, func() { h(r) })
+			r.Convert(admission.Background, func() { h(r) })
 		}}
 		p.Complete()
 		return p
@@ -60,7 +60,7 @@ func TestConversionsTakeTurns(t *testing.T) {
 		converted.Store(true)
 		return nil
 	})})
-	gate := w.conversions.gate
+	gate := w.conversions.consumers
 	gate.SetLimit(0)
 	defer gate.SetLimit(1)
 	consumer, producer := w.dial(), w.dial()
@@ -73,4 +73,20 @@ func TestConversionsTakeTurns(t *testing.T) {
 	}
 	gate.SetLimit(1)
 	consumer.expect(1, "")
+}
+
+func TestOldProducersPassOldConsumers(t *testing.T) {
+	var converted atomic.Bool
+	w := start(t, Config{}, map[int16]rpc.Handler{zeroKey: func(r *rpc.Request) *rpc.Pending {
+		r.Convert(admission.Client, func() { converted.Store(true) })
+		return nil
+	}})
+	gate := w.conversions.consumers
+	gate.SetLimit(0)
+	defer gate.SetLimit(1)
+	w.dial().send(sized(zeroKey, 100))
+	wait.Until(t, "the conversion has begun", func() bool { return gate.Waiting() == 1 || converted.Load() })
+	if !converted.Load() {
+		t.Error("the producer waits for the consumers' turns")
+	}
 }
