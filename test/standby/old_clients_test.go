@@ -3,9 +3,11 @@
 package standby
 
 import (
+	"bytes"
 	"fmt"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -99,6 +101,28 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 	broker.run("configs --alter --topic closed --delete-config message.downconversion.enable", 0)
 	broker.run("configs --alter --entity-type brokers --entity-default --add-config log."+noConversion, 0)
 	broker.await("configs --describe --topic closed", 0, "DYNAMIC_TOPIC_CONFIG:"+noConversion, "DYNAMIC_DEFAULT_BROKER_CONFIG:log."+noConversion)
+	// MirrorMaker creates topics with the configs of their source.
+	broker.run("topics --create --topic mirrored --config "+noConversion, 1, "Unknown topic config")
+
+	first.Stop()
+	must(t, os.WriteFile(n.Config(), append(first.files("../server.properties"), "metadata.log.max.snapshot.interval.ms=100\n"...), 0o600))
+	first.Start()
+	broker.await("configs --alter --topic closed --add-config retention.ms=987654321", 0)
+	wait.Until(t, "Kafka has written a snapshot with the topic's configs", func() bool {
+		names, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint"))
+		if must(t, err); len(names) == 0 {
+			return false
+		}
+		snapshot, err := os.ReadFile(names[len(names)-1])
+		if err != nil || !bytes.Contains(snapshot, []byte("987654321")) {
+			return false
+		}
+		const key = "message.downconversion.enable"
+		if bytes.Count(snapshot, []byte(key)) > bytes.Count(snapshot, []byte("log."+key)) {
+			t.Error("the snapshot has the topic's key")
+		}
+		return true
+	})
 }
 
 // addBroker starts a broker of Highwater for a cluster of one node. It returns that broker alone.
