@@ -247,6 +247,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	if c.converts() {
 		if err := c.checkConversion(rep); err != nil {
+			c.logStuck(rep, err)
 			c.fail(p, q, err)
 			return 0, false
 		}
@@ -304,7 +305,15 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	aboveHardLimit := c.version < 3 && out.Records.Len() > int(p.MaxBytes) // KIP-74 made it soft
 	switch {
-	case out.Records.FirstEntryIncomplete, aboveHardLimit:
+	case aboveHardLimit: // no later record can help, so there is nothing to watch
+		out.Records.Release()
+		c.logStuck(rep, errAboveHardLimit)
+		return 0, true
+	case c.converts() && c.findsOnlyMarkers(&out):
+		out.Records.Release()
+		c.open = append(c.open, fetchWait{rep, out.HighWatermark, epoch, int(p.MaxBytes)})
+		return 0, false
+	case out.Records.FirstEntryIncomplete:
 		out.Records.Release()
 		more = true
 	case out.Records.Len() > 0:

@@ -9,6 +9,9 @@ package api
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/highwater/highwater/internal/codec"
@@ -37,7 +40,7 @@ func (c *fetchCall) converts() bool { return c.version < 4 }
 // checkConversion refuses a topic whose configs rule out a conversion.
 func (c *fetchCall) checkConversion(rep *replica.Replica) error {
 	if log := rep.Log(); log != nil && log.Config().Compression == codec.Zstd {
-		return kerr.UnsupportedCompressionType
+		return kerr.UnsupportedCompressionType.With("the topic has compression.type=zstd")
 	}
 	const key = "message.downconversion.enable"
 	var own map[string]string
@@ -45,21 +48,56 @@ func (c *fetchCall) checkConversion(rep *replica.Replica) error {
 		own = map[string]string{key: text}
 	}
 	if c.reader.Follower < 0 && !c.broker.Config().TopicValue(key, own).Bool {
-		return kerr.UnsupportedVersion
+		return kerr.UnsupportedVersion.With("%s or log.%[1]s is false", key)
 	}
 	return nil
 }
 
+var errAboveHardLimit = kerr.MessageTooLarge.With("the next batch is larger than its max.partition.fetch.bytes")
+
+// logStuck logs why a consumer can't go on. Many old clients only repeat their fetch in silence.
+func (c *fetchCall) logStuck(rep *replica.Replica, why error) {
+	c.causes.logAny(fmt.Errorf("an old consumer is stuck in partition %v: %w; change that, or upgrade the client", rep.Partition(), why))
+}
+
+// findsOnlyMarkers reports whether a consumer has read all but the markers that end the log. It
+// can't see them, so its offset stays before them.
+func (c *fetchCall) findsOnlyMarkers(out *replica.Read) bool {
+	const maxBytes = 8 << 10 // about a hundred markers
+	if c.reader.Follower >= 0 || out.Records.Len() == 0 || out.Records.Len() > maxBytes {
+		return false
+	}
+	rest := make([]byte, out.Records.Len())
+	if n, _ := out.Records.ReadAt(rest, 0); n < len(rest) {
+		return false // the conversion reports errors
+	}
+	for {
+		var b record.Batch
+		if b, rest, _ = record.Next(rest); b == nil || !b.Control() {
+			return false
+		}
+		if b.NextOffset() == out.HighWatermark {
+			return true
+		}
+	}
+}
+
 // awaitConversion responds as soon as the server has the memory.
 func (c *fetchCall) awaitConversion() *rpc.Pending {
-	c.size = min(c.size, maxConverted) // the quota must not charge for the rest
 	p := &rpc.Pending{
-		ConversionBytes: int32(2 * c.size), // the batches and the messages
-		Finish:          func(r *rpc.Request, _ bool) { c.respond(r) },
-		Abandon:         c.forget,
+		ConversionBytes: int32(2 * min(c.size, maxConverted)), // the batches and the messages
+		Finish: func(r *rpc.Request, _ bool) {
+			c.size = min(c.size, conversionLimit(r)) // the quota must not charge for the rest
+			c.respond(r)
+		},
+		Abandon: c.forget,
 	}
 	p.Complete()
 	return p
+}
+
+func conversionLimit(r *rpc.Request) int {
+	return min(cmp.Or(r.Conn.MaxConverted, maxConverted), maxConverted)
 }
 
 // convert replaces the response's ranges of files by messages.
@@ -73,7 +111,7 @@ func (c *fetchCall) convert(r *rpc.Request) {
 		}
 	}
 	// Old clients don't rotate their partitions, so the last ones would starve in full responses.
-	first, left := c.broker.Random(len(parts)), maxConverted
+	first, left := c.broker.Random(len(parts)), conversionLimit(r)
 	for _, q := range slices.Concat(parts[first:], parts[:first]) {
 		s := q.Source.(*records)
 		if q.Source = nil; left > 0 {
@@ -103,6 +141,9 @@ func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionRespo
 		s.from.Count(replica.ConvertedMessagesOut, int64(v.Records))
 	} else if err != nil {
 		countFailedRead(s.from, err)
+		if errors.Is(err, kerr.UnsupportedCompressionType) {
+			c.logStuck(s.from, err)
+		}
 		var p SessionPartition
 		p.Topic, p.Partition = s.from.Partition().Topic, q.Partition
 		c.fail(&p, q, err)
@@ -131,7 +172,7 @@ type conversion struct {
 	record.DownConverter
 	request *rpc.Request
 	found   int          // bytes of batches that the fetch has found within its limits
-	space   int          // what is left of maxConverted
+	space   int          // what is left of the response's limit
 	read    int          // bytes of batches so far
 	next    kafka.Offset // after those batches
 	full    bool

@@ -189,6 +189,59 @@ func TestOldFetchPassesMarkers(t *testing.T) {
 	}
 }
 
+// A consumer fetches again at once, so it must wait if it can't see what its partition has.
+func TestOldFetchWaitsWithoutMessages(t *testing.T) {
+	w, _, _ := newGroups(t)
+	waiting := func(at from) (*rpc.Request, *rpc.Pending) {
+		t.Helper()
+		req := fetchReq(2, at)
+		req.MaxWaitMillis = 1000
+		r, p := w.begin(w.Fetch, req)
+		if done, _ := p.Done(); done {
+			t.Errorf("the fetch from offset %d doesn't wait", req.Topics[0].Partitions[0].FetchOffset)
+		}
+		return r, p
+	}
+	w.appendMarkers(2)
+	r, p := waiting(from{1, "a", 0, 0, 0})
+	w.fill(to{1, "a", 0, nil}, "x")
+	if done, _ := p.Done(); !done {
+		t.Fatal("the record doesn't resume the fetch")
+	}
+	finish(r, p)
+	w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), "2=x")
+	_, p = waiting(from{1, "a", 0, 2, 10})
+	p.Abandon()
+}
+
+func TestStuckOldConsumerIsLogged(t *testing.T) {
+	w, _, _ := newGroups(t)
+	f := func(at from, want string) {
+		t.Helper()
+		var got string
+		w.conn.LogCause = func(_ int16, cause error) { got = cause.Error() }
+		if w.fetch(fetchReq(2, at)); !strings.Contains(got, want) || !strings.Contains(got, "a-0") {
+			t.Errorf("logged %q, want %q", got, want)
+		}
+	}
+	w.produce(produceOf(9, 1, to{1, "a", 0, compressedBatch(t, codec.Zstd, "y")}))
+	f(from{1, "a", 0, 0, 10}, "max.partition.fetch.bytes")
+	f(from{1, "a", 0, 0, 0}, "zstd")
+	off := w.Config().WithOwn(map[string]string{"log.message.downconversion.enable": "false"})
+	w.Config = func() *config.Broker { return off }
+	f(from{1, "a", 0, 0, 0}, "downconversion.enable")
+}
+
+func TestOldFetchFitsIntoItsShare(t *testing.T) {
+	w, _, _ := newGroups(t)
+	value := strings.Repeat("x", 10_000)
+	w.fill(to{1, "a", 0, nil}, value, value, value, value)
+	r, p := w.begin(w.Fetch, fetchReq(2, from{1, "a", 0, 0, 0}))
+	r.Conn.MaxConverted = 25_000
+	finish(r, p)
+	w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), "0=x 1=x")
+}
+
 type converterFunc func(work func())
 
 func (f converterFunc) Convert(_ admission.Class, work func()) { f(work) }

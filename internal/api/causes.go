@@ -22,7 +22,14 @@ func causesOf(r *rpc.Request) causes {
 }
 
 func (c causes) log(err error) {
-	if c.write != nil && hidesCause(err) {
+	if hidesCause(err) {
+		c.logAny(err)
+	}
+}
+
+// logAny logs an error, whatever its code.
+func (c causes) logAny(err error) {
+	if c.write != nil {
 		c.write(c.key, err)
 	}
 }

@@ -68,6 +68,8 @@ type Conn struct {
 	LogCause func(key int16, cause error)
 	// Converter may be nil. Handlers use Request.Convert.
 	Converter Converter
+	// MaxConverted is the size at which a Finish with ConversionBytes should stop. 0 is no limit.
+	MaxConverted int
 }
 
 // Converter limits the processors that convert records for old clients.
@@ -179,7 +181,7 @@ type Pending struct {
 	// case.
 	Resume func(r *Request, expired bool) *Pending
 	// ConversionBytes is the memory that Finish expects to need for converted records. The server
-	// waits until so much is free, and counts it until the response is sent.
+	// waits until so much is free, and then counts the response until it is sent.
 	ConversionBytes int32
 
 	state atomic.Int32

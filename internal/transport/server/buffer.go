@@ -269,7 +269,12 @@ func (b *budget) release(n int) {
 		b.huge += int64(n)
 		b.mu.Unlock()
 	}
-	if b.available.Add(int64(n)) <= 0 {
+	b.refill(int64(n))
+}
+
+// refill makes bytes available, and passes them to those who wait.
+func (b *budget) refill(n int64) {
+	if b.available.Add(n) <= 0 {
 		return
 	}
 	b.mu.Lock()

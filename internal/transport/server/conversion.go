@@ -5,9 +5,14 @@ package server
 // Converted records can't stay in their files, so their memory has a budget of its own. A
 // connection takes its share only when the response is the next one to be sent. From then on it
 // waits for nothing but the disk, a processor and its client, and stalls.go watches the client.
+//
+// A healthy consumer can leave a response unread for long, because it fetches ahead of its work.
+// stalls.go lets such clients keep a quarter of the budget. So responses get smaller as that
+// quarter fills, until they fit into a socket's buffers.
 
 import (
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/quota/admission"
@@ -21,9 +26,17 @@ const defaultConversionBytes = 64 << 20
 // Kafka's default for num.io.threads.
 const maxConversionTurns = 8
 
+// A response may have this fraction of what the quarter has left, and always a size that a socket
+// takes at once. The values are guesses.
+const (
+	responsesInFreeSpace = 8
+	smallResponse        = 32 << 10
+)
+
 // conversions has the limits of a server.
 type conversions struct {
 	budget *budget
+	unsent atomic.Int64 // bytes of responses, also of those that are still being converted
 	// A consumer keeps its turn while it waits behind all other work for a processor. So producers,
 	// whose requests hold memory, have turns of their own.
 	consumers, producers *admission.Gate
@@ -35,17 +48,18 @@ func (s *Server) newConversions() conversions {
 		bytes = max(s.cfg.QueuedBytes/4, 1)
 	}
 	turns := min(max(runtime.GOMAXPROCS(0)/2, 1), maxConversionTurns)
-	return conversions{s.newBudget("conversions", bytes), admission.NewGate(turns, time.Now), admission.NewGate(turns, time.Now)}
+	return conversions{budget: s.newBudget("conversions", bytes), consumers: admission.NewGate(turns, time.Now), producers: admission.NewGate(turns, time.Now)}
 }
 
 // conversionShare is what a connection has taken from the budget for conversions.
 type conversionShare struct {
-	granted     int
+	granted     int // during the conversion
 	fromReserve bool
-	overdrawn   int // by a response that became larger than expected
+	response    int64 // afterwards, until it is sent
+	unsent      int64 // its part of conversions.unsent
 }
 
-// reserveConversion waits until the connection may use n bytes.
+// reserveConversion waits until the connection may use n bytes, and limits its response.
 func (c *conn) reserveConversion(n int) error {
 	if err := c.flush(); err != nil {
 		return err
@@ -66,17 +80,24 @@ func (c *conn) reserveConversion(n int) error {
 		c.park()
 		c.holder.end()
 	}
-	c.conversion = conversionShare{granted: n, fromReserve: c.fromReserve}
+	unsent := &c.s.conversions.unsent
+	limit := max((b.slowShare()-unsent.Load())/responsesInFreeSpace, smallResponse)
+	c.info.MaxConverted = int(limit)
+	c.conversion = conversionShare{granted: n, fromReserve: c.fromReserve, unsent: min(limit, int64(n))}
+	unsent.Add(c.conversion.unsent)
 	return nil
 }
 
-// putConverted is put for a response that has a share.
+// putConverted is put for a response that has a share. It exchanges the share for the size of the
+// response, which may overdraw the budget.
 func (c *conn) putConverted(s *slot) error {
+	size := int64(s.req.Response.Len())
+	c.s.conversions.budget.available.Add(-size)
+	c.s.conversions.unsent.Add(size)
+	c.releaseConversion()
+	c.conversion = conversionShare{response: size, unsent: size}
+	c.holder.converted.Store(size)
 	defer c.releaseConversion()
-	share := &c.conversion
-	share.overdrawn = max(s.req.Response.Len()-share.granted, 0)
-	c.s.conversions.budget.available.Add(-int64(share.overdrawn))
-	c.holder.converted.Store(int64(share.granted + share.overdrawn))
 	return c.put(s)
 }
 
@@ -84,8 +105,11 @@ func (c *conn) releaseConversion() {
 	b, share := c.s.conversions.budget, c.conversion
 	c.conversion = conversionShare{}
 	c.holder.converted.Store(0)
-	b.available.Add(int64(share.overdrawn))
+	c.s.conversions.unsent.Add(-share.unsent)
 	b.releaseTo(share.fromReserve, share.granted)
+	if share.response > 0 {
+		b.refill(share.response)
+	}
 }
 
 // converter implements rpc.Converter.

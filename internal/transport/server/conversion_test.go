@@ -45,6 +45,35 @@ func TestConversionsWaitForTheirOwnMemory(t *testing.T) {
 	})
 }
 
+// Consumers send their next fetch, and read its response only when they have done their work.
+func TestUnreadResponsesLimitTheNext(t *testing.T) {
+	limits := make(chan int, 1)
+	note := func(r *rpc.Request) *rpc.Pending {
+		limits <- r.Conn.MaxConverted
+		return nil
+	}
+	w := start(t, Config{QueuedBytes: 1 << 30}, map[int16]rpc.Handler{fileKey: converting(flood), waitKey: converting(note)})
+	f := func(unread int64, want int) {
+		t.Helper()
+		wait.Equal(t, unread, w.conversions.unsent.Load)
+		wait.Equal(t, 256<<20-unread, w.conversions.budget.left)
+		c := w.dial()
+		c.send(sized(waitKey, 0))
+		c.expect(1, "")
+		if got := <-limits; got != want {
+			t.Errorf("the limit beside %d unread bytes is %d, want %d", unread, got, want)
+		}
+	}
+	first, second := w.dial(), w.dial()
+	first.send(sized(fileKey, 0))
+	f(32<<20, 4<<20)
+	second.send(sized(fileKey, 0))
+	f(64<<20, smallResponse)
+	first.answer()
+	second.answer()
+	f(0, 8<<20)
+}
+
 func TestStalledConversionIsClosed(t *testing.T) {
 	w := secured{start(t, Config{QueuedBytes: 8 << 20, lookEvery: time.Millisecond}, conversionHandlers), "PLAINTEXT"}
 	w.stallInConversion()

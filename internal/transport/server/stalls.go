@@ -75,7 +75,7 @@ func (c *conn) awaitClient() {
 
 // countMoved counts bytes of plaintext. With TLS the cork counts, because it sees parts of records.
 func (c *conn) countMoved(n int) {
-	if c.cork == nil && (c.budgeted > 0 || c.conversion.granted > 0) {
+	if c.cork == nil && (c.budgeted > 0 || c.conversion.response > 0) {
 		c.holder.moved.Add(int64(n))
 	}
 }
@@ -157,6 +157,9 @@ func (s *Server) newBudget(user string, bytes int64) *budget {
 	return b
 }
 
+// slowShare returns the bytes that slow connections may keep.
+func (b *budget) slowShare() int64 { return b.half / 2 }
+
 // watch is a goroutine that runs while a budget is short, and for lingerLooks afterwards.
 func (s *Server) watch(b *budget, user string) {
 	var seen paces
@@ -165,7 +168,7 @@ func (s *Server) watch(b *budget, user string) {
 		if !watched {
 			return
 		}
-		excess := seen.look(s.sightings(b), b.half/2)
+		excess := seen.look(s.sightings(b), b.slowShare())
 		if !short {
 			continue
 		}
