@@ -461,6 +461,8 @@ func pollError(f kgo.FetchError) error {
 		return Exception("InvalidTopicException", "Invalid topics: ["+f.Topic+"]")
 	case 29: // TOPIC_AUTHORIZATION_FAILED
 		return Exception("TopicAuthorizationException", "Not authorized to access topics: ["+f.Topic+"]")
+	case fkerr.UnknownMemberID.Code, fkerr.IllegalGeneration.Code, fkerr.FencedMemberEpoch.Code:
+		return nil // the group has dropped this member, which joins again
 	case 1: // OFFSET_OUT_OF_RANGE: only with auto.offset.reset=none
 		return Exception("OffsetOutOfRangeException", fmt.Sprintf("Fetch position is out of range for partition %s-%d", f.Topic, f.Partition))
 	}
