@@ -151,7 +151,7 @@ func fetchLimits(c *conversation) {
 		c.ask("at the end", atOnce(fetch(version, 4, plenty, "first")))
 		c.ask("after the end", fetch(version, 5, plenty, "first"))
 		c.ask("an unknown topic", fetch(version, 0, plenty, "unknown"))
-		c.ask("less than a batch", fetch(version, 0, 30, "first"))
+		c.ask("less than a batch", atOnce(fetch(version, 0, 30, "first")))
 		c.ask("a batch and a half", fetch(version, 0, 750, "first"))
 	}
 	small := fetch(3, 0, plenty, "first", "second")
