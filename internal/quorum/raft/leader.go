@@ -226,9 +226,14 @@ func (r *Raft) pollLeader(now time.Time) {
 	if len(l.pending) > 0 {
 		// Collect records only while earlier ones are being committed. This forms batches under
 		// load, and doesn't delay a change on an idle leader.
-		if r.highWatermark == r.log.end || !now.Before(l.lingerAt) {
+		switch {
+		case r.onlyVoter() && r.ready.Committed && r.highWatermark > l.epochStart:
+			// Its own sync commits. If that began the next one, steady proposals would keep the
+			// loop from ever delivering records or reading requests.
+			r.at(now)
+		case r.highWatermark == r.log.end || !now.Before(l.lingerAt):
 			r.drain(now)
-		} else {
+		default:
 			r.at(l.lingerAt)
 		}
 	}

@@ -335,7 +335,7 @@ func (r *Raft) Step(now time.Time, ev Event) {
 }
 
 // Propose appends records to the leader's log as one atomic batch and returns the offset of the
-// last one. The records are written by the first Step at which the whole log is committed, or after
+// last one. The records are written by a Step as soon as the whole log is committed, or after
 // AppendLinger. Propose fails if this node is not the leader of epoch.
 func (r *Raft) Propose(now time.Time, epoch kafka.LeaderEpoch, records [][]byte) (kafka.Offset, error) {
 	if r.lead == nil || epoch != r.epoch || !r.shutdownAt.IsZero() {

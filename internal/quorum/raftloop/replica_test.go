@@ -370,3 +370,29 @@ func TestSnapshotAfterClockStep(t *testing.T) {
 		t.Errorf("%d snapshots were due, want 1", due)
 	}
 }
+
+// On a slow disk, the controller proposes a no-op record during each sync.
+func TestOnlyVoterDeliversBetweenSyncs(t *testing.T) {
+	fsys := vfs.NewMem()
+	must(t, fsys.MkdirAll("data"))
+	n, err := startMetadata(fsys, 1)
+	must(t, err)
+	const records = 5
+	proposed := 0
+	propose := func() {
+		if proposed++; proposed <= records {
+			_, err := n.r.Propose(n.now, n.r.Status().Epoch, [][]byte{{1}})
+			must(t, err)
+		}
+	}
+	n.r.log = flushedLog{n.r.log, propose}
+	propose()
+	for step := 1; step <= records; step++ {
+		must(t, n.r.Step(n.now, raft.Tick{}))
+		must(t, n.deliver())
+		if due := !n.r.Deadline().After(n.now); len(n.seen) != step || due != (step < records) {
+			t.Fatalf("after step %d, %d records are delivered; the next step is due: %t", step, len(n.seen), due)
+		}
+	}
+	must(t, n.stop())
+}
