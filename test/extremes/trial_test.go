@@ -252,8 +252,12 @@ func (r *trial) expectGroups() {
 		return err
 	})
 	for _, name := range r.groups {
-		offsets, err := kadm.NewClient(r.client).FetchOffsets(r.ctx, name)
-		r.must("fetch the offsets of "+name, err)
+		// franz-go gives up if it looks for the coordinator on a connection from before the restart.
+		var offsets kadm.OffsetResponses
+		wait.For(r.t, "the offsets of "+name, func() (err error) {
+			offsets, err = kadm.NewClient(r.client).FetchOffsets(r.ctx, name)
+			return err
+		})
 		if o, _ := offsets.Lookup(r.topicNames()[0], 0); o.At != 2 {
 			r.t.Errorf("group %s has lost its offset", name)
 		}
