@@ -55,6 +55,8 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		askForPassword(w)
 	case beans:
 		s.limited(w, r, s.agent.ServeHTTP)
+	case path == metricsPath && s.opts.Scrape != nil:
+		s.limited(w, r, s.opts.Scrape)
 	case path == metricsPath:
 		s.limited(w, r, s.scrape)
 	case s.opts.Checks[path] != nil:

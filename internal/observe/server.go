@@ -44,6 +44,8 @@ type Options struct {
 	Probes, Checks map[string]Check
 	// Metrics writes all metrics.
 	Metrics func(context.Context, *Writer)
+	// Scrape, if not nil, serves the metrics instead.
+	Scrape http.HandlerFunc
 	// Jolokia makes the MBeans among the metrics available below /jolokia.
 	Jolokia bool
 	// Hosts returns the names that a listener without users answers to, besides IP addresses,

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -187,6 +188,18 @@ func TestDevNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.await(`Node 2 is running again after \S+, as process \d+\.\n`)
+	wait.For(t, "the metrics of node 2", func() error {
+		resp, err := http.Get(d.await(`metrics +(\S+)`))
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if !bytes.Contains(text, []byte(`{instance="node-2"} `)) {
+			return fmt.Errorf("got %.200s", text)
+		}
+		return err
+	})
 	if err := d.cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}

@@ -19,12 +19,13 @@ import (
 // devCluster runs `dev` with multiple nodes. It starts them, reports when one exits, restarts it
 // when the user presses Enter, and stops all of them at the end.
 type devCluster struct {
-	e      *tool.Env
-	nodes  []*localNode
-	events chan nodeEvent
-	done   chan struct{} // closed when events are no longer received
-	wait   sync.WaitGroup
-	down   map[*localNode]bool // nodes that have exited and may be restarted
+	e       *tool.Env
+	nodes   []*localNode
+	metrics []string // a URL for each node
+	events  chan nodeEvent
+	done    chan struct{} // closed when events are no longer received
+	wait    sync.WaitGroup
+	down    map[*localNode]bool // nodes that have exited and may be restarted
 
 	lab        *devLab
 	faults     chan fault
@@ -50,8 +51,15 @@ func runDevCluster(e *tool.Env, dir string, port, n int) int {
 		e.Errorf("highwater dev: %v", err)
 		return 1
 	}
+	metrics := make([]string, n)
+	for i, v := range nodes {
+		if metrics[i], v.overrides, err = metricsListener(v.file()); err != nil {
+			e.Errorf("highwater dev: %v", err)
+			return 1
+		}
+	}
 	e.BecomeService()
-	c := &devCluster{e: e, nodes: nodes, events: make(chan nodeEvent), done: make(chan struct{}), down: make(map[*localNode]bool),
+	c := &devCluster{e: e, nodes: nodes, metrics: metrics, events: make(chan nodeEvent), done: make(chan struct{}), down: make(map[*localNode]bool),
 		faults: make(chan fault), conditions: map[*localNode]condition{}, cuts: map[*localNode]bool{}}
 	c.lab = newDevLab(nodes, c.inflict)
 	for _, v := range nodes {
@@ -101,7 +109,7 @@ func (c *devCluster) run() int {
 		c.e.Errorf("highwater dev: %v", err)
 		return 1
 	}
-	console, stopConsole := serveDevConsole(first, c.lab.seeds, c.lab)
+	console, stopConsole := serveDevConsole(first, c.lab.seeds, c.metrics, c.lab)
 	defer stopConsole()
 	c.banner(time.Since(begin), console)
 	var dirs []string

@@ -1,7 +1,6 @@
 package dev
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 
@@ -15,8 +14,9 @@ import (
 const devConsolePort = 9080
 
 // serveDevConsole serves the console from this process, which outlives the nodes. c is the config
-// of one of them. It returns the line for the banner, and a function that stops the console.
-func serveDevConsole(c *config.Broker, seeds func() []string, lab console.Lab) (line string, stop func()) {
+// of one of them. metrics has the URLs of their metrics. It returns the lines for the banner, and a
+// function that stops the console.
+func serveDevConsole(c *config.Broker, seeds func() []string, metrics []string, lab console.Lab) (line string, stop func()) {
 	_, set := c.Static("highwater.console.access")
 	access := c.HighwaterConsoleAccess()
 	if access == "none" {
@@ -24,7 +24,7 @@ func serveDevConsole(c *config.Broker, seeds func() []string, lab console.Lab) (
 	}
 	log := slog.New(slog.DiscardHandler)
 	o := observe.Options{
-		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Metrics: func(context.Context, *observe.Writer) {},
+		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Scrape: scrapeNodes(metrics),
 		Site: console.New(console.Options{
 			Name: "highwater dev", Write: !set || access == "write", Hosts: c.HighwaterConsoleHosts(), Lab: lab, Log: log,
 			Target: func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
@@ -38,5 +38,5 @@ func serveDevConsole(c *config.Broker, seeds func() []string, lab console.Lab) (
 	if err != nil {
 		return fmt.Sprintf("  console             is not running: %v\n", err), func() {}
 	}
-	return fmt.Sprintf("  console             http://%s/\n", s.Addr()), func() { _ = s.Close() } // nothing is lost
+	return fmt.Sprintf("  console             http://%s/\n  metrics             http://%[1]s/metrics\n", s.Addr()), func() { _ = s.Close() } // nothing is lost
 }

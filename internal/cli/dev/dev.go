@@ -91,10 +91,15 @@ func runDevNode(e *tool.Env, dir string, port int) int {
 		e.Errorf("highwater dev: %v", err)
 		return 1
 	}
-	overrides := []string{
+	metrics, overrides, err := metricsListener(file)
+	if err != nil {
+		e.Errorf("highwater dev: %v", err)
+		return 1
+	}
+	overrides = append(overrides,
 		fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", port, port+1),
 		fmt.Sprintf("controller.quorum.voters=1@127.0.0.1:%d", port+1),
-	}
+	)
 	out := e.Stdout
 	quiet := *e
 	quiet.Stdout = io.Discard // the banner says what matters
@@ -104,7 +109,7 @@ func runDevNode(e *tool.Env, dir string, port int) int {
 	defer func() { stopConsole() }()
 	return serve.RunNode(&quiet, file, overrides, func(c *config.Broker) {
 		addr, console := fmt.Sprintf("127.0.0.1:%d", port), ""
-		console, stopConsole = serveDevConsole(c, func() []string { return []string{addr} }, nil)
+		console, stopConsole = serveDevConsole(c, func() []string { return []string{addr} }, []string{metrics}, nil)
 		fmt.Fprintf(out, `Highwater is running: a single node, broker and controller, in %v.
 
   bootstrap servers   %s

@@ -32,6 +32,7 @@ type localNode struct {
 	port       int    // for clients
 	controller int    // port of the controller's listener
 	cuttable   bool   // start it with serve.CutByInput
+	overrides  []string
 
 	cmd      *exec.Cmd
 	input    io.Writer
@@ -154,7 +155,11 @@ func (v *localNode) start() error {
 	if v.cuttable {
 		args = append(args, serve.CutByInput)
 	}
-	cmd := exec.Command(self, append(args, v.file())...)
+	args = append(args, v.file())
+	for _, o := range v.overrides {
+		args = append(args, "--override", o)
+	}
+	cmd := exec.Command(self, args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	// The node stops when the other end of this pipe closes, which also happens if this process is
 	// killed.
