@@ -99,6 +99,8 @@ func differs(name string) bool {
 		return true // our tools accept semicolons
 	case "delete-unknown-topic":
 		return true // Kafka's tool waits for the topic, ours names it at once
+	case "topic-without-partition":
+		return true // our preferred election then covers the whole topic
 	}
 	// Without --bootstrap-server, a tool may contact a broker on this machine that is not the
 	// test's. These cases are in internal/cli. Kafka's metadata-shell fails if a default has a

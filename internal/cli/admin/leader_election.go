@@ -28,7 +28,7 @@ func leaderElection(e *tool.Env) error {
 	oldConfig := a.Value("admin.config", "config file", "(DEPRECATED) use --command-config.")
 	config := a.Value("command-config", "Config file", "Properties for the AdminClient.")
 	file := a.Value("path-to-json-file", "Path to JSON file", "The partitions: "+`{"partitions": [{"topic": "foo", "partition": 1}, {"topic": "foobar", "partition": 2}]}`)
-	topic := a.Value("topic", "topic name", "The topic of one partition.")
+	topic := a.Value("topic", "topic name", "The topic. Without --partition, a preferred election covers all of its partitions.")
 	partition := a.Value("partition", "partition id", "The partition of --topic.")
 	all := a.Flag("all-topic-partitions", "Elect leaders for all partitions that need it.")
 	kind := a.Value("election-type", "election type", "REQUIRED: \"preferred\" makes the first replica of each partition the leader. \"unclean\" elects the best live replica for partitions without a leader, which may lose records.")
@@ -70,7 +70,8 @@ func leaderElection(e *tool.Env) error {
 	if given != 1 {
 		return adminFailed("One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	}
-	if a.Has(topic) && !a.Has(partition) {
+	wholeTopic := a.Has(topic) && !a.Has(partition)
+	if wholeTopic && unclean { // a forgotten option must not lose the records of other partitions
 		return adminFailed("Missing required option(s): partition")
 	}
 	if !a.Has(topic) && a.Has(partition) {
@@ -125,6 +126,11 @@ func leaderElection(e *tool.Env) error {
 	}
 	links := client.NewLinks(ad)
 	defer links.Close()
+	if wholeTopic {
+		if of, err = allPartitionsOf(ad, of[0].Topic); err != nil {
+			return err
+		}
+	}
 	var u *uncleanElection
 	if unclean {
 		u = queryLogEnds(e, links, of)
@@ -133,6 +139,15 @@ func leaderElection(e *tool.Env) error {
 		}
 	}
 	return electLeaders(ad, e, name, u, of)
+}
+
+func allPartitionsOf(a *client.Admin, topic string) ([]kafka.TopicPartition, error) {
+	partitions, err := a.DescribeTopic(topic)
+	all := make([]kafka.TopicPartition, len(partitions))
+	for i, p := range partitions {
+		all[i] = kafka.TopicPartition{Topic: topic, Partition: p.Partition}
+	}
+	return all, err
 }
 
 // parseElectionFile returns the partitions listed in --path-to-json-file.
