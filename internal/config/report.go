@@ -548,6 +548,9 @@ func joinInts(list []int) string {
 	return strings.Join(s, ", ")
 }
 
+// defaultLagMillis is the default of replica.lag.time.max.ms.
+const defaultLagMillis = 30000
+
 // checkConflicts finds keys that contradict each other.
 func (r *Report) checkConflicts() {
 	l := r.node
@@ -587,6 +590,11 @@ func (r *Report) checkConflicts() {
 	if n := l.num("log.retention.bytes"); n >= 0 && n < l.num("log.segment.bytes") {
 		r.advise("log.retention.bytes", fmt.Sprintf("%s is less than %s. Only closed segments are deleted, so a partition may keep more than that.",
 			l.show("log.retention.bytes"), l.show("log.segment.bytes")), "Lower log.segment.bytes, if the records above the limit may be deleted.")
+	}
+	const lag, silence = "replica.lag.time.max.ms", "highwater.failure.detection.silence.ms"
+	if l.role("broker") && l.num(lag) > defaultLagMillis && l.flag("highwater.failure.detection.enable") && !l.set(silence) {
+		r.advise(lag, fmt.Sprintf("%s only keeps a follower in the ISR that answers, but lags. A broker that pauses leaves it after %s.", l.show(lag), l.show(silence)),
+			"To tolerate longer pauses, raise "+silence+". Writes then wait that much longer for a broker that has frozen.")
 	}
 	if !l.flag("log.cleaner.enable") {
 		r.mistake("log.cleaner.enable", "Without the cleaner, compacted topics grow forever, including the offsets topic.", "Remove log.cleaner.enable, if every compacted topic may lose all but the last record of each key.")

@@ -27,6 +27,10 @@ func TestExplainSlips(t *testing.T) {
 	f(`log.dirs=/a,/b,/a/`, "lists /a twice", true)
 	f(`log.dirs=/a,/a`, "lists /a twice", true)
 	f(`log.dirs=/a,/b`, "twice", false)
+	const lag, advice = "process.roles=broker\nreplica.lag.time.max.ms=", "raise highwater.failure.detection.silence.ms"
+	f(lag+"120000", advice, true)
+	f(lag+"30000", advice, false)
+	f(lag+"120000\nhighwater.failure.detection.enable=false", advice, false)
 }
 
 // Explain should not call a key "in force" that nothing reads in this file.

@@ -195,7 +195,7 @@ var brokerKeys = []*Key{
 	{Name: "default.replication.factor", Type: Int, Default: "1", Importance: Medium, Update: ReadOnly,
 		Effect: InForce, Doc: "Default replication factor of new topics."},
 	{Name: "replica.lag.time.max.ms", Type: Long, Default: "30000", Update: ReadOnly,
-		Effect: InForce, Doc: "How long a follower can lag before it is removed from the ISR."},
+		Effect: InForce, Doc: "How long a follower can lag before it is removed from the ISR. For a broker that pauses, highwater.failure.detection.silence.ms decides."},
 	{Name: "replica.socket.timeout.ms", Type: Int, Default: "30000", Update: ReadOnly,
 		Effect: InForce, Doc: "How long a follower waits for a response."},
 	{Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: "65536", Update: ReadOnly,
