@@ -73,6 +73,9 @@ var alwaysVarying = []*regexp.Regexp{
 
 // matches reports whether the page shows this output.
 func (e expectation) matches(output, shown string) bool {
+	if !risk.MatchString(shown) { // the tests' clusters are smaller than those of the pages
+		output = risk.ReplaceAllString(output, "")
+	}
 	var pattern, text strings.Builder
 	for _, line := range e.normalize(shown) {
 		if line == "..." {
@@ -89,6 +92,7 @@ func (e expectation) matches(output, shown string) bool {
 }
 
 var (
+	risk     = regexp.MustCompile(`(?m)^Risk: .*`) // a line of doctor
 	longWord = regexp.MustCompile(`[\w-]{22,}`)
 	// name matches a-topic, AN_ERROR and ClassName, which may be as long as an id.
 	name = regexp.MustCompile(`^([a-z0-9_-]+|[A-Z]+([_-][A-Z]+)+|([A-Z]?[a-z]{2,})+)$`)

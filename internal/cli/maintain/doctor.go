@@ -18,6 +18,7 @@ Changes nothing.
   highwater doctor --bootstrap-server HOST:PORT
 
 The exit status is 0 if all is well, 1 if there are findings, and 2 if there is no answer.
+Risks, such as a topic with one replica, are listed too, but are no findings.
 `
 
 // RunDoctor implements highwater doctor.
@@ -58,6 +59,9 @@ func doctorCommand(m *maintenance) error {
 	found := m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), hanging)...)
 	if unchecked != "" { // the transaction may just be running, so it fails no health check
 		m.Env.Println(unchecked)
+	}
+	for _, n := range x.Risks() {
+		m.Env.Printf("Risk: %s: %s. %s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}
 	if found || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
