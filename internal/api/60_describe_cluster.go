@@ -74,6 +74,7 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 			}
 			resp.Brokers = append(resp.Brokers, clusterNode(int32(n.ID), e, n.Rack, n.Fenced))
 		}
+		b.addISRChanges(r, req, resp)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/isrchanges"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota/admission"
@@ -28,6 +29,7 @@ type Broker struct {
 	// HiddenBrokers, if not nil, returns the brokers that Metadata leaves out because they seem to
 	// have failed. Clients that need their racks still see them; see listed.
 	HiddenBrokers func() []kafka.BrokerID
+	ISRChanges    func(isrchanges.Query) isrchanges.Page // may be nil
 	// Hints may be nil, unless ApiVersions calls Greet.
 	Hints *Hints
 

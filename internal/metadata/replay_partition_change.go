@@ -14,7 +14,7 @@ const noLeaderChange = -2
 // replayPartitionChange replaces the parts of a partition's state that the record contains. The
 // partition epoch is always incremented. The leader epoch is incremented if the record contains a
 // leader, even if it is the current one.
-func (d *Delta) replayPartitionChange(r *schema.PartitionChangeRecord) error {
+func (d *Delta) replayPartitionChange(at Provenance, r *schema.PartitionChangeRecord) error {
 	t, err := d.topic(r.TopicID)
 	if err != nil {
 		return err
@@ -24,10 +24,14 @@ func (d *Delta) replayPartitionChange(r *schema.PartitionChangeRecord) error {
 		return fmt.Errorf("no partition %s-%d", t.Name, r.PartitionID)
 	}
 	d.elections.count(&p, r)
-	if p, err = p.Changed(r); err != nil {
+	changed, err := p.Changed(r)
+	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, r.PartitionID, err)
 	}
-	return d.setPartition(t, r.PartitionID, &p)
+	if d.OnPartitionChange != nil {
+		d.OnPartitionChange(at, kafka.TopicPartition{Topic: t.Name, Partition: r.PartitionID}, p, changed)
+	}
+	return d.setPartition(t, r.PartitionID, &changed)
 }
 
 // Changed returns the partition's state after a PartitionChangeRecord. If the record has no

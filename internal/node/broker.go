@@ -274,6 +274,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Authorize:            n.authorizer.forHandlers(),
 		Observe:              n.observer(),
 		HiddenBrokers:        n.liveness.HiddenBrokers,
+		ISRChanges:           n.readISRChanges,
 		Loggers:              n.opts.Loggers,
 		BackUp:               n.backup.now,
 		Revive:               n.offline.revive,

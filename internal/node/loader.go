@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/isrchanges"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -38,6 +39,8 @@ type loader struct {
 	broken   bool            // a batch could not be replayed, so delta may contain part of it
 	current  bool            // the replay has reached the high watermark at least once
 	closed   bool            // no more snapshots may begin
+
+	isrChanges isrchanges.History // guarded by mu
 
 	wake    chan struct{} // capacity 1
 	stop    chan struct{}
@@ -123,6 +126,7 @@ func (l *loader) replay(b raftloop.Batch) error {
 		l.delta.Skip(at)
 		return nil
 	}
+	l.delta.OnPartitionChange = l.isrChanges.Add
 	for i, value := range b.Records {
 		at.Offset = b.BaseOffset + kafka.Offset(i)
 		if err := l.delta.ReplayBytes(at, value); err != nil {
@@ -131,7 +135,15 @@ func (l *loader) replay(b raftloop.Batch) error {
 		}
 	}
 	l.elections.add(b.Timestamp, l.delta.TakeElections())
+	l.isrChanges.Reach(at)
 	return nil
+}
+
+func (n *Node) readISRChanges(q isrchanges.Query) isrchanges.Page {
+	l := n.loader // the handlers are built before it, but serve only after it
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.isrChanges.Read(q)
 }
 
 // snapshot replaces the whole state with the contents of a snapshot.
@@ -156,6 +168,7 @@ func (l *loader) snapshot(r *raftloop.SnapshotReader) error {
 	l.meters.SnapshotsLoaded.Add(1)
 	l.mu.Lock()
 	l.delta, l.replaced = d, true
+	l.isrChanges.Restart(at)
 	l.mu.Unlock()
 	l.signal(r.More)
 	return nil

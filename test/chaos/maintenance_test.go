@@ -93,6 +93,8 @@ func TestMaintenanceRoll(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2")
 	changes := c.operate("run-class kafka.tools.IsrChangeDetector")
 	changes.await("Watching")
+	fromLog := startTool(t, "isr-changes", "--bootstrap-controller", c.Nodes[0].Controller()+","+c.Nodes[1].Controller())
+	fromLog.await("Watching")
 	l := c.load([]kind{fast})
 	c.awaitTool("safe stop 1", 0, "Yes, it is safe to stop node 1.", "without node 2, the controllers would lose their majority")
 
@@ -109,12 +111,14 @@ func TestMaintenanceRoll(t *testing.T) {
 	})
 	l.end()
 	// Each node has left and joined the ISR. No change is missing, although the controller changed.
-	for epoch := 1; epoch <= 6; epoch++ {
-		if rest, _ := changes.next(c.topics[0] + "-0: "); !strings.HasSuffix(rest, fmt.Sprint("partition epoch ", epoch)) {
-			t.Fatalf("change %d is %q", epoch, rest)
+	for _, changes := range []*toolRun{changes, fromLog} {
+		for epoch := 1; epoch <= 6; epoch++ {
+			if rest, _ := changes.next(c.topics[0] + "-0: "); !strings.HasSuffix(rest, fmt.Sprint("partition epoch ", epoch)) {
+				t.Fatalf("change %d is %q", epoch, rest)
+			}
 		}
+		changes.interrupt()
 	}
-	changes.interrupt()
 
 	if err := c.Nodes[2].Kill(); err != nil {
 		t.Fatal(err)

@@ -252,7 +252,7 @@ func (r *trial) expectGroups() {
 		return err
 	})
 	for _, name := range r.groups {
-		// franz-go gives up if it looks for the coordinator on a connection from before the restart.
+		// franz-go gives up if FindCoordinator fails on a connection from before the restart.
 		var offsets kadm.OffsetResponses
 		wait.For(r.t, "the offsets of "+name, func() (err error) {
 			offsets, err = kadm.NewClient(r.client).FetchOffsets(r.ctx, name)

@@ -3,6 +3,7 @@ package inspect
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,14 +13,20 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/isrchanges"
 	"github.com/highwater/highwater/internal/schema"
 )
 
 const aboutISRChanges = `Prints every committed change of a partition's leader or ISR until it is interrupted.
-It reads the metadata log from the controllers, so it must be able to connect to their listener.
+It shows the topics that the user may describe.
 
-  highwater isr-changes --bootstrap-controller HOST:PORT
+  highwater isr-changes --bootstrap-server HOST:PORT
+
+With --bootstrap-controller, or if the broker runs Kafka, it reads the metadata log from the controllers.
+It then needs access to their listener, and the permission ClusterAction.
 `
+
+const isrPollInterval = 100 * time.Millisecond
 
 // isrWatcher implements `isr-changes`, which is also kafka.tools.IsrChangeDetector.
 type isrWatcher struct {
@@ -34,11 +41,11 @@ func RunISRChanges(e *tool.Env) int {
 
 func isrChanges(e *tool.Env) error {
 	t := tool.NewCommandLine(e)
-	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "Brokers, which are asked for the controllers' addresses.")
+	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "The brokers.")
 	controllers := t.Value("bootstrap-controller", "host:port,…", "The controllers.")
 	config := t.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	topic := t.Value("topic", "regex", "The topics to watch. Can be repeated.").Default(".*")
-	history := t.Flag("from-beginning", "First print the earlier changes that the controller still serves: those after its latest snapshot.")
+	history := t.Flag("from-beginning", "First print the earlier changes that are still known: a broker's last 2,000, or those after a controller's latest snapshot.")
 	zookeeper := t.Value("zookeeper", "", "").Hide()
 	if err := t.Parse(); err != nil {
 		return t.Usage(err.Error())
@@ -68,12 +75,32 @@ func isrChanges(e *tool.Env) error {
 	if err != nil {
 		return err
 	}
-	defer a.Close()
+	links := client.NewLinks(a)
+	defer links.Close()
 	a.PlainTimeouts = true
-	return (&isrWatcher{e, topics}).watch(newLiveSource(a), t.Has(history))
+	return (&isrWatcher{e, topics}).watch(links, t.Has(history))
 }
 
-func (w *isrWatcher) watch(source *liveSource, history bool) error {
+func (w *isrWatcher) watch(links *client.Links, history bool) error {
+	if links.Admin.OnControllers {
+		return w.watchLog(newLiveSource(links.Admin), history)
+	}
+	brokers := &isrBrokers{links: links}
+	if !history {
+		brokers.next = math.MaxInt64
+	}
+	page, err := brokers.connect()
+	if err != nil {
+		return err
+	}
+	if page == nil {
+		return w.watchLog(newLiveSource(links.Admin), history)
+	}
+	return w.watchBrokers(brokers, page)
+}
+
+// watchLog reads the metadata log from the active controller.
+func (w *isrWatcher) watchLog(source *liveSource, history bool) error {
 	if err := source.connect(); err != nil {
 		return err
 	}
@@ -95,7 +122,7 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 	}
 	w.e.Stoppable()
 	w.e.Errorf("Watching from offset %d of the metadata log.", source.replay.Next)
-	for failing := false; client.Sleep(w.e.Context, 100*time.Millisecond) == nil; w.e.Flush() {
+	for failing := false; client.Sleep(w.e.Context, isrPollInterval) == nil; w.e.Flush() {
 		_, err := source.load()
 		if _, unreadable := errors.AsType[*metadata.ReplayError](err); unreadable || client.Denied(err) {
 			return err
@@ -120,12 +147,21 @@ func (w *isrWatcher) record(image *metadata.Image, at metadata.Provenance, value
 		return
 	}
 	topic := image.TopicByID(r.TopicID)
-	if topic == nil || !w.topics.MatchString(topic.Name) {
+	if topic == nil {
 		return
 	}
 	old, ok := topic.Partition(r.PartitionID)
 	now, err := old.Changed(r)
-	if !ok || err != nil || old.Leader == now.Leader && slices.Equal(old.ISR, now.ISR) {
+	if !ok || err != nil {
+		return
+	}
+	if c, ok := isrchanges.Between(at, kafka.TopicPartition{Topic: topic.Name, Partition: r.PartitionID}, old, now); ok {
+		w.print(c)
+	}
+}
+
+func (w *isrWatcher) print(c isrchanges.Change) {
+	if !w.topics.MatchString(c.Topic) {
 		return
 	}
 	change := func(old, now any) string {
@@ -133,9 +169,9 @@ func (w *isrWatcher) record(image *metadata.Image, at metadata.Provenance, value
 		return strings.ReplaceAll(strings.Join(texts, " -> "), fmt.Sprint(kafka.NoBroker), "none")
 	}
 	note := ""
-	if now.Recovery == metadata.Recovering && now.Leader != old.Leader && now.Leader != kafka.NoBroker {
+	if c.Unclean {
 		note = ", unclean election"
 	}
-	w.e.Printf("%s %s-%d: leader %s, ISR %s, leader epoch %d, partition epoch %d%s\n", time.UnixMilli(at.Timestamp).Format("2006-01-02T15:04:05.000Z07:00"),
-		topic.Name, r.PartitionID, change(old.Leader, now.Leader), change(old.ISR, now.ISR), now.LeaderEpoch, now.PartitionEpoch, note)
+	w.e.Printf("%s %s-%d: leader %s, ISR %s, leader epoch %d, partition epoch %d%s\n", time.UnixMilli(c.Timestamp).Format("2006-01-02T15:04:05.000Z07:00"),
+		c.Topic, c.Partition, change(c.OldLeader, c.Leader), change(c.OldISR, c.ISR), c.LeaderEpoch, c.PartitionEpoch, note)
 }

@@ -23,6 +23,7 @@ var (
 	DiskHealth      = field("BrokerHeartbeat", 18520)
 	LogEnds         = field("BrokerHeartbeat", 18521)
 	MigrationStatus = field("DescribeCluster", 18519)
+	ISRChanges      = field("DescribeCluster", 18650)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
 	RemoteFindings  = field("DescribeLogDirs, partition", 18521)
