@@ -10,6 +10,8 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.console.access", Type: String, Default: "read", Check: choice("none", "read", "write"), Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "What the console on the HTTP listener allows: none turns it off, read shows the cluster, and write also allows changes. " +
 			"A user never sees or does more than the ACLs allow."},
+	{Name: "highwater.console.cluster.name", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "What the console calls this cluster on each page. Empty means the cluster id."},
 	{Name: "highwater.console.listener.name", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The Kafka listener whose logins the console uses. Empty means this node's most protected listener for clients."},
 	{Name: "highwater.console.hosts", Type: List, Default: "", Importance: Low, Update: ReadOnly, Ours: true,

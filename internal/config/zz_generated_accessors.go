@@ -510,6 +510,11 @@ func (b *Broker) HighwaterConsoleAccess() string {
 	return b.value("highwater.console.access").Str
 }
 
+// HighwaterConsoleClusterName returns highwater.console.cluster.name.
+func (b *Broker) HighwaterConsoleClusterName() string {
+	return b.value("highwater.console.cluster.name").Str
+}
+
 // HighwaterConsoleHosts returns highwater.console.hosts.
 func (b *Broker) HighwaterConsoleHosts() []string {
 	return b.value("highwater.console.hosts").List

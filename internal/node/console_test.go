@@ -100,8 +100,9 @@ func startWithRecord(t *testing.T, more ...string) (*node.Node, *kadm.Client) {
 }
 
 const (
-	readRecords = "watch/messages?topic=t"
-	deleteTopic = `{"action":"delete-topic","topic":"t"}`
+	readRecords   = "watch/messages?topic=t"
+	searchRecords = "watch/search?topic=t&by=text&text=prec"
+	deleteTopic   = `{"action":"delete-topic","topic":"t"}`
 )
 
 func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
@@ -137,7 +138,7 @@ func TestConsoleStreamsEnd(t *testing.T) {
 	}
 	admin.Close()
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	for _, view := range []string{"cluster?topic=t&written", "messages?topic=t", "groups", "transactions", "mirrors", "security"} {
+	for _, view := range []string{"cluster?topic=t&written", "messages?topic=t", "search?topic=t&by=key&text=k", "groups", "transactions", "mirrors", "security"} {
 		newConsoleUser(t, n).expect("watch/"+view, "", `200 data: {"data":`)
 	}
 }
@@ -149,6 +150,7 @@ func TestConsoleKeepsRecordsFromMonitoring(t *testing.T) {
 	u := newConsoleUser(t, n, "Authorization", "Basic c2NyYXBlcjpzZWNyZXQ=")
 	u.expect("watch/cluster", "", `"name":"t"`)
 	u.expect(readRecords, "", "have no Kafka identity")
+	u.expect(searchRecords, "", "have no Kafka identity")
 	u.expect("do", deleteTopic, "403 The users of the HTTP listener")
 }
 
@@ -226,6 +228,9 @@ func TestConsoleLogin(t *testing.T) {
 	login("secret", "200")
 	u.expect("watch/cluster", "", `"topics":[]`)
 	u.expect(readRecords, "", "uthoriz")
+	allow(t, admin, kadm.NewACLs().Allow("User:reader").Operations(kadm.OpDescribe))
+	u.expect(searchRecords, "", "The user needs Read")
+	u.expect("watch/promotion", "", "needs Alter on the cluster")
 	allow(t, admin, kadm.NewACLs().Allow("User:reader").Operations(kadm.OpRead))
 	u.expect(readRecords, "", "precious")
 	u.expect("do", deleteTopic, "403")

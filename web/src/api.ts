@@ -56,15 +56,20 @@ function sentence(text: string): string {
 export interface Watched<T> {
   data?: T;
   error?: string;
+  /** The cluster's role, if it is in a pair. */
+  role?: string;
 }
 
-async function readEvents(path: string, signal: AbortSignal, onEvent: (json: string) => void) {
+async function readEvents<T>(path: string, signal: AbortSignal, onEvent: (event: Watched<T>) => void) {
   const reader = (await send(path, { signal })).body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
     const events = (rest + chunk.value).split("\n\n");
     rest = events.pop() ?? "";
-    for (const event of events) if (event.startsWith("data: ")) onEvent(event.slice(6));
+    for (const text of events.filter((text) => text.startsWith("data: "))) {
+      const event: Watched<T> = JSON.parse(text.slice(6));
+      onEvent({ ...event, error: event.error && sentence(event.error) });
+    }
   }
 }
 
@@ -78,15 +83,12 @@ export function useWatch<T>(view: string, parameters: Record<string, string> = {
     const abort = new AbortController();
     const { signal } = abort;
     const update = (event: Watched<T>) =>
-      setState((old) => ({ path, data: event.data ?? (old.path === path ? old.data : undefined), error: event.error }));
+      setState((old) => ({ ...event, path, data: event.data ?? (old.path === path ? old.data : undefined) }));
     let timer = 0;
     document.addEventListener("visibilitychange", again, { signal });
     addEventListener("changed", again, { signal });
     if (!document.hidden && !paused) {
-      readEvents(path, signal, (json) => {
-        const event: Watched<T> = JSON.parse(json);
-        update({ data: event.data, error: event.error && sentence(event.error) });
-      })
+      readEvents(path, signal, update)
         .catch((error) => signal.aborted || update({ error: describe(error) }))
         .then(() => {
           if (!signal.aborted) timer = window.setTimeout(again, 2000);
@@ -98,6 +100,26 @@ export function useWatch<T>(view: string, parameters: Record<string, string> = {
     };
   }, [path, paused, round]);
   return state.path === path ? state : {};
+}
+
+/** Reads a view until its last data or its first error. It returns a function that cancels it. */
+export function readOnce<T>(
+  view: string,
+  parameters: Record<string, string>,
+  isLast: (data: T) => boolean,
+  onEvent: (event: Watched<T>) => void,
+) {
+  const abort = new AbortController();
+  const deliver = (event: Watched<T>) => {
+    if (abort.signal.aborted) return;
+    if (!event.data || isLast(event.data)) abort.abort();
+    onEvent(event);
+  };
+  readEvents(`watch/${view}?${new URLSearchParams(parameters)}`, abort.signal, deliver).then(
+    () => deliver({ error: "The connection to the console's server has ended." }),
+    (error) => deliver({ error: describe(error) }),
+  );
+  return () => abort.abort();
 }
 
 /** Changes the cluster, and makes the page read it again. */

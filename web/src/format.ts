@@ -27,6 +27,9 @@ export function moment(ms: number): string {
   return ms < 0 || Number.isNaN(local.getTime()) ? "–" : local.toISOString().slice(0, -1).replace("T", " ");
 }
 
+/** Returns a time as the value of an input. */
+export const localTime = (ms: number) => moment(ms).slice(0, 19).replace(" ", "T");
+
 export const firstFew = (names: string[]) =>
   names.length > 4 ? `${names.slice(0, 3).join(", ")} and ${count(names.length - 3)} more` : names.join(", ");
 

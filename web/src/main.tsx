@@ -12,7 +12,9 @@ import { Mirrors } from "./pages/mirrors";
 import { Overview } from "./pages/overview";
 import { QuorumPage } from "./pages/quorum";
 import { Reassignments } from "./pages/reassignments";
+import { SearchPage } from "./pages/search";
 import { Security } from "./pages/security";
+import { StandbyPage } from "./pages/standby";
 import { TopicPage } from "./pages/topic";
 import { Partitions, Topics } from "./pages/topics";
 import { Transactions } from "./pages/transactions";
@@ -32,6 +34,7 @@ const entries = [
   ["transactions", "Transactions", "M6 3H3v14h3M14 3h3v14h-3M7 10l2 2 4-4"],
   ["reassignments", "Reassignments", "M3 7h13l-3-3M17 13H4l3 3"],
   ["mirrors", "Mirrors", "M10 2v16M7 6v8H2zM13 6v8h5z"],
+  ["standby", "Standby", "M3 3h10v10H3zM7 13v4h10V7h-4"],
   ["security", "Security", "M10 2.5 16 5v5q0 5-6 7.5Q4 15 4 10V5z"],
 ] as const;
 
@@ -39,6 +42,7 @@ function content({ path, query }: Route, session: Session) {
   const [first = "", name, tab] = path;
   const id = query.get("id");
   if (first === "topics" && name && path.length <= 3) {
+    if (tab === "search") return <SearchPage key={name} name={name} query={query} />;
     return tab === "messages" ? (
       <MessagesPage key={name} name={name} query={query} />
     ) : (
@@ -56,6 +60,7 @@ function content({ path, query }: Route, session: Session) {
     transactions: <Transactions query={query} />,
     reassignments: <Reassignments />,
     mirrors: <Mirrors />,
+    standby: <StandbyPage />,
     security: <Security query={query} />,
   };
   return (path.length <= 1 && pages[first]) || <Missing text="There is no page at this address." />;

@@ -11,6 +11,7 @@ export interface Session {
   user: string;
   anonymous: boolean;
   node: string;
+  cluster: string;
   version: string;
   listener: string;
   protocol: string;
@@ -123,7 +124,28 @@ export interface DeletedTopic {
   bytes: number;
 }
 
+export interface Standby {
+  role: string;
+  term: number;
+  peer: string;
+  peerRole: string;
+  lag: number;
+  behind: number;
+  loss: string;
+  notes: string[];
+  commands: { when: string; verb: string; line: string }[];
+}
+
+export interface Promotion {
+  steps: string[];
+  notes: string[];
+  obstacles: string[];
+  risks: string[];
+}
+
 export interface Cluster {
+  headline: { tone: "good" | "warn" | "bad"; text: string };
+  standby: Standby | null;
   keepsDeleted: number;
   problems: Problem[];
   pair?: string;
@@ -159,6 +181,16 @@ export interface Message {
   codec: string;
   producer: number;
   transactional: boolean;
+}
+
+export interface Found {
+  messages: Message[];
+  notes: string[];
+  total: number;
+  left: number;
+  partition: number;
+  offset: number;
+  ended: boolean;
 }
 
 export interface Messages {

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren as Children } from "preact";
 import { useEffect } from "preact/hooks";
-import type { Watched } from "./api";
+import { useSession, type Watched } from "./api";
 import { setParameter } from "./router";
 import type { Problem, State } from "./types";
 
@@ -37,12 +37,17 @@ interface PageProps<T> {
   children: (data: T) => Children;
 }
 
-export function Page<T>({ title, about, parent, actions, top, watched: { data, error }, children }: PageProps<T>) {
+export function Page<T>({ title, about, parent, actions, top, watched: { data, error, role }, children }: PageProps<T>) {
+  const { cluster } = useSession();
   useEffect(() => {
-    document.title = `${title} · Highwater`;
-  }, [title]);
+    document.title = `${title} · ${cluster} · Highwater`;
+  }, [title, cluster]);
   return (
     <>
+      <p class="cluster muted">
+        Cluster {cluster}
+        {role && ` · ${role}`}
+      </p>
       <header class="page">
         <div>
           {parent && (
@@ -69,6 +74,14 @@ export function Page<T>({ title, about, parent, actions, top, watched: { data, e
             </p>
           )}
     </>
+  );
+}
+
+export function Headline({ tone, text }: { tone: Tone; text: string }) {
+  return (
+    <p class={`headline ${tone}`} role="status">
+      {text}
+    </p>
   );
 }
 

@@ -176,6 +176,8 @@ test("a table of 10,000 partitions draws only what is visible", async (t) => {
     state: 0 as const,
   }));
   const data: Cluster = {
+    headline: { tone: "good", text: "" },
+    standby: null,
     problems: [],
     note: "",
     brokers: [],

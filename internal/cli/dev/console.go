@@ -1,8 +1,10 @@
 package dev
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/observe"
@@ -27,7 +29,8 @@ func serveDevConsole(c *config.Broker, seeds func() []string, metrics []string, 
 		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Scrape: scrapeNodes(metrics),
 		Site: console.New(console.Options{
 			Name: "highwater dev", Write: !set || access == "write", Hosts: c.HighwaterConsoleHosts(), Lab: lab, Log: log,
-			Target: func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
+			Cluster: cmp.Or(c.HighwaterConsoleClusterName(), "dev at "+slices.Min(seeds())),
+			Target:  func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
 		}),
 	}
 	s, err := observe.Listen(o)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,14 +26,26 @@ const (
 	asConsumer       = -1
 )
 
+const (
+	quickAnswer = 3 * time.Second // a page must soon say that a node doesn't answer
+	slowAnswer  = time.Minute     // for the views in slowViews
+	retryTime   = 2 * time.Second
+)
+
 // connection reaches all brokers as one user. It is not safe for concurrent use.
 type connection struct {
 	clusterview.Reader
-	limited string // see visitor
+	limited string  // see visitor
+	target  *Target // a stream renews it for each reading
 }
 
 // connect returns a connection that works until ctx ends. The caller closes it.
 func (v *visitor) connect(ctx context.Context) (*connection, error) {
+	return v.connectWithin(ctx, quickAnswer)
+}
+
+// connectWithin is like connect, with another limit for each response.
+func (v *visitor) connectWithin(ctx context.Context, limit time.Duration) (*connection, error) {
 	t := v.target
 	secured, err := t.settingsFor(v.keys)
 	if err != nil {
@@ -44,16 +57,16 @@ func (v *visitor) connect(ctx context.Context) (*connection, error) {
 	if v.sasl != nil {
 		opts = append(opts, kgo.SASL(v.sasl))
 	}
-	// A page must soon say that a node doesn't answer.
 	a, err := client.NewAdmin(ctx, io.Discard, []client.Property{
 		{Key: "bootstrap.servers", Value: strings.Join(t.Seeds, ",")}, {Key: "client.id", Value: extension.ConsoleClient},
-		{Key: "request.timeout.ms", Value: "3000"}, {Key: "default.api.timeout.ms", Value: "5000"},
+		{Key: "request.timeout.ms", Value: fmt.Sprint(limit.Milliseconds())},
+		{Key: "default.api.timeout.ms", Value: fmt.Sprint((limit + retryTime).Milliseconds())},
 	}, opts...)
 	if err != nil {
 		return nil, err
 	}
 	a.PlainTimeouts = true
-	return &connection{clusterview.Reader{Links: client.NewLinks(a), Lenient: true}, v.limited}, nil
+	return &connection{clusterview.Reader{Links: client.NewLinks(a), Lenient: true}, v.limited, t}, nil
 }
 
 // layout is one broker's word on the live brokers and on the leaders of some topics.
@@ -88,6 +101,20 @@ func (k *connection) layout(topics []string) (*layout, error) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			l.leaders[kafka.TopicPartition{Topic: text(t.Topic), Partition: p.Partition}] = p.Leader
+		}
+	}
+	return l, nil
+}
+
+// topicLayout describes one topic, which must exist.
+func (k *connection) topicLayout(name string) (*layout, error) {
+	l, err := k.layout([]string{name})
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range l.topics {
+		if err := codeError(t.ErrorCode, nil); err != nil {
+			return nil, fmt.Errorf("topic %s: %w", name, err)
 		}
 	}
 	return l, nil

@@ -33,12 +33,13 @@ const (
 )
 
 // pages lists the first segments of the pages' addresses.
-var pages = []string{"", "brokers", "quorum", "topics", "partitions", "groups", "transactions", "reassignments", "mirrors", "security", "lab"}
+var pages = []string{"", "brokers", "quorum", "topics", "partitions", "groups", "transactions", "reassignments", "mirrors", "standby", "security", "lab"}
 
 // Options configures a Console. Its functions are called concurrently.
 type Options struct {
-	Name  string // of the node that serves the console, for the page's header
-	Write bool   // whether users may change the cluster
+	Name    string // of the node that serves the console, for the page's header
+	Cluster string // its name or id
+	Write   bool   // whether users may change the cluster
 	// Guarded means that the HTTP listener has users or checks certificates. They are meant for
 	// monitoring, so they give no access to records.
 	Guarded bool
@@ -64,6 +65,7 @@ type Console struct {
 	streams  shares // by user
 	logins   shares // those in progress, by address
 	pace     pace   // of logins
+	searches searchPace
 	probe    *probe
 	calls    chan struct{} // one element for each in progress
 }

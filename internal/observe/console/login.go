@@ -96,6 +96,7 @@ type sessionPage struct {
 	User      string `json:"user"`
 	Anonymous bool   `json:"anonymous"`
 	Node      string `json:"node"`
+	Cluster   string `json:"cluster"`
 	Version   string `json:"version"`
 	Listener  string `json:"listener"`
 	Protocol  string `json:"protocol"`
@@ -116,7 +117,7 @@ func (c *Console) describeSession(v *visitor, t *Target) sessionPage {
 	}
 	return sessionPage{
 		User: v.name, Anonymous: !t.needsLogin(), Node: c.opts.Name, Version: kafka.Release, Listener: t.Listener, Protocol: cmp.Or(t.protocol, protocols[0]),
-		Write: c.opts.Write && v.limited == "", Limited: v.limited, Lab: c.opts.Lab != nil,
+		Write: c.opts.Write && v.limited == "", Limited: v.limited, Lab: c.opts.Lab != nil, Cluster: c.opts.Cluster,
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/security/auth"
 )
 
@@ -35,6 +36,7 @@ type Target struct {
 	direct map[string]string
 	names  []string // this node's advertised hosts
 	acls   iter.Seq[*metadata.ACL]
+	role   pair.Role // of the cluster
 
 	betweenBrokers bool
 	// guesses has all listeners to choose from, if they are another node's. This node's settings
@@ -71,6 +73,7 @@ func TargetOf(c *config.Broker, image *metadata.Image, bound func(listener strin
 	}
 	for _, t := range candidates {
 		t.acls, t.betweenBrokers = image.ACLs(), t.Listener == c.InterBrokerListener
+		t.role = pair.Of(image).Role
 		t.addBrokers(brokers, self, bound)
 	}
 	t := best(candidates)

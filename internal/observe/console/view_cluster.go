@@ -15,10 +15,12 @@ import (
 
 // clusterPage has the data of the overview, brokers, quorum, topics and reassignments.
 type clusterPage struct {
+	Headline headline  `json:"headline"`
 	Problems []problem `json:"problems"`
 	// Note says what is missing from the picture.
 	Note       string         `json:"note"`
 	Pair       string         `json:"pair"` // the role and the lag in a pair of clusters
+	Standby    *standbyPage   `json:"standby"`
 	Brokers    []brokerRow    `json:"brokers"`
 	Quorum     *quorumPage    `json:"quorum"`
 	Topics     []topicRow     `json:"topics"`
@@ -118,6 +120,7 @@ func clusterView(query url.Values) (view, error) {
 		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Pair != nil {
 			page.Pair = strings.TrimSpace(x.Pair.Summary() + " " + x.Pair.ToolWarning())
+			page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
 			if found := x.Pair.Findings(); x.Pair.Restore.Point != "" {
 				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
 			} else if len(found) > 0 {
@@ -130,6 +133,7 @@ func clusterView(query url.Values) (view, error) {
 		if client.Denied(x.NoQuorum) || client.Denied(x.Incomplete) {
 			page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
 		}
+		page.Headline = headlineOf(page, k.target.role, x.Pair)
 		for _, p := range d.Partitions {
 			if query.Has("partitions") || p.ID.Topic == query.Get("topic") {
 				page.Partitions = append(page.Partitions, partitionRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Leader: p.Leader,

@@ -6,10 +6,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -112,38 +110,24 @@ type browser struct {
 // messagesView takes the parameters topic and partition, and one of time, offset and offsets.
 func messagesView(query url.Values) (view, error) {
 	b := &browser{topic: query.Get("topic"), sent: map[int32]int64{}}
-	var err error
-	number := func(name, text string) int64 {
-		n, bad := strconv.ParseUint(cmp.Or(text, "0"), 10, 63)
-		if bad != nil {
-			err = refuse(http.StatusBadRequest, "%s must be a number from 0, not %.40q", name, text)
-		} else if text == "" {
-			return -1
-		}
-		return int64(n)
-	}
-	b.partition, b.time, b.offset = number("partition", query.Get("partition")), number("time", query.Get("time")), number("offset", query.Get("offset"))
+	var p parameters
+	b.partition, b.time, b.offset = p.number("partition", query.Get("partition")), p.number("time", query.Get("time")), p.number("offset", query.Get("offset"))
 	if query.Get("offsets") != "" {
 		b.offsets = map[int32]int64{}
 		for pair := range strings.SplitSeq(query.Get("offsets"), ",") {
 			partition, offset, _ := strings.Cut(pair, ":")
-			b.offsets[int32(number("offsets", partition))] = number("offsets", offset)
+			b.offsets[int32(p.number("offsets", partition))] = p.number("offsets", offset)
 		}
 	}
-	return b.read, err
+	return b.read, p.err
 }
 
 func (b *browser) live() bool { return b.time < 0 && b.offset < 0 && b.offsets == nil }
 
 func (b *browser) read(k *connection) (any, time.Duration, error) {
-	l, err := k.layout([]string{b.topic})
+	l, err := k.topicLayout(b.topic)
 	if err != nil {
 		return nil, 0, err
-	}
-	for _, t := range l.topics {
-		if err := codeError(t.ErrorCode, nil); err != nil {
-			return nil, 0, fmt.Errorf("topic %s: %w", b.topic, err)
-		}
 	}
 	page, keys := &messagesPage{Partitions: len(l.leaders), Notes: []string{}}, client.SortedPartitions(l.leaders)
 	if b.partition >= int64(len(keys)) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 const (
@@ -28,7 +29,11 @@ type view func(*connection) (data any, pause time.Duration, err error)
 var views = map[string]func(url.Values) (view, error){
 	"cluster": clusterView, "messages": messagesView, "groups": groupsView, "deleted": deletedView,
 	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
+	"promotion": promotionView,
 }
+
+// slowViews may have to wait for remote storage, or for the other cluster of a pair.
+var slowViews = map[string]bool{"search": true, "promotion": true}
 
 // pauseFor returns the pause for a view of so many things, which keeps its cost nearly constant.
 func pauseFor(things int) time.Duration {
@@ -37,8 +42,9 @@ func pauseFor(things int) time.Duration {
 
 // event is one reading of a view. After an error, the page keeps its last data.
 type event struct {
-	Data  any    `json:"data,omitempty"`
-	Error string `json:"error,omitempty"`
+	Data  any       `json:"data,omitempty"`
+	Error string    `json:"error,omitempty"`
+	Role  pair.Role `json:"role,omitempty"`
 }
 
 // watch repeats a view as server-sent events. It leaves out those that have not changed.
@@ -53,7 +59,11 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 	if err != nil {
 		return err
 	}
-	k, err := v.connect(ctx)
+	limit := quickAnswer
+	if slowViews[name] {
+		limit = slowAnswer
+	}
+	k, err := v.connectWithin(ctx, limit)
 	if err != nil {
 		return err
 	}
@@ -66,6 +76,9 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 	for due := time.Now(); ; {
 		message := []byte(":\n\n") // a comment
 		if !time.Now().Before(due) {
+			if t, err := c.opts.Target(); err == nil {
+				k.target = t
+			}
 			data, pause, err := read(k)
 			e := event{Data: data}
 			c.endIfRejected(r, err)
@@ -74,6 +87,7 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 			} else if err != nil {
 				e, pause = event{Error: err.Error()}, pauseFor(0)
 			}
+			e.Role = k.target.role
 			body, _ := json.Marshal(e) // the views have only plain values
 			if sum := sha256.Sum256(body); sum != last {
 				last, message = sum, fmt.Appendf(nil, "data: %s\n\n", body)
@@ -98,6 +112,9 @@ func (c *Console) open(ctx context.Context, name string, query url.Values) (view
 	if name == "lab" && c.opts.Lab != nil {
 		describe := c.opts.Lab.Watch(ctx)
 		return func(*connection) (any, time.Duration, error) { return describe(), labPause, nil }, nil
+	}
+	if name == "search" {
+		return searchView(query, &c.searches)
 	}
 	if views[name] == nil {
 		return nil, refuse(http.StatusNotFound, "unknown view")

@@ -630,7 +630,7 @@ func (c *conn) handle(frame []byte) error {
 	if h.version < api.Current && h.key != apiVersionsKey {
 		c.noteOldRequest(api, h.version)
 	}
-	c.takeTurn(c.turns.classOfRequest(api))
+	c.takeTurn(c.turns.classOfRequest(api, c.clientID))
 
 	s := c.spare
 	if s == nil {

@@ -6,6 +6,7 @@ package server
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -20,7 +21,10 @@ type turns struct {
 
 // classOfRequest returns the urgency of a new request. Only its handler can tell whether a Fetch
 // comes from a broker, so a connection's first one counts as if it did.
-func (t *turns) classOfRequest(api *rpc.API) admission.Class {
+func (t *turns) classOfRequest(api *rpc.API, clientID string) admission.Class {
+	if api.Key == fetchKey && clientID == extension.ConsoleClient {
+		return admission.Background // a search is bulk work
+	}
 	firstFetch := api.Key == fetchKey && !t.fetched
 	t.fetched = t.fetched || firstFetch
 	if api.Urgent || firstFetch {

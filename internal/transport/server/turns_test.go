@@ -42,3 +42,13 @@ func TestOnlyClientsWaitForTurns(t *testing.T) {
 		c.expect(1, "x")
 	}
 }
+
+func TestConsoleFetchesAreBulkWork(t *testing.T) {
+	var first turns
+	if got := first.classOfRequest(&rpc.API{Key: fetchKey}, "highwater-console"); got != admission.Background {
+		t.Errorf("a fetch has the class %v", got)
+	}
+	if got := first.classOfRequest(&rpc.API{Key: apiVersionsKey}, "highwater-console"); got != admission.Client {
+		t.Errorf("another request has the class %v", got)
+	}
+}

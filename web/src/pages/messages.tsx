@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { post, useSession, useWatch } from "../api";
 import { Dialog, Field } from "../dialog";
-import { count, moment, size } from "../format";
+import { count, localTime, moment, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, Table } from "../table";
 import type { Message, Messages, Payload } from "../types";
@@ -30,6 +30,26 @@ function Preview({ payload }: { payload: Payload | null }) {
   );
 }
 
+export const recordColumns = (show: (m: Message) => void): Column<Message>[] => [
+  { title: "Partition", number: true, cell: (m) => m.partition },
+  {
+    title: "Offset",
+    number: true,
+    cell: (m) => (
+      <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => show(m)}>
+        {m.offset}
+      </button>
+    ),
+  },
+  { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
+  {
+    title: "Value",
+    cell: (m) =>
+      m.marker ? <Badge tone={m.marker === "ABORT" ? "warn" : "info"}>{m.marker} marker</Badge> : <Preview payload={m.value} />,
+  },
+  { title: "Time", number: true, cell: (m) => <span class="muted">{moment(m.time)}</span> },
+];
+
 export function MessagesPage({ name, query }: { name: string; query: URLSearchParams }) {
   const parameters: Record<string, string> = { topic: name };
   for (const key of ["partition", "offset", "offsets", "time"]) {
@@ -46,25 +66,6 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
     setPaused(false);
     return `${topicAddress(name)}/messages?${new URLSearchParams(Object.entries(more).filter(([, value]) => value))}`;
   };
-  const columns: Column<Message>[] = [
-    { title: "Partition", number: true, cell: (m) => m.partition },
-    {
-      title: "Offset",
-      number: true,
-      cell: (m) => (
-        <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => setOpen(m)}>
-          {m.offset}
-        </button>
-      ),
-    },
-    { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
-    {
-      title: "Value",
-      cell: (m) =>
-        m.marker ? <Badge tone={m.marker === "ABORT" ? "warn" : "info"}>{m.marker} marker</Badge> : <Preview payload={m.value} />,
-    },
-    { title: "Time", number: true, cell: (m) => <span class="muted">{moment(m.time)}</span> },
-  ];
   return (
     <>
       <Page
@@ -109,7 +110,7 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
               <Table
                 label="Table of records"
                 rows={live ? tail : page.messages}
-                columns={columns}
+                columns={recordColumns(setOpen)}
                 empty={live ? "No records yet. New ones appear here." : "There are no records from there on."}
               />
               {page.messages.some((m) => m.transactional) && (
@@ -165,9 +166,7 @@ function Seek({ parameters, show }: { parameters: Record<string, string>; show: 
             type="datetime-local"
             step="1"
             required
-            defaultValue={moment(Number(parameters.time ?? Date.now() - 3600e3))
-              .slice(0, 19)
-              .replace(" ", "T")}
+            defaultValue={localTime(Number(parameters.time ?? Date.now() - 3600e3))}
           />
         </Field>
       )}
@@ -204,7 +203,7 @@ function Whole({ label, payload: p }: { label: string; payload: Payload | null }
   );
 }
 
-function Details({ message: m, onClose }: { message: Message; onClose: () => void }) {
+export function Details({ message: m, onClose }: { message: Message; onClose: () => void }) {
   return (
     <Dialog title={`Offset ${m.offset} of partition ${m.partition}`} onClose={onClose}>
       <p class="muted">

@@ -3,7 +3,7 @@ import { Chart, type Sample, useSamples } from "../chart";
 import { count, many, size, sum } from "../format";
 import { numberColumn, Table } from "../table";
 import type { Broker, Cluster } from "../types";
-import { Answer, Card, Notes, Page, Stat } from "../ui";
+import { Answer, Card, Headline, Notes, Page, Stat } from "../ui";
 import { BrokerBadge, DiskMeter, fullest } from "./brokers";
 
 export function Overview() {
@@ -11,21 +11,6 @@ export function Overview() {
     <Page title="Overview" watched={useWatch<Cluster>("cluster", { written: "1" })}>
       {(c) => <Content cluster={c} />}
     </Page>
-  );
-}
-
-function Headline({ cluster: { problems, note } }: { cluster: Cluster }) {
-  const [tone, text] = problems.some((p) => p.harms)
-    ? ["bad", "Clients are affected."]
-    : problems.some((p) => p.state !== 1)
-      ? ["warn", "Clients can work, but something needs attention."]
-      : problems.length > 0
-        ? ["good", "All is well, and partitions are moving."]
-        : ["good", note ? "All replicas that you may see are in sync." : "All replicas and controllers are in sync."];
-  return (
-    <p class={`headline ${tone}`} role="status">
-      {text}
-    </p>
   );
 }
 
@@ -47,11 +32,20 @@ function Content({ cluster: c }: { cluster: Cluster }) {
   const affected = sum(c.topics.map((t) => t.affected));
   return (
     <>
-      <Headline cluster={c} />
+      <Headline {...c.headline} />
       {c.problems.map((p) => (
         <Answer key={p.title} problem={p} link />
       ))}
-      {c.pair && <p class="notice">{c.pair}</p>}
+      {c.pair && (
+        <p class="notice">
+          {c.pair}{" "}
+          {c.standby?.peer && (
+            <>
+              See <a href="standby">the standby's page</a>.
+            </>
+          )}
+        </p>
+      )}
       <Notes notes={[c.note]} />
       <div class="stats">
         <Stat

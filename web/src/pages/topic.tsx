@@ -15,6 +15,7 @@ export function Tabs({ name, current = "" }: { name: string; current?: string })
       {[
         ["", "Partitions"],
         ["messages", "Messages"],
+        ["search", "Search"],
         ["settings", "Settings"],
       ].map(([tab, title]) => (
         <a key={tab} href={topicAddress(name) + (tab && `/${tab}`)} aria-current={tab === current ? "page" : undefined}>
