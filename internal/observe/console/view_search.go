@@ -22,7 +22,7 @@ const (
 
 const (
 	progressEvery = 250 * time.Millisecond
-	// emptyFetchPause is the wait for records that a quota holds back, or that are being downloaded.
+	// emptyFetchPause is the wait for records that a quota or a download holds back.
 	emptyFetchPause = 50 * time.Millisecond
 )
 
