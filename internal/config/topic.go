@@ -44,6 +44,21 @@ func (b *Broker) TopicValue(key string, overrides map[string]string) Value {
 	return b.topicValue(k, overrides)
 }
 
+// Inherited returns the default of a topic's key, given the configs that a broker has described.
+func (k *Key) Inherited(described map[string]string) string {
+	for _, s := range k.Synonyms {
+		text, set := described[s.Name]
+		if !set {
+			continue
+		}
+		if n, _ := strconv.ParseInt(text, 10, 64); n > 0 { // -1 means no limit in every unit
+			return strconv.FormatInt(n*s.Factor, 10)
+		}
+		return text
+	}
+	return k.DefaultValue().Text()
+}
+
 // StoredTopic returns notices for operators about a topic's configs in the metadata. Values that
 // are only valid in an older Kafka remain in force. Invalid values and keys that no longer exist
 // have no effect.

@@ -120,6 +120,8 @@ func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
 	u := newConsoleUser(t, n)
 	u.expect("do", deleteTopic, "403 this console only reads")
 	u.expect("do", `{"action":"lab","lab":"kill","node":1}`, "403 this console only reads")
+	u.expect("ask", `{"action":"set-setting"}`, "403 this console only reads")
+	u.expect("do", `{"action":"reset-offsets"}`, "403 this console only reads")
 	u.expect("watch/lab", "", "404")
 	u.expect(readRecords+"&offset=-1", "", "400 offset must be a number")
 	u.expect(readRecords+"&partition=1", "", "has no partition 1")

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren as Children } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
-import { describe, post } from "./api";
+import { describe, post, type Watched } from "./api";
 import { firstFew } from "./format";
 import type { Verdict } from "./types";
 
@@ -68,27 +68,24 @@ export function Field({ label, hint, children }: { label: string; hint?: string;
   );
 }
 
-export interface Judgement {
-  verdict?: Verdict;
-  error?: string;
-}
+export type Judgement = Watched<Verdict>;
 
-/** Asks the question of highwater safe. With null, it asks nothing. */
-export function useJudgement(step: object | null): Judgement {
+/** Asks whether a step is safe, or what it does. With null, it asks nothing. */
+export function useAnswer<T>(step: object | null): Watched<T> {
   const question = JSON.stringify(step);
-  const [answer, setAnswer] = useState<Judgement & { question?: string }>({});
+  const [answer, setAnswer] = useState<Watched<T> & { question?: string }>({});
   useEffect(() => {
     if (question === "null") return;
     let wanted = true;
     const timer = setTimeout(
       () =>
         // the user may still be typing
-        post<Verdict>("ask", JSON.parse(question))
+        post<T>("ask", JSON.parse(question))
           .then(
-            (verdict) => ({ verdict }),
+            (data) => ({ data }),
             (error) => ({ error: describe(error) }),
           )
-          .then((judgement) => wanted && setAnswer({ question, ...judgement })),
+          .then((result) => wanted && setAnswer({ question, ...result })),
       200,
     );
     return () => {
@@ -97,6 +94,17 @@ export function useJudgement(step: object | null): Judgement {
     };
   }, [question]);
   return answer.question === question ? answer : {};
+}
+
+export const useJudgement = useAnswer<Verdict>;
+
+/** Stands in for an answer that is on its way, or has failed. */
+export function Pending({ error }: { error?: string }) {
+  return (
+    <p class={`notice ${error ? "warn" : "plain"}`} role="status">
+      {error ?? "Asking what would happen …"}
+    </p>
+  );
 }
 
 function harm(risk: Verdict["risks"][number]): string {
@@ -109,7 +117,7 @@ function harm(risk: Verdict["risks"][number]): string {
     .join("; ");
 }
 
-export function Safety({ step, judgement: { verdict, error } }: { step: string; judgement: Judgement }) {
+export function Safety({ step, judgement: { data: verdict, error } }: { step: string; judgement: Judgement }) {
   const reasons = verdict?.reasons ?? [];
   return (
     <div role="status" class={`notice safety ${verdict ? (verdict.safe ? "good" : "bad") : error ? "warn" : "plain"}`}>

@@ -309,3 +309,27 @@ export interface Lab {
     longestWait: number;
   };
 }
+
+export interface Reset {
+  topic: string;
+  partition: number;
+  from: number;
+  to: number;
+  skipped: number;
+}
+
+export interface Expiry {
+  offsets: number;
+  total: number;
+  bytes: number;
+  estimated: boolean;
+  groups: { id: string; offsets: number }[];
+  notes: string[];
+}
+
+export interface SettingPlan {
+  old: string;
+  new: string;
+  warnings: string[];
+  expiry: Expiry | null;
+}

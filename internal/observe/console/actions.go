@@ -32,24 +32,37 @@ type step struct {
 	Value      string
 	Lab        string // the lab's action
 	Force      bool   // go on although it is not safe
+
+	Group   string
+	To      string // the kind of a reset's target
+	Number  int64  // its time, offset or distance
+	Offsets []resetRow
+
+	Setting string
+	Old     string // the value that its plan has shown
+	Default bool   // remove the topic's own value
 }
 
 // action has the question of highwater safe for a step, what carries the step out, or both.
 type action struct {
 	judge func(*safety.Cluster, *step) safety.Verdict
 	do    func(*connection, *step) error
+	// plan says what a step does, if highwater safe has no question for it.
+	plan func(*connection, *step) (any, error)
 }
 
 var actions = map[string]action{
 	"stop":  {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.Stop(c, s.Node) }},
 	"drain": {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.Drain(c, s.Node) }},
-	"reassign": {func(c *safety.Cluster, s *step) safety.Verdict {
+	"reassign": {judge: func(c *safety.Cluster, s *step) safety.Verdict {
 		return safety.Reassign(c, []safety.Move{{Partition: s.partition(), Replicas: s.Replicas}})
-	}, reassign},
-	"min-isr":      {func(c *safety.Cluster, s *step) safety.Verdict { return safety.SetMinISR(c, s.MinISR, s.Topic) }, setMinISR},
-	"create-topic": {do: createTopic},
-	"delete-topic": {do: func(k *connection, s *step) error { return k.Admin.DeleteTopics([]string{s.Topic}) }},
-	"produce":      {do: produce},
+	}, do: reassign},
+	"min-isr":       {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.SetMinISR(c, s.MinISR, s.Topic) }, do: setMinISR},
+	"create-topic":  {do: createTopic},
+	"delete-topic":  {do: func(k *connection, s *step) error { return k.Admin.DeleteTopics([]string{s.Topic}) }},
+	"produce":       {do: produce},
+	"reset-offsets": {plan: planReset, do: resetOffsets},
+	"set-setting":   {plan: planSetting, do: setSetting},
 }
 
 func (s *step) partition() kafka.TopicPartition {
@@ -70,15 +83,16 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, err
 	}
 	a := actions[s.Action]
+	needsWrite := change || a.plan != nil
 	switch {
-	case change && !c.opts.Write:
+	case needsWrite && !c.opts.Write:
 		return nil, refuse(http.StatusForbidden, "this console only reads; an administrator can set highwater.console.access=write. "+
 			"Without logins and ACLs in Kafka, all who can read records here can then delete topics")
-	case change && v.limited != "":
+	case needsWrite && v.limited != "":
 		return nil, refuse(http.StatusForbidden, "%s", v.limited)
 	case change && s.Action == "lab" && c.opts.Lab != nil:
 		return struct{}{}, c.opts.Lab.Do(ctx, s.Lab, int(s.Node))
-	case change && a.do == nil || !change && a.judge == nil:
+	case change && a.do == nil || !change && a.judge == nil && a.plan == nil:
 		return nil, refuse(http.StatusBadRequest, "unknown action %.40q", s.Action)
 	}
 	k, err := v.connect(ctx)
@@ -86,6 +100,9 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, err
 	}
 	defer k.Close()
+	if !change && a.plan != nil {
+		return a.plan(k, s)
+	}
 	if a.judge != nil && !(change && s.Force) {
 		now, err := clusterview.Reader{Links: k.Links}.AwaitComplete(s.Action == "stop", func(error) {})
 		if err != nil {
@@ -100,7 +117,7 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 	}
 	err = a.do(k, s)
 	c.opts.Log.Info("change from the console", "action", s.Action, "topic", audit.Quoted(s.Topic), "user", audit.Quoted(v.name), "address", v.address,
-		"forced", s.Force, "done", err == nil)
+		"forced", s.Force, "done", err == nil, "group", audit.Quoted(s.Group), "key", audit.Quoted(s.Setting))
 	return struct{}{}, err
 }
 
@@ -119,17 +136,8 @@ func createTopic(k *connection, s *step) error {
 }
 
 func setMinISR(k *connection, s *step) error {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.Topic,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "min.insync.replicas", Value: new(strconv.Itoa(s.MinISR))}}}}
-	r, err := k.Admin.Controller("incrementalAlterConfigs", req)
-	if err != nil {
-		return err
-	}
-	for _, resource := range r.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		err = cmp.Or(err, codeError(resource.ErrorCode, resource.ErrorMessage))
-	}
-	return err
+	setting := step{Topic: s.Topic, Setting: minISRKey, Value: strconv.Itoa(s.MinISR)}
+	return alterConfigs(k, setting.settingRequest())
 }
 
 func reassign(k *connection, s *step) error {

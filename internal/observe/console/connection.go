@@ -158,6 +158,17 @@ func (l *layout) offsets(keys []kafka.TopicPartition, timestamp int64) map[kafka
 	return all
 }
 
+// offsetsAtTime is like offsets, with the end of each log whose records are all older.
+func (l *layout) offsetsAtTime(keys []kafka.TopicPartition, timestamp int64, ends map[kafka.TopicPartition]int64) map[kafka.TopicPartition]int64 {
+	offsets := l.offsets(keys, timestamp)
+	for key, end := range ends {
+		if offsets[key] < 0 {
+			offsets[key] = end
+		}
+	}
+	return offsets
+}
+
 // ask sends one request to a broker.
 func ask[Response kmsg.Response](k *connection, link *kgo.Broker, req kmsg.Request) (Response, error) {
 	r, err := k.AskOnce(link, req)

@@ -63,13 +63,7 @@ func groupsView(query url.Values) (view, error) {
 			return nil, 0, err
 		}
 		page := &groupsPage{Members: []memberRow{}}
-		page.Groups, page.Notes = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
-			groups, err := listGroups(k, id, link, func(name string) bool { return !query.Has("id") || name == query.Get("id") })
-			if err == nil {
-				err = readPositions(k, link, groups)
-			}
-			return groups, err
-		})
+		page.Groups, page.Notes = groupsWithPositions(l, func(name string) bool { return !query.Has("id") || name == query.Get("id") })
 		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
 		positions := addLag(l, page.Groups)
 		if !query.Has("id") {
@@ -83,6 +77,17 @@ func groupsView(query url.Values) (view, error) {
 		}
 		return page, pauseFor(len(l.leaders)/4 + positions), nil
 	}, nil
+}
+
+// groupsWithPositions asks all coordinators. The notes name those that didn't answer.
+func groupsWithPositions(l *layout, wanted func(name string) bool) (_ []*groupRow, notes []string) {
+	return askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
+		groups, err := listGroups(l.connection, id, link, wanted)
+		if err == nil {
+			err = readPositions(l.connection, link, groups)
+		}
+		return groups, err
+	})
 }
 
 func listGroups(k *connection, id int32, link *kgo.Broker, wanted func(string) bool) (groups []*groupRow, _ error) {
@@ -122,6 +127,7 @@ func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 			return err
 		}
 		for _, g := range resp.Groups {
+			add(g.Group, g.ErrorCode, positionRow{Offset: -1})
 			for _, t := range g.Topics {
 				for _, p := range t.Partitions {
 					add(g.Group, p.ErrorCode, positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset})
@@ -137,6 +143,7 @@ func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 		return err
 	}
 	for _, g := range resp.Groups {
+		add(g.GroupID, g.ErrorCode, positionRow{Offset: -1})
 		for _, t := range g.Topics {
 			for _, p := range t.Partitions {
 				row := positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset}

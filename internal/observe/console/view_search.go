@@ -121,11 +121,10 @@ func (s *search) begin(k *connection, page *searchPage) error {
 	}
 	keys := client.SortedPartitions(l.leaders)
 	keys = keys[min(max(s.partition, 0), int64(len(keys))):]
-	from := int64(earliest)
+	starts, ends := l.offsets(keys, earliest), l.offsets(keys, latest)
 	if s.from >= 0 {
-		from = s.from
+		starts = l.offsetsAtTime(keys, s.from, ends)
 	}
-	starts, ends := l.offsets(keys, from), l.offsets(keys, latest)
 	var afterRange map[kafka.TopicPartition]int64
 	if s.until >= 0 && s.until < math.MaxInt64 && !s.unordered {
 		afterRange = l.offsets(keys, s.until+1)
@@ -140,7 +139,7 @@ func (s *search) begin(k *connection, page *searchPage) error {
 		if int64(key.Partition) == s.partition {
 			p.next = max(start, s.offset)
 		}
-		if start >= 0 && p.next < p.end { // without a start, all records are older than the range
+		if p.next < p.end {
 			s.left = append(s.left, p)
 		}
 	}

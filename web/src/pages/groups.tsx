@@ -1,10 +1,12 @@
-import { useWatch } from "../api";
+import { useState } from "preact/hooks";
+import { useSession, useWatch } from "../api";
 import { Chart, useSamples } from "../chart";
 import { count, firstFew, many } from "../format";
 import { groupAddress, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Group, Groups, Member, Position } from "../types";
 import { Badge, Card, matches, Notes, Page, Search, Stat } from "../ui";
+import { ResetOffsets } from "./group_reset";
 
 function GroupState({ state }: { state: string }) {
   return <Badge tone={state === "Stable" ? "good" : state === "Empty" || state === "Dead" ? "plain" : "warn"}>{state}</Badge>;
@@ -55,11 +57,20 @@ export function GroupList({ query }: { query: URLSearchParams }) {
 }
 
 export function GroupPage({ id }: { id: string }) {
+  const watched = useWatch<Groups>("groups", { id });
+  const topics = watched.data?.groups[0]?.topics ?? [];
+  const [resetting, setResetting] = useState(false);
+  const actions = useSession().write && topics.length > 0 && (
+    <button type="button" onClick={() => setResetting(true)}>
+      Reset the offsets
+    </button>
+  );
   return (
-    <Page title={id || "(no name)"} parent={["groups", "Groups"]} watched={useWatch<Groups>("groups", { id })}>
+    <Page title={id || "(no name)"} parent={["groups", "Groups"]} watched={watched} actions={actions}>
       {(page) => (
         <>
           <Notes notes={page.notes} />
+          {resetting && <ResetOffsets group={id} topics={topics} onClose={() => setResetting(false)} />}
           {page.groups[0] ? (
             <Details group={page.groups[0]} page={page} />
           ) : (

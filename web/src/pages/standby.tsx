@@ -1,6 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
 import { readOnce, useWatch, type Watched } from "../api";
-import { Dialog } from "../dialog";
+import { Dialog, Pending } from "../dialog";
 import { count, duration } from "../format";
 import type { Cluster, Promotion, Standby } from "../types";
 import { Answer, Card, Headline, Notes, Page, Stat } from "../ui";
@@ -110,9 +110,7 @@ function Plan({ onClose }: { onClose: () => void }) {
           {plan.steps.length > 0 && <p class="muted">The plan: {plan.steps.join(" ")}</p>}
         </>
       ) : (
-        <p class={error ? "notice bad" : "muted"} role="status">
-          {error ?? "Asking both clusters …"}
-        </p>
+        <Pending error={error} />
       )}
     </Dialog>
   );

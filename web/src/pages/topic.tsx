@@ -7,6 +7,7 @@ import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
 import { Answer, Badge, Card, matches, Notes, Page, Search, Stat, stateName } from "../ui";
 import { aclTitles, textColumns } from "./security";
+import { EditSetting } from "./topic_setting";
 import { Legend, replicasColumn, stateColumn } from "./topics";
 
 export function Tabs({ name, current = "" }: { name: string; current?: string }) {
@@ -30,6 +31,8 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
   const watched = useWatch<Cluster>("cluster", { topic: name });
   const topic = watched.data?.topics.find((t) => t.name === name);
   const [open, setOpen] = useState<"min-isr" | "delete" | Partition>();
+  const [setting, setSetting] = useState<Config>();
+  const edit = (k: Config) => (k.name === "min.insync.replicas" ? setOpen("min-isr") : setSetting(k));
   const close = () => setOpen(undefined);
   const { write } = useSession();
   const actions = write && topic && (
@@ -49,7 +52,7 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
           !topic ? (
             <p class="empty">There is no such topic, or your ACLs hide it.</p>
           ) : tab === "settings" ? (
-            <Settings cluster={c} query={query} />
+            <Settings cluster={c} query={query} edit={write ? edit : undefined} />
           ) : (
             <PartitionList cluster={c} topic={topic} move={write ? setOpen : undefined} />
           )
@@ -64,6 +67,7 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
           onClose={close}
         />
       )}
+      {setting && <EditSetting topic={name} config={setting} onClose={() => setSetting(undefined)} />}
       {typeof open === "object" && <Reassign partition={open} onClose={close} />}
     </>
   );
@@ -153,7 +157,16 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
   );
 }
 
-function Settings({ cluster: c, query }: { cluster: Cluster; query: URLSearchParams }) {
+function Settings({ cluster: c, query, edit }: { cluster: Cluster; query: URLSearchParams; edit?: (k: Config) => void }) {
+  const editColumn: Column<Config> = {
+    title: "Change",
+    number: true,
+    cell: (k) => (
+      <button type="button" class="small" aria-label={`Edit ${k.name}`} onClick={() => edit?.(k)}>
+        Edit
+      </button>
+    ),
+  };
   return (
     <Card title="Settings" aside={<Search label="Find a setting" query={query} />}>
       <Notes notes={[c.topic?.note ?? ""]} />
@@ -165,6 +178,7 @@ function Settings({ cluster: c, query }: { cluster: Cluster; query: URLSearchPar
           textColumn("Key", (k) => k.name),
           textColumn("Value", (k) => k.value),
           { title: "From", cell: (k) => (k.own ? <Badge tone="info">This topic</Badge> : <span class="muted">Default</span>) },
+          ...(edit ? [editColumn] : []),
         ]}
       />
     </Card>
@@ -172,7 +186,7 @@ function Settings({ cluster: c, query }: { cluster: Cluster; query: URLSearchPar
 }
 
 /** The button of a step that highwater safe has judged. The server judges again unless it is forced. */
-function judged(label: string, step: object | null, { verdict, error }: Judgement) {
+function judged(label: string, step: object | null, { data: verdict, error }: Judgement) {
   const force = !verdict?.safe;
   const impossible = verdict?.reasons.some((r) => r.kind === "invalid" || r.kind === "impossible");
   const answered = !!(verdict || error);

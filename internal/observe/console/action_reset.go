@@ -1,0 +1,144 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// resetRow is the plan for one partition. The page sends these rows back, so that a reset does
+// exactly what the user has seen.
+type resetRow struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      int64  `json:"from"`
+	To        int64  `json:"to"`
+	// Skipped counts the offsets between them that the log still has. It is negative for those that
+	// are read again.
+	Skipped int64 `json:"skipped"`
+}
+
+func (r resetRow) key() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+}
+
+// stoppedGroup returns a group without members, and its offsets.
+func stoppedGroup(l *layout, id string) (*groupRow, map[kafka.TopicPartition]int64, error) {
+	groups, notes := groupsWithPositions(l, func(name string) bool { return name == id })
+	if len(groups) == 0 {
+		return nil, nil, errors.New(cmp.Or(strings.Join(notes, " "), "there is no such group, or your ACLs hide it"))
+	}
+	g, offsets := groups[0], map[kafka.TopicPartition]int64{}
+	if g.State != "Empty" {
+		return nil, nil, refuse(http.StatusConflict, "the group has members; stop its consumers first")
+	}
+	if g.incomplete {
+		return nil, nil, errors.New("some offsets of the group could not be read; try again")
+	}
+	for _, p := range g.Positions {
+		offsets[p.key()] = p.Offset
+	}
+	return g, offsets, nil
+}
+
+// planReset covers the partitions for which the group has an offset. An empty topic and a negative
+// partition mean all.
+func planReset(k *connection, s *step) (any, error) {
+	l, err := k.layout(nil)
+	if err != nil {
+		return nil, err
+	}
+	_, offsets, err := stoppedGroup(l, s.Group)
+	if err != nil {
+		return nil, err
+	}
+	keys := slices.DeleteFunc(client.SortedPartitions(offsets), func(p kafka.TopicPartition) bool {
+		return s.Topic != "" && p.Topic != s.Topic || s.Partition >= 0 && p.Partition != s.Partition
+	})
+	if len(keys) == 0 {
+		return nil, errors.New("the group has no offset in these partitions")
+	}
+	starts, ends := l.offsets(keys, earliest), l.offsets(keys, latest)
+	targets := map[kafka.TopicPartition]int64{}
+	switch s.To {
+	case "earliest":
+		targets = starts
+	case "latest":
+		targets = ends
+	case "time":
+		targets = l.offsetsAtTime(keys, max(s.Number, 0), ends)
+	case "offset":
+		for _, key := range keys {
+			targets[key] = s.Number
+		}
+	case "shift":
+		for _, key := range keys {
+			targets[key] = offsets[key] + min(s.Number, ends[key]-offsets[key]) // so it can't overflow
+		}
+	default:
+		return nil, refuse(http.StatusBadRequest, "to must be earliest, latest, time, offset or shift")
+	}
+	var rows []resetRow
+	for _, key := range keys {
+		target, answered := targets[key]
+		if !answered || known(starts, key) == nil || known(ends, key) == nil {
+			return nil, fmt.Errorf("no leader has told the offsets of %s; try again, or choose other partitions", key)
+		}
+		inLog := func(offset int64) int64 { return min(max(offset, starts[key]), ends[key]) }
+		rows = append(rows, resetRow{key.Topic, key.Partition, offsets[key], inLog(target), inLog(target) - inLog(offsets[key])})
+	}
+	return rows, nil
+}
+
+func resetOffsets(k *connection, s *step) error {
+	l, err := k.layout([]string{})
+	if err != nil {
+		return err
+	}
+	g, offsets, err := stoppedGroup(l, s.Group)
+	if err != nil {
+		return err
+	}
+	targets := map[kafka.TopicPartition]int64{}
+	for _, row := range s.Offsets {
+		if now, exists := offsets[row.key()]; !exists || now != row.From {
+			return refuse(http.StatusConflict, "the offset in %s has changed since the plan was made, so nothing was reset", row.key())
+		}
+		targets[row.key()] = row.To
+	}
+	if g.Type == "share" {
+		return resetShareOffsets(l, g, targets)
+	}
+	return k.Admin.AlterGroupOffsets(g.ID, targets)
+}
+
+func resetShareOffsets(l *layout, g *groupRow, targets map[kafka.TopicPartition]int64) error {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: g.ID}
+	client.ByTopic(client.SortedPartitions(targets), func(topic string, partitions []int32) {
+		t := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: topic}
+		for _, n := range partitions {
+			offset := targets[kafka.TopicPartition{Topic: topic, Partition: n}]
+			t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: n, StartOffset: offset})
+		}
+		req.Topics = append(req.Topics, t)
+	})
+	resp, err := ask[*kmsg.AlterShareGroupOffsetsResponse](l.connection, l.links[g.Coordinator], req)
+	if err != nil {
+		return fmt.Errorf("the offsets may or may not be reset: %w", err)
+	}
+	err = codeError(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))
+		}
+	}
+	return err
+}
