@@ -201,6 +201,7 @@ func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
 	r.Response.Throttle = c.pause
 	c.acks.Reset(len(c.parts), c.wake)
 	noteNoConsumer(r)
+	c.noteTopics(r)
 	c.refuseForAlias(r)
 	for i := range c.parts {
 		c.parts[i].err = c.append(r, &c.parts[i])
@@ -331,6 +332,7 @@ func (c *produceCall) respond(r *rpc.Request, expired bool) {
 		if p.err != nil {
 			failed = true
 			c.addError(r, p)
+			r.Notes.SetError(p.ErrorCode)
 		}
 	}
 	c.count(r)

@@ -42,6 +42,11 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	if overloads := b.Gates.Overloads(); len(overloads) > 0 {
 		extension.Overloads.SetJSON(&resp.UnknownTags, overloads)
 	}
+	if b.ConversionShortage != nil {
+		if shortage, ok := b.ConversionShortage(); ok {
+			extension.ConversionWaits.SetJSON(&resp.UnknownTags, shortage)
+		}
+	}
 	if b.MemoryShortage != nil {
 		if shortage, ok := b.MemoryShortage(); ok {
 			extension.MemoryShortage.SetJSON(&resp.UnknownTags, shortage)

@@ -61,6 +61,9 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	if !decode(r, &req) {
 		return nil
 	}
+	if query := extension.Clients.Get(&req.UnknownTags); query != nil && b.Clients != nil {
+		return b.describeClients(r, query)
+	}
 	if query := extension.StandbyQuery.Get(&req.UnknownTags); query != nil && b.Pair != nil {
 		return b.standbyQuery(r, query, extension.RestoreBatches.Get(&req.UnknownTags))
 	}

@@ -17,6 +17,7 @@ func (c *shareFetch) respond(r *rpc.Request) *rpc.Pending {
 	var sources []rpc.Source
 	size := 0
 	c.count(r)
+	c.noteTopics(r)
 	for _, parts := range c.byTopic() {
 		t := kmsg.ShareFetchResponseTopic{TopicID: parts[0].TopicID}
 		for _, p := range parts {

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -63,10 +64,14 @@ type Broker struct {
 	OutOfFiles func() bool
 	// Memory is nil if there is only one log directory.
 	Memory MemoryShares
+	// Clients is the table of what each client does. It may be nil.
+	Clients *meter.Clients
 	// Gates may be nil.
 	Gates *admission.Gates
 	// MemoryShortage reports the waits for queued.max.request.bytes, if they matter. It may be nil.
 	MemoryShortage func() (admission.MemoryShortage, bool)
+	// ConversionShortage is the same for the memory of conversions for old consumers.
+	ConversionShortage func() (admission.MemoryShortage, bool)
 	// RemoteTimeouts may be nil without tiered storage.
 	RemoteTimeouts *RemoteTimeouts
 

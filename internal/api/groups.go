@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -44,9 +45,14 @@ func (g *Groups) Routes() []Route {
 	}
 }
 
-// mayGroup reports whether the client may perform an operation on a group.
+// mayGroup reports whether the client may perform an operation on a group. Members and commits
+// need Read, so that also notes the group as one of the client's.
 func (g *Groups) mayGroup(r *rpc.Request, op kmsg.ACLOperation, name string) bool {
-	return g.Broker.may(r, op, kmsg.ACLResourceTypeGroup, name)
+	allowed := g.Broker.may(r, op, kmsg.ACLResourceTypeGroup, name)
+	if allowed && op == kmsg.ACLOperationRead {
+		r.Notes.Use(activity.Group, name, 0)
+	}
+	return allowed
 }
 
 // checkGroup returns an error if the client may not perform an operation on a group, or if the

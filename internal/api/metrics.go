@@ -1,7 +1,7 @@
 package api
 
-// This file counts the error codes and the traffic of responses. It does nothing unless the node
-// serves metrics.
+// This file counts the error codes and the traffic of responses. Without metrics, it only fills
+// the notes for the table of clients.
 
 import (
 	"reflect"
@@ -32,6 +32,7 @@ func (c *produceCall) count(r *rpc.Request) {
 
 // count counts the error codes and the bytes of a finished Fetch.
 func (c *fetchCall) count(r *rpc.Request) {
+	c.noteTopics(r)
 	if r.Meter == nil {
 		return
 	}
@@ -125,7 +126,7 @@ func countFailedRead(rep *replica.Replica, err error) {
 
 // countForwarded counts the error codes in a response from the controller.
 func countForwarded(r *rpc.Request, body []byte) {
-	if r.Meter == nil {
+	if r.Meter == nil && r.Notes == nil {
 		return
 	}
 	if resp := kmsg.ResponseForKey(r.Key); resp != nil {
@@ -138,14 +139,14 @@ func countForwarded(r *rpc.Request, body []byte) {
 // countErrors counts every field named ErrorCode in a response, at any depth.
 func countErrors(r *rpc.Request, resp kmsg.Response) {
 	v := reflect.Indirect(reflect.ValueOf(resp))
-	if r.Meter == nil || v.Kind() != reflect.Struct {
+	if r.Meter == nil && r.Notes == nil || v.Kind() != reflect.Struct {
 		return
 	}
 	fields, ok := errorFieldsByType.Load(v.Type())
 	if !ok {
 		fields, _ = errorFieldsByType.LoadOrStore(v.Type(), findErrorFields(v.Type()))
 	}
-	codes := meter.Codes{API: r.Meter}
+	codes := meter.Codes{API: r.Meter, Notes: r.Notes}
 	addErrorFields(&codes, v, fields.([]errorField))
 	codes.Flush()
 }

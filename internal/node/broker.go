@@ -282,6 +282,8 @@ func (n *Node) brokerAPI() *api.Broker {
 		Memory:               b.memory,
 		Gates:                n.gates,
 		MemoryShortage:       n.memoryShortage,
+		ConversionShortage:   n.conversionShortage,
+		Clients:              n.clients,
 		OutOfFiles:           n.dirs.outOfFiles,
 		RemoteTimeouts:       &b.tiers.timeouts,
 		Random:               mathrand.IntN,

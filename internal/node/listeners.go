@@ -32,6 +32,7 @@ func (n *Node) bind(ctx context.Context) error {
 		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes", c.SocketSendBufferBytes()),
 		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes", c.SocketReceiveBufferBytes()),
 		Progress:        &n.served,
+		Clients:         n.clients,
 		Backlog:         c.SocketListenBacklogSize(),
 		IdleTime:        c.ConnectionsMaxIdle(),
 		Limits:          connectionLimits(c),
@@ -117,6 +118,10 @@ func queuedBytes(c *config.Broker, memory int64) int64 {
 
 // memoryShortage implements api.Broker.MemoryShortage. The handlers are built before the server.
 func (n *Node) memoryShortage() (admission.MemoryShortage, bool) { return n.server.MemoryShortage() }
+
+func (n *Node) conversionShortage() (admission.MemoryShortage, bool) {
+	return n.server.ConversionShortage()
+}
 
 // socketBuffer returns the configured size of a socket buffer. Without one, the kernel adapts the
 // size to the traffic. Kafka's default of 100 KB would interrupt a large transfer many times.

@@ -50,6 +50,7 @@ func (n *Node) quotaExpiryStep() step {
 			ticks.start(time.Minute, func(now time.Time) {
 				n.quotas.Expire(now)
 				n.server.ExpireAddressRates(now)
+				n.server.ExpireClients(now)
 			})
 			return nil
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // shared is the state that all parts of a node may read. They hold it instead of the Node, and only
@@ -24,6 +25,7 @@ type shared struct {
 	life     context.Context // canceled when the node can't continue
 	phase    phaseValue
 	gates    *admission.Gates
+	clients  *meter.Clients
 
 	static *config.Broker                // from the configuration file
 	config atomic.Pointer[config.Broker] // static plus the newest image's dynamic configs
@@ -32,6 +34,7 @@ type shared struct {
 
 func newShared(c *config.Broker, log *slog.Logger) *shared {
 	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c}
+	s.clients = meter.NewClients(time.Now())
 	s.gates = admission.NewGates(allDirs(c), runtime.GOMAXPROCS(0), time.Now)
 	s.config.Store(c)
 	s.image.Store(metadata.Empty())

@@ -32,6 +32,8 @@ var (
 	Safeguards      = field("DescribeLogDirs", 18600)
 	Overloads       = field("DescribeLogDirs", 18601)
 	MemoryShortage  = field("DescribeLogDirs", 18602)
+	ConversionWaits = field("DescribeLogDirs", 18621)
+	Clients         = field("DescribeCluster", 18620)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)

@@ -282,6 +282,7 @@ func (m *Monitor) writeRequests(w *observe.Writer) {
 		f.Sizes(&a.Sizes, w.Label("request", a.Name))
 	}
 	m.writeOldClients(w)
+	w.Gauge("highwater_known_clients", "Clients that this node remembers for highwater clients.").Int(int64(m.node.Server.KnownClients()))
 }
 
 // writeOldClients writes what Kafka 4 would refuse, and the versions that this node has refused.

@@ -56,6 +56,13 @@ func (m *Monitor) writeGates(w *observe.Writer) {
 		Float(memory.Waited.Seconds())
 	w.Counter("highwater_request_memory_closed_connections_total", "Clients that were closed, because they stalled while others waited for their memory.").
 		Int(memory.Closed)
+	waiting, memory := m.node.Server.ConversionWaits()
+	w.Gauge("highwater_conversion_memory_waiting_connections", "Old consumers that wait for the memory to convert records.").Int(int64(waiting))
+	w.Counter("highwater_conversion_memory_waits_total", "Fetches that had to wait for the memory to convert records.").Int(memory.Waits)
+	w.Counter("highwater_conversion_memory_waited_seconds_total", "The sum of the waits for that memory that have ended.").
+		Float(memory.Waited.Seconds())
+	w.Counter("highwater_conversion_memory_closed_connections_total", "Old consumers that were closed, because they stalled while others waited for their memory.").
+		Int(memory.Closed)
 }
 
 // writeWaits writes the requests that would be in Kafka's purgatories.

@@ -3,5 +3,5 @@
 //
 // A request costs a few atomic additions. Only the first request of an API allocates. Nothing
 // runs in the background: the reader computes the quantiles. Window is for rarer events, such as
-// commits of metadata. Start reading at Requests.
+// commits of metadata. Clients has the locks for package activity. Start reading at Requests.
 package meter

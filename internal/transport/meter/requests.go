@@ -4,6 +4,8 @@ import (
 	"iter"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // These limits leave room above the API keys, versions and error codes of Kafka 4.4.
@@ -98,9 +100,10 @@ func (a *API) Errors() iter.Seq2[int16, int64] {
 // Codes counts the error codes of one response. It needs one atomic addition for a run of equal
 // codes. Call Flush at the end.
 type Codes struct {
-	API  *API
-	code int16
-	n    int64
+	API   *API            // may be nil
+	Notes *activity.Notes // may be nil
+	code  int16
+	n     int64
 }
 
 // Add counts one code.
@@ -114,7 +117,8 @@ func (c *Codes) Add(code int16) {
 
 // Flush adds the current run to the API's counters.
 func (c *Codes) Flush() {
-	if i := int(c.code) + 1; c.n > 0 && i >= 0 && i < codes {
+	c.Notes.SetError(c.code)
+	if i := int(c.code) + 1; c.API != nil && c.n > 0 && i >= 0 && i < codes {
 		c.API.errors[i].Add(c.n)
 	}
 	c.n = 0

@@ -5,12 +5,17 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // Usages counts requests by their version and by the client's software.
 type Usages struct {
 	mu     sync.Mutex
 	counts map[Usage]int64
+	// unusedSince has, for each version without its software, the first Expire after its last use.
+	unusedSince map[Usage]time.Time
 }
 
 // Usage is a version of an API. The software is empty if it is unknown.
@@ -38,12 +43,30 @@ func (s *Usages) Add(u Usage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.counts == nil {
-		s.counts = map[Usage]int64{}
+		s.counts, s.unusedSince = map[Usage]int64{}, map[Usage]time.Time{}
 	}
 	if len(s.counts) >= maxUsages && s.counts[u] == 0 {
 		u.Software, u.SoftwareVersion = "", ""
 	}
 	s.counts[u]++
+	delete(s.unusedSince, Usage{API: u.API, Version: u.Version})
+}
+
+// Expire drops the versions that no client uses any more. All counters of a version go together,
+// because their sum is a counter too, and must not fall.
+func (s *Usages) Expire(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	expired := func(_ Usage, since time.Time) bool { return now.Sub(since) >= activity.Retention }
+	for _, u := range slices.SortedFunc(maps.Keys(s.counts), compareUsages) {
+		version := Usage{API: u.API, Version: u.Version}
+		if since, ok := s.unusedSince[version]; !ok {
+			s.unusedSince[version] = now
+		} else if expired(version, since) {
+			delete(s.counts, u)
+		}
+	}
+	maps.DeleteFunc(s.unusedSince, expired)
 }
 
 // Counts returns the counters, sorted.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -39,6 +40,8 @@ type Request struct {
 	Follower bool       // set by the handler if Meter should count a Fetch as a follower's
 
 	Trace *Trace // nil unless slow requests are logged
+
+	Notes *activity.Notes // nil unless the request counts for a client
 
 	TimeQuota TimeQuota // nil unless the request's time counts towards a quota
 	Uncharged time.Time // start of the work that TimeQuota hasn't charged yet

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/security/sasl"
+	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -84,7 +85,8 @@ type conn struct {
 
 	clientID    string // of the last request; reused to avoid an allocation per request
 	hasClientID bool
-	knownAsOld  bool // the log has named this client as an old one
+	knownAsOld  bool // the table of clients has a notice for this client id
+	client      clientCounter
 
 	progress *RequestCounter // counts the request that is being handled, or is nil
 
@@ -126,7 +128,8 @@ type slot struct {
 	node    wheelNode    // for the Pending's deadline
 	buf     []byte       // memory for a response that must wait; reused
 	next    *slot
-	trace   *trace // reused; only valid if req.Trace is set
+	notes   activity.Notes // reused
+	trace   *trace         // reused; only valid if req.Trace is set
 	// queuedAfter is the time from the request's arrival until it was queued, or 0.
 	queuedAfter time.Duration
 	awaitedTurn time.Duration // before req.Received
@@ -170,6 +173,7 @@ var (
 	errMakeRoom  = errors.New("closed to make room for a connection that may come from a node")
 	errAskedFor  = errors.New("the request requires closing the connection")
 	errReset     = errors.New("the request requires resetting the connection")
+	errVersion   = errors.New("the version of the request is not served")
 	errShortFile = errors.New("file is shorter than the range to send")
 )
 
@@ -293,6 +297,9 @@ func (c *conn) end(err error) {
 	var refused *refusal
 	attrs := []any{"listener", c.l.Name, "connection", c.info.ID, "client", c.clientID, "reason", err}
 	switch {
+	case errors.Is(err, errVersion):
+		c.l.metrics.Refused.Add(1)
+		c.s.log.Debug("connection closed", attrs...)
 	case errors.As(err, &refused):
 		c.l.metrics.Refused.Add(1)
 		c.s.loud.say(slog.LevelWarn, "closing connection, because its request cannot be served", attrs...)
@@ -320,6 +327,7 @@ func (c *conn) end(err error) {
 	c.s.wheel.remove(&c.mute)
 	for s := c.head; s != nil; {
 		next := s.next
+		c.countForClient(s)
 		c.traceAbandoned(s)
 		c.setWaiting(s, false)
 		if s.pending != nil {
@@ -332,6 +340,9 @@ func (c *conn) end(err error) {
 		s = next
 	}
 	c.head, c.tail = nil, nil
+	if c.client.Connection != nil {
+		c.client.Close(time.Now())
+	}
 	if c.info.OnClose != nil {
 		c.info.OnClose()
 	}
@@ -614,8 +625,7 @@ func (c *conn) handle(frame []byte) error {
 	}
 	api, err := route(c.l.Table, &h)
 	if err != nil {
-		c.noteUnserved(&h, frame)
-		return &refusal{err}
+		return c.refuseUnserved(&h, frame, err)
 	}
 	if err := h.parseRest(frame, api.FlexibleRequest(h.version)); err != nil {
 		return &refusal{err}
@@ -626,9 +636,7 @@ func (c *conn) handle(frame []byte) error {
 	c.beginProgress(h.key)
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
 		c.clientID, c.hasClientID = string(h.clientID), h.clientID != nil
-	}
-	if h.version < api.Current && h.key != apiVersionsKey {
-		c.noteOldRequest(api, h.version)
+		c.knownAsOld = false
 	}
 	c.takeTurn(c.turns.classOfRequest(api, c.clientID))
 
@@ -653,6 +661,7 @@ func (c *conn) handle(frame []byte) error {
 	} else {
 		s.req.Response.Buf = s.buf[:0]
 	}
+	c.beginNotes(s)
 	c.beginTrace(s)
 	c.countHeldMemory()
 	if c.login == nil {

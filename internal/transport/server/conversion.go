@@ -36,6 +36,7 @@ const (
 // conversions has the limits of a server.
 type conversions struct {
 	budget *budget
+	limit  int64        // the size of the budget
 	unsent atomic.Int64 // bytes of responses, also of those that are still being converted
 	// A consumer keeps its turn while it waits behind all other work for a processor. So producers,
 	// whose requests hold memory, have turns of their own.
@@ -48,7 +49,8 @@ func (s *Server) newConversions() conversions {
 		bytes = max(s.cfg.QueuedBytes/4, 1)
 	}
 	turns := min(max(runtime.GOMAXPROCS(0)/2, 1), maxConversionTurns)
-	return conversions{budget: s.newBudget("conversions", bytes), consumers: admission.NewGate(turns, time.Now), producers: admission.NewGate(turns, time.Now)}
+	return conversions{budget: s.newBudget("conversions", bytes), limit: bytes,
+		consumers: admission.NewGate(turns, time.Now), producers: admission.NewGate(turns, time.Now)}
 }
 
 // conversionShare is what a connection has taken from the budget for conversions.

@@ -4,63 +4,20 @@ package server
 
 import (
 	"fmt"
-	"net/netip"
-	"strings"
-	"sync"
-	"time"
 
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-// oldClients decides when an old client is logged.
-type oldClients struct {
-	mu     sync.Mutex
-	logged map[oldClient]bool
-	since  time.Time // the start of the current period
-	lines  int       // in that period
-}
-
-// oldClient is the same for all connections of a client.
-type oldClient struct {
-	id, principal string
-	address       netip.Addr
-}
-
-// These values are guesses.
-const (
-	oldClientLines, oldClientPeriod = 60, time.Minute
-	maxOldClients                   = 10_000 // beyond that, all are forgotten and logged again
-	maxOldClientID                  = 200    // bytes
-)
-
-// admit reports whether a client is to be logged now, or has been. Otherwise it may try again.
-func (o *oldClients) admit(now time.Time, client oldClient) (log, logged bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.logged[client] {
-		return false, true
-	}
-	if now.Sub(o.since) >= oldClientPeriod {
-		o.since, o.lines = now, 0
-	}
-	if o.lines == oldClientLines {
-		return false, false
-	}
-	if o.logged == nil || len(o.logged) == maxOldClients {
-		o.logged = map[oldClient]bool{}
-	}
-	client.id = strings.Clone(client.id) // it may be the start of a long one
-	o.logged[client] = true
-	o.lines++
-	return true, false
-}
-
 // noteOldRequest counts a request in a version that Kafka 4 has dropped.
-func (c *conn) noteOldRequest(api *rpc.API, version int16) {
+func (c *conn) noteOldRequest(s *slot) {
 	if c.stranger() {
 		return // the request isn't served
 	}
+	api, version := s.api, s.req.Version
+	s.req.Notes.UseVersion(activity.Old, api.Name, version)
 	if m := c.s.cfg.Requests; m != nil {
 		u := meter.Usage{API: api.Name, Version: version}
 		if c.software != (Software{"unknown", "unknown"}) { // that is also the label for none
@@ -78,29 +35,55 @@ func (c *conn) noteOldLogin(uses string) {
 	if m := c.s.cfg.Requests; m != nil {
 		m.OldLogins.Add(1)
 	}
+	var notes activity.Notes
+	notes.UseVersion(activity.Old, uses, activity.NoVersion)
+	c.countUnhandled(&notes, 0)
 	c.logOld(uses)
 }
 
 func (c *conn) logOld(uses string) {
-	client := oldClient{c.clientID[:min(len(c.clientID), maxOldClientID)], c.info.Principal, c.remote}
-	log, logged := c.s.oldClients.admit(c.now, client)
-	if c.knownAsOld = log || logged; log {
-		c.s.log.Info("serving an old client, which Kafka 4 would refuse", "listener", c.l.Name, "address", client.address.String(),
-			"client", client.id, "principal", client.principal, "uses", uses)
-	}
+	c.knownAsOld = true
+	c.s.logNotice(c.s.cfg.Clients.AddNotice(c.now, c.sender(c.clientID), false, uses))
 }
 
-// noteUnserved counts a request that route has refused, and keeps its client's id for the log.
-func (c *conn) noteUnserved(h *header, frame []byte) {
+// refuseUnserved counts a request that route has refused, and returns the connection's error.
+func (c *conn) refuseUnserved(h *header, frame []byte, reason error) error {
 	api := c.l.Table.Lookup(h.key)
 	if api == nil {
-		return // the frame may be anything, even a password
+		return &refusal{reason} // the frame may be anything, even a password
 	}
-	if !c.stranger() && h.parseRest(frame, false) == nil {
-		c.clientID = string(h.clientID[:min(len(h.clientID), maxOldClientID)])
+	if c.stranger() {
+		c.clientID = "" // without a login, an address gets only one place in the table
+	} else if h.parseRest(frame, false) == nil {
+		c.clientID = activity.Shorten(string(h.clientID))
 	}
 	if m := c.s.cfg.Requests; m != nil {
 		m.Refused.Add(meter.Usage{API: api.Name, Version: h.version})
+	}
+	var notes activity.Notes
+	notes.UseVersion(activity.Refused, api.Name, h.version)
+	notes.SetError(kerr.UnsupportedVersion.Code)
+	c.countUnhandled(&notes, len(frame))
+	c.s.logNotice(c.s.cfg.Clients.AddNotice(c.now, c.sender(c.clientID), true, reason.Error()))
+	return errVersion
+}
+
+// countUnhandled counts a request for its client, although it reaches no handler.
+func (c *conn) countUnhandled(notes *activity.Notes, size int) {
+	c.setSender(c.clientID)
+	c.client.Add(c.now, &activity.Request{BytesIn: size, Notes: notes})
+}
+
+// logNotice logs n, unless it is nil.
+func (s *Server) logNotice(n *activity.Notice) {
+	if n == nil {
+		return
+	}
+	attrs := []any{"listener", n.Listener, "address", n.Address.String(), "client", n.ClientID, "principal", n.User}
+	if n.Refused {
+		s.log.Warn("closing connection, because its request cannot be served", append(attrs, "reason", n.Text)...)
+	} else {
+		s.log.Info("serving an old client, which Kafka 4 would refuse", append(attrs, "uses", n.Text)...)
 	}
 }
 

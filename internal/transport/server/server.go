@@ -53,6 +53,8 @@ type Config struct {
 	FailedLoginDelay time.Duration
 	// Requests counts the answered requests and their times. It may be nil.
 	Requests *meter.Requests
+	// Clients records what each client does. With nil, the server has a table of its own.
+	Clients *meter.Clients
 	// SlowRequest is the time from which a request is logged. 0 means never. See slow.go.
 	SlowRequest time.Duration
 	// Processors is the gate at which clients take turns under overload. It may be nil.
@@ -135,7 +137,6 @@ type Server struct {
 	brokerListeners atomic.Int32
 
 	conversions conversions
-	oldClients  oldClients
 
 	copiesFiles atomic.Bool // sendfile was unsupported, and that is logged
 
@@ -196,6 +197,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	cfg.MaxInFlight = cmp.Or(cfg.MaxInFlight, defaultMaxInFlight)
 	cfg.HandshakeTime = cmp.Or(cfg.HandshakeTime, defaultHandshakeTime)
 	cfg.QuotaWindow = cmp.Or(cfg.QuotaWindow, quota.Window{Samples: 11, Sample: time.Second})
+	cfg.Clients = cmp.Or(cfg.Clients, meter.NewClients(time.Now()))
 	if cfg.MaxRequestBytes < 0 {
 		return nil, fmt.Errorf("socket.request.max.bytes: %d is negative", cfg.MaxRequestBytes)
 	}

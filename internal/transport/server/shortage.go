@@ -143,3 +143,18 @@ func (s *Server) MemoryWaits() MemoryWaits {
 	defer s.budget.mu.Unlock()
 	return s.budget.totals
 }
+
+// ConversionShortage is MemoryShortage for the memory of conversions for old consumers.
+func (s *Server) ConversionShortage() (admission.MemoryShortage, bool) {
+	report, ok := s.conversions.budget.report(time.Now())
+	report.LimitBytes = s.conversions.limit
+	return report, ok
+}
+
+// ConversionWaits returns how many old consumers wait for that memory now, and their totals.
+func (s *Server) ConversionWaits() (waiting int, totals MemoryWaits) {
+	b := s.conversions.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.waitingLocked(), b.totals
+}

@@ -44,6 +44,7 @@ func (c *conn) setWaiting(s *slot, waiting bool) {
 
 // answered notes a request whose response is about to be written.
 func (c *conn) answered(s *slot) {
+	c.countForClient(s)
 	r := &s.req
 	if r.Meter == nil {
 		return

@@ -1,0 +1,111 @@
+package api
+
+// This file notes the topics that a client uses, and answers highwater clients.
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/transport/activity"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// maxClientsQuery is enough for the longest name of a group.
+const maxClientsQuery = 256 << 10
+
+// describeClients answers a DescribeCluster with extension.Clients.
+func (b *Broker) describeClients(r *rpc.Request, query []byte) *rpc.Pending {
+	resp := kmsg.NewPtrDescribeClusterResponse()
+	if q, err := b.clientsQuery(r, query); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = kerr.Code(err), kerr.Message(err)
+	} else {
+		report := b.Clients.Report(r.Now, q)
+		report.Clients = q.Rank(report.Clients)
+		hiddenTopic, hiddenGroup := b.hides(r, kmsg.ACLResourceTypeTopic), b.hides(r, kmsg.ACLResourceTypeGroup)
+		for i := range report.Clients {
+			c := &report.Clients[i]
+			c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hiddenTopic), slices.DeleteFunc(c.Reads, hiddenTopic)
+			c.Groups = slices.DeleteFunc(c.Groups, hiddenGroup)
+		}
+		extension.Clients.SetJSON(&resp.UnknownTags, report)
+	}
+	respond(r, resp)
+	return nil
+}
+
+// clientsQuery decodes a query, and checks that the user may ask it.
+func (b *Broker) clientsQuery(r *rpc.Request, query []byte) (q activity.Query, _ error) {
+	const describe = kmsg.ACLOperationDescribe
+	if err := b.Authorize.cluster(r, describe); err != nil {
+		return q, err
+	}
+	switch {
+	case len(query) > maxClientsQuery || json.Unmarshal(query, &q) != nil:
+		return q, kerr.InvalidRequest.With("The query for clients is malformed or too long")
+	case q.Topic != "" && !b.may(r, describe, kmsg.ACLResourceTypeTopic, q.Topic):
+		return q, kerr.TopicAuthorizationFailed.With("The user needs Describe on the topic")
+	case q.Group != "" && !b.may(r, describe, kmsg.ACLResourceTypeGroup, q.Group):
+		return q, kerr.GroupAuthorizationFailed.With("The user needs Describe on the group")
+	}
+	return q, nil
+}
+
+// hides returns a function that reports whether the user may not see a topic or a group.
+func (b *Broker) hides(r *rpc.Request, kind kmsg.ACLResourceType) func(activity.Use) bool {
+	hidden := map[string]bool{}
+	return func(u activity.Use) bool {
+		if _, known := hidden[u.Name]; !known {
+			hidden[u.Name] = !b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kind, u.Name)
+		}
+		return hidden[u.Name]
+	}
+}
+
+func (c *produceCall) noteTopics(r *rpc.Request) {
+	for i := range c.parts {
+		if p := &c.parts[i]; p.replica != nil {
+			r.Notes.Use(activity.Write, p.replica.Partition().Topic, len(p.Records))
+		}
+	}
+}
+
+// noteTopics also notes the topics without new records. An idle session visits them in each round.
+func (c *fetchCall) noteTopics(r *rpc.Request) {
+	if r.Notes == nil || r.Conn.Node {
+		return
+	}
+	for i := range c.open {
+		r.Notes.Use(activity.Read, c.open[i].replica.Partition().Topic, 0)
+	}
+	r.Notes.SetError(c.resp.ErrorCode)
+	for i := range c.resp.Topics {
+		t, bytes := &c.resp.Topics[i], 0
+		for j := range t.Partitions {
+			r.Notes.SetError(t.Partitions[j].ErrorCode)
+			bytes += t.Partitions[j].Bytes()
+		}
+		if bytes == 0 {
+			continue
+		}
+		if t.Name != "" {
+			r.Notes.Use(activity.Read, t.Name, bytes)
+		} else if topic := c.broker.Image().TopicByID(t.ID); topic != nil {
+			r.Notes.Use(activity.Read, topic.Name, bytes)
+		}
+	}
+}
+
+func (c *shareFetch) noteTopics(r *rpc.Request) {
+	r.Notes.Use(activity.Group, c.member.Group, 0)
+	for _, p := range c.open {
+		bytes := 0
+		if p.records != nil {
+			bytes = p.records.Len()
+		}
+		r.Notes.Use(activity.Read, p.from.Replica().Partition().Topic, bytes)
+	}
+}
