@@ -91,10 +91,12 @@ func TestOldClientIsRefused(t *testing.T) {
 	t.Parallel()
 	n, log := startWithLogger(t, format(t, withHTTP, "highwater.old.clients.enable=false"), "highwater.server")
 	defer stop(t, n)
-	if resp := askAsOld(t, n, &oldCreateTopics); resp != nil {
-		t.Fatalf("%+v", resp)
+	for range 3 {
+		if resp := askAsOld(t, n, &oldCreateTopics); resp != nil {
+			t.Fatalf("%+v", resp)
+		}
 	}
-	reaches(t, []*node.Node{n}, `highwater_refused_requests_total{request="CreateTopics",version="0"`, "1")
+	reaches(t, []*node.Node{n}, `highwater_refused_requests_total{request="CreateTopics",version="0"`, "3")
 	wait.Equal(t, 1, func() int {
 		return log.count("appliance", "CreateTopics with version 0", "highwater.old.clients.enable=true")
 	})

@@ -59,6 +59,7 @@ func (s *site) fullCensus() figures {
 	f := s.census()
 	for _, c := range s.clusters() {
 		f["series"] += float64(len(c.series()))
+		f["known clients"] += sum(s.t, c.series(), "highwater_known_clients")
 		f["files"] += float64(len(c.files()))
 	}
 	groups, err := s.admin.ListGroups(s.t.Context())

@@ -56,7 +56,7 @@ func doctorCommand(m *maintenance) error {
 	}
 	reader := clusterview.Reader{Links: m.Links}
 	hanging, unchecked := reader.CheckTransactions(x, m.someOf)
-	found := m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), hanging)...)
+	found := m.printDiagnosis(x, slices.Concat(reader.UnknownDefaults(), reader.OldClients(x.View), hanging)...)
 	if unchecked != "" { // the transaction may just be running, so it fails no health check
 		m.Env.Println(unchecked)
 	}

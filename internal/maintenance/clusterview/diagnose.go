@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // OfflineAdvice says what to do about a partition without a leader.
@@ -41,6 +42,7 @@ type brokerProbe struct {
 	ends         [2]map[kafka.TopicPartition]int64 // two samples of its log end offsets
 	rates        map[string]int64                  // its replication throttles
 	tiers        map[kafka.TopicPartition]*Tier    // of the partitions that it leads
+	busiest      []activity.Client                 // if it is overloaded
 }
 
 // answerTimeout limits the wait for a connection to a broker that doesn't answer. It is a guess.
@@ -64,6 +66,7 @@ func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 		p := &brokerProbe{}
 		x.probes[id] = p
 		wg.Go(func() { s.probeBroker(x, id, p) })
+		wg.Go(func() { p.busiest = s.probeClients(x.Reports[id]) })
 		wg.Go(func() { p.tiers = s.probeTiers(x, id) })
 	}
 	wg.Wait()

@@ -204,6 +204,8 @@ func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 		lines = append(lines, overloaded(subject, o))
 	}
 	lines = append(lines, shortOfMemory(subject, x.Reports[id].memory)...)
+	lines = append(lines, shortOfConversionMemory(subject, x.Reports[id].converting)...)
+	lines = append(lines, busiestClients(id, x.probes[id].busiest)...)
 	if d := x.probes[id].slowest; d > time.Second {
 		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request, so the process or the network pauses.", subject, d.Round(100*time.Millisecond)))
 	}

@@ -20,3 +20,16 @@ func shortOfMemory(subject string, m admission.MemoryShortage) (lines []string) 
 	}
 	return lines
 }
+
+// shortOfConversionMemory is shortOfMemory for the conversion of records for old consumers.
+func shortOfConversionMemory(subject string, m admission.MemoryShortage) (lines []string) {
+	const advice = "Upgrade the consumers that highwater clients --old lists, or raise queued.max.request.bytes."
+	if m.Waiting > 0 {
+		lines = append(lines, fmt.Sprintf("%s has old consumers that wait for memory (%d now, the oldest for %v). Converted records hold all %s. %s",
+			subject, m.Waiting, duration.Millis(m.OldestMs), SizeText(m.LimitBytes), advice))
+	}
+	if m.Closed > 0 {
+		lines = append(lines, fmt.Sprintf("%s has closed stalled old consumers (%d lately), because others needed their memory. %s", subject, m.Closed, advice))
+	}
+	return lines
+}

@@ -212,6 +212,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)
 	extension.MemoryShortage.GetJSON(&dirs.UnknownTags, &r.memory)
+	extension.ConversionWaits.GetJSON(&dirs.UnknownTags, &r.converting)
 	var open, free int64
 	for _, d := range r.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {

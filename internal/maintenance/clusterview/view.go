@@ -57,6 +57,7 @@ type Report struct {
 	safeguards safeguard.Status
 	overloads  []admission.Overload
 	memory     admission.MemoryShortage                 // zero unless the broker reports one
+	converting admission.MemoryShortage                 // likewise, for the conversions for old consumers
 	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
 	remote     map[kafka.TopicPartition]tiered.Findings // only those with a finding
 }

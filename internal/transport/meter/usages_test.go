@@ -3,6 +3,7 @@ package meter
 import (
 	"strconv"
 	"testing"
+	"time"
 )
 
 func TestUsagesAreBounded(t *testing.T) {
@@ -16,5 +17,19 @@ func TestUsagesAreBounded(t *testing.T) {
 	}
 	if len(counts) != maxUsages+1 || sum != 5000 {
 		t.Errorf("%d counters with %d requests", len(counts), sum)
+	}
+}
+
+func TestUnusedVersionsExpire(t *testing.T) {
+	var s Usages
+	now := time.Unix(1000, 0)
+	s.Add(Usage{API: "Fetch", Version: 1})
+	s.Add(Usage{API: "Fetch", Version: 2, Software: "gone"})
+	for minute := range 70 {
+		s.Add(Usage{API: "Fetch", Version: 2})
+		s.Expire(now.Add(time.Duration(minute) * time.Minute))
+	}
+	if counts := s.Counts(); len(counts) != 2 || counts[0].Count != 70 {
+		t.Errorf("%+v", counts)
 	}
 }

@@ -173,7 +173,7 @@ var (
 	errMakeRoom  = errors.New("closed to make room for a connection that may come from a node")
 	errAskedFor  = errors.New("the request requires closing the connection")
 	errReset     = errors.New("the request requires resetting the connection")
-	errVersion   = errors.New("the version of the request is not served")
+	errVersion   = errors.New("refused for its version")
 	errShortFile = errors.New("file is shorter than the range to send")
 )
 

@@ -36,6 +36,9 @@ func TestConversionsWaitForTheirOwnMemory(t *testing.T) {
 		stalled, second, producer := w.stallInConversion(), w.connect(), w.connect()
 		second.send(sized(waitKey, 130_000))
 		wait.Until(t, "the second conversion waits", func() bool { return w.count(parked) == 1 })
+		if waiting, _ := w.ConversionWaits(); waiting != 1 {
+			t.Errorf("%d conversions wait", waiting)
+		}
 		producer.send(sized(zeroKey, 1<<20))
 		producer.expect(1, "")
 		w.awaitUsed(0)

@@ -65,7 +65,7 @@ func (c *conn) refuseUnserved(h *header, frame []byte, reason error) error {
 	notes.SetError(kerr.UnsupportedVersion.Code)
 	c.countUnhandled(&notes, len(frame))
 	c.s.logNotice(c.s.cfg.Clients.AddNotice(c.now, c.sender(c.clientID), true, reason.Error()))
-	return errVersion
+	return fmt.Errorf("%w: %w", errVersion, reason)
 }
 
 // countUnhandled counts a request for its client, although it reaches no handler.
