@@ -68,7 +68,7 @@ long := HIGHWATER_SEEDS=all go test -tags integration,system -count=1 -timeout 3
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
 	$(long) -p 1 ./test/chaos ./test/takeover -seed $(SEED)
-	$(long) -p 1 ./test/compat ./test/guides ./test/replay ./test/manual/...
+	$(long) -p 1 ./test/compat ./test/guides ./test/logs ./test/replay ./test/manual/...
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done

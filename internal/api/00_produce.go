@@ -333,6 +333,7 @@ func (c *produceCall) respond(r *rpc.Request, expired bool) {
 			failed = true
 			c.addError(r, p)
 			r.Notes.SetError(p.ErrorCode)
+			c.logRefusal(r, p)
 		}
 	}
 	c.count(r)

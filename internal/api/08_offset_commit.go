@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -40,12 +41,18 @@ func (g *Groups) OffsetCommit(r *rpc.Request) *rpc.Pending {
 		respond(r, unsupported)
 		return nil
 	}
+	var reset *offsetChanges
+	if req.Generation < 0 && fromAdminTool(r) {
+		reset = g.offsetChanges(r, timeline.ResetOffsets, req.Group)
+	}
 	return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
+		reset.readOld(s, call)
 		return s.OffsetCommit(now, call, req)
 	}, func(resp kmsg.Response, err error) kmsg.Response {
 		if err != nil {
 			resp = schema.ErrorResponse(req, err)
 		}
+		reset.committed(req, resp)
 		if refused != nil {
 			out := resp.(*kmsg.OffsetCommitResponse)
 			out.Topics = mergeTopics(refused, out.Topics,

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -45,6 +46,7 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 			offsets[tp] = p.Offset
 		}
 	}
+	var events []timeline.Event
 	acks := new(replica.Acks)
 	var p *rpc.Pending
 	acks.Reset(len(order), func() { p.Complete() })
@@ -58,13 +60,17 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 		if d.err = b.checkPurge(r, d.replica, offset); d.err != nil {
 			continue
 		}
+		was := d.replica.Log().LogStartOffset()
 		d.ack = acks.Add()
 		d.low, d.err = d.replica.DeleteRecords(r.Received, offset, d.ack)
 		if d.err != nil {
 			acks.Drop(d.ack)
 			d.ack = nil
+		} else if is := d.replica.Log().LogStartOffset(); is > was {
+			events = append(events, timeline.OfPartition(timeline.DeleteRecords, d.topic, d.partition, offsetText(was), offsetText(is)))
 		}
 	}
+	changesOf(b.Journal, r).record(events...)
 	p = &rpc.Pending{
 		Deadline: r.Received.Add(time.Duration(max(req.TimeoutMillis, 0)) * time.Millisecond),
 		Finish:   func(r *rpc.Request, _ bool) { respondDeletions(r, order) },

@@ -50,6 +50,10 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 		return refuse(r, req, kerr.ClusterAuthorizationFailed)
 	}
 	r.TimeQuota = nil // a pause would hold up the transactions of all clients
+	var changed changes
+	if fromAdminTool(r) || !b.Authorize.isBroker(r) {
+		changed = changesOf(b.Journal, r)
+	}
 	var writes []*markerWrite
 	groups := 0
 	for i := range req.Markers {
@@ -71,7 +75,12 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 	for _, w := range writes {
 		w.code.Store(int32(kerr.RequestTimedOut.Code))
 		if w.partition.Topic == kafka.ConsumerOffsetsTopic {
-			t.endInGroups(w, g.done)
+			t.endInGroups(w, func() {
+				if w.code.Load() == 0 {
+					changed.abort(w)
+				}
+				g.done()
+			})
 			continue
 		}
 		w.ack = acks.Add()
@@ -81,6 +90,8 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 			acks.Drop(w.ack)
 			w.ack = nil
 			w.code.Store(int32(kerr.Code(err)))
+		} else {
+			changed.abort(w)
 		}
 	}
 	if acks.Seal() {

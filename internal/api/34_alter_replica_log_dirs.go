@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -31,6 +32,9 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		state := repair.Revival{Error: "the user needs the operation Alter on the cluster"}
 		if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
 			state = b.Revive(v)
+		}
+		if !v.Poll && state.Error == "" {
+			changesOf(b.Journal, r).record(timeline.Event{Action: timeline.ReviveDir, Kind: timeline.Broker, Name: timeline.NodeName(b.ID), Detail: v.Dir})
 		}
 		respond(r, state.Response())
 		return nil
@@ -68,6 +72,7 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	topics := make(map[string]int)
+	var moves []timeline.Event
 	denied := b.Authorize.cluster(r, kmsg.ACLOperationAlter)
 	for _, tp := range order {
 		n, ok := topics[tp.Topic]
@@ -81,12 +86,16 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		rp := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
 		err := denied
 		if err == nil {
-			err = b.Replicas().AlterDir(r.Received, tp, to[tp])
+			was := b.Replicas().IntendedDir(tp)
+			if err = b.Replicas().AlterDir(r.Received, tp, to[tp]); err == nil && was != to[tp] {
+				moves = append(moves, b.onBroker(timeline.MoveReplica, tp.Topic, tp.Partition, was, to[tp]))
+			}
 		}
 		causesOf(r).logPartition(tp.Topic, tp.Partition, err)
 		rp.Partition, rp.ErrorCode = tp.Partition, kerr.Code(err)
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, rp)
 	}
+	changesOf(b.Journal, r).record(moves...)
 	respond(r, resp)
 	return nil
 }
@@ -100,6 +109,9 @@ func (b *Broker) skipLost(r *rpc.Request, s repair.Skip) {
 	}
 	if err == nil {
 		err = rep.AllowSkip(repair.Span{First: s.First, End: s.Last + 1})
+	}
+	if err == nil {
+		changesOf(b.Journal, r).record(b.onBroker(timeline.SkipLost, s.Topic, s.Partition, offsetText(s.First)+" to "+offsetText(s.Last), timeline.None))
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	resp.Topics = []kmsg.AlterReplicaLogDirsResponseTopic{{
@@ -117,6 +129,7 @@ func (b *Broker) acceptLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsReque
 		for _, a := range asked {
 			if b.Replicas().AcceptLoss(r.Received, kafka.TopicPartition{Topic: a.Topic, Partition: a.Partition}, a.LeaderEpoch) {
 				accepted = append(accepted, a)
+				changesOf(b.Journal, r).record(b.onBroker(timeline.AcceptLoss, a.Topic, a.Partition, "", ""))
 			}
 		}
 	}
@@ -130,6 +143,9 @@ func (b *Broker) resumeTiered(r *rpc.Request, q tiered.Resume) {
 	answer := tiered.Resumption{Error: "the user needs the operation Alter on the cluster"}
 	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
 		answer = b.Replicas().Resume(r.Received, q)
+	}
+	if t := b.Image().TopicByID(q.TopicID); t != nil && answer.Done && answer.End != q.After.Last+1 {
+		changesOf(b.Journal, r).record(b.onBroker(timeline.ResumeTiered, t.Name, q.Partition, offsetText(answer.End), offsetText(q.After.Last+1)))
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	extension.ResumeTiered.SetJSON(&resp.UnknownTags, answer)

@@ -35,7 +35,7 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 			refuseGroup(name, kerr.GroupAuthorizationFailed)
 		}
 	}
-	parts := g.parts(allowed)
+	parts, changed := g.parts(allowed), changesOf(g.Broker.Journal, r)
 	pending := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
 		for _, p := range parts {
 			if p.err != nil {
@@ -59,6 +59,7 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 				return s.DeleteGroups(call, p.groups, failed)
 			}, func(resp kmsg.Response, err error) {
 				p.resp, p.err = resp, err
+				changed.deletedGroups(resp, err)
 				done()
 			})
 		})

@@ -44,7 +44,7 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 		if err := b.authorizeLocal(r, q.ResourceType); err != nil {
 			return &result{err}
 		}
-		if done, err := b.checkIncremental(q, duplicate, req.ValidateOnly); done || err != nil {
+		if done, err := b.checkIncremental(changesOf(b.Journal, r), q, duplicate, req.ValidateOnly); done || err != nil {
 			return &result{err}
 		}
 		return nil
@@ -154,7 +154,7 @@ func (b *Broker) alterRest(r *rpc.Request, onward kmsg.Request, n int, join func
 
 // checkIncremental checks what the broker itself can check about a resource. done is set if the
 // broker has made the change itself.
-func (b *Broker) checkIncremental(q *kmsg.IncrementalAlterConfigsRequestResource, duplicate, validateOnly bool) (done bool, err error) {
+func (b *Broker) checkIncremental(changed changes, q *kmsg.IncrementalAlterConfigsRequestResource, duplicate, validateOnly bool) (done bool, err error) {
 	if duplicate {
 		return false, kerr.InvalidRequest.With("Each resource must appear at most once.")
 	}
@@ -175,7 +175,7 @@ func (b *Broker) checkIncremental(q *kmsg.IncrementalAlterConfigsRequestResource
 	}
 	switch metadata.ResourceType(q.ResourceType) {
 	case metadata.ResourceBrokerLogger:
-		return true, alterLoggers(b.Loggers, b.ID, q, validateOnly)
+		return true, alterLoggers(changed, b.Loggers, b.ID, q, validateOnly)
 	case metadata.ResourceBroker:
 		if q.ResourceName != "" {
 			if err := b.ownNode(q.ResourceName); err != nil {

@@ -5,6 +5,7 @@ package api
 // process exits.
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -31,7 +33,7 @@ var logLevels = []string{"DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"}
 
 // alterLoggers changes the levels of all loggers in a resource, or none of them if there is an
 // error.
-func alterLoggers(loggers Loggers, self kafka.BrokerID, q *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+func alterLoggers(changed changes, loggers Loggers, self kafka.BrokerID, q *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
 	id, err := strconv.ParseInt(q.ResourceName, 10, 32)
 	if err != nil {
 		return kerr.InvalidRequest.With("Node id must be an integer, but it is: %s", q.ResourceName)
@@ -70,12 +72,16 @@ func alterLoggers(loggers Loggers, self kafka.BrokerID, q *kmsg.IncrementalAlter
 		return nil
 	}
 	for i := range q.Configs {
-		switch c := &q.Configs[i]; c.Op {
-		case opSet:
-			loggers.SetLevel(c.Name, *c.Value)
-		case opDelete:
-			loggers.SetLevel(c.Name, "")
+		c, level := &q.Configs[i], ""
+		if c.Op == opSet {
+			level = *c.Value
 		}
+		// The line comes first, because the new level may silence it.
+		changed.record(timeline.Event{
+			Action: timeline.AlterLogLevel, Kind: timeline.Node, Name: timeline.NodeName(self),
+			Key: c.Name, Old: known[c.Name], New: cmp.Or(level, timeline.None),
+		})
+		loggers.SetLevel(c.Name, level)
 	}
 	return nil
 }
@@ -108,7 +114,7 @@ func (c *Controller) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 		case duplicate:
 			return &result{kerr.InvalidRequest.With("Each resource must appear at most once.")}
 		}
-		return &result{alterLoggers(c.Loggers, c.ID, q, req.ValidateOnly)}
+		return &result{alterLoggers(changesOf(c.Journal, r), c.Loggers, c.ID, q, req.ValidateOnly)}
 	})
 	join := func(m kmsg.Response) kmsg.Response {
 		resp := kmsg.NewPtrIncrementalAlterConfigsResponse()

@@ -48,7 +48,7 @@ func TestDynamicConfigsAreJudgedAsKafkaJudgesThem(t *testing.T) {
 			}
 			req.Configs = append(req.Configs, change)
 		}
-		_, err := b.checkIncremental(&req, false, true)
+		_, err := b.checkIncremental(changes{}, &req, false, true)
 		code, message := strconv.Itoa(int(kerr.Code(err))), "-"
 		if err != nil {
 			message = *kerr.Message(err)
@@ -87,7 +87,7 @@ func TestInheritedBrokerConfigsDontBlockOthers(t *testing.T) {
 	f := func(key, value string, accepted bool) {
 		t.Helper()
 		for _, name := range []string{"", "1"} {
-			_, err := b.checkIncremental(&kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name,
+			_, err := b.checkIncremental(changes{}, &kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name,
 				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}}}, false, true)
 			if (err == nil) != accepted {
 				t.Errorf("%s=%s for %q: %v", key, value, name, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -36,13 +37,16 @@ func (g *Groups) OffsetDelete(r *rpc.Request) *rpc.Pending {
 		})
 		order = append(order, t.Topic)
 	}
+	changed := g.offsetChanges(r, timeline.DeleteOffsets, req.Group)
 	return g.ask(req.Group, func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
+		changed.readOld(s, call)
 		return s.OffsetDelete(call, req)
 	}, func(resp kmsg.Response, err error) kmsg.Response {
 		if err != nil {
 			return schema.ErrorResponse(req, err)
 		}
 		out := resp.(*kmsg.OffsetDeleteResponse)
+		changed.deleted(out)
 		for i := range out.Topics {
 			t := &out.Topics[i]
 			t.Partitions = append(t.Partitions, refused[order[i]]...)

@@ -215,8 +215,8 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 		return fail(kerr.InvalidRequest)
 	}
 	inner := &rpc.Request{Received: r.Received, Forwarded: true, Conn: &rpc.Conn{
-		LogCause: r.Conn.LogCause,
-		ID:       r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
+		LogCause: r.Conn.LogCause, Refusals: r.Conn.Refusals,
+		ID: r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
 		Principal: principal.Type + ":" + principal.Name, Token: principal.TokenAuthenticated, Protocol: r.Conn.Protocol,
 	}}
 	if !readRequest(inner, slices.Clone(req.RequestData)) {

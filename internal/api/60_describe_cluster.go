@@ -64,6 +64,9 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	if query := extension.Clients.Get(&req.UnknownTags); query != nil && b.Clients != nil {
 		return b.describeClients(r, query)
 	}
+	if q, ok := timelineQuery(&req); ok && b.Journal != nil {
+		return b.describeTimeline(r, q)
+	}
 	if query := extension.StandbyQuery.Get(&req.UnknownTags); query != nil && b.Pair != nil {
 		return b.standbyQuery(r, query, extension.RestoreBatches.Get(&req.UnknownTags))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -29,6 +30,7 @@ func (g *Groups) AlterShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	req.Topics, resp.Topics = g.alterable(r, req.Topics)
 	p, finish := respondLater(req, resp)
+	changed := g.offsetChanges(r, timeline.ResetOffsets, req.GroupID)
 	var next *kmsg.InitializeShareGroupStateRequest
 	g.Shards.Do(g.Shards.Partition(req.GroupID), func(s *group.Shard, now time.Time, call coordinator.Call) (out coordinator.Result) {
 		out, next = s.AlterShareGroupOffsets(now, call, req)
@@ -43,6 +45,7 @@ func (g *Groups) AlterShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 		}
 		g.initializeShareState(next, true, func(stored *kmsg.InitializeShareGroupStateResponse, err error) {
 			copyInitializationErrors(resp, stored)
+			changed.sharesAltered(req, resp, err)
 			finish(err)
 		})
 	})

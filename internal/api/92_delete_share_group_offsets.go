@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -38,6 +39,7 @@ func (g *Groups) DeleteShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 		}
 	}
 	p, finish := respondLater(req, resp)
+	changed := g.offsetChanges(r, timeline.DeleteOffsets, req.GroupID)
 	var next *kmsg.DeleteShareGroupStateRequest
 	g.Shards.Do(g.Shards.Partition(req.GroupID), func(s *group.Shard, now time.Time, call coordinator.Call) (out coordinator.Result) {
 		out, next = s.DeleteShareGroupOffsets(now, call, req.GroupID, allowed)
@@ -50,7 +52,10 @@ func (g *Groups) DeleteShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 			finish(err)
 			return
 		}
-		g.deleteShareState(next, resp, finish)
+		g.deleteShareState(next, resp, func(err error) {
+			changed.sharesDeleted(next, resp, err)
+			finish(err)
+		})
 	})
 	return p
 }

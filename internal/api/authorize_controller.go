@@ -108,6 +108,9 @@ func (c *Controller) screen(r *rpc.Request, req kmsg.Request) func(kmsg.Response
 // permissions for topics while it decides, because only it knows the names of the newest IDs.
 func (c *Controller) context(r *rpc.Request) controller.Context {
 	a, x := c.Authorize, controller.Context{Principal: r.Conn.Principal, Direct: !r.Forwarded}
+	if op, _ := clusterOperation(kmsg.Key(r.Key)); op != kmsg.ACLOperationClusterAction {
+		x.Author = authorOf(r)
+	}
 	topics := func(op kmsg.ACLOperation, quiet bool) func(string) bool {
 		return a.later(r, auth.Action{Operation: op, Type: kmsg.ACLResourceTypeTopic, Quiet: quiet})
 	}

@@ -45,6 +45,9 @@ type Broker struct {
 	ProducerID func(done func(kafka.ProducerID, error))
 	Loggers    Loggers
 	BackUp     BackUp
+	// Journal may be nil. Otherwise Voters must return the quorum's voters, except this node.
+	Journal Journal
+	Voters  func() []Voter
 	// Revive begins to revive a log directory, or reports on that. It doesn't block.
 	Revive func(repair.Revive) repair.Revival
 	// AfterMetadata calls done once this broker has applied all metadata that it has received. It

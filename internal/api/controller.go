@@ -38,6 +38,7 @@ type Controller struct {
 	Observe   Observe
 	Loggers   Loggers
 	BackUp    BackUp
+	Journal   Journal // may be nil
 	Quotas    *Quotas
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
 	Authorize Authorize
@@ -77,6 +78,7 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 		r.Response.Throttle = mutations.pause()
 		switch {
 		case err == nil:
+			logRefusedChanges(r, resp)
 			respond(r, resp)
 		case r.Forwarded && errors.Is(err, kerr.NotController):
 			r.Response.Fail = err // Envelope returns this error to the broker
@@ -118,7 +120,12 @@ func (c *Controller) raft(r *rpc.Request) *rpc.Pending {
 		}
 		respond(r, resp)
 	}}
+	var changed changes
+	if key := kmsg.Key(r.Key); key == kmsg.AddRaftVoter || key == kmsg.RemoveRaftVoter {
+		changed = changesOf(c.Journal, r)
+	}
 	c.Raft(r.Conn.Listener, req, func(m kmsg.Response) {
+		changed.voters(req, m)
 		resp = m
 		p.Complete()
 	})
@@ -187,6 +194,9 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 	for i, r := range routes {
 		if op, ok := clusterOperation(kmsg.Key(r.Key)); ok {
 			routes[i].Handle = c.guard(op, r.Handle)
+		}
+		if kmsg.Key(r.Key) == kmsg.DescribeCluster {
+			routes[i].Handle = c.orTimeline(routes[i].Handle)
 		}
 	}
 	return routes

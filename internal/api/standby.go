@@ -45,9 +45,14 @@ func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pendin
 		extension.StandbyQuery.SetJSON(&resp.UnknownTags, answer)
 		respond(r, resp)
 	}}
-	done := func(a *standby.Answer) { answer = a; p.Complete() }
 	var head struct{ Kind standby.Kind }
 	var q standby.Query
+	changed := changesOf(b.Journal, r)
+	done := func(a *standby.Answer) {
+		changed.order(&q, a)
+		answer = a
+		p.Complete()
+	}
 	limit := maxQuery
 	if len(query) > limit && (b.Authorize.isBroker(r) || b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName)) {
 		limit = maxLogsQuery

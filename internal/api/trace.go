@@ -1,6 +1,6 @@
 package api
 
-// This file describes requests for the log of slow requests. It does nothing unless that log is on.
+// This file describes requests for the logs of requests. It does nothing unless such a log is on.
 
 import (
 	"reflect"
@@ -13,8 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-// Trace makes the handlers of a table say what their requests wait for. The server must then give
-// each request an rpc.Trace.
+// Trace makes the handlers of a table say what their requests wait for.
 func Trace(t *rpc.Table, kind Listener) {
 	for _, a := range t.APIs {
 		if a == nil {
@@ -24,7 +23,7 @@ func Trace(t *rpc.Table, kind Listener) {
 		what, voluntary := waitOf(key, kind)
 		undecoded := kind == BrokerListener && slices.Contains(Forwarded, key)
 		a.Handle = func(r *rpc.Request) *rpc.Pending {
-			if r.Trace == nil { // it came in an envelope, which has the trace
+			if r.Trace == nil { // the logs are off, or it came in an envelope, which has the trace
 				return handle(r)
 			}
 			r.Trace.WaitsFor, r.Trace.LongPoll = what, voluntary

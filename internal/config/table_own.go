@@ -99,7 +99,7 @@ var ownBrokerKeys = []*Key{
 		Effect: InForce, Doc: "Maximum number of log files of the server, including the current one. The oldest one is removed."},
 	{Name: "highwater.server.log.format", Type: String, Default: "text", Check: choice("text", "json"), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The form of the server's own log: text, or json for one JSON object on each line."},
-	{Name: "highwater.slow.request.ms", Type: Long, Default: "0", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
+	{Name: "highwater.slow.request.ms", Type: Long, Default: "0", Check: atLeast(0), Importance: Low, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "A request that takes at least this long is logged, with where its time went. " +
 			"The time for which the client asked to wait doesn't count. 0 turns this log off."},
 	{Name: "highwater.standby.client.config", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,

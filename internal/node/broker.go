@@ -276,6 +276,8 @@ func (n *Node) brokerAPI() *api.Broker {
 		HiddenBrokers:        n.liveness.HiddenBrokers,
 		ISRChanges:           n.readISRChanges,
 		Loggers:              n.opts.Loggers,
+		Journal:              n.journal,
+		Voters:               n.otherVoters,
 		BackUp:               n.backup.now,
 		Revive:               n.offline.revive,
 		Quotas:               n.quotas,

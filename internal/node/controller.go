@@ -50,7 +50,7 @@ func (n *Node) startController(context.Context) error {
 		o.QuorumNodes = append(o.QuorumNodes, kafka.BrokerID(v.ID))
 	}
 	c.loop = controllerloop.New(controllerloop.Options{
-		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail,
+		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail, Journal: n.journal,
 	})
 	c.loop.Start()
 	n.monitor.SetController(&c.loop.Meters)
@@ -94,6 +94,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Quotas:         n.quotas,
 		Observe:        n.observer(),
 		Loggers:        n.opts.Loggers,
+		Journal:        n.journal,
 		BackUp:         n.backup.now,
 		RequestTimeout: n.static.RequestTimeout(),
 	}

@@ -58,6 +58,7 @@ func (n *Node) applyConfigs(u *update) {
 	n.config.Store(c)
 	n.security.reload(c)
 	n.server.SetLimits(connectionLimits(c))
+	n.server.SetSlowRequest(c.HighwaterSlowRequest())
 	for _, d := range n.dirs.list {
 		d.Settings().SetProducerExpiration(c.ProducerIDExpiration())
 		d.Settings().SetVerification(c.TransactionPartitionVerificationEnable())

@@ -38,6 +38,8 @@ func (n *Node) bind(ctx context.Context) error {
 		Limits:          connectionLimits(c),
 		Requests:        n.monitor.Requests(),
 		SlowRequest:     c.HighwaterSlowRequest(),
+		RequestLog:      logging.Named(n.log, logging.Requests),
+		RequestLevel:    n.opts.Loggers.Level(logging.Requests),
 		Processors:      n.gates.Processors,
 		Handshakes:      n.gates.Handshakes,
 		QuotaWindow:     clientWindow(c),
@@ -140,9 +142,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 		if n.static.HighwaterOldClientsEnable() {
 			api.ServeOldVersions(t)
 		}
-		if n.static.HighwaterSlowRequest() > 0 {
-			api.Trace(t, kind)
-		}
+		api.Trace(t, kind)
 		return t
 	}
 	versions := func(compare bool) *api.APIVersions {

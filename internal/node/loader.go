@@ -27,6 +27,7 @@ type loader struct {
 	apply func(old, image *metadata.Image, changes *metadata.Changes)
 	// snapshots returns a writer for a new snapshot.
 	snapshots func(kafka.OffsetAndEpoch, time.Time) (*raftloop.SnapshotWriter, error)
+	journal   *journal
 	elections elections
 	meters    monitor.Loader
 
@@ -51,7 +52,7 @@ type loader struct {
 func newLoader(log *slog.Logger) *loader {
 	return &loader{
 		log: log, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(), elections: elections{since: time.Now()},
-		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), journal: newJournal(log),
 	}
 }
 
@@ -116,6 +117,7 @@ func (l *loader) commit(b raftloop.Batch) {
 	err := l.replay(b)
 	invariant.Check(err == nil, "metadata: %v", err)
 	l.signal(b.More)
+	l.journal.endBatch()
 }
 
 func (l *loader) replay(b raftloop.Batch) error {
@@ -127,6 +129,8 @@ func (l *loader) replay(b raftloop.Batch) error {
 		return nil
 	}
 	l.delta.OnPartitionChange = l.isrChanges.Add
+	l.journal.beginBatch(b)
+	l.delta.Watch(l.journal.describe)
 	for i, value := range b.Records {
 		at.Offset = b.BaseOffset + kafka.Offset(i)
 		if err := l.delta.ReplayBytes(at, value); err != nil {
@@ -165,6 +169,7 @@ func (l *loader) snapshot(r *raftloop.SnapshotReader) error {
 		}
 	}
 	d.Skip(at)
+	l.journal.missUntil(r.LastTimestamp)
 	l.meters.SnapshotsLoaded.Add(1)
 	l.mu.Lock()
 	l.delta, l.replaced = d, true

@@ -41,6 +41,7 @@ const (
 	forLag                         // high watermarks for the metrics of consumer lag
 	forElections                   // the controller's questions about unclean elections
 	forRepairs                     // the controller's abort markers after unclean elections
+	forTimeline                    // the changes that the voters remember
 	forShares                      // requests to share coordinators
 	forDeadLetters                 // records for the dead letter queues of share groups
 	forMigration                   // the controller's requests to brokers in ZooKeeper mode

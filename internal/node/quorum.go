@@ -128,6 +128,7 @@ func (n *Node) closeQuorum(ctx context.Context) error {
 func (n *Node) startMetadata(context.Context) error {
 	n.loader = newLoader(n.log)
 	n.loader.apply = n.apply
+	n.loader.journal = n.journal
 	n.loader.snapshots = n.quorum.CreateSnapshot
 	n.appliers[stageACLs] = n.authorizer.apply
 	n.appliers[stageQuotas] = n.applyQuotas
@@ -174,6 +175,7 @@ func (n *Node) committed(b raftloop.Batch) {
 // leaderChanged runs on the quorum's goroutine. The broker comes last, so that the controller is
 // active when its requests arrive.
 func (n *Node) leaderChanged(l raftloop.LeaderChange) {
+	n.journal.noteController(l)
 	n.liveness.SetController(l.Leader, l.Local)
 	if l.Leader != kafka.NoBroker {
 		n.peers.controller.Store(&l.Leader)

@@ -25,6 +25,7 @@ type shared struct {
 	life     context.Context // canceled when the node can't continue
 	phase    phaseValue
 	gates    *admission.Gates
+	journal  *journal
 	clients  *meter.Clients
 
 	static *config.Broker                // from the configuration file
@@ -33,7 +34,7 @@ type shared struct {
 }
 
 func newShared(c *config.Broker, log *slog.Logger) *shared {
-	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c}
+	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c, journal: newJournal(log)}
 	s.clients = meter.NewClients(time.Now())
 	s.gates = admission.NewGates(allDirs(c), runtime.GOMAXPROCS(0), time.Now)
 	s.config.Store(c)

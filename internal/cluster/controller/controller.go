@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -119,6 +120,8 @@ type Result struct {
 	Survey *unclean.Task
 	// Notices are to be logged once the records are written.
 	Notices []Notice
+	// Changes describes what a request changes, if its records don't show that.
+	Changes []timeline.Event
 	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
 	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
@@ -138,6 +141,8 @@ type Context struct {
 	Now time.Time
 	// Principal is the client that sent the request, even if a broker has forwarded it.
 	Principal string
+	// Author describes that client. It is zero for the requests that only nodes send.
+	Author timeline.Author
 	// Authorized reports whether the principal may perform the operation on a topic. nil allows all
 	// topics.
 	Authorized func(topic string) bool

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -189,7 +190,10 @@ func (k *keeper) undelete(x *Context, command kept.Command) (Result, error) {
 	case !ok:
 		return Result{}, kerr.InvalidRequest.With("This deletion of the topic is no longer kept.")
 	case command.Purge:
-		return Result{Records: appendConfigs(nil, t.Erase(img)...), Notices: []Notice{keptNote("purging deleted topic", t, "principal", x.Principal)}}, nil
+		return Result{
+			Records: appendConfigs(nil, t.Erase(img)...), Notices: []Notice{keptNote("purging deleted topic", t, "principal", x.Principal)},
+			Changes: []timeline.Event{{Action: timeline.PurgeTopic, Kind: timeline.Topic, Name: t.Name, Detail: "id " + t.ID.String()}},
+		}, nil
 	}
 	return k.restore(x, t, command.Name, command.Sources)
 }

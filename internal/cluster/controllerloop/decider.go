@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -128,6 +129,7 @@ const (
 type parked struct {
 	request
 	resp     kmsg.Response
+	changes  []timeline.Event
 	offset   kafka.Offset
 	index    int // position in deadlines; -1 if not contained
 	answered bool
@@ -233,7 +235,8 @@ func (d *Decider) respond(r request, res controller.Result, now time.Time) error
 		d.runQuery(now, res, &r)
 		return nil
 	}
-	wrote, err := d.write(res, now)
+	changes := d.unrecordedChanges(res)
+	wrote, err := d.writeFor(r.context.Author, res, now)
 	if errors.Is(err, controller.ErrTooLarge) {
 		r.done(schema.ErrorResponse(r.req, err), nil)
 		return nil
@@ -245,10 +248,11 @@ func (d *Decider) respond(r request, res controller.Result, now time.Time) error
 		r.done(nil, kerr.NotController)
 		return nil
 	}
-	p := &parked{request: r, resp: res.Response, offset: d.active.NextOffset() - 1, index: -1}
+	p := &parked{request: r, resp: res.Response, changes: changes, offset: d.active.NextOffset() - 1, index: -1}
 	// A decision without records is based on the working state, which may contain uncommitted
 	// records. The response therefore waits until that entire state is committed.
 	if p.offset <= d.committed {
+		d.recordChanges(p)
 		r.done(p.resp, nil)
 		return nil
 	}
@@ -263,6 +267,11 @@ func (d *Decider) respond(r request, res controller.Result, now time.Time) error
 // node is no longer the leader, in which case the Controller is dropped. The error is ErrTooLarge
 // if the records don't fit into a batch.
 func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
+	return d.writeFor(timeline.Author{}, res, now)
+}
+
+// writeFor is write for the decision about a request.
+func (d *Decider) writeFor(author timeline.Author, res controller.Result, now time.Time) (bool, error) {
 	if res.KRaftVersion > 0 {
 		if _, err := d.opt.Log.UpgradeKRaftVersion(d.active.Epoch(), res.KRaftVersion); err != nil {
 			d.giveUp(err)
@@ -280,6 +289,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 		if n == 0 || res.Atomic && n < len(records) {
 			return false, controller.ErrTooLarge
 		}
+		d.attribute(author)
 		last, err := d.opt.Log.Propose(d.active.Epoch(), values)
 		if err != nil {
 			d.giveUp(err)
@@ -354,6 +364,7 @@ func (d *Decider) release() {
 	for n < len(d.parked) && d.parked[n].offset <= d.committed {
 		p := d.parked[n]
 		d.parked[n] = nil
+		d.recordChanges(p)
 		d.tellParked(p, p.resp, nil)
 		n++
 	}

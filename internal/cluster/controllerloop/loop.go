@@ -38,6 +38,7 @@ type Options struct {
 	Controller controller.Options
 	Log        Log
 	Logger     *slog.Logger
+	Journal    Journal // may be nil
 	// Ask sends a request to a broker without blocking, and calls done once. A Loop accepts that
 	// call from any goroutine. If Ask is nil, unclean elections work as in Kafka.
 	Ask func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(now time.Time, resp kmsg.Response, err error))

@@ -56,6 +56,7 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 		if err != nil {
 			return coordinator.Refuse(call, err)
 		}
+		s.note("aborting transaction, because its id is initialized again", "transactionalId", t.id, "producerId", v.ProducerID, "producerEpoch", v.ProducerEpoch)
 		r.Replies = []coordinator.Reply{{To: call, Err: kerr.ConcurrentTransactions}}
 		return r
 	}
@@ -86,6 +87,7 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 	next.TransactionStatus, next.TransactionPartitions, next.TransactionTimeoutMs = int8(Empty), nil, timeout
 	next.TransactionStartTimestampMs, next.TransactionLastUpdateTimestampMs = -1, now.UnixMilli()
 	r := s.write(now, t, &next, last)
+	s.note("initializing transactional id", "transactionalId", t.id, "producerId", next.ProducerID, "producerEpoch", next.ProducerEpoch, "timeoutMs", timeout)
 	resp := req.ResponseKind().(*schema.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = next.ProducerID, next.ProducerEpoch
 	r.Replies = []coordinator.Reply{{To: call, Response: resp}}

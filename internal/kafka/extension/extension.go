@@ -48,6 +48,7 @@ var (
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
 	RestoreBatches  = field("DescribeCluster", 18611)
+	Timeline        = field("DescribeCluster", 18640)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)

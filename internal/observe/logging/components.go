@@ -33,6 +33,8 @@ const (
 	Mirror
 	Migration
 	Telemetry
+	Changes
+	Requests
 	replicas // Node logs for them, but tools may name their logger
 
 	numComponents
@@ -55,7 +57,7 @@ var components = [numComponents]struct {
 	CLI:        {"highwater.cli", ""},
 	Node:       {"highwater.node", replicaLoggers},
 	Audit:      {"highwater.audit", "kafka.authorizer"},
-	Server:     {"highwater.server", "kafka.network kafka.request org.apache.kafka.network org.apache.kafka.common.network"},
+	Server:     {"highwater.server", "kafka.network org.apache.kafka.network org.apache.kafka.common.network"},
 	Peer:       {"highwater.peer", "org.apache.kafka.clients"},
 	SASL:       {"highwater.saslconf", "org.apache.kafka.common.security"},
 	HTTP:       {"highwater.ops", "com.yammer.metrics org.apache.kafka.common.metrics"},
@@ -76,6 +78,8 @@ var components = [numComponents]struct {
 	Mirror:            {"highwater.mirror", ""},
 	Migration:         {"highwater.migration", ""},
 	Telemetry:         {"highwater.telemetry", "org.apache.kafka.server.ClientMetricsManager"},
+	Changes:           {"highwater.changes", ""},
+	Requests:          {"highwater.requests", "kafka.request"},
 	replicas:          {"highwater.replica", replicaLoggers},
 }
 

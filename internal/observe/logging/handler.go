@@ -63,14 +63,18 @@ func (l *handler) Handle(_ context.Context, r slog.Record) error {
 }
 
 func textLine(at time.Time, level, logger, message, attrs string) string {
-	return fmt.Sprintf("[%s] %s %s%s (%s)\n", at.Format("2006-01-02 15:04:05,000"), level, message, attrs, logger)
+	return fmt.Sprintf("[%s] %s %s%s (%s)\n", at.Format("2006-01-02 15:04:05,000"), level, replaceUnsafe(message, inIndentedLines), attrs, logger)
 }
 
 func (l *handler) format(a slog.Attr) string {
 	if l.json {
 		return jsonAttr(a)
 	}
-	return fmt.Sprintf(" %s=%v", a.Key, a.Value)
+	escape := inOneLine
+	if a.Key == "stack" {
+		escape = inIndentedLines
+	}
+	return " " + a.Key + "=" + replaceUnsafe(shorten(a.Value.String()), escape)
 }
 
 func (l *handler) WithAttrs(attrs []slog.Attr) slog.Handler {

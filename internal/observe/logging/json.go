@@ -42,7 +42,7 @@ func jsonAttr(a slog.Attr) string {
 	if q, ok := value.(interface{ Unquoted() string }); ok {
 		value = q.Unquoted()
 	}
-	text := fmt.Sprint(value)
+	text := shorten(fmt.Sprint(value))
 	_, named := value.(fmt.Stringer)
 	_, failure := value.(error)
 	v := reflect.ValueOf(value)
@@ -58,7 +58,7 @@ func quote(s string) string {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	_ = e.Encode(s) // a string always has an encoding
-	return strings.TrimSuffix(b.String(), "\n")
+	return replaceUnsafe(strings.TrimSuffix(b.String(), "\n"), inJSON)
 }
 
 // AsJSON returns a writer that turns each write of text into one JSON entry. It is for what a node

@@ -3,6 +3,7 @@ package logging
 import (
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -30,6 +31,9 @@ const rootLogger = "root"
 //
 // A component obeys its own logger and the Kafka loggers that map to it. If several of these have
 // levels, the most verbose one applies; if none do, root's level applies.
+//
+// The loggers of Requests inherit no level below INFO. Otherwise DEBUG for root
+// would log every request.
 type Loggers struct {
 	mu  sync.Mutex
 	own map[string]slog.Level // guarded by mu; always contains root
@@ -75,6 +79,9 @@ func (l *Loggers) SetLevel(logger, level string) {
 	l.settle()
 }
 
+// Level returns the effective level of a component. It follows all later changes.
+func (l *Loggers) Level(c Component) *slog.LevelVar { return &l.effective[c] }
+
 // settle computes the effective levels. The caller holds mu, unless l is not shared yet.
 func (l *Loggers) settle() {
 	lowest := map[Component]slog.Level{}
@@ -100,6 +107,9 @@ func (l *Loggers) settle() {
 
 // inherited returns the level of a logger or its nearest ancestor, not including root.
 func inherited(own map[string]slog.Level, name string) (slog.Level, bool) {
+	if _, set := own[name]; !set && slices.Contains(controls[name], Requests) {
+		return max(own[rootLogger], slog.LevelInfo), true
+	}
 	for {
 		if level, ok := own[name]; ok {
 			return level, true

@@ -51,6 +51,24 @@ const finishBytes = 1 << 20
 // movesTo returns the target directory of the replica's move or nil.
 func (r *Replica) movesTo() *Dir { return r.moveTarget.Load() }
 
+// IntendedDir returns the name of the directory that a replica is moving to, or else of the one
+// that it is in. It returns "" without such a replica.
+func (s *Set) IntendedDir(p kafka.TopicPartition) string {
+	r, err := s.Lookup(p.Topic, p.Partition)
+	if err != nil {
+		return ""
+	}
+	if to := r.movesTo(); to != nil {
+		return to.Name
+	}
+	for _, d := range s.Dirs() {
+		if d.Dir == r.Log().Dir() {
+			return d.Name
+		}
+	}
+	return ""
+}
+
 // beginMove starts or resumes a move with an existing future log. The caller must hold
 // Set.changing.
 func (r *Replica) beginMove(future *storage.Log, to *Dir) {

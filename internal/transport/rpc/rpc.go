@@ -39,7 +39,7 @@ type Request struct {
 	Meter    *meter.API // the counters of this API; nil unless the node serves metrics
 	Follower bool       // set by the handler if Meter should count a Fetch as a follower's
 
-	Trace *Trace // nil unless slow requests are logged
+	Trace *Trace // nil unless slow requests, or all, are logged
 
 	Notes *activity.Notes // nil unless the request counts for a client
 
@@ -69,6 +69,8 @@ type Conn struct {
 	// LogCause, unless it is nil, logs an error of which the client only gets a vague code. It
 	// limits its own rate, and any goroutine may call it.
 	LogCause func(key int16, cause error)
+	// Refusals may be nil.
+	Refusals Refusals
 	// Converter may be nil. Handlers use Request.Convert.
 	Converter Converter
 	// MaxConverted is the size at which a Finish with ConversionBytes should stop. 0 is no limit.

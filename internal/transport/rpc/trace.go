@@ -1,6 +1,6 @@
 package rpc
 
-// Trace is what handlers add to the log of slow requests. A request has one only if that log is on.
+// Trace is what handlers add to the logs of requests. A request has one only if such a log is on.
 type Trace struct {
 	// WaitsFor names what a Pending of this request waits for, such as "replicas".
 	WaitsFor string

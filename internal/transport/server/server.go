@@ -57,6 +57,9 @@ type Config struct {
 	Clients *meter.Clients
 	// SlowRequest is the time from which a request is logged. 0 means never. See slow.go.
 	SlowRequest time.Duration
+	// RequestLog gets every request while RequestLevel is DEBUG or lower. Both may be nil.
+	RequestLog   *slog.Logger
+	RequestLevel *slog.LevelVar
 	// Processors is the gate at which clients take turns under overload. It may be nil.
 	Processors *admission.Gate
 	// Handshakes is the gate for the computations of TLS handshakes. It may be nil.
@@ -138,6 +141,9 @@ type Server struct {
 
 	conversions conversions
 
+	refusals    *refusalLog
+	slowRequest atomic.Int64 // the current value of Config.SlowRequest
+
 	copiesFiles atomic.Bool // sendfile was unsupported, and that is logged
 
 	nextID    atomic.Int64
@@ -208,6 +214,8 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	s.budget, s.controllerBudget = s.newBudget("clients", cfg.QueuedBytes), s.newBudget("controller", cfg.QueuedBytes)
 	s.nodeBudget, s.loginBudget = s.newBudget("brokers", cfg.QueuedBytes/4), s.newBudget("logins", loginBytes)
 	s.conversions = s.newConversions()
+	s.refusals = newRefusalLog(log)
+	s.SetSlowRequest(cfg.SlowRequest)
 	if cfg.Progress != nil {
 		cfg.Progress.Large.server.Store(s)
 	}

@@ -1,7 +1,7 @@
 package server
 
-// This file writes the log of slow requests (Config.SlowRequest). If it is off, requests have no
-// trace, and each hook is one comparison.
+// This file writes the log of slow requests (Config.SlowRequest). If it and the log of all
+// requests are off, requests have no trace, and each hook is one comparison.
 
 import (
 	"log/slog"
@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/highwater/highwater/internal/security/audit"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -34,6 +35,9 @@ type trace struct {
 	size        int // of the request
 	sent        int // of the response's body
 
+	slow              time.Duration // the threshold when the request began, or 0
+	request, response string        // empty unless all requests are logged
+
 	arrived  time.Time
 	phase    phase
 	since    time.Time // the start of phase
@@ -52,9 +56,13 @@ type traces struct {
 	unsent                        []trace // of responses that wait for flush
 }
 
+// SetSlowRequest changes Config.SlowRequest, from the next request of each connection on.
+func (s *Server) SetSlowRequest(d time.Duration) { s.slowRequest.Store(int64(d)) }
+
 // beginTrace is called before a request's handler.
 func (c *conn) beginTrace(s *slot) {
-	if c.s.cfg.SlowRequest <= 0 {
+	slow, logsAll := time.Duration(c.s.slowRequest.Load()), c.s.logsRequests()
+	if slow <= 0 && !logsAll {
 		return
 	}
 	if s.trace == nil {
@@ -64,6 +72,9 @@ func (c *conn) beginTrace(s *slot) {
 	*s.trace = trace{api: s.api.Name, version: r.Version, correlation: r.CorrelationID, clientID: r.ClientID, size: r.Size, arrived: at, since: at}
 	r.Trace = &s.trace.Trace
 	c.enter(s, local)
+	if s.trace.slow = slow; logsAll {
+		s.trace.request, s.trace.response = describeRequest(r), "(none)"
+	}
 }
 
 // enter ends a request's phase, and begins another.
@@ -125,6 +136,9 @@ func (c *conn) traceResponse(s *slot) {
 	c.enter(s, sending)
 	resp := &s.req.Response
 	s.trace.sent, s.trace.throttle = resp.Len(), resp.Throttle
+	if s.trace.request != "" {
+		s.trace.response = describeResponse(&s.req)
+	}
 	if resp.None || resp.Fail != nil {
 		c.judge(s.trace, resp.Fail == nil)
 		return
@@ -157,10 +171,11 @@ func (c *conn) traceAbandoned(s *slot) {
 	}
 }
 
-// judge logs a finished request if it was slow.
+// judge logs a finished request if it was slow, or if all requests are logged.
 func (c *conn) judge(t *trace, answered bool) {
 	total := t.since.Sub(t.arrived) + t.throttle
-	if total-t.excused < c.s.cfg.SlowRequest {
+	isSlow := t.slow > 0 && total-t.excused >= t.slow
+	if !isSlow && t.request == "" {
 		return
 	}
 	attrs := []any{
@@ -178,11 +193,18 @@ func (c *conn) judge(t *trace, answered bool) {
 		attrs = append(attrs, "unanswered", true)
 	}
 	if t.Touched > 0 {
-		attrs = append(attrs, "touched", t.subjects())
+		attrs = append(attrs, "touched", oneField(t.subjects()))
 	}
-	c.s.slow.say(slog.LevelWarn, "slow request", append(attrs,
-		"client", printable(t.clientID), "principal", printable(c.info.Principal), "remote", c.info.Remote.String(), "listener", c.l.Name,
-		"correlation", t.correlation, "requestBytes", t.size, "responseBytes", t.sent)...)
+	attrs = append(attrs,
+		"client", oneField(printable(t.clientID)), "principal", printable(c.info.Principal), "remote", c.info.Remote.String(), "listener", c.l.Name,
+		"correlation", t.correlation, "requestBytes", t.size, "responseBytes", t.sent)
+	if isSlow {
+		c.s.slow.say(slog.LevelWarn, "slow request", attrs...)
+	}
+	if t.request != "" {
+		c.s.cfg.RequestLog.Debug("completed request", append(attrs, "protocol", c.info.Protocol,
+			"software", printable(c.info.Software+"/"+c.info.SoftwareVersion), "request", t.request, "response", t.response)...)
+	}
 }
 
 // subjects returns a list such as "partition:orders-0,partition:orders-1,+7".
@@ -199,6 +221,14 @@ func (t *trace) subjects() string {
 		list = append(list, "+"+strconv.Itoa(more))
 	}
 	return strings.Join(list, ",")
+}
+
+// oneField quotes a text that could pass for several fields of a line.
+func oneField(s string) any {
+	if strings.ContainsAny(s, ` "`) {
+		return audit.Quoted(s)
+	}
+	return s
 }
 
 // printable keeps a client's text from forging a line of the log, or making a huge one.

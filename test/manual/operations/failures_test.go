@@ -45,7 +45,9 @@ func TestStoppedBroker(t *testing.T) {
 }
 
 func TestPausedBroker(t *testing.T) {
-	c := started(t, 2, "highwater.slow.request.ms=200")
+	c := started(t, 2)
+	slow := c.page("operations/slow-requests")
+	slow.Await("--alter")
 	c.add(3, "highwater.failure.detection.silence.ms=5000")
 	c.createOrders()
 	producer := c.client()
@@ -54,7 +56,7 @@ func TestPausedBroker(t *testing.T) {
 	c.nodes.Freeze(c.nodes.Node(3))
 	write()
 	c.on(1)
-	c.page("operations/slow-requests").Await("grep", shows("waitedFor=replicas"), vary(`=\d+|:\d{5}`))
+	slow.Await("grep", shows("waitedFor=replicas"), vary(`=\d+|:\d{5}`))
 	c.on(firstController)
 	c.page("runbooks/node-unreliable").Await("grep", shows("broker_silent"), vary(`brokerEpoch=\d+|witnesses=\[[\d ]+\]`))
 }

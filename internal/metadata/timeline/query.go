@@ -1,0 +1,119 @@
+package timeline
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// Query asks a node for its events. The answer is a list of Reports.
+type Query struct {
+	From time.Time `json:"from,omitzero"`
+	// Controllers makes a broker add the reports of the quorum's voters.
+	Controllers bool `json:"controllers,omitempty"`
+}
+
+// Request returns the request for q. To Kafka it is a plain DescribeCluster.
+func (q Query) Request() *kmsg.DescribeClusterRequest {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	extension.Timeline.SetJSON(&req.UnknownTags, q)
+	return req
+}
+
+// Source says how much a node knows.
+type Source struct {
+	Node  kafka.BrokerID `json:"node"`
+	Since time.Time      `json:"since,omitzero"`  // it has all of its later events
+	Error string         `json:"error,omitempty"` // why it couldn't answer
+}
+
+// Report has the events of one node, oldest first.
+type Report struct {
+	Source
+	Events []Event `json:"events,omitempty"`
+}
+
+var errUnsupported = errors.New("it runs Kafka, or a release of Highwater without a timeline")
+
+// ReportsOf returns the reports in a node's response, its own first. After a failure, there is one
+// report with the error.
+func ReportsOf(node kafka.BrokerID, m kmsg.Response, err error) (reports []Report) {
+	if resp, ok := m.(*kmsg.DescribeClusterResponse); ok && err == nil {
+		if extension.Timeline.GetJSON(&resp.UnknownTags, &reports) && len(reports) > 0 {
+			return reports
+		}
+		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
+			err = kerr.ClusterAuthorizationFailed
+		}
+	}
+	return []Report{{Source: Source{Node: node, Error: cmp.Or(err, errUnsupported).Error()}}}
+}
+
+// Timeline is what the nodes know together.
+type Timeline struct {
+	Events []Event `json:"events"` // oldest first
+	// Since is the time after which the nodes that answered lack nothing. Before it, some events
+	// or their authors may be missing. It is zero if no node answered.
+	Since   time.Time `json:"since,omitzero"`
+	Sources []Source  `json:"sources"` // by node
+}
+
+// Merge joins reports. A node may have several, if it is both a broker and a controller.
+func Merge(reports []Report) Timeline {
+	reports = slices.Clone(reports)
+	slices.SortStableFunc(reports, func(a, b Report) int {
+		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Error, b.Error))
+	})
+	reports = slices.CompactFunc(reports, func(a, b Report) bool { return a.Node == b.Node })
+
+	t := Timeline{Sources: []Source{}}
+	var batches [][]Event
+	index := map[Origin]int{}
+	for _, r := range reports {
+		if t.Sources = append(t.Sources, r.Source); r.Since.After(t.Since) {
+			t.Since = r.Since
+		}
+		for rest := r.Events; len(rest) > 0; {
+			var batch []Event
+			batch, rest = cutBatch(rest)
+			switch i, seen := index[batch[0].Origin]; {
+			case !seen || batch[0].Origin == Origin{}:
+				index[batch[0].Origin] = len(batches)
+				batches = append(batches, batch)
+			case saysMore(batch, batches[i]):
+				batches[i] = batch
+			}
+		}
+	}
+	events := slices.Concat(batches...)
+	slices.SortStableFunc(events, func(a, b Event) int {
+		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Origin.Offset, b.Origin.Offset))
+	})
+	t.Events = append([]Event{}, Sum(events)...)
+	return t
+}
+
+// cutBatch splits events after those that have the origin of the first.
+func cutBatch(events []Event) (batch, rest []Event) {
+	n := 1
+	for n < len(events) && events[n].Origin == events[0].Origin {
+		n++
+	}
+	return events[:n], events[n:]
+}
+
+// saysMore compares two nodes' events for the same batch.
+func saysMore(a, b []Event) bool {
+	hasAuthor := func(e Event) bool { return e.Author != Author{} }
+	if inA, inB := slices.ContainsFunc(a, hasAuthor), slices.ContainsFunc(b, hasAuthor); inA != inB {
+		return inA
+	}
+	return len(a) > len(b)
+}

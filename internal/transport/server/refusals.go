@@ -1,0 +1,83 @@
+package server
+
+import (
+	"hash/maphash"
+	"log/slog"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/security/audit"
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// refusalLog implements rpc.Refusals. Each client id, topic and error gets one line per causePause,
+// so that one stubborn client doesn't hide the others. All together get linesPerSecond.
+type refusalLog struct {
+	log  *slog.Logger
+	seed maphash.Seed
+
+	mu     sync.Mutex
+	kinds  map[uint64]causeCount // by hash, because the names may be long
+	second int64
+	lines  int // in that second
+}
+
+type refusalKind struct {
+	client, topic string
+	key, code     int16
+}
+
+// maxRefusalKinds is ten times what can be logged in a causePause. Then all are forgotten.
+const maxRefusalKinds = 1000
+
+func newRefusalLog(log *slog.Logger) *refusalLog {
+	return &refusalLog{log: log, seed: maphash.MakeSeed(), kinds: map[uint64]causeCount{}}
+}
+
+func (l *refusalLog) Log(r *rpc.Request, x rpc.Refusal) {
+	suppressed, ok := l.admit(time.Now(), refusalKind{r.ClientID, x.Topic, r.Key, kerr.Code(x.Cause)})
+	if !ok {
+		return
+	}
+	attrs := []any{"topic", audit.Quoted(x.Topic)}
+	if x.Partition >= 0 {
+		attrs = []any{"partition", audit.Quoted(x.Topic + "-" + strconv.Itoa(int(x.Partition)))}
+	}
+	message := "refused records"
+	if r.Key == produceKey {
+		attrs = append(attrs, "acks", x.Acks)
+	} else {
+		message, attrs = "refused a change", append(attrs, "api", kmsg.NameForKey(r.Key))
+	}
+	if attrs = append(attrs, "error", audit.Quoted(x.Cause.Error())); x.Detail != "" {
+		attrs = append(attrs, "detail", audit.Quoted(x.Detail))
+	}
+	l.log.Info(message, append(attrs, "principal", audit.Quoted(r.Conn.Principal), "address", audit.Quoted(r.Conn.Remote.Addr().Unmap().String()),
+		"client", audit.Quoted(r.ClientID), "suppressed", suppressed)...)
+}
+
+func (l *refusalLog) admit(now time.Time, kind refusalKind) (suppressed int, ok bool) {
+	key := maphash.Comparable(l.seed, kind)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Unix() != l.second {
+		l.second, l.lines = now.Unix(), 0
+	}
+	last, known := l.kinds[key]
+	if now.Sub(last.logged) < causePause || l.lines >= linesPerSecond {
+		if known {
+			l.kinds[key] = causeCount{last.logged, last.suppressed + 1}
+		}
+		return 0, false
+	}
+	if len(l.kinds) >= maxRefusalKinds {
+		clear(l.kinds)
+	}
+	l.lines++
+	l.kinds[key] = causeCount{logged: now}
+	return last.suppressed, true
+}
