@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/highwater/highwater/highwatertest"
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 func application(t *testing.T, addr, id string, options ...kgo.Opt) *kgo.Client {
@@ -119,4 +122,18 @@ func TestDoctorNamesOldClients(t *testing.T) {
 	v.Await("All replicas and controllers are in sync", RunDoctor)
 	v.Await(`old versions: "Fetch version 2"`, RunClients, "--old")
 	v.Await(`refused versions: "Fetch version 99"`, RunClients, "--old")
+}
+
+// Only one of the two brokers is the group's coordinator.
+func TestGroupIsFoundOnEveryBroker(t *testing.T) {
+	t.Parallel()
+	cluster := highwatertest.Start(t, highwatertest.Nodes(2), highwatertest.Topic("t", 2))
+	v := &clitest.Node{T: t, Addr: cluster.Brokers()[0]}
+	application(t, v.Addr, "member", kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(100*time.Millisecond))
+	for partition := range int32(2) {
+		wait.Until(t, "the leader's part shows", func() bool {
+			_, out := v.Run(t.Context(), RunClients, nil, "--group", "g", "--broker", strconv.Itoa(cluster.Leader("t", partition)))
+			return strings.Contains(out, "reads: t")
+		})
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.
@@ -93,6 +94,13 @@ func TestDoctor(t *testing.T) {
 		x.Reports[1].memory = admission.MemoryShortage{LimitBytes: 256e6, Waiting: 3, OldestMs: 2500}
 	}, "has requests that wait for memory (3 now, the oldest for 2.5s). Other requests hold all 256.0 MB.")
 	f(func(x *Diagnosis) { x.Reports[1].memory.Closed = 7 }, "has closed stalled connections (7 lately)")
+	f(func(x *Diagnosis) {
+		x.Reports[1].converting = admission.MemoryShortage{Waiting: 2, Closed: 1}
+	}, "has old consumers that wait for memory (2 now", "has closed stalled old consumers")
+	f(func(x *Diagnosis) {
+		x.Reports[1].overloads = []admission.Overload{{Resource: admission.CPU}}
+		x.probes[1].busiest = []activity.Client{{Key: activity.Key{ClientID: "a\nb"}, PerSecond: activity.Traffic{Requests: 9}}, {}}
+	}, "is overloaded", "The busiest clients of broker 1", `"a\nb"`)
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
 	full := func(free int64) func(*Diagnosis) {

@@ -40,6 +40,27 @@ func TestClients(t *testing.T) {
 	page.Await("list", shows("Empty|CompleteAbort"))
 }
 
+func TestWhoUsesTheCluster(t *testing.T) {
+	c := started(t, 1)
+	c.create("orders", "1")
+	c.create("payments", "1")
+	ctx, stop := context.WithCancel(t.Context())
+	var producer sync.WaitGroup
+	defer producer.Wait()
+	defer stop()
+	importer, checkout := c.client(kgo.ClientID("nightly-importer")), c.client(kgo.ClientID("checkout"))
+	producer.Go(func() {
+		for ctx.Err() == nil {
+			importer.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: make([]byte, 100_000)})
+			checkout.ProduceSync(ctx, &kgo.Record{Topic: "payments"})
+			time.Sleep(10 * time.Millisecond) // spares the disk
+		}
+	})
+	page := c.page("operations/clients", vary(`\S+ \S+ 1 \d+ .* 0 ms/s`), vary(`[\d.]+ [kM]?B/s`))
+	page.Await("clients", shows("IDLE\nnightly-importer"))
+	page.Await("--topic", shows("checkout"))
+}
+
 func TestConnections(t *testing.T) {
 	c := started(t, 1)
 	for range 200 {
@@ -107,7 +128,7 @@ func TestOverload(t *testing.T) {
 		})
 	}
 	page := c.page("runbooks/overloaded")
-	page.Await("doctor", fails, shows(`wait for the CPU \(`), vary(`\d+ now`))
+	page.Await("doctor", fails, shows(`wait for the CPU \(`), vary(`\d+ now`), shows("lists all.:\n +shop"), vary(`[\d.]+ ([kM]?B|requests)/s`))
 	stop()
 	page.Await("doctor")
 }
