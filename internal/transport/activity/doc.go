@@ -1,4 +1,4 @@
-// Package activity records what each client of a broker does. It is pure, and its memory is bounded.
+// Package activity records what each client of a broker does, in bounded memory. It is pure.
 //
 // Handlers write the Notes of one request. Its connection adds them to its own Tally. The tally
 // moves into the node's Table once in a Period, when the connection closes, and when somebody asks.
