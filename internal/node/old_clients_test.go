@@ -98,7 +98,7 @@ func TestOldClientIsRefused(t *testing.T) {
 	}
 	reaches(t, []*node.Node{n}, `highwater_refused_requests_total{request="CreateTopics",version="0"`, "3")
 	wait.Equal(t, 1, func() int {
-		return log.count("appliance", "CreateTopics with version 0", "highwater.old.clients.enable=true")
+		return log.count("WARN", "appliance", "CreateTopics with version 0", "highwater.old.clients.enable=true")
 	})
 }
 
