@@ -232,6 +232,7 @@ func TestConsoleLogin(t *testing.T) {
 	u.expect(readRecords, "", "uthoriz")
 	allow(t, admin, kadm.NewACLs().Allow("User:reader").Operations(kadm.OpDescribe))
 	u.expect(searchRecords, "", "The user needs Read")
+	u.expect("watch/clients?topic=t", "", "needs Describe on the cluster")
 	u.expect("watch/promotion", "", "needs Alter on the cluster")
 	allow(t, admin, kadm.NewACLs().Allow("User:reader").Operations(kadm.OpRead))
 	u.expect(readRecords, "", "precious")

@@ -4,6 +4,7 @@ import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { describe, get, post, SessionContext, setToken } from "./api";
 import { Brokers } from "./pages/brokers";
+import { ClientList, TopicClients } from "./pages/clients";
 import { GroupList, GroupPage } from "./pages/groups";
 import { LabPage } from "./pages/lab";
 import { Login } from "./pages/login";
@@ -31,6 +32,7 @@ const entries = [
   ["topics", "Topics", "M3 5h14M3 10h10M3 15h12"],
   ["partitions", "Partitions", "M3 4h14v12H3zM3 8h14M3 12h14M8 4v12"],
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zM2 16c0-6 10-6 10 0M13 4.5a2.3 2.3 0 0 1 0 4.4M14.5 12q3.5.8 3.5 4"],
+  ["clients", "Clients", "M3 4h14v9H3zM7 17h6M10 13v4"],
   ["transactions", "Transactions", "M6 3H3v14h3M14 3h3v14h-3M7 10l2 2 4-4"],
   ["reassignments", "Reassignments", "M3 7h13l-3-3M17 13H4l3 3"],
   ["mirrors", "Mirrors", "M10 2v16M7 6v8H2zM13 6v8h5z"],
@@ -42,6 +44,7 @@ function content({ path, query }: Route, session: Session) {
   const [first = "", name, tab] = path;
   const id = query.get("id");
   if (first === "topics" && name && path.length <= 3) {
+    if (tab === "clients") return <TopicClients key={name} name={name} />;
     if (tab === "search") return <SearchPage key={name} name={name} query={query} />;
     return tab === "messages" ? (
       <MessagesPage key={name} name={name} query={query} />
@@ -57,6 +60,7 @@ function content({ path, query }: Route, session: Session) {
     topics: <Topics query={query} />,
     partitions: <Partitions query={query} />,
     groups: id === null ? <GroupList query={query} /> : <GroupPage key={id} id={id} />,
+    clients: <ClientList query={query} />,
     transactions: <Transactions query={query} />,
     reassignments: <Reassignments />,
     mirrors: <Mirrors />,

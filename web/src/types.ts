@@ -333,3 +333,34 @@ export interface SettingPlan {
   warnings: string[];
   expiry: Expiry | null;
 }
+
+export interface Use {
+  name: string;
+  agoMs: number;
+  bytesPerSecond?: number;
+}
+
+export interface Client {
+  user: string;
+  clientId: string;
+  address: string;
+  software?: string;
+  listener: string;
+  brokers: number[];
+  connections: number;
+  idleMs: number;
+  perSecond: { requests?: number; bytesIn?: number; bytesOut?: number; errors?: number; throttledMs?: number };
+  lastError?: Use;
+  writes?: Use[];
+  reads?: Use[];
+  groups?: Use[];
+  oldVersions?: Use[];
+  refusedVersions?: Use[];
+}
+
+export interface Clients {
+  clients: Client[];
+  total: number;
+  notes: string[];
+  young: string[];
+}

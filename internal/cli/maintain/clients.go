@@ -156,13 +156,8 @@ func (m *maintenance) printUses(title string, uses []activity.Use, withAge bool)
 // printClientSources says what the list may lack.
 func (m *maintenance) printClientSources(brokers []clusterview.ClientSource) {
 	for _, b := range brokers {
-		switch covered := wholeSeconds(b.CoveredMs); {
-		case b.Error != "":
-			m.Env.Printf("Broker %d couldn't answer, so its clients are missing: %s.\n", b.ID, tool.Printable(b.Error))
-		case b.Full:
-			m.Env.Printf("Broker %d has seen more than it can remember, so quiet clients or some topics may be missing.\n", b.ID)
-		case covered < activity.Retention:
-			m.Env.Printf("Broker %d started %v ago, and knows no earlier clients.\n", b.ID, covered)
+		if gap := b.Gap(); gap != "" {
+			m.Env.Println(tool.Printable(gap))
 		}
 	}
 }

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/transport/activity"
@@ -28,6 +30,19 @@ type ClientSource struct {
 	Error     string         `json:"error,omitempty"` // why it couldn't answer
 	CoveredMs int64          `json:"coveredMs,omitempty"`
 	Full      bool           `json:"full,omitempty"`
+}
+
+// Gap says in a sentence which clients the broker's part may lack, or returns "".
+func (b ClientSource) Gap() string {
+	switch covered := duration.Millis(b.CoveredMs).Truncate(time.Second); {
+	case b.Error != "":
+		return fmt.Sprintf("Broker %d couldn't answer, so its clients are missing: %s.", b.ID, b.Error)
+	case b.Full:
+		return fmt.Sprintf("Broker %d has seen more than it can remember, so quiet clients or some topics may be missing.", b.ID)
+	case covered < activity.Retention:
+		return fmt.Sprintf("Broker %d started %v ago, and knows no earlier clients.", b.ID, covered)
+	}
+	return ""
 }
 
 var (

@@ -29,7 +29,7 @@ type view func(*connection) (data any, pause time.Duration, err error)
 var views = map[string]func(url.Values) (view, error){
 	"cluster": clusterView, "messages": messagesView, "groups": groupsView, "deleted": deletedView,
 	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
-	"promotion": promotionView,
+	"promotion": promotionView, "clients": clientsView,
 }
 
 // slowViews may have to wait for remote storage, or for the other cluster of a pair.

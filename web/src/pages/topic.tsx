@@ -6,6 +6,7 @@ import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
 import { Answer, Badge, Card, matches, Notes, Page, Search, Stat, stateName } from "../ui";
+import { TopicUsers, useTopicUsers } from "./clients";
 import { aclTitles, textColumns } from "./security";
 import { EditSetting } from "./topic_setting";
 import { Legend, replicasColumn, stateColumn } from "./topics";
@@ -17,6 +18,7 @@ export function Tabs({ name, current = "" }: { name: string; current?: string })
         ["", "Partitions"],
         ["messages", "Messages"],
         ["search", "Search"],
+        ["clients", "Writers and readers"],
         ["settings", "Settings"],
       ].map(([tab, title]) => (
         <a key={tab} href={topicAddress(name) + (tab && `/${tab}`)} aria-current={tab === current ? "page" : undefined}>
@@ -236,6 +238,7 @@ function Reassign({ partition: p, onClose }: { partition: Partition; onClose: ()
 
 function DeleteTopic({ topic, tiered, keeps, onClose }: { topic: Topic; tiered: boolean; keeps: number; onClose: () => void }) {
   const [typed, setTyped] = useState("");
+  const users = useTopicUsers(topic.name);
   const run = () => change({ action: "delete-topic", topic: topic.name }).then(() => go("topics"));
   const kept = keeps > 0 && !["__consumer_offsets", "__transaction_state", "__share_group_state"].includes(topic.name);
   if (topic.protected) {
@@ -250,7 +253,12 @@ function DeleteTopic({ topic, tiered, keeps, onClose }: { topic: Topic; tiered: 
   return (
     <Dialog
       title={`Delete ${topic.name}`}
-      action={{ label: kept ? "Delete the topic" : "Delete for good", danger: true, disabled: typed !== topic.name, run }}
+      action={{
+        label: kept ? "Delete the topic" : "Delete for good",
+        danger: true,
+        disabled: typed !== topic.name || !(users.data || users.error),
+        run,
+      }}
       onClose={onClose}
     >
       <p class="notice bad">
@@ -258,6 +266,7 @@ function DeleteTopic({ topic, tiered, keeps, onClose }: { topic: Topic; tiered: 
         {tiered && ", and all records in remote storage"}.{" "}
         {kept ? `For ${duration(keeps)}, highwater undelete can bring it back, unless a disk fills up.` : "It can't be undone."}
       </p>
+      <TopicUsers users={users} />
       <Field label="Type the topic's name">
         <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />
       </Field>

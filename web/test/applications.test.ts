@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import type { Page } from "playwright-core";
+import { cleanUp, type Dev, hostile, inspect, open, press, see, startDev } from "./harness";
+
+let dev: Dev;
+let page: Page;
+
+/** Writes 20 records a second until the tests end. */
+function produce(topic: string, client: string, bytes: number) {
+  const words = `producer-perf-test --topic ${topic} --num-records 100000 --record-size ${bytes} --throughput 20 --reporting-interval 200`;
+  return dev.tool(words, ["--command-property", `client.id=${client}`], { until: /records sent/ });
+}
+
+before(async () => {
+  dev = await startDev(3, "cluster");
+  await dev.tool("topics --create --topic orders --replica-assignment 1 --config min.insync.replicas=1");
+  await dev.tool("topics --create --topic imports --replica-assignment 2 --config min.insync.replicas=1");
+  page = await open(`${dev.url}topics/orders/clients`);
+  await see(page, "Nobody that the brokers remember.");
+  await inspect(page, "topic-clients-empty");
+  await produce("orders", hostile, 100);
+  await produce("imports", "nightly-importer", 20_000);
+  await dev.tool("console-consumer --topic orders --from-beginning --group shipping --command-property client.id=shipper", [], {
+    until: /[A-Z]{100}/,
+  });
+});
+
+after(cleanUp);
+
+test("who floods broker 2?", async () => {
+  await page.goto(`${dev.url}clients`);
+  await see(page, hostile);
+  await inspect(page, "clients");
+  await page.getByLabel("Broker", { exact: true }).fill("2");
+  await press(page, "Show");
+  await see(page, "of broker 2");
+  await page.locator("tbody tr").first().getByText("nightly-importer").waitFor();
+  await page.getByLabel("Id, user or address").fill("NIGHTLY");
+  await press(page, "Show");
+  await see(page, /^1 client of broker 2/);
+  await press(page, "nightly-importer");
+  await page.getByRole("dialog").getByRole("link", { name: "imports" }).waitFor();
+  await inspect(page, "client");
+});
+
+test("a topic names its writers and readers, also before its deletion", async () => {
+  await page.goto(`${dev.url}topics/orders/clients`);
+  await page.getByLabel("Table of who writes").getByText(hostile).waitFor();
+  await page.getByLabel("Table of who reads").getByText("shipper").waitFor();
+  assert.equal(await page.getByText("nightly-importer").count(), 0);
+  await inspect(page, "topic-clients");
+  await page.goto(`${dev.url}topics/orders`);
+  await press(page, "Delete");
+  await see(page, `Still written by ${hostile} at 127.0.0.1`);
+  await see(page, "Still read by shipper");
+  await inspect(page, "delete");
+});
+
+test("a broker that is down is named", async () => {
+  process.kill(dev.pids[0] ?? assert.fail("no node"), "SIGKILL");
+  await page.goto(`${dev.url}clients`);
+  await see(page, "Broker 1 couldn't answer");
+  await inspect(page, "clients-broken");
+});
