@@ -53,6 +53,8 @@ var (
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)
 	LastDecision    = field("DescribeTransactions", 18519)
+	GroupLag        = field("ListGroups", 18630)
+	LagFacts        = field("ListGroups", 18631)
 	LostLog         = field("Vote, partition", 18519)
 )
 

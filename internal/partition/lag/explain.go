@@ -1,0 +1,122 @@
+package lag
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// explain returns one sentence with the evidence and the remedy. p is the partition that has given
+// the group its cause, or nil if it has no commits. Users' text is always quoted.
+func (t *trial) explain(g *Group, p *Position) string {
+	switch g.Cause {
+	case None:
+		if g.Records == 0 {
+			return "Nothing waits to be read."
+		}
+		return "The unread records are too new to show a problem."
+	case NoMembers:
+		if t.Members > 0 {
+			return fmt.Sprintf("No member subscribes to %s, which has unread records; start its consumers, or delete the group's offsets for it.", p.Topic)
+		}
+		return fmt.Sprintf("Nobody reads %v from offset %d on; start the group's consumers, or delete the group if nobody needs it.", p.TopicPartition, max(p.Offset, p.Log.Start))
+	case Rebalancing:
+		return t.explainRebalances()
+	case Transaction:
+		x := p.Log.Transaction
+		name := fmt.Sprint("A transaction of producer ", x.Producer)
+		if p.TransactionalID != "" {
+			name = fmt.Sprintf("Transaction %q of producer %d", p.TransactionalID, x.Producer)
+		}
+		return fmt.Sprintf("%s has blocked %v at offset %d for %s; make its application commit or abort it, or see highwater transactions.", name, p.TopicPartition, x.First, text(x.Age))
+	case Stuck:
+		return fmt.Sprintf("The group has stood at offset %d of %v for %s while records wait; see in the log of %v whether it hangs, fails on a record, or doesn't commit.",
+			p.Offset, p.TopicPartition, text(min(p.age(), p.Progress.Standing)), t.reader(t.now, p))
+	case Throttled:
+		return fmt.Sprintf("A quota pauses the fetches of %v from %s; raise its consumer_byte_rate or request_percentage with highwater configs.", t.reader(t.now, p), p.Topic)
+	case Offline:
+		if p.Leaderless {
+			return fmt.Sprintf("Partition %v has no leader; highwater doctor says how to bring it back.", p.TopicPartition)
+		}
+		return fmt.Sprintf("The records of %v at offset %d are damaged; highwater doctor shows their repair.", p.TopicPartition, p.Offset)
+	case Slow:
+		return t.explainSlow(g, p)
+	}
+	return t.explainUnknown(p)
+}
+
+func (t *trial) explainRebalances() string {
+	if t.Rebalance >= settleTime && !t.flaps() || len(t.recent(slowCycles)) == 0 {
+		if t.Awaited == nil {
+			return fmt.Sprintf("A rebalance has been running for %s; read the members' logs.", text(t.Rebalance))
+		}
+		return fmt.Sprintf("A rebalance has waited for %v for %s; restart that consumer if it hangs.", t.Awaited, text(t.Rebalance))
+	}
+	events, what := returns(t.recent(slowCycles)), "joined and left again"
+	if len(events) < 2 {
+		events = slices.DeleteFunc(slices.Clone(t.recent(slowCycles)), func(e Event) bool { return e.Kind == Joined })
+		what = "started a rebalance"
+	}
+	last, reason := events[len(events)-1], "without a reason"
+	if last.Reason != "" {
+		reason = fmt.Sprintf("with the reason %q", last.Reason)
+	}
+	return fmt.Sprintf("A member has %s %d times in %s, last %v %s; stop its restarts, or lower max.poll.records if it polls too seldom.",
+		what, len(events), text(t.now.Sub(events[0].At)), last.Client, reason)
+}
+
+func (t *trial) explainSlow(g *Group, p *Position) string {
+	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.reader(t.now, p), text(p.age()), p.TopicPartition)
+	read, written, known := t.rates()
+	if known {
+		evidence += fmt.Sprintf(", and the late partitions get %.1f records a second while %.1f are read", written, read)
+	}
+	switch {
+	case g.Trend == Shrinking:
+		return fmt.Sprintf("%s; at this rate it catches up in %s.", evidence, FormatSeconds(int64(float32(g.Records)/(read-written))))
+	case t.Members >= len(t.Positions) && t.Type != "share":
+		return evidence + "; make the consumers faster, because there is no partition left for another one."
+	}
+	return evidence + "; add consumers, or make them faster."
+}
+
+func (t *trial) explainUnknown(p *Position) string {
+	switch {
+	case p == nil:
+		return "The group has no commits that you may see, so its position is not known."
+	case p.Log == nil:
+		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater consumer-groups --describe.", p.TopicPartition, p.Unanswered)
+	case p.Log.Unexamined:
+		return fmt.Sprintf("The leader of %v has restarted, and what follows offset %d is not known yet; ask again in a moment.", p.TopicPartition, p.Offset)
+	case p.Log.Released:
+		return fmt.Sprintf("A long transaction in %v has just ended; ask again in a minute.", p.TopicPartition)
+	case t.Members > 0 && p.Owner == nil:
+		return fmt.Sprintf("No member has %v at the moment; ask again in a minute, and then check the group's assignor.", p.TopicPartition)
+	}
+	return fmt.Sprintf("The consumer or the coordinator has just started, so the progress in %v is not known yet; ask again in a minute.", p.TopicPartition)
+}
+
+func (t *trial) explainLoss(missed int64) string {
+	if missed == 0 {
+		return ""
+	}
+	p := slices.MaxFunc(t.Positions, func(a, b Position) int { return a.Loss.At.Compare(b.Loss.At) })
+	sentence := fmt.Sprintf("Offsets %d to %d of %v were deleted before the group had committed them", p.Loss.From, p.Loss.End-1, p.TopicPartition)
+	if more := missed - (p.Loss.End - p.Loss.From); more > 0 {
+		sentence += fmt.Sprintf(", and so were %d more", more)
+	}
+	return sentence + "."
+}
+
+func text(d time.Duration) string { return FormatSeconds(seconds(d)) }
+
+// FormatSeconds returns a time with its two largest units, up to hours.
+func FormatSeconds(n int64) string {
+	switch {
+	case n < 60:
+		return fmt.Sprintf("%ds", n)
+	case n < 3600:
+		return fmt.Sprintf("%dm%ds", n/60, n%60)
+	}
+	return fmt.Sprintf("%dh%dm", n/3600, n%3600/60)
+}

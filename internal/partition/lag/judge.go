@@ -1,0 +1,297 @@
+package lag
+
+// A lag alone proves nothing, because consumers commit only now and then. Two things do:
+//
+//   - A commit stands: a record has waited for a long time, and the commit hasn't moved meanwhile.
+//   - A commit trails: when it last moved, the next record was already old.
+//
+// Each partition gets the first cause that fits:
+//
+//  1. offline: it has no leader.
+//  2. unknown: its leader doesn't answer.
+//  3. no-members: it has unread records, and nobody to read them.
+//  4. transaction: the commit has reached a transaction that stays open.
+//  5. none: the commit neither stands nor trails.
+//  6. offline: the next record is damaged.
+//  7. rebalancing: the group's members don't settle.
+//  8. throttled: a quota has paused its reader.
+//  9. transaction: the commit has reached one that is younger, but explains the delay.
+//  10. unknown: the reader has only just got the chance to read.
+//  11. stuck: the commit stands, and its reader isn't busy with another backlog.
+//  12. slow.
+//
+// The group gets the gravest cause of its partitions. A member that keeps leaving is named even
+// before the group is late.
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// usualPatience is above the longest default interval of commits, Kafka Streams' 30 s.
+	usualPatience = 40 * time.Second
+	// The others are guesses.
+	longestRhythm = 30 * time.Minute
+	trailingAge   = 10 * time.Second
+	settleTime    = 15 * time.Second // for a new member's first commit
+)
+
+// byGravity has the gravest cause last.
+var byGravity = []Cause{None, Unknown, Slow, NoMembers, Throttled, Stuck, Rebalancing, Transaction, Offline}
+
+// trial is the work on one group.
+type trial struct {
+	*Facts
+	now      time.Time
+	patience time.Duration
+	// busy has the readers that are working through a backlog. Clients do that one partition at a
+	// time, so their other commits may stand for long.
+	busy map[Client]bool
+}
+
+// Judge returns the verdict on a group, with that on each partition if detailed is set.
+func Judge(now time.Time, f *Facts, detailed bool) Group {
+	t := &trial{Facts: f, now: now, patience: f.Commits.patience(), busy: map[Client]bool{}}
+	for i := range f.Positions {
+		p := &f.Positions[i]
+		if reader := f.reader(now, p); reader != nil && t.trails(p) && !t.stands(p) {
+			t.busy[*reader] = true
+		}
+	}
+	g := Group{Name: f.Name, Type: f.Type, State: f.State, Members: f.Members, Cause: None}
+	var worst *Position
+	for i := range f.Positions {
+		p := &f.Positions[i]
+		cause := t.cause(p)
+		graver := slices.Index(byGravity, cause) - slices.Index(byGravity, g.Cause)
+		if worst == nil || graver > 0 || graver == 0 && p.age() > worst.age() {
+			worst, g.Cause = p, cause
+		}
+		amount := p.amount(cause)
+		if len(g.Topics) == 0 || g.Topics[len(g.Topics)-1].Name != p.Topic {
+			g.Topics = append(g.Topics, Topic{Name: p.Topic})
+		}
+		topic := &g.Topics[len(g.Topics)-1]
+		topic.add(amount)
+		g.add(amount)
+		if detailed {
+			x := Partition{p.Partition, p.Offset, -1, amount, cause, f.reader(now, p)}
+			if p.Log != nil {
+				x.End = p.Log.End
+			}
+			topic.Partitions = append(topic.Partitions, x)
+		}
+	}
+	if worst == nil && f.Members > 0 {
+		g.Cause, g.Partial, g.AtLeast = Unknown, true, true
+	}
+	if (g.Cause == None || g.Cause == Unknown) && (t.flaps() || t.Rebalance >= usualPatience) {
+		g.Cause = Rebalancing
+	}
+	g.Trend = t.trend(g.Cause)
+	g.Explanation, g.Loss = t.explain(&g, worst), t.explainLoss(g.Missed)
+	return g
+}
+
+func (t *trial) cause(p *Position) Cause {
+	switch {
+	case p.Leaderless:
+		return Offline
+	case p.Log == nil:
+		return Unknown
+	case t.abandoned(p):
+		return t.causeWithoutReader(p)
+	case p.Log.Transaction != nil && p.Log.Transaction.Age >= usualPatience:
+		return Transaction
+	case !t.stands(p) && !t.trails(p):
+		return p.noCause()
+	case p.Log.Damaged:
+		return Offline
+	case t.unsettled(p):
+		return Rebalancing
+	case p.Throttled:
+		return Throttled
+	case p.Log.Transaction != nil && p.Log.Transaction.Age >= trailingAge:
+		return Transaction
+	}
+	reader := t.reader(t.now, p)
+	switch {
+	case reader == nil || p.Log.Released || t.justBegan(reader):
+		return Unknown
+	case t.stands(p) && !t.busy[*reader]:
+		return Stuck
+	}
+	return Slow
+}
+
+func (t *trial) causeWithoutReader(p *Position) Cause {
+	mayHaveOutsider := t.NeverJoined && t.Outsider == nil && t.Watched < usualPatience
+	switch {
+	case !p.unread():
+		return p.noCause()
+	case t.flaps():
+		return Rebalancing
+	case mayHaveOutsider:
+		return Unknown
+	}
+	return NoMembers
+}
+
+func (p *Position) noCause() Cause {
+	if p.Log.Unexamined {
+		return Unknown
+	}
+	return None
+}
+
+// reader returns the consumer of a partition, or nil. One commit alone doesn't make an outsider a
+// consumer, because it may be a reset.
+func (f *Facts) reader(now time.Time, p *Position) *Client {
+	if f.Members > 0 {
+		return p.Owner
+	}
+	patience := f.Commits.patience()
+	keepsCommitting := now.Sub(f.Commits[0]) < patience && f.Commits[0].Sub(f.Commits[2]) < 2*patience
+	if p.Fetches || keepsCommitting {
+		return f.Outsider
+	}
+	return nil
+}
+
+func (t *trial) abandoned(p *Position) bool {
+	return t.reader(t.now, p) == nil && (t.Members == 0 || p.Unsubscribed)
+}
+
+func (t *trial) stands(p *Position) bool { return min(p.age(), p.Progress.Standing) >= t.patience }
+
+func (t *trial) trails(p *Position) bool { return p.age()-p.Progress.Standing >= trailingAge }
+
+func (t *trial) justBegan(reader *Client) bool {
+	return t.Watched < settleTime || slices.ContainsFunc(t.recent(settleTime), func(e Event) bool {
+		return e.Kind == Joined && e.Client.Member == reader.Member
+	})
+}
+
+// recent returns the events of the last while.
+func (t *trial) recent(while time.Duration) []Event {
+	events := t.Events
+	for len(events) > 0 && t.now.Sub(events[0].At) > while {
+		events = events[1:]
+	}
+	return events
+}
+
+// returns finds the departures of members that had joined after the previous such departure. A
+// rolling restart has none, because its new members stay.
+func returns(events []Event) (departures []Event) {
+	joined := map[string]bool{}
+	for _, e := range events {
+		if e.Kind == Joined {
+			joined[e.Client.Member] = true
+		} else if e.Kind == Left && joined[e.Client.Member] {
+			departures = append(departures, e)
+			clear(joined)
+		}
+	}
+	return departures
+}
+
+// flaps reports whether members keep coming and going right now.
+func (t *trial) flaps() bool {
+	left := returns(t.recent(2 * time.Minute))
+	return len(left) >= 3 && t.now.Sub(left[len(left)-1].At) < usualPatience
+}
+
+// slowCycles holds three rounds of a member that exceeds the default max.poll.interval.ms.
+const slowCycles = 20 * time.Minute
+
+// unsettled reports whether rebalances explain a late partition.
+func (t *trial) unsettled(p *Position) bool {
+	rounds, last := 0, time.Time{}
+	for _, e := range t.recent(time.Minute) {
+		if e.Kind != Joined && e.At.Sub(last) >= time.Second {
+			rounds, last = rounds+1, e.At
+		}
+	}
+	left := returns(t.recent(slowCycles))
+	neverCommits := len(left) >= 2 && t.now.Sub(left[len(left)-2].At) <= min(p.age(), p.Progress.Standing)
+	return t.flaps() || rounds >= 4 || neverCommits || t.Rebalance >= settleTime
+}
+
+// maxDoubtful is more offsets than markers and aborted records usually take at the end of a log.
+const maxDoubtful = 1000
+
+// doubtfulAreRecords decides about offsets that have left the disk unexamined. A single one may be
+// a marker. A few that a member has left may also be aborted records.
+func (p *Position) doubtfulAreRecords() bool {
+	return p.Log.Doubtful > maxDoubtful || p.Log.Doubtful > 1 && p.Owner == nil
+}
+
+// unreadRemotely reports whether such offsets are records that tiered storage still has.
+func (p *Position) unreadRemotely() bool {
+	return p.Offset+p.Log.Doubtful > p.Log.Start && p.doubtfulAreRecords()
+}
+
+func (p *Position) unread() bool { return p.Log != nil && (p.Log.Unread || p.unreadRemotely()) }
+
+func (p *Position) age() time.Duration {
+	switch {
+	case p.Log == nil:
+		return 0
+	case p.unreadRemotely():
+		return max(p.Log.Age, p.Log.DoubtfulAge)
+	}
+	return p.Log.Age
+}
+
+func (p *Position) amount(cause Cause) Amount {
+	a, l := Amount{Missed: p.Loss.Offsets}, p.Log
+	if l == nil || l.Unexamined && !p.unread() {
+		a.Partial, a.AtLeast = true, true
+		return a
+	}
+	if !p.unread() && cause != Transaction {
+		return a
+	}
+	a.Records = max(l.End-max(p.Offset+p.Finished, l.Start), 0)
+	a.Seconds, a.AtLeast, a.Partial = seconds(p.age()), l.AtLeast || p.unreadRemotely(), l.ExpiryUnknown
+	if cause == Transaction {
+		a.Seconds = max(a.Seconds, seconds(l.Transaction.Age))
+	}
+	if l.Expires != nil {
+		a.ExpiresIn = new(seconds(*l.Expires))
+	}
+	return a
+}
+
+// rates returns the offsets per second in the partitions that are late.
+func (t *trial) rates() (read, written float32, known bool) {
+	known = true
+	for i := range t.Positions {
+		switch p := &t.Positions[i]; {
+		case p.Log == nil:
+			known = false
+		case t.abandoned(p) || t.stands(p):
+			written += p.Log.Rate
+		case t.trails(p):
+			read, written = read+p.Progress.Rate, written+p.Log.Rate
+			known = known && p.Progress.Rate > 0
+		}
+	}
+	return read, written, known
+}
+
+func (t *trial) trend(cause Cause) Trend {
+	switch read, written, known := t.rates(); {
+	case cause == None:
+		return Steady
+	case cause == Unknown || !known:
+		return UnknownTrend
+	case written > 1.1*read:
+		return Growing
+	case read > 1.1*written:
+		return Shrinking
+	}
+	return Steady
+}

@@ -1,0 +1,109 @@
+package lag
+
+// A log start offset above a commit is a loss at once if nobody reads the partition. A running
+// consumer may have read those records without having committed yet. So its loss is a suspicion,
+// until the leader refuses a fetch there, or the commit has had its time and is still too low.
+
+import (
+	"maps"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+const (
+	// lossMemory is how long a loss is shown after the group has moved on.
+	lossMemory = 24 * time.Hour
+	// warningPause is the shortest time between two warnings about a group's partition.
+	warningPause = 10 * time.Minute
+	// maxLosses limits the entries to about 5 MB. A further loss shows only while the commit is
+	// below the log start offset.
+	maxLosses = 20_000
+)
+
+// Loss has the offsets of a partition that were deleted before a group had committed them.
+type Loss struct {
+	Offsets   int64        // in all
+	From, End kafka.Offset // the latest range
+	At        time.Time    // when that was noticed
+}
+
+// Losses remembers them for the groups of one broker. The zero value is ready for use.
+type Losses struct {
+	entries map[lossKey]lossEntry
+	// overflowWarned is the time of the last warnings about losses that have no entry.
+	overflowWarned time.Time
+}
+
+type lossKey struct {
+	group     string
+	topic     kafka.TopicID
+	partition int32
+}
+
+type lossEntry struct {
+	Loss
+	suspected    Loss // At is zero if there is none
+	seen, warned time.Time
+}
+
+// Review sets p.Loss. warn is set if that is news for the log. again is set if a suspicion needs
+// another review soon.
+func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicID) (warn, again bool) {
+	key := lossKey{f.Name, topic, p.Partition}
+	e, known := l.entries[key]
+	if p.Loss = e.Loss; p.Log == nil {
+		return false, !e.suspected.At.IsZero()
+	}
+	passed := p.Offset < p.Log.Start && (p.Log.Deleted || p.doubtfulAreRecords())
+	if !passed && !known {
+		return false, false
+	}
+	s := &e.suspected
+	if passed {
+		if e.seen = now; s.At.IsZero() && p.Log.Start > e.End {
+			*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
+		}
+	}
+	// A share group's reader is never refused: its start offset just follows the log's.
+	mayHaveRead := f.Type != "share" && (f.reader(now, p) != nil || f.Members > 0 && !p.Unsubscribed)
+	switch {
+	case s.At.IsZero():
+	case p.Log.RefusedEnd > s.From && mayHaveRead:
+		e.confirm(now, s.From, max(s.End, min(p.Offset, p.Log.Start)))
+	case p.Offset >= s.End && passed:
+		*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
+	case !passed:
+		*s = Loss{}
+	case !mayHaveRead || max(now.Sub(s.At), min(p.age(), p.Progress.Standing)) >= f.Commits.patience():
+		e.confirm(now, p.Offset, p.Log.Start)
+	}
+	if warn = e.Offsets > p.Loss.Offsets && now.Sub(e.warned) >= warningPause; warn {
+		e.warned = now
+	}
+	p.Loss = e.Loss
+	switch {
+	case e.Offsets == 0 && s.At.IsZero():
+		delete(l.entries, key)
+	case l.entries == nil:
+		l.entries = map[lossKey]lossEntry{key: e}
+	case known || len(l.entries) < maxLosses:
+		l.entries[key] = e
+	default:
+		if warn && now.Sub(l.overflowWarned) >= warningPause {
+			l.overflowWarned = now
+		}
+		return warn && now.Equal(l.overflowWarned), false
+	}
+	return warn, !s.At.IsZero()
+}
+
+func (e *lossEntry) confirm(now time.Time, from, end kafka.Offset) {
+	e.Loss = Loss{e.Offsets + max(end-max(from, e.End), 0), from, end, now}
+	e.suspected = Loss{}
+}
+
+// Expire forgets old losses.
+func (l *Losses) Expire(now time.Time) {
+	maps.DeleteFunc(l.entries, func(_ lossKey, e lossEntry) bool { return now.Sub(e.seen) > lossMemory })
+}

@@ -1,0 +1,123 @@
+package lag
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Query is a client's question to a coordinator.
+type Query struct {
+	Groups     []string `json:"groups,omitempty"` // all if empty
+	Partitions bool     `json:"partitions,omitempty"`
+}
+
+// Report is the answer of one broker, or of all. Its JSON is the output of highwater lag --json.
+type Report struct {
+	Groups []Group `json:"groups"`
+	// Incomplete has a sentence for each reason why groups may be missing.
+	Incomplete []string `json:"incomplete,omitempty"`
+}
+
+// Cause says why a group lags.
+type Cause string
+
+// The causes.
+const (
+	None        Cause = "none"
+	NoMembers   Cause = "no-members"
+	Rebalancing Cause = "rebalancing"
+	Transaction Cause = "transaction"
+	Stuck       Cause = "stuck"
+	Throttled   Cause = "throttled"
+	Offline     Cause = "offline"
+	Slow        Cause = "slow"
+	Unknown     Cause = "unknown"
+)
+
+// Trend says how the lag in records changes.
+type Trend string
+
+// The trends.
+const (
+	Growing      Trend = "growing"
+	Steady       Trend = "steady"
+	Shrinking    Trend = "shrinking"
+	UnknownTrend Trend = "unknown"
+)
+
+// Group is the verdict on a group. Its name and its explanation contain users' text.
+type Group struct {
+	Name    string `json:"group"`
+	Type    string `json:"type"`
+	State   string `json:"state"`
+	Members int    `json:"members"`
+	Amount
+	Trend       Trend   `json:"trend"`
+	Cause       Cause   `json:"cause"`
+	Explanation string  `json:"explanation"`
+	Loss        string  `json:"loss,omitempty"` // a sentence, if Missed isn't 0
+	Topics      []Topic `json:"topics,omitempty"`
+}
+
+// Topic is a group's lag in one topic.
+type Topic struct {
+	Name string `json:"topic"`
+	Amount
+	Partitions []Partition `json:"partitions,omitempty"`
+}
+
+// Partition is a group's lag in one partition.
+type Partition struct {
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`
+	End       kafka.Offset `json:"end"` // -1 if unknown
+	Amount
+	Cause  Cause   `json:"cause"`
+	Reader *Client `json:"reader,omitempty"`
+}
+
+// Amount is the size of a lag.
+type Amount struct {
+	// Records counts the offsets that remain, or is 0 if none of them is a record for consumers.
+	Records int64 `json:"records"`
+	// Seconds is how long the oldest unread record has waited. With AtLeast, it may be longer.
+	Seconds int64 `json:"seconds"`
+	AtLeast bool  `json:"atLeast,omitempty"`
+	// Partial is set if something is not known, so that Records and ExpiresIn leave it out.
+	Partial bool `json:"partial,omitempty"`
+	// ExpiresIn is the number of seconds until retention may delete an unread record, or nil.
+	ExpiresIn *int64 `json:"expiresInSeconds,omitempty"`
+	// Missed counts the offsets that were deleted before the group had committed them.
+	Missed int64 `json:"missed"`
+}
+
+func (a *Amount) add(b Amount) {
+	a.Records, a.Missed, a.Seconds = a.Records+b.Records, a.Missed+b.Missed, max(a.Seconds, b.Seconds)
+	a.AtLeast, a.Partial = a.AtLeast || b.AtLeast, a.Partial || b.Partial
+	if b.ExpiresIn != nil && (a.ExpiresIn == nil || *b.ExpiresIn < *a.ExpiresIn) {
+		a.ExpiresIn = b.ExpiresIn
+	}
+}
+
+// Lags reports whether the group is known to have a problem with reading.
+func (g *Group) Lags() bool {
+	return g.Cause != None && (g.Cause != Unknown || g.Seconds >= seconds(usualPatience))
+}
+
+// Sort puts the groups that lag first, the latest one at the top.
+func (r *Report) Sort() {
+	weight := func(g *Group) int64 {
+		if g.Lags() || g.Missed > 0 {
+			return g.Seconds
+		}
+		return -1
+	}
+	slices.SortFunc(r.Groups, func(a, b Group) int {
+		return cmp.Or(cmp.Compare(weight(&b), weight(&a)), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }
