@@ -289,6 +289,9 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	if err != nil {
 		countFailedRead(rep, err)
+		if c.req.ReplicaID == kafka.NoBroker && out.Log != nil {
+			out.Log.Arrivals().Refused(p.FetchOffset)
+		}
 		if c.fail(p, q, err); out.DamageEnd > 0 {
 			q.LastStableOffset = out.DamageEnd // see docs/internals/protocol-additions.md
 		} else if q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code {

@@ -41,13 +41,14 @@ func (g *Groups) OffsetCommit(r *rpc.Request) *rpc.Pending {
 		respond(r, unsupported)
 		return nil
 	}
+	outsider := outsiderOf(r, req.Generation)
 	var reset *offsetChanges
 	if req.Generation < 0 && fromAdminTool(r) {
 		reset = g.offsetChanges(r, timeline.ResetOffsets, req.Group)
 	}
 	return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 		reset.readOld(s, call)
-		return s.OffsetCommit(now, call, req)
+		return s.WatchCommit(now, req.Group, outsider, s.OffsetCommit(now, call, req))
 	}, func(resp kmsg.Response, err error) kmsg.Response {
 		if err != nil {
 			resp = schema.ErrorResponse(req, err)

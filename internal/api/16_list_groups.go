@@ -20,6 +20,9 @@ func (g *Groups) ListGroups(r *rpc.Request) *rpc.Pending {
 	if !decodeKept(r, req) {
 		return nil
 	}
+	if g.Lags != nil && asksAboutLag(req) {
+		return g.answerLag(r, req)
+	}
 	var parts []*part
 	for _, n := range g.Shards.Led() {
 		parts = append(parts, &part{partition: n})

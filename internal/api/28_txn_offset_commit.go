@@ -54,6 +54,7 @@ func (g *Groups) TxnOffsetCommit(r *rpc.Request) *rpc.Pending {
 		}
 		return merge(resp)
 	}
+	outsider := outsiderOf(r, req.Generation)
 	return g.Broker.verifyOffsets(r, req, g.Shards.Partition(req.Group), func(err error) *rpc.Pending {
 		if err != nil {
 			causesOf(r).log(err)
@@ -61,7 +62,7 @@ func (g *Groups) TxnOffsetCommit(r *rpc.Request) *rpc.Pending {
 			return nil
 		}
 		return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
-			return s.TxnOffsetCommit(now, call, req)
+			return s.WatchCommit(now, req.Group, outsider, s.TxnOffsetCommit(now, call, req))
 		}, answer)
 	})
 }

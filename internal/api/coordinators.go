@@ -31,6 +31,7 @@ type Shards[S coordinator.Shard] interface {
 type Groups struct {
 	Broker *Broker
 	Shards Shards[*group.Shard]
+	Lags   Lags // may be nil
 
 	creations creations
 }

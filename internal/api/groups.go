@@ -281,3 +281,11 @@ func javaAddress(a netip.Addr) string {
 	}
 	return string(out)
 }
+
+// outsiderOf returns the sender of a commit that names no generation, and zero for a member.
+func outsiderOf(r *rpc.Request, generation int32) group.Client {
+	if generation >= 0 {
+		return group.Client{}
+	}
+	return clientOf(r)
+}

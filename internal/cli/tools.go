@@ -95,6 +95,7 @@ func tasks() []task {
 			{Name: "metadata-backup", Summary: "make a node write a snapshot of the metadata, and its backup, now", Run: maintain.RunMetadataBackup, Own: true},
 		}},
 		{"Find a problem", []Tool{
+			{Name: "lag", Summary: "show how far each group is behind, and why", Run: maintain.RunLag, Own: true},
 			{Name: "doctor", Summary: "find what is wrong with brokers, disks, partitions and the quorum", Run: maintain.RunDoctor, Own: true},
 			{Name: "clients", Summary: "list who uses the cluster, a topic or a group, busiest first", Run: maintain.RunClients, Own: true},
 			{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/node/standbyloop"
+	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
@@ -39,6 +40,7 @@ type brokerSide struct {
 	// These exist from the start because the listeners' handlers refer to them.
 	assembled    *assembly.Broker
 	coordinators *coordinators
+	lags         *lagloop.Loop
 	creation     autoCreation
 	readback     readback
 	redirect     redirect
@@ -78,6 +80,7 @@ func (b *brokerSide) assemble(n *Node) {
 		RoleChanged: func(r *replica.Replica) {
 			b.coordinators.update(r)
 			b.tiers.update(r)
+			b.lags.RoleChanged(r)
 		},
 	})
 }
@@ -107,6 +110,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}
 	n.betweenImages(n.startReplicas)
 	n.dirs.release = func() error { return n.dirs.closeLogs(b) }
+	n.startLags()
 	b.disks.Start()
 	b.disks.StartScrub(storageloop.ScrubOptions{
 		ID: n.id, Replicas: b.replicas, Interval: n.static.HighwaterScrubInterval(), BytesPerSecond: n.static.HighwaterScrubBytesPerSecond(),
@@ -116,10 +120,13 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
 		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate, Remote: b.tiers.manager, RemoteTimeouts: &b.tiers.timeouts,
-		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus, Hints: &b.hints,
+		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint, Standby: b.standby.OwnStatus, Hints: &b.hints, Lags: b.lags,
 		Fetchers: b.fetchers.Stats, ShareStates: b.coordinators.shares, QueuedAssignments: b.uplink.QueuedAssignments,
 	})
-	b.reviews.start(time.Second, b.replicas.Review)
+	b.reviews.start(time.Second, func(now time.Time) {
+		b.lags.WatchDirs()
+		b.replicas.Review(now)
+	})
 	b.expiries.start(time.Minute, b.assembled.ExpireSessions)
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
@@ -202,6 +209,7 @@ func (n *Node) stopLogs(context.Context) error {
 	b.detacher.Close()
 	b.tiers.stop()
 	b.standby.Stop()
+	b.lags.Stop()
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()

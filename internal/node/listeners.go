@@ -159,7 +159,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	v := versions(true)
 	b := n.brokerAPI()
 	n.monitor.SetSessions(e.Listener, b.Sessions)
-	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
+	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups, Lags: n.broker.lags}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
 	v.Greet = b.Greet

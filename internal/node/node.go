@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/livenessloop"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -176,7 +177,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })
 	if o.Config.IsBroker {
-		n.broker = &brokerSide{coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
+		n.broker = &brokerSide{lags: lagloop.New(), coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
 		n.offline = &offlineDirs{shared: n.shared, dirs: n.dirs, broker: n.broker, fail: n.fail, betweenImages: n.betweenImages}
 	}
 	n.quotas, n.liveness = newQuotas(o.Config), n.newLiveness()

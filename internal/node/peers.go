@@ -39,6 +39,7 @@ const (
 	forMarkers                     // transaction markers, sent to partition leaders
 	forVerification                // transaction verification, sent to transaction coordinators
 	forLag                         // high watermarks for the metrics of consumer lag
+	forLagFacts                    // what the leaders know about a lag, and log starts that have moved
 	forElections                   // the controller's questions about unclean elections
 	forRepairs                     // the controller's abort markers after unclean elections
 	forTimeline                    // the changes that the voters remember
@@ -101,7 +102,7 @@ func newPeers(n *shared, s *security, dial peer.Dial, answered func(raft.Node, t
 			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub, forCatalog, forStandby:
+		case forMarkers, forVerification, forLag, forLagFacts, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub, forCatalog, forStandby:
 			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))

@@ -63,6 +63,7 @@ func doctorCommand(m *maintenance) error {
 	for _, n := range x.Risks() {
 		m.Env.Printf("Risk: %s: %s. %s\n", n.Title, m.someOf(n.Names), n.Advice)
 	}
+	m.printLaggingGroups()
 	if found || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}

@@ -148,6 +148,7 @@ func (s *Shard) joinNew(now time.Time, g *classicGroup, j *joiner, out *coordina
 	g.pending[id] = true
 	s.timers.Set(timer{classicSession, g.id, id}, now.Add(millis(j.req.SessionTimeoutMillis)), func(now time.Time) (out coordinator.Result) {
 		if s.groups[g.id] == g && g.pending[id] {
+			s.note(now, g.id, "new member did not return with its id in time", "member", id)
 			delete(g.pending, id)
 			if g.phase == classicPreparing && g.allJoined() {
 				s.endJoin(now, g, &out)
@@ -184,6 +185,9 @@ func (s *Shard) joinKnown(now time.Time, g *classicGroup, j *joiner, out *coordi
 	if same && (g.phase == classicCompleting || g.phase == classicStable && g.leader != id) {
 		out.Replies = append(out.Replies, coordinator.Reply{To: j.call, Response: g.joined(m)})
 		return
+	}
+	if g.phase != classicPreparing { // otherwise it only follows the others
+		s.noteMember(now, g, memberRejoined, m.identity(), deref(j.req.Reason))
 	}
 	g.update(m, j, out)
 	s.rebalanceOrJoin(now, g, "a member has joined again", m, out)
@@ -229,6 +233,7 @@ func (s *Shard) joinFirst(now time.Time, g *classicGroup, id string, j *joiner, 
 		g.grown = true
 	}
 	g.add(m, j.req.ProtocolType)
+	s.noteMember(now, g, memberJoined, m.identity(), deref(j.req.Reason))
 	s.keepAlive(now, g, m, newMemberTimeout)
 	s.rebalanceOrJoin(now, g, "a new member has joined", m, out)
 }
@@ -244,6 +249,8 @@ func (s *Shard) replaceStatic(now time.Time, g *classicGroup, old *classicMember
 		out.Replies = append(out.Replies, coordinator.Reply{To: old.sync, Response: syncError(kerr.FencedInstanceID)})
 	}
 	s.timers.Cancel(timer{classicSession, g.id, old.id})
+	s.noteReplaced(now, g, old.identity(), id)
+	s.noteMember(now, g, memberJoined, identity{id, old.instance, j.from}, deref(j.req.Reason))
 	m := *old
 	m.id, m.join, m.sync, m.fresh, m.expire = id, coordinator.NoCall, coordinator.NoCall, false, nil
 	g.members[slices.Index(g.members, old)] = &m
@@ -402,7 +409,7 @@ func (s *Shard) assign(now time.Time, g *classicGroup, req *kmsg.SyncGroupReques
 		s.answerSyncs(now, g, nil, &out)
 		g.enter(classicStable, now.UnixMilli())
 		s.count(ClassicRebalance, 1)
-		s.opts.Note("group is stable", "group", g.id, "generation", g.generation, "members", len(g.members))
+		s.note(now, g.id, "group is stable", "generation", g.generation, "members", len(g.members), "leader", g.leader, "protocol", deref(g.protocol))
 		return out
 	}
 }
@@ -442,32 +449,23 @@ func (s *Shard) LeaveGroup(now time.Time, call coordinator.Call, req *kmsg.Leave
 	var out coordinator.Result
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.Members = make([]kmsg.LeaveGroupResponseMember, len(req.Members))
-	var left []string
+	left := false
 	for i, x := range req.Members {
 		err := error(kerr.UnknownMemberID)
 		if g != nil {
-			err = s.leave(g, x.MemberID, x.InstanceID, &out)
+			err = s.leave(now, g, x.MemberID, x.InstanceID, deref(x.Reason), &out)
 		}
-		if err == nil && len(left) < maxNamed {
-			name := x.MemberID
-			if name == "" && x.InstanceID != nil {
-				name = *x.InstanceID
-			}
-			left = append(left, name)
-		}
+		left = left || err == nil
 		resp.Members[i] = kmsg.LeaveGroupResponseMember{MemberID: x.MemberID, InstanceID: x.InstanceID, ErrorCode: kerr.Code(err)}
 	}
-	if len(left) > 0 {
-		s.opts.Note("members have left the group", "group", g.id, "members", left)
-		if !g.empty() {
-			s.rebalanceOrJoin(now, g, "members have left", nil, &out)
-		}
+	if left && !g.empty() {
+		s.rebalanceOrJoin(now, g, "members have left", nil, &out)
 	}
 	out.Replies = append(out.Replies, coordinator.Reply{To: call, Response: resp})
 	return out
 }
 
-func (s *Shard) leave(g *classicGroup, id string, instance *string, out *coordinator.Result) error {
+func (s *Shard) leave(now time.Time, g *classicGroup, id string, instance *string, reason string, out *coordinator.Result) error {
 	switch {
 	case id == "":
 		if instance == nil || g.static[*instance] == nil {
@@ -480,6 +478,11 @@ func (s *Shard) leave(g *classicGroup, id string, instance *string, out *coordin
 			return err
 		}
 	}
+	who := identity{member: id} // a pending member has nothing else
+	if m := g.byID[id]; m != nil {
+		who = m.identity()
+	}
+	s.noteMember(now, g, memberLeft, who, reason)
 	s.removeMember(g, id, out)
 	return nil
 }

@@ -30,11 +30,7 @@ func (s *Shard) rebalanceOrJoin(now time.Time, g *classicGroup, reason string, m
 
 // rebalance starts a rebalance. member is the id of the member that caused it, or "".
 func (s *Shard) rebalance(now time.Time, g *classicGroup, reason, member string, out *coordinator.Result) {
-	about := []any{"group", g.id, "generation", g.generation, "reason", reason}
-	if member != "" {
-		about = append(about, "member", member)
-	}
-	s.opts.Note("group is rebalancing", about...)
+	s.note(now, g.id, "group is rebalancing", "generation", g.generation, "state", g.state(), "reason", reason, "member", member)
 	if g.phase == classicCompleting {
 		for _, m := range g.members {
 			m.assignment = nil
@@ -120,7 +116,7 @@ func (s *Shard) endJoin(now time.Time, g *classicGroup, out *coordinator.Result)
 	s.timers.Cancel(timer{kind: classicJoin, group: g.id})
 	for i := len(g.members) - 1; i >= 0; i-- {
 		if m := g.members[i]; m.join == coordinator.NoCall && m.instance == nil {
-			s.opts.Note("member removed because it did not join in time", "group", g.id, "member", m.id)
+			s.noteMember(now, g, memberRemoved, m.identity(), "the member did not join in time")
 			s.removeMember(g, m.id, out)
 		}
 	}
@@ -134,7 +130,7 @@ func (s *Shard) endJoin(now time.Time, g *classicGroup, out *coordinator.Result)
 		g.protocol = nil
 		g.findTopics()
 		g.enter(classicEmpty, now.UnixMilli())
-		s.opts.Note("group is empty", "group", g.id, "generation", g.generation)
+		s.note(now, g.id, "group is empty", "generation", g.generation)
 		out.Records = append(out.Records, g.record(nil))
 		out.Write = coordinator.Applied{}
 		return
@@ -180,7 +176,7 @@ func (s *Shard) limitSync(now time.Time, g *classicGroup) {
 		}
 		for i := len(g.members) - 1; i >= 0; i-- {
 			if m := g.members[i]; m.unsynced {
-				s.opts.Note("member removed because it did not send SyncGroup in time", "group", g.id, "member", m.id)
+				s.noteMember(now, g, memberRemoved, m.identity(), "the member did not send SyncGroup in time")
 				s.removeMember(g, m.id, &out)
 			}
 		}
@@ -238,7 +234,7 @@ func (s *Shard) expireSession(now time.Time, g *classicGroup, m *classicMember) 
 		!m.fresh && (m.join != coordinator.NoCall || m.sync != coordinator.NoCall) {
 		return out
 	}
-	s.opts.Note("member's session expired", "group", g.id, "member", m.id)
+	s.noteMember(now, g, memberRemoved, m.identity(), sessionExpired)
 	s.removeMember(g, m.id, &out)
 	if g.phase != classicPreparing {
 		s.rebalance(now, g, "a member's session expired", m.id, &out)

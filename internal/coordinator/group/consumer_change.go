@@ -122,7 +122,7 @@ func (c *consumerChange) setEpoch(bump bool) {
 	if bump || hash != c.g.hash {
 		c.epoch++
 		c.add(&schema.ConsumerGroupMetadataKey{GroupID: c.g.id}, &schema.ConsumerGroupMetadataValue{Epoch: c.epoch, MetadataHash: hash})
-		c.s.opts.Note("consumer group needs a new assignment", "group", c.g.id, "epoch", c.epoch)
+		c.s.note(c.now, c.g.id, "consumer group needs a new assignment", "epoch", c.epoch)
 	}
 	c.g.refreshAt, c.g.refreshEpoch = c.now.Add(refreshInterval), c.epoch
 	if c.g.oldMetadata {

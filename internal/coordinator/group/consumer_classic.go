@@ -93,6 +93,7 @@ func (g *consumerGroup) joinClassic(s *Shard, now time.Time, call coordinator.Ca
 	if err != nil {
 		return refuse(err)
 	}
+	c.noteMember(g.members[id] == nil, deref(req.Reason))
 	if !downgrade {
 		s.timers.Cancel(timer{consumerJoin, g.id, id})
 		s.watchSession(now, g.id, id, millis(req.SessionTimeoutMillis))
@@ -222,6 +223,7 @@ func (g *consumerGroup) leaveClassic(s *Shard, now time.Time, call coordinator.C
 			err = g.unknown(who.MemberID)
 		}
 		if err == nil && !named[m] {
+			s.noteMember(now, g, memberLeft, m.identity(), deref(who.Reason))
 			gone, named[m] = append(gone, m), true
 		}
 		resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: who.MemberID, InstanceID: who.InstanceID, ErrorCode: kerr.Code(err)})

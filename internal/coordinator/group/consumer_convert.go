@@ -176,7 +176,7 @@ func (c *consumerChange) leaveClassicGroup() []coordinator.Reply {
 		c.s.watchSession(c.now, old.id, m.id, millis(m.session))
 	}
 	if len(old.members) > 0 {
-		c.s.opts.Note("classic group became a consumer group", "group", old.id, "members", len(old.members))
+		c.s.note(c.now, old.id, "classic group became a consumer group", "members", len(old.members))
 	}
 	return replies
 }
@@ -247,7 +247,7 @@ func (s *Shard) downgrade(now time.Time, g *consumerGroup, before []coordinator.
 	for _, m := range to.members {
 		s.keepAlive(now, to, m, millis(m.session))
 	}
-	s.opts.Note("consumer group became a classic group", "group", g.id, "members", len(to.members))
+	s.note(now, g.id, "consumer group became a classic group", "members", len(to.members))
 	if rebalance {
 		s.rebalance(now, to, "the last member with the consumer protocol has left", "", &out)
 	}

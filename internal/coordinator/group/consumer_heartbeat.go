@@ -128,6 +128,7 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 	if err != nil {
 		return coordinator.Refuse(call, err)
 	}
+	c.noteMember(joins, "")
 	replies := c.leaveClassicGroup()
 	if c.before.usesClassic() {
 		s.timers.Cancel(timer{consumerJoin, req.Group, id})

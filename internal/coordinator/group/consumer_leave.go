@@ -30,10 +30,12 @@ func (s *Shard) consumerLeaves(now time.Time, call coordinator.Call, req *kmsg.C
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, req.MemberEpoch
 	if req.InstanceID != nil && req.MemberEpoch == epochLeavesForNow {
+		s.noteMember(now, g, memberAway, m.identity(), "")
 		out := coordinator.Answer(call, resp)
 		out.Records = []coordinator.Record{{Key: &schema.ConsumerGroupCurrentMemberAssignmentKey{GroupID: g.id, MemberID: m.id}, Value: awayRecord(m)}}
 		return out
 	}
+	s.noteMember(now, g, memberLeft, m.identity(), "")
 	out := s.removeConsumers(now, g, []*consumerMember{m})
 	out.Replies = append(out.Replies, coordinator.Reply{To: call, Response: resp})
 	return out
@@ -105,11 +107,7 @@ func (s *Shard) removeConsumers(now time.Time, g *consumerGroup, gone []*consume
 	for _, m := range gone {
 		s.cancelConsumer(g.id, m.id)
 	}
-	names := make([]string, 0, min(len(gone), maxNamed))
-	for _, m := range gone[:cap(names)] {
-		names = append(names, m.id)
-	}
-	s.opts.Note("members have left the consumer group", "group", g.id, "epoch", epoch, "members", names, "remaining", len(g.members)-len(gone))
+	s.note(now, g.id, "consumer group needs a new assignment", "epoch", epoch, "members", len(g.members)-len(gone))
 	return out
 }
 
@@ -122,7 +120,7 @@ func (s *Shard) cancelConsumer(group, member string) {
 
 // watchSession removes a member if it sends no heartbeat within timeout.
 func (s *Shard) watchSession(now time.Time, group, member string, timeout time.Duration) {
-	s.removeAfter(now, timer{consumerSession, group, member}, timeout, "the member's session expired")
+	s.removeAfter(now, timer{consumerSession, group, member}, timeout, sessionExpired)
 }
 
 // removeAfter removes a member after timeout, unless the timer is reset or canceled.
@@ -132,23 +130,21 @@ func (s *Shard) removeAfter(now time.Time, key timer, timeout time.Duration, why
 		if g == nil || g.members[key.member] == nil {
 			return coordinator.Result{}
 		}
-		s.opts.Note("member removed from the consumer group", "group", key.group, "member", key.member, "reason", why)
+		s.noteMember(now, g, memberRemoved, g.members[key.member].identity(), why)
 		return s.removeConsumers(now, g, []*consumerMember{g.members[key.member]})
 	})
 }
 
 // watchRebalance removes a member if it doesn't revoke its partitions in time.
 func (s *Shard) watchRebalance(now time.Time, group string, m *consumerMember) {
+	s.watches.of(now, group).revoking = now
 	key, epoch := timer{consumerRebalance, group, m.id}, m.MemberEpoch
 	s.timers.Set(key, now.Add(millis(m.RebalanceTimeoutMs)), func(now time.Time) coordinator.Result {
 		g := s.consumerGroup(group)
 		if g == nil || g.members[key.member] == nil || g.members[key.member].MemberEpoch != epoch {
 			return coordinator.Result{}
 		}
-		s.opts.Note("member removed from the consumer group", "group", group, "member", key.member, "reason", "the member did not revoke its partitions in time")
+		s.noteMember(now, g, memberRemoved, g.members[key.member].identity(), "the member did not revoke its partitions in time")
 		return s.removeConsumers(now, g, []*consumerMember{g.members[key.member]})
 	})
 }
-
-// maxNamed limits the number of member ids in a log line.
-const maxNamed = 10

@@ -148,7 +148,7 @@ func (s *Shard) findTopics(now time.Time, group string, regexes []string, mayDes
 		epoch := g.epoch + 1
 		out.Records = append(out.Records, coordinator.Record{Key: &schema.ConsumerGroupMetadataKey{GroupID: group}, Value: &schema.ConsumerGroupMetadataValue{Epoch: epoch, MetadataHash: hash}})
 		g.refreshAt, g.refreshEpoch = now.Add(refreshInterval), epoch
-		s.opts.Note("consumer group needs a new assignment", "group", group, "epoch", epoch)
+		s.note(now, group, "consumer group needs a new assignment", "epoch", epoch)
 	}
 	return out
 }

@@ -2,9 +2,11 @@ package group
 
 import (
 	"slices"
+	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -33,6 +35,14 @@ type groupPartition struct {
 type partitionOffsets struct {
 	committed offset
 	pending   []pendingOffset // by different producers
+	pace      lag.Pace
+}
+
+func (p *partitionOffsets) commit(x offset) {
+	if x.offset != p.committed.offset {
+		p.pace.Moved(time.UnixMilli(x.committed), x.offset)
+	}
+	p.committed = x
 }
 
 // pendingOffset is an offset that is part of an open transaction.
@@ -111,7 +121,7 @@ func (s *Shard) endOffsets(producer kafka.ProducerID, committed bool) {
 		}
 		if x := p.pending[i].offset; committed && x.at > p.committed.at {
 			s.replaceOffset(k, p)
-			p.committed = x
+			p.commit(x)
 		}
 		p.pending = slices.Delete(p.pending, i, i+1)
 		if len(p.pending) == 0 {
@@ -147,7 +157,7 @@ func (s *Shard) replayOffset(k *schema.OffsetCommitKey, v *schema.OffsetCommitVa
 	p := o.put(k.Topic, k.Partition)
 	if from.Producer == kafka.NoProducerID {
 		s.replaceOffset(key, p)
-		p.committed = x
+		p.commit(x)
 	} else if i := slices.IndexFunc(p.pending, func(x pendingOffset) bool { return x.producer == from.Producer }); i >= 0 {
 		p.pending[i].offset = x
 	} else {

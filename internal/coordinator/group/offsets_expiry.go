@@ -14,6 +14,7 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 	every := s.opts.Config().OffsetsRetentionCheckInterval()
 	s.timers.Set(timer{kind: expireOffsets}, now.Add(every), func(now time.Time) coordinator.Result {
 		s.scheduleExpiry(now)
+		s.watches.expire(now)
 		if moves := s.settleKept(); moves != nil { // an earlier write has failed
 			return coordinator.Result{Records: moves, Write: coordinator.Split{}}
 		}

@@ -35,6 +35,7 @@ type Shard struct {
 	consumers consumers
 	timers    coordinator.Timers[timer]
 	committed committed
+	watches   watches
 
 	rebalances rebalances // nil once the log is loaded
 }
@@ -77,6 +78,7 @@ func New(o Options) *Shard {
 		o.Note = func(string, ...any) {}
 	}
 	s := &Shard{opts: o, groups: map[string]group{}, rebalances: rebalances{}}
+	s.watches.byGroup = map[string]*watch{}
 	c := &s.committed
 	c.groups.Limit, c.members.Limit, c.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit, coordinator.UsualLimit
 	c.offsets.Small = true
@@ -115,7 +117,7 @@ func (s *Shard) EndTransaction(producer kafka.ProducerID, epoch kafka.ProducerEp
 
 // Loaded starts serving the groups loaded from the log.
 func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result {
-	s.image = image
+	s.image, s.watches.since = image, now
 	s.consumers.newTopics = image.Provenance().Offset // topics may have been created in the meantime
 	var out coordinator.Result
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {

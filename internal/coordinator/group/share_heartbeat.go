@@ -69,16 +69,22 @@ func (s *Shard) ShareGroupHeartbeat(now time.Time, call coordinator.Call, from C
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, req.MemberEpoch
 	out := coordinator.Answer(call, resp)
 	if req.MemberEpoch == epochLeaves {
-		out.Records = s.removeShareMember(g, req.MemberID, "the member has left")
+		s.noteMember(now, g, memberLeft, before.identity(req.MemberID), "")
+		out.Records = s.removeShareMember(g, req.MemberID)
 		return out, nil
 	}
 
 	c := &shareChange{s: s, now: now, g: g, id: req.MemberID, m: *before, epoch: g.epoch, topics: g.topics}
 	changed := c.setSubscription(from, req)
+	if req.MemberEpoch == epochJoins {
+		s.noteMember(now, g, memberJoined, c.m.identity(c.id), "", "topics", topicList(c.m.SubscribedTopicNames))
+	} else if changed {
+		s.note(now, g.id, "member has changed its subscription", "topics", topicList(c.m.SubscribedTopicNames), "member", c.id)
+	}
 	if hash := s.metadataHash(c.topics); changed || hash != g.hash || g.targetEpoch >= g.epoch && s.hasUnassigned(g) {
 		c.epoch++
 		c.add(&schema.ShareGroupMetadataKey{GroupID: g.id}, &schema.ShareGroupMetadataValue{Epoch: c.epoch, MetadataHash: hash})
-		s.opts.Note("share group needs a new assignment", "group", g.id, "epoch", c.epoch)
+		s.note(now, g.id, "share group needs a new assignment", "epoch", c.epoch)
 	}
 	c.adopt(c.assign())
 	initialize := c.initializeNew()
@@ -227,18 +233,18 @@ func (c *shareChange) adopt(target assignor.Assignment, epoch int32) {
 
 // watchShareSession removes a member if it sends no heartbeat in time.
 func (s *Shard) watchShareSession(now time.Time, group, member string) {
-	s.timers.Set(timer{shareSession, group, member}, now.Add(s.timing(group, shareSessionTimeout)), func(time.Time) coordinator.Result {
+	s.timers.Set(timer{shareSession, group, member}, now.Add(s.timing(group, shareSessionTimeout)), func(now time.Time) coordinator.Result {
 		g, err := s.shareGroup(group)
 		if err != nil || g.members[member] == nil {
 			return coordinator.Result{}
 		}
-		return coordinator.Result{Records: s.removeShareMember(g, member, "the member's session expired")}
+		s.noteMember(now, g, memberRemoved, g.members[member].identity(member), sessionExpired)
+		return coordinator.Result{Records: s.removeShareMember(g, member)}
 	})
 }
 
 // removeShareMember returns the records that remove a member.
-func (s *Shard) removeShareMember(g *shareGroup, id, why string) []coordinator.Record {
-	s.opts.Note("member removed from the share group", "group", g.id, "member", id, "reason", why)
+func (s *Shard) removeShareMember(g *shareGroup, id string) []coordinator.Record {
 	s.timers.Cancel(timer{shareSession, g.id, id})
 	topics := maps.Clone(g.topics)
 	countAll(topics, g.members[id].SubscribedTopicNames, -1)

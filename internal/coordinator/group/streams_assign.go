@@ -56,9 +56,9 @@ func (c *streamsChange) setEpoch(bump bool) {
 		v.Epoch++
 		c.add(&schema.StreamsGroupMetadataKey{GroupID: g.id}, &v)
 		if g.plan.Ready() {
-			c.s.opts.Note("streams group needs a new assignment", "group", g.id, "epoch", v.Epoch)
+			c.s.note(c.now, g.id, "streams group needs a new assignment", "epoch", v.Epoch)
 		} else {
-			c.s.opts.Note("streams group is not ready", "group", g.id, "epoch", v.Epoch, "reason", g.plan.Problem.StatusDetail)
+			c.s.note(c.now, g.id, "streams group is not ready", "epoch", v.Epoch, "reason", g.plan.Problem.StatusDetail)
 		}
 	}
 	c.epoch = v.Epoch

@@ -44,7 +44,7 @@ func (c *streamsChange) notify(code int8, format string, args ...any) {
 // internal topics that the caller must create. It must not modify them.
 func (s *Shard) StreamsGroupHeartbeat(now time.Time, call coordinator.Call, req *StreamsHeartbeat) (coordinator.Result, []kmsg.CreateTopicsRequestTopic) {
 	if req.MemberEpoch < 0 {
-		return s.streamsMemberLeaves(call, req), nil
+		return s.streamsMemberLeaves(now, call, req), nil
 	}
 	c := &streamsChange{s: s, now: now, req: req, status: []streams.Status{}}
 	if err := c.findGroup(); err != nil {
@@ -59,6 +59,12 @@ func (s *Shard) StreamsGroupHeartbeat(now time.Time, call coordinator.Call, req 
 	}
 	if old := s.groups[req.Group]; old != nil && old != c.g {
 		old.cancelTimers(s)
+	}
+	if c.before.id != c.m.id {
+		s.noteReplaced(now, c.g, c.before.identity(), c.m.id)
+	}
+	if req.MemberEpoch == epochJoins {
+		s.noteMember(now, c.g, memberJoined, c.m.identity(), "", "process", c.m.ProcessID)
 	}
 	c.remember()
 	c.setEpoch(changed)

@@ -13,7 +13,7 @@ import (
 )
 
 // streamsMemberLeaves handles a member's last heartbeat.
-func (s *Shard) streamsMemberLeaves(call coordinator.Call, req *StreamsHeartbeat) coordinator.Result {
+func (s *Shard) streamsMemberLeaves(now time.Time, call coordinator.Call, req *StreamsHeartbeat) coordinator.Result {
 	g, err := s.streamsGroup(req.Group)
 	if err != nil {
 		return coordinator.Refuse(call, err)
@@ -30,9 +30,10 @@ func (s *Shard) streamsMemberLeaves(call coordinator.Call, req *StreamsHeartbeat
 	resp.MemberID, resp.MemberEpoch, resp.Status = req.MemberID, req.MemberEpoch, []streams.Status{}
 	out := coordinator.Answer(call, resp)
 	if req.MemberEpoch == epochLeaves {
-		out.Records = s.removeStreamsMember(g, m.id, "the member has left")
+		out.Records = s.removeStreamsMember(now, g, m.id, memberLeft, "")
 		return out
 	}
+	s.noteMember(now, g, memberAway, m.identity(), "")
 	// A static member keeps its tasks. After it returns, it may commit for them in any epoch.
 	away := m.Progress
 	away.Epoch, away.Revoking, away.Assigned = epochLeavesForNow, nil, slices.Clone(m.Assigned)
@@ -53,8 +54,8 @@ func (g *streamsGroup) removal(member string) []coordinator.Record {
 }
 
 // removeStreamsMember returns the records that remove a member and bump the group's epoch.
-func (s *Shard) removeStreamsMember(g *streamsGroup, id, why string) []coordinator.Record {
-	s.opts.Note("member removed from the streams group", "group", g.id, "member", id, "reason", why)
+func (s *Shard) removeStreamsMember(now time.Time, g *streamsGroup, id string, e memberEvent, why string) []coordinator.Record {
+	s.noteMember(now, g, e, g.members[id].identity(), why)
 	s.cancelStreamsMember(g.id, id)
 	return g.without(id)
 }
@@ -81,13 +82,13 @@ func (s *Shard) cancelStreamsMember(group, member string) {
 
 // watchStreamsSession removes a member if it sends no heartbeat in time.
 func (s *Shard) watchStreamsSession(now time.Time, group, member string) {
-	s.timers.Set(timer{streamsSession, group, member}, now.Add(s.timing(group, streamsSessionTimeout)), func(time.Time) (out coordinator.Result) {
+	s.timers.Set(timer{streamsSession, group, member}, now.Add(s.timing(group, streamsSessionTimeout)), func(now time.Time) (out coordinator.Result) {
 		switch g, err := s.streamsGroup(group); {
 		case err != nil:
 		case g.members[member] == nil:
 			g.remove(member) // its reports remain if the log has refused its records
 		default:
-			out.Records = s.removeStreamsMember(g, member, "the member's session expired")
+			out.Records = s.removeStreamsMember(now, g, member, memberRemoved, sessionExpired)
 		}
 		return out
 	})
@@ -98,11 +99,12 @@ func (s *Shard) watchRevocation(now time.Time, group string, m *streamsMember) {
 	if len(m.Revoking) == 0 {
 		return
 	}
+	s.watches.of(now, group).revoking = now
 	id, epoch := m.id, m.Epoch
-	s.timers.Set(timer{streamsRebalance, group, id}, now.Add(millis(m.RebalanceTimeoutMs)), func(time.Time) (out coordinator.Result) {
+	s.timers.Set(timer{streamsRebalance, group, id}, now.Add(millis(m.RebalanceTimeoutMs)), func(now time.Time) (out coordinator.Result) {
 		if g, err := s.streamsGroup(group); err == nil {
 			if m := g.members[id]; m != nil && m.Epoch == epoch && len(m.Revoking) > 0 {
-				out.Records = s.removeStreamsMember(g, id, "the member did not revoke its tasks in time")
+				out.Records = s.removeStreamsMember(now, g, id, memberRemoved, "the member did not revoke its tasks in time")
 			}
 		}
 		return out

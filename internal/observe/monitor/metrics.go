@@ -75,7 +75,9 @@ func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
 		writeCoordinator(w, "group-coordinator-metrics", b.Groups)
 		writeCoordinator(w, "share-coordinator-metrics", b.ShareStates)
 		writeWindow(w.Beans("kafka.server", "transaction-coordinator-metrics"), "partition-load-time", &b.Transactions.LoadTimes)
+		finishLag := beginLag(ctx, w, b)
 		m.writeGroups(ctx, w, b)
+		finishLag()
 		if !w.OnlyBeans() {
 			image := m.node.Image()
 			m.writeOutOfSync(w, image)

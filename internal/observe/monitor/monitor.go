@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/observe/agents"
+	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/remote"
@@ -124,6 +125,7 @@ type Broker struct {
 	Shares       *sharing.Set
 	MinFetchRate func(now time.Time) float64
 	Standby      func() *standby.Status // may be nil
+	Lags         *lagloop.Loop
 	Hints        *api.Hints
 	// Remote is nil without tiered storage.
 	Remote         *remote.Manager

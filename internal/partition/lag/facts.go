@@ -24,7 +24,9 @@ type Facts struct {
 	Outsider *Client
 	// NeverJoined is set if the group has only been used for storing offsets.
 	NeverJoined bool
-	Positions   []Position // sorted by topic and partition
+	// Hidden is set if the user may not see all of its topics.
+	Hidden    bool
+	Positions []Position // sorted by topic and partition
 }
 
 // Client names a consumer.

@@ -83,7 +83,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 			topic.Partitions = append(topic.Partitions, x)
 		}
 	}
-	if worst == nil && f.Members > 0 {
+	if worst == nil && (f.Members > 0 || f.Hidden) {
 		g.Cause, g.Partial, g.AtLeast = Unknown, true, true
 	}
 	if (g.Cause == None || g.Cause == Unknown) && (t.flaps() || t.Rebalance >= usualPatience) {
@@ -92,6 +92,15 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	g.Trend = t.trend(g.Cause)
 	g.Explanation, g.Loss = t.explain(&g, worst), t.explainLoss(g.Missed)
 	return g
+}
+
+// WithoutCoordinator returns the verdict on a group whose partition of __consumer_offsets is
+// offline.
+func WithoutCoordinator(name string) Group {
+	return Group{
+		Name: name, Amount: Amount{AtLeast: true, Partial: true}, Trend: UnknownTrend, Cause: Offline,
+		Explanation: "The group's coordinator is offline; highwater doctor says how to bring it back.",
+	}
 }
 
 func (t *trial) cause(p *Position) Cause {

@@ -154,6 +154,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 				return r.logErrorLocked(err)
 			}
 		}
+		if f.HighWatermark > p.Offset {
+			log.Arrivals().CopiedLate(min(f.HighWatermark, log.EndOffset()))
+		}
 		r.lag, r.fetchedIn = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)
 		if start := min(f.LogStart, r.highWatermark.Load()); start > log.LogStartOffset() {

@@ -238,6 +238,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 			transactions = true
 			l.verifying.End(b)
 		}
+		l.noteArrivalLocked(a.Now, b)
 		if e, ok := l.producers.Apply(b); ok {
 			if err := s.AddAborted(e); err != nil {
 				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.File.Path(), err))
@@ -245,6 +246,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		}
 	}
 	if transactions {
+		l.noteTransactionsLocked(a.Now)
 		l.producers.Replicated(l.hw.Load())
 		l.publishUnstableLocked()
 	}

@@ -70,6 +70,8 @@ type Log struct {
 	list   segmentList
 	epochs EpochHistory
 
+	arrivals arrivals
+
 	// These parts have what the log knows about its remote records. Tier is the view for other
 	// packages.
 	tier     tierMarks

@@ -241,6 +241,7 @@ func (l *Log) TakeOver(from *Log) error {
 		if err := l.inheritLocked(from); err != nil {
 			return l.fail(fmt.Errorf("take over from %s: %w", from.path, err))
 		}
+		l.inheritArrivals(from)
 	}
 	to := l.dir.path + "/" + l.partition.String()
 	if _, err := l.fs.Stat(to); err == nil {

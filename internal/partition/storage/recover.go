@@ -208,6 +208,7 @@ func (l *opening) settleProducers(end kafka.Offset) error {
 	if err := l.Health().suspendProducersLocked(l.loadProducers(end), l.now); err != nil {
 		return err
 	}
+	l.beginArrivalsLocked(l.now, end)
 	if !l.clean {
 		// Snapshots below the recovery point were synced before it advanced past them. The others
 		// may not be synced.

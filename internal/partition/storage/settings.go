@@ -3,6 +3,8 @@ package storage
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // Settings are the values that the logs of a directory share. They may change while it is open.
@@ -10,6 +12,8 @@ type Settings struct {
 	config     atomic.Pointer[Config] // configuration that a log received last; see shared
 	expiration atomic.Int64           // of producers, a time.Duration
 	verify     atomic.Bool            // see SetVerification
+
+	startMoved atomic.Pointer[func(kafka.TopicPartition)]
 }
 
 // Settings returns the directory's settings.

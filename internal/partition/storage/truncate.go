@@ -155,6 +155,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return err
 	}
+	l.truncateArrivalsLocked(now)
 	mustRoll, err := l.list.truncated(s)
 	if err == nil && mustRoll {
 		_, err = l.rollLocked(s.Next(), now)
@@ -236,6 +237,7 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	l.view.Store(&view{[]*segment.Segment{s}})
 	l.start.Store(logStart)
 	l.producers = ps
+	l.beginArrivalsLocked(now, offset)
 	l.suspension.end()
 	l.publishUnstableLocked()
 	l.namesDirty.Store(true)
@@ -270,6 +272,7 @@ func (l *Log) advanceStartLocked(offset kafka.Offset) bool {
 	l.start.Store(offset)
 	l.epochs.truncateStart(offset)
 	l.producers.StartMoved(offset)
+	l.noteStart(offset)
 	l.publishUnstableLocked()
 	return true
 }

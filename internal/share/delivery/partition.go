@@ -73,6 +73,9 @@ func New(state share.State, rules Rules) *Partition {
 	return p
 }
 
+// StartOffset returns the first offset that is not finished.
+func (p *Partition) StartOffset() kafka.Offset { return p.start }
+
 // DropBelow forgets the records below the log start offset.
 func (p *Partition) DropBelow(logStart kafka.Offset) {
 	if logStart <= p.start {

@@ -28,6 +28,7 @@ type Partition struct {
 	ended      error               // why the partition can't be used anymore
 	state      *delivery.Partition // nil while it is being loaded
 	stateEpoch int32
+	progress   progress
 	watch      *replica.Watch
 	fetches    []Waiter
 	acks       []func(error) // wait for the next write
@@ -114,6 +115,7 @@ func (p *Partition) step(f func(now time.Time)) (ran bool) {
 		}
 		now := p.set.opts.Now()
 		f(now)
+		p.progress.note(now, p.state.StartOffset())
 		if change, write = p.state.TakeWrite(); write {
 			change.StateEpoch, acks, p.acks = p.stateEpoch, p.acks, nil
 		}

@@ -1,0 +1,182 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/coordinator/streams"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// LagFacts returns the coordinator's facts about the wanted groups, in no order. A share group's
+// offsets are left for the share coordinators to fill in. Groups that don't consume are left out.
+// If starts isn't nil, it only wants the groups that may be below one of these log start offsets.
+func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts map[string]map[int32]kafka.Offset) (all []*lag.Facts) {
+	for name, g := range s.groups { // in any order, as the comment says
+		if !wanted(name) || starts != nil && !s.mayBeBelow(g, starts) {
+			continue
+		}
+		f := &lag.Facts{Name: name, Type: g.kind(), State: g.state(), Watched: now.Sub(s.watches.since), NeverJoined: g.protocolType() == ""}
+		f.Positions = s.positions(now, g)
+		if len(f.Positions) == 0 && g.kind() == kindClassic && g.protocolType() != consumerProtocolType {
+			continue
+		}
+		revoking := s.watches.since
+		if w := s.watches.byGroup[name]; w != nil {
+			f.Events, f.Commits, f.Outsider = slices.Clone(w.events), w.commits, w.outsider
+			revoking = cmp.Or(w.revoking, revoking)
+		}
+		switch g := g.(type) {
+		case *classicGroup:
+			g.describeMembers(now, f)
+		case *consumerGroup:
+			g.describeMembers(s, f)
+		case *shareGroup:
+			g.describeMembers(s, f)
+		case *streamsGroup:
+			g.describeMembers(f)
+		}
+		if f.Awaited != nil && g.kind() != kindClassic {
+			f.Rebalance = now.Sub(revoking)
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+func (s *Shard) mayBeBelow(g group, starts map[string]map[int32]kafka.Offset) bool {
+	if g.kind() == kindShare {
+		for _, t := range s.SharedPartitions(g.name()) {
+			if starts[t.Topic] != nil {
+				return true
+			}
+		}
+	}
+	for _, t := range s.offsets.groups[g.name()] {
+		for partition, start := range starts[t.name] { // any order yields the same result
+			if p := t.get(partition); p != nil && p.committed.offset < start {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (s *Shard) positions(now time.Time, g group) (all []lag.Position) {
+	if shared, ok := g.(*shareGroup); ok {
+		for _, t := range s.SharedPartitions(g.name()) {
+			for _, partition := range t.Partitions {
+				all = append(all, lag.Position{TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: partition}, Unsubscribed: shared.topics[t.Topic] == 0})
+			}
+		}
+		slices.SortFunc(all, func(a, b lag.Position) int { return comparePosition(a, b.TopicPartition) })
+		return all
+	}
+	for _, t := range s.offsets.groups[g.name()] {
+		topic := s.image.Topic(t.name)
+		if topic == nil {
+			continue
+		}
+		for partition, p := range t.all() {
+			sameTopic := p.committed.topic.IsZero() || p.committed.topic == topic.ID
+			if p.has() && p.committed.offset >= 0 && sameTopic {
+				all = append(all, lag.Position{
+					TopicPartition: kafka.TopicPartition{Topic: t.name, Partition: partition},
+					Offset:         p.committed.offset, Progress: p.pace.Progress(now), Unsubscribed: !g.subscribed(t.name),
+				})
+			}
+		}
+	}
+	return all
+}
+
+func comparePosition(p lag.Position, to kafka.TopicPartition) int {
+	return cmp.Or(cmp.Compare(p.Topic, to.Topic), cmp.Compare(p.Partition, to.Partition))
+}
+
+func setOwner(f *lag.Facts, owner *lag.Client, topic string, partitions []int32) {
+	for _, partition := range partitions {
+		if i, ok := slices.BinarySearchFunc(f.Positions, kafka.TopicPartition{Topic: topic, Partition: partition}, comparePosition); ok {
+			f.Positions[i].Owner = owner
+		}
+	}
+}
+
+func (g *classicGroup) describeMembers(now time.Time, f *lag.Facts) {
+	f.Members = len(g.members)
+	if g.phase == classicPreparing || g.phase == classicCompleting {
+		f.Rebalance = now.Sub(time.UnixMilli(g.since))
+	}
+	for _, m := range g.members {
+		c := m.identity().client()
+		if g.phase == classicPreparing && m.join == coordinator.NoCall || g.phase == classicCompleting && m.id == g.leader {
+			f.Awaited = c
+		}
+		var has schema.ConsumerProtocolAssignment
+		if _, err := readEmbedded(m.assignment, &has); err == nil {
+			for _, t := range has.AssignedPartitions {
+				setOwner(f, c, t.Topic, t.Partitions)
+			}
+		}
+	}
+	if !g.topicsKnown || g.previous == classicEmpty && g.phase == classicPreparing {
+		for i := range f.Positions {
+			f.Positions[i].Unsubscribed = false // the subscriptions aren't known
+		}
+	}
+}
+
+func (g *consumerGroup) describeMembers(s *Shard, f *lag.Facts) {
+	f.Members = len(g.members)
+	for _, id := range sortedKeys(g.members) {
+		m := g.members[id]
+		c := m.identity().client()
+		if len(m.PartitionsPendingRevocation) > 0 && !m.usesClassic() {
+			f.Awaited = c
+		}
+		for _, t := range slices.Concat(m.AssignedPartitions, m.PartitionsPendingRevocation) {
+			if topic := s.image.TopicByID(t.TopicID); topic != nil {
+				setOwner(f, c, topic.Name, t.Partitions)
+			}
+		}
+	}
+}
+
+func (g *shareGroup) describeMembers(s *Shard, f *lag.Facts) {
+	f.Members = len(g.members)
+	for _, id := range sortedKeys(g.members) {
+		c := g.members[id].identity(id).client()
+		for _, t := range g.members[id].assigned {
+			if topic := s.image.TopicByID(t.ID); topic != nil {
+				setOwner(f, c, topic.Name, t.Partitions)
+			}
+		}
+	}
+}
+
+func (g *streamsGroup) describeMembers(f *lag.Facts) {
+	f.Members = len(g.members)
+	owners := map[streams.TaskID]*lag.Client{}
+	for _, id := range sortedKeys(g.members) {
+		m := g.members[id]
+		c := m.identity().client()
+		if len(m.Revoking) > 0 {
+			f.Awaited = c
+		}
+		for _, t := range slices.Concat(m.Assigned, m.Revoking) {
+			if t.Role == streams.Active {
+				owners[t.TaskID] = c
+			}
+		}
+	}
+	for i := range f.Positions {
+		p := &f.Positions[i]
+		if subtopology, ok := g.topology.Reader(p.Topic); ok {
+			p.Owner = owners[streams.TaskID{Subtopology: subtopology, Partition: p.Partition}]
+		}
+	}
+}

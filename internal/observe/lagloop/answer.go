@@ -1,0 +1,177 @@
+package lagloop
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/coordinator/txn"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// question goes from one broker to another. Each part is optional.
+type question struct {
+	Probes []probe `json:",omitempty"`
+	// Examine allows a look at the disk afterwards, if an answer is incomplete.
+	Examine   bool     `json:",omitempty"`
+	Clients   []string `json:",omitempty"` // ids whose fetches matter
+	Producers []int64  `json:",omitempty"` // whose transactional ids are wanted
+	Starts    starts   `json:",omitempty"` // that have moved on the sender
+}
+
+// probe asks a leader what follows an offset.
+type probe struct {
+	Topic      string
+	Partition  int32        `json:",omitempty"`
+	Offset     kafka.Offset `json:",omitempty"`
+	ShareGroup string       `json:",omitempty"`
+}
+
+type answer struct {
+	Logs                []*lag.Log       `json:",omitempty"` // for each probe; nil unless this broker leads
+	Fetching, Throttled []reader         `json:",omitempty"`
+	TransactionalIDs    map[int64]string `json:",omitempty"`
+}
+
+type reader struct {
+	Topic, ClientID string
+	Host            netip.Addr
+}
+
+// lately is how long a fetch or a quota's pause counts. An idle fetch session looks at its topics
+// only so often.
+const lately = 30 * time.Second
+
+func (l *Loop) answer(q *question) *answer {
+	a, now := new(answer), time.Now()
+	for _, p := range q.Probes {
+		a.Logs = append(a.Logs, l.describe(now, p, q.Examine))
+	}
+	if len(q.Clients) > 0 {
+		wanted := setOf(q.Clients)
+		for _, r := range l.o.Readers(now) {
+			if !wanted[r.ClientID] || now.Sub(r.LastRead) > 2*lately && now.Sub(r.LastThrottled) > lately {
+				continue
+			}
+			if x := (reader{r.Topic, r.ClientID, r.Host.Unmap()}); now.Sub(r.LastThrottled) <= lately {
+				a.Throttled = append(a.Throttled, x)
+			} else if now.Sub(r.LastFetch) <= lately {
+				a.Fetching = append(a.Fetching, x)
+			}
+		}
+	}
+	if len(q.Producers) > 0 {
+		a.TransactionalIDs = l.transactionalIDs(q.Producers)
+	}
+	if len(q.Starts) > 0 {
+		l.startsAnnounced(q.Starts)
+	}
+	return a
+}
+
+func setOf[T comparable](list []T) map[T]bool {
+	set := make(map[T]bool, len(list))
+	for _, x := range list {
+		set[x] = true
+	}
+	return set
+}
+
+func (l *Loop) describe(now time.Time, p probe, examine bool) *lag.Log {
+	r, err := l.o.Replicas.Lookup(p.Topic, p.Partition)
+	if err != nil {
+		return nil
+	}
+	if leads, _ := r.Leads(); !leads {
+		return nil
+	}
+	log := r.Log()
+	out := &lag.Log{Backlog: log.Arrivals().Backlog(now, p.Offset, r.HighWatermark())}
+	if p.ShareGroup != "" {
+		out.Progress = l.o.Shares.Progress(p.ShareGroup, kafka.TopicIDPartition{TopicID: r.TopicID(), Partition: p.Partition})
+	}
+	next := max(p.Offset, out.Start)
+	if next >= out.End {
+		return out
+	}
+	out.Damaged = slices.ContainsFunc(log.Damage(), func(d segment.Damage) bool { return d.First <= next && next < d.End })
+	if out.Unread || out.Unexamined || out.Doubtful > 0 || out.Transaction != nil {
+		out.Expires, out.ExpiryUnknown = l.expiry(now, log, next)
+	}
+	if examine && (out.Unexamined || out.ExpiryUnknown) {
+		l.locked(func() {
+			// Data that is found after the highest offset is unread for all lower ones too.
+			if old, waits := l.examinations[log]; waits || len(l.examinations) < maxExaminations {
+				l.examinations[log] = max(old, next)
+			}
+		})
+		l.toExamine.raise()
+	}
+	return out
+}
+
+func stalled(log *storage.Log) bool { return log.Dir().Waits().ReadsStalled.Load() }
+
+func (l *Loop) expiry(now time.Time, log *storage.Log, offset kafka.Offset) (_ *time.Duration, unknown bool) {
+	c := log.Config()
+	if !c.Delete || c.RetentionTime < 0 && c.RetentionBytes < 0 {
+		return nil, false
+	}
+	newest, bytesAfter, known := log.Arrivals().Retained(offset)
+	if offset < log.LocalStartOffset() {
+		if l.o.Remote == nil || stalled(log) {
+			return nil, true
+		}
+		newest, bytesAfter, known = l.o.Remote.Retained(log, offset)
+	}
+	if !known {
+		return nil, true
+	}
+	return lag.Retention{Time: c.RetentionTime, Bytes: c.RetentionBytes}.Expires(now, newest, bytesAfter, log.Arrivals().BytesPerSecond(now)), false
+}
+
+// examine reads what the logs have forgotten in a restart. Nobody waits for it.
+func (l *Loop) examine() {
+	stopped := func() bool { return l.ctx.Err() != nil }
+	for l.await(l.toExamine, nil) {
+		var logs map[*storage.Log]kafka.Offset
+		l.locked(func() { logs, l.examinations = l.examinations, map[*storage.Log]kafka.Offset{} })
+		for log, offset := range logs {
+			if stopped() || stalled(log) {
+				continue
+			}
+			if err := log.Arrivals().Examine(offset, stopped); err != nil {
+				l.o.Log.Debug("could not examine a log for lag", "partition", log.Partition().String(), "error", err)
+			}
+		}
+	}
+}
+
+func (l *Loop) transactionalIDs(producers []int64) map[int64]string {
+	filter, _, err := txn.NewFilter(&kmsg.ListTransactionsRequest{ProducerIDFilters: producers, DurationFilterMillis: -1})
+	if err != nil {
+		return nil
+	}
+	led := l.o.Transactions.Led()
+	results := make(chan kmsg.Response, len(led))
+	for _, partition := range led {
+		l.o.Transactions.Do(partition, func(s *txn.Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.List(now, call, &filter)
+		}, func(resp kmsg.Response, _ error) { results <- resp })
+	}
+	names := map[int64]string{}
+	for _, resp := range collect(l.ctx, results) {
+		if list, ok := resp.(*kmsg.ListTransactionsResponse); ok {
+			for _, t := range list.TransactionStates {
+				names[t.ProducerID] = t.TransactionalID
+			}
+		}
+	}
+	return names
+}

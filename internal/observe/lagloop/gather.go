@@ -1,0 +1,249 @@
+package lagloop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/transport/activity"
+)
+
+// perQuestion keeps a question with the longest names of topics below maxQuestionBytes.
+const perQuestion = 5000
+
+// askShards returns the results of group.Shard.LagFacts, and the shards that are not ready.
+func (l *Loop) askShards(ctx context.Context, shards []int32, wanted func(string) bool, below starts) (groups []*lag.Facts, late map[int32]bool) {
+	type result struct {
+		shard  int32
+		groups []*lag.Facts
+		err    error
+	}
+	results := make(chan result, len(shards))
+	for _, shard := range shards {
+		var found []*lag.Facts
+		l.o.Groups.Do(shard, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			found = s.LagFacts(now, wanted, below)
+			return coordinator.AnswerAtOnce(call, nil)
+		}, func(_ kmsg.Response, err error) { results <- result{shard, found, err} })
+	}
+	late = setOf(shards)
+	for _, r := range collect(ctx, results) {
+		if r.err == nil || kerr.Code(r.err) == kerr.NotCoordinator.Code {
+			groups = append(groups, r.groups...)
+			delete(late, r.shard)
+		}
+	}
+	return groups, late
+}
+
+func positions(groups []*lag.Facts) iter.Seq2[*lag.Facts, *lag.Position] {
+	return func(yield func(*lag.Facts, *lag.Position) bool) {
+		for _, f := range groups {
+			for i := range f.Positions {
+				if !yield(f, &f.Positions[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// complete adds the facts of the other brokers, and the losses. It returns the groups for which a
+// leader that should have answered didn't.
+func (l *Loop) complete(ctx context.Context, groups []*lag.Facts, examine bool) (unanswered map[string]bool) {
+	l.addShareStarts(ctx, groups)
+	image, waiting := l.o.Image(), map[probe][]*lag.Position{}
+	probes, clients := map[kafka.BrokerID][]probe{}, map[string]bool{}
+	for f, p := range positions(groups) {
+		leader := kafka.NoBroker
+		if t := image.Topic(p.Topic); t != nil {
+			if state, ok := t.Partition(p.Partition); ok {
+				leader = state.Leader
+			}
+		}
+		if p.Leaderless = leader == kafka.NoBroker; p.Leaderless || p.Unanswered != "" {
+			continue
+		}
+		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset}
+		if f.Type == "share" {
+			x.ShareGroup = f.Name
+		}
+		if waiting[x] = append(waiting[x], p); len(waiting[x]) == 1 {
+			probes[leader] = append(probes[leader], x)
+		}
+		if c := cmp.Or(p.Owner, f.Outsider); c != nil {
+			clients[activity.Shorten(c.ID)] = true
+		}
+	}
+	var calls []call
+	for leader, all := range probes {
+		for some := range slices.Chunk(all, perQuestion) {
+			calls = append(calls, call{to: leader, question: &question{Probes: some, Examine: examine}})
+		}
+	}
+	for some := range slices.Chunk(slices.Collect(maps.Keys(clients)), perQuestion) {
+		calls = append(calls, l.toAll(&question{Clients: some})...) // they may read from followers
+	}
+	calls = l.exchange(ctx, calls)
+	failed := addLogs(calls, waiting)
+	addFetches(calls, groups)
+	l.reviewLosses(groups)
+	unanswered = map[string]bool{}
+	for f, p := range positions(groups) {
+		if failed[p] {
+			unanswered[f.Name] = true
+		}
+	}
+	return unanswered
+}
+
+// addLogs returns the positions for which another attempt may get an answer.
+func addLogs(calls []call, waiting map[probe][]*lag.Position) (failed map[*lag.Position]bool) {
+	failed = map[*lag.Position]bool{}
+	for _, c := range calls {
+		why := fmt.Sprintf("broker %d %v", c.to, cmp.Or(c.err, errNotLeader))
+		for i, x := range c.question.Probes {
+			for _, p := range waiting[x] {
+				if i >= len(c.answer.Logs) || c.answer.Logs[i] == nil {
+					p.Unanswered, failed[p] = why, c.err == nil || c.err == errSilent
+				} else if p.Log = c.answer.Logs[i]; x.ShareGroup != "" {
+					p.Progress = *cmp.Or(p.Log.Progress, &lag.Progress{Standing: p.Log.Age})
+				}
+			}
+		}
+	}
+	return failed
+}
+
+func addFetches(calls []call, groups []*lag.Facts) {
+	fetching, throttled := map[reader]bool{}, map[reader]bool{}
+	for _, c := range calls {
+		maps.Copy(fetching, setOf(c.answer.Fetching))
+		maps.Copy(throttled, setOf(c.answer.Throttled))
+	}
+	for f, p := range positions(groups) {
+		if c := cmp.Or(p.Owner, f.Outsider); c != nil {
+			host, _ := netip.ParseAddr(c.Host) // one that isn't valid matches nothing
+			r := reader{p.Topic, activity.Shorten(c.ID), host.Unmap()}
+			p.Fetches, p.Throttled = fetching[r] || throttled[r], throttled[r]
+		}
+	}
+}
+
+// addShareStarts sets the offsets of share groups, and drops the partitions that have none yet.
+func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
+	type result struct {
+		group *lag.Facts
+		*kmsg.ReadShareGroupStateSummaryResponse
+	}
+	type key struct {
+		group     *lag.Facts
+		topic     kafka.TopicID
+		partition int32
+	}
+	groups = slices.DeleteFunc(slices.Clone(groups), func(f *lag.Facts) bool { return f.Type != "share" || len(f.Positions) == 0 })
+	image, results, asked := l.o.Image(), make(chan result, len(groups)), map[key]*lag.Position{}
+	for _, f := range groups {
+		req := &kmsg.ReadShareGroupStateSummaryRequest{GroupID: f.Name}
+		for i := range f.Positions {
+			p := &f.Positions[i]
+			p.Unanswered = "its share coordinator doesn't answer"
+			if t := image.Topic(p.Topic); t != nil {
+				asked[key{f, t.ID, p.Partition}] = p
+				req.Topics = append(req.Topics, kmsg.ReadShareGroupStateSummaryRequestTopic{
+					TopicID: t.ID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: p.Partition}},
+				})
+			}
+		}
+		l.o.ShareStarts(req, func(resp *kmsg.ReadShareGroupStateSummaryResponse) { results <- result{f, resp} })
+	}
+	for _, r := range collect(ctx, results) {
+		for _, t := range r.Topics {
+			for _, x := range t.Partitions {
+				if p := asked[key{r.group, t.TopicID, x.Partition}]; p != nil && x.ErrorCode == 0 {
+					p.Offset, p.Finished, p.Unanswered = x.StartOffset, int64(max(x.DeliveryCompleteCount, 0)), ""
+				}
+			}
+		}
+		r.group.Positions = slices.DeleteFunc(r.group.Positions, func(p lag.Position) bool { return p.Offset < 0 })
+	}
+}
+
+// call is a question to a broker, and its outcome.
+type call struct {
+	to       kafka.BrokerID
+	question *question
+	answer   answer
+	err      error
+}
+
+// These continue the words "broker 2".
+var (
+	errSilent    = errors.New("doesn't answer")
+	errForeign   = errors.New("runs Kafka or an older release")
+	errDenied    = errors.New("denies ClusterAction to the coordinator")
+	errNotLeader = errors.New("isn't ready to lead it")
+)
+
+func (l *Loop) toAll(q *question) (calls []call) {
+	for b := range l.o.Image().Brokers() {
+		if !b.Fenced {
+			calls = append(calls, call{to: b.ID, question: q})
+		}
+	}
+	return calls
+}
+
+// exchange makes all calls at once, and returns them with their outcomes.
+func (l *Loop) exchange(ctx context.Context, calls []call) []call {
+	type result struct {
+		index int
+		reply any
+	}
+	results := make(chan result, len(calls))
+	for i, c := range calls {
+		calls[i].err = errSilent
+		done := func(reply any, err error) {
+			if err != nil {
+				reply = nil
+			}
+			results <- result{i, reply}
+		}
+		if c.to == l.o.ID {
+			l.enqueue(l.forBrokers, func() (any, error) { return l.answer(c.question), nil }, done)
+		} else {
+			l.o.Send(c.to, extension.NewLagRequest(extension.LagFacts, c.question), stepWait, func(r kmsg.Response, err error) { done(r, err) })
+		}
+	}
+	for _, r := range collect(ctx, results) {
+		c := &calls[r.index]
+		switch reply := r.reply.(type) {
+		case *answer:
+			c.answer, c.err = *reply, nil
+		case *kmsg.ListGroupsResponse:
+			switch {
+			case extension.LagFacts.GetJSON(&reply.UnknownTags, &c.answer):
+				c.err = nil
+			case reply.ErrorCode == 0:
+				c.err = errForeign
+			case reply.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
+				c.err = errDenied
+			}
+		}
+	}
+	return calls
+}
