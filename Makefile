@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -174,6 +174,9 @@ mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kaf
 old-clients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
 	$(long) ./test/oldclients -parallel 8
 	$(long) ./test/oldclients -parallel 8 -short -kafka
+
+lag: ## real consumers lag for each cause, and healthy ones raise no alert during rolling restarts; 13 minutes
+	$(long) ./test/dashboards -run 'LagCauses|HealthyGroups' -lag 10m
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000

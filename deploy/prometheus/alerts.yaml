@@ -178,8 +178,42 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.consumergroup }} keeps falling behind in {{ $labels.topic }}. Its lag is {{ $value | humanize }}."
-          action: "See its members with kafka-consumer-groups.sh --describe. Restart or add consumers, or delete the group if nobody uses it."
+          action: "Run highwater lag, which names the cause and the remedy."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
+
+      - alert: HighwaterConsumerLate
+        # It counts time, so it also finds the dead consumer of a quiet topic. Leave out groups that run only now and then.
+        expr: max by (job, consumergroup, topic) (highwater_group_lag_seconds) > 30 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A record in {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for group {{ $labels.consumergroup }}."
+          action: "Run highwater lag, which names the cause and the remedy."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
+
+      - alert: HighwaterUnreadRecordsExpiring
+        # Less than a day is left, and the record has waited for a third of its life. A short retention alone raises nothing.
+        expr: >-
+          min by (job, consumergroup, topic) (highwater_group_retention_left_seconds < 24 * 3600)
+          < 2 * max by (job, consumergroup, topic) (highwater_group_lag_seconds > 120)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "In {{ $value | humanizeDuration }}, retention may delete records of {{ $labels.topic }} that group {{ $labels.consumergroup }} hasn't read."
+          action: "Raise the topic's retention first. Then run highwater lag."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unread-records.md
+
+      - alert: HighwaterUnreadRecordsDeleted
+        # The metric stays for a day. The alert ends an hour after its last rise.
+        expr: >-
+          max by (job, consumergroup, topic) (highwater_group_missed_offsets) > 0
+          unless max by (job, consumergroup, topic) (highwater_group_missed_offsets)
+          == max by (job, consumergroup, topic) (highwater_group_missed_offsets offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} offsets of {{ $labels.topic }} were deleted before group {{ $labels.consumergroup }} had committed them."
+          action: "Run highwater lag for the offsets, and tell the application's owner."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unread-records.md
 
       - alert: HighwaterRecordsDamaged
         expr: highwater_damaged_ranges > 0

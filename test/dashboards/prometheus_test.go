@@ -41,11 +41,16 @@ func scale(rules string) string {
 }
 
 func startPrometheus(t *testing.T, targets []string) *prometheus {
+	return startPrometheusWith(t, targets, scale)
+}
+
+// startPrometheusWith passes the rules through edit.
+func startPrometheusWith(t *testing.T, targets []string, edit func(string) string) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
 	rules, err := os.ReadFile(tree.Path("deploy/prometheus/alerts.yaml"))
 	must(t, err)
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(scale(string(rules))), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(edit(string(rules))), 0o644))
 	must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `
 global: {scrape_interval: 500ms, evaluation_interval: 500ms}
 rule_files: [alerts.yaml]

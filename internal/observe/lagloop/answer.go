@@ -104,7 +104,7 @@ func (l *Loop) describe(now time.Time, p probe, examine bool) *lag.Log {
 	if out.Unread || out.Unexamined || out.Doubtful > 0 || out.Transaction != nil {
 		out.Expires, out.ExpiryUnknown = l.expiry(now, log, next)
 	}
-	if examine && (out.Unexamined || out.ExpiryUnknown) {
+	if examine && !out.Damaged && (out.Unexamined || out.ExpiryUnknown) {
 		l.locked(func() {
 			// Data that is found after the highest offset is unread for all lower ones too.
 			if old, waits := l.examinations[log]; waits || len(l.examinations) < maxExaminations {

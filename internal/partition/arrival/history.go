@@ -142,8 +142,13 @@ func (h *History) Truncated(end kafka.Offset) {
 	}
 }
 
-// Unexamined returns the end of the offsets whose kind is unknown.
-func (h *History) Unexamined() kafka.Offset { return h.noDataFrom }
+// Unexamined returns the end of the offsets whose kind a reader at an offset needs to know.
+func (h *History) Unexamined(offset kafka.Offset) kafka.Offset {
+	if offset < h.oldDataEnd {
+		return offset
+	}
+	return h.noDataFrom
+}
 
 // FoundData notes that an unexamined batch, which ends at end, is data.
 func (h *History) FoundData(end kafka.Offset) { h.oldDataEnd = max(h.oldDataEnd, end) }

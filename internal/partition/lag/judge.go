@@ -104,7 +104,7 @@ func WithoutCoordinator(name string) Group {
 }
 
 func (t *trial) cause(p *Position) Cause {
-	switch {
+	switch reader := t.reader(t.now, p); {
 	case p.Leaderless:
 		return Offline
 	case p.Log == nil:
@@ -119,13 +119,10 @@ func (t *trial) cause(p *Position) Cause {
 		return Offline
 	case t.unsettled(p):
 		return Rebalancing
-	case p.Throttled:
+	case p.Throttled && reader != nil:
 		return Throttled
 	case p.Log.Transaction != nil && p.Log.Transaction.Age >= trailingAge:
 		return Transaction
-	}
-	reader := t.reader(t.now, p)
-	switch {
 	case reader == nil || p.Log.Released || t.justBegan(reader):
 		return Unknown
 	case t.stands(p) && !t.busy[*reader]:
@@ -148,7 +145,10 @@ func (t *trial) causeWithoutReader(p *Position) Cause {
 }
 
 func (p *Position) noCause() Cause {
-	if p.Log.Unexamined {
+	switch {
+	case p.Log.Unexamined && p.Log.Damaged:
+		return Offline
+	case p.Log.Unexamined:
 		return Unknown
 	}
 	return None
@@ -285,7 +285,8 @@ func (t *trial) rates() (read, written float32, known bool) {
 			written += p.Log.Rate
 		case t.trails(p):
 			read, written = read+p.Progress.Rate, written+p.Log.Rate
-			known = known && p.Progress.Rate > 0
+			// In a younger lag, the rate may be from the time before it.
+			known = known && p.Progress.Rate > 0 && p.age() >= 2*rateSeconds*time.Second
 		}
 	}
 	return read, written, known

@@ -173,7 +173,7 @@ func (a Arrivals) Examine(offset kafka.Offset, stopped func() bool) error {
 func (a Arrivals) findData(from kafka.Offset, stopped func() bool) error {
 	l := a.l
 	revision, end := l.StableRevision(), l.LastStableOffset(l.HighWatermark())
-	l.arrivals.with(func(h *arrival.History) { end = min(end, h.Unexamined()) })
+	l.arrivals.with(func(h *arrival.History) { end = min(end, h.Unexamined(from)) })
 	next, found := from, false
 	for next < end && !found && !stopped() {
 		var err error

@@ -21,19 +21,11 @@ func TestClients(t *testing.T) {
 	c.createOrders()
 	c.page("operations/failover").Once("hints.enable")
 
-	page := c.page("runbooks/consumer-lag")
-	const consume = "highwater console-consumer $CONNECT --topic orders --group shop --from-beginning --max-messages 30"
-	c.run(consume)
-	c.write("orders", 0, 10, 40)
-	page.Await("--describe", shows("no active members"))
-	c.run(consume)
-	page.Await("--describe", shows("no active members"))
-
 	producer := c.client(kgo.TransactionalID("checkout"), kgo.TransactionTimeout(15*time.Minute))
 	c.check(producer.BeginTransaction())
 	c.check(producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	c.fillIn("--duration-filter 900000", "--duration-filter 1")
-	page = c.page("runbooks/transaction-open", vary(`^checkout \d \d+`))
+	page := c.page("runbooks/transaction-open", vary(`^checkout \d \d+`))
 	page.Await("list", shows("Ongoing"))
 	page.Await("find-hanging")
 	page.Once("forceTerminate")

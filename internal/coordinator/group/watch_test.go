@@ -1,0 +1,84 @@
+package group
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/coordinator"
+)
+
+func TestWatchOfEachType(t *testing.T) {
+	w := newClassicWorld(t, "group.streams.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0")
+	w.withTopicT()
+	var log strings.Builder
+	w.Shard.opts.Note = func(msg string, args ...any) { fmt.Fprintln(&log, msg, args) }
+	from, topics := Client{"app", "/10.0.0.1"}, []string{"t"}
+	beat := func(epoch int32) {
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.ConsumerGroupHeartbeat(now, call, from, nil, &kmsg.ConsumerGroupHeartbeatRequest{
+				Group: "consumer", MemberID: "m", MemberEpoch: epoch, SubscribedTopicNames: topics, Topics: []reportedTopic{}})
+		})
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			out, _ := s.ShareGroupHeartbeat(now, call, from, &kmsg.ShareGroupHeartbeatRequest{GroupID: "share", MemberID: "m", MemberEpoch: epoch, SubscribedTopicNames: topics})
+			return out
+		})
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			req := &kmsg.StreamsGroupHeartbeatRequest{Group: "streams", MemberID: "m", MemberEpoch: epoch, ProcessID: new("p")}
+			req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+			if epoch == 0 {
+				req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SourceTopics: topics}}}
+			}
+			h, err := CheckStreamsGroupHeartbeat(from, req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, _ := s.StreamsGroupHeartbeat(now, call, h)
+			return out
+		})
+	}
+	w.commit("consumer", "", nil, -1, 9, 42)
+	w.commit("streams", "", nil, -1, 9, 42)
+	beat(0)
+	for _, kind := range []string{"consumer", "streams"} {
+		f := w.Shard.LagFacts(time.Time{}, func(name string) bool { return name == kind }, nil)[0]
+		if p := f.Positions[0]; f.Type != kind || p.Offset != 42 || p.Owner == nil || p.Unsubscribed {
+			t.Errorf("%+v", f)
+		}
+	}
+	beat(-1)
+	for range 2 {
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.JoinGroup(now, call, from, &kmsg.JoinGroupRequest{Version: 9, Group: "classic", InstanceID: new("i"), Reason: new("starting"),
+				SessionTimeoutMillis: 10000, RebalanceTimeoutMillis: 10000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}})
+		})
+	}
+	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+		return s.LeaveGroup(now, call, &kmsg.LeaveGroupRequest{Group: "classic", Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("i"), Reason: new(strings.Repeat("x", 9000))}}})
+	})
+	want := []string{"clientId app host 10.0.0.1 reason starting", "static member was replaced", "reason " + strings.Repeat("x", maxText) + "]"}
+	for _, kind := range []string{"classic", "consumer", "share", "streams"} {
+		want = append(want, "joined the group [group "+kind, "left the group [group "+kind)
+	}
+	for _, text := range want {
+		if !strings.Contains(log.String(), text) {
+			t.Errorf("no %q in\n%s", text, &log)
+		}
+	}
+}
+
+func TestNotesAreLimited(t *testing.T) {
+	var lines []string
+	s, now := New(Options{Note: func(_ string, args ...any) { lines = append(lines, fmt.Sprint(args)) }}), time.Unix(600, 0)
+	for range linesPerGroup + 5000 {
+		s.note(now, "noisy", "")
+	}
+	s.note(now, "other", "")
+	s.note(now.Add(time.Minute), "noisy", "")
+	if got := strings.Join(lines[linesPerGroup:], ""); got != "[group other][group noisy omittedLines 5000]" {
+		t.Errorf("%.200s", got)
+	}
+}

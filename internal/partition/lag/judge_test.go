@@ -1,0 +1,112 @@
+package lag
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/arrival"
+)
+
+var now = time.Unix(1_800_000_000, 0)
+
+const s = time.Second
+
+// facts has one member, whose next record has waited for age.
+func facts(age, standing time.Duration) (*Facts, *Position) {
+	f := &Facts{Name: "g", Members: 1, Watched: time.Hour, Positions: []Position{{
+		TopicPartition: kafka.TopicPartition{Topic: "t"}, Offset: 10, Owner: &Client{"app\n", "10.0.0.1", "m"}, Progress: Progress{standing, 1},
+		Log: &Log{Backlog: arrival.Backlog{End: 100, Unread: age > 0, Age: age, Rate: 2}},
+	}}}
+	return f, &f.Positions[0]
+}
+
+type change func(*Facts, *Position)
+
+// cycles makes three members join, and each time one leave: the same, or else an older one.
+func cycles(every time.Duration, same bool) change {
+	return func(f *Facts, _ *Position) {
+		for i := range time.Duration(3) {
+			at := now.Add((i - 2) * every)
+			f.Events = append(f.Events, Event{at.Add(-every / 2), Joined, Client{Member: fmt.Sprint(i, true)}, ""},
+				Event{at, Left, Client{"app", "h", fmt.Sprint(i, same)}, "poll\x1b timeout"})
+		}
+	}
+}
+
+func empty(f *Facts, p *Position) { f.Members, p.Owner = 0, nil }
+
+func TestJudge(t *testing.T) {
+	f := func(age, standing time.Duration, cause Cause, text string, changes ...change) {
+		t.Helper()
+		in, p := facts(age, standing)
+		for _, c := range changes {
+			c(in, p)
+		}
+		g := Judge(now, in, false)
+		if got := fmt.Sprint(g.Records, " ", g.Trend, " ", g.Explanation); g.Cause != cause || !strings.Contains(got, text) {
+			t.Errorf("%s: %s\nwant %s: %s", g.Cause, got, cause, text)
+		}
+	}
+	outsider := func(f *Facts, _ *Position) { f.Outsider, f.Commits = &Client{ID: "own"}, Rhythm{now} }
+	checkpoints := func(f *Facts, _ *Position) { f.Commits = Rhythm{now, now.Add(-300 * s), now.Add(-601 * s)} }
+	throttled := func(_ *Facts, p *Position) { p.Throttled = true }
+	open := func(age time.Duration) change {
+		return func(_ *Facts, p *Position) {
+			p.Log.Transaction, p.TransactionalID = &arrival.Transaction{Producer: 7, First: 11, Age: age}, "pay"
+		}
+	}
+	f(0, time.Hour, None, "0 steady Nothing")
+	f(0, time.Hour, None, "Nothing", empty)
+	f(s, time.Hour, None, "90")
+	f(31*s, 30*s, None, "")
+	f(290*s, 290*s, None, "", checkpoints)
+	f(s, s, None, "", throttled)
+	f(s, s, None, "", cycles(10*s, false))
+	f(0, time.Hour, None, "", open(30*s))
+	f(s, s, None, "", empty, outsider, func(_ *Facts, p *Position) { p.Fetches = true })
+
+	f(s, s, NoMembers, "growing Nobody reads t-0 from offset 10", empty)
+	f(s, s, NoMembers, "", empty, outsider)
+	f(s, s, NoMembers, "No member subscribes to t", func(_ *Facts, p *Position) { p.Owner, p.Unsubscribed = nil, true })
+	f(s, s, Rebalancing, `client "app" at h with the reason "poll\x1b timeout"`, cycles(10*s, true))
+	f(s, s, Rebalancing, "3 times", empty, cycles(10*s, true))
+	f(900*s, 900*s, Rebalancing, "", cycles(300*s, true))
+	f(s, s, Rebalancing, `waited for client "app\n"`, func(f *Facts, p *Position) { f.Rebalance, f.Awaited = 50*s, p.Owner })
+	f(0, 50*s, Transaction, `"pay" of producer 7 has blocked t-0 at offset 11 for 50s`, open(50*s))
+	f(50*s, 50*s, Stuck, "offset 10 of t-0 for 50s")
+	f(500*s, 500*s, Stuck, "", checkpoints)
+	f(50*s, 50*s, Throttled, "quota", throttled)
+	f(0, 0, Offline, "no leader", func(_ *Facts, p *Position) { p.Log, p.Leaderless = nil, true })
+	f(50*s, 50*s, Offline, "damaged", func(_ *Facts, p *Position) { p.Log.Damaged = true })
+	f(20*s, s, Slow, "90 unknown")
+	f(35*s, s, Slow, "growing")
+	f(35*s, s, Slow, "catches up in 30s", func(_ *Facts, p *Position) { p.Progress.Rate = 5 })
+	f(90*s, 90*s, Slow, "add consumers", func(f *Facts, _ *Position) {
+		_, moving := facts(80*s, s)
+		f.Positions = append(f.Positions, *moving)
+	})
+
+	f(0, 0, Unknown, "because broker 2", func(_ *Facts, p *Position) { p.Log, p.Unanswered = nil, "broker 2" })
+	f(0, 0, Unknown, "not known yet", func(_ *Facts, p *Position) { p.Log.Unexamined = true })
+	f(50*s, 50*s, Unknown, "just ended", func(_ *Facts, p *Position) { p.Log.Released = true })
+	f(50*s, 50*s, Unknown, "just started", func(f *Facts, p *Position) { f.Events = []Event{{At: now, Client: *p.Owner}} })
+	f(0, 0, Unknown, "no commits", func(f *Facts, _ *Position) { f.Positions = nil })
+}
+
+func TestExpires(t *testing.T) {
+	f := func(r Retention, bytesPerSecond float64, want string) {
+		t.Helper()
+		if got := fmt.Sprint(r.Expires(now, now.Add(-10*s).UnixMilli(), 400, bytesPerSecond)); got != want {
+			t.Errorf("%+v: %s, want %s", r, got, want)
+		}
+	}
+	f(Retention{60 * s, -1}, 100, "50s")
+	f(Retention{s, -1}, 100, "0s")
+	f(Retention{60 * s, 1000}, 100, "6s")
+	f(Retention{-1, 1000}, 0, "<nil>")
+	f(Retention{-1, 400}, 0, "0s")
+	f(Retention{1<<63 - 1, 1<<63 - 1}, 1, "<nil>")
+}
