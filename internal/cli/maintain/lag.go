@@ -152,5 +152,5 @@ func (m *maintenance) printLaggingGroups() {
 		}
 	}
 	m.section("Groups that lag (see highwater lag):", lagging)
-	m.section("Groups that have missed records:", missed)
+	m.section("Groups whose commit a deletion has passed:", missed)
 }

@@ -97,3 +97,17 @@ func TestLagObeysACLs(t *testing.T) {
 		t.Errorf("a broker's question from a user: %+v, %v", resp, err)
 	}
 }
+
+// Local retention has deleted the record, but it only expires with retention.ms.
+func TestLagInRemoteStorage(t *testing.T) {
+	v, _ := startTiered(t, "1")
+	cl := lagClient(v)
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Timestamp: time.Now().Add(-24 * time.Hour)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	commitAt(t, cl, "g", "t", 0)
+	v.Await("disk at 1; uploaded through 0", RunDoctor)
+	if out := v.Await(" 143h", RunLag); strings.Contains(out, "deleted") {
+		t.Error(out)
+	}
+}

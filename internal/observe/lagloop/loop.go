@@ -65,7 +65,7 @@ type Loop struct {
 
 	mu           sync.Mutex // taken last
 	examinations map[*storage.Log]kafka.Offset
-	moved        map[kafka.TopicPartition]bool // on this broker, and not announced yet
+	moved        map[kafka.TopicPartition]bool // not announced yet; false after a mere election
 	announced    starts                        // by the leaders, and not reviewed yet
 	loaded       map[int32]bool                // shards whose groups all need a review
 	suspects     map[string]bool               // groups that need another one
@@ -92,7 +92,7 @@ func New() *Loop {
 		announced: starts{}, loaded: map[int32]bool{}, suspects: map[string]bool{},
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.startMoved = l.noteStart
+	l.startMoved = func(tp kafka.TopicPartition) { l.noteStart(tp, true) }
 	return l
 }
 

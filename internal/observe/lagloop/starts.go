@@ -47,12 +47,12 @@ func (l *Loop) RoleChanged(r *replica.Replica) {
 		l.locked(func() { l.loaded[r.Partition().Partition] = true })
 		l.toReview.raise()
 	case r.Log().LogStartOffset() > 0:
-		l.noteStart(r.Partition())
+		l.noteStart(r.Partition(), false)
 	}
 }
 
-func (l *Loop) noteStart(tp kafka.TopicPartition) {
-	l.locked(func() { l.moved[tp] = true })
+func (l *Loop) noteStart(tp kafka.TopicPartition, deleted bool) {
+	l.locked(func() { l.moved[tp] = l.moved[tp] || deleted })
 	l.toAnnounce.raise()
 }
 
@@ -63,8 +63,10 @@ func (l *Loop) announce() {
 		l.locked(func() { moved, l.moved = l.moved, map[kafka.TopicPartition]bool{} })
 		retry = nil
 		for some := range slices.Chunk(slices.Collect(maps.Keys(moved)), perQuestion) {
-			if !l.announceStarts(some) {
-				l.locked(func() { maps.Copy(l.moved, setOf(some)) })
+			if !l.announceStarts(some, moved) {
+				for _, tp := range some {
+					l.locked(func() { l.moved[tp] = l.moved[tp] || moved[tp] })
+				}
 				retry = time.After(retryPause)
 			}
 		}
@@ -73,11 +75,14 @@ func (l *Loop) announce() {
 }
 
 // announceStarts returns false if a broker may not have heard it.
-func (l *Loop) announceStarts(partitions []kafka.TopicPartition) bool {
+func (l *Loop) announceStarts(partitions []kafka.TopicPartition, deleted map[kafka.TopicPartition]bool) bool {
 	q := &question{Starts: starts{}}
 	for _, tp := range partitions {
 		if r, err := l.o.Replicas.Lookup(tp.Topic, tp.Partition); err == nil {
 			if leads, _ := r.LeadsSince(); leads {
+				if deleted[tp] {
+					r.Log().Arrivals().DeletedAsLeader()
+				}
 				q.Starts.set(tp.Topic, tp.Partition, r.Log().LogStartOffset())
 			}
 		}

@@ -18,6 +18,8 @@ type Backlog struct {
 	// DoubtfulAge ago.
 	Doubtful    int64         `json:",omitzero"`
 	DoubtfulAge time.Duration `json:",omitzero"`
+	// DeletedAsLeader is set if no earlier leader can have reported on all of them.
+	DeletedAsLeader bool `json:",omitzero"`
 	// Deleted is set if data at or above the offset was deleted.
 	Deleted bool `json:",omitzero"`
 	// RefusedEnd is one above the highest offset that a consumer asked for after its deletion.
@@ -42,7 +44,7 @@ type Transaction struct {
 func (h *History) Backlog(now time.Time, offset, start, localStart, end kafka.Offset) Backlog {
 	b := Backlog{Start: start, End: end, Deleted: offset < h.deletedEnd, RefusedEnd: h.refusedEnd}
 	if gone := min(localStart, h.noDataFrom); offset < gone {
-		b.Doubtful, b.DoubtfulAge = gone-offset, h.opened.age(now)
+		b.Doubtful, b.DoubtfulAge, b.DeletedAsLeader = gone-offset, h.opened.age(now), h.deletedAsLeader
 	}
 	if offset = max(offset, start); offset >= end {
 		return b

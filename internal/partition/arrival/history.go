@@ -28,6 +28,8 @@ type History struct {
 	deletedEnd kafka.Offset
 	// refusedEnd is one above the highest offset that a consumer asked for after its deletion.
 	refusedEnd kafka.Offset
+	// deletedAsLeader is set once the start has moved while this replica led.
+	deletedAsLeader bool
 
 	oldest           transaction
 	opened, released second // released is the end of the last long transaction
@@ -121,6 +123,9 @@ func (h *History) CopiedLate(end kafka.Offset) { h.copiedEnd = max(h.copiedEnd, 
 
 // StartMoved notes a new log start offset.
 func (h *History) StartMoved(start kafka.Offset) { h.deletedEnd = min(start, h.dataEnd()) }
+
+// DeletedAsLeader notes that this replica led when its start moved.
+func (h *History) DeletedAsLeader() { h.deletedAsLeader = true }
 
 // Refused notes a consumer's fetch below the log start offset.
 func (h *History) Refused(offset kafka.Offset) { h.refusedEnd = max(h.refusedEnd, offset+1) }

@@ -98,6 +98,12 @@ func (t *trial) explainUnknown(p *Position) string {
 
 func (t *trial) explainLoss(missed int64) string {
 	if missed == 0 {
+		for i := range t.Positions {
+			if p := &t.Positions[i]; p.mayLackRecords() && !p.lacksRecords() {
+				return fmt.Sprintf("Offsets %d to %d of %v were deleted, and a restart hides whether they were unread records; if so, the brokers' logs have a warning.",
+					p.Offset, p.Log.Start-1, p.TopicPartition)
+			}
+		}
 		return ""
 	}
 	p := slices.MaxFunc(t.Positions, func(a, b Position) int { return a.Loss.At.Compare(b.Loss.At) })

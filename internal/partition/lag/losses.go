@@ -55,7 +55,7 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	if p.Loss = e.Loss; p.Log == nil {
 		return false, !e.suspected.At.IsZero()
 	}
-	passed := p.Offset < p.Log.Start && (p.Log.Deleted || p.doubtfulAreRecords())
+	passed := p.lacksRecords()
 	if !passed && !known {
 		return false, false
 	}
@@ -96,6 +96,17 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 		return warn && now.Equal(l.overflowWarned), false
 	}
 	return warn, !s.At.IsZero()
+}
+
+// mayLackRecords reports whether offsets after the commit are gone that may have been records.
+func (p *Position) mayLackRecords() bool {
+	return p.Log != nil && p.Offset < p.Log.Start && (p.Log.Deleted || p.doubtfulAreRecords())
+}
+
+// lacksRecords leaves out a few doubtful offsets that went under an earlier leader. That one has
+// reported them if they were records.
+func (p *Position) lacksRecords() bool {
+	return p.mayLackRecords() && (p.Log.Deleted || p.Log.DeletedAsLeader || p.Log.Doubtful > maxDoubtful)
 }
 
 func (e *lossEntry) confirm(now time.Time, from, end kafka.Offset) {

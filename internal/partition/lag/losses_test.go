@@ -35,3 +35,20 @@ func TestLosses(t *testing.T) {
 	f(3*time.Hour, 50, 50, 25, false, false)
 	f(27*time.Hour, 50, 50, 0, false, false)
 }
+
+func TestLossOfUnexaminedOffsets(t *testing.T) {
+	f := func(offsets int64, asLeader bool, missed int64, named bool) {
+		t.Helper()
+		in, p := facts(0, s)
+		empty(in, p)
+		p.Log.Start, p.Log.Doubtful, p.Log.DeletedAsLeader = p.Offset+offsets, offsets, asLeader
+		new(Losses).Review(now, in, p, kafka.TopicID{})
+		if g := Judge(now, in, false); g.Missed != missed || (g.Loss != "") != named {
+			t.Errorf("%d missed: %q", g.Missed, g.Loss)
+		}
+	}
+	f(1, true, 0, false)
+	f(4, true, 4, true)
+	f(4, false, 0, true)
+	f(5000, false, 5000, true)
+}

@@ -58,7 +58,7 @@ type Group struct {
 	Trend       Trend   `json:"trend"`
 	Cause       Cause   `json:"cause"`
 	Explanation string  `json:"explanation"`
-	Loss        string  `json:"loss,omitempty"` // a sentence, if Missed isn't 0
+	Loss        string  `json:"loss,omitempty"` // a sentence, if records were or may have been missed
 	Topics      []Topic `json:"topics,omitempty"`
 }
 

@@ -93,6 +93,9 @@ func (a Arrivals) CopiedLate(end kafka.Offset) {
 	a.l.arrivals.with(func(h *arrival.History) { h.CopiedLate(end) })
 }
 
+// DeletedAsLeader notes that this replica led when its start moved.
+func (a Arrivals) DeletedAsLeader() { a.l.arrivals.with((*arrival.History).DeletedAsLeader) }
+
 // Refused notes that a consumer's read has failed, if that was below the log start offset.
 func (a Arrivals) Refused(offset kafka.Offset) {
 	if offset < a.l.LogStartOffset() {
