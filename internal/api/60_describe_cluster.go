@@ -64,6 +64,9 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	if query := extension.Clients.Get(&req.UnknownTags); query != nil && b.Clients != nil {
 		return b.describeClients(r, query)
 	}
+	if query := extension.History.Get(&req.UnknownTags); query != nil && b.History != nil {
+		return b.describeHistory(r, query)
+	}
 	if q, ok := timelineQuery(&req); ok && b.Journal != nil {
 		return b.describeTimeline(r, q)
 	}

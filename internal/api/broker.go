@@ -45,6 +45,7 @@ type Broker struct {
 	ProducerID func(done func(kafka.ProducerID, error))
 	Loggers    Loggers
 	BackUp     BackUp
+	History    ReadHistory // may be nil
 	// Journal may be nil. Otherwise Voters must return the quorum's voters, except this node.
 	Journal Journal
 	Voters  func() []Voter

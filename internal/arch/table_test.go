@@ -49,6 +49,7 @@ var packages = []row{
 	{"internal/transport/cut", live, ""},
 	{"internal/transport/kube", live, ""},
 	{"internal/transport/activity", pure, ""},
+	{"internal/transport/history", pure, ""},
 	{"internal/transport/meter", deterministic, "internal/transport/activity"},
 	{"internal/transport/rpc", deterministic, "internal/transport/meter"},
 	{"internal/transport/znode", pure, ""},
@@ -122,7 +123,7 @@ var packages = []row{
 	{"internal/partition/scrub", deterministic, "internal/partition/replica internal/partition/restore"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
 	{"internal/share/sharing", deterministic, "internal/partition/lag internal/share/delivery internal/partition/replica"},
-	{"internal/api", deterministic, "internal/metadata/isrchanges internal/transport/telemetry internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
+	{"internal/api", deterministic, "internal/transport/history internal/metadata/isrchanges internal/transport/telemetry internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
 
 	{"internal/partition/readloop", live, "internal/partition/disk"},
 	{"internal/partition/storageloop", live, "internal/partition/compaction internal/partition/scrub"},
@@ -144,7 +145,8 @@ var packages = []row{
 	{"internal/observe/rulefile", live, "internal/observe/jolokia"},
 	{"internal/observe/agents", live, "internal/observe internal/observe/rulefile"},
 	{"internal/maintenance/clusterview", live, "internal/partition/lag internal/metadata/timeline internal/transport/activity internal/partition/tiered internal/cluster/standby internal/metadata/kept internal/metadata/safeguard internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness internal/cluster/unclean"},
-	{"internal/observe/console", live, "internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
+	{"internal/observe/console", live, "internal/transport/history internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
+	{"internal/observe/historyloop", live, "internal/transport/history internal/transport/meter internal/partition/replica internal/partition/lag"},
 	{"internal/observe/logging", live, ""},
 	{"internal/observe/cruisecontrol", live, "internal/client/clientconf internal/partition/replica internal/transport/meter"},
 	{"internal/observe/otlp", live, ""},
@@ -160,7 +162,7 @@ var packages = []row{
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
 	{"internal/maintenance/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
 	{"internal/node/addressee", pure, "internal/coordinator/share"},
-	{"internal/node", live, "internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/maintenance/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/observe/historyloop internal/node/addressee internal/node/assembly internal/node/standbyloop internal/partition/readloop internal/partition/tieredloop internal/partition/storeconf internal/node/logdirs internal/maintenance/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/maintenance/backup/backuploop", live, "internal/maintenance/backup internal/vfs/objstore internal/transport/peer internal/client/clientconf"},
 	{"internal/maintenance/backup", pure, "internal/cluster/standby"},

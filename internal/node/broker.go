@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/node/standbyloop"
+	"github.com/highwater/highwater/internal/observe/historyloop"
 	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
@@ -46,6 +47,7 @@ type brokerSide struct {
 	redirect     redirect
 	tiers        tiers
 	hints        api.Hints
+	history      historyloop.Loop
 	standby      *standbyloop.Loop
 
 	// These keep a stalled log directory from stopping the others.
@@ -284,6 +286,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		HiddenBrokers:        n.liveness.HiddenBrokers,
 		ISRChanges:           n.readISRChanges,
 		Loggers:              n.opts.Loggers,
+		History:              b.history.Read,
 		Journal:              n.journal,
 		Voters:               n.otherVoters,
 		BackUp:               n.backup.now,

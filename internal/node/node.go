@@ -143,6 +143,9 @@ func (n *Node) steps() []step {
 	if n.static.IsBroker {
 		add("register broker", n.registerBroker, n.unregisterBroker)
 		add("recover logs", n.recoverLogs, n.stopLogs)
+		if keepsHistory(n.static) {
+			s = append(s, n.broker.historyStep(n))
+		}
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	} else {
 		c := &metadataCheckpoints{dirs: n.dirs, fail: n.fail}

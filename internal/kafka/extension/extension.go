@@ -49,6 +49,7 @@ var (
 	StandbyQuery    = field("DescribeCluster", 18610)
 	RestoreBatches  = field("DescribeCluster", 18611)
 	Timeline        = field("DescribeCluster", 18640)
+	History         = field("DescribeCluster", 18660)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
 	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)

@@ -33,7 +33,7 @@ const (
 )
 
 // pages lists the first segments of the pages' addresses.
-var pages = []string{"", "brokers", "quorum", "topics", "partitions", "groups", "clients", "transactions", "reassignments", "mirrors", "standby", "security", "lab"}
+var pages = []string{"", "changes", "brokers", "quorum", "topics", "partitions", "groups", "clients", "transactions", "reassignments", "mirrors", "standby", "security", "lab"}
 
 // Options configures a Console. Its functions are called concurrently.
 type Options struct {

@@ -27,6 +27,7 @@ type view func(*connection) (data any, pause time.Duration, err error)
 
 // views creates the view of one stream from its parameters.
 var views = map[string]func(url.Values) (view, error){
+	"history": historyView, "changes": changesView,
 	"cluster": clusterView, "messages": messagesView, "groups": groupsView, "deleted": deletedView,
 	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
 	"promotion": promotionView, "clients": clientsView,

@@ -151,6 +151,8 @@ type Set struct {
 	absent map[kafka.TopicPartition]error
 	// removedCounts is the sum of the counters of the topics that are no longer here.
 	removedCounts Counts
+
+	active activeTopics // has its own lock
 }
 
 type topic struct {

@@ -50,18 +50,26 @@ type Counts [numCounters]int64
 
 // counters belongs to a topic. The broker's totals are only summed up when they are read, so an
 // event costs one atomic addition.
-type counters [numCounters]atomic.Int64
+type counters struct {
+	values [numCounters]atomic.Int64
+	listed atomic.Bool // in Set.active
+	taken  *Counts     // the values at the last TakeTraffic
+}
 
 func (c *counters) addTo(sum *Counts) {
-	for i := range c {
-		sum[i] += c[i].Load()
+	for i := range c.values {
+		sum[i] += c.values[i].Load()
 	}
 }
 
 // Count adds n to a counter of the replica's topic, if Options.Count is set.
 func (r *Replica) Count(c Counter, n int64) {
-	if r.counters != nil {
-		r.counters[c].Add(n)
+	if r.counters == nil {
+		return
+	}
+	r.counters.values[c].Add(n)
+	if movesRecords>>c&1 != 0 && n > 0 && !r.counters.listed.Load() {
+		r.set.active.add(r.partition.Topic, r.counters)
 	}
 }
 

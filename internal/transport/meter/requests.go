@@ -63,6 +63,9 @@ func (r *Requests) API(key int16, name string) *API {
 	return r.apis[key].Load()
 }
 
+// Find returns the counters for an API key, or nil before its first request.
+func (r *Requests) Find(key int16) *API { return r.apis[key].Load() }
+
 // Used returns the APIs that have received a request.
 func (r *Requests) Used() (used []*API) {
 	for i := range r.apis {
