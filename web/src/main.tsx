@@ -4,6 +4,7 @@ import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { describe, get, post, SessionContext, setToken } from "./api";
 import { Brokers } from "./pages/brokers";
+import { Changes } from "./pages/changes";
 import { ClientList, TopicClients } from "./pages/clients";
 import { GroupList, GroupPage } from "./pages/groups";
 import { LabPage } from "./pages/lab";
@@ -27,6 +28,7 @@ import { Page } from "./ui";
 const entries = [
   ["", "Overview", "M3 3h6v8H3zM12 3h5v4h-5zM12 10h5v7h-5zM3 14h6v3H3z"],
   ["lab", "Lab", "M7 3h6M8 3v5l-4.5 8a.7.7 0 0 0 .6 1h11.8a.7.7 0 0 0 .6-1L12 8V3M6 12h8"],
+  ["changes", "Changes", "M10 3a7 7 0 1 0 0 14 7 7 0 0 0 0-14zM10 6v4l3 2"],
   ["brokers", "Brokers", "M3 4h14v5H3zM3 11h14v5H3zM6 6.5h.1M6 13.5h.1"],
   ["quorum", "Quorum", "M8 3h4v4H8zM2 13h4v4H2zM14 13h4v4h-4zM8.5 7 5 13M11.5 7l3.5 6M6 15h8"],
   ["topics", "Topics", "M3 5h14M3 10h10M3 15h12"],
@@ -55,6 +57,7 @@ function content({ path, query }: Route, session: Session) {
   const pages: Record<string, preact.ComponentChildren> = {
     "": <Overview />,
     lab: session.lab ? <LabPage /> : <Missing text="The lab exists only in highwater dev --nodes 3." />,
+    changes: <Changes query={query} />,
     brokers: <Brokers />,
     quorum: <QuorumPage />,
     topics: <Topics query={query} />,

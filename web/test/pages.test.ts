@@ -56,6 +56,7 @@ test("a second dev finds a free port, and has no lab", async () => {
 
 // Each row has what to open by keyboard, the address that this leads to, and what the page says.
 const tour: [way: string[], address: string, ...texts: (string | RegExp)[]][] = [
+  [["Changes"], "changes", "Topic orders was created with 3 partitions.", "A reassignment of partition payments-0 began.", hostile],
   [["Brokers"], "brokers", "Without a rack", "active controller", "A throttle applies"],
   [["Quorum"], "quorum", "2 of 3", "1 failure"],
   [["Topics"], "topics", "east.clicks", "Copying"],

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { useWatch } from "../api";
 import { Dialog, Safety, useJudgement } from "../dialog";
 import { count, many, size } from "../format";
+import { BrokerCharts } from "../history/charts";
 import type { Broker, Cluster, Dir } from "../types";
 import { Badge, Card, Meter, Notes, Page, Prose } from "../ui";
 
@@ -51,6 +52,7 @@ export function Brokers() {
               </section>
             );
           })}
+          <BrokerCharts />
           {question && (
             <Dialog title={`Broker ${question.node}`} onClose={() => ask(null)}>
               <Safety step={`${question.action} it`} judgement={judgement} />

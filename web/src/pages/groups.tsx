@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { useSession, useWatch } from "../api";
-import { Chart, useSamples } from "../chart";
 import { count, firstFew, many } from "../format";
+import { GroupCharts } from "../history/charts";
 import { groupAddress, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Group, Groups, Member, Position } from "../types";
@@ -83,7 +83,6 @@ export function GroupPage({ id }: { id: string }) {
 }
 
 function Details({ group: g, page }: { group: Group; page: Groups }) {
-  const samples = useSamples(page.at, g.lag);
   const owners = new Map(page.members.flatMap((m) => m.assigned.map((name) => [name, m.clientId] as const)));
   return (
     <>
@@ -96,11 +95,7 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
         <Stat label="Type" value={g.type} detail={g.protocol !== g.type && g.protocol} />
         <Stat label="Coordinator" value={`Broker ${g.coordinator}`} />
       </div>
-      {g.lag !== null && (
-        <Card title="Lag">
-          <Chart label="The lag since this page was opened" samples={samples} />
-        </Card>
-      )}
+      <GroupCharts group={g.id} />
       <Card title="Partitions">
         <Table<Position>
           label="Table of partitions"

@@ -1,8 +1,8 @@
 // The picture of one partition's log on all replicas. Each box is a record.
 
-import { useWidth } from "../chart";
 import { count } from "../format";
 import type { Lab, LabNode } from "../types";
+import { useWidth } from "../width";
 import { role } from "./lab_nodes";
 
 const cell = 10;

@@ -1,6 +1,6 @@
 import { useSession, useWatch } from "../api";
-import { Chart, type Sample, useSamples } from "../chart";
 import { count, many, size, sum } from "../format";
+import { ClusterCharts } from "../history/charts";
 import { numberColumn, Table } from "../table";
 import type { Broker, Cluster } from "../types";
 import { Answer, Card, Headline, Notes, Page, Stat } from "../ui";
@@ -8,24 +8,14 @@ import { BrokerBadge, DiskMeter, fullest } from "./brokers";
 
 export function Overview() {
   return (
-    <Page title="Overview" watched={useWatch<Cluster>("cluster", { written: "1" })}>
+    <Page title="Overview" watched={useWatch<Cluster>("cluster")}>
       {(c) => <Content cluster={c} />}
     </Page>
   );
 }
 
-/** Turns a sum of offsets into records per second. The sum drops when a topic is deleted. */
-function rates(sums: Sample[]): Sample[] {
-  return sums.flatMap(([at, n], i): Sample[] => {
-    const before = sums[i - 1];
-    return before && n >= before[1] && at > before[0] ? [[at, ((n - before[1]) * 1000) / (at - before[0])]] : [];
-  });
-}
-
 function Content({ cluster: c }: { cluster: Cluster }) {
   const { lab } = useSession();
-  const written = rates(useSamples(c.at, c.written));
-  const now = written.at(-1)?.[1];
   const up = c.brokers.filter((b) => b.state === "up").length;
   const voters = c.quorum?.members.filter((m) => m.voter) ?? [];
   const live = voters.filter((m) => m.live).length;
@@ -76,9 +66,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
           tone={affected ? "warn" : undefined}
         />
       </div>
-      <Card title="Records written per second" aside={now !== undefined && <strong>{count(Math.round(now))}</strong>}>
-        <Chart label="Records written per second since this page was opened" samples={written} />
-      </Card>
+      <ClusterCharts />
       <Card title="Brokers">
         <Table<Broker>
           label="Table of brokers"

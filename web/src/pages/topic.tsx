@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { change, useSession, useWatch } from "../api";
 import { Dialog, Field, type Judgement, Safety, useJudgement } from "../dialog";
 import { count, duration, firstFew, many, size, sum } from "../format";
+import { TopicCharts } from "../history/charts";
 import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
@@ -150,6 +151,7 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
         <Table label="Table of partitions" rows={c.partitions} columns={columns} empty="" />
         <Legend />
       </Card>
+      <TopicCharts topic={topic.name} />
       {!!c.topic?.acls.length && (
         <Card title="ACLs that match this topic">
           <Table label="Table of ACLs" rows={c.topic.acls} columns={textColumns(aclTitles)} empty="" />
