@@ -127,3 +127,34 @@ export async function change(step: object) {
   await post("do", step);
   setTimeout(() => dispatchEvent(new Event("changed")), 150); // the brokers learn of it after the controller
 }
+
+const pollPause = 10_000;
+
+/** Reads a view now and then. Browsers allow few connections, so a page holds only one stream open. */
+export function usePoll<T>(view: string, parameters: Record<string, string>): Watched<T> {
+  const [state, setState] = useState<Watched<T>>({});
+  useEffect(() => {
+    let cancel = () => {};
+    let timer = 0;
+    const later = () => {
+      timer = window.setTimeout(() => (document.hidden ? later() : read()), pollPause);
+    };
+    const read = () => {
+      cancel = readOnce<T>(
+        view,
+        parameters,
+        () => true,
+        (event) => {
+          setState(event);
+          later();
+        },
+      );
+    };
+    read();
+    return () => {
+      cancel();
+      clearTimeout(timer);
+    };
+  }, [view, JSON.stringify(parameters)]);
+  return state;
+}

@@ -201,7 +201,26 @@ export interface Messages {
   notes: string[];
 }
 
+export type Cause = "none" | "no-members" | "rebalancing" | "transaction" | "stuck" | "throttled" | "offline" | "slow" | "unknown";
+
+export interface Amount {
+  seconds: number;
+  atLeast?: boolean;
+  partial?: boolean;
+  expiresInSeconds?: number;
+  missed: number;
+}
+
+export interface GroupVerdict extends Amount {
+  group: string;
+  trend: "growing" | "steady" | "shrinking" | "unknown";
+  cause: Cause;
+  explanation: string;
+  loss?: string;
+}
+
 export interface Position {
+  verdict?: Amount & { cause: Cause };
   topic: string;
   partition: number;
   offset: number;
@@ -210,6 +229,7 @@ export interface Position {
 }
 
 export interface Group {
+  verdict?: GroupVerdict;
   id: string;
   type: string;
   protocol: string;

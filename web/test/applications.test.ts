@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import type { Page } from "playwright-core";
-import { cleanUp, type Dev, hostile, inspect, open, press, see, startDev } from "./harness";
+import { cleanUp, type Dev, file, hostile, inspect, open, press, see, startDev } from "./harness";
 
 let dev: Dev;
 let page: Page;
@@ -9,7 +9,7 @@ let page: Page;
 /** Writes 20 records a second until the tests end. */
 function produce(topic: string, client: string, bytes: number) {
   const words = `producer-perf-test --topic ${topic} --num-records 100000 --record-size ${bytes} --throughput 20 --reporting-interval 200`;
-  return dev.tool(words, ["--command-property", `client.id=${client}`], { until: /records sent/ });
+  return dev.tool(words, ["--command-config", file(`${topic}.properties`, `client.id=${client}`)], { until: /records sent/ });
 }
 
 before(async () => {
@@ -57,9 +57,30 @@ test("a topic names its writers and readers, also before its deletion", async ()
   await inspect(page, "delete");
 });
 
+test("why is this group behind?", async () => {
+  await dev.tool("console-consumer --topic imports --from-beginning --max-messages 1", ["--group", hostile]);
+  await page.goto(dev.url);
+  await see(page, "Nobody reads imports-0 from offset 1");
+  await inspect(page, "overview-lagging");
+  await page.getByRole("link", { name: "All groups" }).click();
+  await page.getByRole("row", { name: `${hostile} No members` }).waitFor();
+  await page.getByRole("row", { name: /^shipping .* orders$/ }).waitFor(); // it has committed
+  await inspect(page, "groups-lagging");
+  await page.getByRole("link", { name: hostile }).click();
+  await see(page, "Nobody reads imports-0 from offset 1");
+  await dev.tool("delete-records --offset-json-file", [
+    file("delete.json", '{"partitions":[{"topic":"imports","partition":0,"offset":-1}],"version":1}'),
+  ]);
+  await see(page, "Missed records");
+  await inspect(page, "group-missed");
+});
+
 test("a broker that is down is named", async () => {
   process.kill(dev.pids[0] ?? assert.fail("no node"), "SIGKILL");
   await page.goto(`${dev.url}clients`);
   await see(page, "Broker 1 couldn't answer");
   await inspect(page, "clients-broken");
+  await page.goto(`${dev.url}groups?id=shipping`);
+  await see(page, /^Offline$/);
+  await inspect(page, "group-offline");
 });

@@ -28,7 +28,6 @@ const (
 
 const (
 	quickAnswer = 3 * time.Second // a page must soon say that a node doesn't answer
-	slowAnswer  = time.Minute     // for the views in slowViews
 	retryTime   = 2 * time.Second
 )
 

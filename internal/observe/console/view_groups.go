@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 type groupsPage struct {
@@ -32,6 +33,8 @@ type groupRow struct {
 	Topics      []string      `json:"topics"`
 	Lag         *int64        `json:"lag"`
 	Positions   []positionRow `json:"positions"` // only if one group was asked for
+	Verdict     *lag.Group    `json:"verdict,omitempty"`
+	Attention   bool          `json:"attention"`
 
 	incomplete bool // a position could not be read
 }
@@ -42,6 +45,8 @@ type positionRow struct {
 	Offset    int64  `json:"offset"`
 	End       *int64 `json:"end"`
 	Lag       *int64 `json:"lag"`
+
+	Verdict *lag.Partition `json:"verdict,omitempty"`
 }
 
 func (p positionRow) key() kafka.TopicPartition {
@@ -66,6 +71,7 @@ func groupsView(query url.Values) (view, error) {
 		page.Groups, page.Notes = groupsWithPositions(l, func(name string) bool { return !query.Has("id") || name == query.Get("id") })
 		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
 		positions := addLag(l, page.Groups)
+		addVerdicts(k, page, lag.Query{Groups: query["id"], Partitions: query.Has("id")})
 		if !query.Has("id") {
 			for _, g := range page.Groups {
 				g.Positions = []positionRow{}

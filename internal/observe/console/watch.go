@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -30,11 +31,12 @@ var views = map[string]func(url.Values) (view, error){
 	"history": historyView, "changes": changesView,
 	"cluster": clusterView, "messages": messagesView, "groups": groupsView, "deleted": deletedView,
 	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
-	"promotion": promotionView, "clients": clientsView,
+	"promotion": promotionView, "clients": clientsView, "lagging": laggingView,
 }
 
-// slowViews may have to wait for remote storage, or for the other cluster of a pair.
-var slowViews = map[string]bool{"search": true, "promotion": true}
+// answerTimes has the views for which brokers may wait: for remote storage, for the other cluster
+// of a pair, or for each other.
+var answerTimes = map[string]time.Duration{"search": time.Minute, "promotion": time.Minute, "groups": 10 * time.Second, "lagging": 10 * time.Second}
 
 // pauseFor returns the pause for a view of so many things, which keeps its cost nearly constant.
 func pauseFor(things int) time.Duration {
@@ -60,11 +62,7 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 	if err != nil {
 		return err
 	}
-	limit := quickAnswer
-	if slowViews[name] {
-		limit = slowAnswer
-	}
-	k, err := v.connectWithin(ctx, limit)
+	k, err := v.connectWithin(ctx, cmp.Or(answerTimes[name], quickAnswer))
 	if err != nil {
 		return err
 	}

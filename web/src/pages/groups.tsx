@@ -6,6 +6,7 @@ import { groupAddress, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Group, Groups, Member, Position } from "../types";
 import { Badge, Card, matches, Notes, Page, Search, Stat } from "../ui";
+import { behind, CauseBadge, Explanation, seconds } from "./group_lag";
 import { ResetOffsets } from "./group_reset";
 
 function GroupState({ state }: { state: string }) {
@@ -23,17 +24,20 @@ const columns: Column<Group>[] = [
     order: (g) => g.id,
     width: 32,
   },
+  { title: "Cause", cell: (g) => <CauseBadge verdict={g.verdict} />, order: (g) => g.verdict?.cause ?? "", width: 20 },
+  numberColumn("Lag", (g) => g.lag, count),
+  { title: "Behind", number: true, cell: (g) => behind(g.verdict), order: (g) => g.verdict?.seconds ?? -1 },
+  numberColumn("Expires in", (g) => g.verdict?.expiresInSeconds, seconds),
   { title: "State", cell: (g) => <GroupState state={g.state} />, order: (g) => g.state, width: 22 },
   textColumn("Type", (g) => g.type),
   textColumn("Topics", (g) => firstFew(g.topics) || "–", 32),
-  numberColumn("Lag", (g) => g.lag, count),
 ];
 
 export function GroupList({ query }: { query: URLSearchParams }) {
   return (
     <Page
       title="Groups"
-      about="A group's lag is the number of offsets between its commits and the high watermarks."
+      about="How many offsets each group has yet to commit, how long the oldest has waited, and when retention reaches it."
       watched={useWatch<Groups>("groups")}
     >
       {(page) => {
@@ -86,14 +90,17 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
   const owners = new Map(page.members.flatMap((m) => m.assigned.map((name) => [name, m.clientId] as const)));
   return (
     <>
-      {g.state === "Empty" && !!g.lag && (
-        <p class="notice warn">No consumer runs, so nobody reads the {many(g.lag, "offset")} that remain.</p>
-      )}
+      {g.verdict && <Explanation verdict={g.verdict} />}
       <div class="stats">
-        <Stat label="Lag" value={count(g.lag)} detail="offsets" />
+        <Stat label="Lag" value={count(g.lag)} detail={`offsets, trend ${g.verdict?.trend ?? "unknown"}`} />
+        <Stat label="Behind" value={behind(g.verdict)} detail={<CauseBadge verdict={g.verdict} />} />
+        <Stat label="Expires in" value={seconds(g.verdict?.expiresInSeconds)} detail="its oldest unread record" />
         <Stat label="Members" value={count(page.members.length)} detail={<GroupState state={g.state} />} />
-        <Stat label="Type" value={g.type} detail={g.protocol !== g.type && g.protocol} />
-        <Stat label="Coordinator" value={`Broker ${g.coordinator}`} />
+        <Stat
+          label="Type"
+          value={g.type}
+          detail={`${g.protocol && g.protocol !== g.type ? `${g.protocol}, ` : ""}on broker ${g.coordinator}`}
+        />
       </div>
       <GroupCharts group={g.id} />
       <Card title="Partitions">
@@ -111,11 +118,12 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
             },
             { ...numberColumn("High watermark", (p) => p.end, count), width: 18 },
             numberColumn("Lag", (p) => p.lag, count),
+            { title: "Cause", cell: (p) => <CauseBadge verdict={p.verdict} />, order: (p) => p.verdict?.cause ?? "", width: 20 },
             textColumn("Client", (p) => owners.get(`${p.topic}-${p.partition}`) ?? "–", 24),
           ]}
         />
       </Card>
-      <Card title="Members">
+      <Card title="Members" aside={<a href={`clients?${new URLSearchParams({ group: g.id })}`}>Their traffic</a>}>
         <Table<Member>
           label="Table of members"
           rows={page.members}

@@ -5,6 +5,7 @@ import { numberColumn, Table } from "../table";
 import type { Broker, Cluster } from "../types";
 import { Answer, Card, Headline, Notes, Page, Stat } from "../ui";
 import { BrokerBadge, DiskMeter, fullest } from "./brokers";
+import { LaggingGroups } from "./group_lag";
 
 export function Overview() {
   return (
@@ -37,6 +38,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
         </p>
       )}
       <Notes notes={[c.note]} />
+      <LaggingGroups />
       <div class="stats">
         <Stat
           href="brokers"
