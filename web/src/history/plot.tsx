@@ -182,7 +182,6 @@ function Marks({ changes, x }: { changes: Change[]; x: (ms: number) => number })
             style={{ left: `${x(at) - cell / 2}px` }}
             href={`changes?from=${at}&to=${Math.max(...changes.map(timeOf))}`}
             title={texts.join("\n")}
-            aria-label={texts.join(" ")}
             tabIndex={-1} // the keyboard has the link below the chart
           >
             <span>{changes.length > 9 ? "9+" : changes.length}</span>
