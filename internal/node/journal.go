@@ -23,7 +23,7 @@ import (
 // journal keeps this node's part of the timeline, and logs the changes that this node has made. So
 // a change has one line in the whole cluster.
 type journal struct {
-	log *slog.Logger
+	lines *changeLines
 
 	mu      sync.Mutex // guards ring and authors
 	ring    timeline.Ring
@@ -36,7 +36,7 @@ type journal struct {
 }
 
 func newJournal(log *slog.Logger) *journal {
-	j := &journal{log: logging.Named(log, logging.Changes), controller: raftloop.LeaderChange{Leader: kafka.NoBroker}}
+	j := &journal{lines: newChangeLines(logging.Named(log, logging.Changes)), controller: raftloop.LeaderChange{Leader: kafka.NoBroker}}
 	j.ring.MissUntil(time.Now())
 	return j
 }
@@ -114,7 +114,7 @@ func (j *journal) add(events []timeline.Event, own bool) {
 	j.mu.Unlock()
 	if own {
 		for _, e := range events {
-			j.log.Info("change", attrsOf(e.Bounded())...)
+			j.lines.add(e.Bounded())
 		}
 	}
 }

@@ -121,6 +121,7 @@ func (n *Node) closeQuorum(ctx context.Context) error {
 	}
 	err := n.quorum.Close()
 	n.peers.close()
+	n.journal.lines.flush()
 	return err
 }
 
