@@ -55,6 +55,8 @@ func TestConsoleSearch(t *testing.T) {
 	}
 	records[7].Headers = []kgo.RecordHeader{{Key: "trace", Value: []byte("a=b")}}
 	records[8].Headers = []kgo.RecordHeader{{Key: "trace"}}
+	records[30].Timestamp = records[20].Timestamp // from a producer that had to retry
+	records[130].Timestamp = records[20].Timestamp.Add(time.Hour)
 	records[140].Timestamp = records[20].Timestamp
 	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -72,9 +74,9 @@ func TestConsoleSearch(t *testing.T) {
 	f("by=text&text=a%3Db", 7)
 	f("by=header&text=trace", 7, 8)
 	f("by=header&text=trace%3Da%3Db", 7)
-	f("by=text&text=order&from=1020&until=1021", 20, 21)
-	f("by=text&text=order&from=1020&until=1021&unordered", 20, 21, 140)
-	f("by=text&text=order&from=2000")
+	f("by=text&text=order&from=1020&until=1021", 20, 21, 30)
+	f("by=text&text=order&from=1020&until=1021&unordered", 20, 21, 30, 140)
+	f("by=text&text=order&from=9000000")
 	first, next := u.search("by=text&text=order")
 	rest, _ := u.search(fmt.Sprint("by=text&text=order&partition=0&offset=", next))
 	if len(first) != 100 || len(rest) != 50 || rest[0] != 100 {

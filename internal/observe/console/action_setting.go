@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -118,7 +119,12 @@ func settingWarnings(before, after topicSettings) (warnings []string) {
 	compacts := after.hasPolicy("compact")
 	warn(compacts && !before.hasPolicy("compact"),
 		"Compaction deletes all but the last record of each key, and all records without a key. New records without a key are refused.")
-	warn(compacts && shrinks("min.compaction.lag.ms"), "Compaction may delete records sooner. A group that lags may then miss older values of a key.")
+	rollsSooner := shrinks("segment.ms") || shrinks("segment.bytes") || shrinks("segment.index.bytes")
+	const ratio = "min.cleanable.dirty.ratio"
+	cleansSooner := shrinks("min.compaction.lag.ms") || shrinks("max.compaction.lag.ms") || after.value(ratio).Num < before.value(ratio).Num
+	expires := min(after.retention("retention.ms"), after.retention("retention.bytes")) < math.MaxInt64
+	warn(expires && rollsSooner, "Records beyond the retention go sooner, because their segments end sooner. A group that lags may then miss them.")
+	warn(compacts && (rollsSooner || cleansSooner), "Compaction may delete records sooner. A group that lags may then miss older values of a key.")
 	warn(compacts && shrinks("delete.retention.ms"), "Tombstones go sooner. A group that lags may then miss that a key was deleted.")
 	warn(becomes("remote.storage.enable", false), "All records that are only in remote storage are deleted.")
 	warn(becomes("unclean.leader.election.enable", true), "A replica that lacks acknowledged records may become the leader. Those records are then lost.")

@@ -22,6 +22,9 @@ const (
 
 const (
 	progressEvery = 250 * time.Millisecond
+	// lateMillis is how long after its timestamp an ordinary record may reach the log, behind newer
+	// ones of other producers. It is the default of delivery.timeout.ms.
+	lateMillis = 120_000
 	// emptyFetchPause is the wait for records that a quota or a download holds back.
 	emptyFetchPause = 50 * time.Millisecond
 )
@@ -44,7 +47,7 @@ type search struct {
 	topic       string
 	matches     func(*record.Record) bool
 	from, until int64 // timestamps; -1 if not given
-	// unordered means that a record after until may be followed by earlier ones.
+	// unordered means that records may be later than lateMillis.
 	unordered         bool
 	partition, offset int64 // where to begin; -1 if not given
 	pace              *searchPace
@@ -126,8 +129,8 @@ func (s *search) begin(k *connection, page *searchPage) error {
 		starts = l.offsetsAtTime(keys, s.from, ends)
 	}
 	var afterRange map[kafka.TopicPartition]int64
-	if s.until >= 0 && s.until < math.MaxInt64 && !s.unordered {
-		afterRange = l.offsets(keys, s.until+1)
+	if s.until >= 0 && s.until < math.MaxInt64-lateMillis && !s.unordered {
+		afterRange = l.offsets(keys, s.until+lateMillis+1)
 	}
 	for _, key := range keys {
 		start, answered := starts[key]

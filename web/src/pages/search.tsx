@@ -158,7 +158,7 @@ function Results({ parameters }: { parameters: Record<string, string> }) {
         />
         {messages.some((m) => m.transactional) && <p class="legend muted">Records of open and aborted transactions are shown too.</p>}
         {parameters.until && !parameters.unordered && (
-          <p class="legend muted">The search of a partition ends at its first record after the range of time.</p>
+          <p class="legend muted">The search of a partition ends at its first record that is two minutes newer than the range.</p>
         )}
       </Card>
       {open && <Details message={open} onClose={() => setOpen(undefined)} />}
