@@ -23,8 +23,11 @@ func (b *Broker) describeClients(r *rpc.Request, query []byte) *rpc.Pending {
 	if q, err := b.clientsQuery(r, query); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.Code(err), kerr.Message(err)
 	} else {
+		defer r.TakeReportTurn().Leave()
 		report := b.Clients.Report(r.Now, q)
-		report.Clients = q.Rank(report.Clients)
+		if q.Limit > 0 { // otherwise the client ranks the sums
+			report.Clients = q.Rank(report.Clients)
+		}
 		hiddenTopic, hiddenGroup := b.hides(r, kmsg.ACLResourceTypeTopic), b.hides(r, kmsg.ACLResourceTypeGroup)
 		for i := range report.Clients {
 			c := &report.Clients[i]

@@ -71,10 +71,28 @@ type Conn struct {
 	LogCause func(key int16, cause error)
 	// Refusals may be nil.
 	Refusals Refusals
+	// Reporter may be nil. Handlers use Request.TakeReportTurn.
+	Reporter Reporter
 	// Converter may be nil. Handlers use Request.Convert.
 	Converter Converter
 	// MaxConverted is the size at which a Finish with ConversionBytes should stop. 0 is no limit.
 	MaxConverted int
+}
+
+// Reporter lets a node build one report at a time, because each may need many megabytes.
+type Reporter interface {
+	TakeTurn() (turn admission.Turn, now time.Time)
+}
+
+// TakeReportTurn waits until no other report is being built, and advances r.Now. The holder must
+// only compute.
+func (r *Request) TakeReportTurn() admission.Turn {
+	if r.Conn.Reporter == nil {
+		return admission.Turn{}
+	}
+	turn, now := r.Conn.Reporter.TakeTurn()
+	r.Now = now
+	return turn
 }
 
 // Converter limits the processors that convert records for old clients.

@@ -196,7 +196,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 		waking: make(chan struct{}, 1),
 	}
 	c.wakeFunc, c.info.Converter = c.wake, (*converter)(c)
-	c.info.Refusals = l.s.refusals
+	c.info.Refusals, c.info.Reporter = l.s.refusals, (*reporter)(c)
 	c.info.LogCause = func(key int16, cause error) { c.s.causes.say(c.s.log, remote, key, cause) }
 	c.active.Store(stamp(time.Now()))
 	return c

@@ -124,17 +124,9 @@ func (v *converter) Convert(class admission.Class, work func()) {
 }
 
 func (c *conn) takeConversionTurn(class admission.Class) admission.Turn {
-	if r := c.progress; r != nil { // a request that waits here doesn't hang
-		r.begun.Add(-1)
-		defer r.begun.Add(1)
-	}
-	c.endTurn()
 	gate := c.s.conversions.producers
 	if class == admission.Background {
 		gate = c.s.conversions.consumers
 	}
-	turn := gate.Enter(class)
-	c.tick(time.Now())
-	c.takeTurn(class)
-	return turn
+	return c.takeTurnAt(gate, class)
 }

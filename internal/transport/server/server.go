@@ -140,6 +140,7 @@ type Server struct {
 	brokerListeners atomic.Int32
 
 	conversions conversions
+	reports     *admission.Gate // see rpc.Reporter
 
 	refusals    *refusalLog
 	slowRequest atomic.Int64 // the current value of Config.SlowRequest
@@ -214,6 +215,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	s.budget, s.controllerBudget = s.newBudget("clients", cfg.QueuedBytes), s.newBudget("controller", cfg.QueuedBytes)
 	s.nodeBudget, s.loginBudget = s.newBudget("brokers", cfg.QueuedBytes/4), s.newBudget("logins", loginBytes)
 	s.conversions = s.newConversions()
+	s.reports = admission.NewGate(1, time.Now)
 	s.refusals = newRefusalLog(log)
 	s.SetSlowRequest(cfg.SlowRequest)
 	if cfg.Progress != nil {

@@ -73,6 +73,27 @@ func (c *conn) takeTurn(class admission.Class) {
 	c.turns.waited += c.now.Sub(began)
 }
 
+// takeTurnAt waits at a gate for costly work. Others have the connection's processor meanwhile.
+func (c *conn) takeTurnAt(gate *admission.Gate, class admission.Class) admission.Turn {
+	if r := c.progress; r != nil { // a request that waits here doesn't hang
+		r.begun.Add(-1)
+		defer r.begun.Add(1)
+	}
+	c.endTurn()
+	turn := gate.Enter(class)
+	c.tick(time.Now())
+	c.takeTurn(class)
+	return turn
+}
+
+// reporter implements rpc.Reporter.
+type reporter conn
+
+func (r *reporter) TakeTurn() (admission.Turn, time.Time) {
+	turn := (*conn)(r).takeTurnAt(r.s.reports, admission.Client)
+	return turn, r.now
+}
+
 func (c *conn) endTurn() {
 	c.turns.held.Leave()
 	c.turns.held, c.turns.class = admission.Turn{}, admission.Control

@@ -52,3 +52,19 @@ func TestConsoleFetchesAreBulkWork(t *testing.T) {
 		t.Errorf("another request has the class %v", got)
 	}
 }
+
+func TestReportsWaitWithoutHoldingAProcessor(t *testing.T) {
+	processors := admission.NewGate(1, time.Now)
+	w := start(t, Config{turnGate: func(time.Time) *admission.Gate { return processors }}, map[int16]rpc.Handler{produceKey: func(r *rpc.Request) *rpc.Pending {
+		defer r.TakeReportTurn().Leave()
+		return echo(r)
+	}})
+	other := w.reports.Enter(admission.Client)
+	asker, producer := w.dial(), w.dial()
+	asker.send(frame(produceKey, 0, 1, false, []byte("report")))
+	wait.Until(t, "the report waits", func() bool { return w.reports.Stats().Waiting[admission.Client] == 1 })
+	producer.send(frame(echoKey, 0, 1, false, []byte("record")))
+	producer.expect(1, "record")
+	other.Leave()
+	asker.expect(1, "report")
+}
