@@ -42,12 +42,13 @@ func (n *Node) applyConfigs(u *update) {
 		n.warnOnce("config key has no effect", note)
 	}
 	for _, ch := range old.Changed(c) {
+		value, was := config.HideURLSecrets(ch.Value), config.HideURLSecrets(ch.Was)
 		if own, set := n.static.Static(ch.Key); set && ch.Source == config.SourceDefaultBroker && own == ch.Was {
 			n.log.Warn("cluster-wide default overrides this node's file; change it with kafka-configs.sh --alter --entity-type brokers --entity-default",
-				"key", ch.Key, "value", ch.Value, "file", own)
+				"key", ch.Key, "value", value, "file", was)
 			continue
 		}
-		n.log.Info("changed dynamic config", "key", ch.Key, "value", ch.Value, "was", ch.Was, "source", ch.Source.String())
+		n.log.Info("changed dynamic config", "key", ch.Key, "value", value, "was", was, "source", ch.Source.String())
 	}
 	for _, e := range old.Listeners {
 		if n.isControllerListener(e.Listener) && loginsChanged(old, c, e) {

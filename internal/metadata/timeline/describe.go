@@ -165,7 +165,7 @@ func (d *Describer) alterConfig(image *metadata.Image, r *schema.ConfigRecord) {
 		case key == nil || key.Type == config.Password:
 			return Hidden
 		}
-		return value
+		return config.HideURLSecrets(value)
 	}
 	d.emit(Event{Action: AlterConfig, Kind: kind, Name: r.ResourceName, Key: r.Name, Old: show(was, wasSet), New: show(is, isSet)})
 }
