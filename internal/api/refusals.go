@@ -38,6 +38,14 @@ func isRoutine(code int16) bool {
 	return false
 }
 
+// logRefusedProducer logs an error of a transaction coordinator, unless that has only moved.
+func logRefusedProducer(r *rpc.Request, transactionalID string, code int16) {
+	moved := code == kerr.NotCoordinator.Code || code == kerr.CoordinatorLoadInProgress.Code
+	if code != 0 && !moved && !isRoutine(code) && r.Conn.Refusals != nil {
+		r.Conn.Refusals.Log(r, rpc.Refusal{TransactionalID: transactionalID, Cause: kerr.ForCode(code)})
+	}
+}
+
 // logRefusedChanges logs the controller's refusals that Kafka logs too.
 func logRefusedChanges(r *rpc.Request, resp kmsg.Response) {
 	log := func(topic string, partition int32, code int16, message *string) {

@@ -36,7 +36,10 @@ func (t *Transactions) Routes() []Route {
 // first version of the API supporting the error PRODUCER_FENCED.
 func (t *Transactions) ask(from txnRequest, id string, req kmsg.Request, fenced int16, op func(s *txn.Shard, now time.Time, call coordinator.Call, fresh kafka.ProducerID) coordinator.Result) *rpc.Pending {
 	var resp kmsg.Response
-	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
+	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+		logRefusedProducer(r, id, schema.ErrorCode(resp))
+		respond(r, resp)
+	}}
 	done := func(got kmsg.Response, err error) {
 		if resp = got; err != nil || got == nil {
 			resp = schema.ErrorResponse(req, forOld(req.GetVersion(), fenced, t.Broker.recoverable(from, err)))

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"hash/maphash"
 	"log/slog"
 	"strconv"
@@ -27,8 +28,8 @@ type refusalLog struct {
 }
 
 type refusalKind struct {
-	client, topic string
-	key, code     int16
+	client, subject string
+	key, code       int16
 }
 
 // maxRefusalKinds is ten times what can be logged in a causePause. Then all are forgotten.
@@ -39,7 +40,7 @@ func newRefusalLog(log *slog.Logger) *refusalLog {
 }
 
 func (l *refusalLog) Log(r *rpc.Request, x rpc.Refusal) {
-	suppressed, ok := l.admit(time.Now(), refusalKind{r.ClientID, x.Topic, r.Key, kerr.Code(x.Cause)})
+	suppressed, ok := l.admit(time.Now(), refusalKind{r.ClientID, cmp.Or(x.Topic, x.TransactionalID), r.Key, kerr.Code(x.Cause)})
 	if !ok {
 		return
 	}
@@ -47,10 +48,13 @@ func (l *refusalLog) Log(r *rpc.Request, x rpc.Refusal) {
 	if x.Partition >= 0 {
 		attrs = []any{"partition", audit.Quoted(x.Topic + "-" + strconv.Itoa(int(x.Partition)))}
 	}
-	message := "refused records"
-	if r.Key == produceKey {
-		attrs = append(attrs, "acks", x.Acks)
-	} else {
+	var message string
+	switch {
+	case r.Key == produceKey:
+		message, attrs = "refused records", append(attrs, "acks", x.Acks)
+	case x.TransactionalID != "":
+		message, attrs = "refused a transactional producer", []any{"transactionalId", audit.Quoted(x.TransactionalID), "api", kmsg.NameForKey(r.Key)}
+	default:
 		message, attrs = "refused a change", append(attrs, "api", kmsg.NameForKey(r.Key))
 	}
 	if attrs = append(attrs, "error", audit.Quoted(x.Cause.Error())); x.Detail != "" {
