@@ -39,6 +39,9 @@ console: ## internal/observe/console/dist, from web; needs Node.js
 console-test: build ## the console in Chromium; SCREENSHOTS=DIR saves every page
 	cd web && npm ci && HIGHWATER_BINARY=$(CURDIR)/bin/highwater npm test
 
+console-scale: build ## how long the console's pages take in a large cluster
+	cd web && npm ci && HIGHWATER_BINARY=$(CURDIR)/bin/highwater npm run scale
+
 docs: ## docs/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite
 
