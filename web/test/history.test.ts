@@ -45,6 +45,11 @@ test("a mark leads to its entries", async () => {
   await card("Bytes per second")
     .getByText(/Highest: [\d.]+ kB/)
     .waitFor();
+  await page.waitForFunction(() => {
+    const canvas = document.querySelector("canvas");
+    const pixels = canvas?.getContext("2d")?.getImageData(0, 0, canvas.width, canvas.height).data;
+    return pixels?.some((red, i) => i % 4 === 0 && red - (pixels[i + 2] ?? 0) > 150 && (pixels[i + 3] ?? 0) > 100);
+  }); // the orange line of reads is drawn, although nobody has read
   await page.locator(".change-mark").last().click();
   await page.locator("li[aria-current]").first().waitFor();
 });

@@ -25,7 +25,7 @@ export interface Unit {
 
 // In pixels. The marks stand above the plot, in cells that a finger can hit.
 const [height, left, right, cell] = [170, 58, 22, 24];
-const shortest = 5 * 60e3;
+const shortest = 2 * 60e3;
 
 const style = (name: string) => () => getComputedStyle(document.documentElement).getPropertyValue(name);
 const colorOf = (line: Line) => `--series${line.color % 8}`;
@@ -124,6 +124,7 @@ export function Plot({ title, history: h, lines, unit }: { title: string; histor
           <span key={start} class="gap" style={{ left: `${x(start)}px`, width: `${x(end) - x(start)}px` }} />
         ))}
         <div ref={canvas} role="img" aria-label={`The ${title.toLowerCase()}, since ${clock(from)}`} />
+        {shown.every((l) => l.points.every((v) => v < 0)) && <p class="muted">No values yet</p>}
         <Marks changes={h.events.filter((c) => timeOf(c) >= from)} x={x} />
       </div>
       <div class="legend">

@@ -67,7 +67,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
               <div>
                 <p>{sentenceOf(c)}</p>
                 <p class="muted">{authorOf(c)}</p>
-                <p class="muted">{detailsOf(c)}</p>
+                <Details text={detailsOf(c)} />
               </div>
             </li>
           ))}
@@ -79,5 +79,15 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
         )}
       </Card>
     </>
+  );
+}
+
+function Details({ text }: { text: string }) {
+  if (text.length <= 100) return <p class="muted">{text}</p>;
+  return (
+    <details class="muted">
+      <summary>Details</summary>
+      {text}
+    </details>
   );
 }
