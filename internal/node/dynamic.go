@@ -87,7 +87,7 @@ func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 		n.loggedNotices = make(map[string]bool)
 	}
 	n.loggedNotices[id] = true
-	n.log.Warn(message, append(where, "key", note.Key, "value", note.Value, "reason", note.Text)...)
+	n.log.Warn(message, append(where, "key", note.Key, "value", config.HideURLSecrets(note.Value), "reason", note.Text)...)
 }
 
 // configureWorkers passes changed settings to the goroutines that recover, clean and fetch logs.
