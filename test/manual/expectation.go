@@ -73,8 +73,10 @@ var alwaysVarying = []*regexp.Regexp{
 
 // matches reports whether the page shows this output.
 func (e expectation) matches(output, shown string) bool {
-	if !risk.MatchString(shown) { // the tests' clusters are smaller than those of the pages
-		output = risk.ReplaceAllString(output, "")
+	for _, aside := range asides {
+		if !aside.MatchString(shown) {
+			output = aside.ReplaceAllString(output, "")
+		}
 	}
 	var pattern, text strings.Builder
 	for _, line := range e.normalize(shown) {
@@ -91,8 +93,11 @@ func (e expectation) matches(output, shown string) bool {
 	return regexp.MustCompile("^" + pattern.String() + "$").MatchString(text.String())
 }
 
+// asides are parts of doctor's output that count only if a page shows them. The tests' clusters are
+// smaller than those of the pages, and their consumers don't keep running.
+var asides = []*regexp.Regexp{regexp.MustCompile(`(?m)^ *Risk: .*`), regexp.MustCompile(`(?m)^ *Groups that lag .*(\n  .*)*`)}
+
 var (
-	risk     = regexp.MustCompile(`(?m)^Risk: .*`) // a line of doctor
 	longWord = regexp.MustCompile(`[\w-]{22,}`)
 	// name matches a-topic, AN_ERROR and ClassName, which may be as long as an id.
 	name = regexp.MustCompile(`^([a-z0-9_-]+|[A-Z]+([_-][A-Z]+)+|([A-Z]?[a-z]{2,})+)$`)
