@@ -34,8 +34,8 @@ type groupRow struct {
 	Lag         *int64        `json:"lag"`
 	Positions   []positionRow `json:"positions"` // only if one group was asked for
 	Verdict     *lag.Group    `json:"verdict,omitempty"`
-	Attention   bool          `json:"attention"`
 
+	attention  bool // it lags, or has missed records
 	incomplete bool // a position could not be read
 }
 
@@ -68,11 +68,21 @@ func groupsView(query url.Values) (view, error) {
 			return nil, 0, err
 		}
 		page := &groupsPage{Members: []memberRow{}}
-		page.Groups, page.Notes = groupsWithPositions(l, func(name string) bool { return !query.Has("id") || name == query.Get("id") })
+		one := query.Has("id")
+		verdicts, notes := readVerdicts(k, lag.Query{Groups: query["id"], Partitions: one})
+		page.Groups, page.Notes = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
+			groups, err := listGroups(k, id, link, func(name string) bool { return !one || name == query.Get("id") })
+			if err != nil {
+				return groups, err
+			}
+			hasSum := func(g *groupRow) bool { return !one && verdicts[g.ID] != nil && !verdicts[g.ID].Partial }
+			return groups, readPositions(k, link, slices.DeleteFunc(slices.Clone(groups), hasSum))
+		})
+		page.Notes = append(page.Notes, notes...)
 		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
 		positions := addLag(l, page.Groups)
-		addVerdicts(k, page, lag.Query{Groups: query["id"], Partitions: query.Has("id")})
-		if !query.Has("id") {
+		addVerdicts(page.Groups, verdicts)
+		if !one {
 			for _, g := range page.Groups {
 				g.Positions = []positionRow{}
 			}
@@ -81,7 +91,7 @@ func groupsView(query url.Values) (view, error) {
 				page.Notes = append(page.Notes, fmt.Sprintf("The members are unknown: %v", err))
 			}
 		}
-		return page, pauseFor(len(l.leaders)/4 + positions), nil
+		return page, pauseFor(len(l.leaders)/4 + len(verdicts) + positions), nil
 	}, nil
 }
 

@@ -15,37 +15,44 @@ const mostLagging = 3
 
 func needsAttention(g *lag.Group) bool { return g.Lags() || g.Missed > 0 }
 
-// addVerdicts adds the words of highwater lag, and moves the groups that need attention to the
-// front. The groups of a broker that runs Kafka keep the plain difference of their offsets.
-func addVerdicts(k *connection, page *groupsPage, q lag.Query) {
+// readVerdicts returns the words of highwater lag, by group.
+func readVerdicts(k *connection, q lag.Query) (verdicts map[string]*lag.Group, notes []string) {
 	report, err := k.Lag(q)
 	if err != nil {
-		page.Notes = append(page.Notes, fmt.Sprintf("The causes are unknown: %v", err))
-		return
+		return nil, []string{fmt.Sprintf("The causes are unknown: %v", err)}
 	}
-	verdicts := map[string]*lag.Group{}
+	verdicts = map[string]*lag.Group{}
 	for i, g := range report.Groups {
 		verdicts[g.Name] = &report.Groups[i]
 	}
-	for _, g := range page.Groups {
+	for _, why := range report.Incomplete {
+		notes = append(notes, "Some causes may be unknown. "+why)
+	}
+	return verdicts, notes
+}
+
+// addVerdicts also moves the groups that need attention to the front. The groups of a broker that
+// runs Kafka have no verdict, and keep the plain difference of their offsets.
+func addVerdicts(groups []*groupRow, verdicts map[string]*lag.Group) {
+	for _, g := range groups {
 		if v := verdicts[g.ID]; v != nil {
 			g.adopt(v)
 		}
 	}
-	for _, why := range report.Incomplete {
-		page.Notes = append(page.Notes, "Some causes may be unknown. "+why)
-	}
-	slices.SortStableFunc(page.Groups, func(a, b *groupRow) int { return first(a.Attention, b.Attention) })
+	slices.SortStableFunc(groups, func(a, b *groupRow) int { return first(a.attention, b.attention) })
 }
 
 // adopt takes a verdict's figures, in which markers and deleted records don't count as lag.
 func (g *groupRow) adopt(v *lag.Group) {
 	byKey := map[kafka.TopicPartition]*lag.Partition{}
 	for _, t := range v.Topics {
+		g.Topics = append(g.Topics, t.Name)
 		for i, p := range t.Partitions {
 			byKey[kafka.TopicPartition{Topic: t.Name, Partition: p.Partition}] = &t.Partitions[i]
 		}
 	}
+	slices.Sort(g.Topics)
+	g.Topics = slices.Compact(g.Topics)
 	for i := range g.Positions {
 		row := &g.Positions[i]
 		row.Verdict = byKey[row.key()]
@@ -57,7 +64,7 @@ func (g *groupRow) adopt(v *lag.Group) {
 		g.Lag = &v.Records
 	}
 	v.Topics = nil // the rows have them
-	g.Verdict, g.Attention = v, needsAttention(v)
+	g.Verdict, g.attention = v, needsAttention(v)
 }
 
 // laggingPage has the worst of the groups that need attention.
