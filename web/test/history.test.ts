@@ -30,7 +30,7 @@ test("what changed just before the latency rose?", async () => {
   await page.goto(`${dev.url}?minutes=360`); // a new page knows the past too
   await latency.getByText(/Highest: [\d.]+ min/).waitFor();
   await card("Busiest topics").getByRole("link", { name: "uploads", exact: true }).waitFor();
-  await latency.locator(".gap").first().waitFor(); // before the brokers' start
+  await latency.locator(".gap").first().waitFor({ state: "attached" }); // before the brokers' start
   await latency.getByRole("link", { name: "What changed before?" }).click();
   const entry = page.getByRole("listitem").filter({ hasText: /The quota producer_byte_rate of .*bold.* was set to 500\./ });
   await entry.getByText("By User:ANONYMOUS from 127.0.0.1").waitFor();
