@@ -5,11 +5,14 @@ package api
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -25,6 +28,9 @@ func (b *Broker) describeClients(r *rpc.Request, query []byte) *rpc.Pending {
 	} else {
 		defer r.TakeReportTurn().Leave()
 		report := b.Clients.Report(r.Now, q)
+		if !q.WithBrokers {
+			report.Clients = slices.DeleteFunc(report.Clients, sentByBroker(b.Image(), b.Config().InterBrokerListener))
+		}
 		if q.Limit > 0 { // otherwise the client ranks the sums
 			report.Clients = q.Rank(report.Clients)
 		}
@@ -38,6 +44,18 @@ func (b *Broker) describeClients(r *rpc.Request, query []byte) *rpc.Pending {
 	}
 	respond(r, resp)
 	return nil
+}
+
+// sentByBroker returns a test for the requests of coordinators, whose client id is their broker's
+// id. An application with such an id still shows, because it uses a topic or a group.
+func sentByBroker(image *metadata.Image, listener string) func(activity.Client) bool {
+	return func(c activity.Client) bool {
+		if c.Listener != listener || len(c.Writes)+len(c.Reads)+len(c.Groups) > 0 {
+			return false
+		}
+		id, err := strconv.ParseInt(c.ClientID, 10, 32)
+		return err == nil && image.Broker(kafka.BrokerID(id)) != nil
+	}
 }
 
 // clientsQuery decodes a query, and checks that the user may ask it.

@@ -137,3 +137,22 @@ func TestGroupIsFoundOnEveryBroker(t *testing.T) {
 		})
 	}
 }
+
+func TestClientsLeavesOutBrokers(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("t")
+	c, err := kgo.NewClient(kgo.SeedBrokers(v.Addr), kgo.ClientID("1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.Ping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	v.Await("\n1 ", RunClients, "--followers")
+	if out := v.Expect("", RunClients); strings.Contains(out, "\n1 ") {
+		t.Errorf("printed\n%s", out)
+	}
+	c.Produce(t.Context(), &kgo.Record{Topic: "t"}, nil)
+	v.Await("\n1 ", RunClients)
+}
