@@ -69,7 +69,8 @@ func TestConsoleEditsSettings(t *testing.T) {
 		u.expect(path, `{"action":"set-setting","topic":"t","setting":"`+key+`",`+fields+"}", want)
 	}
 	const sixtyHours = `"216000000"`
-	f("ask", "retention.ms", `"value":`+sixtyHours, `"offsets":8,"total":10,"bytes":544,"estimated":false,"groups":[{"id":"g","offsets":6}],"notes":[]`)
+	f("ask", "retention.ms", `"value":`+sixtyHours, `"offsets":8,"total":10,"bytes":544,"estimated":false,"groups":[{"id":"g","offsets":6,"later":2}],"notes":[]`)
+	f("ask", "retention.ms", `"value":"1000000000"`, `"groups":[{"id":"g","offsets":0,"later":8}]`)
 	f("ask", "retention.bytes", `"value":" 340"`, `"offsets":5,"total":10,"bytes":340,"estimated":true`)
 	f("ask", "retention.ms", `"value":"-1"`, `"old":"8640000000","new":"-1","warnings":[],"expiry":null`)
 	f("ask", "cleanup.policy", `"value":"delete, compact"`, "Compaction deletes")
@@ -80,4 +81,19 @@ func TestConsoleEditsSettings(t *testing.T) {
 	f("do", "retention.ms", `"old":"8640000000","value":`+sixtyHours, "409")
 	f("ask", "retention.ms", `"default":true`, `"old":`+sixtyHours+`,"new":"8640000000"`)
 	f("ask", "cleanup.policy", `"default":true`, `"new":"delete","warnings":[],"expiry":{"offsets":8,`)
+}
+
+func TestConsoleHidesAssignedTopics(t *testing.T) {
+	t.Parallel()
+	n, admin := startWithRecord(t, securedConsole(t, "SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
+		"group.initial.rebalance.delay.ms=0", "listener.name.users.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=p;")...)
+	client(t, n, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))
+	allow(t, admin, kadm.NewACLs().Allow("User:ann").Groups("g").Operations(kadm.OpDescribe))
+	u := newConsoleUser(t, n)
+	wait.Equal(t, "200", func() string {
+		return u.login(map[string]string{"mechanism": "PLAIN", "user": "ann", "password": "p"})[:3]
+	})
+	u.expect("watch/groups?id=g", "", `"assigned":["t-0"]`)
+	allow(t, admin, kadm.NewACLs().Deny("User:ann").Operations(kadm.OpDescribe))
+	u.expect("watch/groups?id=g", "", `"assigned":[]`)
 }

@@ -128,33 +128,26 @@ export async function change(step: object) {
   setTimeout(() => dispatchEvent(new Event("changed")), 150); // the brokers learn of it after the controller
 }
 
-const pollPause = 10_000;
+const retryMs = 3000;
 
-/** Reads a view now and then. Browsers allow few connections, so a page holds only one stream open. */
-export function usePoll<T>(view: string, parameters: Record<string, string>): Watched<T> {
+/** Asks again and again, because a browser has only six connections for all streams to a host. */
+export function usePoll<T>(view: string, parameters: Record<string, string>, pauseAfter: (data: T) => number): Watched<T> {
   const [state, setState] = useState<Watched<T>>({});
+  const [round, setRound] = useState(0);
   useEffect(() => {
-    let cancel = () => {};
+    const again = () => setRound(round + 1);
     let timer = 0;
-    const later = () => {
-      timer = window.setTimeout(() => (document.hidden ? later() : read()), pollPause);
+    const update = ({ data, error }: Watched<T>) => {
+      setState((old) => ({ data: data ?? old.data, error }));
+      timer = window.setTimeout(again, data ? pauseAfter(data) : retryMs);
     };
-    const read = () => {
-      cancel = readOnce<T>(
-        view,
-        parameters,
-        () => true,
-        (event) => {
-          setState(event);
-          later();
-        },
-      );
-    };
-    read();
+    const cancel = document.hidden ? undefined : readOnce(view, parameters, () => true, update);
+    document.addEventListener("visibilitychange", again);
     return () => {
-      cancel();
+      document.removeEventListener("visibilitychange", again);
+      cancel?.();
       clearTimeout(timer);
     };
-  }, [view, JSON.stringify(parameters)]);
+  }, [view, JSON.stringify(parameters), round]);
   return state;
 }

@@ -343,7 +343,7 @@ export interface Expiry {
   total: number;
   bytes: number;
   estimated: boolean;
-  groups: { id: string; offsets: number }[];
+  groups: { id: string; offsets: number; later: number }[];
   notes: string[];
 }
 

@@ -35,6 +35,7 @@ test("a shorter retention first says what it deletes", async () => {
   await inspect(page, "setting");
   await page.getByLabel("New value").fill("86400000");
   await see(page, "No record is beyond the new retention yet.");
-  await press(page, "Set it");
+  await page.getByRole("row", { name: `${hostile} 0 89` }).waitFor();
+  await press(page, "Set it anyway");
   await page.getByRole("row", { name: "retention.ms 86400000 This topic" }).waitFor();
 });

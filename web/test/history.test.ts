@@ -29,7 +29,7 @@ test("what changed just before the latency rose?", async () => {
   await latency.getByText("Quota pause on broker 1").waitFor();
   await page.goto(`${dev.url}?minutes=360`); // a new page knows the past too
   await latency.getByText(/Highest: [\d.]+ min/).waitFor();
-  await card("Busiest topics").getByRole("link", { name: "uploads", exact: true }).waitFor();
+  await card("Busiest topics, bytes written").getByRole("link", { name: "uploads", exact: true }).waitFor();
   await latency.locator(".gap").first().waitFor({ state: "attached" }); // before the brokers' start
   await latency.getByRole("link", { name: "What changed before?" }).click();
   const entry = page.getByRole("listitem").filter({ hasText: /The quota producer_byte_rate of .*bold.* was set to 500\./ });

@@ -23,11 +23,16 @@ type expiry struct {
 	Notes     []string      `json:"notes"` // what these figures leave out
 }
 
-// unreadGroup is a group that hasn't read some of the offsets that expire.
+// unreadGroup is a group that hasn't read the whole topic. Offsets counts those that expire, and
+// Later those for which it has less time from now on.
 type unreadGroup struct {
 	ID      string `json:"id"`
 	Offsets int64  `json:"offsets"`
+	Later   int64  `json:"later"`
 }
+
+// expiringLog has the offsets from start to end. Those below kept expire.
+type expiringLog struct{ start, kept, end int64 }
 
 // retention returns retention.ms or retention.bytes, or the largest number if it deletes nothing.
 func (t topicSettings) retention(key string) int64 {
@@ -55,7 +60,7 @@ func planExpiry(l *layout, before, after topicSettings) *expiry {
 		sizes = l.sizes()
 	}
 	e := &expiry{Estimated: bySize}
-	expiring := map[kafka.TopicPartition]span{}
+	expiring := map[kafka.TopicPartition]expiringLog{}
 	var unknown []string
 	for _, key := range keys {
 		if known(starts, key) == nil || known(ends, key) == nil || known(kept, key) == nil || bySize && known(sizes, key) == nil {
@@ -69,7 +74,7 @@ func planExpiry(l *layout, before, after topicSettings) *expiry {
 		e.Total += all
 		e.Offsets += gone
 		e.Bytes += shareOf(sizes[key], gone, all)
-		expiring[key] = span{starts[key], starts[key] + gone}
+		expiring[key] = expiringLog{starts[key], starts[key] + gone, ends[key]}
 	}
 	if len(sizes) < len(keys) {
 		e.Bytes = -1
@@ -91,18 +96,30 @@ func shareOf(n, part, whole int64) int64 {
 }
 
 // unreadGroups lists the group that would miss the most first.
-func unreadGroups(groups []*groupRow, expiring map[kafka.TopicPartition]span) (unread []unreadGroup) {
+func unreadGroups(groups []*groupRow, expiring map[kafka.TopicPartition]expiringLog) (unread []unreadGroup) {
 	for _, g := range groups {
-		var n int64
+		commits := map[kafka.TopicPartition]int64{}
 		for _, p := range g.Positions {
-			s := expiring[p.key()]
-			n += max(s.end-max(p.Offset, s.next), 0)
+			if _, ours := expiring[p.key()]; ours {
+				commits[p.key()] = p.Offset
+			}
 		}
-		if n > 0 {
-			unread = append(unread, unreadGroup{g.ID, n})
+		if len(commits) == 0 {
+			continue
+		}
+		u := unreadGroup{ID: g.ID}
+		for key, log := range expiring {
+			next := max(commits[key], log.start) // some clients commit nothing before their first record
+			u.Offsets += max(log.kept-next, 0)
+			u.Later += max(log.end-max(next, log.kept), 0)
+		}
+		if u.Offsets+u.Later > 0 {
+			unread = append(unread, u)
 		}
 	}
-	slices.SortFunc(unread, func(a, b unreadGroup) int { return cmp.Or(cmp.Compare(b.Offsets, a.Offsets), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(unread, func(a, b unreadGroup) int {
+		return cmp.Or(cmp.Compare(b.Offsets, a.Offsets), cmp.Compare(b.Later, a.Later), cmp.Compare(a.ID, b.ID))
+	})
 	return unread
 }
 

@@ -124,7 +124,7 @@ func clusterView(query url.Values) (view, error) {
 			if found := x.Pair.Findings(); x.Pair.Restore.Point != "" {
 				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
 			} else if len(found) > 0 {
-				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: "highwater standby status has the details."})
+				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
 			}
 		}
 		if x.Quorum != nil {

@@ -258,7 +258,12 @@ func members(l *layout, g *groupRow) (rows []memberRow, err error) {
 	}
 	for _, m := range d.Members {
 		var assigned []string
-		client.ByTopic(m.Assigned, func(topic string, partitions []int32) { assigned = names(assigned, topic, partitions) })
+		// The coordinator doesn't apply ACLs to a classic group's assignments.
+		visible := slices.DeleteFunc(m.Assigned, func(p kafka.TopicPartition) bool {
+			_, described := l.leaders[p]
+			return !described
+		})
+		client.ByTopic(visible, func(topic string, partitions []int32) { assigned = names(assigned, topic, partitions) })
 		add(m.ID, m.ClientID, m.Host, assigned)
 	}
 	slices.SortFunc(rows, func(a, b memberRow) int { return cmp.Compare(a.ID, b.ID) })

@@ -80,6 +80,8 @@ func laggingView(url.Values) (view, error) {
 			return nil, 0, err
 		}
 		groups := slices.DeleteFunc(report.Groups, func(g lag.Group) bool { return !needsAttention(&g) })
+		// Abandoned groups are the latest of all, and would hide those that have just broken.
+		slices.SortStableFunc(groups, func(a, b lag.Group) int { return first(a.Cause != lag.NoMembers, b.Cause != lag.NoMembers) })
 		return laggingPage{groups[:min(len(groups), mostLagging)], len(groups)}, pauseFor(len(report.Groups)), nil
 	}, nil
 }

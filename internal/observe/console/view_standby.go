@@ -55,6 +55,13 @@ func describePair(s *standby.Status, address string, secured bool) *standbyPage 
 	return page
 }
 
+func pairAdvice(s *standby.Status) string {
+	if s.Role == pair.Standby && s.PeerRole == pair.Unknown {
+		return "Find out whether the primary is down, or only cut off from here. If it is down and can't return in time, run highwater standby promote."
+	}
+	return "highwater standby status has the details."
+}
+
 // liveAddress returns the address of a broker that has answered.
 func (d *diagnosis) liveAddress() string {
 	for _, b := range d.Brokers {

@@ -59,6 +59,7 @@ export function ClusterCharts() {
     ["Records written per second", number, byBroker(h, "recordsIn")],
     produceLatency(h),
     ["Busiest topics, bytes written per second", bytes, linesOf(h.topics, "bytesIn", topicAddress)],
+    ["Busiest topics, bytes read per second", bytes, linesOf(h.topics, "bytesOut", topicAddress)],
     ["Groups furthest behind, in records", number, linesOf(h.groups, "lagRecords", groupAddress)],
   ];
   return <Charts parameters={{ busiest: "1" }} charts={charts} empty={needsCluster} />;

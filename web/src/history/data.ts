@@ -1,7 +1,6 @@
 // The brokers' history, and how a page keeps it up to date.
 
-import { useEffect, useState } from "preact/hooks";
-import { readOnce, type Watched } from "../api";
+import { usePoll } from "../api";
 import type { Change } from "./changes";
 
 export type Metric =
@@ -30,26 +29,4 @@ export interface History {
   events: Change[];
 }
 
-const retryMs = 3000;
-
-/** Asks again and again, because a browser has only six connections for all streams to a host. */
-export function useHistory(parameters: Record<string, string>): Watched<History> {
-  const [state, setState] = useState<Watched<History>>({});
-  const [round, setRound] = useState(0);
-  useEffect(() => {
-    const again = () => setRound(round + 1);
-    let timer = 0;
-    const update = ({ data, error }: Watched<History>) => {
-      setState((old) => ({ data: data ?? old.data, error }));
-      timer = window.setTimeout(again, data?.pause ?? retryMs);
-    };
-    const cancel = document.hidden ? undefined : readOnce("history", parameters, () => true, update);
-    document.addEventListener("visibilitychange", again);
-    return () => {
-      document.removeEventListener("visibilitychange", again);
-      cancel?.();
-      clearTimeout(timer);
-    };
-  }, [JSON.stringify(parameters), round]);
-  return state;
-}
+export const useHistory = (parameters: Record<string, string>) => usePoll<History>("history", parameters, (h) => h.pause);

@@ -45,8 +45,8 @@ export function Explanation({ verdict: v }: { verdict: GroupVerdict }) {
 
 /** Shows nothing while all groups keep up. */
 export function LaggingGroups() {
-  const { data } = usePoll<{ groups: GroupVerdict[]; total: number }>("lagging", {});
-  if (!data?.total) return null;
+  const { data, error } = usePoll<{ groups: GroupVerdict[]; total: number }>("lagging", {}, () => 10_000);
+  if (error || !data?.total) return null;
   return (
     <Card title={`${many(data.total, "group")} behind`} aside={<a href="groups">All groups</a>}>
       <div class="prose">

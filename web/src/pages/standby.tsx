@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { readOnce, useWatch, type Watched } from "../api";
 import { Dialog, Pending } from "../dialog";
-import { count, duration } from "../format";
+import { count, duration, moment } from "../format";
 import type { Cluster, Promotion, Standby } from "../types";
 import { Answer, Card, Headline, Notes, Page, Stat } from "../ui";
 
@@ -76,7 +76,7 @@ function Details({ standby: s }: { standby: Standby }) {
           </div>
         </Card>
       )}
-      {asking && <Plan onClose={() => setAsking(false)} />}
+      {asking && <Plan key={`${s.role} ${s.peerRole}`} onClose={() => setAsking(false)} />}
     </>
   );
 }
@@ -100,6 +100,7 @@ function verdictOf({ obstacles, risks, steps }: Promotion): Cluster["headline"] 
 
 function Plan({ onClose }: { onClose: () => void }) {
   const [{ data: plan, error }, setAnswer] = useState<Watched<Promotion>>({});
+  const [asked] = useState(Date.now);
   useEffect(() => readOnce<Promotion>("promotion", {}, () => true, setAnswer), []);
   return (
     <Dialog title="Is it safe to promote?" onClose={onClose}>
@@ -108,6 +109,7 @@ function Plan({ onClose }: { onClose: () => void }) {
           <Headline {...verdictOf(plan)} />
           <Sentences all={[...plan.obstacles, ...plan.risks, ...plan.notes]} />
           {plan.steps.length > 0 && <p class="muted">The plan: {plan.steps.join(" ")}</p>}
+          <p class="muted">This is the answer of {moment(asked).slice(0, 19)}. The command judges again.</p>
         </>
       ) : (
         <Pending error={error} />

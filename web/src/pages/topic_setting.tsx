@@ -17,7 +17,7 @@ export function EditSetting({ topic, config, onClose }: { topic: string; config:
   const [inherit, setInherit] = useState(false);
   const step = { action: "set-setting", topic, setting: config.name, value, default: inherit };
   const { data: plan, error } = useAnswer<SettingPlan>(step);
-  const danger = !!(plan?.warnings.length || plan?.expiry?.offsets || plan?.expiry?.notes.length);
+  const danger = !!(plan?.warnings.length || plan?.expiry?.offsets || plan?.expiry?.groups.length || plan?.expiry?.notes.length);
   const run = () => change({ ...step, old: plan?.old });
   return (
     <Dialog
@@ -57,22 +57,25 @@ function Expiring({ expiry: e }: { expiry: Expiry }) {
   return (
     <>
       <Notes notes={e.notes} />
-      {e.offsets === 0 && e.notes.length === 0 && <p class="notice good">No record is beyond the new retention yet.</p>}
+      {e.offsets === 0 && e.notes.length === 0 && <p>No record is beyond the new retention yet.</p>}
       {e.offsets > 0 && (
-        <>
-          <p class="notice bad">
-            Retention deletes {e.estimated && "about "}
-            {count(e.offsets)} of {many(e.total, "offset")}
-            {e.bytes >= 0 && `, roughly ${size(e.bytes)}`}. It deletes whole segments, so some go later. It can't be undone.
-          </p>
-          <Table<Expiry["groups"][number]>
-            label="Table of groups that would miss records"
-            rows={e.groups}
-            empty="No group that you may see is known to need them."
-            columns={[textColumn("Group that has not read them", (g) => g.id), numberColumn("Would miss", (g) => g.offsets, count)]}
-          />
-        </>
+        <p class="notice bad">
+          Retention deletes {e.estimated && "about "}
+          {count(e.offsets)} of {many(e.total, "offset")}
+          {e.bytes >= 0 && `, roughly ${size(e.bytes)}`}. It deletes whole segments, so some go later. It can't be undone.
+        </p>
       )}
+      {e.groups.length > 0 && <p class="notice warn">These groups have unread records, and get less time for them.</p>}
+      <Table<Expiry["groups"][number]>
+        label="Table of groups that would miss records"
+        rows={e.groups}
+        empty="No group that you may see is known to have unread records here."
+        columns={[
+          textColumn("Group", (g) => g.id),
+          numberColumn("Would miss", (g) => g.offsets, count),
+          numberColumn("Also unread", (g) => g.later, count),
+        ]}
+      />
     </>
   );
 }
