@@ -129,7 +129,7 @@ func reassignment(was, is *metadata.Partition) (action Action, from, to []kafka.
 	target, ended := without(is.Replicas, is.Removing), was.Reassigning() && !is.Reassigning()
 	switch {
 	case ended && slices.Equal(target, oldTarget):
-		return FinishReassignment, original, target
+		return FinishReassignment, nil, target // the metadata no longer has the original order
 	case ended && slices.Equal(target, original):
 		return CancelReassignment, oldTarget, target
 	case !slices.Equal(target, oldTarget):

@@ -51,7 +51,8 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
       <Notes notes={t.sources.map((s) => (s.error ? `What only node ${s.node} knows is missing: ${s.error}.` : ""))} />
       <p class="muted">
         {t.since && `Known since ${second(Date.parse(t.since))}. Before that, changes or their users may be missing. `}
-        The nodes keep this list in memory. The lasting record is their log, under the logger <code>highwater.changes</code>.
+        The nodes keep this list in memory. The lasting record is their log, under the logger <code>highwater.changes</code>. An entry names
+        ten partitions at most, so a filter or your ACLs may hide one that concerns your topic.
       </p>
       <Card title={many(found.length, "change") + (before ? ` before ${second(before)}` : "")} aside={filters}>
         {found.length === 0 && (
