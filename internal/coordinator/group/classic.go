@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -449,17 +450,22 @@ func (s *Shard) LeaveGroup(now time.Time, call coordinator.Call, req *kmsg.Leave
 	var out coordinator.Result
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.Members = make([]kmsg.LeaveGroupResponseMember, len(req.Members))
-	left := false
+	var left []string
 	for i, x := range req.Members {
 		err := error(kerr.UnknownMemberID)
 		if g != nil {
 			err = s.leave(now, g, x.MemberID, x.InstanceID, deref(x.Reason), &out)
 		}
-		left = left || err == nil
+		if err == nil && len(left) < maxNamed {
+			left = append(left, short(cmp.Or(x.MemberID, deref(x.InstanceID))))
+		}
 		resp.Members[i] = kmsg.LeaveGroupResponseMember{MemberID: x.MemberID, InstanceID: x.InstanceID, ErrorCode: kerr.Code(err)}
 	}
-	if left && !g.empty() {
-		s.rebalanceOrJoin(now, g, "members have left", nil, &out)
+	if len(left) > 0 {
+		s.note(now, g.id, "members have left the group", "members", left)
+		if !g.empty() {
+			s.rebalanceOrJoin(now, g, "members have left", nil, &out)
+		}
 	}
 	out.Replies = append(out.Replies, coordinator.Reply{To: call, Response: resp})
 	return out

@@ -30,7 +30,7 @@ func (s *Shard) rebalanceOrJoin(now time.Time, g *classicGroup, reason string, m
 
 // rebalance starts a rebalance. member is the id of the member that caused it, or "".
 func (s *Shard) rebalance(now time.Time, g *classicGroup, reason, member string, out *coordinator.Result) {
-	s.note(now, g.id, "group is rebalancing", "generation", g.generation, "state", g.state(), "reason", reason, "member", member)
+	s.note(now, g.id, "group is rebalancing", "generation", g.generation, "reason", reason, "member", member, "state", g.state())
 	if g.phase == classicCompleting {
 		for _, m := range g.members {
 			m.assignment = nil
@@ -116,7 +116,7 @@ func (s *Shard) endJoin(now time.Time, g *classicGroup, out *coordinator.Result)
 	s.timers.Cancel(timer{kind: classicJoin, group: g.id})
 	for i := len(g.members) - 1; i >= 0; i-- {
 		if m := g.members[i]; m.join == coordinator.NoCall && m.instance == nil {
-			s.noteMember(now, g, memberRemoved, m.identity(), "the member did not join in time")
+			s.noteMember(now, g, classicNotJoined, m.identity(), "the member did not join in time")
 			s.removeMember(g, m.id, out)
 		}
 	}
@@ -176,7 +176,7 @@ func (s *Shard) limitSync(now time.Time, g *classicGroup) {
 		}
 		for i := len(g.members) - 1; i >= 0; i-- {
 			if m := g.members[i]; m.unsynced {
-				s.noteMember(now, g, memberRemoved, m.identity(), "the member did not send SyncGroup in time")
+				s.noteMember(now, g, classicNotSynced, m.identity(), "the member did not send SyncGroup in time")
 				s.removeMember(g, m.id, &out)
 			}
 		}
@@ -234,7 +234,7 @@ func (s *Shard) expireSession(now time.Time, g *classicGroup, m *classicMember) 
 		!m.fresh && (m.join != coordinator.NoCall || m.sync != coordinator.NoCall) {
 		return out
 	}
-	s.noteMember(now, g, memberRemoved, m.identity(), sessionExpired)
+	s.noteMember(now, g, classicExpired, m.identity(), sessionExpired)
 	s.removeMember(g, m.id, &out)
 	if g.phase != classicPreparing {
 		s.rebalance(now, g, "a member's session expired", m.id, &out)

@@ -204,6 +204,7 @@ func (c *consumerChange) assign() (assignor.Assignment, int32, error) {
 	}
 	c.add(&schema.ConsumerGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		&schema.ConsumerGroupTargetAssignmentMetadataValue{AssignmentEpoch: c.epoch, AssignmentTimestamp: c.now.UnixMilli()})
+	c.s.note(c.now, c.g.id, "computed a new assignment", "epoch", c.epoch)
 	return target, c.epoch, nil
 }
 

@@ -23,7 +23,9 @@ import (
 const memberNeedsID = 4
 
 func (g *consumerGroup) joinClassic(s *Shard, now time.Time, call coordinator.Call, from Client, req *kmsg.JoinGroupRequest) coordinator.Result {
-	refuse := func(err error) coordinator.Result { return coordinator.Answer(call, joinError("", err)) }
+	refuse := func(err error) coordinator.Result {
+		return coordinator.Answer(call, joinError("", s.noteRefusal(now, g.id, req.MemberID, err)))
+	}
 	if s.migration() == "disabled" {
 		return refuse(kerr.InconsistentGroupProtocol)
 	}

@@ -81,21 +81,21 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 	joins := req.MemberEpoch == epochJoins
 	c := &consumerChange{s: s, now: now}
 	if err := c.findGroup(req.Group, joins); err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	id := req.MemberID
 	if err := c.checkSize(id, req.InstanceID); err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	if id == "" {
 		id = s.opts.NewID().String()
 	}
 	if err := c.findMember(id, req.InstanceID, joins, false); err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	if !joins {
 		if err := checkEpoch(c.before, req); err != nil {
-			return coordinator.Refuse(call, err)
+			return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 		}
 	}
 
@@ -115,7 +115,7 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 	names := c.setSubscription()
 	regex, err := c.setRegex(mayDescribe)
 	if err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	c.changed = names || regex != regexSame
 	// A regular expression that hasn't been resolved yet bumps the epoch once it is.
@@ -126,7 +126,7 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 		err = c.reconcile(target, epoch, req.Topics)
 	}
 	if err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	c.noteMember(joins, "")
 	replies := c.leaveClassicGroup()

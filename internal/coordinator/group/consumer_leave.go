@@ -22,7 +22,7 @@ func (s *Shard) consumerLeaves(now time.Time, call coordinator.Call, req *kmsg.C
 	if req.InstanceID != nil {
 		m = g.staticMember(req.InstanceID)
 		if err := g.checkInstance(m, req.MemberID, *req.InstanceID); err != nil {
-			return coordinator.Refuse(call, err)
+			return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 		}
 	} else if m == nil {
 		return coordinator.Refuse(call, g.unknown(req.MemberID))
@@ -107,7 +107,11 @@ func (s *Shard) removeConsumers(now time.Time, g *consumerGroup, gone []*consume
 	for _, m := range gone {
 		s.cancelConsumer(g.id, m.id)
 	}
-	s.note(now, g.id, "consumer group needs a new assignment", "epoch", epoch, "members", len(g.members)-len(gone))
+	names := make([]string, 0, min(len(gone), maxNamed))
+	for _, m := range gone[:cap(names)] {
+		names = append(names, short(m.id))
+	}
+	s.note(now, g.id, "members have left the consumer group", "epoch", epoch, "members", names, "remaining", len(g.members)-len(gone))
 	return out
 }
 
@@ -130,7 +134,7 @@ func (s *Shard) removeAfter(now time.Time, key timer, timeout time.Duration, why
 		if g == nil || g.members[key.member] == nil {
 			return coordinator.Result{}
 		}
-		s.noteMember(now, g, memberRemoved, g.members[key.member].identity(), why)
+		s.noteMember(now, g, consumerRemoved, g.members[key.member].identity(), why)
 		return s.removeConsumers(now, g, []*consumerMember{g.members[key.member]})
 	})
 }
@@ -144,7 +148,7 @@ func (s *Shard) watchRebalance(now time.Time, group string, m *consumerMember) {
 		if g == nil || g.members[key.member] == nil || g.members[key.member].MemberEpoch != epoch {
 			return coordinator.Result{}
 		}
-		s.noteMember(now, g, memberRemoved, g.members[key.member].identity(), "the member did not revoke its partitions in time")
+		s.noteMember(now, g, consumerRemoved, g.members[key.member].identity(), "the member did not revoke its partitions in time")
 		return s.removeConsumers(now, g, []*consumerMember{g.members[key.member]})
 	})
 }

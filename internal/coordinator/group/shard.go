@@ -121,7 +121,11 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 	s.consumers.newTopics = image.Provenance().Offset // topics may have been created in the meantime
 	var out coordinator.Result
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
-		s.groups[name].loaded(s, now, &out)
+		g := s.groups[name]
+		if !g.empty() {
+			s.note(now, name, "loaded a group with members", "type", g.kind(), "state", g.state())
+		}
+		g.loaded(s, now, &out)
 	}
 	if moves := append(s.clampToForks(), s.settleKept()...); moves != nil {
 		out.Records, out.Write = append(out.Records, moves...), coordinator.Split{}

@@ -69,7 +69,7 @@ func (s *Shard) ShareGroupHeartbeat(now time.Time, call coordinator.Call, from C
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, req.MemberEpoch
 	out := coordinator.Answer(call, resp)
 	if req.MemberEpoch == epochLeaves {
-		s.noteMember(now, g, memberLeft, before.identity(req.MemberID), "")
+		s.noteMember(now, g, shareRemoved, before.identity(req.MemberID), hasLeft)
 		out.Records = s.removeShareMember(g, req.MemberID)
 		return out, nil
 	}
@@ -206,6 +206,7 @@ func (c *shareChange) assign() (mine assignor.Assignment, epoch int32) {
 	}
 	c.add(&schema.ShareGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		&schema.ShareGroupTargetAssignmentMetadataValue{AssignmentEpoch: c.epoch, AssignmentTimestamp: c.now.UnixMilli()})
+	c.s.note(c.now, c.g.id, "computed a new assignment", "epoch", c.epoch)
 	return mine, c.epoch
 }
 
@@ -238,7 +239,7 @@ func (s *Shard) watchShareSession(now time.Time, group, member string) {
 		if err != nil || g.members[member] == nil {
 			return coordinator.Result{}
 		}
-		s.noteMember(now, g, memberRemoved, g.members[member].identity(member), sessionExpired)
+		s.noteMember(now, g, shareRemoved, g.members[member].identity(member), sessionExpired)
 		return coordinator.Result{Records: s.removeShareMember(g, member)}
 	})
 }

@@ -123,6 +123,7 @@ func (s *Shard) assignTasks(now time.Time, g *streamsGroup, epoch int32, members
 			out = append(out, coordinator.Record{Key: &schema.StreamsGroupTargetAssignmentMemberKey{GroupID: g.id, MemberID: ids[i]}, Value: tasks.TargetRecord()})
 		}
 	}
+	s.note(now, g.id, "computed a new assignment", "epoch", epoch)
 	return append(out, coordinator.Record{Key: &schema.StreamsGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		Value: &schema.StreamsGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: now.UnixMilli()}})
 }

@@ -48,14 +48,14 @@ func (s *Shard) StreamsGroupHeartbeat(now time.Time, call coordinator.Call, req 
 	}
 	c := &streamsChange{s: s, now: now, req: req, status: []streams.Status{}}
 	if err := c.findGroup(); err != nil {
-		return coordinator.Refuse(call, err), nil
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err)), nil
 	}
 	if err := c.findMember(); err != nil {
-		return coordinator.Refuse(call, err), nil
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err)), nil
 	}
 	changed := c.setMetadata()
 	if err := c.setTopology(); err != nil {
-		return coordinator.Refuse(call, err), nil
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err)), nil
 	}
 	if old := s.groups[req.Group]; old != nil && old != c.g {
 		old.cancelTimers(s)

@@ -16,7 +16,7 @@ import (
 func (s *Shard) streamsMemberLeaves(now time.Time, call coordinator.Call, req *StreamsHeartbeat) coordinator.Result {
 	g, err := s.streamsGroup(req.Group)
 	if err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	// The request counts even if the member's session has expired.
 	if req.ShutdownApplication && !g.empty() {
@@ -24,13 +24,13 @@ func (s *Shard) streamsMemberLeaves(now time.Time, call coordinator.Call, req *S
 	}
 	m, err := g.sender(req)
 	if err != nil {
-		return coordinator.Refuse(call, err)
+		return coordinator.Refuse(call, s.noteRefusal(now, req.Group, req.MemberID, err))
 	}
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch, resp.Status = req.MemberID, req.MemberEpoch, []streams.Status{}
 	out := coordinator.Answer(call, resp)
 	if req.MemberEpoch == epochLeaves {
-		out.Records = s.removeStreamsMember(now, g, m.id, memberLeft, "")
+		out.Records = s.removeStreamsMember(now, g, m.id, hasLeft)
 		return out
 	}
 	s.noteMember(now, g, memberAway, m.identity(), "")
@@ -54,8 +54,8 @@ func (g *streamsGroup) removal(member string) []coordinator.Record {
 }
 
 // removeStreamsMember returns the records that remove a member and bump the group's epoch.
-func (s *Shard) removeStreamsMember(now time.Time, g *streamsGroup, id string, e memberEvent, why string) []coordinator.Record {
-	s.noteMember(now, g, e, g.members[id].identity(), why)
+func (s *Shard) removeStreamsMember(now time.Time, g *streamsGroup, id, why string) []coordinator.Record {
+	s.noteMember(now, g, streamsRemoved, g.members[id].identity(), why)
 	s.cancelStreamsMember(g.id, id)
 	return g.without(id)
 }
@@ -88,7 +88,7 @@ func (s *Shard) watchStreamsSession(now time.Time, group, member string) {
 		case g.members[member] == nil:
 			g.remove(member) // its reports remain if the log has refused its records
 		default:
-			out.Records = s.removeStreamsMember(now, g, member, memberRemoved, sessionExpired)
+			out.Records = s.removeStreamsMember(now, g, member, sessionExpired)
 		}
 		return out
 	})
@@ -104,7 +104,7 @@ func (s *Shard) watchRevocation(now time.Time, group string, m *streamsMember) {
 	s.timers.Set(timer{streamsRebalance, group, id}, now.Add(millis(m.RebalanceTimeoutMs)), func(now time.Time) (out coordinator.Result) {
 		if g, err := s.streamsGroup(group); err == nil {
 			if m := g.members[id]; m != nil && m.Epoch == epoch && len(m.Revoking) > 0 {
-				out.Records = s.removeStreamsMember(now, g, id, memberRemoved, "the member did not revoke its tasks in time")
+				out.Records = s.removeStreamsMember(now, g, id, "the member did not revoke its tasks in time")
 			}
 		}
 		return out

@@ -17,6 +17,8 @@ const (
 	// maxText is the length to which Java's client truncates a reason.
 	maxText   = 255
 	maxEvents = 16
+	// maxNamed limits the number of member ids in a log line.
+	maxNamed = 10
 	// watchTime is how long an unchanged watch is kept. It exceeds every period in package lag.
 	watchTime = time.Hour
 	// maxWatches limits the watches of a shard. Further groups are judged by their commits alone.
@@ -131,10 +133,20 @@ var (
 	memberLeft     = memberEvent{lag.Left, "member has left the group"}
 	memberAway     = memberEvent{lag.Left, "static member has left the group temporarily"}
 	memberReplaced = memberEvent{lag.Left, "static member was replaced"}
-	memberRemoved  = memberEvent{lag.Left, "member removed from the group"}
+
+	classicExpired   = memberEvent{lag.Left, "member's session expired"}
+	classicNotJoined = memberEvent{lag.Left, "member removed because it did not join in time"}
+	classicNotSynced = memberEvent{lag.Left, "member removed because it did not send SyncGroup in time"}
+	consumerRemoved  = memberEvent{lag.Left, "member removed from the consumer group"}
+	shareRemoved     = memberEvent{lag.Left, "member removed from the share group"}
+	streamsRemoved   = memberEvent{lag.Left, "member removed from the streams group"}
 )
 
-const sessionExpired = "the member's session expired"
+// Reasons for a removal.
+const (
+	sessionExpired = "the member's session expired"
+	hasLeft        = "the member has left"
+)
 
 // noteMember logs an event, and keeps it as evidence of rebalances.
 func (s *Shard) noteMember(now time.Time, g group, e memberEvent, who identity, reason string, more ...any) {
@@ -143,12 +155,20 @@ func (s *Shard) noteMember(now time.Time, g group, e memberEvent, who identity, 
 		w.events = slices.Delete(w.events, 0, 1)
 	}
 	w.events = append(w.events, lag.Event{At: now, Kind: e.kind, Client: *c, Reason: short(reason)})
-	about := []any{"type", g.kind(), "member", c.Member, "instance", deref(who.instance), "clientId", c.ID, "host", c.Host, "reason", reason}
+	about := []any{"member", c.Member, "reason", reason, "type", g.kind(), "instance", deref(who.instance), "clientId", c.ID, "host", c.Host}
 	s.note(now, g.name(), e.message, append(about, more...)...)
 }
 
 func (s *Shard) noteReplaced(now time.Time, g group, old identity, by string) {
 	s.noteMember(now, g, memberReplaced, old, "another member has joined with its instance id", "newMember", by)
+}
+
+// noteRefusal logs why an existing group refuses a member, and returns err.
+func (s *Shard) noteRefusal(now time.Time, group, member string, err error) error {
+	if s.groups[group] != nil {
+		s.note(now, group, "refused a member", "member", member, "error", err.Error())
+	}
+	return err
 }
 
 // noteMember logs what an accepted request has done to its member.

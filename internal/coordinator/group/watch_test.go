@@ -49,6 +49,7 @@ func TestWatchOfEachType(t *testing.T) {
 			t.Errorf("%+v", f)
 		}
 	}
+	beat(99)
 	beat(-1)
 	for range 2 {
 		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
@@ -59,9 +60,18 @@ func TestWatchOfEachType(t *testing.T) {
 	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
 		return s.LeaveGroup(now, call, &kmsg.LeaveGroupRequest{Group: "classic", Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("i"), Reason: new(strings.Repeat("x", 9000))}}})
 	})
-	want := []string{"clientId app host 10.0.0.1 reason starting", "static member was replaced", "reason " + strings.Repeat("x", maxText) + "]"}
+	want := []string{
+		"reason starting type classic instance i clientId app host 10.0.0.1", "static member was replaced", "reason " + strings.Repeat("x", maxText) + " ",
+		"refused a member [group consumer", "refused a member [group streams",
+		"computed a new assignment [group consumer", "computed a new assignment [group share", "computed a new assignment [group streams",
+		// Operators search for these lines of earlier releases.
+		"members have left the group [group classic members [i]",
+		"members have left the consumer group [group consumer epoch 3 members [m] remaining 0",
+		"member removed from the share group [group share member m reason the member has left",
+		"member removed from the streams group [group streams member m reason the member has left",
+	}
 	for _, kind := range []string{"classic", "consumer", "share", "streams"} {
-		want = append(want, "joined the group [group "+kind, "left the group [group "+kind)
+		want = append(want, "joined the group [group "+kind)
 	}
 	for _, text := range want {
 		if !strings.Contains(log.String(), text) {
