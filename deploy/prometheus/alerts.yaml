@@ -208,11 +208,24 @@ groups:
         expr: >-
           max by (job, consumergroup, topic) (highwater_group_missed_offsets) > 0
           unless max by (job, consumergroup, topic) (highwater_group_missed_offsets)
-          == max by (job, consumergroup, topic) (highwater_group_missed_offsets offset 1h)
+          <= max by (job, consumergroup, topic) (last_over_time(highwater_group_missed_offsets[15m] offset 1h))
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} offsets of {{ $labels.topic }} were deleted before group {{ $labels.consumergroup }} had committed them."
           action: "Run highwater lag for the offsets, and tell the application's owner."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unread-records.md
+
+      - alert: HighwaterUnreadRecordsUncertain
+        # It lasts an hour, and returns on the last day of offsets that tiered storage still has.
+        expr: >-
+          max by (job, consumergroup, topic) (highwater_group_uncertain_offsets) > 0
+          unless on (job, consumergroup, topic) (max_over_time(highwater_group_uncertain_offsets[1h] offset 1h) > 0
+          unless on (job, consumergroup, topic) highwater_group_retention_left_seconds < 24 * 3600)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A restart hides whether {{ $value }} offsets of {{ $labels.topic }} are records that group {{ $labels.consumergroup }} hasn't read."
+          action: "Run highwater lag, which names the offsets, and says whether they still exist."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unread-records.md
 
       - alert: HighwaterRecordsDamaged

@@ -111,3 +111,29 @@ func TestLagInRemoteStorage(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+// librdkafka and franz-go commit only in partitions from which they have read.
+func TestLagOfAStoppedGroupWithoutACommit(t *testing.T) {
+	v := clitest.Start(t, "num.partitions=2")
+	cl := lagClient(v, kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	write := func(partition int32) {
+		if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: partition}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(0)
+	consumer := lagClient(v, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+	wait.Until(t, "the record", func() bool { return consumer.PollFetches(t.Context()).NumRecords() > 0 })
+	wait.For(t, "the commit", func() error { return consumer.CommitUncommittedOffsets(t.Context()) })
+	consumer.Close()
+	write(1)
+	v.Await("Nobody reads t-1 from offset 0 on", RunLag)
+
+	var end kadm.Offsets
+	end.AddOffset("t", 1, 1, -1)
+	wait.Until(t, "the deletion", func() bool {
+		r, err := kadm.NewClient(cl).DeleteRecords(t.Context(), end)
+		return err == nil && r.Error() == nil
+	})
+	v.Await("Offsets 0 to 0 of t-1 were deleted before", RunLag)
+}

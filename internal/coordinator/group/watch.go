@@ -39,6 +39,7 @@ type watch struct {
 	events   []lag.Event
 	commits  lag.Rhythm
 	outsider *lag.Client
+	alone    time.Time // since when outsider has made all commits
 	revoking time.Time // when a member was last asked to give up partitions
 	lines    lineBudget
 	omitted  int // lines since the last one that was logged
@@ -202,7 +203,9 @@ func (s *Shard) WatchCommit(now time.Time, group string, outsider Client, result
 		if w.outsider == nil {
 			w.commits = lag.Rhythm{} // that of the members
 		}
-		w.outsider = identity{Client: outsider}.client()
+		if c := (identity{Client: outsider}).client(); w.outsider == nil || *c != *w.outsider {
+			w.outsider, w.alone = c, now
+		}
 	}
 	w.commits.Committed(now)
 	return result

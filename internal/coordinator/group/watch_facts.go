@@ -32,16 +32,19 @@ func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts m
 		}
 		switch g := g.(type) {
 		case *classicGroup:
-			g.describeMembers(now, f)
+			g.describeMembers(s, now, f)
 		case *consumerGroup:
 			g.describeMembers(s, f)
 		case *shareGroup:
 			g.describeMembers(s, f)
 		case *streamsGroup:
-			g.describeMembers(f)
+			g.describeMembers(s, f)
 		}
 		if f.Awaited != nil && g.kind() != kindClassic {
 			f.Rebalance = now.Sub(revoking)
+		}
+		if wasLeft(g) {
+			s.addIdlePartitions(f)
 		}
 		all = append(all, f)
 	}
@@ -58,7 +61,7 @@ func (s *Shard) mayBeBelow(g group, starts map[string]map[int32]kafka.Offset) bo
 	}
 	for _, t := range s.offsets.groups[g.name()] {
 		for partition, start := range starts[t.name] { // any order yields the same result
-			if p := t.get(partition); p != nil && p.committed.offset < start {
+			if p := t.get(partition); p != nil && p.committed.offset < start || p == nil && wasLeft(g) {
 				return true
 			}
 		}
@@ -73,9 +76,10 @@ func (s *Shard) positions(now time.Time, g group) (all []lag.Position) {
 				all = append(all, lag.Position{TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: partition}, Unsubscribed: shared.topics[t.Topic] == 0})
 			}
 		}
-		slices.SortFunc(all, func(a, b lag.Position) int { return comparePosition(a, b.TopicPartition) })
+		slices.SortFunc(all, func(a, b lag.Position) int { return a.CompareTo(b.TopicPartition) })
 		return all
 	}
+	w := s.watches.byGroup[g.name()]
 	for _, t := range s.offsets.groups[g.name()] {
 		topic := s.image.Topic(t.name)
 		if topic == nil {
@@ -87,6 +91,7 @@ func (s *Shard) positions(now time.Time, g group) (all []lag.Position) {
 				all = append(all, lag.Position{
 					TopicPartition: kafka.TopicPartition{Topic: t.name, Partition: partition},
 					Offset:         p.committed.offset, Progress: p.pace.Progress(now), Unsubscribed: !g.subscribed(t.name),
+					OtherOutsider: w != nil && p.committed.committed < w.alone.UnixMilli(),
 				})
 			}
 		}
@@ -94,19 +99,50 @@ func (s *Shard) positions(now time.Time, g group) (all []lag.Position) {
 	return all
 }
 
-func comparePosition(p lag.Position, to kafka.TopicPartition) int {
-	return cmp.Or(cmp.Compare(p.Topic, to.Topic), cmp.Compare(p.Partition, to.Partition))
-}
+// maxUncommitted limits a group's partitions without a commit, which cost its clients nothing.
+const maxUncommitted = 1000
 
-func setOwner(f *lag.Facts, owner *lag.Client, topic string, partitions []int32) {
+func (s *Shard) setOwner(f *lag.Facts, owner *lag.Client, topic string, partitions []int32) {
+	t := s.image.Topic(topic)
 	for _, partition := range partitions {
-		if i, ok := slices.BinarySearchFunc(f.Positions, kafka.TopicPartition{Topic: topic, Partition: partition}, comparePosition); ok {
+		tp := kafka.TopicPartition{Topic: topic, Partition: partition}
+		exists := t != nil && partition >= 0 && int(partition) < t.Len()
+		if i, ok := slices.BinarySearchFunc(f.Positions, tp, lag.Position.CompareTo); ok {
 			f.Positions[i].Owner = owner
+		} else if exists && f.Type != kindShare && len(f.Uncommitted) < maxUncommitted {
+			f.Uncommitted = append(f.Uncommitted, lag.Position{TopicPartition: tp, Offset: kafka.NoOffset, Owner: owner})
 		}
 	}
 }
 
-func (g *classicGroup) describeMembers(now time.Time, f *lag.Facts) {
+// wasLeft reports whether a group had members. Unlike outsiders, they read whole topics.
+func wasLeft(g group) bool { return g.empty() && g.protocolType() != "" }
+
+// addIdlePartitions adds the other partitions of the topics in which a group has commits.
+func (s *Shard) addIdlePartitions(f *lag.Facts) {
+	for _, t := range s.offsets.groups[f.Name] {
+		var last int64
+		for _, p := range t.all() {
+			last = max(last, p.committed.committed)
+		}
+		topic := s.image.Topic(t.name)
+		if topic == nil || last == 0 {
+			continue
+		}
+		for partition := int32(0); int(partition) < topic.Len() && len(f.Uncommitted) < maxUncommitted; partition++ {
+			if p := t.get(partition); p != nil && p.has() {
+				continue
+			}
+			p := lag.Position{TopicPartition: kafka.TopicPartition{Topic: t.name, Partition: partition}, Offset: kafka.NoOffset}
+			if f.Outsider == nil {
+				p.IdleSince = last
+			}
+			f.Uncommitted = append(f.Uncommitted, p)
+		}
+	}
+}
+
+func (g *classicGroup) describeMembers(s *Shard, now time.Time, f *lag.Facts) {
 	f.Members = len(g.members)
 	if g.phase == classicPreparing || g.phase == classicCompleting {
 		f.Rebalance = now.Sub(time.UnixMilli(g.since))
@@ -119,7 +155,7 @@ func (g *classicGroup) describeMembers(now time.Time, f *lag.Facts) {
 		var has schema.ConsumerProtocolAssignment
 		if _, err := readEmbedded(m.assignment, &has); err == nil {
 			for _, t := range has.AssignedPartitions {
-				setOwner(f, c, t.Topic, t.Partitions)
+				s.setOwner(f, c, t.Topic, t.Partitions)
 			}
 		}
 	}
@@ -140,7 +176,7 @@ func (g *consumerGroup) describeMembers(s *Shard, f *lag.Facts) {
 		}
 		for _, t := range slices.Concat(m.AssignedPartitions, m.PartitionsPendingRevocation) {
 			if topic := s.image.TopicByID(t.TopicID); topic != nil {
-				setOwner(f, c, topic.Name, t.Partitions)
+				s.setOwner(f, c, topic.Name, t.Partitions)
 			}
 		}
 	}
@@ -152,15 +188,14 @@ func (g *shareGroup) describeMembers(s *Shard, f *lag.Facts) {
 		c := g.members[id].identity(id).client()
 		for _, t := range g.members[id].assigned {
 			if topic := s.image.TopicByID(t.ID); topic != nil {
-				setOwner(f, c, topic.Name, t.Partitions)
+				s.setOwner(f, c, topic.Name, t.Partitions)
 			}
 		}
 	}
 }
 
-func (g *streamsGroup) describeMembers(f *lag.Facts) {
+func (g *streamsGroup) describeMembers(s *Shard, f *lag.Facts) {
 	f.Members = len(g.members)
-	owners := map[streams.TaskID]*lag.Client{}
 	for _, id := range sortedKeys(g.members) {
 		m := g.members[id]
 		c := m.identity().client()
@@ -168,15 +203,12 @@ func (g *streamsGroup) describeMembers(f *lag.Facts) {
 			f.Awaited = c
 		}
 		for _, t := range slices.Concat(m.Assigned, m.Revoking) {
-			if t.Role == streams.Active {
-				owners[t.TaskID] = c
+			if t.Role != streams.Active || g.topology == nil {
+				continue
 			}
-		}
-	}
-	for i := range f.Positions {
-		p := &f.Positions[i]
-		if subtopology, ok := g.topology.Reader(p.Topic); ok {
-			p.Owner = owners[streams.TaskID{Subtopology: subtopology, Partition: p.Partition}]
+			for _, topic := range g.topology.Inputs(t.Subtopology) {
+				s.setOwner(f, c, topic, []int32{t.Partition})
+			}
 		}
 	}
 }

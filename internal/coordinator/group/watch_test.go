@@ -92,3 +92,43 @@ func TestNotesAreLimited(t *testing.T) {
 		t.Errorf("%.200s", got)
 	}
 }
+
+func TestFactsOfUncommittedPartitions(t *testing.T) {
+	w := newClassicWorld(t, "group.consumer.assignment.interval.ms=0")
+	w.withTopicT()
+	f := func(want string) {
+		t.Helper()
+		got := ""
+		for _, p := range w.Shard.LagFacts(time.Time{}, func(string) bool { return true }, nil)[0].Uncommitted {
+			got += fmt.Sprintf("%v owned=%v idle=%v", p.TopicPartition, p.Owner != nil, p.IdleSince > 0)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	w.commit("g", "", nil, -1, 9, 42)
+	f("") // a consumer that assigns its own partitions may want only one
+	for i, want := range []string{"t-1 owned=true idle=false", "t-1 owned=false idle=true"} {
+		if err := w.consumerBeats(int32(-i)); err != nil {
+			t.Fatal(err)
+		}
+		f(want)
+	}
+}
+
+func TestOutsiderIsNamedForItsOwnCommits(t *testing.T) {
+	w := newClassicWorld(t)
+	w.withTopicT()
+	for i, name := range []string{"hangs", "works"} {
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			now = now.Add(time.Duration(i) * time.Second)
+			req := &kmsg.OffsetCommitRequest{Version: 9, Group: "g", Generation: -1, RetentionTimeMillis: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+				{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: int32(i), Timestamp: -1}}},
+			}}
+			return s.WatchCommit(now, "g", Client{ID: name}, s.OffsetCommit(now, call, req))
+		})
+	}
+	if p := w.Shard.LagFacts(time.Time{}, func(string) bool { return true }, nil)[0].Positions; !p[0].OtherOutsider || p[1].OtherOutsider {
+		t.Errorf("%+v", p)
+	}
+}

@@ -1,6 +1,8 @@
 package lagloop
 
 import (
+	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,12 +19,10 @@ import (
 
 // question goes from one broker to another. Each part is optional.
 type question struct {
-	Probes []probe `json:",omitempty"`
-	// Examine allows a look at the disk afterwards, if an answer is incomplete.
-	Examine   bool     `json:",omitempty"`
+	Probes    []probe  `json:",omitempty"`
 	Clients   []string `json:",omitempty"` // ids whose fetches matter
 	Producers []int64  `json:",omitempty"` // whose transactional ids are wanted
-	Starts    starts   `json:",omitempty"` // that have moved on the sender
+	Starts    starts   `json:",omitempty"` // commits below them need a review
 }
 
 // probe asks a leader what follows an offset.
@@ -31,6 +31,8 @@ type probe struct {
 	Partition  int32        `json:",omitempty"`
 	Offset     kafka.Offset `json:",omitempty"`
 	ShareGroup string       `json:",omitempty"`
+	// Without an Offset, Since may ask for the records that have arrived from a timestamp on.
+	Since int64 `json:",omitempty"`
 }
 
 type answer struct {
@@ -51,7 +53,7 @@ const lately = 30 * time.Second
 func (l *Loop) answer(q *question) *answer {
 	a, now := new(answer), time.Now()
 	for _, p := range q.Probes {
-		a.Logs = append(a.Logs, l.describe(now, p, q.Examine))
+		a.Logs = append(a.Logs, l.describe(now, p))
 	}
 	if len(q.Clients) > 0 {
 		wanted := setOf(q.Clients)
@@ -83,7 +85,7 @@ func setOf[T comparable](list []T) map[T]bool {
 	return set
 }
 
-func (l *Loop) describe(now time.Time, p probe, examine bool) *lag.Log {
+func (l *Loop) describe(now time.Time, p probe) *lag.Log {
 	r, err := l.o.Replicas.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		return nil
@@ -92,7 +94,16 @@ func (l *Loop) describe(now time.Time, p probe, examine bool) *lag.Log {
 		return nil
 	}
 	log := r.Log()
-	out := &lag.Log{Backlog: log.Arrivals().Backlog(now, p.Offset, r.HighWatermark())}
+	out := new(lag.Log)
+	if p.Offset < 0 {
+		first, found := log.Arrivals().FirstSince(time.UnixMilli(p.Since))
+		if p.Since == 0 || !found {
+			out.Start, out.End = log.LogStartOffset(), r.HighWatermark()
+			return out
+		}
+		p.Offset, out.First = first, &first
+	}
+	out.Backlog = log.Arrivals().Backlog(now, p.Offset, r.HighWatermark())
 	if p.ShareGroup != "" {
 		out.Progress = l.o.Shares.Progress(p.ShareGroup, kafka.TopicIDPartition{TopicID: r.TopicID(), Partition: p.Partition})
 	}
@@ -104,11 +115,10 @@ func (l *Loop) describe(now time.Time, p probe, examine bool) *lag.Log {
 	if out.Unread || out.Unexamined || out.Doubtful > 0 || out.Transaction != nil {
 		out.Expires, out.ExpiryUnknown = l.expiry(now, log, next)
 	}
-	if examine && !out.Damaged && (out.Unexamined || out.ExpiryUnknown) {
+	if !out.Damaged && (out.Unexamined || out.ExpiryUnknown) {
 		l.locked(func() {
-			// Data that is found after the highest offset is unread for all lower ones too.
-			if old, waits := l.examinations[log]; waits || len(l.examinations) < maxExaminations {
-				l.examinations[log] = max(old, next)
+			if len(l.examinations) < maxExaminations {
+				l.examinations[examination{log, next}] = true
 			}
 		})
 		l.toExamine.raise()
@@ -136,13 +146,20 @@ func (l *Loop) expiry(now time.Time, log *storage.Log, offset kafka.Offset) (_ *
 	return lag.Retention{Time: c.RetentionTime, Bytes: c.RetentionBytes}.Expires(now, newest, bytesAfter, log.Arrivals().BytesPerSecond(now)), false
 }
 
+type examination struct {
+	log    *storage.Log
+	offset kafka.Offset
+}
+
 // examine reads what the logs have forgotten in a restart. Nobody waits for it.
 func (l *Loop) examine() {
 	stopped := func() bool { return l.ctx.Err() != nil }
 	for l.await(l.toExamine, nil) {
-		var logs map[*storage.Log]kafka.Offset
-		l.locked(func() { logs, l.examinations = l.examinations, map[*storage.Log]kafka.Offset{} })
-		for log, offset := range logs {
+		var waiting map[examination]bool
+		l.locked(func() { waiting, l.examinations = l.examinations, map[examination]bool{} })
+		// Data that is found after a high offset is unread for all lower ones too.
+		for _, x := range slices.SortedFunc(maps.Keys(waiting), func(a, b examination) int { return cmp.Compare(b.offset, a.offset) }) {
+			log, offset := x.log, x.offset
 			if stopped() || stalled(log) {
 				continue
 			}

@@ -62,13 +62,28 @@ func positions(groups []*lag.Facts) iter.Seq2[*lag.Facts, *lag.Position] {
 	}
 }
 
+// withUncommitted is like positions, and adds the partitions without a commit.
+func withUncommitted(groups []*lag.Facts) iter.Seq2[*lag.Facts, *lag.Position] {
+	return func(yield func(*lag.Facts, *lag.Position) bool) {
+		for _, f := range groups {
+			for _, list := range [][]lag.Position{f.Positions, f.Uncommitted} {
+				for i := range list {
+					if !yield(f, &list[i]) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
 // complete adds the facts of the other brokers, and the losses. It returns the groups for which a
 // leader that should have answered didn't.
-func (l *Loop) complete(ctx context.Context, groups []*lag.Facts, examine bool) (unanswered map[string]bool) {
+func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered map[string]bool) {
 	l.addShareStarts(ctx, groups)
 	image, waiting := l.o.Image(), map[probe][]*lag.Position{}
 	probes, clients := map[kafka.BrokerID][]probe{}, map[string]bool{}
-	for f, p := range positions(groups) {
+	for f, p := range withUncommitted(groups) {
 		leader := kafka.NoBroker
 		if t := image.Topic(p.Topic); t != nil {
 			if state, ok := t.Partition(p.Partition); ok {
@@ -78,7 +93,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts, examine bool) 
 		if p.Leaderless = leader == kafka.NoBroker; p.Leaderless || p.Unanswered != "" {
 			continue
 		}
-		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset}
+		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Since: p.IdleSince}
 		if f.Type == "share" {
 			x.ShareGroup = f.Name
 		}
@@ -92,7 +107,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts, examine bool) 
 	var calls []call
 	for leader, all := range probes {
 		for some := range slices.Chunk(all, perQuestion) {
-			calls = append(calls, call{to: leader, question: &question{Probes: some, Examine: examine}})
+			calls = append(calls, call{to: leader, question: &question{Probes: some}})
 		}
 	}
 	for some := range slices.Chunk(slices.Collect(maps.Keys(clients)), perQuestion) {
@@ -100,14 +115,17 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts, examine bool) 
 	}
 	calls = l.exchange(ctx, calls)
 	failed := addLogs(calls, waiting)
-	addFetches(calls, groups)
-	l.reviewLosses(groups)
 	unanswered = map[string]bool{}
-	for f, p := range positions(groups) {
+	for f, p := range withUncommitted(groups) {
 		if failed[p] {
 			unanswered[f.Name] = true
 		}
 	}
+	for _, f := range groups {
+		f.PlaceUncommitted()
+	}
+	addFetches(calls, groups)
+	l.reviewLosses(groups)
 	return unanswered
 }
 

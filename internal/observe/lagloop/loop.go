@@ -18,7 +18,6 @@ import (
 	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/share/sharing"
 	"github.com/highwater/highwater/internal/transport/activity"
 )
@@ -30,7 +29,7 @@ const (
 	maxQuestionBytes = 4 << 20
 	// maxWaiting is the number of questions that can wait in each queue. More are refused.
 	maxWaiting = 256
-	// maxExaminations is the number of logs that can wait for a look at their disk. Others get
+	// maxExaminations is the number of offsets that can wait for a look at the disk. Others get
 	// their place when somebody asks again.
 	maxExaminations = 10_000
 )
@@ -64,8 +63,8 @@ type Loop struct {
 	startMoved                      func(kafka.TopicPartition)
 
 	mu           sync.Mutex // taken last
-	examinations map[*storage.Log]kafka.Offset
-	moved        map[kafka.TopicPartition]bool // not announced yet; false after a mere election
+	examinations map[examination]bool
+	moved        map[kafka.TopicPartition]bool // not announced yet
 	announced    starts                        // by the leaders, and not reviewed yet
 	loaded       map[int32]bool                // shards whose groups all need a review
 	suspects     map[string]bool               // groups that need another one
@@ -88,11 +87,11 @@ func New() *Loop {
 	l := &Loop{
 		forClients: make(chan func(), maxWaiting), forBrokers: make(chan func(), maxWaiting),
 		toExamine: make(signal, 1), toAnnounce: make(signal, 1), toReview: make(signal, 1),
-		examinations: map[*storage.Log]kafka.Offset{}, moved: map[kafka.TopicPartition]bool{},
+		examinations: map[examination]bool{}, moved: map[kafka.TopicPartition]bool{},
 		announced: starts{}, loaded: map[int32]bool{}, suspects: map[string]bool{},
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.startMoved = func(tp kafka.TopicPartition) { l.noteStart(tp, true) }
+	l.startMoved = l.noteStart
 	return l
 }
 

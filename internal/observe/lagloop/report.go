@@ -26,7 +26,7 @@ func (l *Loop) report(ctx context.Context, q lag.Query, visible api.Visible) (r 
 	if visible != nil {
 		groups = l.hide(groups, visible)
 	}
-	l.complete(ctx, groups, true)
+	l.complete(ctx, groups)
 	if visible != nil {
 		l.nameTransactions(ctx, groups, visible)
 		l.addOffline(&r, q, visible)
@@ -63,6 +63,7 @@ func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) []*lag.Facts {
 	for _, f := range groups {
 		all := len(f.Positions)
 		f.Positions = slices.DeleteFunc(f.Positions, func(p lag.Position) bool { return hidden(p.Topic) })
+		f.Uncommitted = slices.DeleteFunc(f.Uncommitted, func(p lag.Position) bool { return hidden(p.Topic) })
 		f.Hidden = len(f.Positions) < all
 		for i := range f.Events {
 			f.Events[i].Reason = topicWord.ReplaceAllStringFunc(f.Events[i].Reason, withoutTopic)

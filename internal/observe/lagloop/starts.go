@@ -4,8 +4,12 @@ package lagloop
 // or the election of a replica that has deleted more. Its leader announces that to all brokers at
 // once, because an overtaken consumer soon commits again, which removes the evidence. A coordinator
 // that has just loaded its groups may have missed announcements, so it reviews all of them.
+//
+// A leader that has restarted announces the end of its old records in the same way. The reviews then
+// make it examine what follows each commit, while that is still on its disk.
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -46,13 +50,17 @@ func (l *Loop) RoleChanged(r *replica.Replica) {
 	case r.Partition().Topic == kafka.ConsumerOffsetsTopic:
 		l.locked(func() { l.loaded[r.Partition().Partition] = true })
 		l.toReview.raise()
-	case r.Log().LogStartOffset() > 0:
-		l.noteStart(r.Partition(), false)
+	case reviewBelow(r) > 0:
+		l.noteStart(r.Partition())
 	}
 }
 
-func (l *Loop) noteStart(tp kafka.TopicPartition, deleted bool) {
-	l.locked(func() { l.moved[tp] = l.moved[tp] || deleted })
+func reviewBelow(r *replica.Replica) kafka.Offset {
+	return max(r.Log().LogStartOffset(), r.Log().Arrivals().UnexaminedEnd())
+}
+
+func (l *Loop) noteStart(tp kafka.TopicPartition) {
+	l.locked(func() { l.moved[tp] = true })
 	l.toAnnounce.raise()
 }
 
@@ -63,9 +71,9 @@ func (l *Loop) announce() {
 		l.locked(func() { moved, l.moved = l.moved, map[kafka.TopicPartition]bool{} })
 		retry = nil
 		for some := range slices.Chunk(slices.Collect(maps.Keys(moved)), perQuestion) {
-			if !l.announceStarts(some, moved) {
+			if !l.announceStarts(some) {
 				for _, tp := range some {
-					l.locked(func() { l.moved[tp] = l.moved[tp] || moved[tp] })
+					l.locked(func() { l.moved[tp] = true })
 				}
 				retry = time.After(retryPause)
 			}
@@ -75,15 +83,12 @@ func (l *Loop) announce() {
 }
 
 // announceStarts returns false if a broker may not have heard it.
-func (l *Loop) announceStarts(partitions []kafka.TopicPartition, deleted map[kafka.TopicPartition]bool) bool {
+func (l *Loop) announceStarts(partitions []kafka.TopicPartition) bool {
 	q := &question{Starts: starts{}}
 	for _, tp := range partitions {
 		if r, err := l.o.Replicas.Lookup(tp.Topic, tp.Partition); err == nil {
 			if leads, _ := r.LeadsSince(); leads {
-				if deleted[tp] {
-					r.Log().Arrivals().DeletedAsLeader()
-				}
-				q.Starts.set(tp.Topic, tp.Partition, r.Log().LogStartOffset())
+				q.Starts.set(tp.Topic, tp.Partition, reviewBelow(r))
 			}
 		}
 	}
@@ -142,7 +147,7 @@ func anyGroup(string) bool { return true }
 
 func (l *Loop) reviewGroups(shards []int32, wanted func(string) bool, below starts) {
 	groups, late := l.askShards(l.ctx, shards, wanted, below)
-	unanswered := l.complete(l.ctx, groups, false)
+	unanswered := l.complete(l.ctx, groups)
 	l.locked(func() {
 		maps.Copy(l.loaded, late)
 		maps.Copy(l.suspects, unanswered)
@@ -158,8 +163,8 @@ func (l *Loop) reviewLosses(groups []*lag.Facts) {
 		return
 	}
 	warnings, suspects := l.findLosses(groups)
-	for _, about := range warnings[:min(len(warnings), maxWarnings)] {
-		l.o.Log.Warn("records were deleted before the group had committed them", about...)
+	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
+		l.o.Log.Warn(w.message, w.about...)
 	}
 	if len(warnings) > maxWarnings {
 		l.o.Log.Warn("more groups have missed records; highwater lag lists them", "omittedLines", len(warnings)-maxWarnings)
@@ -170,9 +175,14 @@ func (l *Loop) reviewLosses(groups []*lag.Facts) {
 	}
 }
 
-// findLosses returns the attributes of a warning for each group with a new loss. It names the first
-// partition, and counts the others.
-func (l *Loop) findLosses(groups []*lag.Facts) (warnings [][]any, suspects map[string]bool) {
+type warning struct {
+	message string
+	about   []any
+}
+
+// findLosses returns a warning for each group with a new loss. It names the partition with the
+// largest, and counts the others.
+func (l *Loop) findLosses(groups []*lag.Facts) (warnings []warning, suspects map[string]bool) {
 	l.lossesMu.Lock()
 	defer l.lossesMu.Unlock()
 	now, image := time.Now(), l.o.Image()
@@ -190,9 +200,13 @@ func (l *Loop) findLosses(groups []*lag.Facts) (warnings [][]any, suspects map[s
 		}
 	}
 	for f, all := range news {
-		p := all[0]
-		warnings = append(warnings, []any{"group", f.Name, "partition", p.TopicPartition.String(),
-			"firstOffset", p.Loss.From, "lastOffset", p.Loss.End - 1, "otherPartitions", len(all) - 1})
+		p := slices.MaxFunc(all, func(a, b *lag.Position) int { return cmp.Compare(a.Loss.Offsets, b.Loss.Offsets) })
+		message, from, end := "records were deleted before the group had committed them", p.Loss.From, p.Loss.End
+		if p.Loss.Offsets == 0 {
+			message, from, end = "offsets after the group's commit were deleted, and may have been records", p.Offset, p.Log.Start
+		}
+		warnings = append(warnings, warning{message, []any{"group", f.Name, "partition", p.TopicPartition.String(),
+			"firstOffset", from, "lastOffset", end - 1, "otherPartitions", len(all) - 1}})
 	}
 	return warnings, suspects
 }

@@ -14,12 +14,8 @@ type Backlog struct {
 	Age             time.Duration `json:",omitzero"`
 	// Unexamined is set if there may be older data, which a look at the disk would show.
 	Unexamined bool `json:",omitzero"`
-	// Doubtful counts offsets of unknown kind that have left the disk. They arrived at least
-	// DoubtfulAge ago.
-	Doubtful    int64         `json:",omitzero"`
-	DoubtfulAge time.Duration `json:",omitzero"`
-	// DeletedAsLeader is set if no earlier leader can have reported on all of them.
-	DeletedAsLeader bool `json:",omitzero"`
+	// Doubtful counts offsets of unknown kind that have left the disk.
+	Doubtful int64 `json:",omitzero"`
 	// Deleted is set if data at or above the offset was deleted.
 	Deleted bool `json:",omitzero"`
 	// RefusedEnd is one above the highest offset that a consumer asked for after its deletion.
@@ -43,9 +39,7 @@ type Transaction struct {
 // those from localStart on are on its disk.
 func (h *History) Backlog(now time.Time, offset, start, localStart, end kafka.Offset) Backlog {
 	b := Backlog{Start: start, End: end, Deleted: offset < h.deletedEnd, RefusedEnd: h.refusedEnd}
-	if gone := min(localStart, h.noDataFrom); offset < gone {
-		b.Doubtful, b.DoubtfulAge, b.DeletedAsLeader = gone-offset, h.opened.age(now), h.deletedAsLeader
-	}
+	b.Doubtful = max(min(localStart, h.noDataFrom)-offset, 0)
 	if offset = max(offset, start); offset >= end {
 		return b
 	}

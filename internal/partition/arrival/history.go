@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// maxSpans makes a history take 512 bytes. Older spans are longer, so the error of an age stays in
+// maxSpans limits the spans to 512 bytes. Older spans are longer, so the error of an age stays in
 // proportion to that age.
 const maxSpans = 32
 
@@ -28,8 +28,6 @@ type History struct {
 	deletedEnd kafka.Offset
 	// refusedEnd is one above the highest offset that a consumer asked for after its deletion.
 	refusedEnd kafka.Offset
-	// deletedAsLeader is set once the start has moved while this replica led.
-	deletedAsLeader bool
 
 	oldest           transaction
 	opened, released second // released is the end of the last long transaction
@@ -79,8 +77,6 @@ func (h *History) Arrived(now time.Time, end kafka.Offset) {
 	case n > 0 && at <= h.spans[n-1].to:
 		h.spans[n-1].end = end
 		return
-	case h.spans == nil:
-		h.spans = make([]span, 0, maxSpans)
 	case n == maxSpans:
 		h.thin(at)
 	}
@@ -124,9 +120,6 @@ func (h *History) CopiedLate(end kafka.Offset) { h.copiedEnd = max(h.copiedEnd, 
 // StartMoved notes a new log start offset.
 func (h *History) StartMoved(start kafka.Offset) { h.deletedEnd = min(start, h.dataEnd()) }
 
-// DeletedAsLeader notes that this replica led when its start moved.
-func (h *History) DeletedAsLeader() { h.deletedAsLeader = true }
-
 // Refused notes a consumer's fetch below the log start offset.
 func (h *History) Refused(offset kafka.Offset) { h.refusedEnd = max(h.refusedEnd, offset+1) }
 
@@ -153,6 +146,23 @@ func (h *History) Unexamined(offset kafka.Offset) kafka.Offset {
 		return offset
 	}
 	return h.noDataFrom
+}
+
+// UnexaminedEnd returns the offset from which all arrivals are known.
+func (h *History) UnexaminedEnd() kafka.Offset { return h.noDataFrom }
+
+// FirstSince returns the lowest offset whose data is known to have arrived at t or later.
+func (h *History) FirstSince(t time.Time) (_ kafka.Offset, found bool) {
+	for i, s := range h.spans {
+		if s.to < secondOf(t) || s.end <= h.copiedEnd {
+			continue
+		}
+		if s.from < secondOf(t) {
+			return s.end - 1, true
+		}
+		return max(h.startOf(i), h.copiedEnd), true
+	}
+	return 0, false
 }
 
 // FoundData notes that an unexamined batch, which ends at end, is data.

@@ -71,3 +71,10 @@ func BenchmarkArrived(b *testing.B) {
 		})
 	}
 }
+
+func TestOneWriteTakesOneSpan(t *testing.T) {
+	var h History
+	if h.Arrived(at(0), 1); cap(h.spans) != 1 {
+		t.Errorf("%d spans", cap(h.spans))
+	}
+}

@@ -7,7 +7,7 @@ import (
 )
 
 // explain returns one sentence with the evidence and the remedy. p is the partition that has given
-// the group its cause, or nil if it has no commits. Users' text is always quoted.
+// the group its cause, or nil if a commit is missing. Users' text is always quoted.
 func (t *trial) explain(g *Group, p *Position) string {
 	switch g.Cause {
 	case None:
@@ -19,7 +19,8 @@ func (t *trial) explain(g *Group, p *Position) string {
 		if t.Members > 0 {
 			return fmt.Sprintf("No member subscribes to %s, which has unread records; start its consumers, or delete the group's offsets for it.", p.Topic)
 		}
-		return fmt.Sprintf("Nobody reads %v from offset %d on; start the group's consumers, or delete the group if nobody needs it.", p.TopicPartition, max(p.Offset, p.Log.Start))
+		return fmt.Sprintf("Nobody reads %v from offset %d on%s; start the group's consumers if they don't run, or delete the group if nobody needs it.",
+			p.TopicPartition, max(p.Offset, p.Log.Start), t.lastDeparture())
 	case Rebalancing:
 		return t.explainRebalances()
 	case Transaction:
@@ -30,10 +31,14 @@ func (t *trial) explain(g *Group, p *Position) string {
 		}
 		return fmt.Sprintf("%s has blocked %v at offset %d for %s; make its application commit or abort it, or see highwater transactions.", name, p.TopicPartition, x.First, text(x.Age))
 	case Stuck:
-		return fmt.Sprintf("The group has stood at offset %d of %v for %s while records wait; see in the log of %v whether it hangs, fails on a record, or doesn't commit.",
-			p.Offset, p.TopicPartition, text(min(p.age(), p.Progress.Standing)), t.reader(t.now, p))
+		slow := "needs that long for one poll (then lower max.poll.records)"
+		if t.Type == "share" {
+			slow = "needs longer for one poll than share.record.lock.duration.ms"
+		}
+		return fmt.Sprintf("The group has stood at offset %d of %v for %s while records wait; see in the log of %v whether it hangs, fails on a record, doesn't commit, or %s.",
+			p.Offset, p.TopicPartition, text(min(p.age(), p.Progress.Standing)), t.readerName(p), slow)
 	case Throttled:
-		return fmt.Sprintf("A quota pauses the fetches of %v from %s; raise its consumer_byte_rate or request_percentage with highwater configs.", t.reader(t.now, p), p.Topic)
+		return fmt.Sprintf("A quota pauses the fetches of %v from %s; raise its consumer_byte_rate or request_percentage with highwater configs.", t.readerName(p), p.Topic)
 	case Offline:
 		if p.Leaderless {
 			return fmt.Sprintf("Partition %v has no leader; highwater doctor says how to bring it back.", p.TopicPartition)
@@ -43,6 +48,25 @@ func (t *trial) explain(g *Group, p *Position) string {
 		return t.explainSlow(g, p)
 	}
 	return t.explainUnknown(p)
+}
+
+func (t *trial) readerName(p *Position) string {
+	if c := t.knownReader(p); c != nil {
+		return c.String()
+	}
+	return "the partition's consumer"
+}
+
+// lastDeparture returns a clause about the last member, if its reason for leaving is known.
+func (t *trial) lastDeparture() string {
+	if len(t.Events) == 0 {
+		return ""
+	}
+	e := t.Events[len(t.Events)-1]
+	if e.Kind != Left || e.Reason == "" {
+		return ""
+	}
+	return fmt.Sprintf(", and %v left %s ago with the reason %q", e.Client, text(t.now.Sub(e.At)), e.Reason)
 }
 
 func (t *trial) explainRebalances() string {
@@ -66,7 +90,7 @@ func (t *trial) explainRebalances() string {
 }
 
 func (t *trial) explainSlow(g *Group, p *Position) string {
-	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.reader(t.now, p), text(p.age()), p.TopicPartition)
+	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), text(p.age()), p.TopicPartition)
 	read, written, known := t.rates()
 	if known {
 		evidence += fmt.Sprintf(", and the late partitions get %.1f records a second while %.1f are read", written, read)
@@ -81,13 +105,24 @@ func (t *trial) explainSlow(g *Group, p *Position) string {
 }
 
 func (t *trial) explainUnknown(p *Position) string {
-	switch {
-	case p == nil:
+	switch u := t.firstUncommitted(); {
+	case p == nil && u != nil && u.Owner != nil:
+		return fmt.Sprintf("The group has no commit in %v, so it is not known whether records wait there; if that lasts, see in the log of %v whether it fails on the first ones.", u.TopicPartition, u.Owner)
+	case p == nil && u != nil:
+		return fmt.Sprintf("The group has no commit in %v and no members, so records may wait there; start its consumers, or delete the group if nobody needs it.", u.TopicPartition)
+	case p == nil && t.Hidden:
 		return "The group has no commits that you may see, so its position is not known."
+	case p == nil:
+		return "The group has not committed yet, so its position is not known."
 	case p.Log == nil:
 		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater consumer-groups --describe.", p.TopicPartition, p.Unanswered)
 	case p.Log.Unexamined:
 		return fmt.Sprintf("The leader of %v has restarted, and what follows offset %d is not known yet; ask again in a moment.", p.TopicPartition, p.Offset)
+	case p.doubtfulRemotely():
+		return fmt.Sprintf("Offsets %d to %d of %v are only in tiered storage, and a restart hides whether they are unread records; highwater console-consumer shows that.",
+			max(p.Offset, p.Log.Start), p.Offset+p.Log.Doubtful-1, p.TopicPartition)
+	case p.Offset > p.Log.End:
+		return fmt.Sprintf("The commit %d is beyond the end of %v at %d; if that lasts, reset the group's offset, or it may skip new records.", p.Offset, p.TopicPartition, p.Log.End)
 	case p.Log.Released:
 		return fmt.Sprintf("A long transaction in %v has just ended; ask again in a minute.", p.TopicPartition)
 	case t.Members > 0 && p.Owner == nil:
@@ -99,8 +134,8 @@ func (t *trial) explainUnknown(p *Position) string {
 func (t *trial) explainLoss(missed int64) string {
 	if missed == 0 {
 		for i := range t.Positions {
-			if p := &t.Positions[i]; p.mayLackRecords() && !p.lacksRecords() {
-				return fmt.Sprintf("Offsets %d to %d of %v were deleted, and a restart hides whether they were unread records; if so, the brokers' logs have a warning.",
+			if p := &t.Positions[i]; p.mayLackRecords() {
+				return fmt.Sprintf("Offsets %d to %d of %v were deleted, and a restart hides whether they were unread records; if the topic has no transactions, they were.",
 					p.Offset, p.Log.Start-1, p.TopicPartition)
 			}
 		}

@@ -1,7 +1,9 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -27,6 +29,26 @@ type Facts struct {
 	// Hidden is set if the user may not see all of its topics.
 	Hidden    bool
 	Positions []Position // sorted by topic and partition
+	// Uncommitted has partitions that the group should read, but in which it has no commit. Their
+	// Offset is kafka.NoOffset.
+	Uncommitted []Position
+}
+
+// PlaceUncommitted moves the uncommitted partitions that have got records while the group was idle
+// to its Positions. Those records are unread, wherever the group was before.
+func (f *Facts) PlaceUncommitted() {
+	placed := func(p Position) bool { return p.Log != nil && p.Log.First != nil }
+	if !slices.ContainsFunc(f.Uncommitted, placed) {
+		return
+	}
+	for _, p := range f.Uncommitted {
+		if placed(p) {
+			p.Offset, p.Progress.Standing = *p.Log.First, p.Log.Age
+			f.Positions = append(f.Positions, p)
+		}
+	}
+	f.Uncommitted = slices.DeleteFunc(f.Uncommitted, placed)
+	slices.SortFunc(f.Positions, func(a, b Position) int { return a.CompareTo(b.TopicPartition) })
 }
 
 // Client names a consumer.
@@ -65,6 +87,11 @@ type Position struct {
 	Finished int64
 	Progress Progress
 	Owner    *Client // nil unless a member has the partition
+	// OtherOutsider is set if the group's Outsider may not have made this commit.
+	OtherOutsider bool
+	// IdleSince is set for an uncommitted partition of a group whose members have all left. It is
+	// the timestamp of their last commit in the topic.
+	IdleSince int64
 	// Unsubscribed is set if the group has members, but none for this topic.
 	Unsubscribed bool
 
@@ -78,6 +105,11 @@ type Position struct {
 	Loss               Loss
 }
 
+// CompareTo orders positions by topic and partition.
+func (p Position) CompareTo(tp kafka.TopicPartition) int {
+	return cmp.Or(cmp.Compare(p.Topic, tp.Topic), cmp.Compare(p.Partition, tp.Partition))
+}
+
 // Log is a leader's answer about an offset.
 type Log struct {
 	arrival.Backlog
@@ -86,6 +118,8 @@ type Log struct {
 	ExpiryUnknown bool           `json:",omitzero"`
 	Damaged       bool           `json:",omitzero"` // the next record can't be read
 	Progress      *Progress      `json:",omitzero"` // of a share group
+	// First is the offset in question, if the leader has found it from Position.IdleSince.
+	First *kafka.Offset `json:",omitzero"`
 }
 
 // Retention has the limits of a topic. A negative one doesn't apply.

@@ -21,7 +21,8 @@ package lag
 //  12. slow.
 //
 // The group gets the gravest cause of its partitions. A member that keeps leaving is named even
-// before the group is late.
+// before the group is late. Instead of none, it is unknown whether records wait after a restart, or
+// where the group has no valid commit.
 
 import (
 	"slices"
@@ -68,7 +69,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 		if worst == nil || graver > 0 || graver == 0 && p.age() > worst.age() {
 			worst, g.Cause = p, cause
 		}
-		amount := p.amount(cause)
+		amount := p.amount(cause, f.uncertain(now, p))
 		if len(g.Topics) == 0 || g.Topics[len(g.Topics)-1].Name != p.Topic {
 			g.Topics = append(g.Topics, Topic{Name: p.Topic})
 		}
@@ -76,7 +77,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 		topic.add(amount)
 		g.add(amount)
 		if detailed {
-			x := Partition{p.Partition, p.Offset, -1, amount, cause, f.reader(now, p)}
+			x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(p)}
 			if p.Log != nil {
 				x.End = p.Log.End
 			}
@@ -85,6 +86,9 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	}
 	if worst == nil && (f.Members > 0 || f.Hidden) {
 		g.Cause, g.Partial, g.AtLeast = Unknown, true, true
+	}
+	if g.Cause == None && f.firstUncommitted() != nil {
+		g.Cause, worst = Unknown, nil
 	}
 	if (g.Cause == None || g.Cause == Unknown) && (t.flaps() || t.Rebalance >= usualPatience) {
 		g.Cause = Rebalancing
@@ -148,7 +152,7 @@ func (p *Position) noCause() Cause {
 	switch {
 	case p.Log.Unexamined && p.Log.Damaged:
 		return Offline
-	case p.Log.Unexamined:
+	case p.Log.Unexamined || p.doubtfulRemotely() || p.Offset > p.Log.End:
 		return Unknown
 	}
 	return None
@@ -168,9 +172,25 @@ func (f *Facts) reader(now time.Time, p *Position) *Client {
 	return nil
 }
 
-func (t *trial) abandoned(p *Position) bool {
-	return t.reader(t.now, p) == nil && (t.Members == 0 || p.Unsubscribed)
+// knownReader is like reader, but nil if that may be the wrong one of several outsiders.
+func (t *trial) knownReader(p *Position) *Client {
+	if t.Members == 0 && p.OtherOutsider {
+		return nil
+	}
+	return t.reader(t.now, p)
 }
+
+// firstUncommitted returns a partition without a commit that may have records, or nil.
+func (f *Facts) firstUncommitted() *Position {
+	for i := range f.Uncommitted {
+		if p := &f.Uncommitted[i]; p.Log == nil || p.Log.Start < p.Log.End {
+			return p
+		}
+	}
+	return nil
+}
+
+func (t *trial) abandoned(p *Position) bool { return !t.hasConsumer(t.now, p) }
 
 func (t *trial) stands(p *Position) bool { return min(p.age(), p.Progress.Standing) >= t.patience }
 
@@ -231,40 +251,51 @@ func (t *trial) unsettled(p *Position) bool {
 // maxDoubtful is more offsets than markers and aborted records usually take at the end of a log.
 const maxDoubtful = 1000
 
-// doubtfulAreRecords decides about offsets that have left the disk unexamined. A single one may be
-// a marker. A few that a member has left may also be aborted records.
-func (p *Position) doubtfulAreRecords() bool {
-	return p.Log.Doubtful > maxDoubtful || p.Log.Doubtful > 1 && p.Owner == nil
+// uncertain counts the offsets of unknown kind that deserve a warning. A healthy consumer often
+// stands before a few markers, so for it these only get a sentence.
+func (f *Facts) uncertain(now time.Time, p *Position) int64 {
+	if !p.mayLackRecords() && !p.doubtfulRemotely() {
+		return 0
+	}
+	if f.hasConsumer(now, p) && p.Log.Doubtful <= maxDoubtful {
+		return 0
+	}
+	return p.Log.Doubtful
 }
 
-// unreadRemotely reports whether such offsets are records that tiered storage still has.
-func (p *Position) unreadRemotely() bool {
-	return p.Offset+p.Log.Doubtful > p.Log.Start && p.doubtfulAreRecords()
+func (f *Facts) hasConsumer(now time.Time, p *Position) bool {
+	return f.reader(now, p) != nil || f.Members > 0 && !p.Unsubscribed
 }
 
-func (p *Position) unread() bool { return p.Log != nil && (p.Log.Unread || p.unreadRemotely()) }
+// doubtfulRemotely reports whether only tiered storage could tell if records wait.
+func (p *Position) doubtfulRemotely() bool {
+	l := p.Log
+	return l != nil && !l.Unread && !l.Unexamined && l.Doubtful > 0 && p.Offset+l.Doubtful > l.Start
+}
+
+func (p *Position) unread() bool { return p.Log != nil && p.Log.Unread }
 
 func (p *Position) age() time.Duration {
-	switch {
-	case p.Log == nil:
+	if p.Log == nil {
 		return 0
-	case p.unreadRemotely():
-		return max(p.Log.Age, p.Log.DoubtfulAge)
 	}
 	return p.Log.Age
 }
 
-func (p *Position) amount(cause Cause) Amount {
-	a, l := Amount{Missed: p.Loss.Offsets}, p.Log
-	if l == nil || l.Unexamined && !p.unread() {
+func (p *Position) amount(cause Cause, uncertain int64) Amount {
+	a, l := Amount{Missed: p.Loss.Offsets, Uncertain: uncertain}, p.Log
+	if l == nil || l.Unexamined && !p.unread() || p.doubtfulRemotely() {
 		a.Partial, a.AtLeast = true, true
+		if uncertain > 0 && l.Expires != nil {
+			a.ExpiresIn = new(seconds(*l.Expires))
+		}
 		return a
 	}
 	if !p.unread() && cause != Transaction {
 		return a
 	}
 	a.Records = max(l.End-max(p.Offset+p.Finished, l.Start), 0)
-	a.Seconds, a.AtLeast, a.Partial = seconds(p.age()), l.AtLeast || p.unreadRemotely(), l.ExpiryUnknown
+	a.Seconds, a.AtLeast, a.Partial = seconds(p.age()), l.AtLeast, l.ExpiryUnknown
 	if cause == Transaction {
 		a.Seconds = max(a.Seconds, seconds(l.Transaction.Age))
 	}

@@ -93,7 +93,25 @@ func TestJudge(t *testing.T) {
 	f(0, 0, Unknown, "not known yet", func(_ *Facts, p *Position) { p.Log.Unexamined = true })
 	f(50*s, 50*s, Unknown, "just ended", func(_ *Facts, p *Position) { p.Log.Released = true })
 	f(50*s, 50*s, Unknown, "just started", func(f *Facts, p *Position) { f.Events = []Event{{At: now, Client: *p.Owner}} })
-	f(0, 0, Unknown, "no commits", func(f *Facts, _ *Position) { f.Positions = nil })
+	f(0, 0, Unknown, "not committed yet", func(f *Facts, _ *Position) { f.Positions = nil })
+	f(0, 0, Unknown, "beyond the end", func(_ *Facts, p *Position) { p.Offset = 101 })
+	f(0, 0, Unknown, "10 to 14 of t-0 are only in tiered storage", empty, func(_ *Facts, p *Position) { p.Log.Doubtful = 5 })
+
+	uncommitted := func(start kafka.Offset) change {
+		return func(f *Facts, _ *Position) {
+			_, p := facts(0, 0)
+			p.Partition, p.Log.Start = 1, start
+			f.Uncommitted = []Position{*p}
+		}
+	}
+	f(0, 0, Unknown, "no commit in t-1", uncommitted(0))
+	f(0, 0, None, "Nothing", uncommitted(100))
+	f(50*s, 50*s, Stuck, "max.poll.records", uncommitted(0))
+	f(50*s, 50*s, Stuck, "share.record.lock.duration.ms", func(f *Facts, _ *Position) { f.Type = "share" })
+	f(50*s, 50*s, Stuck, "log of the partition's consumer", empty, outsider, func(_ *Facts, p *Position) { p.Fetches, p.OtherOutsider = true, true })
+	f(s, s, NoMembers, `left 3s ago with the reason "poll timeout"`, empty, func(f *Facts, _ *Position) {
+		f.Events = []Event{{At: now.Add(-3 * s), Kind: Left, Reason: "poll timeout"}}
+	})
 }
 
 func TestExpires(t *testing.T) {

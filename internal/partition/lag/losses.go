@@ -45,10 +45,11 @@ type lossEntry struct {
 	Loss
 	suspected    Loss // At is zero if there is none
 	seen, warned time.Time
+	doubted      bool // the log has a line about offsets of unknown kind
 }
 
-// Review sets p.Loss. warn is set if that is news for the log. again is set if a suspicion needs
-// another review soon.
+// Review sets p.Loss. warn is set if that is news for the log; with an empty Loss, the news is that
+// offsets of unknown kind are gone. again is set if a suspicion needs another review soon.
 func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicID) (warn, again bool) {
 	key := lossKey{f.Name, topic, p.Partition}
 	e, known := l.entries[key]
@@ -56,7 +57,8 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 		return false, !e.suspected.At.IsZero()
 	}
 	passed := p.lacksRecords()
-	if !passed && !known {
+	doubt := p.mayLackRecords() && f.uncertain(now, p) > 0
+	if !passed && !doubt && !known {
 		return false, false
 	}
 	s := &e.suspected
@@ -66,7 +68,7 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 		}
 	}
 	// A share group's reader is never refused: its start offset just follows the log's.
-	mayHaveRead := f.Type != "share" && (f.reader(now, p) != nil || f.Members > 0 && !p.Unsubscribed)
+	mayHaveRead := f.Type != "share" && f.hasConsumer(now, p)
 	switch {
 	case s.At.IsZero():
 	case p.Log.RefusedEnd > s.From && mayHaveRead:
@@ -81,9 +83,12 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	if warn = e.Offsets > p.Loss.Offsets && now.Sub(e.warned) >= warningPause; warn {
 		e.warned = now
 	}
+	if doubt && e.Offsets == 0 {
+		warn, e.doubted, e.seen = !e.doubted, true, now
+	}
 	p.Loss = e.Loss
 	switch {
-	case e.Offsets == 0 && s.At.IsZero():
+	case e.Offsets == 0 && s.At.IsZero() && !e.doubted:
 		delete(l.entries, key)
 	case l.entries == nil:
 		l.entries = map[lossKey]lossEntry{key: e}
@@ -98,15 +103,12 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	return warn, !s.At.IsZero()
 }
 
-// mayLackRecords reports whether offsets after the commit are gone that may have been records.
-func (p *Position) mayLackRecords() bool {
-	return p.Log != nil && p.Offset < p.Log.Start && (p.Log.Deleted || p.doubtfulAreRecords())
-}
+// lacksRecords reports whether records after the commit are gone.
+func (p *Position) lacksRecords() bool { return p.Offset < p.Log.Start && p.Log.Deleted }
 
-// lacksRecords leaves out a few doubtful offsets that went under an earlier leader. That one has
-// reported them if they were records.
-func (p *Position) lacksRecords() bool {
-	return p.mayLackRecords() && (p.Log.Deleted || p.Log.DeletedAsLeader || p.Log.Doubtful > maxDoubtful)
+// mayLackRecords reports whether only offsets of unknown kind are gone.
+func (p *Position) mayLackRecords() bool {
+	return p.Log != nil && p.Offset < p.Log.Start && p.Log.Doubtful > 0 && !p.Log.Deleted
 }
 
 func (e *lossEntry) confirm(now time.Time, from, end kafka.Offset) {

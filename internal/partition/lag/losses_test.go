@@ -37,18 +37,23 @@ func TestLosses(t *testing.T) {
 }
 
 func TestLossOfUnexaminedOffsets(t *testing.T) {
-	f := func(offsets int64, asLeader bool, missed int64, named bool) {
+	f := func(offsets, uncertain int64, changes ...change) {
 		t.Helper()
 		in, p := facts(0, s)
-		empty(in, p)
-		p.Log.Start, p.Log.Doubtful, p.Log.DeletedAsLeader = p.Offset+offsets, offsets, asLeader
-		new(Losses).Review(now, in, p, kafka.TopicID{})
-		if g := Judge(now, in, false); g.Missed != missed || (g.Loss != "") != named {
-			t.Errorf("%d missed: %q", g.Missed, g.Loss)
+		for _, c := range changes {
+			c(in, p)
+		}
+		p.Log.Start, p.Log.Doubtful = p.Offset+offsets, offsets
+		var l Losses
+		first, _ := l.Review(now, in, p, kafka.TopicID{})
+		second, _ := l.Review(now.Add(time.Hour), in, p, kafka.TopicID{})
+		g := Judge(now, in, false)
+		if g.Missed != 0 || g.Uncertain != uncertain || g.Loss == "" || first != (uncertain > 0) || second {
+			t.Errorf("%+v: %q; warnings: %v, %v", g.Amount, g.Loss, first, second)
 		}
 	}
-	f(1, true, 0, false)
-	f(4, true, 4, true)
-	f(4, false, 0, true)
-	f(5000, false, 5000, true)
+	f(1, 1, empty)
+	f(5000, 5000, empty)
+	f(4, 0)
+	f(5000, 5000)
 }

@@ -92,19 +92,22 @@ type Amount struct {
 	ExpiresIn *int64 `json:"expiresInSeconds,omitempty"`
 	// Missed counts the offsets that were deleted before the group had committed them.
 	Missed int64 `json:"missed"`
+	// Uncertain counts offsets after the commit that have left the disk, and may be unread records.
+	Uncertain int64 `json:"uncertain,omitempty"`
 }
 
 func (a *Amount) add(b Amount) {
 	a.Records, a.Missed, a.Seconds = a.Records+b.Records, a.Missed+b.Missed, max(a.Seconds, b.Seconds)
+	a.Uncertain += b.Uncertain
 	a.AtLeast, a.Partial = a.AtLeast || b.AtLeast, a.Partial || b.Partial
 	if b.ExpiresIn != nil && (a.ExpiresIn == nil || *b.ExpiresIn < *a.ExpiresIn) {
 		a.ExpiresIn = b.ExpiresIn
 	}
 }
 
-// Lags reports whether the group is known to have a problem with reading.
+// Lags reports whether the group has a problem with reading, or one may be hidden.
 func (g *Group) Lags() bool {
-	return g.Cause != None && (g.Cause != Unknown || g.Seconds >= seconds(usualPatience))
+	return g.Cause != None && (g.Cause != Unknown || g.Seconds >= seconds(usualPatience) || g.Uncertain > 0)
 }
 
 // Sort puts the groups that lag first, the latest one at the top.

@@ -93,8 +93,17 @@ func (a Arrivals) CopiedLate(end kafka.Offset) {
 	a.l.arrivals.with(func(h *arrival.History) { h.CopiedLate(end) })
 }
 
-// DeletedAsLeader notes that this replica led when its start moved.
-func (a Arrivals) DeletedAsLeader() { a.l.arrivals.with((*arrival.History).DeletedAsLeader) }
+// UnexaminedEnd returns the offset from which all arrivals are known.
+func (a Arrivals) UnexaminedEnd() (end kafka.Offset) {
+	a.l.arrivals.with(func(h *arrival.History) { end = h.UnexaminedEnd() })
+	return end
+}
+
+// FirstSince returns the lowest offset whose data is known to have arrived at t or later.
+func (a Arrivals) FirstSince(t time.Time) (first kafka.Offset, found bool) {
+	a.l.arrivals.with(func(h *arrival.History) { first, found = h.FirstSince(t) })
+	return first, found
+}
 
 // Refused notes that a consumer's read has failed, if that was below the log start offset.
 func (a Arrivals) Refused(offset kafka.Offset) {

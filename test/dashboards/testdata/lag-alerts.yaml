@@ -92,3 +92,43 @@ tests:
         eval_time: 1m
         exp_samples:
           - {labels: '{alertname="HighwaterUnreadRecordsDeleted"}', value: 1}
+
+  - name: an old loss, of which a part is forgotten
+    interval: 1m
+    input_series:
+      - series: 'highwater_group_missed_offsets{job="kafka",instance="b1",consumergroup="shop",topic="orders"}'
+        values: 90x99 40x20
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",consumergroup="shop"})
+        eval_time: 110m
+        exp_samples: []
+
+  - name: an old loss, and a scrape that has failed
+    interval: 1m
+    input_series:
+      - series: 'highwater_group_missed_offsets{job="kafka",instance="b1",consumergroup="shop",topic="orders"}'
+        values: 90x69 stale 90x80
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",consumergroup="shop"})
+        eval_time: 130m
+        exp_samples: []
+
+  - name: uncertain offsets in tiered storage
+    interval: 1m
+    input_series:
+      - series: 'highwater_group_uncertain_offsets{job="kafka",instance="b1",consumergroup="shop",topic="orders"}'
+        values: 3x140
+      - series: 'highwater_group_retention_left_seconds{job="kafka",instance="b1",consumergroup="shop",topic="orders"}'
+        values: 93600-60x140
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",consumergroup="shop"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HighwaterUnreadRecordsUncertain"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing",consumergroup="shop"})
+        eval_time: 90m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing",consumergroup="shop"})
+        eval_time: 130m
+        exp_samples:
+          - {labels: '{alertname="HighwaterUnreadRecordsUncertain"}', value: 1}
