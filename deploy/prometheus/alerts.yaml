@@ -199,8 +199,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "In {{ $value | humanizeDuration }}, retention may delete records of {{ $labels.topic }} that group {{ $labels.consumergroup }} hasn't read."
-          action: "Raise the topic's retention first. Then run highwater lag."
+          summary: "In {{ $value | humanizeDuration }}, retention may delete records of {{ $labels.topic }} that group {{ $labels.consumergroup }} hasn't read, or the group's commits."
+          action: "Run highwater lag. Raise the topic's retention, and start the consumers if it says that the commit expires."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unread-records.md
 
       - alert: HighwaterUnreadRecordsDeleted

@@ -46,8 +46,9 @@ func newCoordinators(n *Node) *coordinators {
 			New: func(int32, kafka.LeaderEpoch) *group.Shard {
 				return group.New(group.Options{
 					Config: n.Config, NewID: func() kafka.UUID { return kafka.UUID(randomBytes()) },
-					Note:  logging.Named(n.log, logging.Groups).Info,
-					Count: n.monitor.CountGroupEvent,
+					Note:     quotingClients(logging.Named(n.log, logging.Groups).Info),
+					Expiring: n.broker.lags.Expiring,
+					Count:    n.monitor.CountGroupEvent,
 				})
 			},
 			Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup,

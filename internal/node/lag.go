@@ -1,6 +1,7 @@
 package node
 
 import (
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/security/audit"
 )
 
 // startLags lets the broker explain its groups' lag. The replicas must exist.
@@ -26,4 +28,16 @@ func (n *Node) startLags() {
 			}
 		},
 	})
+}
+
+// quotingClients quotes the texts that could pass for further keys in a line about a group.
+func quotingClients(note func(string, ...any)) func(string, ...any) {
+	return func(msg string, args ...any) {
+		for i := 1; i < len(args); i += 2 {
+			if text, _ := args[i].(string); strings.Contains(text, "=") {
+				args[i] = audit.Quoted(text)
+			}
+		}
+		note(msg, args...)
+	}
 }

@@ -151,6 +151,9 @@ func (m *maintenance) printLaggingGroups() {
 			missed = append(missed, quoteIfOdd(g.Name)+": "+g.Loss)
 		}
 	}
+	if len(lagging) > 0 {
+		lagging = append(r.Incomplete, lagging...) // first, because a long list is shortened
+	}
 	m.section("Groups that lag (see highwater lag):", lagging)
 	m.section("Groups whose commit a deletion has passed:", missed)
 }

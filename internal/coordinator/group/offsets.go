@@ -40,7 +40,7 @@ type partitionOffsets struct {
 
 func (p *partitionOffsets) commit(x offset) {
 	if x.offset != p.committed.offset {
-		p.pace.Moved(time.UnixMilli(x.committed), x.offset)
+		p.pace.Moved(time.UnixMilli(x.committed), p.committed.offset, x.offset)
 	}
 	p.committed = x
 }

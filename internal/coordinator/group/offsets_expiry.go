@@ -18,7 +18,9 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 		if moves := s.settleKept(); moves != nil { // an earlier write has failed
 			return coordinator.Result{Records: moves, Write: coordinator.Split{}}
 		}
-		return coordinator.Result{Records: s.expired(now), Write: coordinator.Split{}}
+		tombstones := s.expired(now)
+		s.watchExpiry(now, tombstones)
+		return coordinator.Result{Records: tombstones, Write: coordinator.Split{}}
 	})
 }
 
@@ -73,14 +75,16 @@ func (s *Shard) topicGone(topic string, p *partitionOffsets) bool {
 
 // expired reports whether an offset has expired. since is the time at which its group became empty,
 // or -1.
-func (o *offset) expired(now, since, keep int64) bool {
+func (o *offset) expired(now, since, keep int64) bool { return o.millisLeft(now, since, keep) <= 0 }
+
+func (o *offset) millisLeft(now, since, keep int64) int64 {
 	if o.expires != -1 {
-		return now >= o.expires
+		return max(o.expires, now) - now
 	}
 	if since == -1 {
 		since = o.committed
 	}
-	return now-since >= keep
+	return keep - max(now-since, 0)
 }
 
 // deleteOffsetsOfTopics removes the offsets of deleted topics. A new topic with the same name may

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -24,6 +25,8 @@ type Options struct {
 	Note func(msg string, args ...any)
 	// Count counts n events for metrics. It may be nil.
 	Count func(e Event, n int)
+	// Expiring gets the commits that are about to expire. It may be nil, and must not block.
+	Expiring func([]*lag.Facts)
 }
 
 // Shard coordinates the groups of one partition.

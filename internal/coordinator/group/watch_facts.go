@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/streams"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/schema"
@@ -16,6 +17,7 @@ import (
 // offsets are left for the share coordinators to fill in. Groups that don't consume are left out.
 // If starts isn't nil, it only wants the groups that may be below one of these log start offsets.
 func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts map[string]map[int32]kafka.Offset) (all []*lag.Facts) {
+	held := s.holdsRestoredOffsets(now, s.opts.Config().OffsetsRetention())
 	for name, g := range s.groups { // in any order, as the comment says
 		if !wanted(name) || starts != nil && !s.mayBeBelow(g, starts) {
 			continue
@@ -46,9 +48,52 @@ func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts m
 		if wasLeft(g) {
 			s.addIdlePartitions(f)
 		}
+		if !held {
+			s.addCommitExpiry(now, g, f)
+		}
 		all = append(all, f)
 	}
 	return all
+}
+
+// addCommitExpiry foresees the decisions of Shard.expired.
+func (s *Shard) addCommitExpiry(now time.Time, g group, f *lag.Facts) {
+	rule, keep := g.retention(), s.opts.Config().OffsetsRetention().Milliseconds()
+	set := func(p *lag.Position, o *offset) {
+		p.CommitExpires = new(duration.Millis(max(o.millisLeft(now.UnixMilli(), rule.since, keep), 0)))
+	}
+	if rule.never {
+		return
+	}
+	for i := range f.Positions {
+		if p := &f.Positions[i]; !g.subscribed(p.Topic) {
+			set(p, &s.offsets.get(f.Name, p.Topic, p.Partition).committed)
+		}
+	}
+	for i := range f.Uncommitted {
+		if p := &f.Uncommitted[i]; p.IdleSince > 0 {
+			set(p, &offset{committed: p.IdleSince, expires: -1})
+		}
+	}
+}
+
+// watchExpiry passes the commits that tombstones will remove to Options.Expiring.
+func (s *Shard) watchExpiry(now time.Time, tombstones []coordinator.Record) {
+	if len(tombstones) == 0 || s.opts.Expiring == nil {
+		return
+	}
+	names := map[string]bool{}
+	for _, r := range tombstones {
+		if k, ok := r.Key.(*schema.OffsetCommitKey); ok {
+			names[k.Group] = true
+		}
+	}
+	stays := func(p lag.Position) bool { return p.CommitExpires == nil || *p.CommitExpires > 0 }
+	groups := s.LagFacts(now, func(name string) bool { return names[name] }, nil)
+	for _, f := range groups {
+		f.Positions, f.Uncommitted = slices.DeleteFunc(f.Positions, stays), slices.DeleteFunc(f.Uncommitted, stays)
+	}
+	s.opts.Expiring(groups)
 }
 
 func (s *Shard) mayBeBelow(g group, starts map[string]map[int32]kafka.Offset) bool {

@@ -113,7 +113,7 @@ func (l *Loop) describe(now time.Time, p probe) *lag.Log {
 	}
 	out.Damaged = slices.ContainsFunc(log.Damage(), func(d segment.Damage) bool { return d.First <= next && next < d.End })
 	if out.Unread || out.Unexamined || out.Doubtful > 0 || out.Transaction != nil {
-		out.Expires, out.ExpiryUnknown = l.expiry(now, log, next)
+		out.Expires, out.ExpiryUnknown = l.expiry(now, log, r.TopicID(), next)
 	}
 	if !out.Damaged && (out.Unexamined || out.ExpiryUnknown) {
 		l.locked(func() {
@@ -128,17 +128,17 @@ func (l *Loop) describe(now time.Time, p probe) *lag.Log {
 
 func stalled(log *storage.Log) bool { return log.Dir().Waits().ReadsStalled.Load() }
 
-func (l *Loop) expiry(now time.Time, log *storage.Log, offset kafka.Offset) (_ *time.Duration, unknown bool) {
+func (l *Loop) expiry(now time.Time, log *storage.Log, topic kafka.TopicID, offset kafka.Offset) (_ *time.Duration, unknown bool) {
 	c := log.Config()
 	if !c.Delete || c.RetentionTime < 0 && c.RetentionBytes < 0 {
 		return nil, false
 	}
 	newest, bytesAfter, known := log.Arrivals().Retained(offset)
 	if offset < log.LocalStartOffset() {
-		if l.o.Remote == nil || stalled(log) {
+		if l.o.Remote == nil {
 			return nil, true
 		}
-		newest, bytesAfter, known = l.o.Remote.Retained(log, offset)
+		newest, bytesAfter, known = l.o.Remote.Retained(log, topic, offset)
 	}
 	if !known {
 		return nil, true

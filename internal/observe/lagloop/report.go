@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/lag"
 )
 
@@ -19,12 +20,17 @@ import (
 // facts before the judge sees them, so no sum and no sentence can show them.
 func (l *Loop) report(ctx context.Context, q lag.Query, visible api.Visible) (r lag.Report) {
 	names := setOf(q.Groups)
-	groups, late := l.askShards(ctx, l.o.Groups.Led(), func(name string) bool { return len(names) == 0 || names[name] }, nil)
+	groups, late := l.askShards(ctx, l.o.Groups.Led(), func(name string) bool {
+		return (len(names) == 0 || names[name]) && (visible == nil || visible(kmsg.ACLResourceTypeGroup, name))
+	}, nil)
+	if !pair.Of(l.o.Image()).Role.Serves() {
+		r.Incomplete = append(r.Incomplete, "This cluster serves no clients, so it has not loaded its groups. If it is a standby, ask the primary.")
+	}
 	if len(late) > 0 {
 		r.Incomplete = append(r.Incomplete, fmt.Sprintf("Broker %d is still loading some groups, or is too busy.", l.o.ID))
 	}
 	if visible != nil {
-		groups = l.hide(groups, visible)
+		l.hide(groups, visible)
 	}
 	l.complete(ctx, groups)
 	if visible != nil {
@@ -41,7 +47,7 @@ func (l *Loop) report(ctx context.Context, q lag.Query, visible api.Visible) (r 
 
 var topicWord = regexp.MustCompile(`[\w.-]+`)
 
-func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) []*lag.Facts {
+func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) {
 	image, verdicts := l.o.Image(), map[string]bool{}
 	hidden := func(topic string) bool {
 		if _, known := verdicts[topic]; !known {
@@ -59,7 +65,6 @@ func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) []*lag.Facts {
 		}
 		return word
 	}
-	groups = slices.DeleteFunc(groups, func(f *lag.Facts) bool { return !visible(kmsg.ACLResourceTypeGroup, f.Name) })
 	for _, f := range groups {
 		all := len(f.Positions)
 		f.Positions = slices.DeleteFunc(f.Positions, func(p lag.Position) bool { return hidden(p.Topic) })
@@ -69,7 +74,6 @@ func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) []*lag.Facts {
 			f.Events[i].Reason = topicWord.ReplaceAllStringFunc(f.Events[i].Reason, withoutTopic)
 		}
 	}
-	return groups
 }
 
 // addOffline adds what can be said about groups that have no coordinator.

@@ -5,8 +5,8 @@ package lagloop
 // once, because an overtaken consumer soon commits again, which removes the evidence. A coordinator
 // that has just loaded its groups may have missed announcements, so it reviews all of them.
 //
-// A leader that has restarted announces the end of its old records in the same way. The reviews then
-// make it examine what follows each commit, while that is still on its disk.
+// A leader that has restarted announces the end of its old records in the same way. The reviews
+// then make it examine what follows each commit, while that is still on its disk.
 
 import (
 	"cmp"
@@ -163,12 +163,7 @@ func (l *Loop) reviewLosses(groups []*lag.Facts) {
 		return
 	}
 	warnings, suspects := l.findLosses(groups)
-	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
-		l.o.Log.Warn(w.message, w.about...)
-	}
-	if len(warnings) > maxWarnings {
-		l.o.Log.Warn("more groups have missed records; highwater lag lists them", "omittedLines", len(warnings)-maxWarnings)
-	}
+	l.warn(warnings, "more groups have missed records; highwater lag lists them")
 	if len(suspects) > 0 {
 		l.locked(func() { maps.Copy(l.suspects, suspects) })
 		l.toReview.raise()
@@ -178,6 +173,16 @@ func (l *Loop) reviewLosses(groups []*lag.Facts) {
 type warning struct {
 	message string
 	about   []any
+}
+
+// warn logs the first warnings, and counts the others in a line with the message more.
+func (l *Loop) warn(warnings []warning, more string) {
+	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
+		l.o.Log.Warn(w.message, w.about...)
+	}
+	if len(warnings) > maxWarnings {
+		l.o.Log.Warn(more, "omittedLines", len(warnings)-maxWarnings)
+	}
 }
 
 // findLosses returns a warning for each group with a new loss. It names the partition with the

@@ -43,7 +43,7 @@ func writeLag(w *observe.Writer, groups []lag.Group) {
 		}
 		return &a.Seconds
 	})
-	each("highwater_group_retention_left_seconds", "Time until retention may delete an unread record.", func(a *lag.Amount) *int64 { return a.ExpiresIn })
+	each("highwater_group_retention_left_seconds", "Time until retention may delete an unread record, or the commit before it.", func(a *lag.Amount) *int64 { return a.ExpiresIn })
 	each("highwater_group_missed_offsets", "Offsets that were deleted before the group had committed them.", func(a *lag.Amount) *int64 { return &a.Missed })
 	each("highwater_group_uncertain_offsets", "Offsets after the commit that left the disk unexamined, and may be unread records.", func(a *lag.Amount) *int64 { return &a.Uncertain })
 }

@@ -16,11 +16,15 @@ func (t *trial) explain(g *Group, p *Position) string {
 		}
 		return "The unread records are too new to show a problem."
 	case NoMembers:
+		expiry := ""
+		if p.commitExpiresFirst() && *p.CommitExpires < 24*time.Hour {
+			expiry = ", and its commit expires in " + text(*p.CommitExpires)
+		}
 		if t.Members > 0 {
-			return fmt.Sprintf("No member subscribes to %s, which has unread records; start its consumers, or delete the group's offsets for it.", p.Topic)
+			return fmt.Sprintf("No member subscribes to %s, which has unread records%s; start its consumers, or delete the group's offsets for it.", p.Topic, expiry)
 		}
 		return fmt.Sprintf("Nobody reads %v from offset %d on%s; start the group's consumers if they don't run, or delete the group if nobody needs it.",
-			p.TopicPartition, max(p.Offset, p.Log.Start), t.lastDeparture())
+			p.TopicPartition, max(p.Offset, p.Log.Start), expiry+t.lastDeparture())
 	case Rebalancing:
 		return t.explainRebalances()
 	case Transaction:
@@ -90,12 +94,18 @@ func (t *trial) explainRebalances() string {
 }
 
 func (t *trial) explainSlow(g *Group, p *Position) string {
-	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), text(p.age()), p.TopicPartition)
+	age := text(p.age())
+	if p.Log.AtLeast {
+		age = "at least " + age
+	}
+	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), age, p.TopicPartition)
 	read, written, known := t.rates()
 	if known {
 		evidence += fmt.Sprintf(", and the late partitions get %.1f records a second while %.1f are read", written, read)
 	}
 	switch {
+	case g.Trend == UnknownTrend:
+		return evidence + "; the trend isn't known yet, so add consumers or make them faster only if this lasts."
 	case g.Trend == Shrinking:
 		return fmt.Sprintf("%s; at this rate it catches up in %s.", evidence, FormatSeconds(int64(float32(g.Records)/(read-written))))
 	case t.Members >= len(t.Positions) && t.Type != "share":
@@ -123,6 +133,10 @@ func (t *trial) explainUnknown(p *Position) string {
 			max(p.Offset, p.Log.Start), p.Offset+p.Log.Doubtful-1, p.TopicPartition)
 	case p.Offset > p.Log.End:
 		return fmt.Sprintf("The commit %d is beyond the end of %v at %d; if that lasts, reset the group's offset, or it may skip new records.", p.Offset, p.TopicPartition, p.Log.End)
+	case p.Log.AtLeast && !t.stands(p) && !t.trails(p):
+		return fmt.Sprintf("The leader of %v is new or has restarted, and doesn't know how long offset %d has waited; ask again in a minute.", p.TopicPartition, p.Offset)
+	case p.Progress.Rewound && !t.stands(p):
+		return fmt.Sprintf("The commit in %v has just moved back; ask again in a minute.", p.TopicPartition)
 	case p.Log.Released:
 		return fmt.Sprintf("A long transaction in %v has just ended; ask again in a minute.", p.TopicPartition)
 	case t.Members > 0 && p.Owner == nil:

@@ -92,6 +92,8 @@ type Position struct {
 	// IdleSince is set for an uncommitted partition of a group whose members have all left. It is
 	// the timestamp of their last commit in the topic.
 	IdleSince int64
+	// CommitExpires is the time until the coordinator forgets the commit, or nil.
+	CommitExpires *time.Duration
 	// Unsubscribed is set if the group has members, but none for this topic.
 	Unsubscribed bool
 
@@ -153,6 +155,7 @@ func (r Retention) Expires(now time.Time, newest, bytesAfter int64, bytesPerSeco
 type Progress struct {
 	Standing time.Duration // at least so long
 	Rate     float32       // offsets per second while it moved; 0 if unknown
+	Rewound  bool          // its last move was backwards
 }
 
 // Pace follows an offset. It is small, because a coordinator has one for each commit.
@@ -160,14 +163,15 @@ type Pace struct {
 	mark          kafka.Offset
 	marked, moved uint32 // Unix times
 	rate          float32
+	rewound       bool
 }
 
 // rateSeconds is the shortest time over which a Pace measures.
 const rateSeconds = 15
 
 // Moved notes a new value of the offset.
-func (p *Pace) Moved(now time.Time, to kafka.Offset) {
-	p.moved = uint32(now.Unix())
+func (p *Pace) Moved(now time.Time, from, to kafka.Offset) {
+	p.moved, p.rewound = uint32(now.Unix()), to < from
 	switch {
 	case p.marked == 0 || to < p.mark || p.moved < p.marked:
 		p.mark, p.marked, p.rate = to, p.moved, 0
@@ -178,7 +182,7 @@ func (p *Pace) Moved(now time.Time, to kafka.Offset) {
 
 // Progress returns what the moves so far show.
 func (p *Pace) Progress(now time.Time) Progress {
-	return Progress{max(now.Sub(time.Unix(int64(p.moved), 0)), 0), p.rate}
+	return Progress{max(now.Sub(time.Unix(int64(p.moved), 0)), 0), p.rate, p.rewound}
 }
 
 // Rhythm has the times of a group's last three rounds of commits, newest first.

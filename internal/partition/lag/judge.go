@@ -127,7 +127,7 @@ func (t *trial) cause(p *Position) Cause {
 		return Throttled
 	case p.Log.Transaction != nil && p.Log.Transaction.Age >= trailingAge:
 		return Transaction
-	case reader == nil || p.Log.Released || t.justBegan(reader):
+	case reader == nil || p.Log.Released || t.justBegan(reader) || p.Progress.Rewound && !t.stands(p):
 		return Unknown
 	case t.stands(p) && !t.busy[*reader]:
 		return Stuck
@@ -152,7 +152,7 @@ func (p *Position) noCause() Cause {
 	switch {
 	case p.Log.Unexamined && p.Log.Damaged:
 		return Offline
-	case p.Log.Unexamined || p.doubtfulRemotely() || p.Offset > p.Log.End:
+	case p.Log.Unexamined || p.Log.AtLeast || p.doubtfulRemotely() || p.Offset > p.Log.End:
 		return Unknown
 	}
 	return None
@@ -302,7 +302,16 @@ func (p *Position) amount(cause Cause, uncertain int64) Amount {
 	if l.Expires != nil {
 		a.ExpiresIn = new(seconds(*l.Expires))
 	}
+	if cause == NoMembers && p.commitExpiresFirst() {
+		a.ExpiresIn = new(seconds(*p.CommitExpires))
+	}
 	return a
+}
+
+// commitExpiresFirst reports whether the group loses its place before its records. Most consumers
+// then skip them.
+func (p *Position) commitExpiresFirst() bool {
+	return p.CommitExpires != nil && !p.Log.ExpiryUnknown && (p.Log.Expires == nil || *p.CommitExpires < *p.Log.Expires)
 }
 
 // rates returns the offsets per second in the partitions that are late.

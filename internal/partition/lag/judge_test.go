@@ -17,7 +17,7 @@ const s = time.Second
 // facts has one member, whose next record has waited for age.
 func facts(age, standing time.Duration) (*Facts, *Position) {
 	f := &Facts{Name: "g", Members: 1, Watched: time.Hour, Positions: []Position{{
-		TopicPartition: kafka.TopicPartition{Topic: "t"}, Offset: 10, Owner: &Client{"app\n", "10.0.0.1", "m"}, Progress: Progress{standing, 1},
+		TopicPartition: kafka.TopicPartition{Topic: "t"}, Offset: 10, Owner: &Client{"app\n", "10.0.0.1", "m"}, Progress: Progress{Standing: standing, Rate: 1},
 		Log: &Log{Backlog: arrival.Backlog{End: 100, Unread: age > 0, Age: age, Rate: 2}},
 	}}}
 	return f, &f.Positions[0]
@@ -96,6 +96,11 @@ func TestJudge(t *testing.T) {
 	f(0, 0, Unknown, "not committed yet", func(f *Facts, _ *Position) { f.Positions = nil })
 	f(0, 0, Unknown, "beyond the end", func(_ *Facts, p *Position) { p.Offset = 101 })
 	f(0, 0, Unknown, "10 to 14 of t-0 are only in tiered storage", empty, func(_ *Facts, p *Position) { p.Log.Doubtful = 5 })
+	f(20*s, time.Hour, Unknown, "how long", func(_ *Facts, p *Position) { p.Log.AtLeast = true })
+	f(90*s, s, Unknown, "moved back", func(_ *Facts, p *Position) { p.Progress.Rewound = true })
+	f(20*s, s, Slow, "the trend isn't known yet")
+	f(90*s, s, Slow, "at least 1m30s", func(_ *Facts, p *Position) { p.Log.AtLeast = true })
+	f(s, s, NoMembers, "its commit expires in 1h0m", empty, func(_ *Facts, p *Position) { p.CommitExpires = new(time.Hour) })
 
 	uncommitted := func(start kafka.Offset) change {
 		return func(f *Facts, _ *Position) {

@@ -110,8 +110,15 @@ func (g *Group) Lags() bool {
 	return g.Cause != None && (g.Cause != Unknown || g.Seconds >= seconds(usualPatience) || g.Uncertain > 0)
 }
 
-// Sort puts the groups that lag first, the latest one at the top.
+// Sort puts the groups that lag first: those whose records expire within a day, then the latest.
 func (r *Report) Sort() {
+	timeLeft := func(g *Group) int64 {
+		const day = 24 * 3600
+		if g.Lags() && g.ExpiresIn != nil {
+			return min(*g.ExpiresIn, day)
+		}
+		return day
+	}
 	weight := func(g *Group) int64 {
 		if g.Lags() || g.Missed > 0 {
 			return g.Seconds
@@ -119,7 +126,7 @@ func (r *Report) Sort() {
 		return -1
 	}
 	slices.SortFunc(r.Groups, func(a, b Group) int {
-		return cmp.Or(cmp.Compare(weight(&b), weight(&a)), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(timeLeft(&a), timeLeft(&b)), cmp.Compare(weight(&b), weight(&a)), cmp.Compare(a.Name, b.Name))
 	})
 }
 

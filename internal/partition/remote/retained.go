@@ -7,8 +7,8 @@ import (
 
 // Retained is storage.Arrivals.Retained for an offset that is only in remote storage. It asks the
 // catalogue in memory, and never the store.
-func (m *Manager) Retained(log *storage.Log, offset kafka.Offset) (newest, bytesAfter int64, known bool) {
-	k, err := m.look(log)
+func (m *Manager) Retained(log *storage.Log, topic kafka.TopicID, offset kafka.Offset) (newest, bytesAfter int64, known bool) {
+	k, err := m.lookAt(log, topic, log.Revision())
 	if err != nil {
 		return 0, 0, false
 	}

@@ -181,7 +181,12 @@ type outlook struct {
 
 // look returns what is known about a log now.
 func (m *Manager) look(log *storage.Log) (*outlook, error) {
-	k := &outlook{id: partitionOf(log.Partition(), log.TopicID()), log: log, revision: log.SettledRevision()}
+	return m.lookAt(log, log.TopicID(), log.SettledRevision())
+}
+
+// lookAt is the part of look that doesn't wait for the log's lock.
+func (m *Manager) lookAt(log *storage.Log, topic kafka.TopicID, revision uint64) (*outlook, error) {
+	k := &outlook{id: partitionOf(log.Partition(), topic), log: log, revision: revision}
 	var damaged []tiered.Range
 	for _, d := range log.Damage() { // before the epochs, which a repair may correct
 		damaged = append(damaged, tiered.Range{First: d.First, Last: d.End - 1})

@@ -139,18 +139,18 @@ func (a Arrivals) BytesPerSecond(now time.Time) (rate float64) {
 
 // Retained returns what retention looks at before it deletes a local offset: the largest timestamp
 // up to the end of its segment, and the size of the later segments. known is false until Examine,
-// or something else, has loaded the timestamps.
+// or something else, has loaded the timestamp of that segment. Earlier ones that are not loaded
+// are left out, because they could only delay the deletion.
 func (a Arrivals) Retained(offset kafka.Offset) (newest, bytesAfter int64, known bool) {
 	v := a.l.view.Load()
 	n := v.floor(offset) + 1
-	known = true
 	for _, s := range v.segments[:n] {
 		t, ok := s.KnownTimestamp()
 		if !ok && s == v.active() { // an append may be under way
 			a.l.arrivals.with(func(*arrival.History) { t = a.l.arrivals.newest })
 			ok = t != 0
 		}
-		newest, known = max(newest, t), known && ok
+		newest, known = max(newest, t), ok
 	}
 	for _, s := range v.segments[n:] {
 		bytesAfter += s.Size()
@@ -161,25 +161,19 @@ func (a Arrivals) Retained(offset kafka.Offset) (newest, bytesAfter int64, known
 // examineBytes is the size of the ranges whose batch headers Examine reads.
 const examineBytes = 64 << 10
 
-// Examine reads what Backlog and Retained lack for an offset after a restart: the timestamps of
-// segments, and batch headers up to the first data. It ends early once stopped returns true.
+// Examine reads what Backlog and Retained lack for an offset after a restart: the timestamp of its
+// segment, and batch headers up to the first data. It ends early once stopped returns true.
 func (a Arrivals) Examine(offset kafka.Offset, stopped func() bool) error {
 	l := a.l
 	offset = max(offset, l.LocalStartOffset())
-	if err := a.findData(offset, stopped); err != nil {
+	if err := a.findData(offset, stopped); err != nil || stopped() {
 		return err
 	}
 	v := l.view.Load()
-	for _, s := range v.segments[:v.floor(offset)+1] {
-		if stopped() {
-			break
-		}
-		s.LearnTimestamp()
-		if _, err := s.MaxTimestamp(); err != nil {
-			return err
-		}
-	}
-	return nil
+	s := v.segments[v.floor(offset)]
+	s.LearnTimestamp()
+	_, err := s.MaxTimestamp()
+	return err
 }
 
 func (a Arrivals) findData(from kafka.Offset, stopped func() bool) error {

@@ -16,7 +16,7 @@ type progress struct {
 
 func (p *progress) note(now time.Time, start kafka.Offset) {
 	if !p.known || start != p.start {
-		p.pace.Moved(now, start)
+		p.pace.Moved(now, p.start, start)
 		p.start, p.known = start, true
 	}
 }

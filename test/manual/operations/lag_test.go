@@ -12,7 +12,7 @@ func TestLag(t *testing.T) {
 	c.write("orders", 0, 10, 40)
 	times, trend := vary(`(>=)?\b(\d+[hms])+\b`), vary(`growing|steady`)
 
-	page := c.page("runbooks/consumer-lag", times, trend)
+	page := c.page("runbooks/consumer-lag", vary(` on(, and client .*")?;`), times, trend)
 	page.Await("lag", shows("no-members"))
 	page.Once("console-consumer")
 	page.Once("--to-offset")

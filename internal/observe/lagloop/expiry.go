@@ -1,0 +1,35 @@
+package lagloop
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/partition/lag"
+)
+
+// Expiring implements group.Options.Expiring. With the default settings, the commits of a dead
+// group expire before the records that it hasn't read, so no log start offset ever passes them.
+func (l *Loop) Expiring(groups []*lag.Facts) {
+	l.enqueue(l.forClients, func() (any, error) {
+		l.complete(l.ctx, groups)
+		l.warn(expiryWarnings(groups), "the commits of more groups have expired")
+		return nil, nil
+	}, func(any, error) {})
+}
+
+func expiryWarnings(groups []*lag.Facts) (warnings []warning) {
+	unread := func(p lag.Position) bool { return p.Log != nil && p.Log.Unread }
+	for _, f := range groups {
+		left := slices.DeleteFunc(f.Positions, func(p lag.Position) bool {
+			return p.Log != nil && !p.Log.Unread && !p.Log.Unexamined && p.Log.Doubtful == 0
+		})
+		if len(left) == 0 {
+			continue
+		}
+		message, p := "commits have expired, and it is not known whether the group had read everything", left[0]
+		if i := slices.IndexFunc(left, unread); i >= 0 {
+			message, p = "commits have expired while the group had unread records", left[i]
+		}
+		warnings = append(warnings, warning{message, []any{"group", f.Name, "partition", p.TopicPartition.String(), "offset", p.Offset, "otherPartitions", len(left) - 1}})
+	}
+	return warnings
+}
