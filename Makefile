@@ -2,7 +2,7 @@
 SHELL := bash
 
 campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
-.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
+.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs formats
 
 help: ## this text
 	@sed -n 's/^\([a-z-]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
@@ -41,6 +41,9 @@ console-test: build ## the console in Chromium; SCREENSHOTS=DIR saves every page
 
 console-scale: build ## how long the console's pages take in a large cluster
 	cd web && npm ci && HIGHWATER_BINARY=$(CURDIR)/bin/highwater npm run scale
+
+formats: ## golden values for new stored types and fields; RELEASE=VERSION writes those of a release
+	go test $$(grep -rl --include=formats_test.go pin.Check ./internal ./test | xargs -n1 dirname) -run '^TestFormats$$' -write-formats $(or $(RELEASE),unreleased)
 
 docs: ## docs/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite

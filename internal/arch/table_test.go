@@ -200,6 +200,7 @@ var packages = []row{
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/effort", tool, ""},
+	{"internal/testkit/pin", tool, ""},
 	{"internal/testkit/tree", tool, ""},
 	{"internal/testkit/wait", tool, ""},
 	{"internal/testkit/probe", tool, "internal/testkit/wait"},

@@ -2,13 +2,7 @@ package upgrade
 
 import (
 	"encoding/hex"
-	"encoding/json"
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
-	"reflect"
-	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,37 +25,90 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/pin"
 )
 
-var writeFormats = flag.String("write-formats", "", "write the formats of this version to this file, for a release")
+// TestFormats pins what we store and send. Packages with unexported formats have such a test too.
+func TestFormats(t *testing.T) {
+	all := pin.Formats{
+		"pair's state":           pin.JSON[pair.State](),
+		"pair's fork":            pin.JSON[pair.Fork](),
+		"kept topic":             pin.JSON[kept.Topic](),
+		"kept layout":            pin.JSON[kept.Layout](),
+		"kept outcome":           pin.JSON[kept.Outcome](),
+		"kept query":             pin.JSON[kept.Query](),
+		"kept report":            pin.JSON[kept.Report](),
+		"kept command":           pin.JSON[kept.Command](),
+		"kept ending":            pin.JSON[kept.Ending](),
+		"standby query":          pin.JSON[standby.Query](),
+		"standby answer":         pin.JSON[standby.Answer](),
+		"standby command":        pin.JSON[standby.Command](),
+		"standby outcome":        pin.JSON[standby.Outcome](),
+		"safeguards":             pin.JSON[safeguard.Status](),
+		"replacement's move":     pin.JSON[safeguard.Move](),
+		"backlog":                pin.JSON[balance.Backlog](),
+		"finding":                pin.JSON[repair.Finding](),
+		"skip":                   pin.JSON[repair.Skip](),
+		"revive":                 pin.JSON[repair.Revive](),
+		"revival":                pin.JSON[repair.Revival](),
+		"migration status":       pin.JSON[migration.Status](),
+		"mirror's task":          pin.JSON[mirror.TaskState](),
+		"promotion's cut":        pin.JSON[standby.Cutting](),
+		"note of silent brokers": pin.JSON[hints.Note](),
+		"overload":               pin.JSON[admission.Overload](),
+		"unreached voter":        pin.JSON[extension.UnreachedVoter](),
+		"accepted loss":          pin.JSON[repair.AcceptedLoss](),
+		"span":                   pin.JSON[repair.Span](),
+		"listed abort":           pin.JSON[repair.ListedAbort](),
+		"remote findings":        pin.JSON[tiered.Findings](),
+		"tiered resume":          pin.JSON[tiered.Resume](),
+		"tiered resumption":      pin.JSON[tiered.Resumption](),
+		"backup's summary":       pin.JSON[backup.Summary](),
+		"backup's state":         pin.JSON[archive.State](),
 
-// formats is what a release stores and sends of its own.
-type formats struct {
-	JSON  map[string]json.RawMessage // a value of each type, with all of its fields
-	Names map[string]string          // keys, constants, and bytes in hexadecimal
-}
-
-// jsonTypes returns a pointer to each type that is stored or sent as JSON.
-func jsonTypes() map[string]any {
-	return map[string]any{
-		"pair's state": new(pair.State), "pair's fork": new(pair.Fork),
-		"kept topic": new(kept.Topic), "kept layout": new(kept.Layout), "kept outcome": new(kept.Outcome),
-		"kept query": new(kept.Query), "kept report": new(kept.Report), "kept command": new(kept.Command), "kept ending": new(kept.Ending),
-		"standby query": new(standby.Query), "standby answer": new(standby.Answer),
-		"standby command": new(standby.Command), "standby outcome": new(standby.Outcome),
-		"safeguards": new(safeguard.Status), "replacement's move": new(safeguard.Move), "backlog": new(balance.Backlog),
-		"finding": new(repair.Finding), "skip": new(repair.Skip), "revive": new(repair.Revive), "revival": new(repair.Revival),
-		"migration status": new(migration.Status), "mirror's task": new(mirror.TaskState),
-		"promotion's cut": new(standby.Cutting), "note of silent brokers": new(hints.Note), "overload": new(admission.Overload),
-		"unreached voter": new(extension.UnreachedVoter), "accepted loss": new(repair.AcceptedLoss),
-		"span": new(repair.Span), "listed abort": new(repair.ListedAbort),
-		"remote findings": new(tiered.Findings), "tiered resume": new(tiered.Resume), "tiered resumption": new(tiered.Resumption),
-		"backup's summary": new(backup.Summary), "backup's state": new(archive.State),
+		"quorum-state, version 0": quorumState(0, ".KRaftVersion", ".Voted.Directory"),
+		"quorum-state, version 1": quorumState(1, ".Voters"),
+		"remote segment":          remoteSegment(t, tiered.CopyStarted, ".State"),
+		"remote segment's update": remoteSegment(t, tiered.DeleteStarted, ".Start", ".Last", ".Epochs", ".Size", ".MaxTimestamp", ".TxnIndexEmpty"),
 	}
+	for name, text := range names() {
+		all[name] = pin.Text(text)
+	}
+	pin.Check(t, all)
 }
 
+func quorumState(version int16, notStored ...string) pin.Format {
+	return pin.Codec[raft.Election]{
+		Encode:    func(e raft.Election) []byte { return raftloop.AppendQuorumState(nil, e) },
+		Decode:    raftloop.ParseQuorumState,
+		MakeValid: func(e *raft.Election) { e.KRaftVersion = version },
+		NotStored: append(notStored, ".HadOthers", ".VoteLost"),
+	}.Format()
+}
+
+func remoteSegment(t *testing.T, state tiered.State, notStored ...string) pin.Format {
+	return pin.Codec[tiered.Segment]{
+		Encode: func(s tiered.Segment) []byte {
+			b, err := tiered.Encode(&s)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		},
+		Decode: func(b []byte) (tiered.Segment, error) {
+			r, err := tiered.Decode(b)
+			return r.Segment, err
+		},
+		MakeValid: func(s *tiered.Segment) { s.State = state },
+		NotStored: append(notStored, ".Doomed", ".Missing", ".Fork"),
+	}.Format()
+}
+
+// names returns keys, constants, and bytes in hexadecimal.
 func names() map[string]string {
 	id, image := kafka.UUID{1, 15: 2}, metadata.Empty()
 	topic, forks := kept.Topic{ID: id, Name: "t"}, []pair.Fork{{}}
@@ -128,122 +175,4 @@ func tagsOf(fields ...extension.Field) string {
 		tags.Each(func(tag uint32, _ []byte) { numbers = append(numbers, tag) })
 	}
 	return words(numbers...)
-}
-
-// TestFormats decodes what each release has written, and encodes it again. A field may be added,
-// but none may change its name or its type.
-func TestFormats(t *testing.T) {
-	if *writeFormats != "" {
-		if err := os.WriteFile(*writeFormats, append(encode(t, currentFormats(t)), '\n'), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	files, _ := filepath.Glob("testdata/formats-*.json") // the pattern is valid
-	if len(files) == 0 {
-		t.Fatal("no release has a file of formats")
-	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var released formats
-		decode(t, text, &released)
-		for name, want := range released.Names {
-			if got := names()[name]; got != want {
-				t.Errorf("%s: %s:\n got %s\nwant %s", file, name, got, want)
-			}
-		}
-		for name, golden := range released.JSON {
-			var got, want any
-			value := jsonTypes()[name]
-			decode(t, golden, value)
-			decode(t, golden, &want)
-			decode(t, encode(t, value), &got)
-			compareJSON(t, file+": "+name, got, want)
-		}
-	}
-}
-
-func encode(t *testing.T, v any) []byte {
-	text, err := json.MarshalIndent(v, "", "\t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
-}
-
-func decode(t *testing.T, text []byte, into any) {
-	if err := json.Unmarshal(text, into); err != nil {
-		t.Fatalf("%T: %v", into, err)
-	}
-}
-
-// compareJSON allows further fields in got.
-func compareJSON(t *testing.T, path string, got, want any) {
-	switch want := want.(type) {
-	case map[string]any:
-		fields, _ := got.(map[string]any)
-		for name, value := range want {
-			compareJSON(t, path+"."+name, fields[name], value)
-		}
-	case []any:
-		list, _ := got.([]any)
-		if len(list) != len(want) {
-			t.Errorf("%s is %v, want %v", path, got, want)
-			return
-		}
-		for i := range want {
-			compareJSON(t, path, list[i], want[i])
-		}
-	default:
-		if got != want {
-			t.Errorf("%s is %v, want %v", path, got, want)
-		}
-	}
-}
-
-func currentFormats(t *testing.T) formats {
-	f := formats{JSON: map[string]json.RawMessage{}, Names: names()}
-	for name, value := range jsonTypes() {
-		fill(reflect.ValueOf(value).Elem())
-		f.JSON[name] = encode(t, value)
-	}
-	return f
-}
-
-// fill leaves no field empty, so that the encoder omits none. Only a struct inside its own type
-// stays empty.
-func fill(v reflect.Value, outer ...reflect.Type) {
-	switch v.Kind() {
-	case reflect.Struct:
-		if slices.Contains(outer, v.Type()) {
-			return
-		}
-		for i := range v.NumField() {
-			if f := v.Type().Field(i); f.IsExported() || f.Anonymous {
-				fill(v.Field(i), append(outer, v.Type())...)
-			}
-		}
-	case reflect.Pointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem(), outer...)
-	case reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0), outer...)
-	case reflect.Array:
-		fill(v.Index(0), outer...)
-	case reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-		fill(key)
-		fill(value, outer...)
-		v.Set(reflect.MakeMap(v.Type()))
-		v.SetMapIndex(key, value)
-	case reflect.String:
-		v.SetString("text")
-	case reflect.Bool:
-		v.SetBool(true)
-	default:
-		v.Set(reflect.ValueOf(7).Convert(v.Type()))
-	}
 }

@@ -1,0 +1,17 @@
+package archive
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/testkit/pin"
+)
+
+func TestFormats(t *testing.T) {
+	pin.Check(t, pin.Formats{
+		"index":           pin.JSON[index](),
+		"kinds of lacks":  pin.Text(fmt.Sprint([]backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted})),
+		"kinds of access": pin.Text(fmt.Sprint([]backup.Access{backup.AccessUnknown, backup.AccessOpen, backup.AccessByACLs})),
+	})
+}

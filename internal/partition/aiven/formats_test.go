@@ -1,0 +1,25 @@
+package aiven
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/pin"
+)
+
+func TestFormats(t *testing.T) {
+	pin.Check(t, pin.Formats{
+		"manifest":              pin.JSON[manifest](),
+		"segment in a manifest": pin.JSON[description](),
+		"custom metadata": pin.Codec[custom]{
+			Encode: func(c custom) []byte {
+				c.size = 300 // it is written, but never read
+				return c.encode([CustomFields]bool{true, true, true})
+			},
+			Decode: func(b []byte) (c custom, _ error) {
+				ok := c.decode(b)
+				return pin.OK(c, ok)
+			},
+			NotStored: []string{".size"},
+		}.Format(),
+	})
+}
