@@ -41,7 +41,10 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
 
       - alert: HighwaterBackupGap
-        expr: highwater_backup_gaps_total > 0 unless highwater_backup_gaps_total == highwater_backup_gaps_total offset 1h
+        # The count differs from the last one seen an hour ago, or the process has started since.
+        expr: |
+          (highwater_backup_gaps_total > 0 unless highwater_backup_gaps_total == last_over_time(highwater_backup_gaps_total[1d] offset 1h))
+          or (highwater_backup_gaps_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
         labels: {severity: warning}
         annotations:
           summary: "Records were deleted before the backup on {{ $labels.instance }} had copied them."

@@ -33,7 +33,10 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/mirror-behind.md
 
       - alert: HighwaterMirrorGap
-        expr: highwater_mirror_gaps_total > 0 unless highwater_mirror_gaps_total == highwater_mirror_gaps_total offset 1h
+        # The count differs from the last one seen an hour ago, or the process has started since.
+        expr: |
+          (highwater_mirror_gaps_total > 0 unless highwater_mirror_gaps_total == last_over_time(highwater_mirror_gaps_total[1d] offset 1h))
+          or (highwater_mirror_gaps_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.source }}->{{ $labels.target }} has found a gap with the cause {{ $labels.cause }}."

@@ -198,6 +198,7 @@ var packages = []row{
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 
+	{"internal/testkit/alerttest", tool, "internal/testkit/tree"},
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/effort", tool, ""},
 	{"internal/testkit/pin", tool, ""},

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/alerttest"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -162,4 +163,6 @@ func TestCertificateExpiryMetric(t *testing.T) {
 	wait.Equal(t, fmt.Sprint(pair.Cert.NotAfter.Unix()), func() string {
 		return values(scrape(n), `highwater_certificate_expiry_timestamp_seconds{listener="CONTROLLER"}`)
 	})
+	inputs, _ := alerttest.Inputs(t, "alerts.yaml").Split("highwater_certificate_")
+	wait.For(t, "the series of the alerts' tests", func() error { return inputs.FindIn(scrape(n)) })
 }

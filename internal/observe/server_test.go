@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/alerttest"
 )
 
 func options() Options {
@@ -57,7 +58,7 @@ func TestTLSAndUsers(t *testing.T) {
 	}
 	client := &tls.Config{RootCAs: x509.NewCertPool()}
 	client.RootCAs.AddCert(authority.Cert)
-	f := func(method, user, path, want string) {
+	f := func(method, user, path, want string) string {
 		t.Helper()
 		req, _ := http.NewRequest(method, "https://"+user+s.Addr()+path, nil)
 		got := "failed"
@@ -69,6 +70,7 @@ func TestTLSAndUsers(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s %s%s: got %q, want %q", method, user, path, got, want)
 		}
+		return got
 	}
 	keys["ssl.keystore.location"] = pair.File
 	listen()
@@ -81,6 +83,10 @@ func TestTLSAndUsers(t *testing.T) {
 		f("POST", user, "/jolokia", "401")
 	}
 	const user = "a:sesame@"
+	inputs, _ := alerttest.Inputs(t, "alerts.yaml").Split("highwater_http_certificate_")
+	if err := inputs.FindIn(f("GET", user, "/metrics", "200")); err != nil {
+		t.Error(err)
+	}
 	f("GET", user, "/health?no", `503 "answer"`)
 	f("GET", user, "/health?bad", "400 bad parameter")
 	f("GET", user, "/health?a=%", "400")

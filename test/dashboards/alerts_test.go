@@ -159,6 +159,7 @@ func TestAlerts(t *testing.T) {
 	p.awaitAlert("HighwaterConsumerLagGrowing", "Group stopped keeps falling behind in orders")
 	p.awaitData(fmt.Sprintf(`highwater_ready{instance=%q} == 1`, c.http[2]))
 	p.awaitAlert("HighwaterBrokerLagging", "Broker 3 of kafka is out of sync in 1 partitions")
+	c.awaitInputs() // only now, because some series need a group that stays behind
 
 	t.Log("two of three controllers are gone")
 	must(t, c.Nodes[1].Kill())

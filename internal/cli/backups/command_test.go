@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/traffic"
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
-	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/alerttest"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
@@ -199,11 +199,5 @@ func TestMetricsOfAlertsExist(t *testing.T) {
 	t.Parallel()
 	s := newSession(t, clitest.Start(t).Addr)
 	body := s.awaitMetrics(`timestamp_seconds \d{10}\n.*points_total [1-9]`)
-	rules, err := os.ReadFile(tree.Path("deploy/prometheus/backup-alerts.yaml"))
-	s.must(err)
-	for _, name := range regexp.MustCompile(`highwater_\w+`).FindAllString(string(rules), -1) {
-		if !strings.Contains(string(body), "# TYPE "+name+" ") {
-			t.Errorf("there is no %s", name)
-		}
-	}
+	s.must(alerttest.Inputs(t, "backup-alerts.yaml").FindIn(string(body)))
 }

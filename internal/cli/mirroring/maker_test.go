@@ -10,6 +10,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/testkit/alerttest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // copied starts a mirror, and waits until it has copied ten records of the topic t.
@@ -143,6 +145,8 @@ func TestMetrics(t *testing.T) {
 		"kafka_consumer_incoming_byte_total", "kafka_producer_outgoing_byte_total", "kafka_producer_buffer_available_bytes",
 		"kafka_connect_connector_task_offset_commit_avg_time_ms", "kafka_connect_source_task_source_record_active_count",
 		"kafka_connect_coordinator_assigned_connectors", "kafka_connect_coordinator_assigned_tasks", `highwater_mirror_source_up{source="A",target="B"} 1`)
+	inputs := alerttest.Inputs(t, "mirror-alerts.yaml")
+	wait.For(t, "the series of the alerts' tests", func() error { return inputs.FindIn(b.metrics()) })
 }
 
 func TestMistakes(t *testing.T) {

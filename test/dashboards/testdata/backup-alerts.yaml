@@ -1,4 +1,4 @@
-# For promtool test rules. Each case has 90 minutes, and names the alerts that fire at any time.
+# For promtool test rules. A case with *fired names every alert that fires in its 90 minutes.
 rule_files: [../../../deploy/prometheus/backup-alerts.yaml]
 tests:
   - name: healthy, with accepted lacks
@@ -8,6 +8,10 @@ tests:
       - {series: 'highwater_backup_last_point_timestamp_seconds{job="backup",instance="a"}', values: 0+60x90}
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="denied"}', values: 2x90}
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="omitted"}', values: 0x70 5x20}
+      - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="behind"}', values: 0x90}
+      - {series: 'highwater_backup_gaps_total{job="backup",instance="a"}', values: 0x90}
+      - {series: 'process_start_time_seconds{job="backup",instance="a"}', values: 0x90}
+      - {series: 'up{job="backup",instance="a"}', values: 1x90}
     promql_expr_test:
       - expr: &fired count by (alertname) (last_over_time(ALERTS{alertstate="firing"}[2h]))
         eval_time: 90m
@@ -140,3 +144,23 @@ tests:
       - expr: *fired
         eval_time: 90m
         exp_samples: [{labels: '{alertname="HighwaterBackupDown"}', value: 1}]
+
+  - name: an old gap, and a scrape that fails
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_gaps_total{job="backup",instance="a"}', values: 0 1x70 stale 1x110}
+      - {series: 'process_start_time_seconds{job="backup",instance="a"}', values: 0x71 stale 0x110}
+    promql_expr_test:
+      - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing",alertname="HighwaterBackupGap"}[110m]))
+        eval_time: 3h
+        exp_samples: []
+
+  - name: an old gap, a restart, and a new gap before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_gaps_total{job="backup",instance="a"}', values: 0 1x70 stale 1x20}
+      - {series: 'process_start_time_seconds{job="backup",instance="a"}', values: 0x71 stale 4350x20}
+    promql_expr_test:
+      - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing",alertname="HighwaterBackupGap"}[15m]))
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="HighwaterBackupGap"}', value: 1}]
