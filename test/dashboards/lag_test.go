@@ -39,7 +39,8 @@ func TestLagAlerts(t *testing.T) {
 
 // Nobody scrapes here. All groups have one coordinator, so two of the leaders are other brokers.
 func TestLossIsLogged(t *testing.T) {
-	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: t.TempDir()}, "")
+	// The console's history would ask about the lag, and so find the loss too.
+	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: t.TempDir(), Properties: []string{"highwater.console.access=none"}}, "")
 	cl := c.client()
 	for id := int32(1); id <= 3; id++ {
 		topic := fmt.Sprint("t", id)

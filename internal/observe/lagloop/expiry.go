@@ -17,10 +17,10 @@ func (l *Loop) Expiring(groups []*lag.Facts) {
 }
 
 func expiryWarnings(groups []*lag.Facts) (warnings []warning) {
-	unread := func(p lag.Position) bool { return p.Log != nil && p.Log.Unread }
+	unread := func(p lag.Position) bool { return p.Log != nil && (p.Log.Unread || p.Log.Deleted) }
 	for _, f := range groups {
 		left := slices.DeleteFunc(f.Positions, func(p lag.Position) bool {
-			return p.Log != nil && !p.Log.Unread && !p.Log.Unexamined && p.Log.Doubtful == 0
+			return p.Log != nil && !unread(p) && !p.Log.Unexamined && p.Log.Doubtful == 0
 		})
 		if len(left) == 0 {
 			continue

@@ -118,3 +118,10 @@ func TestCommitExpiresBeforeItsRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestExpiryAfterAKnownLoss(t *testing.T) {
+	f := &lag.Facts{Positions: []lag.Position{{Log: &lag.Log{Backlog: arrival.Backlog{Deleted: true, Doubtful: 1}}}}}
+	if got := fmt.Sprint(expiryWarnings([]*lag.Facts{f})); !strings.Contains(got, "had unread records") {
+		t.Error(got)
+	}
+}
