@@ -81,7 +81,8 @@ func TestKillAndStop(t *testing.T) {
 			t.Errorf("node %d still leads", old)
 		}
 		write(t, c, i+1)
-		if c.Restart(old); len(partition(t, c).ISR) != 3 {
+		c.Restart(old)
+		if len(partition(t, c).ISR) != 3 {
 			t.Errorf("after the restart: %+v", partition(t, c))
 		}
 		if text := log.take(); strings.Contains(text, "PENDING_CONTROLLED_SHUTDOWN") != (i == 1) {
@@ -133,7 +134,8 @@ func TestCut(t *testing.T) {
 	if p, _ := n.Image().Topic("t").Partition(0); next == old || int(p.Leader) != old {
 		t.Errorf("node %d leads, and node %d has heard of %+v", next, old, p)
 	}
-	if c.Heal(); len(partition(t, c).ISR) != 3 {
+	c.Heal()
+	if len(partition(t, c).ISR) != 3 {
 		t.Errorf("after the cut: %+v", partition(t, c))
 	}
 	write(t, c, 1)
@@ -231,7 +233,8 @@ func TestLeaderWaitsBesideOtherMethods(t *testing.T) {
 	leader := make(chan int)
 	go func() { leader <- c.Leader("t", 0) }()
 	<-time.After(50 * time.Millisecond) // lets Leader begin; the test also passes if it hasn't
-	if c.Restart(1); <-leader != 1 {
+	c.Restart(1)
+	if <-leader != 1 {
 		t.Error("node 1 doesn't lead")
 	}
 }

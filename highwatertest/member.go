@@ -66,7 +66,8 @@ func (m *member) end(how func(*node.Node) error) error {
 	}
 	m.run = nil
 	r.cancel()
-	if <-r.started; r.node == nil {
+	<-r.started
+	if r.node == nil {
 		return nil
 	}
 	return how(r.node)

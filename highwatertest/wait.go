@@ -125,7 +125,8 @@ func (c *Cluster) leader(topic string, partition int32) (leader int, err error) 
 			its, _ := leaderIn(n.Image())
 			agreed = agreed && its == id
 		}
-		if leader, unknown = int(id), !exists && len(nodes) > 0 && time.Since(begin) > arrival; agreed || unknown {
+		leader, unknown = int(id), !exists && len(nodes) > 0 && time.Since(begin) > arrival
+		if agreed || unknown {
 			return ""
 		}
 		return fmt.Sprintf("a leader of %s-%d, with %d of %d nodes in service", topic, partition, len(nodes), len(c.members))

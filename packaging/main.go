@@ -38,7 +38,8 @@ func run(args []string) error {
 		if err != nil {
 			return err
 		}
-		if make = full.write; args[0] == "full-layer" {
+		make = full.write
+		if args[0] == "full-layer" {
 			make = full.writeLayer
 		}
 	default:

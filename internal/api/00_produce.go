@@ -113,7 +113,8 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 func (c *produceCall) findReplicas(r *rpc.Request) {
 	set := c.broker.Replicas()
 	for i := range c.parts {
-		if p := &c.parts[i]; r.Version >= 13 {
+		p := &c.parts[i]
+		if r.Version >= 13 {
 			p.replica, p.err = set.LookupID(p.topic.ID, p.Index)
 		} else {
 			p.replica, p.err = set.Lookup(p.topic.Name, p.Index)

@@ -63,7 +63,8 @@ func (c *produceCall) verify(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	v := &verification{began: r.Now}
-	if c.beginVerification(r, v); len(v.parts) == 0 {
+	c.beginVerification(r, v)
+	if len(v.parts) == 0 {
 		return nil
 	}
 	c.keepRecords(r)
@@ -90,19 +91,22 @@ func (c *produceCall) beginVerification(r *rpc.Request, v *verification) {
 		if err != nil || batch == nil || !batch.Transactional() || !batch.HasProducerID() {
 			continue
 		}
-		if p.unverified = p.err; p.err != nil {
+		p.unverified = p.err
+		if p.err != nil {
 			continue
 		}
 		if leads, _ := p.replica.Leads(); !leads {
 			p.unverified = kerr.NotLeaderOrFollower
 			continue
 		}
-		if p.unverified = p.replica.CheckRestored(); p.unverified != nil {
+		p.unverified = p.replica.CheckRestored()
+		if p.unverified != nil {
 			continue // a late marker would discard the verification
 		}
 		log := p.replica.Log()
 		guard, err := log.BeginVerification(r.Now, batch.ProducerID(), batch.ProducerEpoch(), batch.BaseSequence(), !q.VerifyOnly)
-		if p.unverified = err; err != nil || guard == 0 {
+		p.unverified = err
+		if err != nil || guard == 0 {
 			continue
 		}
 		tp := p.replica.Partition()
@@ -140,7 +144,8 @@ func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
 			Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
 				c.findReplicas(r)
 				c.authorize(r)
-				if c.beginVerification(r, v); len(v.parts) == 0 {
+				c.beginVerification(r, v)
+				if len(v.parts) == 0 {
 					return c.produce(r)
 				}
 				return c.ask(v)

@@ -292,7 +292,8 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		if c.req.ReplicaID == kafka.NoBroker && out.Log != nil {
 			out.Log.Arrivals().Refused(p.FetchOffset)
 		}
-		if c.fail(p, q, err); out.DamageEnd > 0 {
+		c.fail(p, q, err)
+		if out.DamageEnd > 0 {
 			q.LastStableOffset = out.DamageEnd // see docs/internals/protocol-additions.md
 		} else if q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code {
 			q.HighWatermark, q.LogStartOffset = out.HighWatermark, out.LogStart
@@ -567,7 +568,8 @@ func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
 	} else { // a change may not be enough
 		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
 			expired = expired || !r.Now.Before(deadline) // constant changes can forestall the timer
-			if look(r); expired || c.urgent || c.size >= c.minSize || enough(c.reader, c.open, c.minSize) {
+			look(r)
+			if expired || c.urgent || c.size >= c.minSize || enough(c.reader, c.open, c.minSize) {
 				c.respond(r)
 				return nil
 			}
@@ -603,7 +605,8 @@ func enough(reader replica.Reader, open []fetchWait, minSize int) bool {
 	n := 0
 	for _, o := range open {
 		more, enough := o.replica.Available(reader, o.offset, o.epoch, o.max)
-		if n += more; enough || n >= minSize {
+		n += more
+		if enough || n >= minSize {
 			return true
 		}
 	}

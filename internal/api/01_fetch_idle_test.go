@@ -71,7 +71,8 @@ func TestIdleFollower(t *testing.T) {
 	forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: topicID(1), Partitions: []int32{2}}}
 	forget.SessionID, forget.SessionEpoch = s.id, s.epoch
 	s.edit(forget)
-	if s.end(w.begin(w.Fetch, forget)); lags(2) {
+	s.end(w.begin(w.Fetch, forget))
+	if lags(2) {
 		t.Error("a partition that has just left the session lags")
 	}
 	s.end(s.begin(from{1, "a", 2, 1, 0}))
@@ -108,7 +109,8 @@ func TestIdleConsumer(t *testing.T) {
 	}
 	r, p := s.begin()
 	w.fill(to{1, "a", 3, nil}, "x")
-	if p = p.Resume(r, false); p == nil {
+	p = p.Resume(r, false)
+	if p == nil {
 		t.Fatal("half of the minimum ends the wait")
 	}
 	if done, _ := p.Done(); done {
@@ -123,7 +125,8 @@ func TestIdleConsumer(t *testing.T) {
 	}
 	r, p = s.begin(from{1, "a", 3, 1, 0}, from{1, "a", 9, 1, 0})
 	w.fill(to{1, "a", 3, nil}, "z")
-	if r.Now = r.Now.Add(time.Second); p.Resume(r, false) != nil {
+	r.Now = r.Now.Add(time.Second)
+	if p.Resume(r, false) != nil {
 		t.Error("a change makes the fetch wait beyond its deadline")
 	}
 }

@@ -114,7 +114,8 @@ func (c *fetchCall) convert(r *rpc.Request) {
 	first, left := c.broker.Random(len(parts)), conversionLimit(r)
 	for _, q := range slices.Concat(parts[first:], parts[:first]) {
 		s := q.Source.(*records)
-		if q.Source = nil; left > 0 {
+		q.Source = nil
+		if left > 0 {
 			left -= c.convertPartition(r, q, s, left)
 		}
 		s.Release()

@@ -152,7 +152,8 @@ func TestOldFetchWaits(t *testing.T) {
 	if done, _ := p.Done(); !done || p.Resume == nil {
 		t.Fatal("the record doesn't resume the fetch")
 	}
-	if p = p.Resume(r, false); p == nil || p.ConversionBytes == 0 {
+	p = p.Resume(r, false)
+	if p == nil || p.ConversionBytes == 0 {
 		t.Fatal("the fetch asks for no memory")
 	}
 	finish(r, p)
@@ -220,7 +221,8 @@ func TestStuckOldConsumerIsLogged(t *testing.T) {
 		t.Helper()
 		var got string
 		w.conn.LogCause = func(_ int16, cause error) { got = cause.Error() }
-		if w.fetch(fetchReq(2, at)); !strings.Contains(got, want) || !strings.Contains(got, "a-0") {
+		w.fetch(fetchReq(2, at))
+		if !strings.Contains(got, want) || !strings.Contains(got, "a-0") {
 			t.Errorf("logged %q, want %q", got, want)
 		}
 	}
@@ -266,7 +268,8 @@ func TestOldFetchFromDisk(t *testing.T) {
 			if op.Kind != vfs.OpRead {
 				return nil
 			}
-			if reads++; inTurn {
+			reads++
+			if inTurn {
 				t.Error("a turn for conversions waits for the disk")
 			}
 			return failure
@@ -275,7 +278,8 @@ func TestOldFetchFromDisk(t *testing.T) {
 		finish(r, p)
 		w.expectRecords(answer(t, r, kmsg.NewPtrFetchResponse()), want)
 	}
-	if f("0=x 1=x 2=x"); reads == 0 {
+	f("0=x 1=x 2=x")
+	if reads == 0 {
 		t.Error("nothing was read from the disk")
 	}
 	failure = errors.New("bad sector")
@@ -323,7 +327,8 @@ func TestRequestQuotaOfConversions(t *testing.T) {
 		t.Helper()
 		w.limit(1, "request_percentage")
 		r, p := w.begin(w.timed(h), req)
-		if finish(r, p); r.Response.Throttle == 0 || r.Response.Throttle >= time.Second {
+		finish(r, p)
+		if r.Response.Throttle == 0 || r.Response.Throttle >= time.Second {
 			t.Errorf("%T is muted for %v", req, r.Response.Throttle)
 		}
 	}
@@ -337,7 +342,8 @@ func TestQuotasOfOldVersions(t *testing.T) {
 	f := func(h rpc.Handler, req kmsg.Request) *rpc.Request {
 		t.Helper()
 		r, p := w.begin(h, req)
-		if finish(r, p); r.Response.Throttle < time.Second {
+		finish(r, p)
+		if r.Response.Throttle < time.Second {
 			t.Errorf("%T is muted for %v", req, r.Response.Throttle)
 		}
 		return r

@@ -55,7 +55,8 @@ func TestLateFetchIsCorrected(t *testing.T) {
 	w.replicate("a", 0, 2, 0)
 	s.idle(120 * followerRound)
 	rep, _ := w.set.Lookup("a", 0)
-	if rep.Tick(w.now); len(w.alters) > 0 {
+	rep.Tick(w.now)
+	if len(w.alters) > 0 {
 		t.Error("the follower leaves the ISR")
 	}
 }

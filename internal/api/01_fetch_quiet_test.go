@@ -101,7 +101,8 @@ func TestQuietAfterCommit(t *testing.T) {
 	if done, _ := waiting.Done(); !done {
 		t.Error("the consumer still waits")
 	}
-	if got += follower.end(follower.begin()); got != "1-0[]1" {
+	got += follower.end(follower.begin())
+	if got != "1-0[]1" {
 		t.Errorf("the follower got %q", got)
 	}
 }
@@ -143,7 +144,8 @@ func TestRefusedFetchesDontCount(t *testing.T) {
 	s.want("1-0[FENCED_LEADER_EPOCH]-1")
 	s.idle(time.Minute)
 	w.fill(to{1, "a", 0, nil}, "x")
-	if rep.Tick(w.now); len(w.alters) == 0 {
+	rep.Tick(w.now)
+	if len(w.alters) == 0 {
 		t.Error("the follower stays in the ISR")
 	}
 }
@@ -157,7 +159,8 @@ func TestStuckFollowerLags(t *testing.T) {
 	w.now = w.now.Add(time.Minute)
 	w.Sessions.byID[s.id].fetches.Note(2, w.now)
 	w.fill(to{1, "a", 0, nil}, "y")
-	if rep.Tick(w.now); len(w.alters) == 0 {
+	rep.Tick(w.now)
+	if len(w.alters) == 0 {
 		t.Error("the follower stays in the ISR")
 	}
 }
@@ -178,7 +181,8 @@ func TestQuietFollowerJoinsAgain(t *testing.T) {
 	s.end(s.begin(from{1, "a", 0, 1, 0}))
 	s.idle(2 * time.Second)
 	rep.Altered(w.now, w.alters[0], replica.ISRResponse{ISR: []kafka.BrokerID{1}, PartitionEpoch: 1})
-	if s.idle(time.Second); len(w.alters) != 2 {
+	s.idle(time.Second)
+	if len(w.alters) != 2 {
 		t.Errorf("ISR changes: %v", w.alters)
 	}
 }
@@ -188,7 +192,8 @@ func TestTouchBeforeWait(t *testing.T) {
 	s := newSession(false, true)
 	(&SessionPartition{session: s}).Touch()
 	woken := false
-	if (&FetchContext{session: s}).Wake(func() { woken = true }); !woken {
+	(&FetchContext{session: s}).Wake(func() { woken = true })
+	if !woken {
 		t.Error("the fetch waits")
 	}
 }
@@ -201,10 +206,12 @@ func TestNewBrokerEpochVisitsAll(t *testing.T) {
 	s.enter(p, 0)
 	s.refresh(now, 102)
 	s.active.remove(p)
-	if s.refresh(now, 102); s.active.n != 0 {
+	s.refresh(now, 102)
+	if s.active.n != 0 {
 		t.Error("the same epoch visits a quiet partition")
 	}
-	if s.refresh(now, 103); s.active.n != 1 {
+	s.refresh(now, 103)
+	if s.active.n != 1 {
 		t.Error("a new epoch skips a quiet partition")
 	}
 }
@@ -246,7 +253,8 @@ func TestUnusedSessionExpires(t *testing.T) {
 		t.Helper()
 		w.now = w.now.Add(after)
 		alive.want("")
-		if w.Sessions.Expire(w.now); w.Sessions.Stats() != (SessionStats{Sessions: want, Partitions: want}) {
+		w.Sessions.Expire(w.now)
+		if w.Sessions.Stats() != (SessionStats{Sessions: want, Partitions: want}) {
 			t.Errorf("%+v, want %d sessions", w.Sessions.Stats(), want)
 		}
 	}

@@ -16,7 +16,8 @@ func (c *fetchCall) findQuota(r *rpc.Request) {
 		return
 	}
 	q := c.broker.Quotas
-	if c.quota = q.account(quota.Fetch, r); c.quota.limit > 0 {
+	c.quota = q.account(quota.Fetch, r)
+	if c.quota.limit > 0 {
 		c.maxSize = int(min(float64(c.maxSize), max(1, q.opts.Window.Burst(c.quota.limit))))
 	}
 }
@@ -35,7 +36,8 @@ func (c *fetchCall) admit(r *rpc.Request) bool {
 		onCredit := size > window.Burst(a.limit) && rate.Pause(now, window, a.limit) == 0
 		rate.Add(now, window, size)
 		pause := rate.Pause(now, window, a.limit)
-		if admitted = admitted && (pause == 0 || onCredit); !admitted {
+		admitted = admitted && (pause == 0 || onCredit)
+		if !admitted {
 			rate.Add(now, window, -size)
 		}
 		a.shard.mu.Unlock()

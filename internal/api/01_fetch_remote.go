@@ -41,7 +41,8 @@ func (c *fetchCall) waitRemote(deadline time.Time, quiet bool) *rpc.Pending {
 	c.forget()
 	return afterRemote(c.remote.waits, deadline, func(r *rpc.Request, expired bool) *rpc.Pending {
 		c.reader.ProgressRecorded = true
-		if c.look(r, r.Now, quiet); expired {
+		c.look(r, r.Now, quiet)
+		if expired {
 			c.broker.RemoteTimeouts.Fetches.Add(1)
 		} else if c.awaitsRemote() {
 			return c.waitRemote(deadline, quiet)

@@ -340,7 +340,8 @@ const (
 func (s *fetchSession) refresh(now time.Time, replicaEpoch kafka.BrokerEpoch) {
 	if now.Sub(s.retried) >= followerRound {
 		for _, p := range s.again {
-			if p.again = false; p.Again && p.all.in {
+			p.again = false
+			if p.Again && p.all.in {
 				s.active.append(p)
 			}
 		}
@@ -701,7 +702,8 @@ func (s *Sessions) add(now time.Time, f *fetchSession) (evicted *fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.all) >= s.slots {
-		if evicted = s.victimLocked(now, f.follower, f.all.n); evicted == nil {
+		evicted = s.victimLocked(now, f.follower, f.all.n)
+		if evicted == nil {
 			return nil
 		}
 		s.dropLocked(evicted)

@@ -91,7 +91,8 @@ func TestSessionRules(t *testing.T) {
 		return resp.SessionID
 	}
 	// These fetches use no session.
-	if id = f(4, fetchOf(0, -1, "a-0", "a-1"), "a-0 a-1"); id != 0 {
+	id = f(4, fetchOf(0, -1, "a-0", "a-1"), "a-0 a-1")
+	if id != 0 {
 		t.Errorf("session %d of a fetch that wants none", id)
 	}
 	f(7, fetchOf(0, 5, "a-0"), "FETCH_SESSION_ID_NOT_FOUND")
@@ -175,7 +176,8 @@ func TestSessionRepeatsOffsetsAfterDivergence(t *testing.T) {
 		c := s.Begin(epoch0, 12, req, true)
 		defer c.Put()
 		got, resp := answerer{"a-0": q}.run(c, epoch0)
-		if id = resp.SessionID; got != want {
+		id = resp.SessionID
+		if got != want {
 			t.Errorf("answer %q, want %q", got, want)
 		}
 	}

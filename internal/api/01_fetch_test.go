@@ -126,7 +126,8 @@ func TestFetchVersions(t *testing.T) {
 	}
 	r := w.request(fetchReq(11, from{1, "a", 0, 0, 0}))
 	r.Body = r.Body[:len(r.Body)-1]
-	if w.Fetch(r); r.Response.Fail == nil {
+	w.Fetch(r)
+	if r.Response.Fail == nil {
 		t.Error("a truncated body was answered")
 	}
 }
@@ -202,7 +203,8 @@ func TestFetchWaits(t *testing.T) {
 
 	r, p = wait(3*size, both...) // two more batches are needed
 	w.fill(to{1, "a", 1, nil}, "y")
-	if p = p.Resume(r, false); p == nil { // the fetch counts the bytes, and not the writer
+	p = p.Resume(r, false)
+	if p == nil { // the fetch counts the bytes, and not the writer
 		t.Fatal("answered with two of three batches")
 	}
 	if done, _ := p.Done(); done {
@@ -520,7 +522,8 @@ func TestFetchConcurrent(t *testing.T) {
 						p.Expire() // fewer bytes may remain than the request asks for
 					}
 					r.Response = rpc.Response{}
-					if _, expired := p.Done(); p.Resume != nil {
+					_, expired := p.Done()
+					if p.Resume != nil {
 						p = p.Resume(r, expired)
 					} else {
 						p.Finish(r, false)

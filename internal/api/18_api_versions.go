@@ -220,7 +220,8 @@ func (f *Features) appendTags(b []byte, version int16) []byte {
 			}
 		}
 	}
-	if b = f.appendFinalized(b); f.Migrates {
+	b = f.appendFinalized(b)
+	if f.Migrates {
 		b = append(b, 3, 1, 1)
 	}
 	return b

@@ -57,7 +57,8 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 			continue
 		}
 		offset := offsets[kafka.TopicPartition{Topic: d.topic, Partition: d.partition}]
-		if d.err = b.checkPurge(r, d.replica, offset); d.err != nil {
+		d.err = b.checkPurge(r, d.replica, offset)
+		if d.err != nil {
 			continue
 		}
 		was := d.replica.Log().LogStartOffset()

@@ -63,7 +63,8 @@ func (b *Broker) newProducer(req *schema.InitProducerIDRequest, causes causes) *
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	b.ProducerID(func(id kafka.ProducerID, err error) {
 		causes.log(err)
-		if resp.ErrorCode = kerr.Code(err); err == nil {
+		resp.ErrorCode = kerr.Code(err)
+		if err == nil {
 			resp.ProducerID, resp.ProducerEpoch = id, 0
 		}
 		p.Complete()

@@ -51,7 +51,8 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 	done := afterAll(len(parts), pending.Complete)
 	for _, p := range parts {
 		g.clearShareGroups(p, func(failed map[string]int16, err error) {
-			if p.err = err; err != nil {
+			p.err = err
+			if err != nil {
 				done()
 				return
 			}

@@ -107,7 +107,8 @@ func divide[R any](resources []R, id func(*R) resourceID, check func(q *R, dupli
 	own = make([]*result, len(resources))
 	for i := range resources {
 		q := &resources[i]
-		if own[i] = check(q, count[id(q)] > 1); own[i] == nil {
+		own[i] = check(q, count[id(q)] > 1)
+		if own[i] == nil {
 			onward = append(onward, *q)
 		}
 	}

@@ -26,7 +26,8 @@ func (b *Broker) DescribeUserScramCredentials(r *rpc.Request) *rpc.Pending {
 	asked := make(map[string]int)
 	var users []string
 	for _, u := range req.Users {
-		if asked[u.Name]++; asked[u.Name] == 1 {
+		asked[u.Name]++
+		if asked[u.Name] == 1 {
 			users = append(users, u.Name)
 		}
 	}

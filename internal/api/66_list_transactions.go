@@ -47,7 +47,8 @@ func (t *Transactions) ListTransactions(r *rpc.Request) *rpc.Pending {
 		t.Shards.Do(partition, func(s *txn.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 			return s.List(now, call, &filter)
 		}, func(resp kmsg.Response, err error) {
-			if errs[i] = err; err == nil {
+			errs[i] = err
+			if err == nil {
 				lists[i] = resp.(*kmsg.ListTransactionsResponse).TransactionStates
 			}
 			g.done()

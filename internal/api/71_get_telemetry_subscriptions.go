@@ -73,7 +73,8 @@ func (t *Telemetry) GetTelemetrySubscriptions(r *rpc.Request) *rpc.Pending {
 	var err error
 	t.withRegistry(func() { order, err = t.registry.Get(r.Now, client) })
 	resp := kmsg.NewPtrGetTelemetrySubscriptionsResponse()
-	if resp.ErrorCode = kerr.Code(err); err == nil {
+	resp.ErrorCode = kerr.Code(err)
+	if err == nil {
 		resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = client.Instance, order.SubscriptionID, order.Metrics
 		resp.AcceptedCompressionTypes = []int8{int8(codec.Zstd), int8(codec.LZ4), int8(codec.Gzip), int8(codec.Snappy)}
 		resp.PushIntervalMillis, resp.TelemetryMaxBytes = int32(order.Interval.Milliseconds()), int32(t.opts.MaxBytes)

@@ -62,7 +62,8 @@ func (s *Shares) ShareFetch(r *rpc.Request) *rpc.Pending {
 		Member: c.member.ID, MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == recordLimitMode,
 	}
 	q := s.Broker.Quotas
-	if c.quota = q.account(quota.Fetch, r); c.quota.limit > 0 {
+	c.quota = q.account(quota.Fetch, r)
+	if c.quota.limit > 0 {
 		c.want.MaxBytes = int(min(float64(c.want.MaxBytes), max(1, q.opts.Window.Burst(c.quota.limit))))
 	}
 	c.minBytes = min(int(req.MinBytes), c.want.MaxBytes)

@@ -53,7 +53,8 @@ func (g *Groups) StreamsGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 		handled = now
 		return out
 	}, func(got kmsg.Response, err error) {
-		if resp = got; err != nil {
+		resp = got
+		if err != nil {
 			resp, missing = schema.ErrorResponse(req, err), nil
 		}
 		p.Complete()

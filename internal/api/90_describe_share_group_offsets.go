@@ -145,7 +145,8 @@ func shareOffsets(summary *kmsg.ReadShareGroupStateSummaryResponse, names map[ka
 			if p.ErrorCode != 0 { // Kafka reports no offset and no error
 				x.StartOffset, x.LeaderEpoch = kafka.NoOffset, 0
 			} else if hasLag(&p) {
-				if x.ErrorCode, x.ErrorMessage = kerr.Code(errs[0]), kerr.Message(errs[0]); x.ErrorCode == 0 {
+				x.ErrorCode, x.ErrorMessage = kerr.Code(errs[0]), kerr.Message(errs[0])
+				if x.ErrorCode == 0 {
 					x.Lag = ends[0] - p.StartOffset - int64(p.DeliveryCompleteCount)
 				}
 				ends, errs = ends[1:], errs[1:]

@@ -101,7 +101,8 @@ func TestEveryAPIAsks(t *testing.T) {
 				want := first[kmsg.Key(a.Key)]
 				switch q := req.(type) {
 				case *kmsg.ProduceRequest:
-					if req = b.produceIn("a", 1001, 0, 0, v); v < 3 { // these have no transactions
+					req = b.produceIn("a", 1001, 0, 0, v)
+					if v < 3 { // these have no transactions
 						req, want = produceOf(v, 1, to{1, "a", 0, batchOf(t, "x")}), "WRITE TOPIC"
 					}
 				case *kmsg.MetadataRequest:

@@ -91,7 +91,8 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 		if e == nil {
 			addDenied(m)
 		}
-		if resp, err = m, e; change != nil && e == nil {
+		resp, err = m, e
+		if change != nil && e == nil {
 			resp = change(m)
 		}
 		p.Complete()

@@ -199,7 +199,8 @@ var errHiddenTopics = kerr.TopicAuthorizationFailed.With("The group has describe
 func (g *Groups) committable(r *rpc.Request, image *metadata.Image, byID bool, id [16]byte, name string) (*metadata.Topic, error) {
 	var t *metadata.Topic
 	if byID {
-		if t = image.TopicByID(id); t == nil {
+		t = image.TopicByID(id)
+		if t == nil {
 			return nil, kerr.UnknownTopicID
 		}
 		name = t.Name

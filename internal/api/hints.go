@@ -264,7 +264,8 @@ func (c *fetchCall) maxWait(r *rpc.Request) time.Duration {
 
 // dueHints returns the hints for a fetch. Only consumers get any.
 func (c *fetchCall) dueHints(r *rpc.Request) (conn *hints.Connection, alias, refresh bool) {
-	if conn = c.broker.hinted(r); conn != nil && c.req.ReplicaID == kafka.NoBroker {
+	conn = c.broker.hinted(r)
+	if conn != nil && c.req.ReplicaID == kafka.NoBroker {
 		alias, refresh = conn.Fetches(r.Now, c.broker.verdict(), c.version)
 	}
 	return conn, alias, refresh

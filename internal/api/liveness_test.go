@@ -20,7 +20,8 @@ func TestSignsOfLife(t *testing.T) {
 		w := newWorld(t)
 		var got []liveness.Kind
 		w.Observe = func(e liveness.Event) {
-			if got = append(got, e.Kind); e.Conn != w.conn.ID || e.Kind != liveness.Closed && (e.Node != 2 || e.Epoch != 102) {
+			got = append(got, e.Kind)
+			if e.Conn != w.conn.ID || e.Kind != liveness.Closed && (e.Node != 2 || e.Epoch != 102) {
 				t.Errorf("event %+v", e)
 			}
 		}

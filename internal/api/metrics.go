@@ -37,7 +37,8 @@ func (c *fetchCall) count(r *rpc.Request) {
 		return
 	}
 	traffic := replica.BytesOut
-	if r.Follower = c.reader.Follower >= 0; r.Follower {
+	r.Follower = c.reader.Follower >= 0
+	if r.Follower {
 		traffic = replica.ReplicationBytesOut
 	}
 	for i := range c.open {
@@ -130,7 +131,8 @@ func countForwarded(r *rpc.Request, body []byte) {
 		return
 	}
 	if resp := kmsg.ResponseForKey(r.Key); resp != nil {
-		if resp.SetVersion(r.Version); schema.ReadResponse(resp, body) == nil {
+		resp.SetVersion(r.Version)
+		if schema.ReadResponse(resp, body) == nil {
 			countErrors(r, resp)
 		}
 	}

@@ -208,7 +208,8 @@ func (m *mutations) admit(partitions int) error {
 		return kerr.ThrottlingQuotaExceeded
 	}
 	bucket.rate.Add(now, window, float64(partitions))
-	if debt := bucket.Take(now, window, m.limit, float64(partitions)); !m.strict {
+	debt := bucket.Take(now, window, m.limit, float64(partitions))
+	if !m.strict {
 		m.until = now.Add(debt)
 	}
 	return nil

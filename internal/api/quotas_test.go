@@ -142,7 +142,8 @@ func TestMutationQuotaThroughEnvelope(t *testing.T) {
 	f(7, nil, 0)
 
 	r, p := w.begin(c.Envelope, Wrap(createTopics(7, "t"), "client", w.conn))
-	if finish(r, p); r.Response.Throttle != 0 {
+	finish(r, p)
+	if r.Response.Throttle != 0 {
 		t.Error("the connection of the forwarding broker is muted")
 	}
 }
@@ -157,7 +158,8 @@ func TestMarkersAndRequestQuota(t *testing.T) {
 			return allowed
 		}
 		r, p := w.begin(w.timed((&Transactions{Broker: w.Broker}).WriteTxnMarkers), &kmsg.WriteTxnMarkersRequest{Version: 1})
-		if finish(r, p); (r.Response.Throttle == 0) != allowed {
+		finish(r, p)
+		if (r.Response.Throttle == 0) != allowed {
 			t.Errorf("allowed %v: muted for %v", allowed, r.Response.Throttle)
 		}
 	}

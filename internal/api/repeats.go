@@ -27,7 +27,8 @@ type entry struct {
 }
 
 func (r *repeats) is(e entry) bool {
-	if r.entries++; r.entries <= answeredAlways {
+	r.entries++
+	if r.entries <= answeredAlways {
 		return false
 	}
 	if r.seen == nil {

@@ -33,7 +33,8 @@ func respond(r *rpc.Request, resp kmsg.Response) {
 	countErrors(r, resp)
 	setThrottleTime(r, resp)
 	n := len(r.Response.Buf)
-	if r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp); len(r.Response.Buf) == n {
+	r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp)
+	if len(r.Response.Buf) == n {
 		r.Response.Fail = errTooLong
 	}
 }

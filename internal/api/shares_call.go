@@ -124,8 +124,11 @@ func (c *shareCall) acknowledge(r *rpc.Request, renews bool, then rpc.Handler) *
 		p.listed = true
 		if !delivery.Valid(p.acks, highest) {
 			p.ackErr.code = kerr.InvalidRequest.Code
-		} else if p.ackErr.code = c.readable(r, p); p.ackErr.code == 0 && len(p.acks) > 0 {
-			valid = append(valid, p)
+		} else {
+			p.ackErr.code = c.readable(r, p)
+			if p.ackErr.code == 0 && len(p.acks) > 0 {
+				valid = append(valid, p)
+			}
 		}
 	}
 	if len(valid) == 0 {

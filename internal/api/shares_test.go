@@ -154,7 +154,8 @@ func (c *crew) acks(member string, first, last int64, kind int8, want *kerr.Erro
 		Version: 2, GroupID: &crewKey.Group, MemberID: &member, ShareSessionEpoch: c.epochs[member],
 		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: crewKey.Topic, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}},
 	}, kmsg.NewPtrShareAcknowledgeResponse())
-	if c.epochs[member]++; resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != code(want) {
+	c.epochs[member]++
+	if resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != code(want) {
 		c.t.Fatalf("got %+v, want %v", resp, want)
 	}
 }
@@ -268,7 +269,8 @@ func TestShareFetchBytes(t *testing.T) {
 	c.write(strings.Repeat("x", 6000))
 	c.gets(r, p, "0-1*1 in 2")
 	r, p = c.begin(c.shares.ShareFetch, c.fetchOf("a", 9))
-	if c.gets(r, p, "2-2*1 in 1"); r.Response.Throttle < 2*time.Second {
+	c.gets(r, p, "2-2*1 in 1")
+	if r.Response.Throttle < 2*time.Second {
 		t.Errorf("muted for %v", r.Response.Throttle)
 	}
 }
@@ -308,7 +310,8 @@ func TestShareFetchAboveQuota(t *testing.T) {
 	c.takes("a", 9, "1-1*1 in 1")
 	c.conn = &rpc.Conn{ID: "second", Listener: c.conn.Listener}
 	r, p := c.begin(c.shares.ShareFetch, c.fetchOf("b", 9))
-	if c.gets(r, p, ""); r.Response.Throttle < 2*time.Second || r.Response.Throttle > 3*time.Second {
+	c.gets(r, p, "")
+	if r.Response.Throttle < 2*time.Second || r.Response.Throttle > 3*time.Second {
 		t.Errorf("muted for %v", r.Response.Throttle)
 	}
 	c.now = c.now.Add(12 * time.Second)

@@ -110,7 +110,8 @@ func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *stand
 		LogCause: r.Conn.LogCause,
 		ID:       r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.Token, Protocol: r.Conn.Protocol,
 	}}
-	if handle(inner); inner.Response.Fail != nil {
+	handle(inner)
+	if inner.Response.Fail != nil {
 		return refusal
 	}
 	return &standby.Answer{Response: inner.Response.Buf}
@@ -154,7 +155,8 @@ func (b *Broker) wakeLibrdkafka(r *rpc.Request, req *kmsg.AddOffsetsToTxnRequest
 	finish := p.Finish
 	p.Finish = func(r *rpc.Request, expired bool) {
 		start, resp := len(r.Response.Buf), kmsg.AddOffsetsToTxnResponse{Version: req.Version}
-		if finish(r, expired); resp.ReadFrom(r.Response.Buf[start:]) == nil && resp.ErrorCode == 0 {
+		finish(r, expired)
+		if resp.ReadFrom(r.Response.Buf[start:]) == nil && resp.ErrorCode == 0 {
 			r.Response.Close = b.Pair.NoteArrival(req.TransactionalID + "\x00" + req.Group)
 		}
 	}

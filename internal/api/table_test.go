@@ -112,7 +112,8 @@ func oldBroker(t *testing.T) func(key, version int16, body []byte) bool {
 			return false
 		}
 		r := &rpc.Request{Key: key, Version: version, Body: bytes.Clone(body), Received: w.now, Now: w.now, Conn: w.conn}
-		if finish(r, a.Handle(r)); r.Response.Fail == nil && !r.Response.None {
+		finish(r, a.Handle(r))
+		if r.Response.Fail == nil && !r.Response.None {
 			answer(t, r, kmsg.ResponseForKey(key))
 		}
 		return r.Response.Fail == nil

@@ -29,7 +29,8 @@ func Trace(t *rpc.Table, kind Listener) {
 			r.Trace.WaitsFor, r.Trace.LongPoll = what, voluntary
 			if undecoded {
 				req := key.Request()
-				if req.SetVersion(r.Version); schema.ReadRequest(req, r.Body) == nil {
+				req.SetVersion(r.Version)
+				if schema.ReadRequest(req, r.Body) == nil {
 					traceRequest(r, req)
 				}
 			}

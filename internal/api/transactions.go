@@ -41,7 +41,8 @@ func (t *Transactions) ask(from txnRequest, id string, req kmsg.Request, fenced 
 		respond(r, resp)
 	}}
 	done := func(got kmsg.Response, err error) {
-		if resp = got; err != nil || got == nil {
+		resp = got
+		if err != nil || got == nil {
 			resp = schema.ErrorResponse(req, forOld(req.GetVersion(), fenced, t.Broker.recoverable(from, err)))
 		}
 		p.Complete()

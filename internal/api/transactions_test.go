@@ -130,7 +130,8 @@ func (b *bank) mark() {
 		written := 0
 		for _, t := range resp.Markers[0].Topics {
 			for _, p := range t.Partitions {
-				if written++; p.ErrorCode != 0 {
+				written++
+				if p.ErrorCode != 0 {
 					b.t.Fatalf("marker in %s-%d: %v", t.Topic, p.Partition, kerr.ForCode(p.ErrorCode))
 				}
 			}

@@ -70,7 +70,8 @@ func candidates(words []string, dash bool) (out []candidate) {
 			}
 			return out
 		}
-		if t, args = lookup(args[0]), args[1:]; t == nil {
+		t, args = lookup(args[0]), args[1:]
+		if t == nil {
 			return nil
 		}
 	}
@@ -79,7 +80,8 @@ func candidates(words []string, dash bool) (out []candidate) {
 		if sub := command(u, args[0]); sub != nil {
 			u = *sub
 		} else if o := option(u, args[0]); o != nil && o.Arg != "" && !o.Optional {
-			if args = args[1:]; len(args) == 0 { // the next word is the option's argument
+			args = args[1:]
+			if len(args) == 0 { // the next word is the option's argument
 				for _, c := range o.Choices {
 					out = append(out, candidate{word: c})
 				}

@@ -108,7 +108,8 @@ func (t *Tool) usage() tool.Usage {
 	}
 	for _, c := range t.Commands {
 		sub := t.askHelp([]string{c.Name, "--help"})
-		if sub.Name = c.Name; sub.About == u.About {
+		sub.Name = c.Name
+		if sub.About == u.About {
 			sub.About = ""
 		}
 		u.Commands = append(u.Commands, sub)

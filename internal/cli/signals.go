@@ -75,7 +75,8 @@ type stream struct {
 }
 
 func (s stream) Write(p []byte) (int, error) {
-	if n, err := s.w.Write(p); !s.signals.isService.Load() {
+	n, err := s.w.Write(p)
+	if !s.signals.isService.Load() {
 		return n, err
 	}
 	return len(p), nil

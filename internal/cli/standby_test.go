@@ -88,7 +88,8 @@ func TestHoldOutlastsTheRole(t *testing.T) {
 			east, west := startPair(t)
 			prints(east, "Completed", admin.RunConfigs, alterDefaults+"--add-config log.retention.ms=1000,"+key+"=true")
 			wait.Equal(t, "1000", func() string { return defaultOf(west, "log.retention.ms") })
-			if order(west, verb, "--force"); defaultOf(west, key) != "true" {
+			order(west, verb, "--force")
+			if defaultOf(west, key) != "true" {
 				t.Error("west applies the outdated retention")
 			}
 			if verb == "switch" { // one confirmation is enough

@@ -273,7 +273,8 @@ func (a *Admin) GroupOffsets(id string, stable bool) (map[kafka.TopicPartition]C
 	out := map[kafka.TopicPartition]CommittedOffset{}
 	var unreadable error
 	add := func(topic string, partition int32, offset int64, epoch int32, code int16) {
-		if unreadable = cmp.Or(unreadable, OffsetError(code, nil)); code == 0 && offset >= 0 {
+		unreadable = cmp.Or(unreadable, OffsetError(code, nil))
+		if code == 0 && offset >= 0 {
 			out[kafka.TopicPartition{Topic: topic, Partition: partition}] = CommittedOffset{offset, epoch}
 		}
 	}

@@ -118,7 +118,8 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 			for name, ids := range topics {
 				for _, p := range ids {
 					k := kafka.TopicPartition{Topic: name, Partition: p}
-					if out[k] = (OffsetResult{Err: err}); JavaCode(err) == kerr.NetworkException.Code {
+					out[k] = (OffsetResult{Err: err})
+					if JavaCode(err) == kerr.NetworkException.Code {
 						again = append(again, k)
 					}
 				}

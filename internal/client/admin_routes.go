@@ -41,7 +41,8 @@ type anyNode struct {
 
 func (n *anyNode) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	a, beyond := n.a, n.attempts-len(n.a.seeds)
-	if n.attempts++; beyond < 0 || beyond%2 == 1 {
+	n.attempts++
+	if beyond < 0 || beyond%2 == 1 {
 		return a.seedOrPrimary(ctx, req)
 	}
 	if len(a.addrs) == 0 {

@@ -86,7 +86,8 @@ func (a *Admin) readSignpost(ctx context.Context) error {
 		for _, b := range named.Brokers {
 			s.primary = append(s.primary, b.NodeID)
 		}
-		if slices.Sort(s.primary); s.primary == nil {
+		slices.Sort(s.primary)
+		if s.primary == nil {
 			return errNoNode
 		}
 	}

@@ -57,7 +57,8 @@ func TestRefusalEnds(t *testing.T) {
 	var h connectionHook
 	f := func(host string, err error, refused bool) {
 		t.Helper()
-		if h.OnBrokerConnect(kgo.BrokerMetadata{Host: host}, 0, nil, err); (h.refusal() != nil) != refused {
+		h.OnBrokerConnect(kgo.BrokerMetadata{Host: host}, 0, nil, err)
+		if (h.refusal() != nil) != refused {
 			t.Errorf("got %v", h.refusal())
 		}
 	}

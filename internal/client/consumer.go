@@ -131,7 +131,8 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	if missing, c.failed = probe(ctx, connection, s.Topics); len(missing) > 0 {
 		c.Log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", c.hook.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
 	}
-	if c.InGroup = s.Assigned == nil && conf.Get("group.id") != ""; s.Verdict != 0 {
+	c.InGroup = s.Assigned == nil && conf.Get("group.id") != ""
+	if s.Verdict != 0 {
 		opts = append(opts, c.shareOpts()...)
 	} else if c.InGroup {
 		c.AutoCommit = conf.Bool("enable.auto.commit")
@@ -384,7 +385,8 @@ func (c *Consumer) Poll(ctx context.Context, timeout time.Duration) error {
 		}
 		c.Client.AllowRebalance()
 		fetches := c.Client.PollRecords(ctx, c.MaxRecords)
-		if c.failed = noOffset(fetches); c.failed != nil {
+		c.failed = noOffset(fetches)
+		if c.failed != nil {
 			return c.failed
 		}
 		for _, f := range fetches.Errors() {

@@ -301,7 +301,8 @@ func (q *partitionQueue) send(b *producerBatch) *attempt {
 		default:
 			a.written = req.Acks == 0 && err == nil
 		}
-		if a.err = err; err != nil {
+		a.err = err
+		if err != nil {
 			return
 		}
 		if r, ok := resp.(*kmsg.ProduceResponse); ok && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {

@@ -91,7 +91,8 @@ func Compress(dst []byte, t Type, level int, src []byte) ([]byte, error) {
 	if err := CheckLevel(t, level); err != nil {
 		return dst, err
 	}
-	if _, _, byDefault, _ := LevelRange(t); level == DefaultLevel {
+	_, _, byDefault, _ := LevelRange(t)
+	if level == DefaultLevel {
 		level = byDefault
 	}
 	switch t {

@@ -83,7 +83,8 @@ func gzipCompress(dst []byte, level int, src []byte) ([]byte, error) {
 		z.Reset(out)
 	}
 	_, err := z.Write(src)
-	if cerr := z.Close(); err == nil {
+	cerr := z.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err != nil {

@@ -12,7 +12,8 @@ const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthori
 // certificates contain commas.
 func (b *Broker) SuperUsers() (principals []string) {
 	for p := range strings.SplitSeq(b.static["super.users"], ";") {
-		if p = strings.TrimSpace(p); p != "" {
+		p = strings.TrimSpace(p)
+		if p != "" {
 			principals = append(principals, p)
 		}
 	}

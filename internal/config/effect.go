@@ -65,7 +65,8 @@ func (b *Broker) noEffect(name, text string) (why string, k *Key) {
 	if _, mechanism, base := splitListenerKey(name); mechanism == "" && cmp.Or(base, name) == "sasl.jaas.config" && trim(text) != "" {
 		return "as in Kafka, a node only reads listener.name.LISTENER.MECHANISM.sasl.jaas.config", nil
 	}
-	if k = BrokerTable.Lookup(name); k == nil {
+	k = BrokerTable.Lookup(name)
+	if k == nil {
 		k = BrokerQuotaTable.Lookup(name)
 	}
 	if k != nil {

@@ -121,7 +121,8 @@ func parseProperties(data []byte) (*Properties, error) {
 			for slashes < len(natural) && natural[len(natural)-1-slashes] == '\\' {
 				slashes++
 			}
-			if more = slashes%2 == 1; more {
+			more = slashes%2 == 1
+			if more {
 				natural = natural[:len(natural)-1]
 			}
 			logical = append(logical, natural...)
@@ -497,7 +498,8 @@ func pathAllowed(allowed []string, name string) bool {
 	}
 	name = path.Clean(name)
 	for _, a := range allowed {
-		if a = path.Clean(a); name == a || strings.HasPrefix(name, strings.TrimSuffix(a, "/")+"/") {
+		a = path.Clean(a)
+		if name == a || strings.HasPrefix(name, strings.TrimSuffix(a, "/")+"/") {
 			return true
 		}
 	}

@@ -101,7 +101,8 @@ func TestMisread(t *testing.T) {
 	if got := strings.Join(p.FileOrder(), ""); got != "zbac" {
 		t.Errorf("keys in the order %s", got)
 	}
-	if p.Set("a", "ö"); p.Line("a") != 0 {
+	p.Set("a", "ö")
+	if p.Line("a") != 0 {
 		t.Error("a value that was set has a line")
 	}
 	f("a", "", false)

@@ -280,7 +280,8 @@ func (r *Report) explainKeys() {
 		}
 		switch {
 		case k == nil && r.node.broker.Migrates() && ofMigration(name):
-			if e.Effect = InForce.String(); !Secret(name) {
+			e.Effect = InForce.String()
+			if !Secret(name) {
 				e.Value = text
 			}
 		case k != nil:
@@ -315,7 +316,8 @@ func (r *Report) explainKeys() {
 				e.Value = Hidden
 			}
 		default:
-			if e.Key, e.Why = shownKey(name, text), hint(name); e.Key != Hidden && !Secret(name) && !strayOption(name, text) {
+			e.Key, e.Why = shownKey(name, text), hint(name)
+			if e.Key != Hidden && !Secret(name) && !strayOption(name, text) {
 				e.Value = text
 			}
 		}
@@ -523,7 +525,8 @@ var commaBeforeUser = regexp.MustCompile(`[,\s]User:`)
 // checkSuperUsers finds principals that aren't separated by semicolons.
 func (r *Report) checkSuperUsers() {
 	for p := range strings.SplitSeq(r.node.static["super.users"], ";") {
-		if p = strings.TrimSpace(p); commaBeforeUser.MatchString(p) {
+		p = strings.TrimSpace(p)
+		if commaBeforeUser.MatchString(p) {
 			r.mistake("super.users", fmt.Sprintf("super.users takes %q as the name of one user.", p), "Separate principals with semicolons.")
 		}
 	}
@@ -534,7 +537,8 @@ func (r *Report) checkLogDirs() {
 	seen := map[string]int{}
 	for dir := range strings.SplitSeq(r.node.static["log.dirs"], ",") {
 		dir = path.Clean(strings.TrimSpace(dir))
-		if seen[dir]++; seen[dir] == 2 {
+		seen[dir]++
+		if seen[dir] == 2 {
 			r.mistake("log.dirs", "log.dirs lists "+dir+" twice.", "List each directory once.")
 		}
 	}

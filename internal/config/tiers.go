@@ -129,7 +129,8 @@ func (b *Broker) RemoteCache() RemoteCache {
 	default:
 		c.Retention = defaultRetention
 	}
-	if ms := number("retention.ms", c.Retention.Milliseconds()); keys["retention.ms"] == "-1" {
+	ms := number("retention.ms", c.Retention.Milliseconds())
+	if keys["retention.ms"] == "-1" {
 		c.Retention = duration.Forever
 	} else {
 		c.Retention = max(duration.Millis(ms), time.Second) // a chunk must await its reader

@@ -112,7 +112,8 @@ func (b *Broker) unusedMechanism(listener, mechanism string, listens, users bool
 	case !listens:
 		u.why = "this node doesn't log in to " + listener + " with " + mechanism
 	case !slices.Contains(enabled.List, mechanism):
-		if u.why = mechanism + " is not in sasl.enabled.mechanisms of " + listener + ", so nobody can log in with it"; users {
+		u.why = mechanism + " is not in sasl.enabled.mechanisms of " + listener + ", so nobody can log in with it"
+		if users {
 			u.fix = "Add it there, if these users should be able to log in. Otherwise remove the key."
 		}
 	}

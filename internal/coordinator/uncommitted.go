@@ -105,7 +105,8 @@ func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
 		u.inexactEnd = 0
 	}
 	for ; u.first < len(u.changes) && u.changes[u.first].end <= highWatermark; u.first++ {
-		if x := &u.changes[u.first]; u.first == u.indexed {
+		x := &u.changes[u.first]
+		if u.first == u.indexed {
 			u.indexed++
 		} else if c := u.byKey[x.key]; c.length == 1 {
 			delete(u.byKey, x.key)

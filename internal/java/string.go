@@ -15,7 +15,8 @@ func AppendString(dst, b []byte) []byte {
 			n++
 		}
 		dst = append(dst, b[:n]...)
-		if b = b[n:]; len(b) == 0 {
+		b = b[n:]
+		if len(b) == 0 {
 			break
 		}
 		if r, n := utf8.DecodeRune(b); r != utf8.RuneError || n > 1 {

@@ -36,7 +36,8 @@ const maxText = 4000
 // With returns a copy of e with a specific message.
 func (e *Error) With(format string, args ...any) *Error {
 	c := *e
-	if c.Text = fmt.Sprintf(format, args...); len(c.Text) > maxText {
+	c.Text = fmt.Sprintf(format, args...)
+	if len(c.Text) > maxText {
 		c.Text = strings.ToValidUTF8(c.Text[:maxText/2]+"..."+c.Text[len(c.Text)-maxText/2:], "")
 	}
 	return &c

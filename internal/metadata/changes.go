@@ -156,7 +156,8 @@ func (c *Changes) topicCreated(id kafka.TopicID, name string) {
 func (c *Changes) topicDeleted(id kafka.TopicID, name string) {
 	c.last = nil
 	if t, ok := reading(&c.topics).Get(keyOf(id)); ok && t.Created {
-		if name = t.Former; name == "" {
+		name = t.Former
+		if name == "" {
 			writing(&c.topics).Delete(keyOf(id)) // no image has ever contained it
 			return
 		}

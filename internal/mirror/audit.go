@@ -59,7 +59,8 @@ func (c *Cursor) Audit(source, target *Log, w *Writes) (rewound bool, err error)
 	}
 	c.findings.Late = append(c.findings.Late, late)
 	l.Since = l.End // the source may lose records before they are copied again
-	if w.rewinds++; w.rewinds > maxRewinds || c.flow.ExactlyOnce {
+	w.rewinds++
+	if w.rewinds > maxRewinds || c.flow.ExactlyOnce {
 		return false, err
 	}
 	l.add(Range{Early, target.Start, l.End, c.Next})
@@ -108,7 +109,8 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 		if v != present {
 			c.forget(sure)
 		}
-		if l.Adopted = min(l.Adopted, sure); v == absent {
+		l.Adopted = min(l.Adopted, sure)
+		if v == absent {
 			c.lost(sure)
 		}
 		l.add(Range{Reelected, sure, l.End, c.Next})
@@ -213,7 +215,8 @@ func (c *Cursor) findHole(source, target *Log, r Range, s *search) error {
 		from = 0
 	}
 	for i, e := range s.wanted {
-		if copied[e.fingerprints(Downstream)[0]] = true; s.found[i] >= 0 {
+		copied[e.fingerprints(Downstream)[0]] = true
+		if s.found[i] >= 0 {
 			from = min(from, s.found[i])
 		}
 	}
@@ -258,12 +261,14 @@ func (c *Cursor) judge(r Range, s *search, compacted, partial bool) (late kafka.
 		foreign.Start, foreign.End = min(foreign.Start, s.wanted[auditLimit-1].Offset), r.End
 	}
 	if foreign.Start < foreign.End {
-		if c.findings.Foreign = append(c.findings.Foreign, foreign); r.Kind == Reelected {
+		c.findings.Foreign = append(c.findings.Foreign, foreign)
+		if r.Kind == Reelected {
 			c.Copy.Complete = max(c.Copy.Complete, c.Next) // they may have replaced the mirror's
 		}
 	}
 	c.Copy.add(foreign)
-	if c.Copy.add(early); early.Start < early.End {
+	c.Copy.add(early)
+	if early.Start < early.End {
 		c.Copy.Since = max(c.Copy.Since, early.End)
 	}
 	return late

@@ -74,12 +74,14 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 	if moved && p.to < last.Downstream && l.flow.SyncGroupOffsets > 0 {
 		p.warn("stays at offset %d of %s, although its checkpoint goes back to %d. Move it with highwater mirror switch, or it skips the records between.", p.passed, l.name(Downstream), p.to)
 	}
-	if out.Warnings = p.warnings; !p.ok && !found {
+	out.Warnings = p.warnings
+	if !p.ok && !found {
 		return out, nil
 	}
 	left, err := l.survives(last.Downstream, last.CopyLog)
 	out.Checkpoint = &last
-	if out.New = !last.HasEpoch || p.to != last.Downstream || left < p.to || g.Here.Offset < last.Upstream; out.New {
+	out.New = !last.HasEpoch || p.to != last.Downstream || left < p.to || g.Here.Offset < last.Upstream
+	if out.New {
 		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, CopyLog: CopyLog{true, target.ID, target.Epoch}}
 	}
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
@@ -146,7 +148,8 @@ func (l *Link) mayHaveLost(c Commit, last Checkpoint) bool {
 
 // recall places a group as far as a published checkpoint still holds.
 func (l *Link) recall(p *placement, c Checkpoint) (err error) {
-	if p.to, err = l.survives(c.Downstream, c.CopyLog); !c.HasEpoch && p.to < c.Downstream {
+	p.to, err = l.survives(c.Downstream, c.CopyLog)
+	if !c.HasEpoch && p.to < c.Downstream {
 		p.to = 0 // nothing says where the logs diverge
 	}
 	// A restore keeps the id and the epoch, and the position that noted it may be lost.

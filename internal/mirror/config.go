@@ -65,7 +65,8 @@ func Load(name string, p *config.Properties, checker ClientChecker) (*Config, *c
 			}
 		}
 	}
-	if f.checkFlows(c); f.failed() {
+	f.checkFlows(c)
+	if f.failed() {
 		return nil, f.report
 	}
 	return c, f.report

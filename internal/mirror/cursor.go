@@ -143,7 +143,8 @@ func (c *Cursor) Fetched(f Fetch) (accept, goOn bool, err error) {
 // the source, after the target went backwards, and when the last sync is more than offset.lag.max
 // behind.
 func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32, producer int64) {
-	if l := &c.Copy; downstream >= 0 {
+	if downstream >= 0 {
+		l := &c.Copy
 		if downstream < l.End {
 			c.reconnected, c.shrank = true, true
 			c.lost(downstream)
@@ -182,7 +183,8 @@ func (c *Cursor) Save() Position {
 
 func (c *Cursor) sync() {
 	s, ok := c.SavedSync()
-	if c.synced, s.Repeated = c.Downstream, false; ok {
+	c.synced, s.Repeated = c.Downstream, false
+	if ok {
 		c.findings.Syncs = append(c.findings.Syncs, s)
 	}
 }

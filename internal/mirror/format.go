@@ -43,8 +43,11 @@ func ParseSync(r Record) (tp kafka.TopicPartition, s Sync, ok bool) {
 	s = Sync{Upstream: value.Int64(), Downstream: value.Int64(), Run: extra.Int64(), TopicID: extra.Uuid(), Repeated: extra.Bool()}
 	if !extra.Ok() || !s.plausible() {
 		s = Sync{Upstream: s.Upstream, Downstream: s.Downstream, Run: 1}
-	} else if tie, epoch, own := readTie(&extra), extra.Int32(), extra.Int64(); extra.Ok() {
-		s.CopyLog, s.Epoch, s.Own = tie, epoch, own
+	} else {
+		tie, epoch, own := readTie(&extra), extra.Int32(), extra.Int64()
+		if extra.Ok() {
+			s.CopyLog, s.Epoch, s.Own = tie, epoch, own
+		}
 	}
 	return tp, s, key.Ok() && value.Ok() && s.plausible()
 }
@@ -57,7 +60,8 @@ func (t CopyLog) appendTo(b []byte) []byte {
 }
 
 func readTie(r *kbin.Reader) CopyLog {
-	if t := (CopyLog{true, r.Uuid(), r.Int32()}); r.Ok() {
+	t := (CopyLog{true, r.Uuid(), r.Int32()})
+	if r.Ok() {
 		return t
 	}
 	return CopyLog{}
@@ -198,7 +202,8 @@ func ParsePosition(r Record) (Position, error) {
 		p.Copy = ledger
 		return p, nil
 	}
-	if p = NoPosition; *value.Offset >= 0 {
+	p = NoPosition
+	if *value.Offset >= 0 {
 		p.Last, p.Next = *value.Offset, *value.Offset+1
 	}
 	p.Copy.Since, p.Copy.Complete = ledger.End, ledger.Complete // both still hold after an edit

@@ -36,7 +36,8 @@ func TestRecordsOfKafka(t *testing.T) {
 		default:
 			continue
 		}
-		if seen[line.Kind] = true; !bytes.Equal(again.Key, key) || !bytes.Equal(again.Value, value) {
+		seen[line.Kind] = true
+		if !bytes.Equal(again.Key, key) || !bytes.Equal(again.Value, value) {
 			t.Errorf("%s %q = %q becomes %q = %q", line.Kind, key, value, again.Key, again.Value)
 		}
 	}

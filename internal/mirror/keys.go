@@ -107,7 +107,8 @@ func classes(builtIn ...string) kind {
 
 func splitList(s string) (list []string) {
 	for item := range strings.SplitSeq(s, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			list = append(list, item)
 		}
 	}

@@ -76,7 +76,8 @@ func (l *Ledger) add(r Range) {
 		if old.Kind != r.Kind {
 			continue
 		}
-		if n++; n == rangesPerKind {
+		n++
+		if n == rangesPerKind {
 			if r.Kind == Early {
 				old.Next = max(old.Next, r.Next)
 			}

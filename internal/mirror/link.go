@@ -50,7 +50,8 @@ func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, t
 	if differ(c.Copy.ID, target.ID) || target.End < max(c.Copy.End, c.Downstream+1) {
 		c.lost(l.accounted)
 	}
-	if l.position = c.Position; source == nil {
+	l.position = c.Position
+	if source == nil {
 		return l, nil
 	}
 	// The source may have lost records while the mirror didn't look.
@@ -169,7 +170,8 @@ func (l *Link) addSyncs(h *history) error {
 		if err := cmp.Or(upErr, downErr); err != nil {
 			return err
 		}
-		if r = r.before(up, down); r.length <= 0 || r.last[Downstream]+1 < l.syncs.end(Downstream) {
+		r = r.before(up, down)
+		if r.length <= 0 || r.last[Downstream]+1 < l.syncs.end(Downstream) {
 			continue
 		}
 		l.syncs.add(r)
@@ -235,7 +237,8 @@ func (l *Link) newPlacement(to Side, g Group) (p *placement, err error) {
 		p.passed, err = l.logs[to].resumes(*g.There)
 	}
 	p.passed = max(p.passed, l.logs[to].Start)
-	if p.proven = p.passed; to == Downstream && g.There != nil && g.There.Epoch < 0 && p.passed <= l.position.Copy.Adopted {
+	p.proven = p.passed
+	if to == Downstream && g.There != nil && g.There.Epoch < 0 && p.passed <= l.position.Copy.Adopted {
 		p.proven = l.logs[to].Start
 	}
 	return p, err
@@ -259,7 +262,8 @@ func (l *Link) place(from Side, g Group) (*placement, error) {
 		p.warn("counts as being at offset %d of %s, because that log has lost records up to its commit.", p.read, l.name(from))
 	}
 	var known kafka.Offset
-	if p.to, known, p.ok = l.syncs.translate(from, p.read); from == Upstream {
+	p.to, known, p.ok = l.syncs.translate(from, p.read)
+	if from == Upstream {
 		l.stopAtRanges(p)
 	} else if p.passed < p.to && (p.passed < ledger.Complete || ledger.Since > 0 && known <= ledger.Since) {
 		p.to = p.passed
@@ -281,7 +285,8 @@ func (l *Link) stopAtRanges(p *placement) {
 			p.to, foreign = stop, r.Kind == Foreign
 		}
 	}
-	if p.waits = p.to < wanted && !foreign; foreign {
+	p.waits = p.to < wanted && !foreign
+	if foreign {
 		p.warn("goes no further than offset %d of %s, where records follow that are not from %s.", p.to, l.name(Downstream), l.flow.Source)
 	}
 }

@@ -151,7 +151,8 @@ const countLimit = 100000
 func (l *Log) count(from, end kafka.Offset, limit int64) (n int64, err error) {
 	s := l.scan(from, end)
 	for s.next() {
-		if n++; n >= limit && len(s.fetched) == 0 {
+		n++
+		if n >= limit && len(s.fetched) == 0 {
 			return n + max(s.end-s.from, 0), nil
 		}
 	}
@@ -206,7 +207,8 @@ func (s *search) offer(e Entry) (hit bool) {
 	for _, f := range e.fingerprints(1 - s.side) {
 		for len(s.index[f]) > 0 && (!hit || s.side == Downstream) {
 			i := s.index[f][0]
-			if s.index[f] = s.index[f][1:]; s.found[i] < 0 {
+			s.index[f] = s.index[f][1:]
+			if s.found[i] < 0 {
 				s.found[i], s.left, hit = e.Offset, s.left-1, true
 			}
 		}

@@ -81,11 +81,13 @@ func (m *model) openSession() {
 	m.producers++
 	m.producer = m.producers
 	m.cursor, m.stopped = m.flow.Resume(Start{saved, found, m.source.look(), m.target.look(), reset, &m.writes})
-	if m.trace("resume: %v", m.stopped); m.cursor == nil {
+	m.trace("resume: %v", m.stopped)
+	if m.cursor == nil {
 		return
 	}
 	m.fetchAt = m.cursor.Next
-	if m.save(); m.stopped != nil {
+	m.save()
+	if m.stopped != nil {
 		m.endSession()
 	}
 }
@@ -102,7 +104,8 @@ func (m *model) restart() {
 
 func (m *model) endTransaction(abort bool) {
 	if m.txn != nil {
-		if *m.txn = (transaction{aborted: abort}); m.wrote {
+		*m.txn = (transaction{aborted: abort})
+		if m.wrote {
 			m.target.append(modelRecord{})
 		}
 	}
@@ -113,7 +116,8 @@ func (m *model) endTransaction(abort bool) {
 func (m *model) fetch() (offsets []kafka.Offset, failed bool) {
 	for end := min(m.fetchAt+1+m.Int64N(8), m.source.stable()); m.fetchAt < end && !failed; m.fetchAt++ {
 		r := &m.source.records[m.fetchAt]
-		if failed = r.damaged && !r.compacted; !failed && !r.compacted && (r.id == 0 || r.committed()) {
+		failed = r.damaged && !r.compacted
+		if !failed && !r.compacted && (r.id == 0 || r.committed()) {
 			offsets = append(offsets, m.fetchAt)
 		}
 	}
@@ -138,7 +142,8 @@ func (m *model) copy(silent bool) {
 		offsets = slices.DeleteFunc(offsets, func(o kafka.Offset) bool { return m.source.records[o].id == 0 })
 		for len(offsets) > 0 {
 			n, _ := m.writes.Limit(c.Next)
-			if n = min(n, len(offsets)); !m.write(offsets[:n], silent) {
+			n = min(n, len(offsets))
+			if !m.write(offsets[:n], silent) {
 				return
 			}
 			offsets = offsets[n:]
@@ -160,7 +165,8 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 	r, failure := &request{topic: m.target.id}, NoAnswer
 	for _, o := range offsets {
 		original := m.source.records[o]
-		if r.records = append(r.records, modelRecord{id: original.id, key: original.key, producer: m.producer, txn: m.txn}); original.id == m.refused {
+		r.records = append(r.records, modelRecord{id: original.id, key: original.key, producer: m.producer, txn: m.txn})
+		if original.id == m.refused {
 			failure = BadRecord
 		}
 	}
@@ -177,7 +183,8 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 	switch reaction := m.writes.Failed(m.cursor, failure, len(offsets), offsets[len(offsets)-1]); {
 	case failure == BadRecord && reaction == Pause:
 		m.check(r.records[0].id == m.refused, "#%d is blamed in place of #%d", r.records[0].id, m.refused)
-		if p, _, _ := m.saved(); m.flow.ExactlyOnce && !m.had("positions end", "positions start", "positions damaged", "positions recreated") {
+		p, _, _ := m.saved()
+		if m.flow.ExactlyOnce && !m.had("positions end", "positions start", "positions damaged", "positions recreated") {
 			m.check(p.Last == m.cursor.Last, "skipping #%d would drop the records after offset %d", m.refused, p.Last)
 		}
 		m.refused = 0
@@ -199,7 +206,8 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 func (m *model) collect() {
 	found := m.cursor.TakeFindings()
 	m.check(m.faulty || len(found.Gaps)+len(found.Foreign)+len(found.Late) == 0 && !found.Unproven, "findings without a fault: %+v", found)
-	if m.syncs = append(m.syncs, found.Syncs...); m.txn != nil {
+	m.syncs = append(m.syncs, found.Syncs...)
+	if m.txn != nil {
 		return
 	}
 	for _, s := range m.syncs {
@@ -228,7 +236,8 @@ func (m *model) audit() {
 	if !restart {
 		restart, _ = m.cursor.Audit(m.source.look(), m.target.look(), &m.writes)
 	}
-	if m.save(); restart {
+	m.save()
+	if restart {
 		m.endSession()
 	}
 }
@@ -242,8 +251,10 @@ func (m *model) kill() {
 // finish lets the mirror catch up.
 func (m *model) finish() {
 	for range 400 {
-		if m.work(); m.cursor != nil && m.fetchAt == m.source.stable() {
-			if m.restart(); m.awaited == nil {
+		m.work()
+		if m.cursor != nil && m.fetchAt == m.source.stable() {
+			m.restart()
+			if m.awaited == nil {
 				m.openSession()
 			}
 			if m.cursor != nil && m.fetchAt >= m.cursor.Next && len(m.source.ids(m.cursor.Next)) == 0 {
@@ -262,7 +273,8 @@ func (m *model) downgrade(java bool) {
 	m.kill()
 	for l, size := range map[*modelLog]int{m.positions: 52, m.syncLog: 25, m.checkpointLog: 0} {
 		for _, r := range l.visible(0) {
-			if r.Extra = r.Extra[:size]; java {
+			r.Extra = r.Extra[:size]
+			if java {
 				r.Extra = nil
 			}
 		}

@@ -232,7 +232,8 @@ func (m *model) restoreBackup(side Side) {
 	}
 	l.elect()
 	copied := m.cursor.Last
-	if traffic(); m.cursor.Last == copied {
+	traffic()
+	if m.cursor.Last == copied {
 		return
 	}
 	l.records, m.verified = l.records[:end], false
@@ -274,7 +275,8 @@ func (m *model) restoreBackup(side Side) {
 	}
 	m.cursor.TargetReconnected()
 	m.produce(m.source)
-	if m.copy(false); m.cursor != nil {
+	m.copy(false)
+	if m.cursor != nil {
 		m.audit()
 	}
 }
@@ -341,7 +343,8 @@ func (m *model) produce(l *modelLog) {
 
 // closed returns the start of the active segment. Without a fault, it has the last few seconds.
 func (m *model) closed(l *modelLog) kafka.Offset {
-	if p, _, _ := m.saved(); l == m.target && !m.faulty {
+	p, _, _ := m.saved()
+	if l == m.target && !m.faulty {
 		return p.Copy.Audited
 	}
 	return l.stable()
@@ -381,7 +384,8 @@ func (m *model) consume(g *modelGroup) {
 	l := m.log(g.side)
 	from := max(l.position(g.commits[g.side]), l.start)
 	if to := min(from+m.Int64N(12), l.stable()); to > from {
-		if g.commits[g.side] = (&Commit{Offset: to, Epoch: l.records[to-1].epoch}); g.noEpochs {
+		g.commits[g.side] = (&Commit{Offset: to, Epoch: l.records[to-1].epoch})
+		if g.noEpochs {
 			g.commits[g.side].Epoch = -1
 		}
 		g.pass(l, to)
@@ -400,7 +404,8 @@ func (g *modelGroup) pass(l *modelLog, end kafka.Offset) {
 // behind new records, which the group then skips without any mirror.
 func (m *model) view(g *modelGroup, from Side) Group {
 	for side, c := range g.commits {
-		if l := m.log(Side(side)); c != nil && c.Epoch < 0 && g.noEpochs {
+		l := m.log(Side(side))
+		if c != nil && c.Epoch < 0 && g.noEpochs {
 			g.pass(l, l.position(c))
 		}
 	}
@@ -523,7 +528,8 @@ func (m *model) move(g *modelGroup) {
 	refused := obstacle != "" || cmp.Or(waitErr, err) != nil || move.Risks != nil
 
 	expired := m.expired(g, from)
-	if m.check(m.faulty || expired || !refused && s.Notes == nil, "a drill is disturbed: %s %v %+v", obstacle, err, move); refused {
+	m.check(m.faulty || expired || !refused && s.Notes == nil, "a drill is disturbed: %s %v %+v", obstacle, err, move)
+	if refused {
 		return
 	}
 	for _, c := range move.Groups[0].Commits() {
@@ -547,7 +553,8 @@ func (m *model) restore(g *modelGroup) {
 	trial.read = maps.Clone(g.read)
 	m.checkPassed("restore", &trial, Downstream, s.ToOffset, s.Notes)
 	// The plan lists the position, and says that it knows nothing of the source's fate.
-	if p, _, _ := m.saved(); !m.had("source end", "source recreated") && !warned(g, s.Notes, "may miss") {
+	p, _, _ := m.saved()
+	if !m.had("source end", "source recreated") && !warned(g, s.Notes, "may miss") {
 		id := m.lacking(&trial, Upstream, p.Next, s.ToOffset)
 		m.check(id == 0, "the restore of %s loses #%d", g.name, id)
 	}

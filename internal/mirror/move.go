@@ -138,7 +138,8 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 	}
 	if s.ToOffset < l.logs[1-from].End {
 		twice, err := l.readTwice(from, p.read, s.ToOffset)
-		if s.ReadTwice = max(s.ReadTwice, twice); unlessUnreadable(err) != nil {
+		s.ReadTwice = max(s.ReadTwice, twice)
+		if unlessUnreadable(err) != nil {
 			return s, err
 		}
 	}
@@ -203,7 +204,8 @@ func (l *Link) step(from Side, c Commit, p *placement) (s Step, err error) {
 	here, there := l.partitions[from], l.logs[1-from]
 	s.OffsetMove = OffsetMove{here.Topic, here.Partition, c.Offset, l.partitions[1-from].Topic, max(p.to, there.Start), 0, c.Metadata, there.Epoch}
 	s.Notes = p.warnings
-	if s.ReadTwice, err = there.count(s.ToOffset, p.passed, countLimit); s.ReadTwice > 0 {
+	s.ReadTwice, err = there.count(s.ToOffset, p.passed, countLimit)
+	if s.ReadTwice > 0 {
 		s.back = p.passed - s.ToOffset
 	}
 	return s, unlessUnreadable(err)

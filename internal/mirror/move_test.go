@@ -20,7 +20,8 @@ func TestSwitchBesideKafka(t *testing.T) {
 	for _, there := range []*Commit{nil, {Offset: 21}} {
 		s, err := l.Switch(Upstream, Group{"g", Commit{Offset: 20}, there}, 20, 100)
 		var m Move
-		if m.Add("g", "B", []Step{s}); err != nil || s.ToOffset != 20 || s.ReadTwice != 0 || m.Notes != nil || m.Risks != nil {
+		m.Add("g", "B", []Step{s})
+		if err != nil || s.ToOffset != 20 || s.ReadTwice != 0 || m.Notes != nil || m.Risks != nil {
 			t.Errorf("%+v, %v", m, err)
 		}
 	}

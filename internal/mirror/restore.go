@@ -23,7 +23,8 @@ func (c *Cursor) SetLastCopied(e Entry) {
 
 func (c *Cursor) updateLastCopied() {
 	w := &c.Copy.LastCopied
-	if w[Downstream] = (KnownRecord{}); c.Downstream >= 0 && w[Upstream].Offset == c.Last {
+	w[Downstream] = (KnownRecord{})
+	if c.Downstream >= 0 && w[Upstream].Offset == c.Last {
 		w[Downstream] = KnownRecord{c.Downstream, w[Upstream].Content, w[Upstream].Timestamp}
 	}
 }
@@ -125,7 +126,8 @@ func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.
 				return at, nil
 			}
 		}
-		if err = there.err; last.Epoch <= 0 {
+		err = there.err
+		if last.Epoch <= 0 {
 			break
 		}
 		end, err = restored.EpochEnd(last.Epoch - 1)
@@ -167,7 +169,8 @@ func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *d
 	gap, gapErr := c.checkSource(source, reset)
 	found, err := c.probeSource(source)
 	var d *divergence
-	if logs := [2]*Log{source, target}; found == contradicted {
+	logs := [2]*Log{source, target}
+	if found == contradicted {
 		d = &divergence{certain: true}
 		d.at, err = c.common(Upstream, logs, c.Last)
 	} else if err == nil && gap != nil && gap.Cause == Truncated {
@@ -194,7 +197,8 @@ func (c *Cursor) verifyCopy(source, target *Log) (*divergence, error) {
 	sure, sureErr := l.holds(target)
 	found, err := target.probe(w, l.ID, l.Epoch)
 	var d *divergence
-	if logs := [2]*Log{source, target}; found == contradicted {
+	logs := [2]*Log{source, target}
+	if found == contradicted {
 		d = &divergence{certain: true}
 		d.at, err = c.common(Downstream, logs, min(w.Offset, l.Audited))
 	} else if err == nil && (sure < l.Audited || c.shrank) {

@@ -59,12 +59,14 @@ func (f *Flow) Resume(s Start) (*Cursor, error) {
 		if gap == nil {
 			break
 		}
-		if c.findings.Gaps = append(c.findings.Gaps, *gap); f.StopAtGap {
+		c.findings.Gaps = append(c.findings.Gaps, *gap)
+		if f.StopAtGap {
 			return c, ErrGap
 		}
 		c.cross(gap, s.Source)
 	}
-	if c.TopicID = s.Source.ID; c.Epoch < 0 {
+	c.TopicID = s.Source.ID
+	if c.Epoch < 0 {
 		c.Epoch = s.Source.Epoch
 	}
 	// A crash can lose the last sync, and a quiet partition would never get another one.
@@ -112,7 +114,8 @@ func (c *Cursor) begin(s Start) error {
 	long := max(s.Source.End-s.Source.Start, s.Target.End-s.Target.Start) > auditLimit
 	c.findings.MayDouble = s.Target.Start < s.Target.End && c.Next < s.Source.End && (long || first.err != nil || there.err != nil)
 	// With a prefix, old records are an earlier copy. With the same name, producers wrote them.
-	if c.Copy.Since, c.Copy.End = s.Target.End, s.Target.End; c.flow.Policy.Identity {
+	c.Copy.Since, c.Copy.End = s.Target.End, s.Target.End
+	if c.flow.Policy.Identity {
 		c.Copy.add(Range{Foreign, s.Target.Start, s.Target.End, c.Next})
 	}
 	return nil
@@ -284,11 +287,13 @@ func (c *Cursor) adopt(source, target *Log) error {
 	}
 	start := max(inherited-recent, target.Start)
 	past := Range{Inherited, start, inherited, c.Last + 1 - (l.End - inherited)}
-	if l.add(past); c.flow.Policy.Identity {
+	l.add(past)
+	if c.flow.Policy.Identity {
 		l.Since = max(l.Since, start)
 	}
 	l.Since = min(l.Since, l.End)
-	if c.Copy = l; inherited == 0 { // no audit reads an empty range
+	c.Copy = l
+	if inherited == 0 { // no audit reads an empty range
 		return unlessUnreadable(c.findHole(source, target, past, new(search)))
 	}
 	return nil

@@ -124,7 +124,8 @@ func (h *history) add(r run) {
 func (h *history) truncate(upstream, downstream kafka.Offset) {
 	for len(h.runs) > 0 {
 		old := &h.runs[len(h.runs)-1]
-		if *old = old.before(upstream, downstream); old.length > 0 {
+		*old = old.before(upstream, downstream)
+		if old.length > 0 {
 			break
 		}
 		h.runs = h.runs[:len(h.runs)-1]

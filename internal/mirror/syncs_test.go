@@ -86,7 +86,8 @@ func (m *copyModel) run(r *rand.Rand, faults bool, eachSync func()) {
 	flow := &Flow{OffsetLagMax: 10}
 	c := flow.cursor(saved)
 	publish := func(s Sync, due bool) {
-		if record := SyncRecord(partition, s); due && (!faults || r.IntN(4) > 0) {
+		record := SyncRecord(partition, s)
+		if due && (!faults || r.IntN(4) > 0) {
 			if java {
 				record.Extra = nil
 			}
@@ -112,7 +113,8 @@ func (m *copyModel) run(r *rand.Rand, faults bool, eachSync func()) {
 			flush()
 		case n == 8 && faults:
 			c = flow.cursor(saved)
-			if java = r.IntN(3) == 0; !java {
+			java = r.IntN(3) == 0
+			if !java {
 				publish(saved.SavedSync())
 			}
 		}

@@ -67,7 +67,8 @@ func (t *tails) check(side Side) (absence, error) {
 	from := t.ends[1-side] - (t.ends[side] - tail[0].Offset) - margin
 	newest := make(map[uint64]kafka.Offset) // by key, the offset after a record that may overwrite
 	offer := func(e Entry) bool {
-		if s.offer(e); e.Offset >= t.ends[1-side] || t.inRange(1-side, e.Offset) {
+		s.offer(e)
+		if e.Offset >= t.ends[1-side] || t.inRange(1-side, e.Offset) {
 			newest[e.Key] = max(newest[e.Key], e.Offset+1)
 		}
 		return s.left > 0
@@ -142,7 +143,8 @@ func (l *Log) sample(from kafka.Offset, more func(Entry) bool) (whole bool, err 
 	const most = 64 << 20 // bytes; a guess
 	s := l.scan(from, l.End)
 	for n, size := 0, 0; s.next() && more(s.Entry); n++ {
-		if size += s.Size; n == auditLimit || size > most {
+		size += s.Size
+		if n == auditLimit || size > most {
 			return false, nil
 		}
 	}

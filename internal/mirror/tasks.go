@@ -34,7 +34,8 @@ func (f *Flow) Tasks(fingerprints []string) []Task {
 	}
 	tasks, next := make([]Task, len(fingerprints)), 0
 	for i, p := range fingerprints {
-		if tasks[i] = (Task{count, count, p != ""}); p == winner {
+		tasks[i] = (Task{count, count, p != ""})
+		if p == winner {
 			tasks[i], next = Task{Index: next, Count: count}, next+1
 		}
 	}

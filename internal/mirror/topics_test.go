@@ -19,7 +19,8 @@ func TestConfigChanges(t *testing.T) {
 		t.Helper()
 		got := ""
 		for _, change := range flowOf(t, lines...).ConfigChanges(source, target) {
-			if got += " " + change.Name; change.Op == kmsg.IncrementalAlterConfigOpSet {
+			got += " " + change.Name
+			if change.Op == kmsg.IncrementalAlterConfigOpSet {
 				got += "=" + *change.Value
 			}
 		}

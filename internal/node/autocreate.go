@@ -63,7 +63,8 @@ func (n *Node) autoCreate(client *rpc.Request, names []string) {
 		for i := range req.Topics {
 			fault := err
 			if err == nil && i < len(resp.Topics) {
-				if fault = kerr.ForCode(resp.Topics[i].ErrorCode); fault != nil && resp.Topics[i].ErrorMessage != nil {
+				fault = kerr.ForCode(resp.Topics[i].ErrorCode)
+				if fault != nil && resp.Topics[i].ErrorMessage != nil {
 					fault = errors.New(*resp.Topics[i].ErrorMessage)
 				}
 				// After NOT_CONTROLLER, the client's next attempt reaches the new controller.

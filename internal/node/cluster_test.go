@@ -133,11 +133,13 @@ func TestCluster(t *testing.T) {
 	}
 	produce(300)
 	leaders := isr(3)
-	if slices.Sort(leaders); !slices.Equal(leaders, []int32{1, 2, 3}) {
+	slices.Sort(leaders)
+	if !slices.Equal(leaders, []int32{1, 2, 3}) {
 		t.Errorf("leaders %v", leaders)
 	}
 	stop(t, nodes[1])
-	if leaders = isr(2); slices.Contains(leaders, 2) {
+	leaders = isr(2)
+	if slices.Contains(leaders, 2) {
 		t.Errorf("leaders %v without node 2", leaders)
 	}
 	produce(300)
@@ -249,7 +251,8 @@ func restartPair(t *testing.T, victim int, change func(dir string) error, first 
 	settle(t, nodes...)
 	write := func() error { return cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr() }
 	err := errors.Join(write(), write())
-	if cl.Close(); err != nil {
+	cl.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	stop(t, nodes[1])

@@ -277,7 +277,8 @@ func TestCertificateOfTheHTTPListener(t *testing.T) {
 				u.expect("watch/cluster", "", cluster)
 				stranger := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: clientWith(tlstest.Authority(t, "scraper"))}}
 				if resp, err := stranger.Get("https://" + n.HTTPAddr() + "/metrics"); err == nil {
-					if resp.Body.Close(); resp.StatusCode != 401 {
+					resp.Body.Close()
+					if resp.StatusCode != 401 {
 						t.Errorf("a self-signed certificate: %s", resp.Status)
 					}
 				}

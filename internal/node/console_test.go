@@ -47,7 +47,8 @@ func (u *consoleUser) send(path, body string) *http.Response {
 			req.Header.Set(name, value)
 		}
 	}
-	if req.Host = u.header["Host"]; u.tls != nil {
+	req.Host = u.header["Host"]
+	if u.tls != nil {
 		req.URL.Scheme = "https"
 	}
 	resp, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: u.tls}).RoundTrip(req)

@@ -159,7 +159,8 @@ func (r *registration) register(image *metadata.Image) {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.asking = false; !r.closed {
+		r.asking = false
+		if !r.closed {
 			// Check again later because there may be no further image. This does nothing if the
 			// registration has arrived in the image by then.
 			r.again = time.AfterFunc(registerAgain, func() { r.register(r.Image()) })
@@ -170,7 +171,8 @@ func (r *registration) register(image *metadata.Image) {
 func (r *registration) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed = true; r.again != nil {
+	r.closed = true
+	if r.again != nil {
 		r.again.Stop()
 	}
 }

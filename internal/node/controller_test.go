@@ -70,7 +70,8 @@ func TestRegistrationIsRepeated(t *testing.T) {
 		}
 		r := schema.NewRegisterControllerRecord()
 		r.ControllerID, r.IncarnationID = 1, c.request.IncarnationID
-		if commit(r); asksAgain() {
+		commit(r)
+		if asksAgain() {
 			t.Error("a registered controller asked again")
 		}
 	})

@@ -92,7 +92,8 @@ func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 
 // configureWorkers passes changed settings to the goroutines that recover, clean and fetch logs.
 func (n *Node) configureWorkers(u *update) {
-	if b, c := n.broker, n.Config(); u.reconfigured() {
+	b, c := n.broker, n.Config()
+	if u.reconfigured() {
 		b.disks.SetRecoveryThreads(c.NumRecoveryThreadsPerDataDir())
 		b.disks.SetCleaner(cleanerOptions(c))
 	}

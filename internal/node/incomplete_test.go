@@ -84,7 +84,8 @@ func (b *bereaved) sizes() string {
 				sizes[filepath.Ext(e.Name())] += info.Size()
 			}
 		}
-		if text += fmt.Sprint(", ", sizes[".log"], "+", sizes[".diverged"]); p.Incomplete(p.Replicas[i]) {
+		text += fmt.Sprint(", ", sizes[".log"], "+", sizes[".diverged"])
+		if p.Incomplete(p.Replicas[i]) {
 			text += " incomplete"
 		}
 	}

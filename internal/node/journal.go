@@ -95,7 +95,8 @@ func (j *journal) noteController(to raftloop.LeaderChange) {
 	if to.Leader == kafka.NoBroker || to.Epoch == from.Epoch {
 		return
 	}
-	if j.controller = to; from.Leader == kafka.NoBroker && !to.Local {
+	j.controller = to
+	if from.Leader == kafka.NoBroker && !to.Local {
 		return
 	}
 	j.add([]timeline.Event{{

@@ -37,7 +37,8 @@ func (l *changeLines) add(e timeline.Event) {
 	for len(l.queue) >= maxWaitingLines {
 		l.shorter.Wait()
 	}
-	if l.queue = append(l.queue, &e); len(l.queue) == 1 {
+	l.queue = append(l.queue, &e)
+	if len(l.queue) == 1 {
 		go l.writeFrom(&e)
 	}
 }

@@ -28,7 +28,8 @@ func TestQuorumDoesNotWaitForChangeLines(t *testing.T) {
 		}()
 		lines := bufio.NewScanner(r)
 		for i := range batches {
-			if lines.Scan(); !strings.Contains(lines.Text(), fmt.Sprint("t", i, ".")) {
+			lines.Scan()
+			if !strings.Contains(lines.Text(), fmt.Sprint("t", i, ".")) {
 				t.Errorf("line %d is %s", i, lines.Text())
 			}
 		}

@@ -161,7 +161,8 @@ func (l *logDirs) leave(b *brokerSide) error {
 // closeLogs closes the recovered logs, marks a clean shutdown, and releases the log directories.
 func (l *logDirs) closeLogs(b *brokerSide) error {
 	_, epoch := b.uplink.State()
-	if epoch = logdirs.StopEpoch(b.replicas, epoch); context.Cause(l.life) == errKilled {
+	epoch = logdirs.StopEpoch(b.replicas, epoch)
+	if context.Cause(l.life) == errKilled {
 		epoch = logdirs.Unclean
 	}
 	err := b.disks.Close(epoch)
@@ -345,7 +346,8 @@ type revivals struct {
 func (r *revivals) set(path string, state repair.Revival) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.last[path] = state; state.Step == "" {
+	r.last[path] = state
+	if state.Step == "" {
 		r.cancel()
 		r.cancel = nil
 	}

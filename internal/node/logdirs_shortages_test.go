@@ -28,7 +28,8 @@ func TestDescriptorsRunOut(t *testing.T) {
 	refusals := 0
 	fsys.SetFault(func(op vfs.Op) error {
 		if op.Kind == vfs.OpOpen || op.Kind == vfs.OpCreate || op.Kind == vfs.OpSyncDir {
-			if refusals++; refusals%8 != 0 {
+			refusals++
+			if refusals%8 != 0 {
 				return vfs.ErrNoDescriptors
 			}
 		}

@@ -177,7 +177,8 @@ func TestEveryMetricIsServedOrListed(t *testing.T) {
 
 	var absent map[int][]metric
 	wait.For(t, "all metrics", func() error {
-		if absent = absentMetrics(t, nodes); len(absent[-1]) > 0 {
+		absent = absentMetrics(t, nodes)
+		if len(absent[-1]) > 0 {
 			return fmt.Errorf("serve these, or add them to absences:\n%s", absentTable(absent[-1]))
 		}
 		return nil

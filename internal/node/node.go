@@ -50,7 +50,8 @@ type Options struct {
 // the options for that start. This happens after a restore, if the node's metadata log is ahead of
 // the quorum's by records that don't matter.
 func (o *Options) PrepareRestart(err error) bool {
-	if o.rewind = raftloop.HarmlessRewind(err); o.rewind == nil {
+	o.rewind = raftloop.HarmlessRewind(err)
+	if o.rewind == nil {
 		return false
 	}
 	o.Log.Warn("the quorum lacks this node's newest metadata records, probably after a restore; none of them is needed, so the node starts again without them",

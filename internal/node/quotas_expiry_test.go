@@ -38,7 +38,8 @@ func TestControllerExpiresQuotaUsage(t *testing.T) {
 			}
 		}
 		for _, want := range []int{1, 0} {
-			if time.Sleep(40 * time.Minute); len(q.Usage()) != want {
+			time.Sleep(40 * time.Minute)
+			if len(q.Usage()) != want {
 				t.Errorf("after %v: %v, want %d entries", time.Since(began), q.Usage(), want)
 			}
 		}

@@ -98,7 +98,8 @@ func TestProduceWithoutAcks(t *testing.T) {
 				continue
 			}
 			resp := kmsg.NewPtrProduceResponse()
-			if resp.Version = v; resp.IsFlexible() {
+			resp.Version = v
+			if resp.IsFlexible() {
 				body = body[1:] // the header's tagged fields
 			}
 			if err := schema.ReadResponse(resp, body); err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {

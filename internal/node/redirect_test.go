@@ -70,7 +70,8 @@ func TestAwaitQuiet(t *testing.T) {
 			for _, at := range during {
 				defer time.AfterFunc(at, func() { send(d, key, new(rpc.Conn)) }).Stop()
 			}
-			if d.awaitQuiet(t.Context()); time.Since(begin) != want {
+			d.awaitQuiet(t.Context())
+			if time.Since(begin) != want {
 				t.Errorf("%s at %v: waited %v, want %v", key.Name(), during, time.Since(begin), want)
 			}
 		})

@@ -68,7 +68,8 @@ func TestReviveDir(t *testing.T) {
 		wait.Until(t, "all leaders", func() bool { return leaders() == 4 })
 		for p := range int32(4) {
 			r, err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: p}).First()
-			if check(err); r.Offset != written {
+			check(err)
+			if r.Offset != written {
 				t.Fatalf("t-%d has %d records, want %d", p, r.Offset, written)
 			}
 		}
@@ -129,7 +130,8 @@ func TestReviveDir(t *testing.T) {
 	}
 	write()
 	entries, err := fsys.List("/m/b")
-	if check(err); strings.Count(fmt.Sprint(entries), "-stray") != 2 {
+	check(err)
+	if strings.Count(fmt.Sprint(entries), "-stray") != 2 {
 		t.Errorf("the logs of the deleted topic aren't stray: %v", entries)
 	}
 

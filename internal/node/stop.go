@@ -95,7 +95,8 @@ func (n *Node) whileControllerIsLeft(ctx context.Context) (_ context.Context, en
 
 // moveLeaders waits until the controller has moved this broker's leaders, or nobody is left to ask.
 func (n *Node) moveLeaders(ctx context.Context) error {
-	if err := n.broker.uplink.Stop(ctx); ctx.Err() == nil {
+	err := n.broker.uplink.Stop(ctx)
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

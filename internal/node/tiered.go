@@ -45,7 +45,8 @@ func tierOptions(c *config.Broker, store tiered.Store) (o tieredloop.Options, ke
 	if o.Catalog, bad = tieredloop.ReadCatalogSettings(c); bad != nil {
 		return o, bad.Key, &StartError{Class: bad.Class, Text: bad.Text}
 	}
-	if o.Store = store; store == nil {
+	o.Store = store
+	if store == nil {
 		o.Store, err = storeconf.Open(c)
 	}
 	if r, ok := errors.AsType[*config.RefuseError](err); ok {

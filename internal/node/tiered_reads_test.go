@@ -113,7 +113,8 @@ func TestOldFetchOfRemoteRecords(t *testing.T) {
 				return err
 			}
 			p := resp.Topics[0].Partitions[0]
-			if b = p.RecordBatches; len(b) == 0 {
+			b = p.RecordBatches
+			if len(b) == 0 {
 				return fmt.Errorf("no records, and error %d", p.ErrorCode)
 			}
 			return nil

@@ -283,7 +283,8 @@ func TestCatalogIsProtected(t *testing.T) {
 	trim := &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}}}}
 	got := []int16{remove(), ask[*kmsg.CreatePartitionsResponse](t, w.cl, grow).Topics[0].ErrorCode, ask[*kmsg.DeleteRecordsResponse](t, w.cl, trim).Topics[0].Partitions[0].ErrorCode}
 	w.set("remote.storage.enable=false", "remote.log.delete.on.disable=true")
-	if got = append(got, remove()); !slices.Equal(got, []int16{kerr.PolicyViolation.Code, kerr.InvalidPartitions.Code, kerr.PolicyViolation.Code, 0}) {
+	got = append(got, remove())
+	if !slices.Equal(got, []int16{kerr.PolicyViolation.Code, kerr.InvalidPartitions.Code, kerr.PolicyViolation.Code, 0}) {
 		t.Errorf("errors %v", got)
 	}
 }

@@ -31,7 +31,8 @@ func exchange[T kmsg.Response](t *testing.T, n *node.Node, req kmsg.Request, int
 	if err != nil {
 		t.Fatal(err)
 	}
-	if into.SetVersion(req.GetVersion()); into.IsFlexible() {
+	into.SetVersion(req.GetVersion())
+	if into.IsFlexible() {
 		body = body[1:] // the header's tagged fields
 	}
 	if err := schema.ReadResponse(into, body); err != nil {

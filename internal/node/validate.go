@@ -493,7 +493,8 @@ func findingOf(not refusal) (f config.Finding, cause string) {
 	f = config.Finding{Level: config.LevelError, Key: not.key, Text: not.err.Error()}
 	cause = f.Text
 	if e, ok := errors.AsType[*StartError](not.err); ok {
-		if f.Fix = e.Hint; e.Err != nil && not.key == "" {
+		f.Fix = e.Hint
+		if e.Err != nil && not.key == "" {
 			cause = e.Err.Error()
 		}
 	} else if e, ok := errors.AsType[*config.Error](not.err); ok {
@@ -522,7 +523,8 @@ func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
 	err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
-		if at.Offset++; bad == nil {
+		at.Offset++
+		if bad == nil {
 			bad = delta.ReplayBytes(at, value)
 		}
 	})

@@ -15,7 +15,8 @@ func TestHostNames(t *testing.T) {
 			r, w := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 			r.Host = host
 			r.SetBasicAuth("a", "sesame")
-			if s.handle(w, r); w.Code != want {
+			s.handle(w, r)
+			if w.Code != want {
 				t.Errorf("%s%s: got %d %s, want %d", host, path, w.Code, w.Body, want)
 			}
 		}
@@ -38,7 +39,8 @@ func TestScrapeUnderAnyName(t *testing.T) {
 		r, w := httptest.NewRequest("GET", "http://kafka.monitoring.svc"+path, nil), httptest.NewRecorder()
 		r.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", timeout)
 		r.Header.Set("Accept-Encoding", encodings)
-		if s.handle(w, r); w.Code != want {
+		s.handle(w, r)
+		if w.Code != want {
 			t.Errorf("%s with %q and %q: got %d, want %d", path, timeout, encodings, w.Code, want)
 		}
 	}

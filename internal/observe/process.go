@@ -62,7 +62,8 @@ func fromProc(f *Family, file, key string, unit int64) {
 
 func fromRuntime(f *Family, name string) {
 	sample := []metrics.Sample{{Name: name}}
-	if metrics.Read(sample); sample[0].Value.Kind() == metrics.KindUint64 {
+	metrics.Read(sample)
+	if sample[0].Value.Kind() == metrics.KindUint64 {
 		f.Int(int64(sample[0].Value.Uint64()))
 	}
 }

@@ -64,7 +64,8 @@ func (t *turn) Write(b []byte) (total int, err error) {
 		t.begin()
 		n, err := t.ResponseWriter.Write(p)
 		t.end()
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return total, err
 		}
 	}

@@ -94,7 +94,8 @@ func (w *Writer) Partition(topic string, partition int32) Labels {
 
 // Int writes a sample.
 func (f *Family) Int(v int64, labels ...Labels) {
-	if labels = f.complete(labels); f.w.profile == mbeans {
+	labels = f.complete(labels)
+	if f.w.profile == mbeans {
 		addSample(f.beans, v, labels)
 		return
 	}
@@ -103,7 +104,8 @@ func (f *Family) Int(v int64, labels ...Labels) {
 
 // Float writes a sample.
 func (f *Family) Float(v float64, labels ...Labels) {
-	if labels = f.complete(labels); f.w.profile == mbeans {
+	labels = f.complete(labels)
+	if f.w.profile == mbeans {
 		addSample(f.beans, v, labels)
 		return
 	}

@@ -42,7 +42,8 @@ func (l *Ledger[K, V]) Use(now time.Time, key K, size int) *V {
 
 // Expire drops the entries that have expired. Otherwise they stay until the next Use.
 func (l *Ledger[K, V]) Expire(now time.Time) {
-	if l.trim(now, len(l.entries)); len(l.entries) == 0 {
+	l.trim(now, len(l.entries))
+	if len(l.entries) == 0 {
 		l.entries = nil // a map never shrinks
 	}
 }

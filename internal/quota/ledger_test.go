@@ -11,7 +11,8 @@ func TestLedger(t *testing.T) {
 	if busy := *l.Use(at(1), -1, 10); busy != 1000 || len(l.entries) != 10 {
 		t.Errorf("the busy key has %d, among %d entries", busy, len(l.entries))
 	}
-	if l.Use(at(0).Add(expiry), 5000, 10); len(l.entries) != 2 || l.byUse.Len() != 2 {
+	l.Use(at(0).Add(expiry), 5000, 10)
+	if len(l.entries) != 2 || l.byUse.Len() != 2 {
 		t.Errorf("%d entries after the expiry", len(l.entries))
 	}
 }
@@ -20,10 +21,12 @@ func TestLedgerExpiresWithoutUse(t *testing.T) {
 	var l Ledger[int, int]
 	l.Use(at(0), 0, 10)
 	l.Use(at(1), 1, 10)
-	if l.Expire(at(0).Add(expiry)); len(l.entries) != 1 || l.entries[1] == nil {
+	l.Expire(at(0).Add(expiry))
+	if len(l.entries) != 1 || l.entries[1] == nil {
 		t.Errorf("after the first expiry: %v", l.entries)
 	}
-	if l.Expire(at(1).Add(expiry)); l.entries != nil || l.byUse.Len() != 0 {
+	l.Expire(at(1).Add(expiry))
+	if l.entries != nil || l.byUse.Len() != 0 {
 		t.Errorf("after the last expiry: %v", l.entries)
 	}
 }

@@ -39,7 +39,8 @@ func (r *Rate) Add(now time.Time, w Window, amount float64) {
 	}
 	at := now.Sub(r.origin)
 	if at-r.samples[r.newest].first >= w.Sample {
-		if r.newest++; r.newest > w.Samples {
+		r.newest++
+		if r.newest > w.Samples {
 			r.newest = 0
 		} else if r.newest == len(r.samples) {
 			r.samples = append(r.samples, sample{})

@@ -91,7 +91,8 @@ func (d *DownConverter) addCompressed(r *Reader, c codec.Type, attributes byte, 
 		if d.Magic == 1 {
 			offset -= w.first
 		}
-		if w.set = d.appendMessage(w.set, offset, attributes, &r.rec); len(w.set) < maxWrapped {
+		w.set = d.appendMessage(w.set, offset, attributes, &r.rec)
+		if len(w.set) < maxWrapped {
 			continue
 		}
 		if fits, err := d.closeWrapper(c, attributes, limit); !fits {

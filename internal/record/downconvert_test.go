@@ -127,7 +127,8 @@ func FuzzOldFormats(f *testing.F) {
 		}
 		defer v.Release()
 		v.Assign(100, 1, vectorNow)
-		if b = v.Batch(0); b.Magic() != 2 {
+		b = v.Batch(0)
+		if b.Magic() != 2 {
 			t.Fatalf("the log gets magic %d", b.Magic())
 		}
 		for magic := range int8(2) {

@@ -188,7 +188,8 @@ func FuzzFilter(f *testing.F) {
 		if string(out[:6]) != "before" {
 			t.Fatal("what was there before is gone")
 		}
-		if out = out[6:]; err != nil || len(out) == 0 {
+		out = out[6:]
+		if err != nil || len(out) == 0 {
 			if len(out) > 0 || err == nil && (len(want) > 0 || keepEmpty) {
 				t.Fatalf("%d bytes, %v, %d records wanted", len(out), err, len(want))
 			}

@@ -131,7 +131,8 @@ func parseRecord(b []byte, r *rawRecord) int {
 		if n < 0 || int(n) > len(b)-i {
 			return recordBad
 		}
-		if i = skipHeaders(b, i, int(n)); i < 0 {
+		i = skipHeaders(b, i, int(n))
+		if i < 0 {
 			return recordBad
 		}
 	}
@@ -188,7 +189,8 @@ func recordFault(b []byte) error {
 		return kerr.InvalidRecord.With("Invalid record size: expected %d bytes in record payload, but instead the buffer has only %d remaining bytes.", length, len(b)-i)
 	}
 	start := i
-	if i++; i > len(b) { // attributes
+	i++
+	if i > len(b) { // attributes
 		return structureFault()
 	}
 	if _, i = readVarlong(b, i); i < 0 {

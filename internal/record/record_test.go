@@ -117,7 +117,8 @@ func TestHeaderOnly(t *testing.T) {
 			if size, ok, err := PeekSize(b[:PeekHeader]); size != len(b) || !ok || err != nil {
 				t.Fatalf("%s: size %d, %v, %v", v.Case, size, ok, err)
 			}
-			if facts, want := new(Validated), new(Validated); true {
+			facts, want := new(Validated), new(Validated)
+			if true {
 				facts.add(b[:min(len(b), HeaderSize)], 0)
 				want.add(b, 0)
 				facts.Batches[0].Size = len(b)

@@ -482,7 +482,8 @@ type recordErrors struct {
 const maxRecordErrors = 10_000
 
 func (e *recordErrors) add(index int32, message string) {
-	if e.total++; len(e.list) < maxRecordErrors {
+	e.total++
+	if len(e.list) < maxRecordErrors {
 		e.list = append(e.list, RecordError{index, message})
 	}
 }

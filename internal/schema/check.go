@@ -212,7 +212,8 @@ func (c *checker) text(b []byte) {
 		return
 	}
 	n := len(Text(string(b)))
-	if c.notUTF8, c.cost = true, c.cost+n; n > MaxString {
+	c.notUTF8, c.cost = true, c.cost+n
+	if n > MaxString {
 		c.r.fail(fmt.Errorf("string of %d bytes is not UTF-8, and too long to replace its invalid bytes", len(b)))
 	}
 }

@@ -248,11 +248,13 @@ func TestPrepare(t *testing.T) {
 	u := kmsg.NewPtrUpdateMetadataRequest()
 	u.Version = 8
 	u.UnknownTags.Set(0, []byte{2})
-	if AppendMessage(nil, u); u.UnknownTags.Len() != 1 {
+	AppendMessage(nil, u)
+	if u.UnknownTags.Len() != 1 {
 		t.Error("type of UpdateMetadata")
 	}
 	u.Version = 7
-	if AppendMessage(nil, u); u.UnknownTags.Len() != 0 {
+	AppendMessage(nil, u)
+	if u.UnknownTags.Len() != 0 {
 		t.Error("type of UpdateMetadata goes out at version 7")
 	}
 }

@@ -257,7 +257,8 @@ func TestRefused(t *testing.T) {
 	// An array with 1,000,001 elements, all of them present.
 	big := append(appendUvarint(make([]byte, 0, 17_000_100), 1_000_002), make([]byte, 16_000_100)...)
 	r := Reader{src: big}
-	if r.ArrayLen(true, false, 16); r.err == nil {
+	r.ArrayLen(true, false, 16)
+	if r.err == nil {
 		t.Error("an array of 1,000,001 elements was taken")
 	}
 	// A count exceeding the remaining bytes should not allocate memory.

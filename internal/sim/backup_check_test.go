@@ -198,7 +198,8 @@ func valuesOf(batches []record.Batch) map[string]string {
 	for _, b := range batches {
 		for r, err := range b.All() {
 			must(err)
-			if values[string(r.Key)] = string(r.Value); r.Value == nil {
+			values[string(r.Key)] = string(r.Value)
+			if r.Value == nil {
 				delete(values, string(r.Key))
 			}
 		}

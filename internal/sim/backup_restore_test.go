@@ -245,7 +245,8 @@ func (m *restoreScript) Request(address string, req kmsg.Request, timeout time.D
 	}
 	if due := s.oneIn(60) || appends && s.oneIn(8) || finishes && s.oneIn(2); due && m.left > 0 && s.strikes("restore") {
 		m.left, m.struck = m.left-1, true
-		if wait := m.Go(func() { m.during(m.strike) }); s.oneIn(2) {
+		wait := m.Go(func() { m.during(m.strike) })
+		if s.oneIn(2) {
 			wait()
 			s.sleep(s.upTo(10 * time.Second))
 		}

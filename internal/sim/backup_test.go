@@ -73,7 +73,8 @@ func (s *backupScript) script() {
 	s.repeat(20*time.Second, s.createScratch)
 	s.sleep(s.upTo(2 * time.Second))
 	s.startTools()
-	if s.rivals = s.oneIn(4); s.rivals {
+	s.rivals = s.oneIn(4)
+	if s.rivals {
 		s.startTools()
 	}
 	s.After(s.upTo(4*time.Second), func() { s.repeat(7*time.Second, s.strikeSource) })

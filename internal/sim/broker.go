@@ -721,7 +721,8 @@ func (b *broker) checkpoint() error {
 	flush := b.n.c.w.Rand("checkpoints").IntN(2) == 0
 	for _, d := range b.onlineDirs() {
 		for _, l := range d.Logs() {
-			if l.ExpireProducers(b.n.clock()); !flush {
+			l.ExpireProducers(b.n.clock())
+			if !flush {
 				continue
 			}
 			if err := b.unlessRotten(l, l.Flush(l.EndOffset())); err != nil {

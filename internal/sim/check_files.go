@@ -130,7 +130,8 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	for _, s := range d.segmentsOf(n, l.Path()) {
 		intact := 0
 		for at, b := range s.batches() {
-			if intact = at + len(b); b.BaseOffset() < d.end(id) {
+			intact = at + len(b)
+			if b.BaseOffset() < d.end(id) {
 				got = appendRecords(got, b)
 			}
 		}

@@ -71,7 +71,8 @@ func (b *broker) contact(n *raftNode) *contact {
 	if s := n.silence(); s > 0 && now.Sub(k.heard) >= s {
 		k.silent = now
 	}
-	if k.conns = slices.DeleteFunc(k.conns, func(s *serverConn) bool { return s.closed || now.Sub(s.signed) >= unused }); len(k.conns) > 0 {
+	k.conns = slices.DeleteFunc(k.conns, func(s *serverConn) bool { return s.closed || now.Sub(s.signed) >= unused })
+	if len(k.conns) > 0 {
 		return k
 	}
 	k.apart = now
@@ -94,7 +95,8 @@ func (b *broker) hear(n *raftNode, life int) *contact {
 	if b.table != nil && now.Sub(b.heard) >= b.n.silence() {
 		b.graceEnd = now.Add(b.n.silence())
 	}
-	if b.heard = now; life != n.life || n.c.registered(b.image, n.id) == nil {
+	b.heard = now
+	if life != n.life || n.c.registered(b.image, n.id) == nil {
 		return nil
 	}
 	k := b.contact(n)
@@ -108,7 +110,8 @@ func (b *broker) hearRequest(s *serverConn, key kmsg.Key, made time.Time) {
 	if k == nil {
 		return
 	}
-	if s.signed = now; !slices.Contains(k.conns, s) {
+	s.signed = now
+	if !slices.Contains(k.conns, s) {
 		k.conns = append(k.conns, s)
 	}
 	if !s.info.Controller {
@@ -131,7 +134,8 @@ func (b *broker) hearPing(n *raftNode, err error) {
 	case errors.Is(err, errDisconnected):
 		k.turnedAway = true
 	case errors.Is(err, errRefused):
-		if k.turnedAway = true; k.refused.IsZero() {
+		k.turnedAway = true
+		if k.refused.IsZero() {
 			k.refused = now
 		}
 		if n.broker != nil && now.Sub(k.refused) >= fullRefusal {

@@ -191,7 +191,8 @@ func (k *partitionCheck) checkJoin(b *broker, r *replica.Replica, c *replication
 func (k *partitionCheck) checkShrink(b *broker, r *replica.Replica, p *progress) {
 	r.InspectLeader(func(l *replication.Leader) {
 		before := p.isr
-		if p.isr = l.ISR(); len(p.isr) >= len(before) || l.UnderMinISR() || l.Pending() {
+		p.isr = l.ISR()
+		if len(p.isr) >= len(before) || l.UnderMinISR() || l.Pending() {
 			return
 		}
 		due := l.LogEnd()

@@ -278,7 +278,8 @@ type restoration struct {
 func (n *raftNode) forked(err error) {
 	n.c.w.Log("n%d ends: %v", n.id, err)
 	n.crashWith(true, true)
-	if n.rewind = raftloop.HarmlessRewind(err); n.rewind == nil {
+	n.rewind = raftloop.HarmlessRewind(err)
+	if n.rewind == nil {
 		n.refusal, _ = errors.AsType[*raftloop.ForkError](err)
 		return
 	}

@@ -153,7 +153,8 @@ func (d *partitions) newestSegments(n *raftNode, dir string, count int) (segment
 		}
 		for _, e := range slices.Backward(entries) {
 			if f := (file{name: dir + "/" + e.Name()}); err == nil && len(segments) < count && path.Ext(f.name) == ".log" {
-				if f.data, err = n.disk.ReadFile(f.name, math.MaxInt32); len(f.data) > 0 {
+				f.data, err = n.disk.ReadFile(f.name, math.MaxInt32)
+				if len(f.data) > 0 {
 					segments = append(segments, f)
 				}
 			}

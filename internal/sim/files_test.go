@@ -45,7 +45,8 @@ func lossKinds(only string) (kinds []lossKind) {
 		policy Policy
 	}{{"plain", ""}, {"transactional", ""}, {"compacted", alwaysCompacted}, {"once", onceCompacted}, {"switching", switching}} {
 		add := func(name string, times int, c FilesConfig) {
-			if name, c.Policy = topic.name+"/"+name, topic.policy; wanted(name) {
+			name, c.Policy = topic.name+"/"+name, topic.policy
+			if wanted(name) {
 				kinds = append(kinds, slices.Repeat([]lossKind{{name, topic.name == "transactional", c}}, times)...)
 			}
 		}
@@ -81,7 +82,8 @@ func losing(only string, change func(*RaftConfig, *DataConfig)) simulation {
 		kind := kinds[w.Seed%uint64(len(kinds))*7919%uint64(len(kinds))]
 		w.Log("kind %s", kind.name)
 		c, err := operated(func(c *RaftConfig, d *DataConfig) {
-			if kind.configure(w.Rand("files"), c, d); change != nil {
+			kind.configure(w.Rand("files"), c, d)
+			if change != nil {
 				change(c, d)
 			}
 		})(w)

@@ -44,7 +44,8 @@ func (n *raftNode) observer() api.Observe {
 
 // answered reports the result of a request to a node. kind is the event for a response.
 func (b *broker) answered(kind liveness.Kind, node kafka.BrokerID, sent time.Time, err error) {
-	if n := b.n.c.node(node); err == nil {
+	n := b.n.c.node(node)
+	if err == nil {
 		b.hear(n, n.life)
 	}
 	switch {

@@ -49,7 +49,8 @@ func (d *partitions) logError(r *rand.Rand) {
 		if op.Kind == vfs.OpWrite && path.Dir(op.Name) == b.failedLog {
 			d.c.w.Fail("D24", "node %d appends to %s after an I/O error", n.id, op.Name)
 		}
-		if left--; left != 0 || d.c.calm {
+		left--
+		if left != 0 || d.c.calm {
 			return nil
 		}
 		lossy, ok := d.crash(n)
@@ -201,7 +202,8 @@ func (n *raftNode) fill(r *rand.Rand, end time.Time, greedy bool) {
 	n.leave(r.Int64N(n.reserve() * 5 / 4))
 	var again func()
 	again = func() {
-		if n.filled = !c.calm && c.w.Now.Before(end); !n.filled {
+		n.filled = !c.calm && c.w.Now.Before(end)
+		if !n.filled {
 			c.w.Log("n%d: the disk has room", n.id)
 			n.disk.SetCapacity(0)
 			return
@@ -287,7 +289,8 @@ type storedSegment struct {
 
 // stored reads the segments of a running broker's replica. It returns nil if that is offline.
 func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []storedSegment) {
-	if l = n.logOf(id); l == nil {
+	l = n.logOf(id)
+	if l == nil {
 		return nil, nil
 	}
 	for _, f := range n.backUp(l.Path()) {
@@ -560,7 +563,8 @@ func (b *broker) AssignedSameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID
 }
 
 func (b *broker) queueAssignment(a assignment) {
-	if b.assigning = append(b.assigning, a); len(b.assigning) == 1 {
+	b.assigning = append(b.assigning, a)
+	if len(b.assigning) == 1 {
 		b.soon(b.sendAssignment)
 	}
 }
@@ -574,7 +578,8 @@ func (b *broker) sendAssignment() error {
 	extension.SameLog.SetIf(&req.Directories[0].Topics[0].Partitions[0].UnknownTags, a.sameLog)
 	b.Ask(req, b.n.clock().Add(5*time.Second), func(_ kmsg.Response, err error) {
 		if err == nil {
-			if b.assigning = b.assigning[1:]; a.accepted != nil {
+			b.assigning = b.assigning[1:]
+			if a.accepted != nil {
 				a.accepted()
 			}
 		}
@@ -674,7 +679,8 @@ func (d *partitions) failDir(r *rand.Rand) {
 			return errDisk
 		})
 		why := errors.Join(b.dir().Checkpoints().WriteHighWatermarks(), logs[0].Flush(logs[0].EndOffset()))
-		if n.disk.SetFault(nil); b.dir().Err() == nil {
+		n.disk.SetFault(nil)
+		if b.dir().Err() == nil {
 			return nil // there was nothing to write
 		}
 		d.c.w.Log("n%d: DIRECTORY FAULT", n.id)
@@ -748,7 +754,8 @@ func (b *broker) revive(r *rand.Rand, t *task) {
 	}
 	c, v := b.n.c, b.revival(t)
 	c.inspect(func() error { return b.tryWrongDisk(r, v) })
-	if v.Replace = c.data.cfg.Files.Disk == diskReplaced; v.Replace {
+	v.Replace = c.data.cfg.Files.Disk == diskReplaced
+	if v.Replace {
 		c.inspect(func() error { return errors.Join(v.FS.RemoveAll(v.Path), v.FS.Mkdir(v.Path), v.FS.SyncDir("")) })
 	}
 	switch state, err := v.Run(); {

@@ -209,7 +209,8 @@ func (m *member) sync(joined *kmsg.JoinGroupResponse) {
 // repeat resends the last commit of an earlier generation, which the coordinator must reject.
 func (m *member) repeat() {
 	old, now := m.last, m.generation
-	if m.last = nil; old == nil || old.Generation >= now {
+	m.last = nil
+	if old == nil || old.Generation >= now {
 		return
 	}
 	m.ask(m.node, atMost{old, 9}, 5*time.Second, func(r kmsg.Response, err error) {

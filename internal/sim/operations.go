@@ -72,7 +72,8 @@ func DrawOperations(w *World) (RaftConfig, DataConfig) {
 		d.SegmentBytes = int32(2000 + r.IntN(5000))
 		o.DeleteEvery, o.Retention, o.BatchRecords = often(), r.IntN(2) == 0, 1+r.IntN(3)
 	}
-	if o.Synced = r.IntN(4) == 0; o.Synced {
+	o.Synced = r.IntN(4) == 0
+	if o.Synced {
 		c.PowerCut, c.CrashEvery, c.RestoreEvery = true, 2*time.Second+upTo(r, 6*time.Second), 0
 	} else {
 		o.WipeEvery = rarely(r)

@@ -159,7 +159,8 @@ var lostBroker = onSites(func(s siteScript) {
 	s.must(epochs() == before, "W3", "a partition has changed without a fault")
 	lost := s.node([]kafka.BrokerID{1, 2, 4, 5}[s.rand.IntN(4)])
 	lost.crashWith(true, true)
-	if s.sleep(upTo(s.rand, 8*time.Second)); s.leader() != nil && lost.id > 3 {
+	s.sleep(upTo(s.rand, 8*time.Second))
+	if s.leader() != nil && lost.id > 3 {
 		n := s.leader()
 		n.stop()
 		s.until("the stop", func() bool { return !n.up })

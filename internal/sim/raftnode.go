@@ -483,7 +483,8 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 		return nil, err
 	}
 	short, err := rules.Shortened(l.EndOffset(), synced, raftloop.EndsAtTear(l))
-	if n.short = lost || short; n.short && n.rotten {
+	n.short = lost || short
+	if n.short && n.rotten {
 		n.c.excuse(n)
 	}
 	return l, err
@@ -500,7 +501,8 @@ func (n *raftNode) metadataRules() metalog.Start {
 		if !n.c.cfg.Dynamic {
 			s.Voters = append(s.Voters, m.id)
 		}
-		if e := m.endpoint(); m != n {
+		e := m.endpoint()
+		if m != n {
 			s.Others = append(s.Others, raft.Node{Host: e.Host, Port: e.Port})
 		}
 	}

@@ -93,7 +93,8 @@ func (g *rig) rotBatch(n *raftNode, s file, i int) {
 func (g *rig) lose(n *raftNode, s file) {
 	g.c.Stats["files lost"]++
 	n.noteHarm(s, fileLost)
-	if batches := s.intact(); g.oneIn(2) {
+	batches := s.intact()
+	if g.oneIn(2) {
 		size := bytes.Index(s.data, batches[g.rand.IntN(len(batches))]) + g.rand.IntN(2)*g.rand.IntN(record.HeaderSize)
 		g.Log("n%d: FILE FAULT: %d bytes remain of %s", n.id, size, s.name)
 		must(truncateFile(n.disk, s.name, size))

@@ -135,7 +135,8 @@ func newStage(t *testing.T, o controller.Options, seed uint64) *stage {
 		topic, id := siteTopics[r.IntN(3)], s.some(1)[0]
 		switch r.IntN(5) {
 		case 0, 1: // a node dies, and may return without catching up
-			if s.kill(id); !s.majority() || r.IntN(2) == 0 {
+			s.kill(id)
+			if !s.majority() || r.IntN(2) == 0 {
 				s.now = s.now.Add(2 * time.Second)
 				delete(s.down, id)
 				s.heartbeat(id, false)
@@ -220,7 +221,8 @@ func (s *stage) probe(topic string) service {
 	if l == nil {
 		return offline
 	}
-	if s.replicate(l, kafka.NoBroker); l.CheckAppend(-1) != nil || l.HighWatermark() == 0 {
+	s.replicate(l, kafka.NoBroker)
+	if l.CheckAppend(-1) != nil || l.HighWatermark() == 0 {
 		return refusing
 	}
 	return writable

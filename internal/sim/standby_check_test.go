@@ -74,7 +74,8 @@ func contentOf(l *storage.Log, from kafka.Offset) string {
 	last := map[string]string{}
 	for _, b := range batchesOf(l, from) {
 		for r, err := range b.All() {
-			if must(err); r.Value == nil {
+			must(err)
+			if r.Value == nil {
 				delete(last, string(r.Key))
 			} else {
 				last[string(r.Key)] = string(r.Value)

@@ -31,7 +31,8 @@ func (m *pairing) send(p *raftNode, r *replica.Replica, batch []byte, origin rec
 	ack := newAck()
 	a, err := m.appendTo(r, batch, origin, ack)
 	coordinates, _ := r.LeadsSince()
-	if require(!coordinates || p.broker.replicas.Serving(), "broker %d may load a coordinator", p.id); err != nil {
+	require(!coordinates || p.broker.replicas.Serving(), "broker %d may load a coordinator", p.id)
+	if err != nil {
 		return a, err
 	}
 	// A deposed leader that has missed the freeze can append, but never commit.
@@ -112,7 +113,8 @@ func (m *pairing) produce(partition int32) {
 			_, err := m.send(p, r, batchOf(recordtest.Sequenced(id, sequence+2), m.Now, []byte("gap"), nil), record.Client)
 			require(err != nil, "producer %d has left a gap", id)
 		}
-		if sequence, value = sequence+1, m.newValue(); m.oneIn(20) {
+		sequence, value = sequence+1, m.newValue()
+		if m.oneIn(20) {
 			id = kafka.NoProducerID
 		}
 	}))
@@ -139,7 +141,8 @@ func (m *pairing) pipeline(a *side) (resume func(*side)) {
 		var taken []int32
 		for _, sequence := range []int32{3, 4, 2, 3, 4, 6, 6} {
 			end := r.Log().EndOffset()
-			if _, _ = m.send(b.c.node(leader), r, batch(sequence), record.Client); r.Log().EndOffset() > end {
+			_, _ = m.send(b.c.node(leader), r, batch(sequence), record.Client)
+			if r.Log().EndOffset() > end {
 				taken = append(taken, sequence)
 			}
 		}
@@ -232,7 +235,8 @@ func (s *side) cleanExcept(spared *raftNode) {
 		_, err := r.Log().Seal(s.Now)
 		must(err)
 		dirty, err := r.Log().CleanRange(s.Now)
-		if must(err); dirty.CleanableBytes > 0 {
+		must(err)
+		if dirty.CleanableBytes > 0 {
 			_, err = s.c.data.cleaner().Clean(r.Log(), dirty, s.Now)
 			must(cmp.Or(err, r.Log().Dir().Checkpoints().WriteCleanedOffsets()))
 		}

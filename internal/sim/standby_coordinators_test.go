@@ -229,7 +229,8 @@ func (w promotion) checkTransactions(before, after *metadata.Image) {
 		return
 	}
 	again := p // its response was lost
-	if must(p.recover()); p.version == 5 {
+	must(p.recover())
+	if p.version == 5 {
 		must(again.end(false))
 	} else if copied > 0 {
 		must(again.init())

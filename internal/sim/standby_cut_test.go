@@ -146,7 +146,8 @@ func (s *cutScript) decline() {
 		must(err)
 		s.purged = s.Now
 	}
-	if side := s.sides[s.rand.IntN(2)]; s.brokersFail && s.oneIn(2) {
+	side := s.sides[s.rand.IntN(2)]
+	if s.brokersFail && s.oneIn(2) {
 		side.kill(side.anyBroker())
 	}
 	s.sleep(s.upTo(3 * time.Second))

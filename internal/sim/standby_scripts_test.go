@@ -222,7 +222,8 @@ func (m *pairing) leadWithPrefix() {
 	leader, _ := a.leaderOf(table, 0).LeaderAndEpoch()
 	for _, p := range a.brokers {
 		r, err := p.broker.replicas.Lookup(table, 0)
-		if must(err); p.id != leader {
+		must(err)
+		if p.id != leader {
 			at, _ := r.Position()
 			must(r.TakeLeaderRange(m.Now, at, 0, fork))
 		}

@@ -472,7 +472,8 @@ func (s *side) leaveBehind(n *raftNode) {
 // diverge changes a primary that is cut off.
 func (m *pairing) diverge(a *side, ownTopic bool) {
 	m.putValue(a, stream, 1)
-	if n := a.image().Topic(stream).Len(); m.oneIn(6) {
+	n := a.image().Topic(stream).Len()
+	if m.oneIn(6) {
 		a.grow(n + 1)
 		m.putValue(a, stream, int32(n))
 	}
@@ -643,7 +644,8 @@ func (m *pairing) missTombstone() {
 	m.cut = true
 	m.erase(a, "doomed")
 	m.cut = false
-	if _, b := m.roles(); m.oneIn(2) {
+	_, b := m.roles()
+	if m.oneIn(2) {
 		b.anyBroker().fetchNothingUntil(m.Now.Add(10 * time.Second))
 	}
 	m.storm()

@@ -187,7 +187,8 @@ func (m *tiering) retained(all []*linkedBatch, c *storage.Config) (start kafka.O
 func (m *tiering) checkProducers(n *raftNode, log *storage.Log, all []*linkedBatch) {
 	last, open := map[kafka.ProducerID]*linkedBatch{}, map[kafka.ProducerID]*linkedBatch{}
 	for _, x := range all {
-		if id := x.ProducerID(); x.Control() {
+		id := x.ProducerID()
+		if x.Control() {
 			delete(open, id)
 		} else if x.HasProducerID() {
 			last[id], open[id] = x, cmp.Or(open[id], x)
@@ -254,7 +255,8 @@ func (m *tiering) checkTimes(n *raftNode) {
 		require(got.Offset >= want.BaseOffset() && got.Offset <= want.LastOffset() && got.Timestamp >= least, "T5: time %d gives %+v, not offset %d", ask, got, want.LastOffset())
 	}
 	some := all[m.rand.IntN(len(all))].MaxTimestamp()
-	if f(some, some); log.Tier().HasRemoteOnly() { // like Kafka, a local search includes deleted records
+	f(some, some)
+	if log.Tier().HasRemoteOnly() { // like Kafka, a local search includes deleted records
 		f(replica.MaxTimestamp, slices.MaxFunc(all, func(a, b *linkedBatch) int { return cmp.Compare(a.MaxTimestamp(), b.MaxTimestamp()) }).MaxTimestamp())
 	}
 }

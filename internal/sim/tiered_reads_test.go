@@ -36,7 +36,8 @@ func (k storeClient) ChunkSize(_ context.Context, s *tiered.Segment) (int, error
 // saver returns a disk for scratch files that is sometimes full.
 func (t *remoteTier) saver(loses bool) readcache.Save {
 	return func(b []byte) readcache.Saved {
-		if t.sleep(t.upTo(5 * time.Millisecond)); t.oneIn(t.failOneIn) {
+		t.sleep(t.upTo(5 * time.Millisecond))
+		if t.oneIn(t.failOneIn) {
 			return nil
 		}
 		return &savedBytes{slices.Clone(b), loses && t.oneIn(t.failOneIn)}

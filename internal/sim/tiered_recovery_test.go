@@ -87,7 +87,8 @@ func (m *tiering) loseAllDisks() {
 	}
 	newDisks := m.oneIn(2) // otherwise the partition starts empty
 	for _, n := range m.brokers {
-		if n.emptyLogDirs(); newDisks {
+		n.emptyLogDirs()
+		if newDisks {
 			must(errors.Join(n.disk.RemoveAll(bothDirs[0]), n.disk.RemoveAll(bothDirs[1])))
 		}
 	}

@@ -156,7 +156,8 @@ func (k storeClient) call(effect func()) error {
 }
 
 func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload) ([]byte, error) {
-	if k.travel(); k.uploadTime > 0 {
+	k.travel()
+	if k.uploadTime > 0 {
 		k.sleep(k.uploadTime)
 	}
 	o, p, id := &object{log: make([]byte, s.Size), parts: u.Parts}, s.Partition, s.ID

@@ -144,7 +144,8 @@ func (m *tiering) use(n *raftNode) {
 	}
 	r.Move(m.Now, 500, nil)
 	m.check(n)
-	if log := r.Log(); m.stormy && m.oneIn(12) {
+	log := r.Log()
+	if m.stormy && m.oneIn(12) {
 		offset := log.LogStartOffset() + m.rand.Int64N(max(log.EndOffset()-log.LogStartOffset(), 0)+1)
 		n.broker.begin(func() { m.read(n, offset, int8(m.rand.IntN(2))) })
 	}

@@ -130,7 +130,8 @@ func (t *tearing) failOnce() {
 	var synced []*raftNode
 	for _, i := range t.rand.Perm(len(t.replicas)) {
 		t.writeAll(30)
-		if n := t.node(t.replicas[i]); synced == nil || t.oneIn(2) {
+		n := t.node(t.replicas[i])
+		if synced == nil || t.oneIn(2) {
 			synced = append(synced, n)
 			for _, log := range t.logs {
 				n.syncLog(n.logIn(log.Topic, log.Partition))

@@ -373,7 +373,8 @@ func (m *undeletion) checkRecords(s kept.Source) {
 	offsets := m.commits()
 	require(offsets[m.name] == m.position, "the group is at %v, and was at %d in %s", offsets, m.position, m.name)
 	m.awaitRecovery()
-	if source := m.c.node(s.Broker); m.oneIn(2) {
+	source := m.c.node(s.Broker)
+	if m.oneIn(2) {
 		m.until("the end of the entry", func() bool { return !kept.Has(m.image(), m.id) })
 		for _, e := range fatesIn(m.leader().Log()) {
 			require(e.fate != "open" || e.value == m.open, "the restoration has left %v open", e)

@@ -120,9 +120,12 @@ func (c *crash) dir(d *node) *node {
 		var left *node
 		if n.dir {
 			left = c.dir(n)
-		} else if left = c.files[n]; left == nil {
-			left = c.file(n)
-			c.files[n] = left
+		} else {
+			left = c.files[n]
+			if left == nil {
+				left = c.file(n)
+				c.files[n] = left
+			}
 		}
 		out.names[name], out.safe[name] = left, left
 	}

@@ -177,7 +177,8 @@ func FailNth(n int, err error, match func(Op) bool) func(Op) error {
 	seen := 0
 	return func(op Op) error {
 		if match(op) {
-			if seen++; seen == n {
+			seen++
+			if seen == n {
 				return fmt.Errorf("%s %s: %w", op.Kind, op.Name, err)
 			}
 		}
@@ -252,7 +253,8 @@ func clean(name string) string {
 }
 
 func split(name string) []string {
-	if name = clean(name); name == "" {
+	name = clean(name)
+	if name == "" {
 		return nil
 	}
 	return strings.Split(name, "/")
@@ -273,7 +275,8 @@ func (n *node) descend(name string) (*node, error) {
 		if !n.dir {
 			return nil, syscall.ENOTDIR
 		}
-		if n = n.names[part]; n == nil {
+		n = n.names[part]
+		if n == nil {
 			return nil, fs.ErrNotExist
 		}
 	}

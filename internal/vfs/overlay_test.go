@@ -47,7 +47,8 @@ func TestOverlayKeepsBase(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if size := rng.IntN(20_000); rng.IntN(3) == 0 {
+			size := rng.IntN(20_000)
+			if rng.IntN(3) == 0 {
 				err = f.Truncate(int64(size))
 				want = append(want[:min(size, len(want)):min(size, len(want))], make([]byte, max(0, size-len(want)))...)
 			} else {

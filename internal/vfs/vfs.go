@@ -150,7 +150,8 @@ func writeTmp(fsys FS, name string, data []byte, sync bool) error {
 	if _, err = f.WriteAt(data, 0); err == nil && sync {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	return err

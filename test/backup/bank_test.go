@@ -157,7 +157,8 @@ func (s *site) ledger(topic string) ledger {
 		if topic == "debits" {
 			amount = -amount
 		}
-		if balances[account] += amount; fields[len(fields)-1] != strconv.Itoa(balances[account]) {
+		balances[account] += amount
+		if fields[len(fields)-1] != strconv.Itoa(balances[account]) {
 			s.t.Fatalf("in %s, the balance in %q should be %d", topic, r.Value, balances[account])
 		}
 		l.transfers, l.total = append(l.transfers, strings.Join(fields[:4], " ")), l.total+amount

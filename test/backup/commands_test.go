@@ -33,7 +33,8 @@ func launch(t *testing.T, c *exec.Cmd) *process {
 		close(p.done)
 	}()
 	t.Cleanup(func() {
-		if out := p.end(os.Kill); t.Failed() {
+		out := p.end(os.Kill)
+		if t.Failed() {
 			t.Logf("the output of %s ends with:\n%s", c.Path, out[max(0, len(out)-6000):])
 		}
 	})

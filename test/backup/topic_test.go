@@ -114,7 +114,8 @@ func TestTopicWithTrouble(t *testing.T) {
 
 	p := begin("150kB")
 	s.Kill(s.Nodes[0])
-	if <-p.done; !p.cmd.ProcessState.Success() {
+	<-p.done
+	if !p.cmd.ProcessState.Success() {
 		t.Fatal(p.cmd.ProcessState)
 	}
 	s.Start(s.Nodes[0])

@@ -168,7 +168,8 @@ func (l *ledger) topics(rng *rand.Rand, name string) {
 	for _, n := range slices.Sorted(maps.Keys(states)) {
 		s, known := states[n], true
 		for _, do := range rng.Perm(3) {
-			if known = known && l.changeTopic(rng, n, &s, do); !known {
+			known = known && l.changeTopic(rng, n, &s, do)
+			if !known {
 				break
 			}
 		}

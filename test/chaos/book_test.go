@@ -224,7 +224,8 @@ func (b *book) verify(t *testing.T, addrs ...string) {
 			}
 			key := [2]int32{p.session, p.partition}
 			if p.n != next[key] {
-				if bad++; bad <= 10 {
+				bad++
+				if bad <= 10 {
 					t.Errorf("partition %d, offset %d: record %d of session %d, want %d: %s", r.Partition, r.Offset, p.n, p.session, next[key],
 						map[bool]string{true: "a duplicate or out of order", false: "one is missing"}[p.n < next[key]])
 				}
@@ -235,14 +236,16 @@ func (b *book) verify(t *testing.T, addrs ...string) {
 	}
 	for _, a := range b.acks {
 		if got, ok := at[[2]int64{int64(a.partition), a.offset}]; !ok || got != (place{a.session, a.partition, a.n}) {
-			if bad++; bad <= 10 {
+			bad++
+			if bad <= 10 {
 				t.Errorf("partition %d, offset %d: record %d of session %d was acknowledged, %+v is there (%v)", a.partition, a.offset, a.n, a.session, got, ok)
 			}
 		}
 	}
 	for _, r := range b.reads {
 		if got, ok := at[[2]int64{int64(r.partition), r.offset}]; !ok || got != (place{r.session, r.partition, r.n}) {
-			if bad++; bad <= 10 {
+			bad++
+			if bad <= 10 {
 				t.Errorf("partition %d, offset %d: a consumer got record %d of session %d, %+v is there (%v)", r.partition, r.offset, r.n, r.session, got, ok)
 			}
 		}

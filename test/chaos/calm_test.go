@@ -101,7 +101,8 @@ func spin(ctx context.Context, t *testing.T) {
 	defer runtime.UnlockOSThread()
 	c := command(ctx, []string{"sh", "-c", "while :; do :; done"})
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.Run(); ctx.Err() == nil {
+	err := c.Run()
+	if ctx.Err() == nil {
 		t.Errorf("a spinner ended early: %v", err)
 	}
 }

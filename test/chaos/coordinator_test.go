@@ -75,7 +75,8 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 	members := func() (n int) { // -1 if the group has no coordinator
 		ask(func(admin *kadm.Client) {
 			groups, err := admin.DescribeConsumerGroups(t.Context(), group)
-			if n = len(groups[group].Members); err != nil || groups[group].Err != nil {
+			n = len(groups[group].Members)
+			if err != nil || groups[group].Err != nil {
 				n = -1
 			}
 		})

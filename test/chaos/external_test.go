@@ -41,7 +41,8 @@ var usual = []kind{
 		go func() { reading <- b.consumer(written, addrs) }()
 		err := b.producer(ctx, addrs, 0)
 		close(written)
-		if failed := <-reading; err == nil {
+		failed := <-reading
+		if err == nil {
 			err = failed
 		}
 		return err

@@ -78,7 +78,8 @@ func (k *keyed) write(rounds int) {
 			for _, name := range k.topics {
 				for _, key := range []string{fmt.Sprint("a", k.batches), fmt.Sprint("b", k.batches), fmt.Sprint("c", k.batches), "hot"} {
 					value, txn := fmt.Sprint(k.batches, strings.Repeat("v", 180)), strings.Contains(name, "txn")
-					if records[txn] = append(records[txn], &kgo.Record{Topic: name, Key: []byte(key), Value: []byte(value)}); commit || !txn {
+					records[txn] = append(records[txn], &kgo.Record{Topic: name, Key: []byte(key), Value: []byte(value)})
+					if commit || !txn {
 						k.values[name][key] = value
 					}
 				}
@@ -106,7 +107,8 @@ func readReplica(n peer.Node, name string) (start int64, all []*kgo.Record, _ er
 		}
 		options := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted(), Topic: name}
 		got, next := kgo.ProcessFetchPartition(options, &resp.(*kmsg.FetchResponse).Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-		if all = append(all, got.Records...); got.Err != nil || next == offset {
+		all = append(all, got.Records...)
+		if got.Err != nil || next == offset {
 			return start, all, got.Err
 		}
 		offset = next

@@ -173,7 +173,8 @@ func TestAllDisksFull(t *testing.T) {
 	c.must(cl.BeginTransaction())
 	sent := make(chan error, 1)
 	cl.Produce(ctx, &kgo.Record{Topic: topic}, func(_ *kgo.Record, err error) { sent <- err })
-	if pause(time.Second); len(sent) > 0 {
+	pause(time.Second)
+	if len(sent) > 0 {
 		t.Fatalf("the client didn't retry until there was room: %v", <-sent)
 	}
 	for _, f := range fillers {

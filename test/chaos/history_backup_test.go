@@ -47,7 +47,8 @@ func (s *scene) startBackup() *backupRun {
 	s.must(b.cmd.Start())
 	s.t.Cleanup(func() {
 		_ = b.cmd.Process.Kill() // it has usually ended
-		if text, _ := os.ReadFile(b.log); s.t.Failed() {
+		text, _ := os.ReadFile(b.log)
+		if s.t.Failed() {
 			s.t.Logf("the backup printed:\n%s", last(string(text), 6000))
 		}
 	})

@@ -204,12 +204,14 @@ func (s *scene) checkCopies(ops []history.Op) {
 	removed := 0
 	for p := range read {
 		for _, n := range s.Nodes {
-			if log, first, end := batchesOf(n, p); p.Topic == compactedTopic {
+			log, first, end := batchesOf(n, p)
+			if p.Topic == compactedTopic {
 				removed += int(end-first) - len(log)
 			}
 		}
 	}
-	if s.t.Logf("compaction has removed %d offsets from the replicas of %s", removed, compactedTopic); removed == 0 {
+	s.t.Logf("compaction has removed %d offsets from the replicas of %s", removed, compactedTopic)
+	if removed == 0 {
 		s.t.Error("the run has not tested compaction")
 	}
 }
@@ -249,7 +251,8 @@ func batchesOf(n peer.Node, p history.Partition) (log map[int64][]byte, first, e
 	for _, file := range files {
 		data, _ := os.ReadFile(file) // the caller misses its records
 		for b, _, _ := batches.Next(data); b != nil; b, _, _ = batches.Next(data) {
-			if data = data[len(b):]; b.CRC() == b.ComputeCRC() {
+			data = data[len(b):]
+			if b.CRC() == b.ComputeCRC() {
 				for end = b.BaseOffset(); end <= b.LastOffset(); end++ {
 					log[end] = b
 				}

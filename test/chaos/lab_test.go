@@ -134,7 +134,8 @@ func (d *devCluster) await(pattern string) string {
 	var m []string
 	wait.For(d.t, fmt.Sprintf("the tool to print %q", pattern), func() error {
 		out := d.printed()
-		if m = regexp.MustCompile(pattern).FindStringSubmatch(out); m == nil {
+		m = regexp.MustCompile(pattern).FindStringSubmatch(out)
+		if m == nil {
 			return fmt.Errorf("it printed:\n%s", out)
 		}
 		return nil

@@ -55,7 +55,8 @@ func revive(t *testing.T, first member) {
 	writeSingles := func(offset int64) {
 		for p := range int32(6) {
 			r, err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "single", Partition: p}).First()
-			if m.must(err); r.Offset != offset {
+			m.must(err)
+			if r.Offset != offset {
 				t.Fatalf("single-%d has %d records, want %d", p, r.Offset, offset)
 			}
 		}

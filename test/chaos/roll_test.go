@@ -122,7 +122,8 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 			c.t.Fatal("roll failed")
 		}
 	}
-	if slices.Sort(restarted); !slices.Equal(restarted, []int{0, 1, 2}) {
+	slices.Sort(restarted)
+	if !slices.Equal(restarted, []int{0, 1, 2}) {
 		c.t.Errorf("restarted: %v", restarted)
 	}
 }

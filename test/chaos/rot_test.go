@@ -129,7 +129,8 @@ func (c *cluster) rotRounds(l *load, nodes []peer.Node) {
 		if len(spots) == 0 {
 			continue // the log is still too short
 		}
-		if round, damaged = round+1, damaged+len(spots); kill && c.killDuringRepair(spots[0]) {
+		round, damaged = round+1, damaged+len(spots)
+		if kill && c.killDuringRepair(spots[0]) {
 			hits++
 		}
 		for _, s := range spots {

@@ -69,7 +69,8 @@ func TestSecureRunningCluster(t *testing.T) {
 	for _, n := range c.Nodes {
 		expired += strings.Count(n.Output(), "must reauthenticate in time")
 	}
-	if t.Logf("%d sessions expired", expired); expired > 3 {
+	t.Logf("%d sessions expired", expired)
+	if expired > 3 {
 		t.Error("nodes don't renew their sessions")
 	}
 	l.finish()

@@ -129,7 +129,8 @@ func (p *piped) closeAfter(text string) {
 	defer p.output.Close()
 	var read strings.Builder
 	for lines := bufio.NewScanner(p.output); lines.Scan(); {
-		if fmt.Fprintln(&read, lines.Text()); strings.Contains(lines.Text(), text) {
+		fmt.Fprintln(&read, lines.Text())
+		if strings.Contains(lines.Text(), text) {
 			return
 		}
 	}

@@ -166,7 +166,8 @@ func franzRead(ctx context.Context, name string, pair clientPair, addrs []string
 	defer wg.Wait()
 	wg.Go(func() {
 		for ; ctx.Err() == nil; pause(100 * time.Millisecond) {
-			if began := time.Now(); len(cl.UncommittedOffsets()) > 0 && cl.CommitUncommittedOffsets(ctx) == nil {
+			began := time.Now()
+			if len(cl.UncommittedOffsets()) > 0 && cl.CommitUncommittedOffsets(ctx) == nil {
 				j.note(activity{name, "commit"}, 0, began)
 			}
 		}

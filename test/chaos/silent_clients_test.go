@@ -185,7 +185,8 @@ func (j *journal) note(a activity, partition int32, began time.Time) {
 	if first := j.first[a]; first != nil && first[partition] == 0 && began.After(j.since) {
 		first[partition] = time.Since(j.since)
 	}
-	if u, now := (usage{a, partition}), time.Since(j.since); j.latest != nil {
+	u, now := (usage{a, partition}), time.Since(j.since)
+	if j.latest != nil {
 		j.longest[u], j.latest[u] = max(j.longest[u], now-j.latest[u]), now
 	}
 }
@@ -197,7 +198,8 @@ func (j *journal) longestPauses() map[activity]time.Duration {
 	pauses := map[activity]time.Duration{}
 	for a := range j.first {
 		for p := range int32(partitions) {
-			if u := (usage{a, p}); a.verb != "commit" || p == 0 {
+			if a.verb != "commit" || p == 0 {
+				u := (usage{a, p})
 				pauses[a] = max(pauses[a], j.longest[u], time.Since(j.since)-j.latest[u])
 			}
 		}

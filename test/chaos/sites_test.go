@@ -88,7 +88,8 @@ func carry(from, to net.Conn, travel func(sent time.Time)) {
 	}()
 	for buf := make([]byte, 64<<10); ; {
 		n, err := from.Read(buf)
-		if pieces <- (piece{slices.Clone(buf[:n]), time.Now()}); err != nil {
+		pieces <- (piece{slices.Clone(buf[:n]), time.Now()})
+		if err != nil {
 			return
 		}
 	}

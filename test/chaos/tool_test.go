@@ -28,7 +28,8 @@ func startTool(t *testing.T, name string, args ...string) *toolRun {
 	t.Helper()
 	cmd := peer.Tool(peer.Highwater, name, args...)
 	out, err := cmd.StdoutPipe()
-	if cmd.Stderr = cmd.Stdout; err == nil {
+	cmd.Stderr = cmd.Stdout
+	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {

@@ -77,7 +77,8 @@ func TestUncleanElection(t *testing.T) {
 		for len(got) < len(want) && ctx.Err() == nil {
 			c.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 		}
-		if c.Close(); !slices.Equal(got, want) {
+		c.Close()
+		if !slices.Equal(got, want) {
 			t.Fatalf("read %q, want %q", got, want)
 		}
 	}

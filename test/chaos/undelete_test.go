@@ -43,7 +43,8 @@ func TestUndelete(t *testing.T) {
 		aborted(kgo.TryAbort)
 		u.awaitTool("undelete --list", 0, names...)
 		leader := u.members[u.state().LeaderID-1]
-		if round++; round%2 == 0 {
+		round++
+		if round%2 == 0 {
 			u.Kill(leader)
 		} else {
 			u.Stop(leader)
@@ -209,7 +210,8 @@ func (u *undeletion) begin(id, name string) (end func(kgo.TransactionEndTry)) {
 	u.must(c.BeginTransaction())
 	u.must(c.ProduceSync(u.t.Context(), r).FirstErr())
 	return func(how kgo.TransactionEndTry) {
-		if u.must(c.EndTransaction(u.t.Context(), how)); how == kgo.TryCommit {
+		u.must(c.EndTransaction(u.t.Context(), how))
+		if how == kgo.TryCommit {
 			u.acknowledged(r, nil)
 		}
 		c.Close()

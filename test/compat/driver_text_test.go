@@ -121,7 +121,8 @@ func (kcatDriver) consume(t *testing.T, c consume) ([]entry, error) {
 			return b
 		}
 		// kcat prints the size of a null key as 0, but not that of a null value.
-		if e.Key = take(n[2]); len(e.Key) == 0 {
+		e.Key = take(n[2])
+		if len(e.Key) == 0 {
 			e.Key = nil
 		}
 		e.Value = take(n[3])

@@ -87,7 +87,8 @@ func (k *script) run(t *testing.T, c toolCase) {
 		}
 		var got printed
 		_ = wait.Poll(func() error { // the comparison below reports the last difference
-			if got = call(); c.waits && known && !*record && !got.equal(want) {
+			got = call()
+			if c.waits && known && !*record && !got.equal(want) {
 				return errors.New("the output differs")
 			}
 			return nil

@@ -375,7 +375,8 @@ func compareLines(t *testing.T, what string, got, want []string) {
 			w = want[i]
 		}
 		if g != w {
-			if bad++; bad > 5 {
+			bad++
+			if bad > 5 {
 				t.Errorf("%s: %d lines, want %d; more differ", what, len(got), len(want))
 				return
 			}

@@ -81,7 +81,8 @@ func testStart(t *testing.T) {
 	for range 11 {
 		id := startAlone(t)
 		for line := range strings.Lines(logs(t, id)) {
-			if at, _, _ := strings.Cut(line, " "); strings.Contains(line, readyLine) {
+			at, _, _ := strings.Cut(line, " ")
+			if strings.Contains(line, readyLine) {
 				times = append(times, parse(at).Sub(parse(inspect(t, id, ".State.StartedAt"))).Round(time.Millisecond))
 			}
 		}

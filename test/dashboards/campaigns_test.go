@@ -150,7 +150,8 @@ func TestCounters(t *testing.T) {
 			t.Errorf("only Highwater has %s: %v", name, got)
 		}
 	}
-	if t.Logf("%d values: %d are equal, and the largest difference is %.1f %%", both, equal, 100*worst); both < len(compared) {
+	t.Logf("%d values: %d are equal, and the largest difference is %.1f %%", both, equal, 100*worst)
+	if both < len(compared) {
 		t.Error("too few values")
 	}
 }

@@ -64,7 +64,8 @@ scrape_configs: [{job_name: kafka, static_configs: [{targets: ["%s"]}]}]
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &output, &output
 	must(t, cmd.Start())
 	t.Cleanup(func() {
-		if err := cmd.Wait(); t.Failed() {
+		err := cmd.Wait()
+		if t.Failed() {
 			t.Logf("prometheus: %v\n%s", err, &output)
 		}
 	})

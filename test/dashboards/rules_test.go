@@ -181,7 +181,8 @@ func TestRuleFiles(t *testing.T) {
 			report("only in Kafka", without(want, got))
 			allOurs, allKafkas := ours.series(rules), kafka.series(rules)
 			report("differ without the exclusion", slices.DeleteFunc(without(want, nil), func(s string) bool { return allOurs[s] == allKafkas[s] }))
-			if t.Logf("%s: %d shared series; Highwater has %d, and Kafka %d", name, len(want), len(allOurs), len(allKafkas)); len(want) == 0 {
+			t.Logf("%s: %d shared series; Highwater has %d, and Kafka %d", name, len(want), len(allOurs), len(allKafkas))
+			if len(want) == 0 {
 				t.Errorf("%s matches nothing", name)
 			}
 		}

@@ -160,7 +160,8 @@ func (p *partition) state() (state kmsg.MetadataResponseTopicPartition, err erro
 	if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		return state, fmt.Errorf("describe %s: %w", p.topic, err)
 	}
-	if state = resp.Topics[0].Partitions[0]; state.Leader < 0 {
+	state = resp.Topics[0].Partitions[0]
+	if state.Leader < 0 {
 		return state, fmt.Errorf("%s has no leader", p.topic)
 	}
 	return state, nil

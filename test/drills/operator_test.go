@@ -159,7 +159,8 @@ func (c *cluster) advice(r remedy, nodes []peer.Node) (commands []string) {
 	}
 	var text string
 	for _, n := range nodes {
-		if out := n.Output(); n.PID() == 0 {
+		out := n.Output()
+		if n.PID() == 0 {
 			text += out[max(strings.Index(out, " ERROR "), 0):]
 		}
 	}

@@ -205,7 +205,8 @@ func work(t *testing.T, n peer.Node, w *world, count *tally, r *rand.Rand, reque
 		case <-done:
 		case <-giveUp:
 			delete(conns, c)
-			if waiting = append(waiting, conn); len(waiting) > maxWaiting {
+			waiting = append(waiting, conn)
+			if len(waiting) > maxWaiting {
 				waiting[0].Close()
 				waiting = waiting[1:]
 			}
@@ -224,7 +225,8 @@ func (c *tally) add(req kmsg.Request, resp kmsg.Response, err error) {
 	good := err == nil && succeeded(reflect.ValueOf(resp))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sent[kmsg.Key(req.Key())]++; good {
+	c.sent[kmsg.Key(req.Key())]++
+	if good {
 		c.succeeded[kmsg.Key(req.Key())]++
 	}
 }

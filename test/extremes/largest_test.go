@@ -92,7 +92,8 @@ func largest(k *config.Key, accepts func(value string) bool) string {
 	if accepts(fmt.Sprint(high)) {
 		return fmt.Sprint(high)
 	}
-	if low = max(k.DefaultValue().Int, 0); !accepts(fmt.Sprint(low)) {
+	low = max(k.DefaultValue().Int, 0)
+	if !accepts(fmt.Sprint(low)) {
 		low = 0
 	}
 	for high-low > 1 {

@@ -115,7 +115,8 @@ func lengthen(v reflect.Value, path []int, different bool) string {
 	}
 	list := reflect.MakeSlice(v.Type(), *listLength, *listLength)
 	for i := range *listLength {
-		if list.Index(i).Set(v.Index(0)); different {
+		list.Index(i).Set(v.Index(0))
+		if different {
 			vary(list.Index(i), *listLength-1-i) // sorted lists find the descending order hardest
 		}
 	}

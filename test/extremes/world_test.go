@@ -130,7 +130,8 @@ func exchange(c net.Conn, req kmsg.Request, frame []byte) (kmsg.Response, error)
 		return nil, err
 	}
 	resp := req.ResponseKind()
-	if body = body[4:]; resp.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
+	body = body[4:]
+	if resp.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
 		body = body[1:]
 	}
 	return resp, schema.ReadResponse(resp, body)

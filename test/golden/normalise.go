@@ -146,7 +146,8 @@ func (c *Case) shaped(exit Exit, stdout, stderr []string) (answer, error) {
 		if c.First > 0 && len(*s) > c.First {
 			*s = (*s)[:c.First]
 		}
-		if *s = lenient(*s); *s == nil {
+		*s = lenient(*s)
+		if *s == nil {
 			*s = []string{}
 		}
 	}

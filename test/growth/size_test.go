@@ -250,13 +250,15 @@ func testConnections(t *testing.T, protocol string) {
 				<-time.After(time.Second * time.Duration(i) / time.Duration(size))
 				every(ctx, time.Second, func() {
 					var err error
-					if begun := time.Now(); i%2 == 0 {
+					begun := time.Now()
+					if i%2 == 0 {
 						err = produce(conn, kmsg.ProduceRequestTopic{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch()}}})
 						latencies[i] = append(latencies[i], time.Since(begun).Seconds()*1000)
 					} else {
 						offset, err = fetch(conn, partition, offset)
 					}
-					if requests.Add(1); err != nil && ctx.Err() == nil {
+					requests.Add(1)
+					if err != nil && ctx.Err() == nil {
 						stop()
 						t.Error(err)
 					}

@@ -82,7 +82,8 @@ func TestSoak(t *testing.T) {
 	var samples []figures
 	for tick := time.Tick(*soakTime / 120); len(samples) < 120 && s.failures.Load() < maxFailures; {
 		<-tick
-		if samples = append(samples, s.sample()); len(samples)%10 == 0 {
+		samples = append(samples, s.sample())
+		if len(samples)%10 == 0 {
 			t.Logf("after %d visits: %s", s.visits.Load(), samples[len(samples)-1])
 			s.saveProfiles(fmt.Sprint("soak-", len(samples)))
 		}

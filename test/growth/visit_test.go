@@ -52,7 +52,8 @@ func (c *cluster) visit(number int) error {
 	if err != nil {
 		return err
 	}
-	if err = work(ctx, cl, name, shares); crashes {
+	err = work(ctx, cl, name, shares)
+	if crashes {
 		crash()
 	} else if err == nil {
 		err = c.endTransaction(ctx, cl, name, number%3 != 0)

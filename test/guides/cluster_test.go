@@ -70,7 +70,8 @@ func (c *cluster) run(name string, part func(*cluster)) {
 		c.reportTo(t)
 		part(c)
 	})
-	if c.reportTo(parent); !ok {
+	c.reportTo(parent)
+	if !ok {
 		c.t.FailNow() // the nodes are in an unknown state
 	}
 }

@@ -109,7 +109,8 @@ func TestStandaloneGrows(t *testing.T) {
 func TestDevGrows(t *testing.T) {
 	play(t, func(c *cluster) {
 		c.place(1, 2, 3)
-		if n := c.Node(1); c.software == peer.Highwater {
+		n := c.Node(1)
+		if c.software == peer.Highwater {
 			dev := peer.Tool(peer.Highwater, "dev", "--dir", n.Home(), "--port", strconv.Itoa(c.places[1].Broker))
 			c.check(dev.Err)
 			c.runWith(1, dev.Args...)

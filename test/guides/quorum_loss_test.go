@@ -39,7 +39,8 @@ func TestQuorumLoss(t *testing.T) {
 			c.run(fmt.Sprint("Order", order), func(c *cluster) {
 				c.recoverFrom(backup)
 				c.startInOrder(order...)
-				if c.hasEverything(); i == 0 {
+				c.hasEverything()
+				if i == 0 {
 					c.confirmsConfigs()
 				}
 			})
@@ -74,7 +75,8 @@ func loseQuorum(c *cluster) (backup string) {
 	c.check(os.Mkdir(backups, 0o755))
 	c.place(9, 0, 1)
 	var standalone []string
-	if c.set("auto.leader.rebalance.enable=false"); c.elr {
+	c.set("auto.leader.rebalance.enable=false")
+	if c.elr {
 		c.set(c.controllers(9))
 		standalone = []string{"--standalone"}
 	} else {

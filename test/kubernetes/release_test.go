@@ -205,7 +205,8 @@ func (b *bed) expectVoters(want string) {
 	for _, v := range voters {
 		ids = append(ids, fmt.Sprint(v.ID))
 	}
-	if slices.Sort(ids); strings.Join(ids, " ") != want {
+	slices.Sort(ids)
+	if strings.Join(ids, " ") != want {
 		b.Fatalf("the voters are %v, want %s", ids, want)
 	}
 }

@@ -139,7 +139,8 @@ func (b *bed) step(name string, f func()) {
 		b.reportTo(t)
 		f()
 	})
-	if b.reportTo(parent); !ok {
+	b.reportTo(parent)
+	if !ok {
 		parent.FailNow()
 	}
 }
@@ -322,7 +323,8 @@ func (b *bed) serving(nodes ...*node) {
 func (b *bed) stop(nodes ...*node) {
 	b.t.Helper()
 	for _, n := range nodes {
-		if n.wanted = false; !n.runs() {
+		n.wanted = false
+		if !n.runs() {
 			continue
 		}
 		b.logf("%s stops", n.name)

@@ -86,7 +86,8 @@ func (b *bed) plant(topics int) {
 		ops = nil
 	}
 	create := func(path, data string) {
-		if ops = append(ops, &zk.CreateRequest{Path: path, Data: []byte(data), Acl: zk.WorldACL(zk.PermAll)}); len(ops) == 1000 {
+		ops = append(ops, &zk.CreateRequest{Path: path, Data: []byte(data), Acl: zk.WorldACL(zk.PermAll)})
+		if len(ops) == 1000 {
 			flush()
 		}
 	}

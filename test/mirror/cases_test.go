@@ -145,7 +145,8 @@ func TestHoles(t *testing.T) {
 		var txn, table []*kgo.Record
 		keys, old := map[int]bool{}, time.Now().Add(-time.Hour)
 		for i := range records {
-			if txn = append(txn, &kgo.Record{Topic: "markers", Value: fmt.Append(nil, i)}); len(txn) == batch {
+			txn = append(txn, &kgo.Record{Topic: "markers", Value: fmt.Append(nil, i)})
+			if len(txn) == batch {
 				must(t, transact(t.Context(), producer, kgo.TryCommit, txn...))
 				txn = nil
 			}

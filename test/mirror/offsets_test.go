@@ -85,7 +85,8 @@ func (l *link) verifyOffsets(group string) (checkpoints, synced []translation) {
 	l.t.Helper()
 	var downstream []commit
 	wait.For(l.t, "offsets of "+group+" on the target", func() error {
-		if downstream = l.copy.commits(group); len(downstream) == 0 {
+		downstream = l.copy.commits(group)
+		if len(downstream) == 0 {
 			return errors.New("there are none")
 		}
 		return nil

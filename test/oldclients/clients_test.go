@@ -155,7 +155,8 @@ func (a *application) awaitValues() {
 			read = append(read, m.values()...)
 		}
 		slices.Sort(read)
-		if read = slices.Compact(read); !slices.Equal(read, slices.Sorted(slices.Values(a.written))) {
+		read = slices.Compact(read)
+		if !slices.Equal(read, slices.Sorted(slices.Values(a.written))) {
 			return fmt.Errorf("it wrote %d values, and read %d: %q", len(a.written), len(read), read)
 		}
 		return nil

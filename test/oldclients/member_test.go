@@ -79,7 +79,8 @@ func startMember(t *testing.T, cmd *exec.Cmd) *member {
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // it may just have exited
 		}
 		<-m.exited
-		if text, _ := os.ReadFile(complaints.Name()); t.Failed() {
+		text, _ := os.ReadFile(complaints.Name())
+		if t.Failed() {
 			t.Logf("%v: %v\n%s", cmd, cmd.ProcessState, text[max(len(text)-3000, 0):])
 		}
 	})

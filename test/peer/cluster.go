@@ -176,7 +176,8 @@ func (c *Cluster) Thaw(nodes ...Node) {
 }
 
 func signal(n Node, s syscall.Signal) (pid int, err error) {
-	if pid = n.PID(); pid == 0 { // the signal would go to the test's own process group
+	pid = n.PID()
+	if pid == 0 { // the signal would go to the test's own process group
 		return 0, fmt.Errorf("%s node %d has exited", n.Software(), n.ID())
 	}
 	return pid, syscall.Kill(pid, s)

@@ -58,7 +58,8 @@ func (r *report) chart() []byte {
 				if panel == 1 && a.overloads(s) {
 					label += ", overloaded"
 				}
-				if x := labelWidth + panel*panelWidth; value > 0 {
+				if value > 0 {
+					x := labelWidth + panel*panelWidth
 					width := max(value/most[panel]*barWidth, 1)
 					bar(x, y, width, rival)
 					text(x+int(width)+5, y+10, "", label)

@@ -113,7 +113,8 @@ func (t *appRun) measure(d time.Duration) (s appSample) {
 func (t *appRun) start() (err error) {
 	spawn := func(work func(*kgo.Client), options ...kgo.Opt) {
 		c, cerr := t.client(options...)
-		if err = errors.Join(err, cerr); cerr == nil {
+		err = errors.Join(err, cerr)
+		if cerr == nil {
 			t.clients = append(t.clients, c)
 			t.running.Go(func() { work(c) })
 		}
@@ -186,7 +187,8 @@ func (t *appRun) catchUp(c *kgo.Client) {
 	for begin, read := time.Now(), 0; t.ctx.Err() == nil; {
 		<-time.After(time.Until(begin.Add(time.Duration(float64(read) / backlogRate * float64(time.Second)))))
 		c.PollFetches(t.ctx).EachRecord(func(r *kgo.Record) {
-			if read += len(r.Value); t.measuring.Load() {
+			read += len(r.Value)
+			if t.measuring.Load() {
 				t.oldBytes.Add(int64(len(r.Value)))
 			}
 		})

@@ -172,7 +172,8 @@ func BenchmarkBackupLatency(tb *testing.B) {
 			"--interval", backupRound.String(), "--bootstrap-server", b.source.Addr(), "--store", "file://"+dir)))
 	}
 	b.Logf("p99 of a write at 10 MB/s: %v beside a consumer, %v beside a backup to S3, %v to a directory", withConsumer, withBackup, withDirectory)
-	if slices.Sort(withBackup); withBackup[1] > slices.Max(withConsumer) {
+	slices.Sort(withBackup)
+	if withBackup[1] > slices.Max(withConsumer) {
 		b.Error("the backup's median is above every round of the consumer")
 	}
 }
@@ -185,7 +186,8 @@ func (b *backupBed) p99Beside(reader *exec.Cmd) time.Duration {
 	b.check(reader.Start())
 	defer func() {
 		_ = reader.Process.Kill() // the state below shows whether it still ran
-		if err := reader.Wait(); reader.ProcessState.Exited() {
+		err := reader.Wait()
+		if reader.ProcessState.Exited() {
 			b.Errorf("%s has ended early: %v", reader.Args[1], err)
 		}
 	}()
@@ -200,7 +202,8 @@ func (b *backupBed) p99Beside(reader *exec.Cmd) time.Duration {
 		pending.Add(1)
 		c.Produce(ctx, &kgo.Record{Topic: "orders", Partition: int32(n % mirrorPartitions), Value: values()[:backupRecord]}, func(_ *kgo.Record, err error) {
 			defer pending.Done()
-			if took[n] = time.Since(due); err != nil && !b.Failed() {
+			took[n] = time.Since(due)
+			if err != nil && !b.Failed() {
 				b.Error(err)
 			}
 		})

@@ -217,7 +217,8 @@ func every(interval, total time.Duration) func() bool {
 func (r oldRecords) read(offset int64, more func() bool) (bytes int64, lat []time.Duration, err error) {
 	lat, err = shallow(r.addr, 1, more, fetchFrame(r.topic, offset, 1<<20), func(answer []byte) ([]byte, error) {
 		next, size, err := nextOffset(answer, r.topic)
-		if bytes += int64(size); next >= 0 {
+		bytes += int64(size)
+		if next >= 0 {
 			offset = next % r.end
 		}
 		return fetchFrame(r.topic, offset, 1<<20), err
@@ -249,7 +250,8 @@ func (r oldRecords) p99(round, interval time.Duration) (float64, error) {
 		lat, err := shallow(r.addr, 1, every(2*time.Millisecond, round), frame, func(answer []byte) ([]byte, error) { return frame, taken(answer, "new") })
 		return 0, lat, err
 	})
-	if reader.Wait(); err != nil {
+	reader.Wait()
+	if err != nil {
 		return 0, err
 	}
 	return s.P99 / 1000, readErr

@@ -220,7 +220,8 @@ func (d *distantReads) consume(t storedTopic) (float64, error) {
 				return 0, fmt.Errorf("fetch: error code %d of the partition", p.ErrorCode)
 			}
 			next, size := wholeBatches(p.RecordBatches)
-			if bytes += size; size > 0 {
+			bytes += size
+			if size > 0 {
 				left = slices.DeleteFunc(left, func(o kmsg.FetchRequestTopicPartition) bool { return o.Partition == p.Partition })
 			}
 			if size > 0 && next < t.end {

@@ -150,7 +150,8 @@ func StartWithTerabyte(b *Bed, limit time.Duration) (result LargeStart) {
 			}
 		}
 	})
-	if result.GaveUp = !giveUp.Stop(); !result.GaveUp {
+	result.GaveUp = !giveUp.Stop()
+	if !result.GaveUp {
 		b.check(err)
 		b.checkEnds(t, ends)
 	}

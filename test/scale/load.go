@@ -46,7 +46,8 @@ func (b *Bed) write(w writing) *load {
 			for !l.stopped.Load() {
 				l.begin(i)
 				for c.produce(w.topic.leader(partition), frame) != nil {
-					if b.pass(retryBackoff); l.stopped.Load() {
+					b.pass(retryBackoff)
+					if l.stopped.Load() {
 						return
 					}
 				}
@@ -107,7 +108,8 @@ func (b *Bed) backfill(nodes []node, t *topic, partition int, end int64, pause t
 			}
 			for at := (cursor{topic: t, partition: partition, maxBytes: rig.MB}); at.offset < end; b.pass(pause) {
 				size, err := c.fetch(&at)
-				if read.Add(int64(size)); err != nil {
+				read.Add(int64(size))
+				if err != nil {
 					b.pass(retryBackoff)
 				}
 			}

@@ -41,7 +41,8 @@ func TestSecuredShareGroup(t *testing.T) {
 		"group.share.min.heartbeat.interval.ms=200", "group.share.heartbeat.interval.ms=200"), config))
 	n := v.start(peer.Highwater)
 	t.Cleanup(func() {
-		if out := n.Output(); t.Failed() {
+		out := n.Output()
+		if t.Failed() {
 			t.Logf("the node printed:\n%s", out[max(len(out)-5000, 0):])
 		}
 	})

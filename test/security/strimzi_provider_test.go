@@ -84,7 +84,8 @@ func (i *issuer) token(changes string) string {
 	payload, err := json.Marshal(claims)
 	must(i.T, err)
 	alg, kid := strings.Trim(string(claims["alg"]), `"`), strings.Trim(string(claims["kid"]), `"`)
-	if encode := base64.RawURLEncoding.EncodeToString; alg == "none" {
+	if alg == "none" {
+		encode := base64.RawURLEncoding.EncodeToString
 		return encode([]byte(`{"alg":"none","kid":"rsa"}`)) + "." + encode(payload) + "."
 	}
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(alg), Key: jose.JSONWebKey{Key: i.private[alg], KeyID: kid}}, nil)

@@ -102,7 +102,8 @@ func (r *regions) checkLedger(topic string, transfers []string, accountField, si
 			fields := strings.Fields(entry)
 			amount, _ := strconv.Atoi(fields[3]) // a wrong one is no transfer
 			account := fields[accountField]
-			if balances[account] += sign * amount; fields[len(fields)-1] != strconv.Itoa(balances[account]) {
+			balances[account] += sign * amount
+			if fields[len(fields)-1] != strconv.Itoa(balances[account]) {
 				return wait.Final(fmt.Errorf("the balance in %q should be %d", entry, balances[account]))
 			}
 			booked = append(booked, strings.Join(fields[:4], " "))

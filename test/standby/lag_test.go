@@ -115,7 +115,8 @@ func (s *site) writeSteadily() (latencies []time.Duration) {
 			r.Topic = "sample"
 		}
 		c.Produce(s.t.Context(), r, func(_ *kgo.Record, err error) {
-			if latencies = append(latencies, time.Since(sent)); err != nil {
+			latencies = append(latencies, time.Since(sent))
+			if err != nil {
 				s.t.Error(err)
 			}
 		})

@@ -124,7 +124,8 @@ func (l *load) launch(c *exec.Cmd, err error) (kill func()) {
 	must(l.t, c.Start())
 	kill = func() { _, _ = c.Process.Kill(), c.Wait() }
 	l.t.Cleanup(func() {
-		if kill(); l.t.Failed() {
+		kill()
+		if l.t.Failed() {
 			l.t.Logf("%s ends with:\n%s", c.Path, log.Bytes()[max(0, log.Len()-3000):])
 		}
 	})
@@ -177,7 +178,8 @@ func (l *load) transact() func(string, *kgo.Client) {
 		var sent []*kgo.Record
 		err := c.BeginTransaction()
 		for i := range 3 {
-			if sent = append(sent, next()); err == nil {
+			sent = append(sent, next())
+			if err == nil {
 				err = c.ProduceSync(ctx, sent[i]).FirstErr()
 			}
 		}

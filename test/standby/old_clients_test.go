@@ -110,7 +110,8 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 	broker.await("configs --alter --topic closed --add-config retention.ms=987654321", 0)
 	wait.Until(t, "Kafka has written a snapshot with the topic's configs", func() bool {
 		names, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint"))
-		if must(t, err); len(names) == 0 {
+		must(t, err)
+		if len(names) == 0 {
 			return false
 		}
 		snapshot, err := os.ReadFile(names[len(names)-1])

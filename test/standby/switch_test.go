@@ -49,7 +49,8 @@ func watchWrites(a, b *site) func() time.Duration {
 				Topic: "probe", TopicID: meta.Topics[0].TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.AppendTo(nil)}},
 			}}}
 			resp, err := req.RequestWith(a.t.Context(), c.SeedBrokers()[at%6])
-			if longest = max(longest, time.Since(last)); err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+			longest = max(longest, time.Since(last))
+			if err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 				last = time.Now()
 			} else {
 				at++

@@ -175,7 +175,8 @@ func sameOffsets(t *testing.T, want, got *answers, leaderEpoch bool) {
 			ok = ok && same(w.AtOrAfter[at], g.AtOrAfter[at])
 		}
 		if !ok {
-			if wrong++; wrong <= atMost {
+			wrong++
+			if wrong <= atMost {
 				t.Errorf("offsets of %s differ:\nwant %v\ngot  %v", name, w, g)
 			}
 		}

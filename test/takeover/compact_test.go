@@ -301,7 +301,8 @@ func (w *overwritten) compacted(t *testing.T, before, after *answers) {
 		// timestamp type.
 		case old[p] == l, strings.Replace(old[p], `"tt":"-"`, `"tt":"C"`, 1) == l, w.records[p] == fmt.Sprintf("%v\x00%v\x00%d", r.Key, r.Value, r.Timestamp) && r.Committed == nil:
 		default:
-			if foreign++; foreign <= atMost {
+			foreign++
+			if foreign <= atMost {
 				t.Errorf("not written by anybody: %s", l)
 			}
 		}
@@ -313,7 +314,8 @@ func (w *overwritten) compacted(t *testing.T, before, after *answers) {
 	lost := 0
 	for k, p := range newest {
 		if !there[p] && !tombstone[k] {
-			if lost++; lost <= atMost {
+			lost++
+			if lost <= atMost {
 				t.Errorf("the newest record of key %s of %s-%d, at %d, is missing", k.key, p.topic, p.partition, p.offset)
 			}
 		}

@@ -214,7 +214,8 @@ func (d *directory) start(t *testing.T, s peer.Software, version string, more ..
 	t.Helper()
 	var broker peer.Node
 	for _, h := range d.ordered() {
-		if n := h.start(t, s, version, more...); h.broker > 0 {
+		n := h.start(t, s, version, more...)
+		if h.broker > 0 {
 			broker = n
 		}
 	}

@@ -221,7 +221,8 @@ func offsetsOf(t *testing.T, n peer.Node) map[string]string {
 			a, ok := first.Lookup(topic.Topic, p.Partition)
 			b, both := last.Lookup(topic.Topic, p.Partition)
 			name := fmt.Sprintf("%s-%d", topic.Topic, p.Partition)
-			if out[name] = fmt.Sprintf("%d to %d", a.Offset, b.Offset); !ok || !both || a.Err != nil || b.Err != nil {
+			out[name] = fmt.Sprintf("%d to %d", a.Offset, b.Offset)
+			if !ok || !both || a.Err != nil || b.Err != nil {
 				out[name] = "offline"
 			}
 		}

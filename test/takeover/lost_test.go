@@ -270,7 +270,8 @@ func (c *changes) recover(t *testing.T, n peer.Node) {
 		if slices.Contains(now, name) {
 			continue
 		}
-		if lost++; bytes.Contains(held, []byte(name)) || at.Before(until) {
+		lost++
+		if bytes.Contains(held, []byte(name)) || at.Before(until) {
 			t.Errorf("%s is missing; it was acknowledged at %v, and the copy reaches %v", name, at, until)
 		}
 	}

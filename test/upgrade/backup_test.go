@@ -21,7 +21,8 @@ func TestBackups(t *testing.T) {
 			t.Run(commit+"/"+name, func(t *testing.T) {
 				store := " --store file://" + filepath.Join(dir, name) + key
 				points := pointID.FindAllString(backupTool(t, "list"+store), -1)
-				if slices.Sort(points); len(points) != 2 {
+				slices.Sort(points)
+				if len(points) != 2 {
 					t.Fatalf("the store has the points %v", points)
 				}
 				for i, id := range points {

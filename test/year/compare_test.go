@@ -32,7 +32,8 @@ func compare(t *testing.T, old, young *site) {
 		}
 		for _, l := range loads {
 			l.work()
-			if written := l.takeWritten(); minute >= warmUp {
+			written := l.takeWritten()
+			if minute >= warmUp {
 				l.written += written
 				l.note(l.census())
 			}

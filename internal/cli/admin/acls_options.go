@@ -185,7 +185,8 @@ func parseOperation(name string) kmsg.ACLOperation {
 // principalsOf returns the values of an option, which must have the form type:name.
 func principalsOf(a *tool.CommandLine, o *tool.Option) (out []string, err error) {
 	for _, p := range a.All(o) {
-		if p = strings.TrimSpace(p); !strings.Contains(p, ":") {
+		p = strings.TrimSpace(p)
+		if !strings.Contains(p, ":") {
 			return nil, client.IllegalArgument("expected a string in format principalType:principalName but got " + p)
 		}
 		out = appendNew(out, p)

@@ -126,7 +126,8 @@ func (t *reassignTool) currentReplicas(p *Plan) (map[kafka.TopicPartition][]int3
 	out := map[kafka.TopicPartition][]int32{}
 	var missing []kafka.TopicPartition
 	for _, k := range p.Partitions {
-		if out[k] = all[k]; all[k] == nil {
+		out[k] = all[k]
+		if all[k] == nil {
 			missing = append(missing, k)
 		}
 	}
@@ -322,7 +323,8 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 			}
 			t.Env.Printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", target[k], k.Topic, k.Partition, k.broker)
 		}
-		if pending = again; len(pending) == 0 {
+		pending = again
+		if len(pending) == 0 {
 			return nil
 		}
 		if !time.Now().Before(deadline) {

@@ -219,7 +219,8 @@ func (p *Plan) Check() error {
 func duplicates[T comparable](list []T) (twice []T) {
 	n := map[T]int{}
 	for _, x := range list {
-		if n[x]++; n[x] == 2 {
+		n[x]++
+		if n[x] == 2 {
 			twice = append(twice, x)
 		}
 	}

@@ -147,7 +147,8 @@ func (v *replicaVerifier) seek(partitions []*verifiedPartition, timestamp int64)
 		if r.Err != nil {
 			return r.Err
 		}
-		if p.next = max(p.next, r.Offset); r.Offset < 0 && timestamp >= 0 {
+		p.next = max(p.next, r.Offset)
+		if r.Offset < 0 && timestamp >= 0 {
 			older = append(older, p)
 		}
 	}
@@ -167,7 +168,8 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 		for id := range v.brokers {
 			wg.Go(func() { v.fetch(id) })
 		}
-		if wg.Wait(); v.e.Context.Err() != nil {
+		wg.Wait()
+		if v.e.Context.Err() != nil {
 			return v.e.Stopped()
 		}
 		pause := 100 * time.Millisecond // if one replica is stuck, the others answer at once
@@ -199,7 +201,8 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 			}
 			reported = time.Now()
 		}
-		if err := v.seek(expired, -2); client.Sleep(v.e.Context, pause) != nil {
+		err := v.seek(expired, -2)
+		if client.Sleep(v.e.Context, pause) != nil {
 			return v.e.Stopped()
 		} else if err != nil {
 			return err

@@ -36,7 +36,8 @@ func TestVerificationWarnsAboutUnreadableReplicas(t *testing.T) {
 	until := func(want string) (printed string) {
 		t.Helper()
 		for lines.Scan() {
-			if printed += lines.Text() + "\n"; strings.Contains(lines.Text(), want) {
+			printed += lines.Text() + "\n"
+			if strings.Contains(lines.Text(), want) {
 				return printed
 			}
 		}

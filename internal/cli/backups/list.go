@@ -143,7 +143,8 @@ func (c *command) printRows(rows []pointRow) error {
 	fmt.Fprintln(w, "TIME\tPOINT\tTOPICS\tPARTITIONS\tLACKS")
 	var last *backup.Summary
 	for _, r := range rows {
-		if last = r.summary; r.err != nil {
+		last = r.summary
+		if r.err != nil {
 			fmt.Fprintf(w, "%s\t%s\t?\t?\tunreadable\n", r.Time, r.ID)
 			continue
 		}

@@ -43,10 +43,12 @@ func parseDuration(text string) (time.Duration, error) {
 		if err != nil || !known {
 			return 0, bad
 		}
-		if sum += n * float64(unit); sum > float64(200*year) {
+		sum += n * float64(unit)
+		if sum > float64(200*year) {
 			return 0, errors.New("the maximum is 200 years")
 		}
-		if rest = rest[len(m[0]):]; rest == "" {
+		rest = rest[len(m[0]):]
+		if rest == "" {
 			return time.Duration(sum), nil
 		}
 	}
@@ -66,7 +68,8 @@ func parseRate(text string) (int64, error) {
 	text = strings.TrimSuffix(text, "/s")
 	if m := amount.FindStringSubmatch(text); m != nil && m[0] == text {
 		n, err := strconv.ParseFloat(m[1], 64)
-		if n *= sizeUnits[strings.ToLower(strings.TrimSuffix(m[2], "B"))]; err == nil && n >= 1 && n < 1e15 {
+		n *= sizeUnits[strings.ToLower(strings.TrimSuffix(m[2], "B"))]
+		if err == nil && n >= 1 && n < 1e15 {
 			return int64(n), nil
 		}
 	}

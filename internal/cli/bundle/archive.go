@@ -48,7 +48,8 @@ func (p *progress) Write(b []byte) (int, error) {
 	defer p.mu.Unlock()
 	n := min(len(b), partBytes-len(p.content))
 	p.content = append(p.content, b[:n]...)
-	if p.full = p.full || n < len(b); p.full {
+	p.full = p.full || n < len(b)
+	if p.full {
 		return n, errFull
 	}
 	return n, nil
@@ -80,7 +81,8 @@ func collect(ctx context.Context, parts []part, s *scrubber) []result {
 		select {
 		case err = <-done[i]:
 		case <-ctx.Done():
-			if err = context.Cause(ctx); len(done[i]) > 0 {
+			err = context.Cause(ctx)
+			if len(done[i]) > 0 {
 				err = <-done[i]
 			}
 		}

@@ -51,7 +51,8 @@ func (s *scrubber) forgetCommon(texts []string) {
 func hasOpenly(text, word string) bool {
 	for line := range strings.Lines(text) {
 		if strings.Contains(line, word) {
-			if line = new(scrubber).scrub(line); hide(line, word) != line {
+			line = new(scrubber).scrub(line)
+			if hide(line, word) != line {
 				return true
 			}
 		}

@@ -91,7 +91,8 @@ type profiles struct {
 func (p *profiles) load(ctx context.Context) error {
 	p.once.Do(func() {
 		var body progress
-		if p.err = p.get(ctx, &body); p.err == nil {
+		p.err = p.get(ctx, &body)
+		if p.err == nil {
 			p.err = json.Unmarshal(body.content, &p.answer)
 		}
 	})

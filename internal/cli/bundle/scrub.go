@@ -161,7 +161,8 @@ func (s *scrubber) scrub(text string) string {
 	var out strings.Builder
 	inKey := false
 	for line := range strings.Lines(text) {
-		if inKey = (inKey || len(line) > 60) && base64Line.MatchString(line); inKey {
+		inKey = (inKey || len(line) > 60) && base64Line.MatchString(line)
+		if inKey {
 			out.WriteString(config.Hidden + "\n")
 			continue
 		}

@@ -98,7 +98,8 @@ func (l *devLab) seeds() (addrs []string) {
 func (l *devLab) Watch(ctx context.Context) func() any {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.watchers++; l.watchers == 1 {
+	l.watchers++
+	if l.watchers == 1 {
 		var watched context.Context
 		watched, l.stop = context.WithCancel(context.Background())
 		for i := range l.nodes {
@@ -110,7 +111,8 @@ func (l *devLab) Watch(ctx context.Context) func() any {
 	context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.watchers--; l.watchers == 0 {
+		l.watchers--
+		if l.watchers == 0 {
 			l.stop()
 		}
 	})
@@ -227,8 +229,10 @@ func (l *devLab) watchNode(ctx context.Context, i int) {
 		log := files.read()
 		l.mu.Lock()
 		l.noteLog(i, log)
-		if n := &l.picture.Nodes[i]; err == nil {
-			if n.Believes = believes; highWatermark >= 0 {
+		if err == nil {
+			n := &l.picture.Nodes[i]
+			n.Believes = believes
+			if highWatermark >= 0 {
 				n.HighWatermark = highWatermark
 			}
 			l.noteLeadership(n)
@@ -322,7 +326,8 @@ func (l *devLab) noteLeadership(n *labNode) {
 	case now == nil || was != nil && (now.Epoch < was.Epoch || now.Epoch == was.Epoch && int(was.Leader) != n.ID):
 		return
 	}
-	if l.picture.Partition = now; was == nil {
+	l.picture.Partition = now
+	if was == nil {
 		return
 	}
 	if now.Leader != was.Leader {

@@ -182,7 +182,8 @@ func (l *devLoad) consume(ctx context.Context, seeds []string, t *tally) {
 		records := consumer.PollFetches(poll).Records()
 		cancel()
 		l.mu.Lock()
-		if wanted = l.tally == t && ctx.Err() == nil; wanted { // otherwise the next consumer reads them
+		wanted = l.tally == t && ctx.Err() == nil
+		if wanted { // otherwise the next consumer reads them
 			for _, r := range records {
 				t.read(r.Value)
 				t.position = r.Offset + 1

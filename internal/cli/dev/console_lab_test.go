@@ -42,7 +42,8 @@ func TestLogFilesNoticeTruncation(t *testing.T) {
 		}
 		now := files.read()
 		from, to := dropped(before, now)
-		if before = now; fmt.Sprint(now, max(to-from, 0)) != want {
+		before = now
+		if fmt.Sprint(now, max(to-from, 0)) != want {
 			t.Errorf("got %v, dropped %d to %d; want %s", now, from, to, want)
 		}
 	}

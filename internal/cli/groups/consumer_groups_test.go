@@ -111,7 +111,8 @@ func TestDescribeGroupWithHoles(t *testing.T) {
 	if err != nil || joined.MemberID == "" {
 		t.Fatal(joined, err)
 	}
-	if join.MemberID = joined.MemberID; joined.ErrorCode != 0 {
+	join.MemberID = joined.MemberID
+	if joined.ErrorCode != 0 {
 		if joined, err = join.RequestWith(t.Context(), conn); err != nil || joined.ErrorCode != 0 {
 			t.Fatal(joined, err)
 		}

@@ -138,7 +138,8 @@ func csvFields(line, separator string) (out []string, err error) {
 		}
 		var last string
 		last, line, more = strings.Cut(line, separator)
-		if last = strings.TrimFunc(last, blank); !quoted {
+		last = strings.TrimFunc(last, blank)
+		if !quoted {
 			field = last
 		} else if last != "" {
 			return nil, fmt.Errorf("%q follows a closing quote", last)
@@ -194,7 +195,8 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 	row.line, row.Topic = line, strings.TrimFunc(fields[at.topic], invisible)
 	switch {
 	case at.group >= 0:
-		if row.group = fields[at.group]; row.group == "" {
+		row.group = fields[at.group]
+		if row.group == "" {
 			return row, errors.New("the group is empty")
 		}
 		if spreadsheetError.MatchString(row.group) && !slices.Contains(groups, row.group) {

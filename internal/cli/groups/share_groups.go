@@ -123,7 +123,8 @@ func (g *shareGroups) listGroups() error {
 	}
 	var rows [][]any
 	for _, id := range slices.Sorted(maps.Keys(states)) {
-		if rows = append(rows, []any{id, states[id]}); !g.Has(g.state) {
+		rows = append(rows, []any{id, states[id]})
+		if !g.Has(g.state) {
 			g.Env.Println(id)
 		}
 	}

@@ -192,7 +192,8 @@ func (g *streamsGroups) printOffsets(d *streamsDescription) error {
 		var offset, epoch any = missing, missing
 		from := starts[k]
 		if c, ok := committed[k]; ok {
-			if offset, from = c.Offset, c.Offset; c.Epoch >= 0 {
+			offset, from = c.Offset, c.Offset
+			if c.Epoch >= 0 {
 				epoch = c.Epoch
 			}
 		}

@@ -147,7 +147,8 @@ func appendCoordinatorRecord(dst []byte, log schema.Log, show valueJSON, r *reco
 	if r.Value == nil {
 		return append(dst, "<DELETE>"...), nil
 	}
-	if t = schema.Lookup(log, "value", id); t == nil {
+	t = schema.Lookup(log, "value", id)
+	if t == nil {
 		return dst, &schema.VersionError{Log: log, ID: id}
 	}
 	if len(r.Value) < 2 {

@@ -160,7 +160,8 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 		dirs = "/tmp/kafka-logs" // Kafka's default
 	}
 	for _, d := range strings.Split(dirs, ",") {
-		if d = strings.TrimSpace(d); d != "" {
+		d = strings.TrimSpace(d)
+		if d != "" {
 			paths = append(paths, d)
 		}
 	}
@@ -184,7 +185,8 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 		c.OnlyController = static && !strings.Contains(props["controller.quorum.voters"], ",") && id == fmt.Sprint(c.NodeID) ||
 			!static && raftloop.FirstVoters(c.FS, c.MetadataDir).Only(c.NodeID)
 	}
-	if c.CleanupPolicy = props["log.cleanup.policy"]; c.CleanupPolicy == "" {
+	c.CleanupPolicy = props["log.cleanup.policy"]
+	if c.CleanupPolicy == "" {
 		c.CleanupPolicy = "delete" // Kafka's default
 	}
 	c.NoCleaner = strings.EqualFold(strings.TrimSpace(props["log.cleaner.enable"]), "false")

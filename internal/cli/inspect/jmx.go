@@ -71,12 +71,14 @@ func (t *jmxTool) parse() error {
 	if err := cmp.Or(err, tool.CheckDateFormat(given[dates])); err != nil {
 		return err
 	}
-	if t.interval = duration.Millis(millis); a.Has(once) {
+	t.interval = duration.Millis(millis)
+	if a.Has(once) {
 		t.interval = -1
 	}
 	t.attributes = strings.FieldsFunc(given[attributes], func(c rune) bool { return c == ',' })
 	t.dates, t.hasDates, t.format, t.waits = given[dates], a.Has(dates), strings.ToLower(given[format]), a.Has(wait)
-	if t.queries = a.All(names); len(t.queries) == 0 {
+	t.queries = a.All(names)
+	if len(t.queries) == 0 {
 		t.queries = []string{"*:*"}
 	}
 	for _, text := range t.queries {
@@ -226,7 +228,8 @@ func (t *jmxTool) read(found [][]string) (values map[string]string, complete boo
 
 func (t *jmxTool) report(keys []string, values map[string]string) error {
 	now := time.Now()
-	if values["time"] = strconv.FormatInt(now.UnixMilli(), 10); t.hasDates {
+	values["time"] = strconv.FormatInt(now.UnixMilli(), 10)
+	if t.hasDates {
 		values["time"] = tool.FormatDate(t.dates, now)
 	}
 	row := make([]string, len(keys))

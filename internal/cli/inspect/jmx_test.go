@@ -44,7 +44,8 @@ func TestJMX(t *testing.T) {
 	f := func(args string, status int, stdout, stderr string) {
 		t.Helper()
 		got, out, errs := tooltest.Call(t, func(e *tool.Env) int { return runJMX(e, patience) }, strings.Fields(args)...)
-		if out = regexp.MustCompile(`\d{13}`).ReplaceAllString(out, "MS"); got != status || out != stdout || !strings.Contains(errs, stderr) {
+		out = regexp.MustCompile(`\d{13}`).ReplaceAllString(out, "MS")
+		if got != status || out != stdout || !strings.Contains(errs, stderr) {
 			t.Errorf("%s: status %d\n%s%s", args, got, out, errs)
 		}
 	}

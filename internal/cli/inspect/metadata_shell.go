@@ -309,7 +309,8 @@ func globPattern(glob string) *regexp.Regexp {
 
 // orHere returns paths, or the working directory if paths is empty.
 func orHere(paths []string) []string {
-	if paths = slices.DeleteFunc(slices.Clone(paths), func(p string) bool { return p == "" }); len(paths) == 0 {
+	paths = slices.DeleteFunc(slices.Clone(paths), func(p string) bool { return p == "" })
+	if len(paths) == 0 {
 		return []string{"."}
 	}
 	return paths
@@ -505,7 +506,8 @@ func (s *shell) complete(line string) string {
 		dir = word[:strings.LastIndexByte(word, '/')+1]
 		of := s.root
 		for _, name := range s.parts(dir) {
-			if of = of.open(name); of == nil || !of.directory() {
+			of = of.open(name)
+			if of == nil || !of.directory() {
 				return line
 			}
 		}

@@ -163,7 +163,8 @@ func (l *liveSource) snapshot(leaderEpoch int32, id kafka.OffsetAndEpoch) ([]byt
 		if err := client.CodeError(got.ErrorCode, nil); err != nil {
 			return nil, err
 		}
-		if out = append(out, got.Bytes...); int64(len(out)) >= got.Size {
+		out = append(out, got.Bytes...)
+		if int64(len(out)) >= got.Size {
 			return out, nil
 		}
 		if len(got.Bytes) == 0 || got.Size > maxSnapshot {

@@ -170,7 +170,8 @@ func (c *command) shrink(v *view) error {
 			if slices.Contains(c.voters(), id) || !slices.Contains(v.Voters, safety.Voter{ID: id, Live: live}) {
 				continue
 			}
-			if against = objection(fmt.Sprint("remove voter ", id), safety.RemoveController(v.Cluster, id)); against == nil {
+			against = objection(fmt.Sprint("remove voter ", id), safety.RemoveController(v.Cluster, id))
+			if against == nil {
 				c.say("Removing node %d from the quorum.", id)
 				return progress(v.conn.RemoveVoter(voter))
 			}

@@ -112,7 +112,8 @@ func (f *finisher) members() (members []member, err error) {
 		}
 		// If its machine doesn't report, the pod may well run.
 		m.running = m.running || p.Status.Phase == "Unknown"
-		if members = append(members, m); resumed && !m.outdated {
+		members = append(members, m)
+		if resumed && !m.outdated {
 			f.restarted = append(f.restarted, id) // the job's last pod may have ended before their elections
 		}
 	}
@@ -126,7 +127,8 @@ func (f *finisher) members() (members []member, err error) {
 func (f *finisher) checkGenerations(now string) (resumed bool, err error) {
 	if job := f.getenv("JOB_UID"); f.began == "" && job != "" {
 		s, err := f.readState()
-		if resumed = strings.HasPrefix(s.Data[finishKey], job+" "); resumed {
+		resumed = strings.HasPrefix(s.Data[finishKey], job+" ")
+		if resumed {
 			f.began = s.Data[finishKey]
 		} else if err == nil {
 			err = f.changeState(s, map[string]any{finishKey: now})
@@ -135,7 +137,8 @@ func (f *finisher) checkGenerations(now string) (resumed bool, err error) {
 			return false, err
 		}
 	}
-	if f.began = cmp.Or(f.began, now); f.began != now {
+	f.began = cmp.Or(f.began, now)
+	if f.began != now {
 		return false, refuse("the StatefulSet %s has changed since this job began", strings.Join(f.sets(), " or "))
 	}
 	return resumed, nil

@@ -121,7 +121,8 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 			w.version++
 		}
 		for key, value := range patch.Data {
-			if delete(w.state, key); value != nil {
+			delete(w.state, key)
+			if value != nil {
 				w.state[key] = *value
 			}
 		}
@@ -190,7 +191,8 @@ func (w *world) run(word, root, pod, want string) {
 		},
 		sleep: func(_ context.Context, d time.Duration) error {
 			w.pacing = append(w.pacing, d.String())
-			if pauses++; pauses > 25 {
+			pauses++
+			if pauses > 25 {
 				return errors.New("timeout")
 			}
 			return nil

@@ -63,7 +63,8 @@ func (c *command) locate(id kafka.BrokerID) (at place, err error) {
 		if err := c.get("/api/v1/nodes/"+c.getenv("NODE_NAME"), &node); err != nil {
 			return at, err
 		}
-		if at.rack = node.Metadata.Labels[c.RackLabel]; at.rack == "" {
+		at.rack = node.Metadata.Labels[c.RackLabel]
+		if at.rack == "" {
 			return at, fmt.Errorf("the Kubernetes node %s has no label %s; add it, or change racks.label", c.getenv("NODE_NAME"), c.RackLabel)
 		}
 	}
@@ -85,7 +86,8 @@ func (c *command) locate(id kafka.BrokerID) (at place, err error) {
 			host = cmp.Or(host, i.Hostname, i.IP)
 		}
 	}
-	if host = cmp.Or(c.externalHost(id), host); host == "" || port == 0 {
+	host = cmp.Or(c.externalHost(id), host)
+	if host == "" || port == 0 {
 		return at, fmt.Errorf("the service %s has no address yet", name)
 	}
 	at.external = net.JoinHostPort(host, strconv.Itoa(port))

@@ -106,7 +106,8 @@ func (r *release) podOf(id kafka.BrokerID) string {
 // idOf is the inverse of podOf.
 func (r *release) idOf(pod string) (id kafka.BrokerID, ok bool) {
 	n, err := strconv.ParseUint(pod[strings.LastIndexByte(pod, '-')+1:], 10, 16)
-	if id = kafka.BrokerID(n); pod != r.podOf(id) {
+	id = kafka.BrokerID(n)
+	if pod != r.podOf(id) {
 		id += firstController
 	}
 	return id, err == nil && pod == r.podOf(id)
@@ -251,7 +252,8 @@ func (r *release) nodeProperties(id kafka.BrokerID, at place, s secrets) map[str
 // secureListener adds the keys of one listener that the user's config doesn't have.
 func (r *release) secureListener(p map[string]string, name string, s secrets) {
 	set := func(key, value string) {
-		if key = "listener.name." + strings.ToLower(name) + "." + key; p[key] == "" {
+		key = "listener.name." + strings.ToLower(name) + "." + key
+		if p[key] == "" {
 			p[key] = value
 		}
 	}
@@ -335,7 +337,8 @@ func (c *command) readSecrets() (secrets, error) {
 		if err != nil {
 			return s, err
 		}
-		if s.passwords[f.Name()] = strings.TrimRight(string(text), "\r\n"); s.passwords[f.Name()] == "" {
+		s.passwords[f.Name()] = strings.TrimRight(string(text), "\r\n")
+		if s.passwords[f.Name()] == "" {
 			return s, fmt.Errorf("the secret in sasl.secret has an empty password for %s", f.Name())
 		}
 	}

@@ -141,7 +141,8 @@ func (m *maintenance) printUses(title string, uses []activity.Use, withAge bool)
 	var names []string
 	for _, u := range uses {
 		name := clusterview.Escaped(u.Name)
-		if age := wholeSeconds(u.AgoMs); u.BytesPerSecond > 0 {
+		age := wholeSeconds(u.AgoMs)
+		if u.BytesPerSecond > 0 {
 			name += fmt.Sprintf(" (%s/s)", clusterview.SizeText(int64(u.BytesPerSecond)))
 		} else if withAge || age > time.Minute {
 			name += fmt.Sprintf(" (%v ago)", age)

@@ -157,8 +157,11 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			// The brokers may not know yet about a move that has ended at once.
 			if p, _ := v.Partition(move.Partition); slices.Equal(p.Target(), move.Replicas) {
 				delete(missed, p.ID)
-			} else if missed[p.ID] = cmp.Or(missed[p.ID], time.Now()); time.Since(missed[p.ID]) > m.Admin.Timeout {
-				return false, fmt.Errorf("somebody else has cancelled or changed the move of %s", p.ID)
+			} else {
+				missed[p.ID] = cmp.Or(missed[p.ID], time.Now())
+				if time.Since(missed[p.ID]) > m.Admin.Timeout {
+					return false, fmt.Errorf("somebody else has cancelled or changed the move of %s", p.ID)
+				}
 			}
 		}
 		done, bytes := len(moves)-len(left), v.BytesLeft(left...)

@@ -161,7 +161,8 @@ func (r *recoverer) examine(p *savedPartition, show bool) error {
 	}
 	p.first, p.oldest = math.MaxInt64, math.MaxInt64
 	return r.each(p, func(rec *record.Record, v saved.Verdict) error {
-		if p.counts[v]++; !r.choice.verdicts[v] {
+		p.counts[v]++
+		if !r.choice.verdicts[v] {
 			return nil
 		}
 		p.noteChosen(rec)
@@ -224,7 +225,8 @@ func (r *recoverer) printCounts(partitions []*savedPartition) (chosen int) {
 		for _, n := range p.counts {
 			row = append(row, strconv.Itoa(n))
 		}
-		if chosen += p.chosen; p.chosen > 0 {
+		chosen += p.chosen
+		if p.chosen > 0 {
 			offsets = fmt.Sprintf("%d-%d", p.first, p.last)
 		}
 		rows = append(rows, append(row, offsets))

@@ -255,7 +255,8 @@ func (r *recoverer) deliverPartition(producer *kgo.Client, d *delivery, p *saved
 				"The first of those records may have arrived; their header %s shows that.", p.Topic, p.Partition, rec.Offset, p.last, d.to, originHeader)
 		}
 		unsent = append(unsent, recovered(p.TopicPartition, rec))
-		if size += client.RecordSize(unsent[len(unsent)-1]); size < sendBytes {
+		size += client.RecordSize(unsent[len(unsent)-1])
+		if size < sendBytes {
 			return nil
 		}
 		return send()

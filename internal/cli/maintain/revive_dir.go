@@ -65,7 +65,8 @@ func reviveDirCommand(m *maintenance) error {
 		if state, known = repair.RevivalOf(resp.(*kmsg.AlterReplicaLogDirsResponse)); !known {
 			state.Error = "the broker runs Apache Kafka or an older Highwater, and needs a restart for that"
 		}
-		if q.Poll = true; state.Step != "" {
+		q.Poll = true
+		if state.Step != "" {
 			m.progress("%s", state.Step)
 		}
 		return state.Step == "", nil
@@ -73,7 +74,8 @@ func reviveDirCommand(m *maintenance) error {
 	if err != nil {
 		return err
 	}
-	if m.resume = ""; state.Error != "" {
+	m.resume = ""
+	if state.Error != "" {
 		m.Env.Printf("Broker %d has not revived %s: %s\n", ids[0], q.Dir, state.Error)
 		return tool.Exit(1)
 	}

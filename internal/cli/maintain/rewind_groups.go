@@ -46,7 +46,8 @@ func rewindGroupsCommand(m *maintenance) error {
 		return err
 	}
 	r := &rewinder{maintenance: m, histories: map[int32]*rewind.History{}, moves: map[string]map[kafka.TopicPartition]rewind.Move{}}
-	if r.groups = slices.Compact(slices.Sorted(slices.Values(m.All(group)))); len(r.groups) == 0 || len(m.Rest) > 0 {
+	r.groups = slices.Compact(slices.Sorted(slices.Values(m.All(group))))
+	if len(r.groups) == 0 || len(m.Rest) > 0 {
 		return errors.New("name each group with --group")
 	}
 	text, err := m.Get(before)

@@ -349,8 +349,11 @@ func (r *roller) awaitSync(restarted kafka.BrokerID) (v *clusterView, err error)
 			return false, err
 		} else if err != nil {
 			missing = err.Error()
-		} else if missing = r.missing(v, restarted); missing == "" {
-			return true, nil
+		} else {
+			missing = r.missing(v, restarted)
+			if missing == "" {
+				return true, nil
+			}
 		}
 		if waited > r.timeout {
 			return false, fmt.Errorf("gave up after %v: %s; `highwater doctor` may know why", r.timeout, missing)

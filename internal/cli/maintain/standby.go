@@ -177,7 +177,8 @@ func (t *standbyTool) change() error {
 	}
 	promoted := a.State.Promotion.Time
 	if a.Plan.Steps == nil {
-		if t.Env.Println("The cluster has that role already, or is on its way there."); t.Has(t.dryRun) {
+		t.Env.Println("The cluster has that role already, or is on its way there.")
+		if t.Has(t.dryRun) {
 			return t.confirm()
 		}
 	} else if err := t.confirm(); err != nil {
@@ -212,7 +213,8 @@ func (t *standbyTool) change() error {
 	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: details}); err != nil {
 		return err
 	}
-	if t.Env.Println(a.Status.Summary()); a.Status.Filling {
+	t.Env.Println(a.Status.Summary())
+	if a.Status.Filling {
 		t.Env.Println(a.Status.Loss())
 	}
 	if !done {

@@ -18,13 +18,15 @@ func (t *standbyTool) status() error {
 		return err
 	}
 	s := a.Status
-	if t.Env.Println(s.Summary()); s.Role == pair.Standby {
+	t.Env.Println(s.Summary())
+	if s.Role == pair.Standby {
 		t.Env.Println(s.Loss())
 	}
 	t.section("Notes:", s.Notes)
 	t.printReceipt(a)
 	t.printTails(a)
-	if t.section("Problems:", s.Findings()); len(s.Findings()) > 0 {
+	t.section("Problems:", s.Findings())
+	if len(s.Findings()) > 0 {
 		return tool.Exit(1)
 	}
 	return nil

@@ -178,7 +178,8 @@ func (t *tieredTool) openStore(file *tool.Option) error {
 	if err != nil {
 		return fmt.Errorf("read --config: %w", err)
 	}
-	if t.store, err = storeconf.OpenObjects(broker); t.store == nil {
+	t.store, err = storeconf.OpenObjects(broker)
+	if t.store == nil {
 		return cmp.Or(err, wrongFile)
 	}
 	t.reader = remote.NewInspector(t.store)
@@ -279,7 +280,8 @@ func (t *tieredTool) readCatalog() error {
 			elections = append(elections, fmt.Sprintf("highwater leader-election $CONNECT --election-type unclean --topic %s --partition %d", kafka.RemoteLogMetadata, p.Partition))
 		}
 	}
-	if t.catalogParts = int32(len(parts)); parts == nil {
+	t.catalogParts = int32(len(parts))
+	if parts == nil {
 		return fmt.Errorf("%s doesn't exist, or is hidden from this user; the brokers create it once enough of them run", kafka.RemoteLogMetadata)
 	}
 	if elections != nil {

@@ -112,7 +112,8 @@ func (t *tieredTool) planRebuild(plan *rebuildPlan, p *tieredPartition) error {
 		judged[verdicts[i]] = append(judged[verdicts[i]], s)
 	}
 	for _, v := range slices.Sorted(maps.Keys(judged)) {
-		if line := describeSegments(p, judged[v]); v == tiered.Relist {
+		line := describeSegments(p, judged[v])
+		if v == tiered.Relist {
 			plan.steps = append(plan.steps, line)
 		} else {
 			plan.left = append(plan.left, line+"; "+whyLeft[v])

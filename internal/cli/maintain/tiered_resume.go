@@ -153,7 +153,8 @@ func (r *resumer) checkEdges(p *tieredPartition, deleted, start, end kafka.Offse
 			names = append(names, segmentName(f.Start, f.ID))
 		}
 	}
-	if slices.Sort(names); names == nil {
+	slices.Sort(names)
+	if names == nil {
 		return nil
 	}
 	return fmt.Errorf("the bucket and prefix of --config lack objects of %s; for each, %s", r.someOf(names), unreadableAdvice)

@@ -190,7 +190,8 @@ func (u *undeleter) purge(f *kept.Found) error {
 	if f.Tiered() {
 		u.Env.Println("Also erase all its records in remote storage, which are not counted in these bytes.")
 	}
-	if u.printSilent(); u.silent != nil {
+	u.printSilent()
+	if u.silent != nil {
 		u.Env.Println("They erase them when they return. One that has missed the deletion too renames them to -stray; remove those yourself.")
 	}
 	if err := u.send(kept.Command{Deletion: f.Deletion(), Purge: true}); err != nil {

@@ -72,7 +72,8 @@ func check(c *command) error {
 	}
 	c.sayList("This blocks the migration:", k.Blockers)
 	c.sayList("Notes:", k.Notes)
-	if k.Ready = len(k.Blockers) == 0; k.Ready {
+	k.Ready = len(k.Blockers) == 0
+	if k.Ready {
 		k.plan()
 		c.say("Nothing blocks the migration.")
 		c.sayList("1. Start each controller:", k.Commands)
@@ -86,7 +87,8 @@ func check(c *command) error {
 // checkFile reports whether the file is good enough for asking ZooKeeper.
 func (k *checker) checkFile() bool {
 	f := k.file
-	if flag, _ := f.Static(migrationKey); !f.IsController || f.IsBroker {
+	flag, _ := f.Static(migrationKey)
+	if !f.IsController || f.IsBroker {
 		k.block("Only a node with process.roles=controller can migrate. Correct that in %s", k.path)
 	} else if !f.Migrates() {
 		k.block("%s is %s. Set it to true in %s before the first start", migrationKey, cmp.Or(flag, "not set"), k.path)
@@ -233,7 +235,8 @@ func (k *checker) checkDirectory(control zktree.Control) error {
 		return fmt.Errorf("the metadata log in %s is from an earlier migration; stop all controllers, and empty their directories", dir)
 	}
 	v := image.MetadataVersion()
-	if k.formatted = v != 0; k.formatted && k.version != 0 && v != k.version {
+	k.formatted = v != 0
+	if k.formatted && k.version != 0 && v != k.version {
 		return fmt.Errorf("%s is formatted with metadata.version %v, but the brokers' inter.broker.protocol.version is %v; empty it, and format it with --release-version %v",
 			dir, v, k.version, k.version)
 	}

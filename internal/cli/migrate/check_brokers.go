@@ -106,8 +106,11 @@ func (k *checker) examineSettings(e *examined, id kafka.BrokerID) {
 	text := s["inter.broker.protocol.version"]
 	if v, ok := metadata.VersionFromName(text); !ok || !v.Migratable() {
 		e.add(true, "inter.broker.protocol.version is %s. Upgrade to Kafka 3.6 to 3.9, and set it to that release", cmp.Or(text, "unknown"))
-	} else if e.version = v; strings.Contains(strings.Trim(s["log.dirs"], ", "), ",") && !v.Facts().DirectoryAssignmentSupported {
-		e.add(true, "several log.dirs need inter.broker.protocol.version 3.7 or later, not %s", text)
+	} else {
+		e.version = v
+		if strings.Contains(strings.Trim(s["log.dirs"], ", "), ",") && !v.Facts().DirectoryAssignmentSupported {
+			e.add(true, "several log.dirs need inter.broker.protocol.version 3.7 or later, not %s", text)
+		}
 	}
 	if strings.HasPrefix(s["broker.id"], "-") {
 		e.add(false, "broker.id is generated, which the migration mode refuses. Also set broker.id=%d and broker.id.generation.enable=false", id)

@@ -35,7 +35,8 @@ func (a answer) unreachable() bool {
 }
 
 func (a answer) String() string {
-	if op, _ := errors.AsType[*net.OpError](a.err); a.unreachable() { // the rest repeats the address
+	op, _ := errors.AsType[*net.OpError](a.err)
+	if a.unreachable() { // the rest repeats the address
 		return fmt.Sprintf("No connection to %v: %v.", a.from, op.Err)
 	}
 	if a.err != nil {

@@ -215,7 +215,8 @@ func (r *rollback) releaseAlone(q quorum, control zktree.Control, image *metadat
 	const stopThem = "Stop all controllers, or run this command without --controllers-stopped."
 	silent := slices.DeleteFunc(slices.Clone(q), func(a answer) bool { return !a.unreachable() || errors.Is(a.err, syscall.ECONNREFUSED) })
 	// --force gets past a proxy that accepts connections for a stopped controller.
-	if q = slices.DeleteFunc(q, func(a answer) bool { return a.unreachable() || a.response == nil && r.Has(r.force) }); len(q) > 0 {
+	q = slices.DeleteFunc(q, func(a answer) bool { return a.unreachable() || a.response == nil && r.Has(r.force) })
+	if len(q) > 0 {
 		return &outcome{Text: "Not all controllers are stopped: these addresses accept connections.", Details: q.lines(), Next: stopThem}
 	}
 	if released(control) {
@@ -345,7 +346,8 @@ func (r *rollback) lookAtBrokers(control zktree.Control) (o *outcome, waiting []
 		Next: "Stop the controllers, and empty their directories."}
 	var last []restart // the controller, so that it moves only once
 	for i, s := range askAll(control.Brokers, func(b zktree.Broker) (s state) {
-		if s.migrates, s.err = r.migrates(b); s.err == nil {
+		s.migrates, s.err = r.migrates(b)
+		if s.err == nil {
 			s.err = r.follows(b, holder)
 		}
 		return s
@@ -360,7 +362,8 @@ func (r *rollback) lookAtBrokers(control zktree.Control) (o *outcome, waiting []
 			o.Restarts = append(o.Restarts, b)
 		}
 	}
-	if o.Restarts = append(o.Restarts, last...); len(o.Restarts) > 0 {
+	o.Restarts = append(o.Restarts, last...)
+	if len(o.Restarts) > 0 {
 		o.Next = "Restart these brokers one at a time, and wait until each is in sync. Brokers that are down need the same change. " +
 			"Last of all, stop the controllers and empty their directories."
 	}

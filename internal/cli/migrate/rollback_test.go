@@ -36,7 +36,8 @@ func (c *cluster) obey() {
 func (c *cluster) refuses(command string, parts ...string) {
 	c.t.Helper()
 	before := c.commits
-	if c.run(command, 1, parts...); c.commits != before {
+	c.run(command, 1, parts...)
+	if c.commits != before {
 		c.t.Errorf("%s has changed ZooKeeper", command)
 	}
 }

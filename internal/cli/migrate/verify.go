@@ -73,7 +73,8 @@ func verify(c *command) error {
 	if result.Differences, err = c.lastingDifferences(image); err != nil {
 		return err
 	}
-	if result.Equal = len(result.Differences) == 0; result.Equal {
+	result.Equal = len(result.Differences) == 0
+	if result.Equal {
 		c.say("ZooKeeper and the metadata log hold the same metadata: %s.", summary(image))
 	} else {
 		c.sayList(tool.Many(len(result.Differences), "difference")+":", result.Differences)

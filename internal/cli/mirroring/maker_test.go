@@ -85,7 +85,8 @@ func TestSkipAdvice(t *testing.T) {
 			b.b.Create("A.t", "cleanup.policy=compact")
 			b.a.Create("t")
 			for i := range 8 {
-				if b.a.put("t", fmt.Sprint(i), "v"); i == 4 {
+				b.a.put("t", fmt.Sprint(i), "v")
+				if i == 4 {
 					b.a.produce("t", 1, 1)
 				}
 			}

@@ -104,7 +104,8 @@ func (s scrape) workers() {
 	var connectors, tasks, rebalancing int64
 	for _, f := range s.flows {
 		c, t := assigned(&f)
-		if connectors, tasks = connectors+c, tasks+t; f.Task == nil {
+		connectors, tasks = connectors+c, tasks+t
+		if f.Task == nil {
 			rebalancing = 1
 		}
 	}

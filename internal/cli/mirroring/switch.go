@@ -84,7 +84,8 @@ func (c *switchCommand) parseOrder() (o mirrorloop.SwitchOptions, err error) {
 	if err := cmp.Or(fromErr, toErr); err != nil {
 		return o, err
 	}
-	if c.from, c.to = from, to; c.config.Flow(from, to) == nil {
+	c.from, c.to = from, to
+	if c.config.Flow(from, to) == nil {
 		return o, fmt.Errorf("--from and --to need two different aliases of %s", strings.Join(c.config.Clusters, ", "))
 	}
 	if c.CountGiven(c.group, c.all) != 1 {
@@ -93,7 +94,8 @@ func (c *switchCommand) parseOrder() (o mirrorloop.SwitchOptions, err error) {
 	if c.Has(c.group) {
 		o.Groups = slices.Compact(slices.Sorted(slices.Values(c.All(c.group))))
 	}
-	if o.Wait, err = c.duration(c.timeout, 2*time.Minute); c.Has(c.dryRun) && !c.Has(c.timeout) {
+	o.Wait, err = c.duration(c.timeout, 2*time.Minute)
+	if c.Has(c.dryRun) && !c.Has(c.timeout) {
 		o.Wait = 0
 	}
 	return o, err

@@ -91,7 +91,8 @@ func (f *storageFormatter) effectiveRelease() error {
 		}
 		f.release = v
 	}
-	if f.release = cmp.Or(f.release, f.defaultRelease); f.release == 0 {
+	f.release = cmp.Or(f.release, f.defaultRelease)
+	if f.release == 0 {
 		f.release = metadata.LatestProductionVersion
 		if f.unstable {
 			f.release = metadata.LatestVersion
@@ -269,7 +270,8 @@ func javaBytes(b []byte) string {
 func parseVoters(text, listener string) ([]metadata.Voter, error) {
 	var out []metadata.Voter
 	for _, s := range strings.Split(text, ",") {
-		if s = strings.TrimSpace(s); s == "" {
+		s = strings.TrimSpace(s)
+		if s == "" {
 			continue
 		}
 		v, err := parseVoter(s, listener)

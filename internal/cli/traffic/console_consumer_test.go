@@ -94,7 +94,8 @@ func TestPrintsBeforeMarker(t *testing.T) {
 	defer cancel()
 	args := []string{"--bootstrap-server", v.Addr, "--topic", "a", "--from-beginning", "--group", "g", "--isolation-level", "read_committed"}
 	e := &tool.Env{Name: "kafka-test", Args: args, Stdout: firstWrite(cancel), Stderr: io.Discard, Context: ctx, Stoppable: func() {}}
-	if e.Run(RunConsoleConsumer); ctx.Err() != context.Canceled {
+	e.Run(RunConsoleConsumer)
+	if ctx.Err() != context.Canceled {
 		t.Error("nothing was printed until the consumer ended")
 	}
 }

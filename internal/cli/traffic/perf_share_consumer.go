@@ -95,7 +95,8 @@ func (t *shareConsumerPerf) run() (err error) {
 	var wg sync.WaitGroup
 	for _, m := range members {
 		wg.Go(func() {
-			if m.err = t.consume(ctx, m); m.err != nil || t.read.Load() >= t.limits.records {
+			m.err = t.consume(ctx, m)
+			if m.err != nil || t.read.Load() >= t.limits.records {
 				cancel()
 			}
 		})

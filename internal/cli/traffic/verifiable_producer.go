@@ -169,7 +169,8 @@ func (v *verifiableProducer) run(pr *client.Producer, n *tool.Namespace) {
 		if n.Has("repeating-keys") {
 			k := strconv.FormatInt(key, 10)
 			shown, r.Key = &k, []byte(k)
-			if key++; key == keys {
+			key++
+			if key == keys {
 				key = 0
 			}
 		}

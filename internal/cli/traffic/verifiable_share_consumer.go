@@ -74,7 +74,8 @@ func ackPattern(p *tool.ArgParser, n *tool.Namespace) (pattern []string, err err
 		return nil, nil
 	}
 	for name := range strings.SplitSeq(strings.ToUpper(text), ",") {
-		if name = strings.TrimSpace(name); ackTypes[name] == 0 {
+		name = strings.TrimSpace(name)
+		if ackTypes[name] == 0 {
 			return nil, client.IllegalArgument("No enum constant org.apache.kafka.clients.consumer.AcknowledgeType." + name)
 		}
 		pattern = append(pattern, name)
@@ -233,11 +234,13 @@ func (v *verifiableShareConsumer) acknowledge(records map[kafka.TopicPartition][
 		counts := map[string]int{}
 		for _, d := range records[k] {
 			name := v.verdict(d)
-			if counts[name]++; name == "RENEW" {
+			counts[name]++
+			if name == "RENEW" {
 				renewed = append(renewed, delivery{d.Record, d.renewals + 1})
 			}
 		}
-		if ev.Success = true; len(v.pattern) > 0 {
+		ev.Success = true
+		if len(v.pattern) > 0 {
 			ev.Types = javaCounts(counts)
 		}
 		printEvent(v.e, ev)

@@ -261,7 +261,8 @@ func (c *Config) Duration(key string) time.Duration {
 func (c *Config) List(key string) []string {
 	var out []string
 	for _, s := range strings.Split(c.values[key], ",") {
-		if s = strings.TrimSpace(s); s != "" {
+		s = strings.TrimSpace(s)
+		if s != "" {
 			out = append(out, s)
 		}
 	}

@@ -54,7 +54,8 @@ func Drain(open, closed []Broker, partitions []Partition, leaving []kafka.Broker
 		if len(leave) == 0 {
 			continue
 		}
-		if p.stuck = len(filter(l.open, p.lacks)) < len(leave); p.stuck {
+		p.stuck = len(filter(l.open, p.lacks)) < len(leave)
+		if p.stuck {
 			continue
 		}
 		led := leave[0] == p.on[0]

@@ -204,7 +204,8 @@ func (h handovers) relieve(busy *broker, all []*broker) bool {
 	for i := 0; i < len(reached) && len(reached) < len(all); i++ {
 		for _, b := range all {
 			if b != busy && via[b] == nil {
-				if via[b] = h.find(reached[i], b); via[b] != nil {
+				via[b] = h.find(reached[i], b)
+				if via[b] != nil {
 					reached = append(reached, b)
 				}
 			}

@@ -66,7 +66,8 @@ func (c *Controller) awayUntil(id kafka.BrokerID, now time.Time) {
 // follower reaches it. Otherwise each preferred election would interrupt them again.
 func (c *Controller) handedOver(id kafka.BrokerID, now time.Time) {
 	a := c.absences[id]
-	if c.awayUntil(id, now); now.Sub(a.last) > c.opt.SessionTimeout {
+	c.awayUntil(id, now)
+	if now.Sub(a.last) > c.opt.SessionTimeout {
 		c.absences[id] = absences{c.absences[id].count + 1, now}
 	}
 }

@@ -105,10 +105,12 @@ func TestHeartbeatOverrulesVerdict(t *testing.T) {
 		s := k.absent(1, 2, 3)
 		s.Ended = true
 		list := liveness.Suspects{At: k.now, Brokers: []liveness.Suspect{s}}
-		if k.now = k.now.Add(time.Millisecond); heartbeatFirst {
+		k.now = k.now.Add(time.Millisecond)
+		if heartbeatFirst {
 			k.heartbeat(1)
 		}
-		if k.c.SetSuspects(list); !heartbeatFirst {
+		k.c.SetSuspects(list)
+		if !heartbeatFirst {
 			k.heartbeat(1)
 		}
 		k.pass(0)
@@ -151,7 +153,8 @@ func TestSuccessorWithNewDisk(t *testing.T) {
 		k.run(1)
 		k.now = k.now.Add(time.Second)
 		k.disconnected(1, k.epoch(1))
-		if k.now = k.now.Add(wait); heard {
+		k.now = k.now.Add(wait)
+		if heard {
 			k.heartbeat(1)
 		}
 		r := k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) {

@@ -100,7 +100,8 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored && !c.mayLackUnreported(old, dirs))
 		r.BrokerEpoch = c.next
 	}
-	if records = c.beforeNewRack(records, id, req.Rack); !same {
+	records = c.beforeNewRack(records, id, req.Rack)
+	if !same {
 		r.BrokerEpoch += c.pairing.epochShift(records)
 	}
 	return append(records, c.version(r)), r.BrokerEpoch, nil

@@ -78,7 +78,8 @@ func TestRegistrationAfterCleanStop(t *testing.T) {
 		if r.ErrorCode != want {
 			t.Errorf("%s: %v", name, kerr.ForCode(r.ErrorCode))
 		}
-		if k.heartbeat(1); want == 0 && k.c.registration(1).Fenced {
+		k.heartbeat(1)
+		if want == 0 && k.c.registration(1).Fenced {
 			t.Errorf("%s: the new process is still fenced", name)
 		}
 	}

@@ -135,7 +135,8 @@ func TestChangesAreKafkas(t *testing.T) {
 				now = slices.DeleteFunc(want.EligibleLeaderReplicas, strange)
 			}
 			want.EligibleLeaderReplicas = nil
-			if now = slices.DeleteFunc(slices.Clone(now), strange); !slices.Equal(now, c.ELR) {
+			now = slices.DeleteFunc(slices.Clone(now), strange)
+			if !slices.Equal(now, c.ELR) {
 				want.EligibleLeaderReplicas = append([]int32{}, now...)
 			}
 			if got != nil && reflect.DeepEqual(got, want) {
@@ -152,7 +153,8 @@ func TestChangesAreKafkas(t *testing.T) {
 		g, _ := json.Marshal(got)
 		w, _ := json.Marshal(want)
 		t.Errorf("case %d:\n got %s\nwant %s\n%s", n, g, w, s.Text())
-		if failed++; failed == 10 {
+		failed++
+		if failed == 10 {
 			t.FailNow()
 		}
 	}

@@ -272,7 +272,8 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 		if x.Direct {
 			was := strings.Split(before[ch.name], ",")
 			for _, d := range strings.Split(*ch.value, ",") {
-				if d = strings.TrimSpace(d); d != "" && !slices.ContainsFunc(was, func(s string) bool { return strings.TrimSpace(s) == d }) {
+				d = strings.TrimSpace(d)
+				if d != "" && !slices.ContainsFunc(was, func(s string) bool { return strings.TrimSpace(s) == d }) {
 					return errCordonedDirect
 				}
 			}

@@ -230,12 +230,14 @@ func TestBrokerGone(t *testing.T) {
 	k.gone(1)
 	k.expect("a", 0, "leader=2 epoch=1 replicas=[1 2] isr=[2]")
 	queued := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: int64(old), CurrentMetadataOffset: k.c.NextOffset()}
-	if k.apply(k.c.BrokerHeartbeat(Context{Now: k.now}, queued)); !k.c.registration(1).Fenced {
+	k.apply(k.c.BrokerHeartbeat(Context{Now: k.now}, queued))
+	if !k.c.registration(1).Fenced {
 		t.Error("the broker is not fenced, or a heartbeat that it sent before brought it back")
 	}
 	k.register(1, 2)
 	k.heartbeat(1)
-	if k.judge(liveness.Suspect{ID: 1, Epoch: old, Ended: true}); k.c.registration(1).Fenced {
+	k.judge(liveness.Suspect{ID: 1, Epoch: old, Ended: true})
+	if k.c.registration(1).Fenced {
 		t.Error("a late call fenced the new process")
 	}
 	if r := k.register(1, 3); r.ErrorCode != kerr.DuplicateBrokerRegistration.Code {
@@ -244,7 +246,8 @@ func TestBrokerGone(t *testing.T) {
 	k.gone(7) // unknown
 	k.gone(2)
 	k.now = k.now.Add(time.Second)
-	if k.heartbeat(2); k.c.registration(2).Fenced {
+	k.heartbeat(2)
+	if k.c.registration(2).Fenced {
 		t.Error("a broker that lives after all did not come back")
 	}
 	k.checkInvariants(t)
@@ -599,7 +602,8 @@ func TestDirectories(t *testing.T) {
 	req.Directories[0].Topics = []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: k.c.Image().Topic("c").ID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}}}}
 	for range 2 {
 		from := len(k.log)
-		if resp = k.at(req).(*kmsg.AssignReplicasToDirsResponse); resp.ErrorCode != 0 || resp.Directories[0].Topics[0].Partitions[0].ErrorCode != 0 {
+		resp = k.at(req).(*kmsg.AssignReplicasToDirsResponse)
+		if resp.ErrorCode != 0 || resp.Directories[0].Topics[0].Partitions[0].ErrorCode != 0 {
 			t.Errorf("%+v", resp)
 		}
 		k.expect("c", 0, "leader=1 epoch=0 replicas=[1 2] isr=[1]")
@@ -608,7 +612,8 @@ func TestDirectories(t *testing.T) {
 		}
 	}
 	req.BrokerEpoch--
-	if resp = k.at(req).(*kmsg.AssignReplicasToDirsResponse); resp.ErrorCode != kerr.StaleBrokerEpoch.Code {
+	resp = k.at(req).(*kmsg.AssignReplicasToDirsResponse)
+	if resp.ErrorCode != kerr.StaleBrokerEpoch.Code {
 		t.Errorf("another epoch: %+v", resp)
 	}
 	k.heartbeat(2, func(q *kmsg.BrokerHeartbeatRequest) { q.CordonedLogDirs = [][16]byte{dir(2, 0)} })

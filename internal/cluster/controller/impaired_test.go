@@ -27,7 +27,8 @@ func TestWithoutImpaired(t *testing.T) {
 		list, p := liveness.Suspects{At: k.now}, k.partition("t", 0)
 		for i, d := range disks {
 			id := kafka.BrokerID(i + 1)
-			if d.Logs = true; d.ID.IsZero() {
+			d.Logs = true
+			if d.ID.IsZero() {
 				d.ID = p.Directory(id)
 			}
 			list.Disks = append(list.Disks, liveness.Disks{Broker: id, Epoch: kafka.BrokerEpoch(k.epoch(int32(id))), Dirs: []liveness.Disk{d}})

@@ -33,7 +33,8 @@ func stopAndReturn(t *testing.T, level metadata.Version, copies map[int32]copyOf
 	logs := map[kafka.BrokerID][]int32{}
 	for _, id := range []int32{1, 2, 3} {
 		if c, ok := copies[id]; ok {
-			if k.register(id, 2); c.had >= 0 {
+			k.register(id, 2)
+			if c.had >= 0 {
 				k.reportDir(id, extension.IncompleteDir(int64(c.had)))
 			}
 			if c.had == ranked {
@@ -209,7 +210,8 @@ func TestCancellationKeepsWholeCopy(t *testing.T) {
 	k.alterISR(1, "t", 0, 1, 2)
 	k.reportDir(1, extension.IncompleteDir(0))
 	k.alterISR(2, "t", 0, 2, 1)
-	if k.reassign(); !slices.Contains(k.partition("t", 0).Replicas, 2) {
+	k.reassign()
+	if !slices.Contains(k.partition("t", 0).Replicas, 2) {
 		t.Errorf("the only whole replica was removed: %+v", k.partition("t", 0))
 	}
 }
@@ -224,10 +226,12 @@ func TestReassignmentToIncompleteLeader(t *testing.T) {
 	}
 	k.gone(2)
 	k.gone(3)
-	if k.reassign(1); len(k.partition("t", 0).Replicas) != 3 {
+	k.reassign(1)
+	if len(k.partition("t", 0).Replicas) != 3 {
 		t.Fatalf("stopped replicas with the segment were removed: %+v", k.partition("t", 0))
 	}
-	if k.reportDir(1, k.c.registration(1).LogDirs[0]); len(k.partition("t", 0).Replicas) != 1 {
+	k.reportDir(1, k.c.registration(1).LogDirs[0])
+	if len(k.partition("t", 0).Replicas) != 1 {
 		t.Errorf("the reassignment doesn't end: %+v", k.partition("t", 0))
 	}
 }

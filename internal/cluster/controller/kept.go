@@ -143,7 +143,8 @@ func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 	switch q := req.(type) {
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		var command kept.Command
-		if ok = extension.Undelete.GetJSON(&q.UnknownTags, &command); ok {
+		ok = extension.Undelete.GetJSON(&q.UnknownTags, &command)
+		if ok {
 			resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 			var err error
 			res, err = k.undelete(x, command)
@@ -156,7 +157,8 @@ func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 			break
 		}
 		var e kept.Ending
-		if ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e); ok {
+		ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e)
+		if ok {
 			res = k.saveOutcome(q, e)
 		}
 	}

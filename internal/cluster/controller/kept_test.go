@@ -76,7 +76,8 @@ func TestMistakenPatterns(t *testing.T) {
 
 func TestNotesAreNoKeptTopics(t *testing.T) {
 	k := sitesWith(t, 1)
-	if k.apply(Result{Records: []Record{note(safeguard.ObstacleNote, "x")}}); !k.c.keeper.due.IsZero() {
+	k.apply(Result{Records: []Record{note(safeguard.ObstacleNote, "x")}})
+	if !k.c.keeper.due.IsZero() {
 		t.Error("the controller checks entries, although there is none")
 	}
 }
@@ -121,7 +122,8 @@ func TestRestorationOfTieredTopic(t *testing.T) {
 		k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
 		k.apply(Result{Records: appendConfigs(nil, pair.State{Role: role}.Record())})
 		command := kept.Command{Deletion: kept.Named(k.c.Image(), "t")[0].Deletion(), Name: "t", Sources: []kept.Source{{Broker: 1}}}
-		if resp := k.do(command.Request()).(*kmsg.AlterPartitionAssignmentsResponse); k.c.Image().Topic("t") != nil {
+		resp := k.do(command.Request()).(*kmsg.AlterPartitionAssignmentsResponse)
+		if k.c.Image().Topic("t") != nil {
 			t.Errorf("with the role %q, it was restored", role)
 		} else if !strings.Contains(*resp.ErrorMessage, want) {
 			t.Errorf("got %q, want %q", *resp.ErrorMessage, want)

@@ -13,7 +13,8 @@ func TestDeletedTopicIsFreed(t *testing.T) {
 	k := sitesWith(t, 1)
 	topic := weak.Make(k.c.Image().Topic("t"))
 	k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
-	if runtime.GC(); topic.Value() != nil {
+	runtime.GC()
+	if topic.Value() != nil {
 		t.Error("the controller still has the topic")
 	}
 	_, changes := k.c.delta.Apply()

@@ -25,7 +25,8 @@ func (c *Controller) takeLogEnds(ends *logEnds, field []byte, now time.Time) {
 	if len(field) > 0 && (changed || !c.recent(ends, now)) {
 		c.electSoon()
 	}
-	if ends.at = now; !changed {
+	ends.at = now
+	if !changed {
 		return
 	}
 	ends.field, ends.partitions = bytes.Clone(field), map[kafka.TopicIDPartition]*extension.LogEnd{}

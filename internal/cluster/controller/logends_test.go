@@ -63,7 +63,8 @@ func TestElectionOfNewDisk(t *testing.T) {
 	k.create("t", -1, -1, []int32{1})
 	k.gone(1)
 	k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = [][16]byte{dir(1, 1)} })
-	if k.heartbeat(1); k.electWithoutAnswers() != kafka.NoBroker {
+	k.heartbeat(1)
+	if k.electWithoutAnswers() != kafka.NoBroker {
 		t.Fatal("a replica was elected whose directory may only have failed")
 	}
 	k.reportEnd(1, k.partition("t", 0).LeaderEpoch, kafka.NoOffset)

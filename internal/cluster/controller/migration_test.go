@@ -62,7 +62,8 @@ func TestMigrationEndsWithTheLastZkBroker(t *testing.T) {
 	k := migrating(t)
 	f := func(want metadata.ZkMigration) {
 		t.Helper()
-		if k.apply(k.c.Tick(k.now)); k.c.Image().ZkMigration() != want {
+		k.apply(k.c.Tick(k.now))
+		if k.c.Image().ZkMigration() != want {
 			t.Fatalf("the state is %d, want %d", k.c.Image().ZkMigration(), want)
 		}
 	}
@@ -94,7 +95,8 @@ func TestMigrationDoesntEndWithoutBrokers(t *testing.T) {
 	k.c.opt.Migrates = false
 	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 2})
 	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 1})
-	if k.apply(k.c.Tick(k.now)); k.c.Image().ZkMigration() != metadata.Migrating {
+	k.apply(k.c.Tick(k.now))
+	if k.c.Image().ZkMigration() != metadata.Migrating {
 		t.Errorf("the state is %d", k.c.Image().ZkMigration())
 	}
 }

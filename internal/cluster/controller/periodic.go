@@ -147,7 +147,8 @@ func (c *Controller) elections(limit int, elect func(*metadata.Topic, int32, *me
 	for t := range c.Image().Topics() {
 		for id, p = range t.Partitions() {
 			if r := elect(t, id, &p); r != nil {
-				if records = append(records, c.version(r)); len(records) == limit {
+				records = append(records, c.version(r))
+				if len(records) == limit {
 					return records, true
 				}
 			}

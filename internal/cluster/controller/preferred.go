@@ -32,17 +32,20 @@ const (
 
 // returnToRacks moves some leaders to better racks, also without auto.leader.rebalance.enable.
 func (c *Controller) returnToRacks(now time.Time) (res Result) {
-	if c.periodic.leaderRacks = (time.Time{}); c.leaderRacks == nil {
+	c.periodic.leaderRacks = (time.Time{})
+	if c.leaderRacks == nil {
 		return res
 	}
-	if c.periodic.leaderRacks = now.Add(rackInterval); c.scanned.leadersInRacks {
+	c.periodic.leaderRacks = now.Add(rackInterval)
+	if c.scanned.leadersInRacks {
 		return res
 	}
 	records, more := c.returnLeaders(now, rackPatience, true)
 	if more {
 		c.periodic.leaderRacks = now.Add(stepInterval)
 	}
-	if res.Records = records; records != nil {
+	res.Records = records
+	if records != nil {
 		res.Notices = []Notice{{"moved leaders to the racks of " + safeguard.LeaderRacksKey, []any{"partitions", len(records)}}}
 	}
 	return res
@@ -78,7 +81,8 @@ func (c *Controller) returnLeaders(now time.Time, patience time.Duration, onlyRa
 			return nil
 		}
 		ch := c.change(t, id, p)
-		if ch.election = electPreferred; betterRack {
+		ch.election = electPreferred
+		if betterRack {
 			ch.leaders = safeguard.LeaderRacks{to: -1} // it may not be the first of its rack
 		}
 		r := ch.build()

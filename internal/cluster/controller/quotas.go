@@ -96,7 +96,8 @@ func repeatsKey(ops []kmsg.AlterClientQuotasRequestEntryOp) bool {
 func quotaEntityName(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
 	names := make(map[string]string)
 	for _, e := range entity { // the last one of each type counts
-		if names[e.Type] = "null"; e.Name != nil {
+		names[e.Type] = "null"
+		if e.Name != nil {
 			names[e.Type] = *e.Name
 		}
 	}

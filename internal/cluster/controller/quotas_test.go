@@ -24,7 +24,8 @@ func quota(entity, key string, value float64, remove bool) *kmsg.AlterClientQuot
 	for _, part := range strings.Split(entity, ",") {
 		kind, name, _ := strings.Cut(part, "=")
 		p := kmsg.NewAlterClientQuotasRequestEntryEntity()
-		if p.Type = kind; name != "" {
+		p.Type = kind
+		if name != "" {
 			p.Name = &name
 		}
 		e.Entity = append(e.Entity, p)

@@ -45,7 +45,8 @@ func (c *Controller) clearMetELRs(records []Record, next kafka.RackRule) []Recor
 				continue
 			}
 			ch := c.change(t, id, &p)
-			if ch.racks = next; ch.commits(p.Leader) {
+			ch.racks = next
+			if ch.commits(p.Leader) {
 				r := schema.NewPartitionChangeRecord()
 				r.TopicID, r.PartitionID, r.EligibleLeaderReplicas = t.ID, id, []int32{}
 				records = append(records, c.version(r))

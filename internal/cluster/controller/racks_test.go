@@ -158,7 +158,8 @@ func TestSafeguardRefusals(t *testing.T) {
 	k.setSafeguard(safeguard.MinRacksKey, "1", "")
 
 	k = twoSites(t)
-	if k.setSafeguard(safeguard.MinRacksKey, "1", ""); elrOff() != 0 {
+	k.setSafeguard(safeguard.MinRacksKey, "1", "")
+	if elrOff() != 0 {
 		t.Error("the ELR can't be switched off")
 	}
 	k.setSafeguard(safeguard.MinRacksKey, "2", "needs eligible leader replicas")
@@ -192,7 +193,8 @@ func TestIdleSafeguardsScanNothing(t *testing.T) {
 	if n := testing.AllocsPerRun(10, check); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
-	if k.apply(Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}); !k.c.scanned.leadersInRacks {
+	k.apply(Result{Records: []Record{{&schema.NoOpRecord{}, 0}}})
+	if !k.c.scanned.leadersInRacks {
 		t.Error("a no-op record makes a scan necessary")
 	}
 
@@ -208,7 +210,8 @@ func TestIdleSafeguardsScanNothing(t *testing.T) {
 func TestUnregisteredBrokerLeavesNoAbsences(t *testing.T) {
 	k := sitesWith(t, 1, 3)
 	k.c.handedOver(4, k.now)
-	if k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 4}); len(k.c.absences) != 0 {
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 4})
+	if len(k.c.absences) != 0 {
 		t.Errorf("absences: %v", k.c.absences)
 	}
 }

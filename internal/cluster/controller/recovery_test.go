@@ -122,7 +122,8 @@ func TestRecoveryNeverElectsEmptyBroker(t *testing.T) {
 	eachRecovery(t, []kafka.BrokerID{1, 2, 3}, func(k *recovering) {
 		k.start(1, []int32{}, newDisk)
 		k.start(2, []int32{})
-		if k.expect(-1, ""); k.state.Orphans != 1 {
+		k.expect(-1, "")
+		if k.state.Orphans != 1 {
 			k.t.Errorf("%+v", k.state)
 		}
 		k.start(3, []int32{0}) // it was called lost by mistake
@@ -159,7 +160,8 @@ func TestRecoveryAndOperator(t *testing.T) {
 		k.start(2, []int32{0})
 		for _, target := range [][]int32{{2}, nil} { // neither may end the wait
 			k.reassign(target)
-			if k.expect(-1, "1,3"); !k.c.awaitsReports(new(k.partition("t", 0))) || len(k.partition("t", 0).ISR) > 0 {
+			k.expect(-1, "1,3")
+			if !k.c.awaitsReports(new(k.partition("t", 0))) || len(k.partition("t", 0).ISR) > 0 {
 				k.t.Fatal(k.cluster.state("t", 0))
 			}
 		}
@@ -256,7 +258,8 @@ func TestRecoveryWaitsForBrokerWithoutReplica(t *testing.T) {
 			k.t.Errorf("%+v, %v", plan, err)
 		}
 		k.start(3, []int32{0})
-		if k.expect(-1, "4"); k.c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+		k.expect(-1, "4")
+		if k.c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 			k.reportDir(4, dir(4, 0))
 			k.start(4, []int32{0, 1})
 			k.expect(4, "")

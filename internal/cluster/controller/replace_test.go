@@ -64,7 +64,8 @@ func (k *losing) describe(id kafka.BrokerID) *kmsg.DescribeLogDirsResponse {
 		}
 	}
 	resp := &kmsg.DescribeLogDirsResponse{Dirs: []kmsg.DescribeLogDirsResponseDir{d}}
-	if extension.Safeguards.SetJSON(&resp.UnknownTags, safeguard.StatusOf(k.c.Image())); k.answer != nil {
+	extension.Safeguards.SetJSON(&resp.UnknownTags, safeguard.StatusOf(k.c.Image()))
+	if k.answer != nil {
 		k.answer(id, resp)
 	}
 	return resp
@@ -116,7 +117,8 @@ var safeguardRules = []struct {
 		k.after(50, unmoved, "")
 		k.after(20, moving, "")
 		k.alterISR(1, "t", 0, 1, 4)
-		if k.after(2, "[1 4]", ""); safeguard.NoteKeys(k.c.Image(), safeguard.NotePrefix) != nil {
+		k.after(2, "[1 4]", "")
+		if safeguard.NoteKeys(k.c.Image(), safeguard.NotePrefix) != nil {
 			k.t.Errorf("notes are left")
 		}
 	}},
@@ -306,13 +308,15 @@ func TestManyUncleanElectionsShareOneNote(t *testing.T) {
 	k.create("u", -1, -1, slices.Repeat([][]int32{{1, 3}}, 1001)...)
 	k.crashLeader()
 	notes := func() int { return len(safeguard.NoteKeys(k.c.Image(), safeguard.UncleanNote)) }
-	if k.after(70, unmoved, "last copy"); notes() != 1 {
+	k.after(70, unmoved, "last copy")
+	if notes() != 1 {
 		t.Errorf("got %d notes", notes())
 	}
 	k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("u")}}, Version: 6})
 	k.heartbeat(3)
 	k.alterISR(1, "t", 0, 1, 3)
-	if k.after(2, unmoved, ""); notes() != 0 {
+	k.after(2, unmoved, "")
+	if notes() != 0 {
 		t.Errorf("%d notes are left", notes())
 	}
 }

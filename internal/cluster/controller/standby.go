@@ -178,7 +178,8 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 		}
 		return res, nil
 	}
-	if s.Version++; command.Release {
+	s.Version++
+	if command.Release {
 		s.Released = p.c.next
 	}
 	if s.Role == pair.Standby && p.state().Role != pair.Standby {
@@ -323,7 +324,8 @@ func (p *pairing) keep(x *Context, t *metadata.Topic, res *Result) {
 		res.Records = appendConfigs(res.Records, earlier.Erase(img)...)
 	}
 	k, layout := kept.Of(img, t, x.Now.UnixMilli())
-	if k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds(); p.state().Synced == 0 {
+	k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds()
+	if p.state().Synced == 0 {
 		k.AtLeast = kept.ForGood
 	}
 	res.Records = append(appendConfigs(res.Records, k.Write(layout)...), p.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))

@@ -120,7 +120,8 @@ func (c *Controller) expiredTokens(now time.Time) (records []Record, more bool) 
 		if !tokenExpired(t, now) {
 			continue
 		}
-		if records = append(records, Record{&schema.RemoveDelegationTokenRecord{TokenID: t.ID}, 0}); len(records) == maxExpirations {
+		records = append(records, Record{&schema.RemoveDelegationTokenRecord{TokenID: t.ID}, 0})
+		if len(records) == maxExpirations {
 			return records, true
 		}
 	}

@@ -270,7 +270,8 @@ func TestAlterConfigsIsKafkas(t *testing.T) {
 		if c.Message != nil {
 			want = *c.Message
 		}
-		if name := "NONE"; code != 0 {
+		name := "NONE"
+		if code != 0 {
 			name = kerr.ForCode(code).(*kerr.Error).Name
 			if name != c.Error || msg != want {
 				t.Errorf("%s: %s %q, want %s %q", at, name, msg, c.Error, want)

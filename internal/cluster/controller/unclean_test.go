@@ -107,7 +107,8 @@ func answerLogsUnless(now time.Time, s *unclean.LogEndQuery, logs map[kafka.Brok
 	fails := map[kafka.BrokerID]bool{}
 	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {
-			if fails[q.To] = !fails[q.To]; fails[q.To] || logs[q.To] == nil || silent() {
+			fails[q.To] = !fails[q.To]
+			if fails[q.To] || logs[q.To] == nil || silent() {
 				q.Answer(now, nil, kerr.NetworkException)
 				continue
 			}
@@ -235,7 +236,8 @@ func afterBothCrashedWith(t *testing.T, report func(*cluster), away ...int32) *c
 	k.gone(2)
 	k.gone(1)
 	for _, id := range []int32{2, 1} {
-		if k.register(id, 2); id == 1 {
+		k.register(id, 2)
+		if id == 1 {
 			report(k)
 		}
 		k.heartbeat(id)
@@ -254,7 +256,8 @@ func TestLastLeaderWaitsForAnswers(t *testing.T) {
 			if i <= queries {
 				delete(logs, silent)
 			}
-			if answerLogs(k.now, res.Query, logs); restarts && i == queries {
+			answerLogs(k.now, res.Query, logs)
+			if restarts && i == queries {
 				k.gone(int32(silent))
 				k.register(int32(silent), 3)
 				k.heartbeat(int32(silent))
@@ -329,7 +332,8 @@ func TestAnswerFromBeforeRevivalDoesNotCount(t *testing.T) {
 	k := afterBothCrashed(t)
 	logs := map[kafka.BrokerID][]int32{1: {0, 0}, 2: {0, 0}}
 	for res := k.c.Tick(k.now); res.Query != nil; res = k.apply(res.Then()) {
-		if answerLogs(k.now, res.Query, logs); len(logs[1]) == 2 {
+		answerLogs(k.now, res.Query, logs)
+		if len(logs[1]) == 2 {
 			logs[1] = logs[1][:1]
 			k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(1, 1)) })
 		}

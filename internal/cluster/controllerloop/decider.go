@@ -75,7 +75,8 @@ func (d *Decider) HeartbeatArrived(id kafka.BrokerID, epoch kafka.BrokerEpoch, a
 
 // SetSuspects replaces the evidence against brokers. The next Tick acts on it.
 func (d *Decider) SetSuspects(s liveness.Suspects) {
-	if d.suspects = s; d.active != nil {
+	d.suspects = s
+	if d.active != nil {
 		d.active.SetSuspects(s)
 	}
 }
@@ -368,7 +369,8 @@ func (d *Decider) release() {
 		d.tellParked(p, p.resp, nil)
 		n++
 	}
-	if d.parked = d.parked[n:]; len(d.parked) == 0 {
+	d.parked = d.parked[n:]
+	if len(d.parked) == 0 {
 		d.parked = nil
 	}
 }

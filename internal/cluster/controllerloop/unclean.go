@@ -38,7 +38,8 @@ func (d *Decider) stepTasks(now time.Time) error {
 		t.answered = false
 		for _, q := range t.Step(now) {
 			d.opt.Ask(q.To, q.Request, unclean.Timeout, func(now time.Time, resp kmsg.Response, err error) {
-				if t.answered = true; slices.Contains(d.tasks, t) {
+				t.answered = true
+				if slices.Contains(d.tasks, t) {
 					q.Answer(now, resp, err)
 				}
 			})

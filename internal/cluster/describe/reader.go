@@ -25,7 +25,8 @@ type Reader struct {
 func Call[R kmsg.Response](r *Reader, req kmsg.Request) R {
 	if r.Err == nil {
 		var resp kmsg.Response
-		if resp, r.Err = r.Send(r.Address, req, r.Timeout); r.Err == nil {
+		resp, r.Err = r.Send(r.Address, req, r.Timeout)
+		if r.Err == nil {
 			return resp.(R)
 		}
 	}
@@ -118,7 +119,8 @@ func (r *Reader) ACLs() (all []metadata.ACL, err error) {
 func (r *Reader) AddQuotas(c *standby.Catalog) error {
 	for _, filter := range [][]kmsg.DescribeClientQuotasRequestComponent{nil, {{EntityType: "ip", MatchType: kmsg.QuotasMatchTypeAny}}} {
 		resp := Call[*kmsg.DescribeClientQuotasResponse](r, &kmsg.DescribeClientQuotasRequest{Components: filter})
-		if c.NoQuotas = resp.ErrorCode != 0; c.NoQuotas {
+		c.NoQuotas = resp.ErrorCode != 0
+		if c.NoQuotas {
 			return kerr.ForCode(resp.ErrorCode)
 		}
 		for _, x := range resp.Entries {

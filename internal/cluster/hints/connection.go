@@ -137,7 +137,8 @@ func (c *Connection) Gave(k Kind) {
 // MetadataWait returns how long a Metadata request should wait. The response makes librdkafka drop
 // the alias. If its producer is still repeating its writes there, it goes on up to a second later.
 func (c *Connection) MetadataWait(now time.Time, v *Verdict) time.Duration {
-	if c.follow(now, v); c.Library != Librdkafka || c.fetches || len(v.Silent) == 0 {
+	c.follow(now, v)
+	if c.Library != Librdkafka || c.fetches || len(v.Silent) == 0 {
 		return 0
 	}
 	return max(c.began.Add(resendTime).Sub(now), 0)

@@ -48,7 +48,8 @@ var leavesOmitted = regexp.MustCompile(`^(2\.\d\d|[3-9]\.)`)
 
 // NoteRack notes the rack in a consumer's Fetch request.
 func (c *Connection) NoteRack(rack string) {
-	if c.rack = rackUnused; rack != "" {
+	c.rack = rackUnused
+	if rack != "" {
 		c.rack = rackNamed
 	}
 }

@@ -363,7 +363,8 @@ func (b *Broker) Answered(now time.Time, a Answer) {
 		}
 		b.due = now.Add(min(b.opts.HeartbeatInterval, 10*time.Millisecond)) // don't delay startup by two seconds
 	case Recovery:
-		if b.run(); a.Fenced && b.ready {
+		b.run()
+		if a.Fenced && b.ready {
 			b.due = now.Add(min(b.opts.HeartbeatInterval, 10*time.Millisecond))
 		}
 	case Running:

@@ -25,7 +25,8 @@ func TestStuckClients(t *testing.T) {
 
 	w.clients.Writes.Ended++
 	w.expect(2*round, "clients_served")
-	if w.expect(12*round, "disk_recovered"); w.Impaired("") {
+	w.expect(12*round, "disk_recovered")
+	if w.Impaired("") {
 		t.Error("the broker doesn't return")
 	}
 }
@@ -35,7 +36,8 @@ func TestNearlyStuckBrokerRelievesNobody(t *testing.T) {
 	w.drive.Logs = true
 	w.clients.Reads.Waiting = 1
 	stuck := Disk{Logs: true, Slow: true, Impaired: true, Lag: stuckAfter}
-	if w.beside(10, stuck); w.own.Dirs[0].CanReplace(stuck) {
+	w.beside(10, stuck)
+	if w.own.Dirs[0].CanReplace(stuck) {
 		t.Errorf("%+v", w.own.Dirs[0])
 	}
 }
@@ -48,7 +50,8 @@ func TestOtherCausesOfWaitingClients(t *testing.T) {
 	w.now = w.now.Add(time.Hour) // a pause of the process
 	w.run(2 * round)
 	w.drive.call = time.Hour
-	if w.run(2 * stuckAfter); slices.Contains(w.said, "clients_stuck") {
+	w.run(2 * stuckAfter)
+	if slices.Contains(w.said, "clients_stuck") {
 		t.Errorf("verdicts %v", w.said)
 	}
 }

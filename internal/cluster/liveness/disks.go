@@ -261,7 +261,8 @@ func (m *Machine) look(now time.Time, d *dir, s Sample) {
 	if s.Waiting > 0 {
 		d.busy = now
 	}
-	if d.Sample, d.looked = s, now; d.following() {
+	d.Sample, d.looked = s, now
+	if d.following() {
 		m.at(now.Add(step))
 	}
 }
@@ -292,10 +293,12 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 	d.slow = slow
 	switch {
 	case slow || d.Full:
-		if d.proof = 0; d.impaired {
+		d.proof = 0
+		if d.impaired {
 			return
 		}
-		if d.impaired = true; now.Sub(d.recovered) > relapse {
+		d.impaired = true
+		if now.Sub(d.recovered) > relapse {
 			d.needed = 0
 		}
 		d.needed = min(max(2*d.needed, firstProof), longestProof)
@@ -395,7 +398,8 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 			m.countReads(now, &d.reads, s)
 			d.clientLag = max(m.clientLag(), d.reads.lag(), m.metadataLag(d))
 		}
-		if m.judgeDir(now, d); d.impaired {
+		m.judgeDir(now, d)
+		if d.impaired {
 			asked = true
 			m.compareDir(now, d)
 		}

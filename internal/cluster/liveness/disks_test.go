@@ -38,8 +38,10 @@ func (d *drive) turn(w *world) []Sample {
 		}
 	}
 	d.turned = w.now
-	if d.Waiting = 0; d.call > 0 {
-		if d.Waiting = 1; d.due.IsZero() {
+	d.Waiting = 0
+	if d.call > 0 {
+		d.Waiting = 1
+		if d.due.IsZero() {
 			d.due = w.now.Add(d.call)
 		}
 		for ; !d.due.After(w.now); d.due = d.due.Add(d.call) {
@@ -71,7 +73,8 @@ func TestSlowDirectory(t *testing.T) {
 		w.drive.call = call
 		w.expect(900*time.Millisecond, "")
 		w.expect(1500*time.Millisecond, want)
-		if w.expect(long, ""); (w.drive.probes > 0) != (want != "") || w.Impaired("") != (want != "") {
+		w.expect(long, "")
+		if (w.drive.probes > 0) != (want != "") || w.Impaired("") != (want != "") {
 			t.Errorf("calls of %v: %d probes", call, w.drive.probes)
 		}
 	}
@@ -87,7 +90,8 @@ func TestSlowDirectory(t *testing.T) {
 func TestIdleDirectoryCostsNothing(t *testing.T) {
 	w := newWorld(t, 2)
 	w.drive.ticks = 0
-	if w.expect(long, ""); w.drive.probes > 0 || w.drive.told != nil || w.drive.ticks > int(long/(400*time.Millisecond)) {
+	w.expect(long, "")
+	if w.drive.probes > 0 || w.drive.told != nil || w.drive.ticks > int(long/(400*time.Millisecond)) {
 		t.Errorf("%+v", w.drive)
 	}
 }
@@ -127,7 +131,8 @@ func TestDirectoryMustProveItself(t *testing.T) {
 		w.expect(4*round, "disk_recovered")
 	}
 	probes := w.drive.probes
-	if w.expect(relapse, ""); w.drive.probes != probes || w.drive.told[0].Dirs != nil {
+	w.expect(relapse, "")
+	if w.drive.probes != probes || w.drive.told[0].Dirs != nil {
 		t.Errorf("after the recovery: %+v", w.drive)
 	}
 	w.drive.Full = true
@@ -145,7 +150,8 @@ func (w *world) tell(epoch kafka.BrokerEpoch, number uint32) {
 func TestWitnessProbesAndRelays(t *testing.T) {
 	w := newWorld(t, 2)
 	w.tell(99, 7) // another process
-	if w.run(time.Second); w.drive.probes > 0 {
+	w.run(time.Second)
+	if w.drive.probes > 0 {
 		t.Error("a description with another broker epoch counts")
 	}
 	w.tell(103, 1)
@@ -156,7 +162,8 @@ func TestWitnessProbesAndRelays(t *testing.T) {
 	w.run(stale + round)
 	probes := w.drive.probes
 	w.tell(103, 1) // a repetition doesn't revive it
-	if w.run(long); w.drive.probes != probes || len(w.drive.told) != 1 || w.drive.told[0].Dirs != nil {
+	w.run(long)
+	if w.drive.probes != probes || len(w.drive.told) != 1 || w.drive.told[0].Dirs != nil {
 		t.Errorf("after its expiry: %+v", w.drive)
 	}
 }
@@ -216,7 +223,8 @@ func TestLagIsLowerBound(t *testing.T) {
 		w.drive.call = call
 		w.expect(5*time.Second, "disk_slow")
 		for range 50 {
-			if w.run(step); w.dirs[0].lag() > call || w.dirs[0].lag() < call/10 {
+			w.run(step)
+			if w.dirs[0].lag() > call || w.dirs[0].lag() < call/10 {
 				t.Fatalf("calls of %v have the lag %v", call, w.dirs[0].lag())
 			}
 		}

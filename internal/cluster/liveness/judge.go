@@ -125,10 +125,12 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 		if unreaching {
 			f.NotFetching, f.Since = append(f.NotFetching, l.ID), last
 		}
-		if l.silentFollower = silent; silent && (!unreaching || followers == 1) {
+		l.silentFollower = silent
+		if silent && (!unreaching || followers == 1) {
 			f.Silent = append(f.Silent, l.ID)
 		}
-		if l.lostFollower = lost; lost {
+		l.lostFollower = lost
+		if lost {
 			f.Lost = append(f.Lost, l.ID)
 		}
 	}
@@ -167,7 +169,8 @@ func (m *Machine) judgeBrokers(now time.Time, alone bool) {
 		if !alone {
 			s.Witnesses = m.judgeBroker(now, l)
 		}
-		if s.Absent, s.Ended = l.absent, l.ended; s.Disconnected || s.Absent || s.Ended {
+		s.Absent, s.Ended = l.absent, l.ended
+		if s.Disconnected || s.Absent || s.Ended {
 			suspects = append(suspects, s)
 		}
 	}

@@ -124,7 +124,8 @@ func (m *Machine) Replaceable(now time.Time, p Partition) bool {
 func (m *Machine) judgeSelf(now time.Time) {
 	switch {
 	case m.isolated:
-		if m.isolated = m.lapsed(now); !m.isolated {
+		m.isolated = m.lapsed(now)
+		if !m.isolated {
 			m.say(Reconnected)
 		}
 	case m.leads() && !m.sole() && m.passed(now, m.contact.Add(m.self.Silence)) && m.lapsed(now):

@@ -40,7 +40,8 @@ func TestBusyDiskKeepsItsLeaders(t *testing.T) {
 	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
 	w.beside(60, fastDisk(30*mb))
 	w.expect(0, "disk_busy")
-	if w.wantBypass(false); w.Impaired("") {
+	w.wantBypass(false)
+	if w.Impaired("") {
 		t.Error("a busy directory delays writes with acks=1")
 	}
 	if !w.Busy("") {

@@ -115,7 +115,8 @@ func (m *Machine) assign(now time.Time) {
 	known := map[kafka.BrokerID]Broker{}
 	ids := append([]kafka.BrokerID{m.controller}, m.voters...)
 	for _, b := range m.brokers {
-		if known[b.ID], ids = b, append(ids, b.ID); b.ID == m.self.ID {
+		known[b.ID], ids = b, append(ids, b.ID)
+		if b.ID == m.self.ID {
 			m.self = b
 		}
 	}
@@ -139,7 +140,8 @@ func (m *Machine) assign(now time.Time) {
 			leader: serving && m.self.follows(id), follower: serving && b.follows(m.self.ID),
 			backer: id == m.controller || m.active && slices.Contains(m.voters, id), governed: m.active && registered,
 		})
-		if links = append(links, l); l.backer {
+		links = append(links, l)
+		if l.backer {
 			backers = append(backers, l)
 		}
 	}
@@ -186,7 +188,8 @@ func (m *Machine) Step(now time.Time, e Event) {
 	case Closed:
 		for _, l := range m.links {
 			before := len(l.conns)
-			if l.conns = slices.DeleteFunc(l.conns, func(c conn) bool { return c.id == e.Conn }); len(l.conns) < before {
+			l.conns = slices.DeleteFunc(l.conns, func(c conn) bool { return c.id == e.Conn })
+			if len(l.conns) < before {
 				l.lose(now)
 				m.at(now)
 			}
@@ -236,7 +239,8 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 	if l.judged() || l.disconnected && identifies {
 		m.at(now)
 	}
-	if l.disconnected = l.disconnected && !identifies; !l.disconnected && (l.absent || l.ended) {
+	l.disconnected = l.disconnected && !identifies
+	if !l.disconnected && (l.absent || l.ended) {
 		l.absent, l.ended = false, false
 		m.say(BrokerReturned, "broker", l.ID)
 	}

@@ -17,7 +17,8 @@ func TestIdleNodesSendNothing(t *testing.T) {
 	for _, id := range (ids{1, 2, 4, 9}) {
 		w := newWorld(t, id)
 		w.pings = 0
-		if w.expect(long, ""); w.pings > 0 || w.sent.number > 0 || w.suspects != nil {
+		w.expect(long, "")
+		if w.pings > 0 || w.sent.number > 0 || w.suspects != nil {
 			t.Errorf("node %d: %d pings, report %v, suspects %v", id, w.pings, w.sent, w.suspects)
 		}
 	}
@@ -76,7 +77,8 @@ func TestClosedWithoutRefusal(t *testing.T) {
 func TestRegistrationOfPredecessor(t *testing.T) {
 	w := newWorld(t, 1, func(b []Broker) { b[0].Incarnation[0] = 1 })
 	w.set(frozen, 2, 3)
-	if w.expect(long, ""); w.pings > 0 || w.sent.number > 0 || w.Epoch() != -1 {
+	w.expect(long, "")
+	if w.pings > 0 || w.sent.number > 0 || w.Epoch() != -1 {
 		t.Errorf("%d pings, report %v, epoch %d", w.pings, w.sent, w.Epoch())
 	}
 }
@@ -121,15 +123,18 @@ func TestSilentFollower(t *testing.T) {
 	w := newWorld(t, 1)
 	w.set(stalled, 2) // it is alive, but doesn't fetch
 	w.expect(silence-moment, "")
-	if w.expect(2*moment, "follower_silent"); !slices.Equal(w.followers.Silent, ids{2}) || w.sent.missed != nil {
+	w.expect(2*moment, "follower_silent")
+	if !slices.Equal(w.followers.Silent, ids{2}) || w.sent.missed != nil {
 		t.Errorf("followers %+v, report %v", w.followers, w.sent.missed)
 	}
 	w.followers = Followers{}
-	if w.run(overdue + step); w.followers.Silent == nil {
+	w.run(overdue + step)
+	if w.followers.Silent == nil {
 		t.Error("the verdict is not repeated")
 	}
 	w.set(healthy, 2)
-	if w.expect(time.Second, "follower_returned"); w.followers.Silent != nil {
+	w.expect(time.Second, "follower_returned")
+	if w.followers.Silent != nil {
 		t.Errorf("followers %+v", w.followers)
 	}
 }
@@ -152,7 +157,8 @@ func TestLostFollower(t *testing.T) {
 	w.set(exited, 2)
 	w.expect(long, "follower_silent") // the controller could fence it
 	w.set(exited, 9, 3)
-	if w.run(2 * refusal); !slices.Equal(w.followers.Lost, ids{2, 3}) {
+	w.run(2 * refusal)
+	if !slices.Equal(w.followers.Lost, ids{2, 3}) {
 		t.Errorf("followers %+v", w.followers)
 	}
 }
@@ -160,12 +166,14 @@ func TestLostFollower(t *testing.T) {
 func TestUnlisted(t *testing.T) {
 	w := newWorld(t, 2, func(b []Broker) { b[0].Leaders, b[1].Leaders = ids{1, 2}, ids{1, 2} })
 	w.set(frozen, 1)
-	if w.finds(2*silence, silent); w.HiddenBrokers() != nil {
+	w.finds(2*silence, silent)
+	if w.HiddenBrokers() != nil {
 		t.Error("a broker that still leads is unlisted")
 	}
 	w.brokers[0].Leaders, w.brokers[1].Leaders = ids{2}, ids{2}
 	w.SetBrokers(w.now, w.brokers)
-	if w.run(moment); !slices.Equal(w.HiddenBrokers(), ids{1}) {
+	w.run(moment)
+	if !slices.Equal(w.HiddenBrokers(), ids{1}) {
 		t.Errorf("unlisted: %v", w.HiddenBrokers())
 	}
 }
@@ -178,15 +186,18 @@ func TestSilentBroker(t *testing.T) {
 	w.set(frozen, 1)
 	w.expect(long, "") // a neighbor hears it
 	w.witness(silent, 3)
-	if w.expect(moment, "broker_silent"); len(w.suspects) != 1 || !w.suspects[0].Absent || !slices.Equal(w.suspects[0].Witnesses, ids{2, 3}) {
+	w.expect(moment, "broker_silent")
+	if len(w.suspects) != 1 || !w.suspects[0].Absent || !slices.Equal(w.suspects[0].Witnesses, ids{2, 3}) {
 		t.Errorf("suspects %+v", w.suspects)
 	}
 	w.witness(present, 3)
-	if w.expect(moment, ""); w.suspects[0].Witnesses != nil {
+	w.expect(moment, "")
+	if w.suspects[0].Witnesses != nil {
 		t.Errorf("suspects %+v, although a neighbor hears the broker", w.suspects)
 	}
 	w.set(healthy, 1)
-	if w.expect(time.Second, "broker_returned"); w.suspects != nil {
+	w.expect(time.Second, "broker_returned")
+	if w.suspects != nil {
 		t.Errorf("suspects %+v", w.suspects)
 	}
 }
@@ -215,7 +226,8 @@ func TestOvertakenReportAfterElection(t *testing.T) {
 		t.Helper()
 		w := newWorld(t, 9)
 		w.witness(silent, 2, 3)
-		if old := w.reports[3]; overtaken {
+		if overtaken {
+			old := w.reports[3]
 			w.witness(present, 3)
 			w.reports[3] = old
 		}
@@ -231,7 +243,8 @@ func TestOvertakenReportAfterElection(t *testing.T) {
 func TestEndedBroker(t *testing.T) {
 	w := newWorld(t, 9)
 	w.set(exited, 1)
-	if w.expect(moment, ""); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
+	w.expect(moment, "")
+	if len(w.suspects) != 1 || !w.suspects[0].Disconnected {
 		t.Errorf("suspects %+v", w.suspects)
 	}
 	w.witness(gone, 2, 3)
@@ -240,7 +253,8 @@ func TestEndedBroker(t *testing.T) {
 	w.expect(3*step, "broker_ended")
 	// Its successor fetches the metadata before it registers.
 	w.request(1, MetadataFetch)
-	if w.expect(moment, ""); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
+	w.expect(moment, "")
+	if len(w.suspects) != 1 || !w.suspects[0].Disconnected {
 		t.Errorf("suspects %+v", w.suspects)
 	}
 }

@@ -210,7 +210,8 @@ func decodeDescriptions(encoded string) (all []description) {
 		d := description{number: binary.BigEndian.Uint32(b[12:])}
 		d.Broker, d.Epoch = kafka.BrokerID(binary.BigEndian.Uint32(b)), kafka.BrokerEpoch(binary.BigEndian.Uint64(b[4:]))
 		count := int(binary.BigEndian.Uint16(b[16:]))
-		if b = b[descriptionSize:]; len(b) < count*diskSize {
+		b = b[descriptionSize:]
+		if len(b) < count*diskSize {
 			break
 		}
 		for ; count > 0; count, b = count-1, b[diskSize:] {

@@ -90,7 +90,8 @@ func (t *Topology) countPartition(p *metadata.Partition, n int) (changed bool) {
 			t.partitions[id] = leaders
 		}
 		before := leaders[p.Leader]
-		if leaders[p.Leader] = before + n; before+n == 0 {
+		leaders[p.Leader] = before + n
+		if before+n == 0 {
 			delete(leaders, p.Leader)
 		}
 		changed = changed || before == 0 || before+n == 0

@@ -23,7 +23,8 @@ func TestTopology(t *testing.T) {
 		for _, b := range brokers {
 			got += fmt.Sprint(b.Leaders, b.Silence.Milliseconds(), ";")
 		}
-		if old = image; got != want {
+		old = image
+		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

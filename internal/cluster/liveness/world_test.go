@@ -98,7 +98,8 @@ func (w *world) traffic() {
 
 func (w *world) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
-		if w.now = w.now.Add(10 * time.Millisecond); w.now.Sub(w.began)%(500*time.Millisecond) == 0 {
+		w.now = w.now.Add(10 * time.Millisecond)
+		if w.now.Sub(w.began)%(500*time.Millisecond) == 0 {
 			w.traffic()
 		}
 		w.unanswered = slices.DeleteFunc(w.unanswered, func(e Event) bool {
@@ -108,14 +109,16 @@ func (w *world) run(d time.Duration) {
 			case exited:
 				e.Kind = PingRefused
 			case frozen:
-				if e.Kind = PingUnclear; w.now.Sub(e.Sent) < PingTimeout {
+				e.Kind = PingUnclear
+				if w.now.Sub(e.Sent) < PingTimeout {
 					return false
 				}
 			}
 			w.Step(w.now, e)
 			return true
 		})
-		if samples := w.drive.turn(w); !w.now.Before(w.Deadline()) {
+		samples := w.drive.turn(w)
+		if !w.now.Before(w.Deadline()) {
 			w.drive.ticks++
 			w.Step(w.now, Event{Kind: Tick, Samples: samples, Clients: w.clients})
 		}
@@ -144,7 +147,8 @@ func (w *world) take(r Ready) {
 
 func (w *world) set(b behavior, nodes ...kafka.BrokerID) {
 	for _, id := range nodes {
-		if w.others[id] = b; b != exited {
+		w.others[id] = b
+		if b != exited {
 			continue
 		}
 		for _, k := range []Kind{Heartbeat, MetadataFetch, ReplicaFetch} {
@@ -188,7 +192,8 @@ func (w *world) expect(d time.Duration, want string) {
 // finds runs for a while, and compares the report on broker 1.
 func (w *world) finds(d time.Duration, want finding) {
 	w.t.Helper()
-	if w.run(d); w.sent.on(&w.brokers[0]) != want {
+	w.run(d)
+	if w.sent.on(&w.brokers[0]) != want {
 		w.t.Errorf("after %v: report %v, want finding %d", w.now.Sub(w.began), w.sent.missed, want)
 	}
 }

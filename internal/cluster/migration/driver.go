@@ -402,7 +402,8 @@ func (d *Driver) write(began time.Time) {
 		var ops []znode.Op
 		ops, writes = firstTransaction(writes)
 		event.Count += len(ops)
-		if m := d.control.Migration; len(writes) > 0 {
+		if len(writes) > 0 {
+			m := d.control.Migration
 			d.commit(append(d.control.Record(m.Offset, m.Epoch), ops...), next)
 			return
 		}
@@ -448,14 +449,16 @@ func (d *Driver) wrote(now time.Time, image *metadata.Image) {
 		}
 		// ZooKeeper's controller will not repeat a StopReplica, and a log that stays behind blocks
 		// the next topic of its name.
-		if d.due = now.Add(retryBackoff); d.Brokers.Reached(d.floor) || now.After(d.handOver) {
+		d.due = now.Add(retryBackoff)
+		if d.Brokers.Reached(d.floor) || now.After(d.handOver) {
 			d.due = time.Time{}
 			d.release()
 		}
 		return
 	}
 	blocking := d.inKRaftMode("Restart it in ZooKeeper mode, with " + flag + ".")
-	if d.waits = append(d.waits, blocking...); len(blocking) == 0 {
+	d.waits = append(d.waits, blocking...)
+	if len(blocking) == 0 {
 		d.halt()
 	}
 }

@@ -149,7 +149,8 @@ func (b *bed) create(topic string) error {
 
 func (b *bed) do(job *migration.Job) (o migration.Outcome) {
 	if b.before != nil {
-		if o.Err = b.before(job); o.Err != nil {
+		o.Err = b.before(job)
+		if o.Err != nil {
 			return o
 		}
 	}
@@ -324,7 +325,8 @@ func TestElectionAtEveryJob(t *testing.T) {
 			if job != nil {
 				b.driver.Finished(b.now, job, o)
 			}
-			if job = b.driver.Next(b.now); job != nil {
+			job = b.driver.Next(b.now)
+			if job != nil {
 				o = b.do(job)
 			}
 		}
@@ -347,7 +349,8 @@ func TestZooKeeperAway(t *testing.T) {
 		if lag := b.driver.Status().Lag; lag != 4 {
 			t.Errorf("the lag is %d", lag)
 		}
-		if b.before = nil; election {
+		b.before = nil
+		if election {
 			b.elect()
 		}
 		b.expect(migration.DualWrite)
@@ -415,7 +418,8 @@ func TestDeletionUnderABrokerIsNotUndone(t *testing.T) {
 					b.remove(node)
 				}
 			}
-			if b.expect(migration.RolledBack, "outdated -1 "+path); b.has(path) {
+			b.expect(migration.RolledBack, "outdated -1 "+path)
+			if b.has(path) {
 				t.Error("it is back")
 			}
 		})
@@ -480,7 +484,8 @@ func TestLargeChangesAreSplit(t *testing.T) {
 		return nil
 	}
 	b.ask(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "large", NumPartitions: 1000, ReplicationFactor: 1}}})
-	if b.expect(migration.DualWrite); transactions != 3 {
+	b.expect(migration.DualWrite)
+	if transactions != 3 {
 		t.Errorf("%d transactions", transactions)
 	}
 }
@@ -529,7 +534,8 @@ func TestOldRequestDeletesNoNewTopic(t *testing.T) {
 	b := migrated(t)
 	b.set("/admin/delete_topics/x", "")
 	b.must(b.create("x"))
-	if b.expect(migration.DualWrite); b.has("/admin/delete_topics/x") {
+	b.expect(migration.DualWrite)
+	if b.has("/admin/delete_topics/x") {
 		t.Error("the request is still there")
 	}
 }
@@ -573,7 +579,8 @@ func TestDeposedControllerDoesNotClaim(t *testing.T) {
 	b.expect(migration.RolledBack)
 	b.epoch = epoch // of the following jobs
 	for job := deposed.Next(b.now); job != nil; job = deposed.Next(b.now) {
-		if deposed.Finished(b.now, job, b.do(job)); b.has("/controller") {
+		deposed.Finished(b.now, job, b.do(job))
+		if b.has("/controller") {
 			t.Fatal("it has claimed a cluster that has gone back")
 		}
 	}

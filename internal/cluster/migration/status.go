@@ -79,7 +79,8 @@ const flag = "zookeeper.metadata.migration.enable=true"
 // setting.
 func Describe(image *metadata.Image, id kafka.BrokerID, active bool) Status {
 	s := describe(image, id)
-	if s.Active = active; active && (s.Step == Waiting || s.Step == Syncing) {
+	s.Active = active
+	if active && (s.Step == Waiting || s.Step == Syncing) {
 		s.Waiting = append(s.Waiting, waitFor(ForController, id, "The active controller %d lacks %s, so it serves neither ZooKeeper nor the brokers "+
 			"in ZooKeeper mode. If the cluster has gone back to ZooKeeper, stop the controllers and empty their directories. Otherwise restart it with "+
 			"that setting. It completes the migration by itself once all registered brokers are in KRaft mode; remove one that is gone for good "+

@@ -26,7 +26,8 @@ type brokenZooKeeper struct {
 }
 
 func (z *brokenZooKeeper) Read(ctx context.Context, _ ...string) (znode.Tree, error) {
-	if z.reads.Add(1); z.err != nil {
+	z.reads.Add(1)
+	if z.err != nil {
 		return nil, z.err
 	}
 	z.hanging.Add(1)

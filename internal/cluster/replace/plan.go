@@ -89,7 +89,8 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 	var open, closed []balance.Broker
 	for b := range l.image.Brokers() {
 		free, active := l.free[b.ID]
-		if x := (balance.Broker{ID: b.ID, Rack: l.racks.Racks[b.ID], Free: free}); active && free > 0 {
+		x := (balance.Broker{ID: b.ID, Rack: l.racks.Racks[b.ID], Free: free})
+		if active && free > 0 {
 			open = append(open, x)
 		} else {
 			closed = append(closed, x)

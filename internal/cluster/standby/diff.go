@@ -151,7 +151,8 @@ func (d *Changes) quotas(img *metadata.Image, c *Catalog) {
 	for _, q := range c.Quotas {
 		own := img.ClientQuota(q.Entity)
 		for _, v := range q.Values {
-			if stay[own] = append(stay[own], v.Key); own == nil || !slices.Contains(own.Values, v) {
+			stay[own] = append(stay[own], v.Key)
+			if own == nil || !slices.Contains(own.Values, v) {
 				set(&q, v, false)
 			}
 		}
@@ -190,7 +191,8 @@ func (d *Changes) users(img *metadata.Image, s pair.State, c *Catalog) {
 	stay := map[*metadata.ScramCredential]bool{}
 	for _, u := range c.Users {
 		own := img.Scram(u.Mechanism, u.User)
-		if stay[own] = true; (own == nil || !bytes.Equal(own.StoredKey, u.StoredKey)) && !slices.Contains(s.OwnUsers, u.User) {
+		stay[own] = true
+		if (own == nil || !bytes.Equal(own.StoredKey, u.StoredKey)) && !slices.Contains(s.OwnUsers, u.User) {
 			d.Records = append(d.Records, &schema.UserScramCredentialRecord{
 				Name: u.User, Mechanism: int8(u.Mechanism), Salt: u.Salt, StoredKey: u.StoredKey, ServerKey: u.ServerKey, Iterations: u.Iterations,
 			})

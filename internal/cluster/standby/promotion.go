@@ -160,12 +160,14 @@ func (c *Cutting) Sentences() (out []string) {
 		}
 		return time.UnixMilli(l.Time).UTC().Format("2006-01-02 15:04:05.000 MST"), holder
 	}
-	if moment, holder := describe(c.Transactions); c.Transactions.Time < c.Until {
+	moment, holder := describe(c.Transactions)
+	if c.Transactions.Time < c.Until {
 		add(&out, "The cut keeps the transactions that were committed by %s, and aborts all later ones (%d known).%s", moment, c.Aborted, holder)
 	} else {
 		add(&out, "The cut aborts no committed transaction.")
 	}
-	if moment, holder := describe(c.Groups); c.Groups.Time < c.Until {
+	moment, holder = describe(c.Groups)
+	if c.Groups.Time < c.Until {
 		add(&out, "Offsets that groups have committed outside transactions go back to %s.%s", moment, holder)
 		add(&out, "A group without an earlier commit starts where its auto.offset.reset says.")
 	}

@@ -15,7 +15,8 @@ func reached(v *View) []pair.Fork {
 	old, next, due := pair.Index(Reached.Read(v.Image)), []pair.Fork{}, false
 	for _, r := range v.Reports {
 		had := old[r.TopicIDPartition].End
-		if due = due || r.End < had || r.End-had > had; r.End > 0 {
+		due = due || r.End < had || r.End-had > had
+		if r.End > 0 {
 			next = append(next, pair.Fork{TopicIDPartition: r.TopicIDPartition, End: r.End})
 		}
 	}

@@ -83,7 +83,8 @@ func builtInDefault(name string) string {
 
 func (s Settings) superUsers() (users []string) {
 	for user := range strings.SplitSeq(s[superUsersKey], ";") {
-		if user = strings.TrimSpace(user); user != "" {
+		user = strings.TrimSpace(user)
+		if user != "" {
 			users = append(users, user)
 		}
 	}

@@ -193,7 +193,8 @@ func (s *Status) describeCopy(v *View) {
 
 func (s *Status) describeRewinds(v *View) {
 	rewinds := pair.Index(pair.Rewinds.Read(v.Image))
-	if s.Rewinding = len(rewinds); s.Rewinding == 0 {
+	s.Rewinding = len(rewinds)
+	if s.Rewinding == 0 {
 		return
 	}
 	add(&s.Problems, "Partitions that copy nothing until their replicas have truncated them: %d.", s.Rewinding)

@@ -124,7 +124,8 @@ func (s *LogEndQuery) Repeat(last *LogEndQuery, p Partition, candidates []Candid
 	if time.Duration(last.repeats[p])*Timeout >= patience {
 		return false
 	}
-	if s.Add(p, candidates); s.repeats == nil {
+	s.Add(p, candidates)
+	if s.repeats == nil {
 		s.repeats = map[Partition]int{}
 	}
 	s.repeats[p] = last.repeats[p] + 1
@@ -382,7 +383,8 @@ func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 			if err == nil {
 				err = kerr.ForCode(p.ErrorCode)
 			}
-			if c.compared = comparisonOf(p, err, leaders[c]); c.compared == awaited {
+			c.compared = comparisonOf(p, err, leaders[c])
+			if c.compared == awaited {
 				failed = append(failed, c)
 			}
 		}

@@ -78,7 +78,8 @@ func (r *Repair) MissingMarkers() (left []Transaction) {
 
 // failed starts over after a pause. No step is repeated alone, because its evidence would be old.
 func (r *Repair) failed(t *Transaction, errs ...error) {
-	if t.Err = cmp.Or(cmp.Or(errs...), errNoAnswer); !permanent(t.Err) {
+	t.Err = cmp.Or(cmp.Or(errs...), errNoAnswer)
+	if !permanent(t.Err) {
 		r.retry(func() { r.check(t) })
 	}
 	refused := errors.Is(t.Err, kerr.NotEnoughReplicas) || errors.Is(t.Err, kerr.KafkaStorageError)
@@ -205,7 +206,8 @@ func (r *Repair) settle(t *Transaction, p Producer, outcome Outcome) {
 		case open[0].ProducerEpoch != p.ProducerEpoch || open[0].LastSequence != p.LastSequence:
 			r.failed(t, errUndecided)
 		case outcome == Unknown:
-			if t.Err = ErrUnknownOutcome; r.LeftOpen != nil {
+			t.Err = ErrUnknownOutcome
+			if r.LeftOpen != nil {
 				r.LeftOpen(*t)
 			}
 		default:

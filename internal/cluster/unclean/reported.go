@@ -17,7 +17,8 @@ func WithReports(copies []Copy, trusted kafka.BrokerID, report func(kafka.Broker
 		if e == nil || e.End < 0 {
 			continue
 		}
-		if c.epochs = e.Epochs; c.Err == nil {
+		c.epochs = e.Epochs
+		if c.Err == nil {
 			continue
 		}
 		if permanent(c.Err) {

@@ -100,7 +100,8 @@ func (t *Task) retry(f func()) {
 // ask queues a question. After an error, then receives an empty response.
 func ask[R kmsg.Response](t *Task, to kafka.BrokerID, req kmsg.Request, then func(R, error)) {
 	t.queue = append(t.queue, Question{to, req, func(now time.Time, resp kmsg.Response, err error) {
-		if t.now, t.open = now, t.open-1; t.expired {
+		t.now, t.open = now, t.open-1
+		if t.expired {
 			return
 		}
 		if err != nil {

@@ -84,7 +84,8 @@ func (p *producerIDs) fetch() {
 }
 
 func (p *producerIDs) fetched(m kmsg.Response, err error) {
-	if resp, ok := m.(*kmsg.AllocateProducerIDsResponse); err == nil {
+	if err == nil {
+		resp, ok := m.(*kmsg.AllocateProducerIDsResponse)
 		switch {
 		case !ok:
 			err = errNoBlock

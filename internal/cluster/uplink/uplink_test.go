@@ -124,7 +124,8 @@ func TestProducerIDs(t *testing.T) {
 			Controller: func(req kmsg.Request, _ time.Duration, done func(kmsg.Response, error)) {
 				mu.Lock()
 				defer mu.Unlock()
-				if asking++; asking > 1 {
+				asking++
+				if asking > 1 {
 					t.Error("two blocks are asked for at once")
 				}
 				if _, ok := req.(*kmsg.AllocateProducerIDsRequest); !ok {
@@ -247,7 +248,8 @@ func TestLife(t *testing.T) {
 			defer mu.Unlock()
 			switch q := req.(type) {
 			case *kmsg.BrokerRegistrationRequest:
-				if registrations++; registrations < 3 {
+				registrations++
+				if registrations < 3 {
 					return &kmsg.BrokerRegistrationResponse{ErrorCode: kerr.DuplicateBrokerRegistration.Code}, nil
 				}
 				return &kmsg.BrokerRegistrationResponse{BrokerEpoch: 42}, nil

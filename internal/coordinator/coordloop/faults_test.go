@@ -59,7 +59,8 @@ func TestPanic(t *testing.T) {
 type restless struct{ *notes }
 
 func (r restless) Tick(now time.Time) coordinator.Result {
-	if r.ticks++; r.ticks > 100*turnSteps {
+	r.ticks++
+	if r.ticks > 100*turnSteps {
 		panic("the turn doesn't end")
 	}
 	r.due = now

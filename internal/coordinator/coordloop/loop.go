@@ -294,7 +294,8 @@ func (s *shardLoop[S]) guard(f func() error) (err error) {
 		}
 		s.runner.log.Error("coordinator failed because of a bug; loading it again", "panic", p, "stack", string(debug.Stack()))
 		s.runner.reply(coordinator.Reply{To: s.runner.running, Err: kerr.UnknownServerError})
-		if err = ErrReload; s.unread > 0 {
+		err = ErrReload
+		if s.unread > 0 {
 			err = fmt.Errorf("panic: %v", p) // the log itself causes it, so wait longer each time
 		}
 	}()
@@ -454,7 +455,8 @@ func (s *shardLoop[S]) finish(events []event[S]) {
 func answer[S coordinator.Shard](events []event[S], err error) {
 	for i := range events {
 		done := events[i].done
-		if events[i] = (event[S]{}); done != nil { // first, so that a panic in done can't repeat
+		events[i] = (event[S]{})
+		if done != nil { // first, so that a panic in done can't repeat
 			done(nil, err)
 		}
 	}

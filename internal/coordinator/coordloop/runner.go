@@ -182,7 +182,8 @@ func (r *Runner[S]) Turn(now time.Time) error {
 			return err
 		}
 	}
-	if r.nextTurn = (time.Time{}); steps >= turnSteps {
+	r.nextTurn = (time.Time{})
+	if steps >= turnSteps {
 		r.nextTurn = now.Add(turnPause)
 	}
 	r.expire(now)

@@ -160,7 +160,8 @@ func (g *classicGroup) remove(id string) {
 // count adds n to the supporters of each of the member's protocols.
 func (g *classicGroup) count(m *classicMember, n int) {
 	for _, p := range m.protocols {
-		if g.supporters[p.name] += n; g.supporters[p.name] == 0 {
+		g.supporters[p.name] += n
+		if g.supporters[p.name] == 0 {
 			delete(g.supporters, p.name)
 		}
 	}
@@ -193,7 +194,8 @@ func (g *classicGroup) choose() string {
 	for _, m := range g.members {
 		for _, p := range m.protocols {
 			if g.supporters[p.name] == len(g.members) {
-				if votes[p.name]++; votes[p.name] == 1 {
+				votes[p.name]++
+				if votes[p.name] == 1 {
 					names = append(names, p.name)
 				}
 				break

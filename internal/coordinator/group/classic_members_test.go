@@ -222,7 +222,8 @@ func TestStaticMemberWithoutRebalanceTimeout(t *testing.T) {
 		static.rest = timeout
 		steady(other, static)
 		other.leave()
-		if w.Wait(11 * time.Second); w.state("g") != "Empty" {
+		w.Wait(11 * time.Second)
+		if w.state("g") != "Empty" {
 			t.Errorf("timeout %d: the group is in the state %s", timeout, w.state("g"))
 		}
 	}

@@ -147,7 +147,8 @@ func TestClassicTimeouts(t *testing.T) {
 	steady(a)
 	b.id = ""
 	b.sendOnce()
-	if c = a.send(); c.Done {
+	c = a.send()
+	if c.Done {
 		t.Error("a pending member doesn't hold up the rebalance")
 	}
 	w.Wait(10 * time.Second)
@@ -315,7 +316,8 @@ func TestStaticMember(t *testing.T) {
 
 	// A different protocol requires a rebalance.
 	a.id = ""
-	if c = a.send("roundrobin", "range"); !c.Done {
+	c = a.send("roundrobin", "range")
+	if !c.Done {
 		t.Error("a wish that doesn't change the protocol starts a rebalance")
 	}
 	a.joined(c)

@@ -60,7 +60,8 @@ func replayed[G logged](s *Shard, r *coordinator.Record, id string, create func(
 	s.changeGroup(id)
 	g, ok := s.groups[id].(G)
 	if !ok {
-		if g = create(id); r.Value != nil {
+		g = create(id)
+		if r.Value != nil {
 			s.groups[id] = g
 		}
 	}
@@ -144,7 +145,8 @@ func restoreMembers[M, T any](members map[string]*M, targets map[string]T, saved
 	members, targets = maps.Clone(members), maps.Clone(targets)
 	for id, x := range saved { // in any order because each member has its own entries
 		x := x.(savedMember[M, T])
-		if members[id], targets[id] = x.member, x.target; x.member == nil {
+		members[id], targets[id] = x.member, x.target
+		if x.member == nil {
 			delete(members, id)
 		}
 	}

@@ -218,7 +218,8 @@ func (g *consumerGroup) leaveClassic(s *Shard, now time.Time, call coordinator.C
 		var err error
 		if who.InstanceID != nil {
 			// An administrator identifies a static member by its instance id alone.
-			if m = g.staticMember(who.InstanceID); m == nil || who.MemberID != "" {
+			m = g.staticMember(who.InstanceID)
+			if m == nil || who.MemberID != "" {
 				err = g.checkInstance(m, who.MemberID, *who.InstanceID)
 			}
 		} else if m == nil {

@@ -225,7 +225,8 @@ func (g *consumerGroup) countSubscription(m *consumerMember, n int) {
 
 // count adds n to a counter in a map that only contains positive values.
 func count(in map[string]int, key string, n int) {
-	if in[key] += n; in[key] <= 0 {
+	in[key] += n
+	if in[key] <= 0 {
 		delete(in, key)
 	}
 }
@@ -421,7 +422,8 @@ func (v votes) add(assignor string, n int) votes {
 	if i < 0 {
 		v, i = append(v, vote{assignor: assignor}), len(v)
 	}
-	if v[i].members += n; v[i].members <= 0 {
+	v[i].members += n
+	if v[i].members <= 0 {
 		v = slices.Delete(v, i, i+1)
 	}
 	return v

@@ -220,7 +220,8 @@ func (c *consumerChange) checkSize(member string, instance *string) error {
 // if necessary. A static member replaces the previous member with its instance id.
 func (c *consumerChange) findMember(id string, instance *string, joins, classic bool) error {
 	if instance == nil {
-		if c.before = c.g.members[id]; c.before == nil {
+		c.before = c.g.members[id]
+		if c.before == nil {
 			if !joins {
 				return c.g.unknown(id)
 			}

@@ -140,7 +140,8 @@ func (r *reconciler) shrink(nothing bool) memberPartitions {
 		return next
 	}
 	next.PreviousMemberEpoch, next.AssignedPartitions = next.MemberEpoch, keep
-	if revoke = mergeOwned(next.PartitionsPendingRevocation, revoke); len(revoke) > 0 && r.owns(revoke) {
+	revoke = mergeOwned(next.PartitionsPendingRevocation, revoke)
+	if len(revoke) > 0 && r.owns(revoke) {
 		next.State, next.PartitionsPendingRevocation = memberRevoking, revoke
 	}
 	return next

@@ -94,7 +94,8 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 		if !p.has() {
 			o = p.pending[0].offset
 		}
-		if o.topic = s.owner(t.name, &o); o.topic.IsZero() || named != nil && named.ID == o.topic {
+		o.topic = s.owner(t.name, &o)
+		if o.topic.IsZero() || named != nil && named.ID == o.topic {
 			if !m.anyKept {
 				return // without kept topics, one partition speaks for all
 			}

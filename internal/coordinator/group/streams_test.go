@@ -53,8 +53,10 @@ func (m *thread) send(epoch int32, lost bool) error {
 	})
 	if c.Err != nil {
 		m.epoch, m.has, m.told = 0, nil, nil
-	} else if resp := c.Response.(*kmsg.StreamsGroupHeartbeatResponse); !lost && epoch >= 0 {
-		if m.epoch = resp.MemberEpoch; resp.ActiveTasks != nil {
+	} else if !lost && epoch >= 0 {
+		resp := c.Response.(*kmsg.StreamsGroupHeartbeatResponse)
+		m.epoch = resp.MemberEpoch
+		if resp.ActiveTasks != nil {
 			m.told = streams.Reported(resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks)
 		}
 		// Only revoking takes time.
@@ -170,7 +172,8 @@ func checkHolders(t *testing.T, seed uint64, threads []*thread) (tasks int) {
 		}
 		for _, x := range m.has {
 			tasks++
-			if hold(fmt.Sprint(x.TaskID, " in process ", m.process)); x.Role == streams.Active {
+			hold(fmt.Sprint(x.TaskID, " in process ", m.process))
+			if x.Role == streams.Active {
 				hold(fmt.Sprint(x.TaskID))
 			}
 		}

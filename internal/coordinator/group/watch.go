@@ -62,7 +62,8 @@ func (b *lineBudget) take(now time.Time, limit int) bool {
 func (ws *watches) of(now time.Time, group string) *watch {
 	w := ws.byGroup[group]
 	if w == nil {
-		if w = new(watch); len(ws.byGroup) < maxWatches {
+		w = new(watch)
+		if len(ws.byGroup) < maxWatches {
 			ws.byGroup[strings.Clone(group)] = w
 		}
 	}

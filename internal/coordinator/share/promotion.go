@@ -28,10 +28,12 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 		next.snapshotEpoch, next.StartOffset, next.Batches, next.Finished = old.snapshotEpoch+1, min(old.StartOffset, end), nil, min(old.Finished, 0)
 		next.StateEpoch = 0 // the group may have lost the epoch that this one came from
 		for _, b := range old.Batches {
-			if b.Last = min(b.Last, end-1); b.First > b.Last {
+			b.Last = min(b.Last, end-1)
+			if b.First > b.Last {
 				continue
 			}
-			if next.Batches = append(next.Batches, b); b.Status.Finished() && next.Finished >= 0 {
+			next.Batches = append(next.Batches, b)
+			if b.Status.Finished() && next.Finished >= 0 {
 				next.Finished += int32(b.Last - b.First + 1)
 			}
 		}

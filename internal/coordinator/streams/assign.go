@@ -33,7 +33,8 @@ func Assign(plan *Plan, members []Member, standbys int) []Tasks {
 	var all, stateful []TaskID
 	for _, id := range slices.Sorted(maps.Keys(plan.tasks)) {
 		for p := range plan.tasks[id] {
-			if all = append(all, TaskID{id, p}); len(plan.topology.byID[id].StateChangelogTopics) > 0 {
+			all = append(all, TaskID{id, p})
+			if len(plan.topology.byID[id].StateChangelogTopics) > 0 {
 				stateful = append(stateful, TaskID{id, p})
 			}
 		}

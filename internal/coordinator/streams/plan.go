@@ -79,13 +79,15 @@ func (t *Topology) Plan(existing func(topic string) int32) (*Plan, error) {
 	// the topics that Kafka has created for the same application.
 	p.subtopologies = java.HashOrder(p.subtopologies, 0, func(s *subtopology) int32 { return java.Hash(s.SubtopologyID) })
 
-	if p.Problem = p.findSources(); p.Problem != nil {
+	p.Problem = p.findSources()
+	if p.Problem != nil {
 		return p.Plan, nil
 	}
 	if err := p.sizeRepartitionTopics(); err != nil {
 		return nil, err
 	}
-	if p.Problem = p.copartition(); p.Problem != nil {
+	p.Problem = p.copartition()
+	if p.Problem != nil {
 		return p.Plan, nil
 	}
 	if err := p.countTasks(); err != nil {
@@ -248,7 +250,8 @@ func (p *planner) countTasks() error {
 		if n == 0 {
 			return invalid("No source topics found for subtopology %s", s.SubtopologyID)
 		}
-		if total += int64(n); total > MaxTasks {
+		total += int64(n)
+		if total > MaxTasks {
 			return invalid("The topology has more than %d tasks.", MaxTasks)
 		}
 		p.tasks[s.SubtopologyID] = n

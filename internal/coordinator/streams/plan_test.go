@@ -83,7 +83,8 @@ func TestPlanOfLongChain(t *testing.T) {
 	passes := 0
 	p, err := topology.Plan(func(topic string) int32 {
 		if topic == "probe" {
-			if passes++; passes == 1 {
+			passes++
+			if passes == 1 {
 				return 1
 			}
 		}

@@ -89,10 +89,12 @@ func TestClockSteps(t *testing.T) {
 			if err := w.add("a", p, 2, 1); err != nil {
 				t.Fatal(err)
 			}
-			if w.Wait(time.Minute); w.state("a") != Ongoing {
+			w.Wait(time.Minute)
+			if w.state("a") != Ongoing {
 				t.Errorf("step of %v, while open: %v: aborted before the timeout", step, whileOpen)
 			}
-			if w.Wait(11 * time.Second); w.state("a") != PrepareAbort {
+			w.Wait(11 * time.Second)
+			if w.state("a") != PrepareAbort {
 				t.Errorf("step of %v, while open: %v: %v after the timeout", step, whileOpen, w.state("a"))
 			}
 		}

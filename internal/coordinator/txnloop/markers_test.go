@@ -238,7 +238,8 @@ func TestVerifier(t *testing.T) {
 		}
 	}
 	w.image = metadata.Empty()
-	if ask("6", "x"); !errors.Is(got["6"], kerr.CoordinatorNotAvailable) {
+	ask("6", "x")
+	if !errors.Is(got["6"], kerr.CoordinatorNotAvailable) {
 		t.Errorf("without a coordinator: %v", got["6"])
 	}
 }

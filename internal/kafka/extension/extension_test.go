@@ -41,10 +41,12 @@ func TestFieldsOfOneStructureAreSeparate(t *testing.T) {
 	var tags kmsg.Tags
 	var got int
 	SkipLost.SetJSON(&tags, 7)
-	if ReviveDir.Set(&tags, nil); tags.Len() != 1 || ReviveDir.GetJSON(&tags, &got) {
+	ReviveDir.Set(&tags, nil)
+	if tags.Len() != 1 || ReviveDir.GetJSON(&tags, &got) {
 		t.Error("a field without a value is present")
 	}
-	if ReviveDir.Set(&tags, []byte("{")); ReviveDir.GetJSON(&tags, &got) {
+	ReviveDir.Set(&tags, []byte("{"))
+	if ReviveDir.GetJSON(&tags, &got) {
 		t.Error("a malformed field was accepted")
 	}
 	if !SkipLost.GetJSON(&tags, &got) || got != 7 {

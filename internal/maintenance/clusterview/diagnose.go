@@ -52,7 +52,8 @@ const answerTimeout = 5 * time.Second
 // time. With proven, it waits until each voter has proven that it is live.
 func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 	x := &Diagnosis{View: &View{}, interval: watch, probes: map[kafka.BrokerID]*brokerProbe{}}
-	if x.NoQuorum = s.ReadQuorum(x.View, proven); !s.Lenient && (client.Denied(x.NoQuorum) || x.NoQuorum == ErrZooKeeperMode) {
+	x.NoQuorum = s.ReadQuorum(x.View, proven)
+	if !s.Lenient && (client.Denied(x.NoQuorum) || x.NoQuorum == ErrZooKeeperMode) {
 		return nil, x.NoQuorum
 	} else if x.NoQuorum != nil {
 		x.View = &View{}
@@ -81,9 +82,11 @@ func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
 	r := x.Reports[id]
 	if r.Metadata == nil {
 		var conn net.Conn
-		if conn, p.dial = (&net.Dialer{Timeout: min(answerTimeout, s.Admin.Timeout)}).DialContext(s.Admin.Context, "tcp", r.Addr); p.dial == nil {
+		conn, p.dial = (&net.Dialer{Timeout: min(answerTimeout, s.Admin.Timeout)}).DialContext(s.Admin.Context, "tcp", r.Addr)
+		if p.dial == nil {
 			conn.Close()
-			if p.answer = r.Err; r.Err == nil {
+			p.answer = r.Err
+			if r.Err == nil {
 				_, p.answer = s.AskOnce(r.Link, kmsg.NewPtrDescribeClusterRequest())
 			}
 		}

@@ -220,7 +220,8 @@ func (x *Diagnosis) unreachable(leaders []kafka.BrokerID) string {
 			continue
 		}
 		for _, id := range p.Replicas {
-			if b, _ := x.Broker(id); id != p.Leader && slices.Contains(p.ISR, id) {
+			b, _ := x.Broker(id)
+			if id != p.Leader && slices.Contains(p.ISR, id) {
 				return ""
 			} else if id != p.Leader && b.Live && !slices.Contains(p.Adding, id) {
 				lagging[id] = true

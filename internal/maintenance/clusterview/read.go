@@ -128,7 +128,8 @@ func (s Reader) ReadBrokers(v *View) error {
 	}
 	var wg sync.WaitGroup
 	for i, b := range v.Brokers {
-		if r := v.Reports[b.ID]; b.Live {
+		if b.Live {
+			r := v.Reports[b.ID]
 			wg.Go(func() { r.Err = s.readBroker(&v.Brokers[i], r) })
 		}
 	}

@@ -46,7 +46,8 @@ func (s Reader) ReadTimeline(from time.Time) (timeline.Timeline, error) {
 		if reports[i][0].Error != "" {
 			continue
 		}
-		if reports[i] = ask(i, true); reports[i][0].Error == "" {
+		reports[i] = ask(i, true)
+		if reports[i][0].Error == "" {
 			break
 		}
 	}

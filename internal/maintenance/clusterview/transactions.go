@@ -282,7 +282,8 @@ func (s Reader) AskCoordinators(v *View, open []OpenTransaction) {
 	}
 	for i := range open {
 		t := &open[i]
-		if t.State = states[t.ProducerID]; t.State != nil {
+		t.State = states[t.ProducerID]
+		if t.State != nil {
 			t.Outcome, t.Err = unclean.OutcomeOf(t.Partition, t.Producer, t.State), nil
 		} else {
 			t.Outcome, t.Err = unclean.Unknown, missing
@@ -309,7 +310,8 @@ func (s Reader) readStates(link *kgo.Broker, producers []kafka.ProducerID, state
 		return err
 	}
 	for _, state := range resp.(*kmsg.DescribeTransactionsResponse).TransactionStates {
-		if err = cmp.Or(err, kerr.ForCode(state.ErrorCode)); state.ErrorCode == 0 {
+		err = cmp.Or(err, kerr.ForCode(state.ErrorCode))
+		if state.ErrorCode == 0 {
 			states[producerOf[state.TransactionalID]] = &state
 		}
 	}

@@ -223,7 +223,8 @@ func (e *segmentWalk) defect(check string, pos int64, cuts bool, b record.Batch,
 		f.Highwater = e.keeps()
 	case recovered:
 		f.Kafka = "does not detect this."
-		if f.Highwater = e.keeps(); f.Highwater == "" {
+		f.Highwater = e.keeps()
+		if f.Highwater == "" {
 			f.Highwater = fmt.Sprintf("truncates the log to offset %d when it recovers the segment.", w.next)
 		}
 	case p.clean:
@@ -535,7 +536,8 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 	}
 	marker := kafka.NoProducerID
 	if b.Control() && b.HasProducerID() {
-		if marker = b.ProducerID(); b.Count() > 0 {
+		marker = b.ProducerID()
+		if b.Count() > 0 {
 			w.lastMarker[marker] = b.LastOffset()
 		}
 	}

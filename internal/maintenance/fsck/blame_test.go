@@ -32,7 +32,8 @@ func (p *patient) blames(want ...string) *Report {
 			got = append(got, f.File)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
+	slices.Sort(got)
+	if !slices.Equal(slices.Compact(got), want) {
 		p.t.Errorf("want errors in %q:\n%s", want, textOf(r, Warning))
 	}
 	return r

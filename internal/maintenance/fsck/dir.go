@@ -259,7 +259,8 @@ func (d *logDir) checkLines() {
 		var one string
 		for tp := range offsets {
 			if !here[tp] {
-				if gone++; one == "" || tp.String() < one {
+				gone++
+				if one == "" || tp.String() < one {
 					one = tp.String()
 				}
 			}

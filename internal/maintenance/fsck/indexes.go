@@ -69,7 +69,8 @@ func (x *index) close() {
 }
 
 func (x *index) bad(where int64, format string, args ...any) {
-	if x.faults++; x.faults == 1 {
+	x.faults++
+	if x.faults == 1 {
 		x.fault, x.where = fmt.Sprintf(format, args...), where
 	}
 }

@@ -104,7 +104,8 @@ func (m *metadataLog) from(start kafka.Offset) {
 		if start == 0 && id.Offset > 0 {
 			break
 		}
-		if m.delta = m.load(id); m.delta != nil {
+		m.delta = m.load(id)
+		if m.delta != nil {
 			m.end = id.Offset
 		}
 	}

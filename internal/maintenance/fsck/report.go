@@ -68,7 +68,8 @@ func (l *findings) add(severity Severity, file, check, kafka, format string, arg
 		l.count = map[[2]string]int{}
 	}
 	k := [2]string{file, check}
-	if l.count[k]++; l.count[k] <= maxPerFile {
+	l.count[k]++
+	if l.count[k] <= maxPerFile {
 		l.list = append(l.list, f)
 	}
 	return f

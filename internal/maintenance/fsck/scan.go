@@ -208,7 +208,8 @@ func readRecords(b record.Batch) (in contents) {
 			return in
 		}
 	}
-	if in.err = r.Err(); in.err != nil {
+	in.err = r.Err()
+	if in.err != nil {
 		return in
 	}
 	if b.Magic() >= 2 && in.records > 0 && most != b.MaxTimestamp() && b.TimestampType() == record.CreateTime {

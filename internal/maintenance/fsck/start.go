@@ -218,7 +218,8 @@ func (h *rehearsal) metadata() error {
 		if id, _, _, err := schema.ReadFrameHeader(value); err == nil && id == schema.IDTopicRecord {
 			topics = true
 		}
-		if at.Offset++; bad == nil {
+		at.Offset++
+		if bad == nil {
 			bad = delta.ReplayBytes(at, value)
 		}
 	}
@@ -241,7 +242,8 @@ func (c *Check) alone() bool {
 	}
 	n := 0
 	for x := range c.image.Controllers() {
-		if n++; x.ID != c.NodeID {
+		n++
+		if x.ID != c.NodeID {
 			return false
 		}
 	}

@@ -118,7 +118,8 @@ func (f *File) batchAt(pos int64) (b record.Batch, size int64, _ error) {
 		return nil, 0, err
 	}
 	claimed, ok, _ := record.PeekSize(header[:n])
-	if size = int64(claimed); !ok || size > f.Size-pos {
+	size = int64(claimed)
+	if !ok || size > f.Size-pos {
 		return nil, 0, nil
 	}
 	if size > uncheckedBytes {

@@ -85,7 +85,8 @@ func (h *history) read(f *File) error {
 		} else if b.BaseOffset() > h.end {
 			h.broken = true
 		}
-		if h.end = b.NextOffset(); b.HasProducerID() {
+		h.end = b.NextOffset()
+		if b.HasProducerID() {
 			h.note(b.Batch)
 		}
 	}
@@ -123,7 +124,8 @@ func (h *history) note(b record.Batch) {
 }
 
 func (p *producer) end(o outcome) {
-	if last := len(p.uncommitted) - 1; p.open && o == committed {
+	last := len(p.uncommitted) - 1
+	if p.open && o == committed {
 		p.uncommitted = p.uncommitted[:last]
 	} else if p.open {
 		p.uncommitted[last].outcome = o

@@ -110,7 +110,8 @@ func (l *Log) read(offset kafka.Offset) (all []logBatch, _ error) {
 		case b.Transactional() && slices.ContainsFunc(aborts[id], hasBegun):
 			o = aborted
 		}
-		if rest = after; b.LastOffset() >= offset {
+		rest = after
+		if b.LastOffset() >= offset {
 			all = append(all, logBatch{b, o})
 		}
 	}

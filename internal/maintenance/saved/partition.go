@@ -68,7 +68,8 @@ func (p *Partition) Each(f func(*record.Record, Verdict) error) error {
 				return err
 			}
 		}
-		if streams = slices.DeleteFunc(streams, func(s *stream) bool { return s.record == nil }); len(streams) == 0 {
+		streams = slices.DeleteFunc(streams, func(s *stream) bool { return s.record == nil })
+		if len(streams) == 0 {
 			return nil
 		}
 		first := slices.MinFunc(streams, func(a, b *stream) int { return cmp.Compare(a.record.Offset, b.record.Offset) })
@@ -132,7 +133,8 @@ func (s *stream) advance() (err error) {
 		if err != nil {
 			return fmt.Errorf("decode the batch at offset %d: %w", s.batch.BaseOffset(), err)
 		}
-		if s.batch, s.outcome, err = s.source(); s.batch == nil {
+		s.batch, s.outcome, err = s.source()
+		if s.batch == nil {
 			return err
 		}
 		s.reader = record.NewReader(s.batch)
@@ -177,7 +179,8 @@ func newLogStream(log *Log) *logStream {
 func (s *logStream) skipTo(offset kafka.Offset) error {
 	s.next = max(s.next, offset)
 	for s.record == nil || s.record.Offset < offset {
-		if err := s.advance(); s.record == nil {
+		err := s.advance()
+		if s.record == nil {
 			return err
 		}
 	}

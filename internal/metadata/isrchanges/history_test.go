@@ -41,7 +41,8 @@ func TestPageSaysWhatIsForgotten(t *testing.T) {
 		t.Errorf("%d changes, start %d", n, page.Start)
 	}
 	h.Restart(metadata.Provenance{Offset: 99_999})
-	if page = h.Read(Query{}); len(page.Changes) > 0 || page.Start != 100_000 || page.Next != 100_000 {
+	page = h.Read(Query{})
+	if len(page.Changes) > 0 || page.Start != 100_000 || page.Next != 100_000 {
 		t.Errorf("after a snapshot: %+v", page)
 	}
 }

@@ -30,7 +30,8 @@ func TestListsOfManyPieces(t *testing.T) {
 func TestUnreadableStateServesNobody(t *testing.T) {
 	for _, text := range []string{"{", `{"Role":"new"}`} {
 		d := metadata.NewDelta(metadata.Empty())
-		if metadatatest.Replay(t, d, set(stateKey, &text)); Of(d.Image()).Role.Serves() {
+		metadatatest.Replay(t, d, set(stateKey, &text))
+		if Of(d.Image()).Role.Serves() {
 			t.Errorf("%s serves", text)
 		}
 	}

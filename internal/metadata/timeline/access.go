@@ -29,7 +29,8 @@ func (may Access) Visible(events []Event) (visible []Event) {
 		if e.Count > 0 {
 			unnamed := e.Count - len(e.Partitions)
 			e.Partitions = slices.DeleteFunc(slices.Clone(e.Partitions), hidesTopic)
-			if e.Count = len(e.Partitions); seesCluster {
+			e.Count = len(e.Partitions)
+			if seesCluster {
 				e.Count += unnamed
 			}
 			if e.Count == 0 {

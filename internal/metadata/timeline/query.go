@@ -77,7 +77,8 @@ func Merge(reports []Report) Timeline {
 	var batches [][]Event
 	index := map[Origin]int{}
 	for _, r := range reports {
-		if t.Sources = append(t.Sources, r.Source); r.Since.After(t.Since) {
+		t.Sources = append(t.Sources, r.Source)
+		if r.Since.After(t.Since) {
 			t.Since = r.Since
 		}
 		for rest := r.Events; len(rest) > 0; {

@@ -80,7 +80,8 @@ func (c *checkpointer) run(ctx context.Context) error {
 	var changed []mirror.Checkpoint
 	for _, p := range progress {
 		for _, text := range p.Warnings {
-			if warned[text] = true; !c.warned[text] {
+			warned[text] = true
+			if !c.warned[text] {
 				c.log.Warn("a group's offset has no exact translation", "reason", text)
 			}
 		}

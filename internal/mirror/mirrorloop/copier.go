@@ -144,7 +144,8 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, rep
 		if err == nil && !maps.Equal(p.topics, current.topics) {
 			return
 		}
-		if incomplete = err != nil || p.incomplete; err != nil && ctx.Err() == nil {
+		incomplete = err != nil || p.incomplete
+		if err != nil && ctx.Err() == nil {
 			c.logRetry("look for new topics", err)
 		}
 	}

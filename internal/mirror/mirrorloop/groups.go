@@ -126,7 +126,8 @@ func commitsIn(g kmsg.OffsetFetchResponseGroup) (commits, error) {
 	err := refusal(g.ErrorCode, nil)
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {
-			if err = cmp.Or(err, refusal(p.ErrorCode, nil)); p.Offset >= 0 && t.Topic != "" {
+			err = cmp.Or(err, refusal(p.ErrorCode, nil))
+			if p.Offset >= 0 && t.Topic != "" {
 				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = mirror.Commit{Offset: p.Offset, Epoch: p.LeaderEpoch, Metadata: *cmp.Or(p.Metadata, new(""))}
 			}
 		}

@@ -53,7 +53,8 @@ func (v *viewer) look(ctx context.Context, partitions []kafka.TopicPartition) (l
 	before, first := v.admin.topics(ctx, names...)
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(tp kafka.TopicPartition) bool {
 		t := before[tp.Topic]
-		if first = cmp.Or(first, t.err); int(tp.Partition) >= len(t.leaders) {
+		first = cmp.Or(first, t.err)
+		if int(tp.Partition) >= len(t.leaders) {
 			return true
 		}
 		if t.leaders[tp.Partition] < 0 {
@@ -124,7 +125,8 @@ func (f *flow) lookAtBoth(ctx context.Context, partitions []kafka.TopicPartition
 var errNoPartition = errors.New("the partition doesn't exist on both clusters")
 
 func (p logPairs) of(tp kafka.TopicPartition) (source, target *mirror.Log, err error) {
-	if source, target = p.sides[mirror.Upstream][tp], p.sides[mirror.Downstream][tp]; source == nil || target == nil {
+	source, target = p.sides[mirror.Upstream][tp], p.sides[mirror.Downstream][tp]
+	if source == nil || target == nil {
 		err = fmt.Errorf("%s: %w", tp, cmp.Or(p.err, errNoPartition))
 	}
 	return source, target, err
@@ -202,7 +204,8 @@ func (l *logReader) Read(from kafka.Offset) (entries []mirror.Entry, next kafka.
 		}}
 	r.open = r.spans
 	err = r.fetchAll(l.ctx, map[string]topicInfo{l.tp.Topic: l.topic})
-	if next = r.spans[l.tp].start; err == nil && next <= from {
+	next = r.spans[l.tp].start
+	if err == nil && next <= from {
 		err = fmt.Errorf("%s has nothing at offset %d: %w", l.tp, from, fkerr.OffsetNotAvailable)
 	}
 	if errors.Is(err, fkerr.TopicAuthorizationFailed) {

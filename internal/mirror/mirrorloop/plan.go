@@ -132,7 +132,8 @@ func (f *flow) remember(source map[string]topicInfo, discover bool) {
 		if present && !exists {
 			f.log.Warn("a topic is gone from the source; its copy stays", "topic", name)
 		}
-		if f.known[name] = exists; !present && !exists && discover {
+		f.known[name] = exists
+		if !present && !exists && discover {
 			delete(f.known, name)
 		}
 	}

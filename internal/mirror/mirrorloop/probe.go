@@ -86,7 +86,8 @@ func (v *viewer) probeLeader(ctx context.Context, probes []*probe) {
 		for some := range slices.Chunk(probes, int(probeBytes/size)) {
 			ctx, cancel := context.WithTimeout(ctx, lookTime)
 			err := v.sendProbes(ctx, some, size)
-			if cancel(); err != nil {
+			cancel()
+			if err != nil {
 				return // At tries again, and reports it
 			}
 		}

@@ -30,11 +30,13 @@ func (s *stats) problems(now time.Time) (out []string) {
 func (c *copier) publishProblems(ctx context.Context) {
 	var published, now []string
 	for client.Sleep(ctx, time.Second) == nil {
-		if c.stats.locked(func() { now = c.stats.problems(time.Now()) }); slices.Equal(now, published) {
+		c.stats.locked(func() { now = c.stats.problems(time.Now()) })
+		if slices.Equal(now, published) {
 			continue
 		}
 		err := c.writer.write(ctx, c.Topics.Status.Name, mirror.TaskStateRecord(c.turn.Task, c.turn.memberID, c.turn.generation, now))
-		if c.logRetry("write the state of the task", err); err == nil {
+		c.logRetry("write the state of the task", err)
+		if err == nil {
 			published = now
 		}
 	}

@@ -103,7 +103,8 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 		return err
 	}
 	for _, t := range resp.Topics {
-		if opts.Topic = t.Topic; t.Topic == "" {
+		opts.Topic = t.Topic
+		if t.Topic == "" {
 			opts.Topic = names[t.TopicID]
 		}
 		for i, p := range t.Partitions {
@@ -169,7 +170,8 @@ func (t *tail) catchUp(ctx context.Context, wait bool) error {
 	for tp, l := range found {
 		if at, ok := t.next[tp]; ok && intact {
 			left, err := l.Survives(at.offset, at.epoch)
-			if intact = left == at.offset; err != nil {
+			intact = left == at.offset
+			if err != nil {
 				return err
 			}
 		}

@@ -135,7 +135,8 @@ func (s *session) openProducer(ctx context.Context) error {
 	if s.producer, err = s.connect(s.Target, conf, opts...); err != nil {
 		return err
 	}
-	if s.producer.manual = true; !s.ExactlyOnce {
+	s.producer.manual = true
+	if !s.ExactlyOnce {
 		return nil
 	}
 	// See group.go for the order of these steps.
@@ -224,7 +225,8 @@ func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map
 		next := saved[tp].Next
 		if c := cursors[i]; c != nil {
 			p := s.newPartition(tp, c, saved[tp])
-			if next = c.Next; errs[i] == nil {
+			next = c.Next
+			if errs[i] == nil {
 				s.partitions[tp] = p
 			}
 		}
@@ -247,7 +249,8 @@ func (s *session) newPartition(tp kafka.TopicPartition, c *mirror.Cursor, saved 
 	if saved.TopicID != p.id && !saved.TopicID.IsZero() {
 		s.retired[saved.TopicID] = time.Now()
 	}
-	if s.collect(p); !bytes.Equal(c.Record(nil).Extra, saved.Record(nil).Extra) {
+	s.collect(p)
+	if !bytes.Equal(c.Record(nil).Extra, saved.Record(nil).Extra) {
 		s.touch(p)
 	}
 	s.stats.change(tp, func(p *partitionStats) { p.next = c.Next })
@@ -296,7 +299,8 @@ func (s *session) audit(ctx context.Context) error {
 	})
 	for i, tp := range partitions {
 		s.collect(s.partitions[tp])
-		if s.touch(s.partitions[tp]); !fkerr.IsRetriable(errs[i]) {
+		s.touch(s.partitions[tp])
+		if !fkerr.IsRetriable(errs[i]) {
 			s.logRetry("compare a copy with its source", errs[i])
 		}
 	}
@@ -336,7 +340,8 @@ func (s *session) announceTopics(ctx context.Context) {
 
 // close closes the clients. A producer that waits for an answer stays open until ctx ends.
 func (s *session) close(ctx context.Context) {
-	if producer := s.producer; s.unanswered {
+	if s.unanswered {
+		producer := s.producer
 		s.producer = nil
 		s.background.Go(func() {
 			defer producer.Close()
@@ -395,7 +400,8 @@ func (s *session) round(ctx context.Context) error {
 		for _, t := range fetch.Topics {
 			for i := range t.Partitions {
 				c, err := s.accept(&t, &t.Partitions[i])
-				if trouble = cmp.Or(trouble, err); c != nil {
+				trouble = cmp.Or(trouble, err)
+				if c != nil {
 					chunks = append(chunks, c)
 				}
 			}

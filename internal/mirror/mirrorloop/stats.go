@@ -94,7 +94,8 @@ func (w *window) addOne(now time.Time, d time.Duration) {
 func (w *window) read(now time.Time) (Summary, float64) {
 	w.roll(now)
 	s, covered := w.older.plus(w.current), now.Sub(w.began)
-	if s.Last = w.last; w.older.Count > 0 {
+	s.Last = w.last
+	if w.older.Count > 0 {
 		covered += sampleTime
 	}
 	return s, max(covered, sampleTime).Seconds()
@@ -160,7 +161,8 @@ func (s *stats) locked(f func()) {
 
 func (s *stats) setTask(t *mirror.Task) {
 	s.locked(func() {
-		if s.flow.Task, s.flow.Problem, s.checkpoints = t, nil, nil; t != nil {
+		s.flow.Task, s.flow.Problem, s.checkpoints = t, nil, nil
+		if t != nil {
 			s.lastTask = *t
 		}
 	})
@@ -189,7 +191,8 @@ func (s *stats) track(partitions []kafka.TopicPartition) {
 		before := s.partitions
 		s.partitions = make(map[kafka.TopicPartition]*partitionStats)
 		for _, tp := range partitions {
-			if s.partitions[tp] = before[tp]; before[tp] == nil {
+			s.partitions[tp] = before[tp]
+			if before[tp] == nil {
 				s.partitions[tp] = &partitionStats{PartitionStats: PartitionStats{TopicPartition: tp}, next: -1, end: -1}
 			}
 		}
@@ -234,7 +237,8 @@ func (f *flow) watchLag(ctx context.Context) error {
 	spans, err := f.source.spans(ctx, partitions, f.ReadsCommitted())
 	for tp, s := range spans {
 		f.stats.change(tp, func(p *partitionStats) {
-			if p.end = s.end; p.next < 0 {
+			p.end = s.end
+			if p.next < 0 {
 				p.next = s.start
 			}
 		})
@@ -269,7 +273,8 @@ func (f *flow) snapshot(now time.Time) FlowStats {
 		row.RecordRate, row.ByteRate = float64(sizes.Count)/seconds, sizes.Sum/seconds
 		row.Age, _ = p.age.read(now)
 		row.Latency, _ = p.latency.read(now)
-		if row.Lag = max(p.end-p.next, 0); p.next < 0 || p.end < 0 {
+		row.Lag = max(p.end-p.next, 0)
+		if p.next < 0 || p.end < 0 {
 			row.Lag = -1
 		}
 		out.Partitions = append(out.Partitions, row)

@@ -87,7 +87,8 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 		return err
 	}
 	published, err := f.publishedProblems(ctx, ids)
-	if s.stop(published...); err != nil {
+	s.stop(published...)
+	if err != nil {
 		s.Problems = append(s.Problems, "stopped partitions are not shown: "+err.Error())
 	}
 	topics, _, err := f.copiedTopics(ctx)
@@ -129,7 +130,8 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 // stop adds reasons for which partitions are not copied, unless they are known.
 func (s *Status) stop(reasons ...string) {
 	for _, reason := range reasons {
-		if s.Stopped = true; !slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, ": "+reason) }) {
+		s.Stopped = true
+		if !slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, ": "+reason) }) {
 			s.Problems = append(s.Problems, reason)
 		}
 	}
@@ -149,7 +151,8 @@ func (c *cluster) count(ctx context.Context, spans map[kafka.TopicPartition]span
 	out := make(map[kafka.TopicPartition]tally)
 	err := c.read(ctx, spans, committed, func(tp kafka.TopicPartition, r *kgo.Record) bool {
 		t := out[tp]
-		if t.records++; t.records == 1 {
+		t.records++
+		if t.records == 1 {
 			t.first = r.Timestamp
 		}
 		out[tp] = t

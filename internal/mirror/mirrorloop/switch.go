@@ -182,7 +182,8 @@ func (s *Switch) await(ctx context.Context, m *mirror.Move, deadline time.Time, 
 func (s *Switch) Commit(ctx context.Context, m *mirror.Move) (moved []string, first error) {
 	for _, g := range m.Groups {
 		err := s.forward.target.commit(ctx, g.Group, g.Commits())
-		if first = cmp.Or(first, err); err == nil {
+		first = cmp.Or(first, err)
+		if err == nil {
 			moved = append(moved, g.Group)
 		}
 	}

@@ -58,7 +58,8 @@ func (s *Switch) legs(m *mirror.Move, here, there map[string]commits) []*leg {
 // listPartitions sets awaited. A group also needs the partitions of its topics in which it has not
 // yet committed.
 func (l *leg) listPartitions(ctx context.Context) error {
-	if l.awaited = client.SortedPartitions(l.groups); l.side == mirror.Downstream {
+	l.awaited = client.SortedPartitions(l.groups)
+	if l.side == mirror.Downstream {
 		return nil
 	}
 	topics, err := l.source.topics(ctx, topicsOf(l.awaited)...)

@@ -70,7 +70,8 @@ func (f *flow) planFromCheckpoints(ctx context.Context, m *mirror.Move, group st
 	var known []kafka.TopicPartition
 	var newest time.Time
 	for key, c := range checkpoints {
-		if known = append(known, key.TopicPartition); c.Written.After(newest) {
+		known = append(known, key.TopicPartition)
+		if c.Written.After(newest) {
 			newest = c.Written
 		}
 	}

@@ -39,7 +39,8 @@ type origin struct {
 func newChunk(p *partition, fetched []*kgo.Record) *chunk {
 	c := &chunk{partition: p, records: fetched[:0], origins: make([]origin, 0, len(fetched))}
 	for _, r := range fetched {
-		if c.last = (origin{r.Offset, r.LeaderEpoch}); r.Attrs.IsControl() {
+		c.last = (origin{r.Offset, r.LeaderEpoch})
+		if r.Attrs.IsControl() {
 			r.Recycle()
 			continue
 		}
@@ -79,11 +80,13 @@ func (s *session) copy(chunks []*chunk) error {
 		rest, commit := chunks[:0], false
 		for _, c := range chunks {
 			_, narrowed := c.writes.Limit(c.Next)
-			if commit = commit || narrowed && s.ExactlyOnce; c.noted < len(c.records) {
+			commit = commit || narrowed && s.ExactlyOnce
+			if c.noted < len(c.records) {
 				rest = append(rest, c)
 			}
 		}
-		if chunks = rest; commit {
+		chunks = rest
+		if commit {
 			if err := s.save(); err != nil {
 				return err
 			}
@@ -104,7 +107,8 @@ func (s *session) write(chunks []*chunk) error {
 		first := c.sent
 		for ; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
 			n := recordSize(c.records[c.sent])
-			if size += n; size > c.batchBytes && c.sent > first || c.sent-first == most {
+			size += n
+			if size > c.batchBytes && c.sent > first || c.sent-first == most {
 				break
 			}
 			total, active = total+n, active+1

@@ -55,7 +55,8 @@ func TestMinimal(t *testing.T) {
 			}
 			got = string(b)
 		}
-		if got = strings.ReplaceAll(got, c.Root, ""); got != want {
+		got = strings.ReplaceAll(got, c.Root, "")
+		if got != want {
 			t.Errorf("%q, %v:\n%s\nwant:\n%s", mounted, env, got, want)
 		}
 	}

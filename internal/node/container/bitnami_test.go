@@ -18,7 +18,8 @@ func TestFamily(t *testing.T) {
 		if got := c.Bitnami(); got != want {
 			t.Errorf("%s: Bitnami is %v", setup, got)
 		}
-		if c.Full = false; c.Bitnami() {
+		c.Full = false
+		if c.Bitnami() {
 			t.Errorf("%s: the minimal image has none of Bitnami's directories", setup)
 		}
 	}

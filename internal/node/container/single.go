@@ -46,7 +46,8 @@ func singleNode(p properties, bitnami bool) properties {
 		}
 		d["controller.quorum.voters"] = get("node.id") + "@" + host + ":" + port
 	}
-	if name, _, _ := strings.Cut(strings.Join(listeners, ","), "://"); p["security.inter.broker.protocol"] == "" {
+	name, _, _ := strings.Cut(strings.Join(listeners, ","), "://")
+	if p["security.inter.broker.protocol"] == "" {
 		if address(get("listeners"), "PLAINTEXT") != "" {
 			name = "PLAINTEXT"
 		}

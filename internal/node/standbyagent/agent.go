@@ -119,7 +119,8 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	defer a.mu.Unlock()
 	k := &a.known
 	s, old := k.state, k.image
-	if k.image = image; !changed {
+	k.image = image
+	if !changed {
 		return
 	}
 	if s.Version == 0 || pair.Text(image) != pair.Text(old) {

@@ -53,7 +53,8 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		return &standby.Answer{Error: err.Error()}
 	}
 	if q.Kind == standby.AskCatalog || q.Kind == standby.AskReceipt || q.Kind == standby.AskCluster {
-		if out.Catalog, out.Digest = k.catalog(); out.Digest == q.Digest {
+		out.Catalog, out.Digest = k.catalog()
+		if out.Digest == q.Digest {
 			out.Catalog = nil
 		}
 	}
@@ -167,7 +168,8 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 	}
 	fresh.state = pair.State{Link: pair.Link{Addresses: o.Source, Polls: o.Polls}}
 	c := a.reach(&fresh, standby.AskCatalog)
-	if fresh.state.Kafka = errors.Is(c.unreached, standby.ErrUnsupported); fresh.state.Kafka {
+	fresh.state.Kafka = errors.Is(c.unreached, standby.ErrUnsupported)
+	if fresh.state.Kafka {
 		c = a.reach(&fresh, standby.AskCatalog)
 	}
 	return c

@@ -34,7 +34,8 @@ func (a *Agent) ReadClocks() {
 		sent := a.o.Now().UnixMilli()
 		var shown int64
 		shown, stamping[i] = a.readClock(&k, brokers[i].Address)
-		if lead := standby.LeadOf(shown, sent, a.o.Now().UnixMilli()); shown > 0 {
+		lead := standby.LeadOf(shown, sent, a.o.Now().UnixMilli())
+		if shown > 0 {
 			a.learn(k.state.Pair, func(k *known) { k.clocks = k.clocks.With(brokers[i].ID, lead) })
 		}
 	})

@@ -116,7 +116,8 @@ func (c *Copier) Step() bool {
 		c.epoch = 0
 		return false
 	}
-	if k.address = k.peer.Brokers[i].Address; !k.state.Kafka {
+	k.address = k.peer.Brokers[i].Address
+	if !k.state.Kafka {
 		req.ReplicaID = extension.RepairReplicaID
 	}
 	if k.peer.State.Role == pair.Frozen || standby.HandedOver(k.peer.State, k.state) {
@@ -132,7 +133,8 @@ func (c *Copier) Step() bool {
 		c.epoch = 0
 		return false
 	}
-	if c.session, c.epoch = resp.SessionID, max(c.epoch+1, 1); c.session == 0 {
+	c.session, c.epoch = resp.SessionID, max(c.epoch+1, 1)
+	if c.session == 0 {
 		c.epoch = 0
 	}
 	for _, t := range resp.Topics {
@@ -186,7 +188,8 @@ func (c *Copier) assign(k *known) {
 				p = new(part)
 				c.byID[idOf(r)], c.parts = p, append(c.parts, p)
 			}
-			if p.Replica, p.sourceEpoch = r, leader.Epoch; before[p] != leader.Epoch {
+			p.Replica, p.sourceEpoch = r, leader.Epoch
+			if before[p] != leader.Epoch {
 				p.resend, p.retry = true, time.Time{}
 			}
 		}
@@ -213,13 +216,15 @@ func (c *Copier) request(now time.Time) *wire.FetchRequest {
 		p := c.parts[(i+c.rounds)%len(c.parts)]
 		at, ok := p.Next()
 		id, was := idOf(p.Replica), p.inSession && c.epoch > 0
-		if p.inSession = ok && p.sourceEpoch >= 0 && at.LeaderEpoch > p.sourceEpoch && !now.Before(p.retry); !p.inSession {
+		p.inSession = ok && p.sourceEpoch >= 0 && at.LeaderEpoch > p.sourceEpoch && !now.Before(p.retry)
+		if !p.inSession {
 			if was {
 				req.Forgotten = append(req.Forgotten, wire.ForgottenTopic{ID: id.TopicID, Partitions: []int32{id.Partition}})
 			}
 			continue
 		}
-		if empty = false; !was {
+		empty = false
+		if !was {
 			p.last.HighWatermark = kafka.NoOffset
 		} else if at == p.at && !p.resend {
 			continue

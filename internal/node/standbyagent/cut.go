@@ -65,7 +65,8 @@ func (c *clusterLogs) read(q standby.ReadLogs, logs []cut.Log, take func(int, st
 	ids := unfenced(c.k.image)
 	readings := make([][]standby.LogReading, len(ids))
 	c.a.o.Network.Each(len(ids), func(i int) {
-		if q := q; led[ids[i]] != nil {
+		if led[ids[i]] != nil {
+			q := q
 			q.Of = led[ids[i]]
 			readings[i] = c.ask(ids[i], &q)
 		}

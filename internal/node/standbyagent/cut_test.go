@@ -13,7 +13,8 @@ func TestRewriteRetriesUntilLateFailure(t *testing.T) {
 	f := func(after time.Duration, problem string, want bool) {
 		t.Helper()
 		now = now.Add(after)
-		if w.noteAttempt(now, problem); w.retrying() != want {
+		w.noteAttempt(now, problem)
+		if w.retrying() != want {
 			t.Errorf("%+v: retrying is %t", w, !want)
 		}
 	}

@@ -46,7 +46,8 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 		out.Brokers = append(out.Brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
 	}
 	slices.SortFunc(out.Brokers, func(a, b standby.Broker) int { return cmp.Compare(a.ID, b.ID) })
-	if out.Newest = out.Oldest; !withCatalog || r.Err != nil {
+	out.Newest = out.Oldest
+	if !withCatalog || r.Err != nil {
 		return out, r.Err
 	}
 	if len(m.Brokers) == 0 { // in ZooKeeper mode, it would call every topic unknown
@@ -187,7 +188,8 @@ func addConfig(c *standby.Catalog, x *kmsg.DescribeConfigsResponseResource) {
 func (r *kafkaReader) acls(c *standby.Catalog) {
 	var err error
 	c.ACLs, err = r.ACLs()
-	if c.NoACLs = err != nil; c.NoACLs && !errors.Is(err, kerr.SecurityDisabled) {
+	c.NoACLs = err != nil
+	if c.NoACLs && !errors.Is(err, kerr.SecurityDisabled) {
 		c.Notes = append(c.Notes, "ACLs are not copied. That needs Describe on the cluster.")
 	}
 	var denied []string
@@ -197,7 +199,8 @@ func (r *kafkaReader) acls(c *standby.Catalog) {
 			denied = append(denied, a.ResourceName+" from "+a.Principal)
 		}
 	}
-	if slices.Sort(denied); denied != nil {
+	slices.Sort(denied)
+	if denied != nil {
 		c.Notes = append(c.Notes, "Topics that the link can't see are not copied. ACLs hide "+strings.Join(slices.Compact(denied), ", ")+".")
 	}
 }

@@ -59,7 +59,8 @@ func (a *Agent) PollOffsets() {
 		if r == nil {
 			continue
 		}
-		if a.trouble(r, err); err == nil {
+		a.trouble(r, err)
+		if err == nil {
 			a.track(idOf(r), func(p *progress) { p.heard, p.complete = true, began })
 		}
 	}

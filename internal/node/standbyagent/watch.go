@@ -76,7 +76,8 @@ func (a *Agent) askOwnBrokers(k *known) {
 		}
 		if other, err := standby.AnswerOf(a.o.Network.Broker(ids[i], k.query(standby.AskState).Request(), quick)); err == nil {
 			a.learn(other.State.Pair, func(k *known) {
-				if k.seen = max(k.seen, other.Seen); other.Serving {
+				k.seen = max(k.seen, other.Seen)
+				if other.Serving {
 					k.vouched = max(k.vouched, other.State.Term)
 				}
 			})
@@ -97,15 +98,18 @@ func unfenced(image *metadata.Image) (ids []kafka.BrokerID) {
 func (a *Agent) reach(k *known, kind standby.Kind) (c contact) {
 	if k.peer != nil && a.o.Now().Sub(k.chosen) < staleAfter {
 		c = k.contact
-		if c.peer, c.unreached = a.askPeer(k, c.address, kind); c.peer != nil {
+		c.peer, c.unreached = a.askPeer(k, c.address, kind)
+		if c.peer != nil {
 			if c.peer.Newest > k.peer.Newest {
 				c.chosen = a.o.Now()
 			}
 			return c
 		}
 	}
-	if c = a.choose(k, slices.Concat(k.state.Addresses, k.state.Brokers)); c.peer != nil && kind != standby.AskState {
-		if c.peer, c.unreached = a.askPeer(k, c.address, kind); c.peer == nil {
+	c = a.choose(k, slices.Concat(k.state.Addresses, k.state.Brokers))
+	if c.peer != nil && kind != standby.AskState {
+		c.peer, c.unreached = a.askPeer(k, c.address, kind)
+		if c.peer == nil {
 			c.unreached = standby.Alive{Err: c.unreached}
 		}
 	}

@@ -70,7 +70,8 @@ func New(o Options) *Loop {
 
 // Apply is Agent.Apply. It starts the jobs when the cluster has a role.
 func (l *Loop) Apply(image *metadata.Image, changed bool) {
-	if l.Agent.Apply(image, changed); !changed || l.State().Role == pair.None {
+	l.Agent.Apply(image, changed)
+	if !changed || l.State().Role == pair.None {
 		return
 	}
 	signal(l.watch)
@@ -141,7 +142,8 @@ func (l *Loop) copyFrom(source kafka.BrokerID) {
 	f := &fetcher{links: &l.links}
 	defer f.close()
 	for c := l.NewCopier(source, f.fetch); l.ctx.Err() == nil && !c.Obsolete(); {
-		if began := time.Now(); c.Step() {
+		began := time.Now()
+		if c.Step() {
 			l.sleep(nil, fetchPause-time.Since(began))
 			continue
 		}

@@ -79,7 +79,8 @@ func (cs *connections) track(c net.Conn, state http.ConnState) {
 	defer cs.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		if cs.open = append(cs.open, c); len(cs.open) > maxConnections {
+		cs.open = append(cs.open, c)
+		if len(cs.open) > maxConnections {
 			oldest := cs.open[0]
 			if secure, ok := oldest.(*tls.Conn); ok {
 				oldest = secure.NetConn() // TLS would wait to send its last record

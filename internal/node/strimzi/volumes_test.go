@@ -80,14 +80,16 @@ func afterEachCrash(t *testing.T, fresh func(*testing.T) *vfs.Mem, dirs, metadat
 		disk := fresh(t)
 		disk.FailPowerAfter(steps)
 		err := prepare(volumes(disk, dirs, metadata))
-		if done = !errors.Is(err, vfs.ErrPowerFailure); done {
+		done = !errors.Is(err, vfs.ErrPowerFailure)
+		if done {
 			must(t, err)
 		}
 		for seed := range uint64(4) {
 			for next := range strings.FieldsSeq(dirs) {
 				v := volumes(disk.Crash(rand.New(rand.NewPCG(seed, 0))), dirs, next)
 				must(t, prepare(v))
-				if check(v); t.Failed() {
+				check(v)
+				if t.Failed() {
 					t.Fatalf("after %d steps towards %s, seed %d, and a start with %s", steps, metadata, seed, next)
 				}
 			}

@@ -151,7 +151,8 @@ func TestTLS(t *testing.T) {
 	roots.AddCert(ca.Cert)
 	f := func(client *tlstest.Pair, user, want string) {
 		t.Helper()
-		if s.tls = (&tls.Config{RootCAs: roots}); client != nil {
+		s.tls = (&tls.Config{RootCAs: roots})
+		if client != nil {
 			pair, err := tls.LoadX509KeyPair(client.File, client.File)
 			s.tls.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, err }
 		}

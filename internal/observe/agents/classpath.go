@@ -91,7 +91,8 @@ func absent(err error) bool {
 // expand replaces DIRECTORY/* by all that it contains, as Kafka's scripts do for libs.
 func expand(entry string) (places []string, _ error) {
 	dir, all := strings.CutSuffix(entry, "*")
-	if dir = cmp.Or(dir, "."); !all {
+	dir = cmp.Or(dir, ".")
+	if !all {
 		return []string{dir}, nil
 	}
 	list, err := os.ReadDir(dir)

@@ -70,7 +70,8 @@ func (p *Port) secureExporter(o options, env environment) error {
 	o.takeAll("metrics") // every path has the metrics
 	for key, value := range o {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(value), "${"); ok && strings.HasSuffix(name, "}") {
-			if o[key] = strings.TrimSpace(env(strings.TrimSpace(name[:len(name)-1]))); o[key] == "" {
+			o[key] = strings.TrimSpace(env(strings.TrimSpace(name[:len(name)-1])))
+			if o[key] == "" {
 				return fmt.Errorf("the variable in %s is not set", key)
 			}
 		}

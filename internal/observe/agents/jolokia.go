@@ -87,7 +87,8 @@ func (p *Port) setJolokiaTLS(o options) error {
 		}
 		ssl["ssl.keystore.key"], ssl["ssl.keystore.certificate.chain"] = string(keyText)+"\n", string(chain)
 	}
-	if p.ssl = ssl; clients {
+	p.ssl = ssl
+	if clients {
 		ssl["ssl.client.auth"], ssl["ssl.truststore.location"] = "required", authority
 	}
 	return nil
@@ -106,7 +107,8 @@ func (p *Port) setJolokiaLogin(o options) error {
 		return errors.New("user or password is missing")
 	}
 	l := plainLogin(name, password)
-	if p.admits = l.admits; either && p.ssl["ssl.client.auth"] != "" {
+	p.admits = l.admits
+	if either && p.ssl["ssl.client.auth"] != "" {
 		p.ssl["ssl.client.auth"] = "requested" // the handshake verifies a certificate that is sent
 		p.admits = func(r *http.Request) bool { return len(r.TLS.PeerCertificates) > 0 || l.admits(r) }
 	}

@@ -129,7 +129,8 @@ func (d *diagnosis) problems() []problem {
 			if d.state(p) != s {
 				continue
 			}
-			if names = append(names, p.ID.String()); s == refusingWrites && p.ID.Topic != topic && len(causes) < mostTopics {
+			names = append(names, p.ID.String())
+			if s == refusingWrites && p.ID.Topic != topic && len(causes) < mostTopics {
 				topic, causes = p.ID.Topic, append(causes, d.shortage(p))
 			}
 			for _, id := range d.OutOfSync(p) {

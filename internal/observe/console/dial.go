@@ -102,7 +102,8 @@ func (p *probe) correct(ctx context.Context, chosen *Target) *Target {
 			a.asks, a.known = t.asksForCertificate(context.WithoutCancel(ctx), addr)
 			a.at = time.Now()
 		}
-		if answers[addr] = a; a.known {
+		answers[addr] = a
+		if a.known {
 			// With SASL, a certificate may be optional. The handshake doesn't show that.
 			t.certificate = a.asks && (t.certificate || !config.UsesSASL(t.protocol))
 		}

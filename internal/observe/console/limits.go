@@ -33,7 +33,8 @@ func (s *shares) enter(owner string, shared bool) bool {
 func (s *shares) leave(owner string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.total, s.byOwner[owner] = s.total-1, s.byOwner[owner]-1; s.byOwner[owner] == 0 {
+	s.total, s.byOwner[owner] = s.total-1, s.byOwner[owner]-1
+	if s.byOwner[owner] == 0 {
 		delete(s.byOwner, owner)
 	}
 }

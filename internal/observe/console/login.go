@@ -185,7 +185,8 @@ func (v *visitor) nameOwner(ctx context.Context) {
 		if err == nil {
 			*v = named
 		}
-		if tried = append(tried, name); !client.IsException(err, client.SaslAuthenticationException) || len(tried) == maxClaims {
+		tried = append(tried, name)
+		if !client.IsException(err, client.SaslAuthenticationException) || len(tried) == maxClaims {
 			return
 		}
 	}

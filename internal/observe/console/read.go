@@ -98,7 +98,8 @@ func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) b
 		if err = s.advanceIn(b, take); err != nil {
 			err = fmt.Errorf("offsets %d to %d are not shown: %w", s.next, b.LastOffset(), err)
 		}
-		if batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end)); err != nil {
+		batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end))
+		if err != nil {
 			return err
 		}
 	}
@@ -114,7 +115,8 @@ func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record)
 	reader.Limit(maxRecordBytes)
 	for size := 0; reader.Next(); {
 		r := reader.Record()
-		if size += r.Size; size > maxBatchBytes {
+		size += r.Size
+		if size > maxBatchBytes {
 			return fmt.Errorf("their batch has more than %d MB", maxBatchBytes>>20)
 		}
 		if offset := int64(r.Offset); offset >= s.end || offset >= s.next && !take(b, r) {

@@ -121,7 +121,8 @@ func clusterView(query url.Values) (view, error) {
 		if x.Pair != nil {
 			page.Pair = strings.TrimSpace(x.Pair.Summary() + " " + x.Pair.ToolWarning())
 			page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
-			if found := x.Pair.Findings(); x.Pair.Restore.Point != "" {
+			found := x.Pair.Findings()
+			if x.Pair.Restore.Point != "" {
 				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
 			} else if len(found) > 0 {
 				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
@@ -224,7 +225,8 @@ func (d *diagnosis) topics() []topicRow {
 func (d *diagnosis) moves() []moveRow {
 	rows, moves := []moveRow{}, []safety.Move{}
 	for _, p := range d.Partitions {
-		if move := (safety.Move{Partition: p.ID, Replicas: p.Target()}); p.Moving() {
+		move := (safety.Move{Partition: p.ID, Replicas: p.Target()})
+		if p.Moving() {
 			moves = append(moves, move)
 			rows = append(rows, moveRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Target: move.Replicas, Adding: list(p.Adding), Removing: list(p.Removing),
 				Total: p.Size * int64(len(clusterview.CopyTargets(p, move))), Left: d.BytesLeft(move)})

@@ -86,9 +86,12 @@ func groupsView(query url.Values) (view, error) {
 			for _, g := range page.Groups {
 				g.Positions = []positionRow{}
 			}
-		} else if page.At = time.Now().UnixMilli(); len(page.Groups) > 0 {
-			if page.Members, err = members(l, page.Groups[0]); err != nil {
-				page.Notes = append(page.Notes, fmt.Sprintf("The members are unknown: %v", err))
+		} else {
+			page.At = time.Now().UnixMilli()
+			if len(page.Groups) > 0 {
+				if page.Members, err = members(l, page.Groups[0]); err != nil {
+					page.Notes = append(page.Notes, fmt.Sprintf("The members are unknown: %v", err))
+				}
 			}
 		}
 		return page, pauseFor(len(l.leaders)/4 + len(verdicts) + positions), nil
@@ -124,7 +127,8 @@ func listGroups(k *connection, id int32, link *kgo.Broker, wanted func(string) b
 func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 	offsets, shares, byID := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
 	for _, g := range groups {
-		if byID[g.ID] = g; g.Type == "share" {
+		byID[g.ID] = g
+		if g.Type == "share" {
 			shares.Groups = append(shares.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.ID})
 		} else {
 			offsets.Groups = append(offsets.Groups, kmsg.OffsetFetchRequestGroup{Group: g.ID, MemberEpoch: -1})
@@ -190,12 +194,14 @@ func addLag(l *layout, groups []*groupRow) (positions int) {
 		sum, complete := int64(0), len(g.Positions) > 0 && !g.incomplete
 		for i := range g.Positions {
 			p := &g.Positions[i]
-			if p.End = known(ends, p.key()); p.End != nil && p.Lag == nil {
+			p.End = known(ends, p.key())
+			if p.End != nil && p.Lag == nil {
 				p.Lag = new(max(*p.End-p.Offset, 0))
 			}
 			g.Topics, sum, complete = append(g.Topics, p.Topic), sum+*cmp.Or(p.Lag, new(int64)), complete && p.Lag != nil
 		}
-		if g.Topics = list(slices.Compact(g.Topics)); complete { // a part would look like less lag
+		g.Topics = list(slices.Compact(g.Topics))
+		if complete { // a part would look like less lag
 			g.Lag = &sum
 		}
 	}

@@ -204,7 +204,8 @@ func (j *joinedLines) add(metric history.Metric, points []float32, addUp bool) {
 		if v == history.Unknown {
 			continue
 		}
-		if firstKnown = min(firstKnown, i); addUp {
+		firstKnown = min(firstKnown, i)
+		if addUp {
 			line[i] = max(line[i], 0) + v
 		} else {
 			line[i] = max(line[i], v)

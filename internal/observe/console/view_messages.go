@@ -89,7 +89,8 @@ func newMessage(partition int32, b record.Batch, r *record.Record) messageRow {
 		m.Marker = kind.String()
 	}
 	for key, value := range r.Headers.All() {
-		if m.HeaderCount++; m.HeaderCount <= mostHeaders {
+		m.HeaderCount++
+		if m.HeaderCount <= mostHeaders {
 			m.Headers = append(m.Headers, headerRow{newPayload(key, keyBytes), newPayload(value, keyBytes)})
 		}
 	}
@@ -158,7 +159,8 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		if page.Notes = append(page.Notes, notes...); len(spans) == 0 || len(notes) > 0 {
+		page.Notes = append(page.Notes, notes...)
+		if len(spans) == 0 || len(notes) > 0 {
 			break
 		}
 	}
@@ -214,7 +216,8 @@ func merge(found map[int32][]messageRow, hasMore func(partition int32) bool) []m
 		})
 		merged, left[p] = append(merged, left[p][0]), left[p][1:]
 		if len(left[p]) == 0 {
-			if delete(left, p); hasMore(p) {
+			delete(left, p)
+			if hasMore(p) {
 				break
 			}
 		}

@@ -97,12 +97,14 @@ func (m *mirrors) catchUp(l *layout, keys []kafka.TopicPartition) []string {
 	all := []string{}
 	for round := 0; round < fetchRounds && len(spans) > 0 && len(all) == 0; round++ {
 		notes, err := l.read(spans, func(key kafka.TopicPartition, b record.Batch, r *record.Record) bool {
-			if m.read[key] = int64(r.Offset) + 1; !b.Control() {
+			m.read[key] = int64(r.Offset) + 1
+			if !b.Control() {
 				m.note(key.Topic, r)
 			}
 			return true
 		})
-		if all = append(all, notes...); err != nil {
+		all = append(all, notes...)
+		if err != nil {
 			all = append(all, fmt.Sprintf("The positions are unknown. %v", err))
 		}
 	}

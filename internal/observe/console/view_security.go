@@ -33,7 +33,8 @@ func securityView(url.Values) (view, error) {
 		var failed error
 		read := func(operation string, req kmsg.Request, rowsOf func(kmsg.Response) ([][]string, error)) table {
 			resp, err := k.Admin.Any("describe", req)
-			if failed = cmp.Or(failed, err); err != nil {
+			failed = cmp.Or(failed, err)
+			if err != nil {
 				return table{}
 			}
 			rows, err := rowsOf(resp)

@@ -74,7 +74,8 @@ func (r *Reporter) run(ctx context.Context, last *sample) {
 		if records != nil && ctx.Err() == nil { // other brokers may need the first interval to start
 			r.logResult(err)
 		}
-		if pause = r.settings.interval - time.Since(last.at); r.settings.create && !r.prepared {
+		pause = r.settings.interval - time.Since(last.at)
+		if r.settings.create && !r.prepared {
 			pause = min(pause, createPause)
 		}
 	}

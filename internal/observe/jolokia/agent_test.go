@@ -49,7 +49,8 @@ func ask(t testing.TB, a *Agent, text string) string {
 	}
 	var got []string
 	for _, r := range responses {
-		if got = append(got, string(r.Value)); r.Status != 200 {
+		got = append(got, string(r.Value))
+		if r.Status != 200 {
 			got[len(got)-1] = fmt.Sprint(r.Status, " ", r.Error)
 		}
 	}

@@ -21,7 +21,8 @@ func (q *request) answer(ctx context.Context, b *Beans) (any, *failure) {
 	if q.Type != "read" {
 		found = slices.DeleteFunc(found, q.agent.Policy.hides)
 	} else if !q.agent.Policy.allows("read") { // the answer must not reveal which MBeans exist
-		if found = slices.DeleteFunc(found, func(m *bean) bool { return len(q.selected(m)) == 0 }); len(found) == 0 {
+		found = slices.DeleteFunc(found, func(m *bean) bool { return len(q.selected(m)) == 0 })
+		if len(found) == 0 {
 			return nil, forbidden("the policy doesn't allow reading that")
 		}
 	}

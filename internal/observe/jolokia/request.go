@@ -78,7 +78,8 @@ func parseBody(r io.Reader) (requests []request, bulk bool, err error) {
 		return nil, false, err
 	}
 	list := []json.RawMessage{body}
-	if bulk = bytes.HasPrefix(bytes.TrimSpace(body), []byte("[")); bulk {
+	bulk = bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
+	if bulk {
 		list = nil
 		if err := json.Unmarshal(body, &list); err != nil {
 			return nil, false, fmt.Errorf("the body is not JSON: %w", err)
@@ -159,7 +160,8 @@ func (q *request) check() *failure {
 	case "version":
 		return nil
 	case "list":
-		if q.name = (Name{domain: "*", more: true}); len(q.path) > 0 {
+		q.name = (Name{domain: "*", more: true})
+		if len(q.path) > 0 {
 			q.name.domain = q.path[0]
 		}
 		if len(q.path) > 1 {
@@ -190,7 +192,8 @@ func (q *request) setAttributes() *failure {
 	switch a := q.Attribute.(type) {
 	case nil:
 	case string:
-		if q.attributes = strings.FieldsFunc(a, func(c rune) bool { return c == ',' }); len(q.attributes) > 1 {
+		q.attributes = strings.FieldsFunc(a, func(c rune) bool { return c == ',' })
+		if len(q.attributes) > 1 {
 			q.Attribute = q.attributes
 		}
 		q.single = len(q.attributes) == 1

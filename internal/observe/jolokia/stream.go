@@ -18,7 +18,8 @@ type Stream struct {
 
 // Begin begins a reading. started is when the counts of meters were 0.
 func (s *Stream) Begin(started time.Time, add AddFunc) {
-	if s.started, s.add = started, add; s.meters == nil {
+	s.started, s.add = started, add
+	if s.meters == nil {
 		s.meters = make(map[string]*averages)
 	}
 	now := time.Now()

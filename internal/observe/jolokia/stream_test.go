@@ -15,7 +15,8 @@ func TestStreamRates(t *testing.T) {
 			<-time.After(10 * time.Second)
 			got := map[string]any{}
 			s.Begin(started, func(_, attribute string, value any) { got[attribute] = value })
-			if s.AddMeter("k:name=A", count, "bytes", time.Second); got["OneMinuteRate"] != want || got["Count"] != count {
+			s.AddMeter("k:name=A", count, "bytes", time.Second)
+			if got["OneMinuteRate"] != want || got["Count"] != count {
 				t.Errorf("got %v, want the rate %v", got, want)
 			}
 		}

@@ -61,7 +61,8 @@ func (l *Loop) answer(q *question) *answer {
 			if !wanted[r.ClientID] || now.Sub(r.LastRead) > 2*lately && now.Sub(r.LastThrottled) > lately {
 				continue
 			}
-			if x := (reader{r.Topic, r.ClientID, r.Host.Unmap()}); now.Sub(r.LastThrottled) <= lately {
+			x := (reader{r.Topic, r.ClientID, r.Host.Unmap()})
+			if now.Sub(r.LastThrottled) <= lately {
 				a.Throttled = append(a.Throttled, x)
 			} else if now.Sub(r.LastFetch) <= lately {
 				a.Fetching = append(a.Fetching, x)

@@ -90,14 +90,16 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 				leader = state.Leader
 			}
 		}
-		if p.Leaderless = leader == kafka.NoBroker; p.Leaderless || p.Unanswered != "" {
+		p.Leaderless = leader == kafka.NoBroker
+		if p.Leaderless || p.Unanswered != "" {
 			continue
 		}
 		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Since: p.IdleSince}
 		if f.Type == "share" {
 			x.ShareGroup = f.Name
 		}
-		if waiting[x] = append(waiting[x], p); len(waiting[x]) == 1 {
+		waiting[x] = append(waiting[x], p)
+		if len(waiting[x]) == 1 {
 			probes[leader] = append(probes[leader], x)
 		}
 		if c := cmp.Or(p.Owner, f.Outsider); c != nil {
@@ -138,8 +140,11 @@ func addLogs(calls []call, waiting map[probe][]*lag.Position) (failed map[*lag.P
 			for _, p := range waiting[x] {
 				if i >= len(c.answer.Logs) || c.answer.Logs[i] == nil {
 					p.Unanswered, failed[p] = why, c.err == nil || c.err == errSilent
-				} else if p.Log = c.answer.Logs[i]; x.ShareGroup != "" {
-					p.Progress = *cmp.Or(p.Log.Progress, &lag.Progress{Standing: p.Log.Age})
+				} else {
+					p.Log = c.answer.Logs[i]
+					if x.ShareGroup != "" {
+						p.Progress = *cmp.Or(p.Log.Progress, &lag.Progress{Standing: p.Log.Age})
+					}
 				}
 			}
 		}

@@ -133,7 +133,8 @@ func (l *Loop) serve(queue chan func()) {
 func (l *Loop) enqueue(queue chan func(), work func() (any, error), done func(any, error)) {
 	accepted := false
 	l.locked(func() {
-		if accepted = l.ctx.Err() == nil && len(queue) < cap(queue); accepted {
+		accepted = l.ctx.Err() == nil && len(queue) < cap(queue)
+		if accepted {
 			queue <- func() { done(work()) }
 		}
 	})

@@ -104,7 +104,8 @@ func (l *Loop) nameTransactions(ctx context.Context, groups []*lag.Facts, visibl
 	for _, p := range positions(groups) {
 		if p.Log != nil && p.Log.Transaction != nil && p.Log.Transaction.Age > time.Second {
 			id := int64(p.Log.Transaction.Producer)
-			if blocked[id] = append(blocked[id], p); len(blocked[id]) == 1 {
+			blocked[id] = append(blocked[id], p)
+			if len(blocked[id]) == 1 {
 				q.Producers = append(q.Producers, id)
 			}
 		}

@@ -82,7 +82,8 @@ func (j asJSON) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	if m := textEntry.FindStringSubmatch(message); m != nil {
-		if level, message, logger = m[1], m[2], m[3]; m[4] != "" {
+		level, message, logger = m[1], m[2], m[3]
+		if m[4] != "" {
 			attrs = jsonAttr(slog.String("error", m[4]))
 		}
 	}

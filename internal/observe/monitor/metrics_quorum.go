@@ -39,7 +39,8 @@ func (m *Monitor) writeQuorum(w *observe.Writer, image *metadata.Image, s raft.S
 	b = w.Beans("kafka.server", "MetadataLoader")
 	b.Gauge("CurrentControllerId").Int(int64(s.Leader))
 	b.Gauge("CurrentMetadataVersion").Int(int64(image.MetadataVersion()))
-	if at := image.Provenance(); m.static.IsBroker {
+	at := image.Provenance()
+	if m.static.IsBroker {
 		b = w.Beans("kafka.server", "broker-metadata-metrics")
 		b.Gauge("ignored-static-voters").Int(oneIf(m.ignoresStaticVoters(s)))
 		b.Gauge("last-applied-record-offset").Int(at.Offset)

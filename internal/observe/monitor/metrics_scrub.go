@@ -15,7 +15,8 @@ func writeScrub(w *observe.Writer, b *Broker) {
 		ended.Int(c.Ended()/1000, w.Label("dir", c.Dir().Path()))
 		for _, l := range c.Dir().RepairQueue().Logs() {
 			for _, f := range b.Replicas.Findings(l.Partition()) {
-				if damaged++; f.Lost {
+				damaged++
+				if f.Lost {
 					lost += f.Last - f.First + 1
 				}
 			}

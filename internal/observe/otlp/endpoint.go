@@ -45,7 +45,8 @@ func EndpointOf(c *config.Broker) (*Endpoint, error) {
 		}
 		name, text, found := strings.Cut(entry, "=")
 		value, err := url.PathUnescape(strings.TrimSpace(text)) // as in OTEL_EXPORTER_OTLP_HEADERS
-		if name = strings.TrimSpace(name); !found || err != nil || !headerName.MatchString(name) || strings.ContainsFunc(value, unicode.IsControl) {
+		name = strings.TrimSpace(name)
+		if !found || err != nil || !headerName.MatchString(name) || strings.ContainsFunc(value, unicode.IsControl) {
 			return nil, invalid(headersKey, fmt.Sprintf("entry %d is not NAME=VALUE; in a value, write a comma as %%2C and a percent sign as %%25", i+1))
 		}
 		e.Header.Add(name, value)

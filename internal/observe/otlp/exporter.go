@@ -113,7 +113,8 @@ func (e *Exporter) takeBatch() (batch [][]byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for size := 0; len(e.queue) > 0; {
-		if size += len(e.queue[0]); size > batchBytes && len(batch) > 0 {
+		size += len(e.queue[0])
+		if size > batchBytes && len(batch) > 0 {
 			break
 		}
 		batch = append(batch, e.pop())

@@ -83,7 +83,8 @@ func TestAnswers(t *testing.T) {
 			begin := time.Now()
 			e := New(&Endpoint{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Header: http.Header{}}, slog.New(slog.NewTextHandler(&log, nil)))
 			e.client.Transport = roundTrip(func() *http.Response {
-				if times = append(times, time.Since(begin)); len(times) > requests {
+				times = append(times, time.Since(begin))
+				if len(times) > requests {
 					return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}
 				}
 				return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {retryAfter}}, Body: io.NopCloser(strings.NewReader(body))}
@@ -130,7 +131,8 @@ func TestSilentEndpointDelaysNothing(t *testing.T) {
 		if s := e.Stats(); time.Since(begin) != 0 || s != (Stats{Displaced: 13, QueuedBytes: queueBytes}) {
 			t.Errorf("%+v after %v", s, time.Since(begin))
 		}
-		if e.Stop(t.Context()); time.Since(begin) != stopTime {
+		e.Stop(t.Context())
+		if time.Since(begin) != stopTime {
 			t.Errorf("Stop took %v", time.Since(begin))
 		}
 	})

@@ -49,12 +49,14 @@ func translate(pattern string) (string, error) {
 		case depth > 0 && (negated || strings.HasPrefix(token, "[^")):
 			return "", fmt.Errorf("%s in a character class is not supported; list the characters", token)
 		case opens:
-			if depth++; depth > 1 {
+			depth++
+			if depth > 1 {
 				token = token[1:] // a class in a class adds its members
 			}
 			token = strings.ReplaceAll(token, "]", `\]`)
 		case closes:
-			if depth--; depth > 0 {
+			depth--
+			if depth > 0 {
 				token = ""
 			}
 		case depth > 0 && token == "-" && (afterSet || beforeSet):

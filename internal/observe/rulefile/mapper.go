@@ -81,7 +81,8 @@ func (m *Mapper) match(ctx context.Context, from source, value any) (*result, er
 	var text string
 	for i, r := range m.file.rules {
 		if before := m.file.rules[max(i-1, 0)]; i == 0 || r.Cache != before.Cache || r.SnakeCase != before.SnakeCase {
-			if text = start + r.attribute(from.attribute) + ": "; r.Cache {
+			text = start + r.attribute(from.attribute) + ": "
+			if r.Cache {
 				text += "<cache>"
 			} else {
 				text += shown

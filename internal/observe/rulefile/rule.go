@@ -140,7 +140,8 @@ func (f *File) apply(r *rule, groups []string, bean jolokia.Name, attribute stri
 	for _, key := range r.labels {
 		labels = append(labels, [2]string{expand(key), expand(r.Labels[key])})
 	}
-	if help = cmp.Or(expand(r.Help), help+" "+attribute); name == "" || err != nil {
+	help = cmp.Or(expand(r.Help), help+" "+attribute)
+	if name == "" || err != nil {
 		return nil, err
 	}
 	s.family, s.labels = unique.Make(f.header(name, r.Type, help)), f.encode(labels)

@@ -33,7 +33,8 @@ func (s *Samples) add(r *result, value any) {
 	if r.series.value != nil {
 		v, ok = *r.series.value, true
 	}
-	if name := r.series.family.Value().name; ok {
+	name := r.series.family.Value().name
+	if ok {
 		s.families[name] = append(s.families[name], sample{r, v * r.series.rule.factor})
 	}
 }
@@ -75,7 +76,8 @@ func (s *Samples) Write(to io.Writer, wanted func(name string) bool) error {
 func distinct(all []sample) []sample {
 	seen, first := make(map[string]struct{}, len(all)), make([]sample, 0, len(all))
 	for _, o := range all {
-		if seen[o.of.series.labels] = struct{}{}; len(seen) > len(first) {
+		seen[o.of.series.labels] = struct{}{}
+		if len(seen) > len(first) {
 			first = append(first, o)
 		}
 	}
@@ -89,7 +91,8 @@ func (o sample) appendTo(b []byte, name string, withSource bool) []byte {
 		from := matchName(bean) + o.of.series.rule.attribute(o.of.attribute)
 		labels = strings.TrimSuffix(`_objectname="`+labelEscaper.Replace(from)+`",`+labels, ",")
 	}
-	if b = append(b, name...); labels != "" {
+	b = append(b, name...)
+	if labels != "" {
 		b = append(append(append(b, '{'), labels...), '}')
 	}
 	// Scripts search for Java's form of a number, such as 1.0.

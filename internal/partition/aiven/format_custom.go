@@ -51,7 +51,8 @@ func (c *custom) decode(b []byte) bool {
 			return false
 		}
 		value := b[:size]
-		if b = b[size:]; tag != CustomPrefix && tag != CustomKey {
+		b = b[size:]
+		if tag != CustomPrefix && tag != CustomKey {
 			continue
 		}
 		if length := uvarint(&value); length != uint64(len(value)+1) {

@@ -200,7 +200,8 @@ func decodeSizes(frame []byte, count, limit int) ([]int64, error) {
 	}
 	var base, width int64
 	if count > 1 {
-		if base, width = next(4), next(1); width < 1 || width > 4 {
+		base, width = next(4), next(1)
+		if width < 1 || width > 4 {
 			return nil, fmt.Errorf("sizes have %d bytes", width)
 		}
 	}

@@ -64,7 +64,8 @@ func TestSizes(t *testing.T) {
 func FuzzObjects(f *testing.F) {
 	files, pairs := fixture.Archive(f, recording), keyPairs(f)
 	for _, row := range fixture.Table(f, "data/"+recording+".expect/parts.tsv") {
-		if stem := "remote/" + row["key"]; row["part"] == "log" {
+		if row["part"] == "log" {
+			stem := "remote/" + row["key"]
 			f.Add(files[stem+logSuffix], files[stem+indexesSuffix], files[stem+manifestSuffix], uint16(recorded(f, row["key"]).Size))
 		}
 	}

@@ -61,7 +61,8 @@ func TestRanges(t *testing.T) {
 			if s.Read(t.Context(), seg, int64(size), make([]byte, 1)) == nil {
 				t.Errorf("%s: a read beyond the end succeeded", mode)
 			}
-			if seg.Size++; !fails(s.Copy(t.Context(), seg, u)) {
+			seg.Size++
+			if !fails(s.Copy(t.Context(), seg, u)) {
 				t.Errorf("%s: a file that ends early was uploaded", mode)
 			}
 		}
@@ -81,7 +82,8 @@ func TestEachChunkTakesOneRequest(t *testing.T) {
 			bucket.Decide = func(string, string) objstoretest.Fault { requests++; return objstoretest.None }
 			for position := 0; position < len(log); position += size {
 				got := make([]byte, min(size, len(log)-position), maxStored(size))
-				if must(0, s.Read(t.Context(), seg, int64(position), got)); !bytes.HasPrefix(log[position:], got) {
+				must(0, s.Read(t.Context(), seg, int64(position), got))
+				if !bytes.HasPrefix(log[position:], got) {
 					t.Errorf("%s: the chunk at %d differs", mode, position)
 				}
 			}
@@ -184,7 +186,8 @@ func TestUploadsShareTheRate(t *testing.T) {
 		}
 		synctest.Wait()
 		began := time.Now()
-		if upload(1000); time.Since(began) > time.Second {
+		upload(1000)
+		if time.Since(began) > time.Second {
 			t.Errorf("the small upload took %v", time.Since(began))
 		}
 	})

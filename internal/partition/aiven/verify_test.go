@@ -30,7 +30,8 @@ func TestVerify(t *testing.T) {
 		}
 		for working := range 3 {
 			bucket.Decide = func(string, string) objstoretest.Fault {
-				if working--; working < 0 {
+				working--
+				if working < 0 {
 					return objstoretest.Fail
 				}
 				return objstoretest.None

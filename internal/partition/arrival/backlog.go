@@ -40,7 +40,8 @@ type Transaction struct {
 func (h *History) Backlog(now time.Time, offset, start, localStart, end kafka.Offset) Backlog {
 	b := Backlog{Start: start, End: end, Deleted: offset < h.deletedEnd, RefusedEnd: h.refusedEnd}
 	b.Doubtful = max(min(localStart, h.noDataFrom)-offset, 0)
-	if offset = max(offset, start); offset >= end {
+	offset = max(offset, start)
+	if offset >= end {
 		return b
 	}
 	b.Rate = float32(h.Rate(now, 30))

@@ -29,7 +29,8 @@ func TestBacklog(t *testing.T) {
 	f := func(offset int64, want Backlog) {
 		t.Helper()
 		got := h.Backlog(at(1000), offset, 0, 0, 30)
-		if got.End, got.Rate = 0, 0; got != want {
+		got.End, got.Rate = 0, 0
+		if got != want {
 			t.Errorf("offset %d: %+v, want %+v", offset, got, want)
 		}
 	}
@@ -74,7 +75,8 @@ func BenchmarkArrived(b *testing.B) {
 
 func TestOneWriteTakesOneSpan(t *testing.T) {
 	var h History
-	if h.Arrived(at(0), 1); cap(h.spans) != 1 {
+	h.Arrived(at(0), 1)
+	if cap(h.spans) != 1 {
 		t.Errorf("%d spans", cap(h.spans))
 	}
 }

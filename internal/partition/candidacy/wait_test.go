@@ -43,7 +43,8 @@ func run(w *Wait, f Facts) [2]int {
 	at := [2]int{never, never}
 	for second := range 200 {
 		for range 2 { // the second step follows the record of the first
-			if w.Step(t0.Add(time.Duration(second)*time.Second), f); w.Stage() != Barred && at[w.Stage()-1] == never {
+			w.Step(t0.Add(time.Duration(second)*time.Second), f)
+			if w.Stage() != Barred && at[w.Stage()-1] == never {
 				at[w.Stage()-1], f.Partition.Directories[0] = second, extension.RankedDir
 			}
 		}
@@ -93,7 +94,8 @@ func TestWaitBeginsAgain(t *testing.T) {
 		w, facts := new(Wait), lastLeader(t, "h", UnsyncedTail)
 		run(w, facts)
 		change(&facts)
-		if w.Step(t0.Add(time.Hour), facts); w.Stage() != Barred {
+		w.Step(t0.Add(time.Hour), facts)
+		if w.Stage() != Barred {
 			t.Errorf("%s: stage %d", name, w.Stage())
 		}
 	}
@@ -104,7 +106,8 @@ func TestWaitBeginsAgain(t *testing.T) {
 func TestOperatorEndsWait(t *testing.T) {
 	w, facts := new(Wait), lastLeader(t, "k", SyncedEnd)
 	w.Step(t0, facts)
-	if w.End(); run(w, facts) != [2]int{0, 0} {
+	w.End()
+	if run(w, facts) != [2]int{0, 0} {
 		t.Errorf("stage %d", w.Stage())
 	}
 }

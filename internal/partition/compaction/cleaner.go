@@ -217,7 +217,8 @@ func (c *Cleaner) legacyHorizon(firstDirty kafka.Offset) (int64, error) {
 
 // pace reports bytes that were read or written to Options.Pace.
 func (c *Cleaner) pace(bytes int) error {
-	if c.paced += bytes; c.paced < paceBytes {
+	c.paced += bytes
+	if c.paced < paceBytes {
 		return nil
 	}
 	return c.paceNow()

@@ -39,7 +39,8 @@ func TestOpenFileNeedsNoSharedLock(t *testing.T) {
 	x := createFiles(t, c, 2)[0]
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if touch(t, x); x.Err() != nil || c.Open() != 2 {
+	touch(t, x)
+	if x.Err() != nil || c.Open() != 2 {
 		t.Errorf("%v; %d files are open", x.Err(), c.Open())
 	}
 }
@@ -49,7 +50,8 @@ func TestBusyFileStaysOpen(t *testing.T) {
 	files := createFiles(t, c, 20)
 	for _, other := range files[1:] {
 		touch(t, files[0])
-		if touch(t, other); !files[0].IsOpen() || c.Open() > 4 {
+		touch(t, other)
+		if !files[0].IsOpen() || c.Open() > 4 {
 			t.Fatalf("%d files are open; the busy one: %v", c.Open(), files[0].IsOpen())
 		}
 	}
@@ -66,7 +68,8 @@ func TestConcurrentUsersKeepTheLimit(t *testing.T) {
 			}
 		})
 	}
-	if users.Wait(); c.Open() > 3 {
+	users.Wait()
+	if c.Open() > 3 {
 		t.Errorf("%d files are open", c.Open())
 	}
 	for _, x := range files {

@@ -96,7 +96,8 @@ func (s *Stream) Name() string { return s.Open.Name() }
 
 // Load brings a range into the page cache.
 func (s *Stream) Load(from, to int64) {
-	if to = min(to, s.End); s.File.reads != nil && from < to {
+	to = min(to, s.End)
+	if s.File.reads != nil && from < to {
 		s.File.reads.Load(*s, from, to)
 	}
 	s.loadedFrom, s.loadedTo = from, to

@@ -64,7 +64,8 @@ func (s *Space) restoreReserveFile(want, most, free int64) bool {
 	if held > 0 {
 		// An operator who needs space may have removed it.
 		if st, err := s.rawFS().Stat(name); err == nil || logfile.IsNotExist(err) {
-			if held = 0; err == nil {
+			held = 0
+			if err == nil {
 				held = min(st.Size(), s.held.Load())
 			}
 			s.held.Store(held)

@@ -54,7 +54,8 @@ func (w *Writeback) Enable(size int64, wake func()) {
 
 // Appended notes that a file has grown from one size to another.
 func (w *Writeback) Appended(x *File, from, to int64) {
-	if from, to = from&^(granule-1), to&^(granule-1); from == to {
+	from, to = from&^(granule-1), to&^(granule-1)
+	if from == to {
 		return
 	}
 	w.mu.Lock()
@@ -70,7 +71,8 @@ func (w *Writeback) Appended(x *File, from, to int64) {
 	p := &w.pieces[i]
 	w.total -= p.size()
 	p.from, p.to = min(p.from, from), to // the file may have been truncated
-	if w.total += p.size(); w.dueLocked(*p) {
+	w.total += p.size()
+	if w.dueLocked(*p) {
 		w.wake()
 	}
 }
@@ -103,7 +105,8 @@ func (w *Writeback) Take(most int64) (largest Piece, ok bool) {
 		return largest, false
 	}
 	w.taken++
-	if most = max(most, w.size, granule) &^ (granule - 1); largest.size()/2 < most {
+	most = max(most, w.size, granule) &^ (granule - 1)
+	if largest.size()/2 < most {
 		w.removeLocked(largest)
 		return largest, true
 	}

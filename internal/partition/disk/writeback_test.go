@@ -86,7 +86,8 @@ func TestWritebackSkipsSyncedAndClosedFiles(t *testing.T) {
 	if err := errors.Join(w.grow("a", 0, 40).Sync(), w.grow("b", 0, 300).Forget(fs.ErrNotExist)); err != nil {
 		t.Fatal(err)
 	}
-	if w.starts(); len(w.index) > 0 || w.total > 0 {
+	w.starts()
+	if len(w.index) > 0 || w.total > 0 {
 		t.Errorf("%d files with %d bytes are left", len(w.index), w.total)
 	}
 }
@@ -131,7 +132,8 @@ func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
 	var written int64
 	for ms := range int64(60_000) {
 		now := time.UnixMilli(ms)
-		if w.grow("a", ms*kbPerMs, (ms+1)*kbPerMs); !now.Before(next) {
+		w.grow("a", ms*kbPerMs, (ms+1)*kbPerMs)
+		if !now.Before(next) {
 			pace.Note(now, w.AppendedBytes())
 			if wait := pace.BurstPause(); wait > 0 {
 				next = now.Add(wait)

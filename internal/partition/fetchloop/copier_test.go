@@ -122,7 +122,8 @@ func TestCrossedHighWatermark(t *testing.T) {
 		c.next()
 		q := records(0, nil)
 		q.HighWatermark = 1
-		if c.answer(q); c.first.HighWatermark() != want {
+		c.answer(q)
+		if c.first.HighWatermark() != want {
 			t.Errorf("high watermark %d, want %d", c.first.HighWatermark(), want)
 		}
 	}
@@ -176,7 +177,8 @@ func TestPausedAfterRemovals(t *testing.T) {
 		t.Helper()
 		c.Update(c.now, r, mine)
 		before := c.Paused()
-		if c.RetryDelayed(c.now); before != want || c.Paused() != want || len(c.delayed) != c.delays {
+		c.RetryDelayed(c.now)
+		if before != want || c.Paused() != want || len(c.delayed) != c.delays {
 			t.Errorf("paused: %v, then %v; %d listed, %d delayed", before, c.Paused(), len(c.delayed), c.delays)
 		}
 	}
@@ -191,7 +193,8 @@ func TestFailingPartitions(t *testing.T) {
 	p := c.partitions[kafka.TopicIDPartition{TopicID: c.second.TopicID(), Partition: c.second.Partition().Partition}]
 	f := func(err error, want int64) {
 		t.Helper()
-		if c.settle(c.now, p, err); c.failing.Load() != want {
+		c.settle(c.now, p, err)
+		if c.failing.Load() != want {
 			t.Errorf("after %v: %d failing, want %d", err, c.failing.Load(), want)
 		}
 	}

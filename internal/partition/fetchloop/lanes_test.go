@@ -123,12 +123,14 @@ func TestLateResponseOfOtherLane(t *testing.T) {
 	b.enter(CatchUp)
 	b.apply(isrChange(0, 1, 2))
 	b.enter(InSync)
-	if b.answer(CatchUp, 0, 0, InSync); b.replica.Log().EndOffset() != 0 {
+	b.answer(CatchUp, 0, 0, InSync)
+	if b.replica.Log().EndOffset() != 0 {
 		t.Error("the old lane has written its response")
 	}
 	b.now = b.now.Add(joinTime)
 	b.answer(InSync, 0, 100, InSync) // a member stays
-	if b.apply(isrChange(0, 1)); LaneOf(b.replica) != CatchUp {
+	b.apply(isrChange(0, 1))
+	if LaneOf(b.replica) != CatchUp {
 		t.Error("the replica keeps its lane outside the ISR")
 	}
 }

@@ -162,7 +162,8 @@ func DefaultFetchers(processors, brokers, logDirs int) int {
 func (l *Loop) SetFetchers(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n = max(n, 1); n == l.count {
+	n = max(n, 1)
+	if n == l.count {
 		return
 	}
 	l.count = n

@@ -27,7 +27,8 @@ func (c *Copier) charge(now time.Time, p *partition, q *wire.FetchPartitionRespo
 	} else {
 		throttle.Add(now, 0, len(q.Records))
 	}
-	if p.lags = p.replica.Log().EndOffset() < q.HighWatermark; p.lags && !p.listed {
+	p.lags = p.replica.Log().EndOffset() < q.HighWatermark
+	if p.lags && !p.listed {
 		p.listed = true
 		c.lagging = append(c.lagging, p)
 	}

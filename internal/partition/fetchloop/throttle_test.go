@@ -56,10 +56,12 @@ func TestThrottle(t *testing.T) {
 	}
 	run(1, 20)
 	stuck := behind.Log().EndOffset()
-	if run(1, 20); behind.Log().EndOffset() != stuck || inSync.Log().EndOffset() != 640 {
+	run(1, 20)
+	if behind.Log().EndOffset() != stuck || inSync.Log().EndOffset() != 640 {
 		t.Errorf("the logs end at %d and %d, want %d and 640", behind.Log().EndOffset(), inSync.Log().EndOffset(), stuck)
 	}
-	if run(math.MaxInt64, 20); behind.Log().EndOffset() < stuck+10 {
+	run(math.MaxInt64, 20)
+	if behind.Log().EndOffset() < stuck+10 {
 		t.Error("the partition is still held back without a rate")
 	}
 }

@@ -110,7 +110,8 @@ func (c *Copier) recordsBefore(ask Ask, ps []*partition, of map[kafka.TopicIDPar
 		for _, q := range t.Partitions {
 			id := ids[kafka.TopicPartition{Topic: t.Topic, Partition: q.Partition}]
 			o := of[id]
-			if o.offset--; q.EndOffset > o.offset {
+			o.offset--
+			if q.EndOffset > o.offset {
 				o.epoch = kafka.LeaderEpoch(q.LeaderEpoch)
 			}
 			o.err = cmp.Or(o.err, kerr.ForCode(q.ErrorCode))

@@ -26,7 +26,8 @@ func TestWindow(t *testing.T) {
 	f(60*time.Millisecond, 10*mb, 3*mb)
 	f(0, mb/10, mb)
 	f(0, 1000*mb, 10*mb)
-	if w.received(now, 1000); w.size(o) != mb {
+	w.received(now, 1000)
+	if w.size(o) != mb {
 		t.Errorf("a partition that has caught up asks for %d", w.size(o))
 	}
 	o.GrowWindows = false

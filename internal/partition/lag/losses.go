@@ -53,7 +53,8 @@ type lossEntry struct {
 func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicID) (warn, again bool) {
 	key := lossKey{f.Name, topic, p.Partition}
 	e, known := l.entries[key]
-	if p.Loss = e.Loss; p.Log == nil {
+	p.Loss = e.Loss
+	if p.Log == nil {
 		return false, !e.suspected.At.IsZero()
 	}
 	passed := p.lacksRecords()
@@ -63,7 +64,8 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	}
 	s := &e.suspected
 	if passed {
-		if e.seen = now; s.At.IsZero() && p.Log.Start > e.End {
+		e.seen = now
+		if s.At.IsZero() && p.Log.Start > e.End {
 			*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
 		}
 	}
@@ -80,7 +82,8 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	case !mayHaveRead || max(now.Sub(s.At), min(p.age(), p.Progress.Standing)) >= f.Commits.patience():
 		e.confirm(now, p.Offset, p.Log.Start)
 	}
-	if warn = e.Offsets > p.Loss.Offsets && now.Sub(e.warned) >= warningPause; warn {
+	warn = e.Offsets > p.Loss.Offsets && now.Sub(e.warned) >= warningPause
+	if warn {
 		e.warned = now
 	}
 	if doubt && e.Offsets == 0 {

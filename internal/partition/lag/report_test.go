@@ -8,7 +8,8 @@ func TestUrgentGroupsComeFirst(t *testing.T) {
 		{Name: "old", Cause: NoMembers, Amount: Amount{Seconds: 900, ExpiresIn: new(int64(600_000))}},
 		{Name: "urgent", Cause: Stuck, Amount: Amount{Seconds: 50, ExpiresIn: new(int64(24))}},
 	}}
-	if r.Sort(); r.Groups[0].Name != "urgent" || r.Groups[1].Name != "old" {
+	r.Sort()
+	if r.Groups[0].Name != "urgent" || r.Groups[1].Name != "old" {
 		t.Errorf("%+v", r.Groups)
 	}
 }

@@ -63,7 +63,8 @@ func compare(l, other *storage.Log, from, end kafka.Offset, limit int64) (compar
 		if err != nil {
 			return c, theirs.Failed(err)
 		}
-		if c.done = want == nil || want.BaseOffset() >= end; c.done {
+		c.done = want == nil || want.BaseOffset() >= end
+		if c.done {
 			break
 		}
 		c.lacks, err = c.find(mine, want, theirs)

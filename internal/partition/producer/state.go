@@ -281,8 +281,11 @@ func (ps *State) Replicated(hw kafka.Offset) {
 	}
 	if n == len(ps.unreplicated) && n <= 8 {
 		ps.unreplicated = ps.unreplicated[:0] // keeps a small array for the next marker
-	} else if ps.unreplicated = ps.unreplicated[n:]; len(ps.unreplicated) == 0 {
-		ps.unreplicated = nil
+	} else {
+		ps.unreplicated = ps.unreplicated[n:]
+		if len(ps.unreplicated) == 0 {
+			ps.unreplicated = nil
+		}
 	}
 }
 

@@ -60,7 +60,8 @@ func TestExpiredProducersLeaveNoMemory(t *testing.T) {
 	if ps.Len() != 9 || cap(ps.list) > 36 {
 		t.Errorf("%d producers have space for %d", ps.Len(), cap(ps.list))
 	}
-	if ps.Expire(time.UnixMilli(10_000), 0); ps.byID != nil || ps.list != nil {
+	ps.Expire(time.UnixMilli(10_000), 0)
+	if ps.byID != nil || ps.list != nil {
 		t.Error("a log without producers keeps its table")
 	}
 }

@@ -240,8 +240,11 @@ func (c *Chunks) makeSpaceLocked(s *shelf, bytes int64, upTo worth) bool {
 	for w := passed; s.used+bytes > s.limit; {
 		if k := s.oldest(w); k != nil {
 			c.dropLocked(k)
-		} else if w++; w > upTo {
-			return false
+		} else {
+			w++
+			if w > upTo {
+				return false
+			}
 		}
 	}
 	return true
@@ -279,7 +282,8 @@ func (c *Chunks) beginDownloadLocked(seg *tiered.Segment, id chunkID, size int) 
 
 func (c *Chunks) download(ctx context.Context, seg *tiered.Segment, k *chunk) {
 	k.buffer = NewBuffer(k.size)
-	if k.err = c.o.Store.Read(ctx, seg, k.id.position, k.buffer.Bytes); k.err == nil {
+	k.err = c.o.Store.Read(ctx, seg, k.id.position, k.buffer.Bytes)
+	if k.err == nil {
 		c.moveToDisk(k)
 	}
 	c.change(func() {

@@ -145,7 +145,8 @@ func (p *Payload) pin() (*Buffer, Saved) {
 // change is Responses.change, and also frees what the payload no longer needs.
 func (p *Payload) change(f func()) {
 	p.of.change(func() {
-		if f(); p.pins > 0 {
+		f()
+		if p.pins > 0 {
 			return
 		}
 		unused := p.holders == 0 && (p.discarded || p.served && p.saved != nil)
@@ -207,7 +208,8 @@ func (rs *Responses) takeBackLocked() bool {
 		rs.freeMemoryLocked(p)
 		return true
 	}
-	if p = rs.oldestLocked(stalled); p != nil && !rs.saving {
+	p = rs.oldestLocked(stalled)
+	if p != nil && !rs.saving {
 		rs.beginSaveLocked(p)
 	}
 	return false
@@ -234,7 +236,8 @@ func (rs *Responses) beginSaveLocked(p *Payload) {
 		p.change(func() {
 			rs.saving = false
 			p.pins--
-			if p.saved, p.refused = saved, saved == nil; saved != nil {
+			p.saved, p.refused = saved, saved == nil
+			if saved != nil {
 				rs.disk += int64(p.size)
 			}
 		})

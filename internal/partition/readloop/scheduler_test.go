@@ -39,7 +39,8 @@ func onVolume(t *testing.T, test func(*testing.T, *volume)) {
 		v.files = disk.DirFiles{Cache: disk.NewCache(vfs.NewMem(), 10), Reads: New(gates, v)}
 		v.files.Reads.Start()
 		test(t, v)
-		if v.files.Reads.Wait(); v.gate.Stats().Running > 0 || v.files.Cache.Open() > 10 {
+		v.files.Reads.Wait()
+		if v.gate.Stats().Running > 0 || v.files.Cache.Open() > 10 {
 			t.Errorf("%d turns and %d files are left", v.gate.Stats().Running, v.files.Cache.Open())
 		}
 	})

@@ -123,7 +123,8 @@ func (ds *downloads) run(ctx context.Context, d *download) {
 	ds.fillLocked()
 	full := ds.fullLocked()
 	ds.mu.Unlock()
-	if d.wait.End(); !full {
+	d.wait.End()
+	if !full {
 		ds.nextTurn()
 	}
 }

@@ -30,7 +30,8 @@ func (m *Manager) Prefix(q replica.PrefixQuery) (*storage.Prefix, error) {
 	id := partitionOf(q.Partition, q.TopicID)
 	answer, err := m.followers.ask(prefixQuestion{id, q.At}, func(ctx context.Context) (any, error) {
 		p, err := m.prefix(ctx, id, q, q.Uploaded)
-		if m.warn("could not skip the uploaded records; copying those that the leader has", id, err); p != nil {
+		m.warn("could not skip the uploaded records; copying those that the leader has", id, err)
+		if p != nil {
 			return p, nil
 		}
 		return m.prefix(ctx, id, q, q.Gone)

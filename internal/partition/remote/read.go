@@ -59,7 +59,8 @@ func (m *Manager) Read(log *storage.Log, q replica.ReadRequest, committed bool, 
 	if b.size > 0 {
 		return b.slice(q, payload)
 	}
-	if q.Offset = b.next; q.Offset >= k.uploaded() {
+	q.Offset = b.next
+	if q.Offset >= k.uploaded() {
 		s, err := log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, end)
 		if err != storage.ErrRemote {
 			return s, err

@@ -107,7 +107,8 @@ func (r *cachedReader) bytes(ctx context.Context, seg *tiered.Segment, position 
 		}
 		r.payload, err = r.of.responses.New(ctx, r.of.await, n)
 		copied := err == nil && held.CopyTo(r.payload.Bytes())
-		if held.Release(); err != nil {
+		held.Release()
+		if err != nil {
 			return nil, err
 		}
 		if copied {

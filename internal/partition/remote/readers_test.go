@@ -344,7 +344,8 @@ func TestCrowdTakesTurns(t *testing.T) {
 			crowd.Go(func() {
 				for r := w.reader(i, 1); !r.done(); {
 					began := time.Now()
-					if r.next(); time.Since(began) > 100*testLatency {
+					r.next()
+					if time.Since(began) > 100*testLatency {
 						w.Errorf("reader %d has waited for %v", i, time.Since(began))
 					}
 				}

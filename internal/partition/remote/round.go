@@ -24,7 +24,8 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		configs[i] = t.replica.Log().Config().Tier
 	}
 	if err := s.sync(ctx, 0); err != nil {
-		if s.failures++; s.failures > quietFailures {
+		s.failures++
+		if s.failures > quietFailures {
 			m.warn("could not read the catalogue; uploads and retention wait for it", s.id(), err)
 		}
 		for _, t := range tasks {
@@ -54,7 +55,8 @@ func (s *shard) keepViews(tasks []*task) {
 	defer s.mu.Unlock()
 	views := make(map[kafka.TopicIDPartition]*tiered.View, len(tasks))
 	for _, t := range tasks {
-		if views[t.id.Key()] = s.views[t.id.Key()]; !t.replica.Stopped() {
+		views[t.id.Key()] = s.views[t.id.Key()]
+		if !t.replica.Stopped() {
 			s.led[t.id.Key()], _ = t.replica.Leads()
 		}
 	}
@@ -125,7 +127,8 @@ func (m *Manager) restoreMissedEpochs(k *outlook) error {
 func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending int64) {
 	c, now, limits := k.log.Config(), m.o.Now(), tiered.Retention{Millis: -1, Bytes: -1}
 	if c.Delete {
-		if limits.Bytes = c.RetentionBytes; c.RetentionTime >= 0 {
+		limits.Bytes = c.RetentionBytes
+		if c.RetentionTime >= 0 {
 			limits.Millis = c.RetentionTime.Milliseconds()
 		}
 	}

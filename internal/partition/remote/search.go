@@ -30,7 +30,8 @@ func (m *Manager) Offset(log *storage.Log, timestamp, floor int64) (t segment.Ti
 		if err != nil { // Kafka answers -1 until it knows
 			return t, false, nil
 		}
-		if t.Offset, t.Timestamp = k.uploaded(), -1; timestamp == replica.LatestTieredTimestamp {
+		t.Offset, t.Timestamp = k.uploaded(), -1
+		if timestamp == replica.LatestTieredTimestamp {
 			t.Offset = k.Highest(k.Marks)
 		}
 		t.Epoch, _ = log.EpochAt(t.Offset)
@@ -56,7 +57,8 @@ func (k *outlook) complete() bool { return k.Covered(k.Start) >= k.LocalStart }
 // reaching returns the spans below the local start that may have a timestamp, or a later one.
 func (k *outlook) reaching(timestamp int64) (spans []tiered.Span) {
 	for _, p := range k.After(k.Start) {
-		if p.From, p.End = max(p.From, k.Start), min(p.End, k.LocalStart); p.From < p.End && p.MaxTimestamp >= timestamp {
+		p.From, p.End = max(p.From, k.Start), min(p.End, k.LocalStart)
+		if p.From < p.End && p.MaxTimestamp >= timestamp {
 			spans = append(spans, p)
 		}
 	}
@@ -129,11 +131,13 @@ func (s *source) findRecord(ctx context.Context, p tiered.Span, timestamp int64,
 	err := s.scan(ctx, p.Segment, p.From, func(b record.Batch, _ int64) bool {
 		if b.MaxTimestamp() >= max(timestamp, best.Timestamp) {
 			for r, err := range b.All() {
-				if bad = err; err != nil || r.Offset >= p.End {
+				bad = err
+				if err != nil || r.Offset >= p.End {
 					return false
 				}
 				if r.Offset >= p.From && r.Timestamp >= timestamp && r.Timestamp > best.Timestamp {
-					if best = (segment.Timestamped{Offset: r.Offset, Timestamp: r.Timestamp, Epoch: b.PartitionLeaderEpoch()}); !largest {
+					best = (segment.Timestamped{Offset: r.Offset, Timestamp: r.Timestamp, Epoch: b.PartitionLeaderEpoch()})
+					if !largest {
 						return false
 					}
 				}

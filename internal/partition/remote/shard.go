@@ -117,7 +117,8 @@ func (s *shard) apply(from Position, page *Page, end kafka.Offset) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at == from {
-		if s.at = page.Next; page.Restart {
+		s.at = page.Next
+		if page.Restart {
 			s.catalog, s.loaded = tiered.Catalog{}, false
 			if from.Offset > 0 || s.at.Offset > 0 {
 				s.m.warn("the catalogue has lost records; remote segments that they listed can't be read", s.id(), fmt.Errorf("reading it from offset %d, and not from %d", s.at.Offset, from.Offset))
@@ -150,7 +151,8 @@ func (s *shard) write(ctx context.Context, seg tiered.Segment, state tiered.Stat
 	}
 	if err = s.sync(ctx, offset+1); err == nil {
 		s.locked(func() {
-			if now = s.catalog.Segment(seg.Partition, seg.ID); !s.loaded {
+			now = s.catalog.Segment(seg.Partition, seg.ID)
+			if !s.loaded {
 				err = errNotLoaded
 			}
 		})

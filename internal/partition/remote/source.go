@@ -200,7 +200,8 @@ func (s *source) scanWith(ctx context.Context, r segmentReader, seg *tiered.Segm
 		case b == nil, damage != nil && b.BaseOffset() > offset:
 			return damage
 		default:
-			if damage, begun = nil, b.LastOffset() >= offset; begun && !f(b, at) {
+			damage, begun = nil, b.LastOffset() >= offset
+			if begun && !f(b, at) {
 				return nil
 			}
 		}

@@ -28,7 +28,8 @@ func (m *Manager) beginUpload(t *task) {
 	m.copiers.add(func(ctx context.Context) {
 		done, err := m.uploadNext(ctx, t)
 		m.locked(func() {
-			if t.copying = false; done {
+			t.copying = false
+			if done {
 				t.failures, t.waiting = 0, time.Time{}
 			} else if err != nil && !superseded(err) {
 				t.retry = m.o.Now().Add(m.rounds(min(t.failures, maxRetryRounds)))
@@ -36,7 +37,8 @@ func (m *Manager) beginUpload(t *task) {
 				m.meters.count(t.id, CopyErrors, 1)
 			}
 		})
-		if m.warn("could not upload segment; it stays on this disk", t.id, err); done {
+		m.warn("could not upload segment; it stays on this disk", t.id, err)
+		if done {
 			m.beginUpload(t)
 		}
 	})

@@ -48,7 +48,8 @@ func TestAbortsAcrossLostOffsets(t *testing.T) {
 func TestShortestAbortCounts(t *testing.T) {
 	joined, right := AbortedTxn{Producer: 1, First: 2, Marker: 10}, AbortedTxn{Producer: 1, First: 7, Marker: 10}
 	e := TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}}
-	if e.AddAborts([]AbortedTxn{joined, right}); len(e.Aborted) != 1 || e.Aborted[0] != right {
+	e.AddAborts([]AbortedTxn{joined, right})
+	if len(e.Aborted) != 1 || e.Aborted[0] != right {
 		t.Errorf("got %v, want only %v", e.Aborted, right)
 	}
 }

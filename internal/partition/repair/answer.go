@@ -60,7 +60,8 @@ func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
 	if err != nil {
 		return Answer{Err: err}
 	}
-	if a.Resume = NoEnd; start > offset {
+	a.Resume = NoEnd
+	if start > offset {
 		first := r.Fetch(id, start)
 		hasOffset := len(first.Batches) > 0 && first.Batches[0].First <= offset
 		if first.Err != nil || hasOffset {

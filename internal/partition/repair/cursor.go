@@ -37,7 +37,8 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 	}
 	batches, err := r.usable(c.From, &a, c.Next)
 	c.afterBatch = len(batches) > 0 && a.Next <= 0
-	if c.HighWatermark = a.HighWatermark; len(batches) == 0 {
+	c.HighWatermark = a.HighWatermark
+	if len(batches) == 0 {
 		if a.Err == nil && c.Next >= a.HighWatermark && end == NoEnd {
 			return ErrEnd
 		}
@@ -60,7 +61,8 @@ func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) erro
 		c.floor, c.Next = b.Last+1, b.Last+1
 		c.digest += b.Digest
 	}
-	if c.begun = a.Next; c.Next < end {
+	c.begun = a.Next
+	if c.Next < end {
 		return err
 	}
 	return nil

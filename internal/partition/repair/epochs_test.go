@@ -53,7 +53,8 @@ func TestEpochBeginsInGap(t *testing.T) {
 				offset++
 			}
 			theirs := batches(offset)
-			if theirs[0].Epoch, _ = own(offset); begins <= offset && offset < 30 {
+			theirs[0].Epoch, _ = own(offset)
+			if begins <= offset && offset < 30 {
 				theirs[0].Epoch = epoch
 			}
 			return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}

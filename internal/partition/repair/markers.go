@@ -141,7 +141,8 @@ func (s *MarkerSearch) Finish(end kafka.Offset) []Marker {
 	slices.SortFunc(s.commits, func(a, b Marker) int { return cmp.Compare(b.Last, a.Last) })
 	markers := s.aborts
 	for _, m := range s.commits {
-		if m.Offset = s.lastFree(m.Last+1, m.Offset, markers); m.Offset != kafka.NoOffset {
+		m.Offset = s.lastFree(m.Last+1, m.Offset, markers)
+		if m.Offset != kafka.NoOffset {
 			markers = append(markers, m)
 		}
 	}

@@ -168,7 +168,7 @@ func TestHoldersLackDifferentRecords(t *testing.T) {
 
 func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
-		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `a.Next; c.Next < end {`, `a.Next; false {`}}},
+		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", "a.Next\n\tif c.Next < end {", "a.Next\n\tif false {"}}},
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
@@ -250,7 +250,8 @@ func TestSameSizeBelowCleanedOffset(t *testing.T) {
 	})
 	d := Range{Span: Span{10, 12}, Size: 10, Bytes: func(_ int64, n int) []byte { return bytes.Repeat([]byte{7}, n) }}
 	for cleaned, want := range map[kafka.Offset]Verdict{-1: Patch, 10: Patch, 11: Copy, 12: Copy} {
-		if r.Compacted, r.Cleaned = true, cleaned; r.Plan(d).Verdict != want {
+		r.Compacted, r.Cleaned = true, cleaned
+		if r.Plan(d).Verdict != want {
 			t.Errorf("cleaned up to %d: got verdict %d, want %d", cleaned, r.Plan(d).Verdict, want)
 		}
 	}
@@ -265,7 +266,8 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 			for failing := range 40 {
 				calls := 0
 				r := replicas(func(offset kafka.Offset) Answer {
-					if calls++; calls == failing/2 || failing%2 == 1 && calls > failing/2 {
+					calls++
+					if calls == failing/2 || failing%2 == 1 && calls > failing/2 {
 						return Answer{Err: errors.New("timeout")}
 					}
 					theirs := batches(offset)
@@ -329,7 +331,8 @@ func TestSourceThatDoubtsItsOffsets(t *testing.T) {
 		q.DoubtsOffsets = func(id kafka.BrokerID) bool { return id == 2 }
 		q.Memory.sources = map[kafka.BrokerID]comparison{3: other}
 		sources := []kafka.BrokerID{2, 3}
-		if q.sortSources(sources); sources[0] != want {
+		q.sortSources(sources)
+		if sources[0] != want {
 			t.Errorf("broker 3 lacks %d records, and the sources are %v, want %d first", other.lacking, sources, want)
 		}
 	}

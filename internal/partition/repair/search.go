@@ -30,7 +30,8 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 		a := r.fetchBatch(id, try)
 		switch batches, err := anyEpoch(r.usable(id, &a, try)); {
 		case len(batches) > 0 && batches[0].First >= s.First:
-			if high = min(try, batches[0].First); batches[0].Last < s.End {
+			high = min(try, batches[0].First)
+			if batches[0].Last < s.End {
 				first = min(first, batches[0].First) // it may lie beyond a gap
 			}
 		case len(batches) > 0:

@@ -269,7 +269,8 @@ func (c *comparison) passGap(end kafka.Offset, r *Replicas) error {
 			if expired := c.explain(key) && key.Tombstone; expired {
 				continue // together with its record
 			}
-			if c.lacking++; len(c.keys) < maxKeys {
+			c.lacking++
+			if len(c.keys) < maxKeys {
 				c.keys[key.Hash] = true
 			}
 		}

@@ -407,7 +407,8 @@ func TestDiskFails(t *testing.T) {
 			return nil
 		})
 		second := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
-		if w.sync(); kind == vfs.OpSync {
+		w.sync()
+		if kind == vfs.OpSync {
 			_, second.err = second.ack.Result()
 		}
 		wantErr(t, what, second.err, kerr.KafkaStorageError)

@@ -63,7 +63,8 @@ func (s *Set) awaitsClaim(tp kafka.TopicPartition) bool {
 func (s *Set) claim() {
 	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
-			if tp := l.Partition(); s.claimable(l) {
+			tp := l.Partition()
+			if s.claimable(l) {
 				s.claims = append(s.claims, tp)
 				s.report().stored(kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: tp.Partition}, d)
 			}

@@ -55,7 +55,8 @@ func (d deletion) run(t *testing.T) {
 			if err := m.open(); err != nil {
 				t.Fatalf("cut after %d calls, outcome %d: %v", cut, outcome, err)
 			}
-			if d.check(&m, gone == nil); t.Failed() {
+			d.check(&m, gone == nil)
+			if t.Failed() {
 				t.Fatalf("cut after %d calls, outcome %d: directories %q, notes %q", cut, outcome, m.names(), m.notes)
 			}
 		}
@@ -232,7 +233,8 @@ func TestDeletions(t *testing.T) {
 				m := newMover(t)
 				written(m)
 				m.replay(elsewhere) // while the broker is down
-				if m.must(m.open()); !slices.Equal(m.names(), []string{"/a/t-0-stray"}) {
+				m.must(m.open())
+				if !slices.Equal(m.names(), []string{"/a/t-0-stray"}) {
 					t.Errorf("directories %q", m.names())
 				}
 			},
@@ -453,7 +455,8 @@ func TestMovesKeepSavedTails(t *testing.T) {
 		m.must(errors.Join(m.open(), m.writes(20)))
 		_, err := m.replica(0).Log().SaveTail(10)
 		m.must(err)
-		if act(m); !slices.Equal(m.names(), want) {
+		act(m)
+		if !slices.Equal(m.names(), want) {
 			t.Errorf("directories %q, want %q", m.names(), want)
 		}
 	}
@@ -472,7 +475,8 @@ func TestMovesKeepAsideFiles(t *testing.T) {
 			w, err := m.fsys.Create("/a/t-0/" + logfile.SegmentName(99, logfile.LogSuffix) + suffix)
 			m.must(err)
 			m.must(w.Close())
-			if act(m); !slices.Equal(m.names(), want) {
+			act(m)
+			if !slices.Equal(m.names(), want) {
 				t.Errorf("%s: directories %q, want %q", suffix, m.names(), want)
 			}
 		}

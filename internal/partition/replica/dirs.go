@@ -120,7 +120,8 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		out = slices.DeleteFunc(out, s.cordoned)
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
-			if count[d] = d.Count(); d.Space().Full() || !s.takesChanges(d) {
+			count[d] = d.Count()
+			if d.Space().Full() || !s.takesChanges(d) {
 				count[d] += math.MaxInt32 // after all that are well
 			}
 		}

@@ -134,7 +134,8 @@ func TestCancelledMoveOfDamagedLog(t *testing.T) {
 		if meanwhile != nil {
 			meanwhile(m)
 		}
-		if m.finish(); !slices.Equal(m.names(), want) {
+		m.finish()
+		if !slices.Equal(m.names(), want) {
 			t.Errorf("%d large records, damage at %d: directories %q, want %q", large, at, m.names(), want)
 		}
 		if r, err := m.set.Lookup("t", 0); err == nil && r.Log().Moving() {

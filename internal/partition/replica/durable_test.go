@@ -63,11 +63,13 @@ func TestSyncBesideFollowers(t *testing.T) {
 	for _, s := range []*sent{all, one, duplicate} {
 		wantState(t, "after the sync", s, "ok")
 	}
-	if wantState(t, "appended during the sync", late, "open"); r.HighWatermark() != 2 {
+	wantState(t, "appended during the sync", late, "open")
+	if r.HighWatermark() != 2 {
 		t.Errorf("high watermark %d, recovery point %d", r.HighWatermark(), r.Log().RecoveryPoint())
 	}
 	w.sync()
-	if wantState(t, "after the next sync", late, "ok"); r.HighWatermark() != 3 || len(w.unsynced) != 0 {
+	wantState(t, "after the next sync", late, "ok")
+	if r.HighWatermark() != 3 || len(w.unsynced) != 0 {
 		t.Errorf("high watermark %d, %d syncs requested", r.HighWatermark(), len(w.unsynced))
 	}
 	all = appendOne(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
@@ -89,7 +91,8 @@ func TestSyncAcrossElections(t *testing.T) {
 	if r.HighWatermark() != 0 {
 		t.Error("an unsynced record is committed")
 	}
-	if w.sync(); r.HighWatermark() != 1 {
+	w.sync()
+	if r.HighWatermark() != 1 {
 		t.Error("the synced record is not committed")
 	}
 }
@@ -108,7 +111,8 @@ func TestWakeups(t *testing.T) {
 	if _, err := r.Append(t0, v, AppendOptions{Origin: record.Client, Since: kafka.NoLeaderEpoch, Wakeups: &later}, nil); err != nil || *woken+len(w.unsynced) > 0 {
 		t.Fatalf("woken too early, or %v", err)
 	}
-	if appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)); len(w.unsynced) != 1 {
+	appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	if len(w.unsynced) != 1 {
 		t.Error("another request's sync waits for the first request")
 	}
 	later.Deliver()

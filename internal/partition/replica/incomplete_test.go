@@ -31,7 +31,8 @@ func TestIncompleteLeaderInFailedDirectory(t *testing.T) {
 	w.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
 	appendTo(t, r, 1, batch(t, 1, 0, -1, 0))
 	w.assigned = nil
-	if r.HandOver(); !errors.Is(w.dir.Err(), syscall.EIO) || len(w.assigned) != 1 {
+	r.HandOver()
+	if !errors.Is(w.dir.Err(), syscall.EIO) || len(w.assigned) != 1 {
 		t.Errorf("reported %v for a directory with the error %v", w.assigned, w.dir.Err())
 	}
 }
@@ -44,7 +45,8 @@ func TestRepairedWithoutLeader(t *testing.T) {
 	w.set.incomplete[r] = &incomplete{}
 	w.set.Review(t0)
 	w.place(-1, w.dir.ID)
-	if w.set.Review(t0); len(w.assigned) != 1 || len(w.set.incomplete) != 0 {
+	w.set.Review(t0)
+	if len(w.assigned) != 1 || len(w.set.incomplete) != 0 {
 		t.Errorf("reported %v after the metadata had the directory, and kept %v", w.assigned, w.set.incomplete)
 	}
 }
@@ -61,11 +63,13 @@ func TestFailedFollowerOutsideTheISRIsFenced(t *testing.T) {
 		}
 	}
 	r.Fail(logfile.CorruptAt("segment", 0, "damaged"))
-	if w.set.RefuseFailed(); r.Stopped() || accept == nil {
+	w.set.RefuseFailed()
+	if r.Stopped() || accept == nil {
 		t.Fatal("the log was given to the repair before the controller knew")
 	}
 	accept()
-	if w.set.RefuseFailed(); !r.Stopped() {
+	w.set.RefuseFailed()
+	if !r.Stopped() {
 		t.Error("the log still waits")
 	}
 }
@@ -113,7 +117,8 @@ func TestOtherDirectoryWithoutLeader(t *testing.T) {
 	w := newWorld(t)
 	w.led(2)
 	w.place(-1, kafka.DirectoryID{1})
-	if w.place(-1, w.dir.ID); len(w.assigned) != 1 {
+	w.place(-1, w.dir.ID)
+	if len(w.assigned) != 1 {
 		t.Errorf("reported %v after the metadata had the directory", w.assigned)
 	}
 }

@@ -58,7 +58,8 @@ func keptDeletions() map[string]deletion {
 				m := newMover(t)
 				deleted(m)
 				m.copyLog("/a/t-0", "/a/backup-0")
-				if m.must(m.open()); !slices.Contains(m.names(), "/a/backup-0-stray") {
+				m.must(m.open())
+				if !slices.Contains(m.names(), "/a/backup-0-stray") {
 					t.Errorf("an operator's copy is not stray: %q", m.names())
 				}
 			},
@@ -70,7 +71,8 @@ func keptDeletions() map[string]deletion {
 			without: func(t *testing.T) {
 				m := newMover(t)
 				restored(m, 1)
-				if m.must(m.open()); m.current() != nil {
+				m.must(m.open())
+				if m.current() != nil {
 					t.Error("another log than the chosen copy leads")
 				}
 			},
@@ -220,7 +222,8 @@ func (w *missedCommit) fill() (free func()) {
 func (w *missedCommit) wantWaiting(r *Replica) {
 	w.t.Helper()
 	r.Tick(t0)
-	if _, _ = w.fetch(r, 2, 2); len(w.alters) > 0 || r.Log().EndOffset() != 2 {
+	_, _ = w.fetch(r, 2, 2)
+	if len(w.alters) > 0 || r.Log().EndOffset() != 2 {
 		w.t.Fatalf("%d ISR changes, and the log ends at %d; notes %q", len(w.alters), r.Log().EndOffset(), w.notes)
 	}
 }
@@ -291,7 +294,8 @@ func TestKeptOutcomesInPair(t *testing.T) {
 	w, r := f(open)
 	w.wantEnded(r, "committed")
 	w, r = f(copying)
-	if r.Tick(t0); r.Log().EndOffset() != 2 || len(w.alters) != 1 {
+	r.Tick(t0)
+	if r.Log().EndOffset() != 2 || len(w.alters) != 1 {
 		t.Errorf("a standby made %d ISR changes, and its log ends at %d", len(w.alters), r.Log().EndOffset())
 	}
 }
@@ -303,10 +307,12 @@ func TestKeptLogGoesWithEntryAndHold(t *testing.T) {
 	erase := w.entry.Record()
 	erase.Value = nil
 	w.apply(erase, &schema.ConfigRecord{ResourceType: int8(cluster.Type), Name: "hold", Value: new("true")})
-	if w.apply(topicRecord(2, "b")); checks != 1 || w.removed != nil {
+	w.apply(topicRecord(2, "b"))
+	if checks != 1 || w.removed != nil {
 		t.Errorf("%d checks have removed %q; want one that removes nothing", checks, w.removed)
 	}
-	if w.apply(&schema.ConfigRecord{ResourceType: int8(cluster.Type), Name: "hold"}); w.removed == nil {
+	w.apply(&schema.ConfigRecord{ResourceType: int8(cluster.Type), Name: "hold"})
+	if w.removed == nil {
 		t.Error("the log is still kept")
 	}
 }

@@ -17,7 +17,8 @@ func TestUnreachedLeaderKeepsMinISR(t *testing.T) {
 		w.apply(topicRecord(1, "a"), p)
 		w.assigned = nil
 		w.set.racks.Store(&racks)
-		if w.set.HandOverUnreached(t0.Add(time.Minute), []kafka.BrokerID{2, 3}, t0); len(w.assigned) != want {
+		w.set.HandOverUnreached(t0.Add(time.Minute), []kafka.BrokerID{2, 3}, t0)
+		if len(w.assigned) != want {
 			t.Errorf("min.insync.replicas=%d, ISR %v: %d handovers, want %d", minISR, isr, len(w.assigned), want)
 		}
 	}

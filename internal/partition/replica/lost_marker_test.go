@@ -82,7 +82,8 @@ func TestMarkerWaitCountsOnlyWritableTime(t *testing.T) {
 			w.wantHeld()
 			unblock := block(w)
 			for range 3 {
-				if w.now = w.now.Add(markerPatience); attempt(w) == nil {
+				w.now = w.now.Add(markerPatience)
+				if attempt(w) == nil {
 					t.Fatal("the partition takes writes")
 				}
 			}

@@ -38,7 +38,8 @@ func (s *Set) cancelMove(r *Replica) {
 	r.cancelled = append(r.cancelled, &cancelledMove{move: m})
 	r.mu.Unlock()
 	s.forgetMove(r)
-	if s.checkCancelled(r); len(r.cancelled) > 0 {
+	s.checkCancelled(r)
+	if len(r.cancelled) > 0 {
 		s.opts.Note("copy of a cancelled move is stray until it has been compared with the original", r.partition,
 			fmt.Errorf("if the node stops before that, delete %s yourself", m.log.Path()))
 		s.opts.Moving(r)
@@ -69,7 +70,8 @@ func (s *Set) checkCancelled(r *Replica) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cancelled = slices.Delete(r.cancelled, 0, 1); len(r.cancelled) == 0 && r.move == nil {
+	r.cancelled = slices.Delete(r.cancelled, 0, 1)
+	if len(r.cancelled) == 0 && r.move == nil {
 		r.Log().SetMoving(false)
 	}
 }

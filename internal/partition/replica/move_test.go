@@ -465,7 +465,8 @@ func TestAlterDirRefused(t *testing.T) {
 	if got := m.replica(1).Log().Dir().Path(); got != "/c" {
 		t.Errorf("t-1 was asked into /c and is made in %s", got)
 	}
-	if m.controller(); len(m.set.preferred) != 0 {
+	m.controller()
+	if len(m.set.preferred) != 0 {
 		t.Errorf("still remembered: %v", m.set.preferred)
 	}
 	if p, _ := m.set.Image().Topic("t").Partition(1); p.Directory(self) != dirID("/c") {

@@ -14,7 +14,8 @@ import (
 func (s *Set) setImage(image *metadata.Image) (otherRacks bool) {
 	s.image.Store(image)
 	was, now := s.racks.Load(), safeguard.RackRule(image)
-	if otherRacks = was == nil || was.Min != now.Min || !maps.Equal(was.Racks, now.Racks); otherRacks {
+	otherRacks = was == nil || was.Min != now.Min || !maps.Equal(was.Racks, now.Racks)
+	if otherRacks {
 		s.racks.Store(&now)
 	}
 	return otherRacks

@@ -172,7 +172,8 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		state := recovered
 		if s.currentLog(tp) == nil && !s.isBroken(tp) {
 			earlier := s.preferred[tp] // its own disk may have been replaced before this one
-			if state = copied; !s.cordoned(d) && (earlier == nil || !earlier.online()) {
+			state = copied
+			if !s.cordoned(d) && (earlier == nil || !earlier.online()) {
 				s.preferred[tp] = d
 			}
 		} else {
@@ -182,7 +183,8 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(key.Partition, p) })
 		switch why := s.waitsBecause(tp, key, &p); {
 		case why != "":
-			if v.Offline++; v.Offline <= maxWaiting {
+			v.Offline++
+			if v.Offline <= maxWaiting {
 				v.Waiting = append(v.Waiting, fmt.Sprintf("%v: %s", tp, why))
 			}
 		case state == copied:

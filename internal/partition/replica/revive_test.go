@@ -63,7 +63,8 @@ func TestProbation(t *testing.T) {
 				t.Fatalf("withoutDir: %v", withoutDir)
 			}
 			for i, s := range states {
-				if set(s, kafka.DirLost); i == 0 {
+				set(s, kafka.DirLost)
+				if i == 0 {
 					m.set.Revive(t0, d, nil, withoutDir)
 				}
 				if keepsLog { // it may have reported a missing segment, which is repaired now
@@ -81,7 +82,8 @@ func TestProbation(t *testing.T) {
 			}
 			last := states[len(states)-1]
 			m.asked = nil
-			if set(last, d.ID); (len(m.asked) == 1) != (last.leader < 0) || m.replica(1).Log().Dir() != opened {
+			set(last, d.ID)
+			if (len(m.asked) == 1) != (last.leader < 0) || m.replica(1).Log().Dir() != opened {
 				t.Errorf("reports after the first: %v; the log is %s", m.asked, m.replica(1).Log().Path())
 			}
 		})

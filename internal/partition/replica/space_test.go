@@ -71,7 +71,8 @@ func TestRefusedLeaderIsNotLost(t *testing.T) {
 	w := newWorld(t)
 	fill(t, w.fsys, w.led())
 	w.assigned = nil
-	if w.apply(topicRecord(2, "b"), partitionRecord(2, 0, self, 2)); len(w.assigned) > 0 {
+	w.apply(topicRecord(2, "b"), partitionRecord(2, 0, self, 2))
+	if len(w.assigned) > 0 {
 		t.Errorf("reported a directory for %v", w.assigned)
 	}
 }

@@ -105,7 +105,8 @@ func (r *Replica) awaitLock() (locked bool) {
 	s.holds.Add(1)
 	r.set.opts.Detach(patience, func() {
 		defer s.release()
-		if r.mu.Lock(); !decided.Swap(true) {
+		r.mu.Lock()
+		if !decided.Swap(true) {
 			return // the caller takes the lock over
 		}
 		r.mu.Unlock()
@@ -121,7 +122,8 @@ func (r *Replica) awaitLock() (locked bool) {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if locked = decided.Swap(true); !locked {
+	locked = decided.Swap(true)
+	if !locked {
 		inDir.Add(1)
 		s.abandoned.Add(1)
 	}
@@ -202,12 +204,14 @@ func (s *Set) answers(d *Dir, try func()) bool {
 	s.opts.Detach(tryPatience, func() {
 		waits.Begin()
 		try()
-		if waits.End(); decided.Swap(true) {
+		waits.End()
+		if decided.Swap(true) {
 			waits.Abandoned.Add(-1)
 		}
 	})
 	answered := decided.Swap(true)
-	if d.triedAt = s.opts.Now(); !answered {
+	d.triedAt = s.opts.Now()
+	if !answered {
 		waits.Abandoned.Add(1)
 	}
 	return answered

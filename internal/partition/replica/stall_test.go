@@ -121,7 +121,8 @@ func TestStalledReplicaHoldsUpNoISRChange(t *testing.T) {
 	r.Tick(t0.Add(time.Hour))
 	thaw := w.freeze(r)
 	r.Altered(t0, w.alters[0], ISRResponse{ISR: []kafka.BrokerID{self}, PartitionEpoch: 1})
-	if thaw(); write.state() != "ok" {
+	thaw()
+	if write.state() != "ok" {
 		t.Errorf("the write is %s", write.state())
 	}
 }
@@ -157,7 +158,8 @@ func TestImpairedLeaderDoesNotRelyOnItsMinISR(t *testing.T) {
 	w.config.MinISR = 3
 	r := w.led(2, 3)
 	for _, impaired := range []bool{false, true} {
-		if w.dir.Waits().Impaired.Store(impaired); r.replaceableLocked() != impaired {
+		w.dir.Waits().Impaired.Store(impaired)
+		if r.replaceableLocked() != impaired {
 			t.Errorf("impaired: %v, but replaceable: %v", impaired, !impaired)
 		}
 	}
@@ -177,7 +179,8 @@ func TestStallCostsNoFollowerItsPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if thaw(); len(w.alters) > 0 {
+	thaw()
+	if len(w.alters) > 0 {
 		t.Errorf("the leader proposes %+v", w.alters[0])
 	}
 }

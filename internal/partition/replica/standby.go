@@ -81,7 +81,8 @@ func (s *Set) setPairing(now time.Time, p *pairing) {
 		changed := false
 		_ = r.step(func(a *after) error {
 			ro := *r.role.Load()
-			if changed = r.leader != nil; !changed {
+			changed = r.leader != nil
+			if !changed {
 				return nil
 			}
 			ro.since, a.consumers, a.followers = ro.epoch, true, true

@@ -135,7 +135,8 @@ func (c Copy) extend(now time.Time, p Position, write func(*storage.Log) error) 
 		}
 		c.countSessionsLocked()
 		err := write(c.Log())
-		if c.grownLocked(a, now); err == nil || errors.Is(err, storage.ErrFull) || errors.As(err, new(*storage.UnexpectedOffsetError)) {
+		c.grownLocked(a, now)
+		if err == nil || errors.Is(err, storage.ErrFull) || errors.As(err, new(*storage.UnexpectedOffsetError)) {
 			return err
 		}
 		return c.logErrorLocked(err)

@@ -26,7 +26,8 @@ func TestLateTruncationBelowCleaned(t *testing.T) {
 		m.must(err)
 		m.set.pairing.Store(&pairing{State: state})
 		r.Log().SetCleanedTo(cleaned)
-		if m.must(r.truncateOrDiscard(r.Log(), 10, t0)); r.Log().EndOffset() != wantEnd {
+		m.must(r.truncateOrDiscard(r.Log(), 10, t0))
+		if r.Log().EndOffset() != wantEnd {
 			t.Errorf("the log ends at %d, want %d", r.Log().EndOffset(), wantEnd)
 		}
 	}
@@ -46,7 +47,8 @@ func TestForkedLogWithoutCleanedOffset(t *testing.T) {
 		r, err := m.set.Lookup("t", 0)
 		m.must(err)
 		m.set.pairing.Store(&pairing{State: state, mode: copying})
-		if m.must(r.truncateOrDiscard(r.Log(), 10, t0)); r.Log().EndOffset() != wantEnd {
+		m.must(r.truncateOrDiscard(r.Log(), 10, t0))
+		if r.Log().EndOffset() != wantEnd {
 			t.Errorf("the log ends at %d, want %d", r.Log().EndOffset(), wantEnd)
 		}
 	}
@@ -80,7 +82,8 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 		}
 		full = false
 		m.dirs[0].Space().SetFull(false)
-		if m.must(truncate(r, at)); r.Log().EndOffset() != wantEnd || !r.Log().MayHaveSavedRecords() {
+		m.must(truncate(r, at))
+		if r.Log().EndOffset() != wantEnd || !r.Log().MayHaveSavedRecords() {
 			t.Errorf("the log ends at %d, want %d and a file", r.Log().EndOffset(), wantEnd)
 		}
 	}
@@ -112,7 +115,8 @@ func TestLateAbortKeepsISRChange(t *testing.T) {
 	r.inherited.Store(&inheritance{promoted: &ro})
 	r.role.Store(&ro)
 	m.set.opts.Alter = func(*Replica, *replication.ISRChange) { sent++ }
-	if r.Tick(t0.Add(time.Hour)); r.Log().EndOffset() != 2 || sent != 1 {
+	r.Tick(t0.Add(time.Hour))
+	if r.Log().EndOffset() != 2 || sent != 1 {
 		t.Errorf("got %d markers and %d ISR changes, want one of each", r.Log().EndOffset()-1, sent)
 	}
 }

@@ -21,7 +21,8 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 	end := log.EndOffset()
 	last, err := r.readForFollower(log, ReadRequest{Offset: end - 1, MaxBytes: 1, MinOneBatch: true}, end)
 	gap := err == nil && last.Len() == 0
-	if last.Release(); !gap {
+	last.Release()
+	if !gap {
 		return
 	}
 	_ = r.step(func(a *after) error {

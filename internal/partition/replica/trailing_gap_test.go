@@ -22,7 +22,8 @@ func trailingGap(t *testing.T, reader Reader, followers ...int32) {
 	f := func(end int64) {
 		t.Helper()
 		err := readSecond(r, reader, false)
-		if r.Tick(t0); err != nil || r.Log().EndOffset() != end {
+		r.Tick(t0)
+		if err != nil || r.Log().EndOffset() != end {
 			t.Fatalf("the log ends at %d, want %d: %v", r.Log().EndOffset(), end, err)
 		}
 	}

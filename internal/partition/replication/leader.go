@@ -238,7 +238,8 @@ func (l *Leader) UnderMinISR() bool { return len(l.partition.ISR) < l.effectiveM
 // CheckAppend returns NOT_ENOUGH_REPLICAS if an append with these acks must be rejected because the
 // ISR is too small for acks=all.
 func (l *Leader) CheckAppend(acks int16) error {
-	if p := &l.partition; acks == -1 && l.lacksRack {
+	if acks == -1 && l.lacksRack {
+		p := &l.partition
 		return kerr.NotEnoughReplicas.With("The current ISR %v is in the racks %v, which is insufficient to satisfy highwater.min.insync.racks=%d.",
 			p.ISR, p.Racks.Covered(p.AddingReplicas, p.ISR), p.Racks.Min)
 	}

@@ -391,11 +391,13 @@ func TestSilentFollowerIsNotAboutToJoin(t *testing.T) {
 
 func TestMaximalISR(t *testing.T) {
 	l := leader(t, ids{1, 2}, 2, 0, 0, alive)
-	if fetched(t, l, at(1), 3, 7, 0, 0, 0); !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
+	fetched(t, l, at(1), 3, 7, 0, 0, 0)
+	if !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
 		t.Errorf("while a follower joins: %v", l.MaximalISR())
 	}
 	l = leader(t, ids{1, 2, 3}, 2, 0, 0, alive)
-	if l.DropSilent(at(1), ids{3}); !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
+	l.DropSilent(at(1), ids{3})
+	if !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
 		t.Errorf("while a follower leaves: %v", l.MaximalISR())
 	}
 }
@@ -424,10 +426,12 @@ func TestLowWatermark(t *testing.T) {
 // watermark.
 func TestSettled(t *testing.T) {
 	l := leader(t, ids{1, 2, 3}, 2, 10, 0, alive)
-	if fetched(t, l, at(1), 2, 7, 10, 0, 10); l.Settled(2) {
+	fetched(t, l, at(1), 2, 7, 10, 0, 10)
+	if l.Settled(2) {
 		t.Error("settled below the log end")
 	}
-	if fetched(t, l, at(1), 3, 7, 10, 0, 10); !l.Settled(2) {
+	fetched(t, l, at(1), 3, 7, 10, 0, 10)
+	if !l.Settled(2) {
 		t.Error("not settled at the log end")
 	}
 }

@@ -82,7 +82,8 @@ func (c *Copy) Append(b record.Batch, now time.Time) error {
 		}
 	}
 	a, err := c.log.AppendAsFollower(v, now)
-	if c.log.SetHighWatermark(c.log.EndOffset()); err == nil && a.Rolled {
+	c.log.SetHighWatermark(c.log.EndOffset())
+	if err == nil && a.Rolled {
 		err = c.log.FlushAt(now)
 	}
 	return err
@@ -148,7 +149,8 @@ var derived = regexp.MustCompile(`(index|\.snapshot|\.deleted|\.cleaned|\.swap|\
 func (c *Copy) Prune(l *storage.Log) (kept []string, done bool) {
 	if len(c.old) > 0 {
 		name := c.path() + "/" + c.old[0]
-		if c.old = c.old[1:]; !holds(l, name) || c.Dir.FS().Remove(name) != nil {
+		c.old = c.old[1:]
+		if !holds(l, name) || c.Dir.FS().Remove(name) != nil {
 			c.kept = append(c.kept, name)
 		}
 	}
@@ -169,7 +171,8 @@ func holds(l *storage.Log, name string) bool {
 	defer batches.Close()
 	for pos := int64(0); pos < size && err == nil; {
 		old, fault := w.Batch(pos)
-		if pos = old.To; fault != "" || old.First < base {
+		pos = old.To
+		if fault != "" || old.First < base {
 			return false
 		}
 		for same := old.Next <= l.LogStartOffset(); !same; {

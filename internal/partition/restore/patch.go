@@ -88,7 +88,8 @@ func (m *replacement) indexAborted(same bool, loss Loss) error {
 	ps, err := m.rw.OpenBefore(m.old)
 	for _, w := range m.out {
 		var r segment.Replayed
-		if w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size()); err == nil {
+		w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size())
+		if err == nil {
 			r, err = w.Segment.Replay(ps, 0, math.MaxInt64)
 		}
 		w.Aborted = r.Aborted
@@ -190,7 +191,8 @@ func (m *replacement) add(b record.Batch) error {
 	if err := m.last().Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
 		return err
 	}
-	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < segment.ChunkSize {
+	m.next, m.buf = b.NextOffset(), append(m.buf, b...)
+	if len(m.buf) < segment.ChunkSize {
 		return nil
 	}
 	if m.l.Dir().Space().Free() < spareChunks*segment.ChunkSize {

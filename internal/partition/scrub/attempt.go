@@ -118,7 +118,8 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 		return loss, err
 	}
 	for i := range plans {
-		if plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers); loss.MayJoin {
+		plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers)
+		if loss.MayJoin {
 			plans[i] = plans[i].WithJoin()
 		}
 	}
@@ -328,7 +329,8 @@ func (a *attempt) pauseAfter(began time.Time) {
 func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside []string) {
 	var spans []repair.Span
 	for _, d := range damage {
-		if spans = append(spans, span(d)); d.Kind == segment.Gap {
+		spans = append(spans, span(d))
+		if d.Kind == segment.Gap {
 			a.found(a.log, d)
 		}
 	}

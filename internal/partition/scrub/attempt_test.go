@@ -119,7 +119,8 @@ func TestLongCopyEnds(t *testing.T) {
 		for i := 0; i < 3000 && len(n.files(isAside)) == 0; i++ {
 			n.steps(1)
 		}
-		if out := w.output.String(); n.log().Damage() != nil {
+		out := w.output.String()
+		if n.log().Damage() != nil {
 			w.output.Reset()
 			w.failf("%d bytes; copies dropped: %d", n.log().Size(), strings.Count(out, "sends nothing"))
 		}
@@ -329,7 +330,8 @@ func TestDamagedProducerInOldSegment(t *testing.T) {
 			n.flip(n.batches()[1], producerID, 0)
 			n.removeAll(logfile.SnapshotSuffix)
 		})
-		if w.settle(); n.log().LastStableOffset(w.end()) != w.end() {
+		w.settle()
+		if n.log().LastStableOffset(w.end()) != w.end() {
 			w.failf("a transaction stays open: %+v", n.log().Producers())
 		}
 	})
@@ -340,7 +342,8 @@ func TestCleanChecksDigest(t *testing.T) {
 		w.script("a x x b c | d", "x", "x", "x")
 		n.flip(n.batches()[1], 7, 0)
 		n.clean()
-		if w.settle(); n.batches()[1].BaseOffset() != 3 {
+		w.settle()
+		if n.batches()[1].BaseOffset() != 3 {
 			w.failf("the batch stays at offset %d", n.batches()[1].BaseOffset())
 		}
 	})
@@ -392,7 +395,8 @@ func TestRestoredSegmentOverlaps(t *testing.T) {
 		inWorld(t, true, func(w *world, n *node) {
 			w.script("a b c | d", "b", "", "")
 			n.whileStopped(func() {
-				if w.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.SegmentName(1, logfile.LogSuffix), w.history[1])); !listed {
+				w.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.SegmentName(1, logfile.LogSuffix), w.history[1]))
+				if !listed {
 					n.removeList()
 				}
 			})

@@ -165,7 +165,8 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 		c.o.Stats.Checked.Add(int64(bytes))
 		c.owed += duration.Of(max(bytes, least), time.Second) / time.Duration(c.o.BytesPerSecond)
 		var pause time.Duration
-		if least = 0; c.owed >= minPause {
+		least = 0
+		if c.owed >= minPause {
 			pause, c.owed = c.owed, 0
 		}
 		return c.o.Sleep(pause)
@@ -174,14 +175,16 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 	case errors.Is(err, ErrStopped):
 		return false
 	case errors.Is(err, storage.ErrChanged):
-		if c.changes++; c.changes < maxChanges {
+		c.changes++
+		if c.changes < maxChanges {
 			return false
 		}
 	case err != nil && !errors.Is(err, storage.ErrClosed):
 		c.o.Log.Warn("scrub could not read a segment", "partition", l.Partition(), "error", err)
 	}
 	c.progress.Next.Offset, c.changes = max(next, 0), 0
-	if done = next == kafka.NoOffset || next > c.until; done {
+	done = next == kafka.NoOffset || next > c.until
+	if done {
 		c.log = nil
 	}
 	return done

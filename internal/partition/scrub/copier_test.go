@@ -45,7 +45,8 @@ func copyModel(t testing.TB, seed uint64) error {
 		n := w.beyondRepair()
 		own := n.segments()[2]
 		expect := func(when string, online bool) {
-			if n.steps(8); n.files(isSegment)[own] == nil || len(n.files(isAside)) > 0 || online != (n.log() != nil) {
+			n.steps(8)
+			if n.files(isSegment)[own] == nil || len(n.files(isAside)) > 0 || online != (n.log() != nil) {
 				w.failf("%s: the log was replaced, or is online: %v", when, n.log() != nil)
 			}
 		}
@@ -65,7 +66,8 @@ func copyModel(t testing.TB, seed uint64) error {
 		n.steps(8)
 		w.setISR(2, 3, 1)
 		n.steps(1)
-		if n.verify(); len(n.files(isAside)) != 2 || !n.hasFileWith(logPath, "own") || !n.hasFileWith(logPath, "bad") {
+		n.verify()
+		if len(n.files(isAside)) != 2 || !n.hasFileWith(logPath, "own") || !n.hasFileWith(logPath, "bad") {
 			w.failf("the files kept aside are %v", slices.Sorted(maps.Keys(n.files(isAside))))
 		}
 		n.crash()
@@ -84,7 +86,8 @@ func copyLimitsModel(t testing.TB, seed uint64) error {
 		n.options.BytesPerSecond = 20
 		n.steps(1)
 		n.dir.Space().SetFull(true)
-		if n.steps(1); n.repairer.copier.current != nil && n.repairer.copier.current.cursor.Next > 0 {
+		n.steps(1)
+		if n.repairer.copier.current != nil && n.repairer.copier.current.cursor.Next > 0 {
 			w.failf("the copy goes on in a full directory")
 		}
 		n.dir.Space().SetFull(false)
@@ -92,7 +95,8 @@ func copyLimitsModel(t testing.TB, seed uint64) error {
 		for i := 0; i < 200 && len(n.files(isAside)) == 0; i++ {
 			n.steps(1)
 		}
-		if n.verify(); w.now.Sub(began) < time.Duration(size-1000)*time.Second/20 {
+		n.verify()
+		if w.now.Sub(began) < time.Duration(size-1000)*time.Second/20 {
 			w.failf("%d bytes were copied in %v", size, w.now.Sub(began))
 		}
 	})
@@ -112,14 +116,16 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 			n.steps(4)
 			_, err := n.disk.List("/d")
 			more = errors.Is(err, vfs.ErrPowerFailure)
-			if n.crash(); n.log().Size() == 0 { // it follows from empty
+			n.crash()
+			if n.log().Size() == 0 { // it follows from empty
 				for _, b := range w.history {
 					n.append(b)
 				}
 			}
 			n.check()
 			n.steps(8)
-			if n.verify(); !n.hasFileWith("/d", "own") {
+			n.verify()
+			if !n.hasFileWith("/d", "own") {
 				w.failf("a record is gone after %d calls", calls)
 			}
 		})
@@ -147,7 +153,8 @@ func TestCopySkipsRemoteRecords(t *testing.T) {
 		n := w.beyondRepair()
 		n.log().Tier().SetUploaded(1)
 		w.setISR(2, 3)
-		if n.steps(12); len(n.files(isAside)) > 0 {
+		n.steps(12)
+		if len(n.files(isAside)) > 0 {
 			w.failf("the remote records were copied to the disk")
 		}
 		store.prefix = &storage.Prefix{End: 1, Epochs: w.nodes[1].log().Epochs()[:1]}
@@ -165,12 +172,14 @@ func TestEligibleReplicaStaysOnline(t *testing.T) {
 		w.beyondRepair()
 		w.elr = []int32{1}
 		w.setISR(2, 3)
-		if n.steps(8 * stuckAttempts); n.log() == nil || n.repairer.copier.current != nil {
+		n.steps(8 * stuckAttempts)
+		if n.log() == nil || n.repairer.copier.current != nil {
 			w.failf("a copy has begun that can't take over")
 		}
 		w.elr = nil
 		w.setISR(2, 3)
-		if n.steps(8 * stuckAttempts); n.log().Damage() != nil {
+		n.steps(8 * stuckAttempts)
+		if n.log().Damage() != nil {
 			w.failf("the log is still damaged")
 		}
 	})
@@ -190,7 +199,8 @@ func TestCopiesTakeTurns(t *testing.T) {
 			for i := 0; i < 100 && offline == 0; i++ {
 				w.now = w.now.Add(Tick)
 				for _, n := range damaged {
-					if n.repairer.Step(); n.log() == nil {
+					n.repairer.Step()
+					if n.log() == nil {
 						offline++
 					}
 				}

@@ -153,7 +153,8 @@ func TestFlippedHeaderDuringMove(t *testing.T) {
 		n.log().SetMoving(true)
 		c, done := logmove.NewCopy(future), false
 		for steps := 0; !done && err == nil; steps++ {
-			if _, done, _, err = c.CopyFrom(n.log(), 600, nil, w.now); steps > 100 {
+			_, done, _, err = c.CopyFrom(n.log(), 600, nil, w.now)
+			if steps > 100 {
 				w.failf("the move is stuck at offset %d", future.EndOffset())
 			}
 		}

@@ -132,7 +132,8 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		b, after, err := record.Next(rest)
 		if err == nil && b == nil {
 			// A broker cuts a response anywhere, but not within its first batch.
-			if a.Damaged = len(a.Batches) == 0; len(rest) >= record.LogOverhead {
+			a.Damaged = len(a.Batches) == 0
+			if len(rest) >= record.LogOverhead {
 				a.Next = int64(binary.BigEndian.Uint64(rest))
 			}
 			break
@@ -144,7 +145,8 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		if err == nil {
 			first, err = b.FirstOffset()
 		}
-		if a.Damaged = err != nil; a.Damaged {
+		a.Damaged = err != nil
+		if a.Damaged {
 			break
 		}
 		body, _ := b.Checksummed()

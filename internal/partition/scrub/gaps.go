@@ -145,7 +145,8 @@ func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, epochA
 			if epoch, known := epochAt(b.Last); b.First > next || (known && epoch != b.Epoch) {
 				return false, nil
 			}
-			if next = b.Last + 1; next >= end {
+			next = b.Last + 1
+			if next >= end {
 				return true, nil
 			}
 		}

@@ -123,7 +123,8 @@ func longGapModel(t testing.TB, seed uint64) error {
 		before := n.files(isSegment)
 		n.purge(true, 1, 2, 3)
 		n.steps(2)
-		if n.verify(); len(n.segments()) < len(before) {
+		n.verify()
+		if len(n.segments()) < len(before) {
 			w.failf("%d segments have become %d", len(before), len(n.segments()))
 		}
 	})
@@ -259,10 +260,14 @@ func gapCase(name string) func(testing.TB, uint64) error {
 					got = append(got, word)
 				}
 			}
-			if w.history = has; n.log().Damage() != nil {
+			w.history = has
+			if n.log().Damage() != nil {
 				got = append(got, "waits")
-			} else if n.verify(); (gone == nil || c.want == "gone") && !strings.Contains(c.words, "bad") && n.options.Stats.Found.Load()+n.options.Stats.Repaired.Load() > 0 {
-				w.failf("the gap was taken for damage")
+			} else {
+				n.verify()
+				if (gone == nil || c.want == "gone") && !strings.Contains(c.words, "bad") && n.options.Stats.Found.Load()+n.options.Stats.Repaired.Load() > 0 {
+					w.failf("the gap was taken for damage")
+				}
 			}
 			if f := n.options.Replicas.Findings(partition); len(f) == 1 && f[0].Skipped {
 				got = append(got, "reported")
@@ -291,14 +296,17 @@ func TestReadersWaitAtGap(t *testing.T) {
 		b := n.batches()[1]
 		n.whileStopped(func() { n.cutFile(b, 0); n.removeIndexes(b.file) })
 		w.asked = func(*node) error {
-			if got, err := n.consume(1); n.log().Damage() != nil {
-				if refused = errors.As(err, new(*logfile.CorruptError)); !refused {
+			got, err := n.consume(1)
+			if n.log().Damage() != nil {
+				refused = errors.As(err, new(*logfile.CorruptError))
+				if !refused {
 					w.failf("a read at 1 returns %d, %v", got, err)
 				}
 			}
 			return nil
 		}
-		if w.settle(); !refused {
+		w.settle()
+		if !refused {
 			w.failf("the gap never counted as damage")
 		}
 		n.verify()
@@ -346,7 +354,8 @@ func TestNoSpaceForGap(t *testing.T) {
 		total, free, err := n.disk.Space("/d")
 		w.must(err)
 		n.disk.SetCapacity(total - free + 150_000)
-		if w.settle(); !strings.Contains(w.output.String(), "the repair needs 4") {
+		w.settle()
+		if !strings.Contains(w.output.String(), "the repair needs 4") {
 			w.failf("the log doesn't say how much room is needed")
 		}
 		n.disk.SetCapacity(1 << 30)
@@ -378,7 +387,8 @@ func TestReportOfGap(t *testing.T) {
 		w.script("a | txn b | abort c d", "", "c", "c")
 		n := w.nodes[0]
 		n.purge(true, 1)
-		if w.settle(); len(n.dir.RepairQueue().Logs()) != 1 {
+		w.settle()
+		if len(n.dir.RepairQueue().Logs()) != 1 {
 			w.failf("the log isn't troubled")
 		}
 		w.must(n.log().TruncateTo(1, w.now))
@@ -451,7 +461,8 @@ func TestNoFallbackToFewerRecords(t *testing.T) {
 				n.zero(all[4], 0, 1000)
 				w.nodes[1].flip(all[0], 40, 0)
 				w.settle()
-				if n.allowCopy(); n.replica().AllowSkip(repair.Span{End: w.end()}) == nil { // x
+				n.allowCopy()
+				if n.replica().AllowSkip(repair.Span{End: w.end()}) == nil { // x
 					n.steps(1)
 				}
 				if got := strings.Join(n.keys(), " "); got != "p q a b c d e" {
@@ -494,13 +505,15 @@ func TestCopyFromLeaderWithFewerRecords(t *testing.T) {
 		other.check()
 		n.check()
 		other.steps(1)
-		if n.steps(8); n.log() != nil {
+		n.steps(8)
+		if n.log() != nil {
 			w.failf("node 1 has made no copy")
 		}
 		w.setISR(3, 2)
 		n.steps(8)
 		w.setISR(3, 2, 1)
-		if n.steps(1); n.log().Damage() != nil {
+		n.steps(1)
+		if n.log().Damage() != nil {
 			w.failf("node 1 still waits")
 		}
 		if !n.hasFileWith(logPath, "first") || !other.hasFileWith(logPath, "second") {

@@ -82,7 +82,8 @@ func movedInGapModel(t testing.TB, seed uint64) error {
 		w.script("a x x b c | d", "x", "x", "x")
 		n := w.nodes[0]
 		n.flip(n.batches()[1], 7, int(seed%2))
-		if w.settle(); n.batches()[1].BaseOffset() != 3 {
+		w.settle()
+		if n.batches()[1].BaseOffset() != 3 {
 			w.failf("the batch is still at offset %d", n.batches()[1].BaseOffset())
 		}
 	})
@@ -153,7 +154,8 @@ func truncatedInMissingModel(t testing.TB, seed uint64) error {
 		n := w.nodes[0]
 		n.purge(false, 1)
 		w.must(n.log().TruncateTo(3, w.now))
-		if n.sync(); seed%4 < 2 {
+		n.sync()
+		if seed%4 < 2 {
 			n.crash()
 		}
 		n.steps(2)
@@ -171,7 +173,8 @@ func lostAtStartModel(t testing.TB, seed uint64) error {
 		w.script(map[bool]string{false: "a b c d e", true: "a txn abort d e"}[open], "", "", "")
 		for _, n := range w.nodes {
 			n.flip(n.batches()[2], 40, 0)
-			if n.crash(); n.log() == nil {
+			n.crash()
+			if n.log() == nil {
 				w.failf("the log is offline")
 			}
 		}
@@ -179,7 +182,8 @@ func lostAtStartModel(t testing.TB, seed uint64) error {
 		if got, err := n.consume(3); got != 3 || n.log().LastStableOffset(5) != 1+kafka.Offset(seed%2) {
 			w.failf("a read at 3 finds %d (%v), and the last stable offset is %d", got, err, n.log().LastStableOffset(5))
 		}
-		if w.settle(); n.log().Health().AwaitsRepair() != open {
+		w.settle()
+		if n.log().Health().AwaitsRepair() != open {
 			w.failf("with an open transaction %v, appends wait: %v", open, !open)
 		}
 		w.must(n.replica().AllowSkip(repair.Span{End: 5}))
@@ -217,11 +221,13 @@ func removedActiveModel(t testing.TB, seed uint64) error {
 		w.must(n.disk.Remove(n.segments()[1]))
 		err := n.tryAppend(w.batchOf("d", nil))
 		n.replica().Fail(err)
-		if n.steps(2); n.log() != nil || n.dir.Err() != nil {
+		n.steps(2)
+		if n.log() != nil || n.dir.Err() != nil {
 			w.failf("after %v, the log is open: %v; its directory: %v", err, n.log() != nil, n.dir.Err())
 		}
 		w.setISR(2, 3)
-		if n.steps(2); n.log().Health().MissingEnd() != 3 {
+		n.steps(2)
+		if n.log().Health().MissingEnd() != 3 {
 			w.failf("the log doesn't know that it has lost its end")
 		}
 	})
@@ -252,7 +258,8 @@ func listAloneModel(t testing.TB, seed uint64) error {
 	return w.try(func() {
 		w.script("a | b | c", "", "", "")
 		n := w.nodes[0]
-		if n.purge(false, 1); n.log().Incomplete() || len(n.log().Damage()) != 1 {
+		n.purge(false, 1)
+		if n.log().Incomplete() || len(n.log().Damage()) != 1 {
 			w.failf("incomplete: %v, with the damage %+v", n.log().Incomplete(), n.log().Damage())
 		}
 	})

@@ -104,7 +104,8 @@ func TestMissingMarker(t *testing.T) {
 					damaged = w.nodes[:2]
 				}
 				for _, n := range damaged {
-					if segment := n.segments()[1]; keepsIndex {
+					segment := n.segments()[1]
+					if keepsIndex {
 						n.whileStopped(func() { n.must(n.disk.Remove(segment)) })
 					} else {
 						n.purge(false, 1)
@@ -141,7 +142,8 @@ func TestAbortFromOtherIndex(t *testing.T) {
 				w.script("a txn b abort | c", "", "", "")
 				for _, n := range w.nodes {
 					n.whileStopped(func() {
-						if damage(n); n == first {
+						damage(n)
+						if n == first {
 							n.removeAll(".txnindex")
 						}
 					})
@@ -211,7 +213,8 @@ func TestSkipOutlastsNewMarker(t *testing.T) {
 			other, left := w.nodes[1], fetches
 			w.must(errors.Join(n.replica().AllowSkip(repair.Span{First: 2, End: 4}), other.replica().AllowSkip(repair.Span{First: 2, End: 4})))
 			w.asked = func(*node) error {
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					w.asked, raced = nil, true
 					other.repairer.Step()
 				}
@@ -278,7 +281,8 @@ func TestMarkerBelowLogStart(t *testing.T) {
 			n.removeAll(".snapshot")
 		})
 		n.check()
-		if n.steps(2); n.log().Damage() == nil { // it may be elected
+		n.steps(2)
+		if n.log().Damage() == nil { // it may be elected
 			w.failf("the log starts at %d, and has %v", n.log().LogStartOffset(), n.keys())
 		}
 		n.fetchWhileStranded(4)

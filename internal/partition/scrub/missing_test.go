@@ -41,7 +41,8 @@ func removedModel(t testing.TB, seed uint64) error {
 		w.settle()
 		n.allowCopy()
 		n.verify()
-		if n.crash(); n.log().Incomplete() {
+		n.crash()
+		if n.log().Incomplete() {
 			w.failf("the log is incomplete after its repair")
 		}
 		n.verify()
@@ -151,7 +152,8 @@ func TestLongHistoryAfterKill(t *testing.T) {
 			}
 			w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath), n.disk.SyncDir("/d")))
 			for range 2 {
-				if n.crash(); n.log().Incomplete() == olderRelease || n.log().LogStartOffset() != wantStart {
+				n.crash()
+				if n.log().Incomplete() == olderRelease || n.log().LogStartOffset() != wantStart {
 					w.failf("the log starts at %d, want %d; incomplete: %v", n.log().LogStartOffset(), wantStart, n.log().Incomplete())
 				}
 				w.must(n.disk.SyncDir("/d"))
@@ -195,11 +197,13 @@ func TestMissingSegmentMayBeUploaded(t *testing.T) {
 		n := w.nodes[0]
 		// A broker that hasn't read the catalogue answers like this.
 		w.asked = func(asked *node) error { return map[*node]error{n: kerr.ReplicaNotAvailable}[asked] }
-		if n.steps(4); n.log().LogStartOffset() != 0 {
+		n.steps(4)
+		if n.log().LogStartOffset() != 0 {
 			w.failf("the records were given up before the catalogue was read")
 		}
 		n.log().Tier().SetUploaded(0)
-		if n.steps(4); n.log().LogStartOffset() != 2 {
+		n.steps(4)
+		if n.log().LogStartOffset() != 2 {
 			w.failf("the log starts at %d", n.log().LogStartOffset())
 		}
 	})
@@ -240,7 +244,8 @@ func TestNewMissingEndIsReported(t *testing.T) {
 				set.Review(w.now)
 			}
 			w.must(<-done)
-			if set.Review(w.now); l.Health().MissingEnd() != 3 || !set.ReportingIncomplete() {
+			set.Review(w.now)
+			if l.Health().MissingEnd() != 3 || !set.ReportingIncomplete() {
 				w.failf("the missing end is %d; reporting: %t", l.Health().MissingEnd(), set.ReportingIncomplete())
 			}
 		})
@@ -256,7 +261,8 @@ func TestMovedBatchBeforeZeros(t *testing.T) {
 			all := n.batches()
 			n.flip(all[2], 7, 2) // 2 becomes 6
 			n.zero(all[3], 0, 1000)
-			if n.crash(); n.log() == nil || n.log().EndOffset() != w.end() {
+			n.crash()
+			if n.log() == nil || n.log().EndOffset() != w.end() {
 				w.failf("%s, compacted=%t: the log is offline, or has another end", words, compacted)
 			}
 			w.settle()

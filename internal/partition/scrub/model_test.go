@@ -117,7 +117,8 @@ func compactedModel(t testing.TB, seed uint64) error {
 			if !patching && !copying {
 				return nil
 			}
-			if fetches--; fetches == 0 { // the second clean removes tombstones, if there are new segments
+			fetches--
+			if fetches == 0 { // the second clean removes tombstones, if there are new segments
 				source.clean()
 				w.write(80)
 				source.clean()
@@ -158,7 +159,8 @@ func badSourceModel(t testing.TB, seed uint64) error {
 	return w.try(func() {
 		w.write(40)
 		n, source, i := w.nodes[0], w.nodes[1], 5+w.rng.IntN(30)
-		if w.setISR(2, 1); seed%2 == 0 {
+		w.setISR(2, 1)
+		if seed%2 == 0 {
 			n.purge(true) // without digests
 		}
 		n.flip(n.batches()[i], 30, 0)
@@ -188,7 +190,8 @@ func compactedBadSourceModel(t testing.TB, seed uint64) error {
 		n, source := w.nodes[0], w.nodes[1]
 		w.setISR(2, 1)
 		n.zero(n.batches()[0], 0, 100)
-		if theirs := source.batches(); seed%2 == 0 {
+		theirs := source.batches()
+		if seed%2 == 0 {
 			source.spoil(theirs, 8)
 		} else {
 			source.flip(theirs[w.rng.IntN(len(theirs))], 0, w.rng.IntN(8))
@@ -278,7 +281,8 @@ func startModel(t testing.TB, seed uint64) error {
 		w.write(60)
 		n := w.nodes[2]
 		all := n.batches()
-		if last := all[len(all)-1]; seed%4 == 0 {
+		if seed%4 == 0 {
+			last := all[len(all)-1]
 			n.flip(last, 5+w.rng.IntN(3), w.rng.IntN(8))
 		} else {
 			n.spoil(all[len(all)-4:], 16)
@@ -348,7 +352,8 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			n := w.nodes[0]
 			n.clean()
 			all, intact := n.batches(), n.files(isSegment)
-			if b := all[len(all)-2]; kind == "start" {
+			b := all[len(all)-2]
+			if kind == "start" {
 				n.zero(b, 0, 20)
 				n.crash()
 			} else if kind == "gap" || kind == "missing" || kind == "listed" {
@@ -361,7 +366,8 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 						w.must(n.disk.RemoveAll(strings.TrimSuffix(n.segments()[2], ".log") + ".txnindex"))
 					}
 					for _, name := range n.segments()[1:map[bool]int{true: 2, false: 3}[kind == "listed"]] {
-						if w.must(n.disk.Remove(name)); kind != "missing" {
+						w.must(n.disk.Remove(name))
+						if kind != "missing" {
 							n.removeIndexes(name)
 						}
 					}
@@ -399,7 +405,8 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 				return
 			}
 			n.verifyAtomic(intact, before, kind == "gap" || kind == "missing" || kind == "listed")
-			if w.settle(); kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
+			w.settle()
+			if kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
 				n.repairer.Step()
 			}
 			n.verify()
@@ -445,7 +452,8 @@ func (n *node) verifyAtomic(intact, before map[string][]byte, missing bool) {
 	}
 	// No source was compacted, so the new segments have every batch. Or a patch has restored a
 	// range that compaction had left alone.
-	if n.verify(); len(n.batches()) != len(n.history) && !maps.EqualFunc(intact, now, bytes.Equal) {
+	n.verify()
+	if len(n.batches()) != len(n.history) && !maps.EqualFunc(intact, now, bytes.Equal) {
 		n.failf("only some segments were replaced")
 	}
 	if missing {

@@ -17,7 +17,8 @@ func TestNoCopyOverLastIntactRecord(t *testing.T) {
 		for _, missing := range []bool{false, true} {
 			inWorld(t, false, func(w *world, n *node) {
 				w.script(words, lacks, othersLack, othersLack)
-				if w.setISR(2, 3); missing {
+				w.setISR(2, 3)
+				if missing {
 					n.purge(false, 1)
 				} else {
 					n.flip(n.batches()[4-len(strings.Fields(lacks))], 40, 0)

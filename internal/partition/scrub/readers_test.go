@@ -46,7 +46,8 @@ func TestConsumerStartsOver(t *testing.T) {
 			w.must(n.replica().Read(w.now, replica.Reader{Follower: -1, AnyReplica: true}, q, &out))
 			out.Records.Release()
 		}
-		if n.repairer.Step(); len(n.files(isAside)) != 1 {
+		n.repairer.Step()
+		if len(n.files(isAside)) != 1 {
 			w.failf("the damage is not repaired")
 		}
 	})
@@ -131,7 +132,8 @@ func TestReopenedLogKnowsItsDamage(t *testing.T) {
 			w.script("a b c | d | e", "", "", "")
 			n.flip(n.batches()[1], 3, 1)
 			n.check()
-			if reopen(n); n.log().Damage() == nil {
+			reopen(n)
+			if n.log().Damage() == nil {
 				t.Errorf("%s: the log has forgotten its damage", name)
 			}
 		})

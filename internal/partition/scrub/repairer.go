@@ -150,7 +150,8 @@ func (r *Repairer) examine(j *job) {
 		n, err := j.log.Health().CheckSuspects(r.unpaced)
 		foundNothing := n > 0 && len(j.log.Damage())+len(j.log.Health().EpochDoubts()) == 0
 		if !passing(err) || foundNothing {
-			if j.unexplained++; j.unexplained == 2 {
+			j.unexplained++
+			if j.unexplained == 2 {
 				r.o.Log.Warn("a read or a clean failed, but the check found no damaged batch; run highwater fsck", "partition", j.log.Partition(), "dir", j.log.Path(), "error", err)
 			}
 			j.cleared = now
@@ -167,7 +168,8 @@ func (r *Repairer) examine(j *job) {
 		if d.Kind == segment.Gap { // it is only a finding once another replica has records in it
 			continue
 		}
-		if findings = append(findings, findingOf(d, "")); !slices.Contains(j.known, d) {
+		findings = append(findings, findingOf(d, ""))
+		if !slices.Contains(j.known, d) {
 			r.found(j.log, d)
 		}
 	}
@@ -216,13 +218,15 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if r.o.Sleep(0) != nil {
 		return
 	}
-	if j.stuck++; !needsCopy {
+	j.stuck++
+	if !needsCopy {
 		j.stuck = 0
 	}
 	lost, reread := 0, r.o.Now().Sub(j.reread).Abs() >= rereadPause
 	for _, f := range findings {
 		if f.Lost {
-			if lost++; reread {
+			lost++
+			if reread {
 				j.reread = r.o.Now()
 				j.log.Health().Suspect(f.First)
 			}

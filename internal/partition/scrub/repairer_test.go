@@ -114,7 +114,8 @@ func TestLost(t *testing.T) {
 		w.settle()
 		n.wantFindings(lost)
 		read(kerr.CorruptMessage)
-		if n.restart(); len(n.dir.RepairQueue().Logs()) != 1 {
+		n.restart()
+		if len(n.dir.RepairQueue().Logs()) != 1 {
 			w.failf("the damage is forgotten after a restart")
 		}
 		n.repairer.Step()
@@ -159,7 +160,8 @@ func TestUncommitted(t *testing.T) {
 		for _, hw := range []kafka.Offset{b.BaseOffset(), w.end()} {
 			w.nodes[1].log().SetHighWatermark(hw)
 			w.nodes[2].log().SetHighWatermark(hw)
-			if w.settle(); hw < w.end() {
+			w.settle()
+			if hw < w.end() {
 				n.wantFindings(repair.Finding{First: b.BaseOffset(), Last: b.LastOffset()})
 			}
 		}
@@ -256,7 +258,8 @@ func TestDamageBelowLeaderStart(t *testing.T) {
 		w.write(10)
 		n := w.nodes[0]
 		n.zero(n.batches()[len(w.history)-2], 0, 20)
-		if n.crash(); !n.log().Health().AwaitsRepair() {
+		n.crash()
+		if !n.log().Health().AwaitsRepair() {
 			w.failf("the log takes appends")
 		}
 		for _, o := range w.nodes[1:] {
@@ -264,7 +267,8 @@ func TestDamageBelowLeaderStart(t *testing.T) {
 			w.must(err)
 		}
 		n.fetchWhileStranded(w.end())
-		if w.settle(); n.log().Health().AwaitsRepair() || n.log().Damage() != nil {
+		w.settle()
+		if n.log().Health().AwaitsRepair() || n.log().Damage() != nil {
 			w.failf("the log is still damaged")
 		}
 	})
@@ -316,7 +320,8 @@ func TestDiskErrors(t *testing.T) {
 			}
 			return nil
 		})
-		if n.check(); len(n.log().Damage()) != 1 {
+		n.check()
+		if len(n.log().Damage()) != 1 {
 			w.failf("an unreadable segment has the damage %+v", n.log().Damage())
 		}
 		n.disk.SetFault(nil)
@@ -327,7 +332,8 @@ func TestDiskErrors(t *testing.T) {
 			}
 			return nil
 		})
-		if w.settle(); n.dir.Err() != nil || !strings.Contains(n.replica().Findings()[0].Why, "no space") {
+		w.settle()
+		if n.dir.Err() != nil || !strings.Contains(n.replica().Findings()[0].Why, "no space") {
 			w.failf("on a full disk: %v, %+v", n.dir.Err(), n.replica().Findings())
 		}
 		n.disk.SetFault(nil)
@@ -361,7 +367,8 @@ func TestChecker(t *testing.T) {
 		for wait == 0 {
 			wait = n.checker.Step()
 		}
-		if read += n.options.Stats.Checked.Load(); read != n.log().Size() || n.checker.Ended() != w.now.UnixMilli() {
+		read += n.options.Stats.Checked.Load()
+		if read != n.log().Size() || n.checker.Ended() != w.now.UnixMilli() {
 			w.failf("read %d of %d bytes until %d", read, n.log().Size(), n.checker.Ended())
 		}
 		if next := w.now.Add(wait); !next.Equal(began.Add(n.options.Interval)) {

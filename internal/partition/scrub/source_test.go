@@ -62,7 +62,8 @@ var sources = map[string]func(w *world, n *node){
 		if !n.repairer.isDue(job) {
 			w.failf("the new leader waits for %v", job.pause)
 		}
-		if n.repairer.Step(); n.repairer.isDue(job) {
+		n.repairer.Step()
+		if n.repairer.isDue(job) {
 			w.failf("the leader doesn't pause")
 		}
 	},
@@ -92,11 +93,13 @@ var sources = map[string]func(w *world, n *node){
 		w.script("a | b txn abort | d", "", "abort d", "abort d")
 		w.setISR(1)
 		n.purge(false, 1)
-		if n.steps(1); n.servesFollower(3) {
+		n.steps(1)
+		if n.servesFollower(3) {
 			w.failf("a marker is skipped without an operator")
 		}
 		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
-		if n.steps(1); !n.servesFollower(3) {
+		n.steps(1)
+		if !n.servesFollower(3) {
 			w.failf("the follower still waits: %+v", n.replica().Findings())
 		}
 	},
@@ -105,11 +108,13 @@ var sources = map[string]func(w *world, n *node){
 		w.setISR(1)
 		n.purge(false, 1)
 		n.whileStopped(func() { n.removeAll(".snapshot") })
-		if n.steps(1); !n.log().Health().AwaitsRepair() {
+		n.steps(1)
+		if !n.log().Health().AwaitsRepair() {
 			w.failf("the leader can append")
 		}
 		n.servesFollower(3)
-		if n.replica().Tick(w.now); !n.servesFollower(3) {
+		n.replica().Tick(w.now)
+		if !n.servesFollower(3) {
 			w.failf("the follower can't reach the log's end: %+v", n.replica().Findings())
 		}
 	},
@@ -119,7 +124,8 @@ var sources = map[string]func(w *world, n *node){
 		n.purge(false, 1)
 		n.steps(1)
 		n.servesFollower(2) // asks for an empty batch after the gap
-		if n.replica().Tick(w.now); !n.servesFollower(2) {
+		n.replica().Tick(w.now)
+		if !n.servesFollower(2) {
 			w.failf("the follower can't reach the log's end: %+v", n.replica().Findings())
 		}
 	},
@@ -158,7 +164,8 @@ var sources = map[string]func(w *world, n *node){
 		w.script("a | a+b | c", "", "a", "a")
 		n.purge(false, 0)
 		n.allowCopy()
-		if n.wantKeys("b c"); n.log().LogStartOffset() != 0 {
+		n.wantKeys("b c")
+		if n.log().LogStartOffset() != 0 {
 			w.failf("the log starts at %d", n.log().LogStartOffset())
 		}
 	},
@@ -221,7 +228,8 @@ var sources = map[string]func(w *world, n *node){
 	"a restored file": func(w *world, n *node) {
 		n.restoreOnlyCopy()
 		n.allowCopy()
-		if n.wantKeys("a c d"); !n.hasFileWith(logPath, "only") {
+		n.wantKeys("a c d")
+		if !n.hasFileWith(logPath, "only") {
 			w.failf("the file wasn't kept aside")
 		}
 	},
@@ -249,7 +257,8 @@ var sources = map[string]func(w *world, n *node){
 	"that follower is in the ISR": func(w *world, n *node) {
 		n.strand()
 		w.setISR(2, 1)
-		if n.steps(4 * stuckAttempts); n.log() != nil || len(n.files(isAside)) > 0 {
+		n.steps(4 * stuckAttempts)
+		if n.log() != nil || len(n.files(isAside)) > 0 {
 			w.failf("node 1 must go offline, and keep its log while it may be elected")
 		}
 		n.copyInELR()
@@ -296,7 +305,8 @@ var sources = map[string]func(w *world, n *node){
 		n.strand("d", "e")
 		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		if n.wantKeys("b c d e"); n.log().HighWatermark() > 4 || n.log().Incomplete() {
+		n.wantKeys("b c d e")
+		if n.log().HighWatermark() > 4 || n.log().Incomplete() {
 			w.failf("the copy is incomplete, or has committed too much: %d", n.log().HighWatermark())
 		}
 	},
@@ -360,7 +370,8 @@ var sources = map[string]func(w *world, n *node){
 	"Kafka's controller keeps that follower in the ELR": func(w *world, n *node) {
 		n.strand("d", "e")
 		n.copyInELR()
-		if n.wantKeys("b c d e"); n.log().Incomplete() {
+		n.wantKeys("b c d e")
+		if n.log().Incomplete() {
 			w.failf("the copy has all records, but is incomplete")
 		}
 	},
@@ -368,7 +379,8 @@ var sources = map[string]func(w *world, n *node){
 		n.strand("d", "e")
 		w.must(w.nodes[1].log().TruncateTo(5, w.now))
 		n.copyInELR()
-		if n.wantKeys("b c d"); !n.log().Incomplete() {
+		n.wantKeys("b c d")
+		if !n.log().Incomplete() {
 			w.failf("the copy lacks a record, and may be elected; it reported %v", n.reported)
 		}
 	},
@@ -388,7 +400,8 @@ var sources = map[string]func(w *world, n *node){
 			}
 			return nil
 		})
-		if n.copyInELR(); n.dir.Err() == nil {
+		n.copyInELR()
+		if n.dir.Err() == nil {
 			w.failf("the directory is online without the log")
 		}
 	},
@@ -399,7 +412,8 @@ var sources = map[string]func(w *world, n *node){
 		n.steps(4 * stuckAttempts)
 		w.elr = []int32{1, 2}
 		w.setISR()
-		if n.steps(2); n.log() == nil || len(n.files(isAside)) > 0 {
+		n.steps(2)
+		if n.log() == nil || len(n.files(isAside)) > 0 {
 			w.failf("the old log isn't back")
 		}
 	},
@@ -462,7 +476,8 @@ func (n *node) strand(uncommitted ...string) {
 			n.must(n.disk.Remove(name))
 		}
 	})
-	if n.check(); !n.log().Health().AwaitsRepair() {
+	n.check()
+	if !n.log().Health().AwaitsRepair() {
 		n.failf("node %d can append", n.id)
 	}
 }
@@ -475,7 +490,8 @@ func (n *node) silenceBestSource(answers int) {
 	requests := map[time.Time]int{}
 	n.asked = func(o *node) error {
 		if o.id == 3 && n.repairer.copier.current == nil {
-			if requests[n.now]++; requests[n.now] > answers {
+			requests[n.now]++
+			if requests[n.now] > answers {
 				return errors.New("timeout")
 			}
 		}

@@ -24,7 +24,8 @@ func TestPatchKeepsAbortOfRemoteRecords(t *testing.T) {
 		w.must(err)
 		f := func(when string) {
 			upload, err := l.Tier().Check(1, func(int) error { return nil })
-			if w.must(err); len(upload.Aborted) != 1 || upload.Aborted[0].FirstOffset != 0 {
+			w.must(err)
+			if len(upload.Aborted) != 1 || upload.Aborted[0].FirstOffset != 0 {
 				w.failf("%s the repair, the upload has the aborted transactions %v", when, upload.Aborted)
 			}
 		}
@@ -105,7 +106,8 @@ func TestLostBatchHidesNoAbortOfRemoteRecords(t *testing.T) {
 			_, err := n.log().Tier().DeleteUploaded(1, n.log().Revision(), w.now)
 			w.must(err)
 			n.whileStopped(func() {
-				if n.removeAll("2" + logfile.SnapshotSuffix); indexLost {
+				n.removeAll("2" + logfile.SnapshotSuffix)
+				if indexLost {
 					n.removeAll(logfile.TxnIndexSuffix)
 				}
 			})

@@ -34,14 +34,16 @@ func TestTornRangeWaitsForAllAnswers(t *testing.T) {
 			w.script("a lost b", "", "", "")
 			w.tearAll(1)
 			w.asked = func(to *node) error { return map[bool]error{true: kerr.NetworkException}[to.id == 3] }
-			if n.steps(4); n.log().Damage() == nil {
+			n.steps(4)
+			if n.log().Damage() == nil {
 				w.failf("the range was given up, although broker 3 hasn't answered")
 			}
 			w.asked = nil
 			n.restart()
 			w.settle()
 			for _, n := range w.nodes {
-				if n.wantCommitted("a b"); len(n.files(isAside)) != 1 {
+				n.wantCommitted("a b")
+				if len(n.files(isAside)) != 1 {
 					w.failf("node %d hasn't kept the damaged bytes", n.id)
 				}
 			}
@@ -65,7 +67,8 @@ func TestTornTransactions(t *testing.T) {
 					}
 					n.tear(torn)
 				}
-				if w.settle(); waits {
+				w.settle()
+				if waits {
 					w.skipOnAll(torn, torn+1)
 				}
 				for _, n := range w.nodes {

@@ -34,7 +34,8 @@ func TestFollowerEndsWithGap(t *testing.T) {
 				w.nodes[2].flip(d, 40, 0)
 				follower.whileStopped(func() { follower.cutFile(d, 0) })
 				follower.check()
-				if follower.steps(4); follower.log().Damage() != nil || follower.log().EndOffset() != 4 {
+				follower.steps(4)
+				if follower.log().Damage() != nil || follower.log().EndOffset() != 4 {
 					w.failf("the follower has no trailing gap")
 				}
 				w.setISR(1, 2, 3)

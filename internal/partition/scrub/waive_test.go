@@ -41,20 +41,24 @@ func TestFollowerWaivesWhatItsLeaderLacks(t *testing.T) {
 			}
 			return nil
 		}
-		if n.steps(4); n.hasWaivedAll() {
+		n.steps(4)
+		if n.hasWaivedAll() {
 			w.failf("the segment is waived, although the leader has not answered")
 		}
 		silent = w.nodes[2:]
 		n.steps(40)
-		if n.crash(); !n.hasWaivedAll() || !w.nodes[1].hasWaivedAll() {
+		n.crash()
+		if !n.hasWaivedAll() || !w.nodes[1].hasWaivedAll() {
 			w.failf("waived by the follower: %t, by the leader: %t", n.hasWaivedAll(), w.nodes[1].hasWaivedAll())
 		}
-		if n.loseSegment(2); n.hasWaivedAll() {
+		n.loseSegment(2)
+		if n.hasWaivedAll() {
 			w.failf("the waiver covers a later loss")
 		}
 		silent = nil
 		n.steps(40)
-		if n.loseSegment(1); n.hasWaivedAll() {
+		n.loseSegment(1)
+		if n.hasWaivedAll() {
 			w.failf("the waiver has outlived the repair")
 		}
 	})
@@ -70,7 +74,8 @@ func TestNoSkipWhileRunningReplicaMayHaveTheSegment(t *testing.T) {
 		w.image, _ = delta.Apply()
 		n.loseSegment(1)
 		w.asked = func(*node) error { return kerr.NetworkException }
-		if n.steps(2); strings.Contains(w.output.String(), "consumers skip") {
+		n.steps(2)
+		if strings.Contains(w.output.String(), "consumers skip") {
 			w.failf("consumers skip records that broker 2 has")
 		}
 	})

@@ -100,7 +100,8 @@ func (w *world) setISR(isr ...int32) {
 	if w.dirs != nil {
 		p.Directories = w.dirs
 	}
-	if p.Leader, p.ISR = -1, isr; len(isr) > 0 {
+	p.Leader, p.ISR = -1, isr
+	if len(isr) > 0 {
 		p.Leader = isr[0]
 		p.ISR = slices.DeleteFunc(isr, func(id int32) bool { return id < 0 })
 	}
@@ -466,7 +467,8 @@ func values(batches []record.Batch, aborted func(i int) bool) map[string]string 
 			continue
 		}
 		for r := range b.All() {
-			if all[string(r.Key)] = string(r.Value); r.Value == nil {
+			all[string(r.Key)] = string(r.Value)
+			if r.Value == nil {
 				delete(all, string(r.Key))
 			}
 		}

@@ -171,7 +171,8 @@ func (s *Segment) CheckAround(f vfs.File, offset, end kafka.Offset, size int64) 
 		if fault != "" {
 			return cmp.Or(w.Err, logfile.CorruptAt(s.File.Path(), pos, "%s", fault))
 		}
-		if pos, next = b.To, b.Next; next > offset {
+		pos, next = b.To, b.Next
+		if next > offset {
 			beyond++
 		}
 	}

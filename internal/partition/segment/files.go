@@ -22,7 +22,8 @@ func (s *Segment) Files() []*disk.File {
 	s.changes++ // the caller may rename them, and would miss indexes that are being loaded
 	all := []*disk.File{s.File}
 	if x := s.idx; x != nil {
-		if all = append(all, x.offsets.file, x.times.file); x.txns != nil {
+		all = append(all, x.offsets.file, x.times.file)
+		if x.txns != nil {
 			all = append(all, x.txns)
 		}
 	}

@@ -108,7 +108,8 @@ func (s *Segment) lookUp(kind indexKind, read func(entryFile) error) error {
 		before, index := s.indexStateLocked(), *kind(s.idx)
 		index.tail = append(tail[:0], index.tail...)
 		s.mu.Unlock()
-		if err := read(index); s.indexState() == before {
+		err := read(index)
+		if s.indexState() == before {
 			return err
 		}
 	}

@@ -180,7 +180,8 @@ func (s *Segment) OffsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.
 	var found bool
 	err := s.lookUp(offsetIndex, func(index entryFile) error {
 		_, n, err := index.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) < end })
-		if found = err == nil && n+1 < index.count; found {
+		found = err == nil && n+1 < index.count
+		if found {
 			raw, err = index.at(n + 1)
 		}
 		return err
@@ -261,7 +262,8 @@ func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Re
 		if h.LastOffset() < from {
 			continue
 		}
-		if r.Records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
+		r.Records += int64(h.Count())
+		if h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
 			continue
 		}
 		// A changed header would leave a wrong producer, which no repair removes. Nearly every

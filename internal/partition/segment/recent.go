@@ -146,7 +146,8 @@ func (c *Recent) Read(s *Segment, p []byte, pos int64) bool {
 		part := p[from-pos:]
 		copied := copy(part, r.bytes[(b.at+from-b.Pos)%size:])
 		copy(part[copied:], r.bytes)
-		if p = p[:from-pos]; len(p) == 0 {
+		p = p[:from-pos]
+		if len(p) == 0 {
 			return true
 		}
 	}

@@ -48,7 +48,8 @@ func (r Reindexing) AddIntact(to int64) error {
 	s := r.seg
 	var failed error
 	err := eachHeader(s, 0, func(h record.Batch, pos int64, _ func() bool) bool {
-		if size, _, _ := record.PeekSize(h); pos < to {
+		size, _, _ := record.PeekSize(h)
+		if pos < to {
 			failed = s.idx.add(s.Base, pos, size, h.LastOffset(), h.MaxTimestamp(), r.interval)
 		}
 		return pos < to && failed == nil

@@ -181,7 +181,8 @@ func (s *Segment) NextIntact(f vfs.File, next kafka.Offset, pos, size int64) (in
 			batch, _, ok, err := scan.Next()
 			intact := ok && batch.Check() == nil
 			scan.Close()
-			if tried++; logfile.UnlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
+			tried++
+			if logfile.UnlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
 				return pos, logfile.UnlessCorrupt(err)
 			}
 		}

@@ -150,7 +150,8 @@ func (s *Segment) checkTimes() error {
 	if err != nil || s.owner.Truncations() != generation {
 		return err
 	}
-	if x.timesUnchecked = 0; largest > x.maxTimestamp {
+	x.timesUnchecked = 0
+	if largest > x.maxTimestamp {
 		x.maxTimestamp, x.maxTimestampOffset = largest, at
 	}
 	return nil

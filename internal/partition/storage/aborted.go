@@ -81,10 +81,12 @@ func (l *Log) checkAborted(by disk.Reader, from, to kafka.Offset) error {
 
 // checkAbortedBelow is checkAborted for a caller that knows another stable offset.
 func (l *Log) checkAbortedBelow(by disk.Reader, from, to, stable kafka.Offset) error {
-	if to = min(to, stable); from >= to {
+	to = min(to, stable)
+	if from >= to {
 		return nil
 	}
-	if from = l.checkedTxns.skip(from); from >= to {
+	from = l.checkedTxns.skip(from)
+	if from >= to {
 		return nil
 	}
 	generation, v := l.generation.Load(), l.view.Load()
@@ -142,7 +144,8 @@ func (l *Log) compareMarkers(by disk.Reader, v *view, from, to, stable kafka.Off
 		if atLogEnd || b.BaseOffset() >= l.checkedTxns.inherited {
 			return l.checkedTxns.inherited, wrong, nil // this process writes all later markers
 		}
-		if end = b.BaseOffset(); len(begun) > 0 {
+		end = b.BaseOffset()
+		if len(begun) > 0 {
 			end = begun[0].FirstOffset
 		}
 		// The next call reads everything from end on again. With long transactions, stopping at to
@@ -328,7 +331,8 @@ func (l *Log) openBefore(segments []*segment.Segment, i int) (*producer.State, e
 			return nil, err
 		}
 		missing := !l.Compacted() && r.Records < segments[next+1].Base-segments[next].Base
-		if damage = cmp.Or(damage, err); damage == nil && !missing {
+		damage = cmp.Or(damage, err)
+		if damage == nil && !missing {
 			continue
 		}
 		if after, err := fromSnapshot(segments[next+1]); err == nil {

@@ -324,7 +324,8 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	}
 	if len(v.segments) == 1 && l.flushing.TryLock() { // otherwise the next Flush does it
 		err := l.beginList()
-		if l.flushing.Unlock(); err != nil {
+		l.flushing.Unlock()
+		if err != nil {
 			return false, l.fail(err)
 		}
 	}

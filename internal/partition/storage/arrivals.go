@@ -206,7 +206,8 @@ func (a Arrivals) skipToData(from, end kafka.Offset) (next kafka.Offset, found b
 		return 0, false, err
 	}
 	defer s.Release()
-	if next = end; s.Len() == 0 {
+	next = end
+	if s.Len() == 0 {
 		return next, false, nil
 	}
 	aborted, err := a.l.AbortedTxns(nil, &s)

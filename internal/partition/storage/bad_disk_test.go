@@ -116,7 +116,8 @@ func TestCompactedOriginalOfMove(t *testing.T) {
 	}
 
 	flipCopiedByte()
-	if copyAll(t, l, from); l.Size() != from.Size() {
+	copyAll(t, l, from)
+	if l.Size() != from.Size() {
 		t.Errorf("the copy has %d bytes, and the original %d", l.Size(), from.Size())
 	}
 }

@@ -116,7 +116,8 @@ func (r *BatchReader) open(s *segment.Segment) error {
 			s.File.Release()
 			return err
 		}
-		if pos = size; ok {
+		pos = size
+		if ok {
 			pos = first.Pos
 		}
 	}

@@ -121,7 +121,8 @@ func BenchmarkRead(b *testing.B) {
 			if err != nil || s.Len() == 0 {
 				b.Fatal(s.Len(), err)
 			}
-			if offset += 1000; offset > end-2000 {
+			offset += 1000
+			if offset > end-2000 {
 				offset = 0
 			}
 			s.Release()

@@ -92,7 +92,8 @@ func TestCompactionEveryCallFails(t *testing.T) {
 					if !c.match(op) {
 						return nil
 					}
-					if seen++; seen != n {
+					seen++
+					if seen != n {
 						return nil
 					}
 					hit = op.Kind.String() + " " + op.Name
@@ -163,7 +164,8 @@ func (w *cleanWorld) afterFault(where string, err error) {
 		// There is one exception. The cache may have closed a file to make way for another
 		// one before the file was synced. If that close fails, the error is returned only when the
 		// file is used again.
-		if failed = w.log.Err(); failed == nil || !strings.Contains(where, " close ") {
+		failed = w.log.Err()
+		if failed == nil || !strings.Contains(where, " close ") {
 			w.t.Fatalf("%s: the log went on, and then: %v", where, err)
 		}
 	}

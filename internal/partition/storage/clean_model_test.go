@@ -203,7 +203,8 @@ func (w *cleanWorld) append() error {
 	txn, f := 0, committed
 	if id > 3 {
 		f = undecided
-		if txn = p.txn; txn == 0 {
+		txn = p.txn
+		if txn == 0 {
 			w.value++
 			txn = w.value
 		}
@@ -983,7 +984,8 @@ func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 					t.Fatalf("seed %d, cut after %d, outcome %d: %v", seed, cut, outcome, err)
 				}
 			}
-			if generation++; err == nil {
+			generation++
+			if err == nil {
 				break
 			}
 		}

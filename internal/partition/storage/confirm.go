@@ -61,7 +61,8 @@ func (l *Log) CheckFirstBatch(s *Slice, copied kafka.LeaderEpoch) error {
 	if !known || listed == doubt.Epoch || l.doubts.hasEnded(doubt) {
 		return nil
 	}
-	if l.Health().doubt(doubt); !l.doubts.holding.Load() {
+	l.Health().doubt(doubt)
+	if !l.doubts.holding.Load() {
 		return nil
 	}
 	return l.doubtedAt(doubt.LastOffset)

@@ -201,7 +201,8 @@ func (v *view) nextToCheck(from kafka.Offset, now time.Time) (s *segment.Segment
 	if i < len(v.segments)-1 {
 		return v.segments[i], v.segments[i].Base + 1, true
 	}
-	if s = v.active(); i == len(v.segments) || s.Size() == 0 {
+	s = v.active()
+	if i == len(v.segments) || s.Size() == 0 {
 		return nil, kafka.NoOffset, false
 	}
 	// Appends would have to wait for a read that bypasses the cache.
@@ -219,7 +220,8 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 	l := h.log
 	var wrongIndex string
 	err := h.scanStable(s, uncached, pace, func(v *scanner) {
-		if wrongIndex = v.wrongIndex; !slices.Equal(v.found, s.AllDamages()) {
+		wrongIndex = v.wrongIndex
+		if !slices.Equal(v.found, s.AllDamages()) {
 			l.generation.Add(1) // stops a running clean, and a repair that began with the previous result
 			s.SetDamages(v.found)
 			l.dir.repairQueue.add(l)
@@ -304,7 +306,8 @@ func (h Health) scanRemoved(v *scanner) error {
 		return err
 	}
 	defer v.s.File.Release()
-	if err = v.readFile(f, f, func(int) error { return nil }); v.found == nil {
+	err = v.readFile(f, f, func(int) error { return nil })
+	if v.found == nil {
 
 		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}
@@ -317,7 +320,8 @@ func (h Health) scanRemoved(v *scanner) error {
 func (h Health) saveRemovedLocked() {
 	l := h.log
 	for _, s := range l.view.Load().segments {
-		if name := s.File.Path(); l.isReplica() && s.File.IsOpen() {
+		name := s.File.Path()
+		if l.isReplica() && s.File.IsOpen() {
 			if _, err := l.fs.Stat(name); logfile.IsNotExist(err) && h.saveRemoved(s) != nil {
 				_ = l.fs.Remove(name + ".tmp") // the stop needs the space
 			}

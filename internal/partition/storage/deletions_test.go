@@ -223,7 +223,8 @@ func restarted(t *testing.T, fsys *vfs.Mem, c Config) (*Log, []kafka.Offset) {
 			}
 			return l, got
 		}
-		if before = got; d.Abandon() != nil {
+		before = got
+		if d.Abandon() != nil {
 			t.Fatal("abandon")
 		}
 	}

@@ -339,7 +339,8 @@ func TestCheckStopsAtOpenTransaction(t *testing.T) {
 		appendBatch(t, l, recordtest.Batch(t, o, 1000, "v"), record.Client, 1000)
 	}
 	for ms := range int64(300) {
-		if appendPages(t, l, 1, 1000+ms); ms == 5 {
+		appendPages(t, l, 1, 1000+ms)
+		if ms == 5 {
 			appendBatch(t, l, record.MarkerBatch(0, 0, 1000, 8, 0, record.Marker{Type: record.Abort}), record.Coordinator, 1000)
 		}
 	}
@@ -407,7 +408,8 @@ func TestShortOffsetIndexIsRebuilt(t *testing.T) {
 		must(t, err)
 		s.Release()
 	}
-	if read(); segmentReads(fsys, read) > 10 {
+	read()
+	if segmentReads(fsys, read) > 10 {
 		t.Error("a fetch reads the headers of many batches")
 	}
 }

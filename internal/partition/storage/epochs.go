@@ -42,7 +42,8 @@ func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 	for n > 0 && (h.entries[n-1].Epoch > epoch || h.entries[n-1].Start >= start) {
 		n--
 	}
-	if h.dirty = true; n < len(h.entries) {
+	h.dirty = true
+	if n < len(h.entries) {
 		h.entries = slices.Clip(h.entries[:n]) // stored may share the array
 	}
 	if n == 0 || h.entries[n-1].Epoch < epoch {

@@ -47,7 +47,8 @@ func TestEveryCallFails(t *testing.T) {
 				if !c.match(op) {
 					return nil
 				}
-				if seen++; seen == n || c.always && seen > n {
+				seen++
+				if seen == n || c.always && seen > n {
 					if hit == "" {
 						hit = op.Kind.String() + " " + op.Name
 					}

@@ -186,7 +186,8 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 	if err := d.Close(1); err != nil {
 		t.Fatal(err)
 	}
-	if d = newDir(t, fsys); d.clean {
+	d = newDir(t, fsys)
+	if d.clean {
 		t.Error("clean-shutdown mark although a batch is known to be corrupt")
 	}
 }

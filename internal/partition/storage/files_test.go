@@ -74,7 +74,8 @@ func TestNoDescriptors(t *testing.T) {
 	if err := d.Close(1); err != nil {
 		t.Fatal(err)
 	}
-	if d = newDir(t, fsys); !d.clean {
+	d = newDir(t, fsys)
+	if !d.clean {
 		t.Error("no clean-shutdown mark")
 	}
 }
@@ -99,7 +100,8 @@ func TestWaitForDescriptors(t *testing.T) {
 		for range 200 {
 			must(t, w.step(), w.dir.Err())
 		}
-		if must(t, w.dir.Close(1)); waits == 0 {
+		must(t, w.dir.Close(1))
+		if waits == 0 {
 			t.Error("the log never waited")
 		}
 	}

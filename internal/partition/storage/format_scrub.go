@@ -99,7 +99,8 @@ func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 		return ScrubProgress{}, logfile.UnlessNotExist(err)
 	}
 	s, err := decodeScrub(b)
-	if t.scrub.progress, t.scrub.stored = s.ScrubProgress, b; err != nil {
+	t.scrub.progress, t.scrub.stored = s.ScrubProgress, b
+	if err != nil {
 		return ScrubProgress{}, logfile.Corrupt(d.path+"/"+ScrubFile, err)
 	}
 	for _, p := range s.Damaged {

@@ -56,7 +56,8 @@ func TestWrongIndexEntry(t *testing.T) {
 			clear(d.repairQueue.logs)
 			_, err := l.Health().CheckSegment(base, now, func(int) error { return nil })
 			must(t, err)
-			if search(l); len(d.RepairQueue().Logs()) > 0 {
+			search(l)
+			if len(d.RepairQueue().Logs()) > 0 {
 				t.Fatalf("bit %d of %s: the survey has left a wrong entry", bit, name)
 			}
 			// A slightly higher offset is what older followers of Kafka write.

@@ -83,7 +83,8 @@ func (k *KeptLogs) Release(l KeptLog) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, ok := k.topics[l.TopicID][l.Name]
-	if delete(k.topics[l.TopicID], l.Name); len(k.topics[l.TopicID]) == 0 {
+	delete(k.topics[l.TopicID], l.Name)
+	if len(k.topics[l.TopicID]) == 0 {
 		delete(k.topics, l.TopicID)
 	}
 	return ok
@@ -205,7 +206,8 @@ func (c *Checkpoints) preset(p kafka.TopicPartition, offsets [checkpointKinds]ka
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind, o := range offsets {
-		if c.files[kind].kept[p] = o; o < 0 {
+		c.files[kind].kept[p] = o
+		if o < 0 {
 			delete(c.files[kind].kept, p)
 		}
 	}

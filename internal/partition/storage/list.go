@@ -219,7 +219,8 @@ func (l *opening) readList(names []string) error {
 			if twice {
 				e.MaxTimestamp = 0
 			}
-			if s.Expect(e); l.matched == nil {
+			s.Expect(e)
+			if l.matched == nil {
 				l.matched = map[*segment.Segment]kafka.Offset{}
 			}
 			l.matched[s] = max(end, e.End)
@@ -281,7 +282,8 @@ func (l *opening) scanUnmatched() error {
 func (l *opening) settleList() error {
 	v := l.view.Load()
 	v.active().Expect(logfile.ListedSegment{})
-	if l.list.synced = max(l.list.synced, v.segments[v.floor(l.recoveryPoint-1)].Base); l.clean || l.list.synced > v.active().Base {
+	l.list.synced = max(l.list.synced, v.segments[v.floor(l.recoveryPoint-1)].Base)
+	if l.clean || l.list.synced > v.active().Base {
 		l.list.synced = v.active().Base
 	}
 	if l.list.sum == 0 {

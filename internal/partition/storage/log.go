@@ -161,7 +161,8 @@ func (l *Log) LogStartOffset() kafka.Offset { return l.start.Load() }
 // LocalStartOffset returns the first offset that can be read from this disk. Use it for work on the
 // files. Only with tiered storage can it lie above LogStartOffset.
 func (l *Log) LocalStartOffset() kafka.Offset {
-	if first := l.view.Load().segments[0].Base; l.tier.marked.Load() {
+	first := l.view.Load().segments[0].Base
+	if l.tier.marked.Load() {
 		return max(first, l.start.Load())
 	}
 	return l.start.Load()

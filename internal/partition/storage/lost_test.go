@@ -22,7 +22,8 @@ import (
 func lose(t *testing.T, fsys *vfs.Mem, name string, left func(derivedFile, []byte) []byte) {
 	b, err := fsys.ReadFile(name, 1<<20)
 	must(t, err, fsys.Remove(name))
-	if b = left(derivedFile{entry: 1}, b); b != nil {
+	b = left(derivedFile{entry: 1}, b)
+	if b != nil {
 		put(t, fsys, name, b)
 	}
 }

@@ -134,7 +134,8 @@ func TestOnlyWrittenLogsAreSynced(t *testing.T) {
 func TestSyncLine(t *testing.T) {
 	d, logs := writtenLogs(t, vfs.NewMem())
 	work, now := d.PendingWork(), time.Unix(1000, 0)
-	if work.FlushDue(now); len(work.logs) > 0 {
+	work.FlushDue(now)
+	if len(work.logs) > 0 {
 		t.Errorf("%d logs are visited every second", len(work.logs))
 	}
 	f := func(limit int, want string) []*PeriodicSync {

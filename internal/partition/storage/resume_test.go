@@ -646,7 +646,8 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	}
 	fsys, before := setup()
 	d, l := opensDamaged(t, fsys, DefaultConfig(), 7, true)
-	if must(t, d.Abandon()); l.EndOffset() != 13 {
+	must(t, d.Abandon())
+	if l.EndOffset() != 13 {
 		t.Errorf("the log ends at %d", l.EndOffset())
 	}
 	edit(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, func([]byte) []byte { return []byte("garbage") })

@@ -112,7 +112,8 @@ func (l *Log) expiredSegments(now time.Time) (expiredSegments, error) {
 func (l *Log) newestTimestamp(s *segment.Segment) (int64, error) {
 	t, err := s.LargestTimestamp()
 	var damaged *logfile.CorruptError
-	if l.Health().suspectFile(err); errors.As(err, &damaged) {
+	l.Health().suspectFile(err)
+	if errors.As(err, &damaged) {
 		// An unreadable segment must not keep all later ones on disk forever.
 		t, err = s.LastWritten()
 	}

@@ -53,7 +53,8 @@ func TestRetentionBytes(t *testing.T) {
 		d, l := faultLog(t, vfs.NewMem(), c)
 		write(t, l, 20, 200)
 		// Set this only now, because a compacted log rejects records without a key.
-		if c.Compact = compact; compact {
+		c.Compact = compact
+		if compact {
 			l.config.Store(&c)
 		}
 		l.SetHighWatermark(l.EndOffset())

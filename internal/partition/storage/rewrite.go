@@ -278,7 +278,8 @@ func (r *Rewrite) renameReplaced(old []*segment.Segment, base kafka.Offset, now 
 	for _, suffixes := range [][]string{segment.Suffixes[:1], segment.Suffixes[1:]} {
 		for _, s := range old {
 			removals, err := s.RenameFiles(suffixes, due)
-			if out = append(out, removals...); err == nil && len(suffixes) > 1 && s.Base != base {
+			out = append(out, removals...)
+			if err == nil && len(suffixes) > 1 && s.Base != base {
 				removals, err = s.RenameFiles([]string{logfile.SnapshotSuffix}, due)
 				out = append(out, removals...)
 			}

@@ -33,7 +33,8 @@ func (h Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 // Recheck closes the segment that begins at base, and scans it as its readers see it.
 func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) error {
 	err := h.SealIfActive(base, now)
-	if h.Suspect(base); err == nil {
+	h.Suspect(base)
+	if err == nil {
 		_, err = h.CheckSuspects(pace)
 	}
 	return err

@@ -80,7 +80,8 @@ func (h Health) newScanner(s *segment.Segment) *scanner {
 		epochs: &l.epochs, epochsMayFall: l.epochsMayFall(), doubts: &l.doubts, gaps: &l.gaps,
 	}
 	v := &scanner{log: inputs, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
-	if v.sealed = v.end < math.MaxInt64; !v.sealed {
+	v.sealed = v.end < math.MaxInt64
+	if !v.sealed {
 		v.end = s.Next()
 	}
 	v.known, v.listed = v.end, s.Expected(v.end)
@@ -143,7 +144,8 @@ func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) er
 	})
 	defer v.Close()
 	v.run(onDisk)
-	if v.compareWithList(onDisk); v.found == nil {
+	v.compareWithList(onDisk)
+	if v.found == nil {
 		v.wrongIndex = v.entries.Finish(v.next)
 	}
 	return v.Err
@@ -201,7 +203,8 @@ func (v *scanner) describeRanges(onDisk int64) {
 		v.found[i].Size = d.To - d.From
 	}
 	if last != nil {
-		if last.Size = max(want.Size-last.From, 0); v.s.Absent() {
+		last.Size = max(want.Size-last.From, 0)
+		if v.s.Absent() {
 			last.Kind = segment.Absent
 		} else if last.Kind == segment.Corrupt && last.From >= onDisk {
 			last.Kind, last.Reason = segment.Missing, reasonMissing
@@ -313,7 +316,8 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 // accept counts a batch as intact. That ends the damaged range before it.
 func (v *scanner) accept(b *segment.IntactBatch) {
 	b.Before = v.next
-	if b.AfterDamage = v.last == nil && len(v.found) > 0; b.AfterDamage {
+	b.AfterDamage = v.last == nil && len(v.found) > 0
+	if b.AfterDamage {
 		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
 	}
 	if v.last == nil {

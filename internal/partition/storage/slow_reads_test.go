@@ -109,7 +109,8 @@ func TestReadersHoldNoLockAtTheDisk(t *testing.T) {
 					t.Fatalf("a writer waits for a read of %s", file)
 				}
 			}
-			if must(t, read(l)); reads == 0 {
+			must(t, read(l))
+			if reads == 0 {
 				t.Error("nothing was read")
 			}
 		})
@@ -182,7 +183,8 @@ func TestListedTimestampsSpareReads(t *testing.T) {
 		_, found, err := l.OffsetForTimestamp(5000, l.EndOffset())
 		must(t, err)
 		deleted, err := l.DeleteOldSegments(time.UnixMilli(5000).Add(l.Config().RetentionTime))
-		if must(t, err); found || len(deleted) < 2 {
+		must(t, err)
+		if found || len(deleted) < 2 {
 			t.Errorf("learned %v: found %v, deleted %v", learned, found, deleted)
 		}
 	}

@@ -134,7 +134,8 @@ func TestPartialAppendIsTakenBack(t *testing.T) {
 	s.dir.Space().Check()
 	_, err = plain(s.log, 10)
 	must(t, err, s.dir.Close(1))
-	if s.reopen(DefaultConfig()); len(consume(t, s.log, s.log.EndOffset(), 1<<20)) != 2 {
+	s.reopen(DefaultConfig())
+	if len(consume(t, s.log, s.log.EndOffset(), 1<<20)) != 2 {
 		t.Errorf("the log ends at %d", s.log.EndOffset())
 	}
 }
@@ -398,7 +399,8 @@ func TestDiskWithoutSizeIsNotFull(t *testing.T) {
 	l, _, err = d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)) // it keeps the damaged tail
 	must(t, err)
 	_, err = l.SaveTail(0)
-	if must(t, err); d.Space().Free() <= 0 {
+	must(t, err)
+	if d.Space().Free() <= 0 {
 		t.Error("a repair would find no free space")
 	}
 }

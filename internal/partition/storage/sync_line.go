@@ -46,7 +46,8 @@ func (q *syncLine) pushBack(l *Log, since time.Time) {
 	defer q.mu.Unlock()
 	q.removeLocked(l)
 	l.written.Store(true)
-	if l.inLine.since = since; l.inLine.member {
+	l.inLine.since = since
+	if l.inLine.member {
 		l.inLine.at = q.logs.PushBack(l)
 	}
 }
@@ -80,7 +81,8 @@ func (q *syncLine) waiting() iter.Seq2[*Log, time.Time] {
 		defer q.mu.Unlock()
 		for at := q.logs.Front(); at != nil; {
 			l := at.Value.(*Log)
-			if at = at.Next(); l.Err() != nil {
+			at = at.Next()
+			if l.Err() != nil {
 				q.removeLocked(l)
 			} else if !yield(l, l.inLine.since) {
 				return

@@ -93,7 +93,8 @@ func (l *Log) writeAllLocked() (*unsettled, error) {
 	}
 	base := l.view.Load().active().Base
 	grown := l.Segments() > 1 && l.list.synced < base
-	if l.list.synced = base; grown {
+	l.list.synced = base
+	if grown {
 		err = vfs.BeginAtomic(l.fs, l.path+"/"+logfile.SegmentListFile, logfile.EncodeSegmentList(l.list.entries()))
 	}
 	return &unsettled{segments, ok, grown}, err

@@ -83,7 +83,8 @@ func TestSyncAll(t *testing.T) {
 	fsys, d := syncAllWorld(t)
 	counts := map[vfs.OpKind]int{}
 	fsys.SetFault(func(op vfs.Op) error {
-		if counts[op.Kind]++; op.Kind == vfs.OpSync && !strings.HasSuffix(op.Name, ".tmp") {
+		counts[op.Kind]++
+		if op.Kind == vfs.OpSync && !strings.HasSuffix(op.Name, ".tmp") {
 			t.Errorf("%s is synced alone", op.Name)
 		}
 		return nil

@@ -233,7 +233,8 @@ func (t Tier) storeLocked(p *Prefix) error {
 	l.epochs.inherit(slices.Clone(p.Epochs))
 	l.epochs.truncateStart(p.Start)
 	err := errors.Join(l.tier.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64))
-	if l.snapshots.firstIntact.Store(!p.lacksProducers); err == nil && !p.lacksProducers {
+	l.snapshots.firstIntact.Store(!p.lacksProducers)
+	if err == nil && !p.lacksProducers {
 		err = l.snapshots.save(p.End, p.Producers)
 	}
 	if _, whole := l.epochs.at(p.Start); err == nil && !whole {

@@ -36,7 +36,8 @@ func TestCarriedCheckHoldsNoView(t *testing.T) {
 	if err := errors.Join(l.Tier().checkCarried(0), l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1))); err != nil {
 		t.Fatal(err)
 	}
-	if runtime.GC(); old.Value() != nil {
+	runtime.GC()
+	if old.Value() != nil {
 		t.Error("the deleted segments are still in memory")
 	}
 	runtime.KeepAlive(l)

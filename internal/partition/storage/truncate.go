@@ -203,7 +203,8 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
 	// The one that stands for remote records goes with its segment.
-	if first, remote := l.LocalStartOffset(), l.Tier().HasRemoteOnly(); len(l.snapshots.offsets) > 0 {
+	first, remote := l.LocalStartOffset(), l.Tier().HasRemoteOnly()
+	if len(l.snapshots.offsets) > 0 {
 		if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o != first || !remote }); err != nil {
 			return err
 		}

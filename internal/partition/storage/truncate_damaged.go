@@ -104,7 +104,8 @@ func (h Health) suspendProducersLocked(err error, now time.Time) error {
 	var unstable kafka.Offset
 	if ds := l.Damage(); ds != nil {
 		if ps, err := l.producersAtLocked(l.view.Load().segments, ds[0].First, now, false, nil); err == nil {
-			if unstable = ds[0].First; len(ps.Ongoing()) > 0 {
+			unstable = ds[0].First
+			if len(ps.Ongoing()) > 0 {
 				unstable = ps.Ongoing()[0].FirstOffset
 			}
 		}

@@ -71,7 +71,8 @@ func TestTruncationIntoGap(t *testing.T) {
 	must(t, l.TruncateTo(15, time.UnixMilli(0)))
 	end := l.EndOffset()
 	must(t, d.Close(1))
-	if l = openAgain(t, fsys); l.EndOffset() != end {
+	l = openAgain(t, fsys)
+	if l.EndOffset() != end {
 		t.Errorf("the log ended at %d, and after a restart at %d", end, l.EndOffset())
 	}
 	copyEpoch(t, l, 3, 1)
@@ -328,7 +329,8 @@ func TestCleanedOffsetAboveEndDuringFlush(t *testing.T) {
 	l.flushing.Lock()
 	_, err := l.CleanRange(time.UnixMilli(1000))
 	l.flushing.Unlock()
-	if must(t, err); l.CleanedTo() != 0 {
+	must(t, err)
+	if l.CleanedTo() != 0 {
 		t.Errorf("cleaned to %d, want 0", l.CleanedTo())
 	}
 }
@@ -356,7 +358,8 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 				t.Fatalf("start %d, truncated to %d, killed after %d operations: offsets %d to %d", start, offset, n, first, end)
 			}
 			must(t, l.dir.Abandon())
-			if l = openAgain(t, fsys); l.LogStartOffset() != first || l.EndOffset() != end {
+			l = openAgain(t, fsys)
+			if l.LogStartOffset() != first || l.EndOffset() != end {
 				t.Fatalf("offsets %d to %d, and after another kill %d to %d", first, end, l.LogStartOffset(), l.EndOffset())
 			}
 		}

@@ -341,7 +341,8 @@ func TestCleansUnderLoad(t *testing.T) {
 			for range 2 {
 				load.Go(func() {
 					for offset := l.LogStartOffset(); l.EndOffset() < 6000; time.Sleep(3 * time.Millisecond) {
-						if offset = readOn(t, l, offset, nil); offset >= l.EndOffset()-4 {
+						offset = readOn(t, l, offset, nil)
+						if offset >= l.EndOffset()-4 {
 							offset = l.LogStartOffset()
 						}
 					}

@@ -124,7 +124,8 @@ func TestGapIsTold(t *testing.T) {
 		}
 		loop.Start()
 		loop.Start() // does nothing
-		if pass(time.Second); len(dir.RepairQueue().Logs()) != 1 {
+		pass(time.Second)
+		if len(dir.RepairQueue().Logs()) != 1 {
 			t.Error("the gap isn't noted right after the start")
 		}
 		pass(5 * time.Minute)
@@ -386,7 +387,8 @@ func TestAppendsNeverSync(t *testing.T) {
 		l.Start()
 		defer l.Stop()
 		for sequence, rolls := int32(0), 0; rolls < 2; sequence++ {
-			if pass(tick); appendTo(t, log, 1, sequence).Rolled {
+			pass(tick)
+			if appendTo(t, log, 1, sequence).Rolled {
 				rolls++
 			}
 		}

@@ -80,7 +80,8 @@ func (d *dirLoop) syncSome(due []*storage.PeriodicSync, perStep int, deadline ti
 	defer running.Wait()
 	slots := make(chan struct{}, maxSyncsAtOnce)
 	for i, y := range due {
-		if slots <- struct{}{}; time.Now().After(deadline) || d.dir.Space().Full() || d.dir.Err() != nil {
+		slots <- struct{}{}
+		if time.Now().After(deadline) || d.dir.Space().Full() || d.dir.Err() != nil {
 			return due[:i]
 		}
 		running.Go(func() {

@@ -31,10 +31,12 @@ func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 		l.Start()
 		defer l.Stop()
 		synced := func() int { return strings.Count(text(t, fsys, "d/recovery-point-offset-checkpoint"), " 1\n") }
-		if pass(62 * time.Second); synced() == 0 || synced() > 60 {
+		pass(62 * time.Second)
+		if synced() == 0 || synced() > 60 {
 			t.Errorf("the first round has synced %d logs", synced())
 		}
-		if pass(20 * time.Second); synced() != 200 {
+		pass(20 * time.Second)
+		if synced() != 200 {
 			t.Errorf("%d logs are synced", synced())
 		}
 	})

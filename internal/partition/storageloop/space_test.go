@@ -73,7 +73,8 @@ func (c *crowded) leave(n int64) {
 // freesOnlyWhenFull checks that what is in dir stays for a while, but not on a full disk.
 func (c *crowded) freesOnlyWhenFull(dir, name string) {
 	c.t.Helper()
-	if pass(10 * time.Second); !strings.Contains(names(c.t, c.fsys, dir), name) {
+	pass(10 * time.Second)
+	if !strings.Contains(names(c.t, c.fsys, dir), name) {
 		c.t.Fatalf("%s is gone although the disk has room", name)
 	}
 	c.leave(0)
@@ -121,7 +122,8 @@ func TestFullDiskDeletions(t *testing.T) {
 				c.t.Errorf("it has %d bytes", n)
 			}
 			c.leave(1 << 20)
-			if pass(time.Second); len(text(c.t, c.fsys, "d/"+disk.ReserveFile)) != 5000 {
+			pass(time.Second)
+			if len(text(c.t, c.fsys, "d/"+disk.ReserveFile)) != 5000 {
 				c.t.Errorf("it was not restored: %+v", c.dir.Space().Usage())
 			}
 		},
@@ -144,12 +146,14 @@ func TestWritesWaitForSpace(t *testing.T) {
 		pass(time.Second)
 		done := make(chan error, 1)
 		go func() { _, err := c.log.Seal(time.Now()); done <- err }()
-		if pass(2 * time.Second); len(done) > 0 {
+		pass(2 * time.Second)
+		if len(done) > 0 {
 			t.Fatalf("the roll didn't wait: %v", <-done)
 		}
 		c.leave(1 << 20)
 		c.must(errors.Join(<-done, c.dir.Err()))
-		if synctest.Wait(); strings.Count(c.said.String(), "writes wait") != 1 {
+		synctest.Wait()
+		if strings.Count(c.said.String(), "writes wait") != 1 {
 			t.Errorf("logged:\n%s", c.said.String())
 		}
 	})
@@ -187,7 +191,8 @@ func TestHangingDiskHoldsUpNoOther(t *testing.T) {
 		full := c.dir.Space().Full()
 		fsys.hangs.Store(true)
 		c.leave(1 << 20)
-		if pass(3 * time.Second); !full || c.dir.Space().Full() {
+		pass(3 * time.Second)
+		if !full || c.dir.Space().Full() {
 			t.Errorf("full before: %v; now: %+v", full, c.dir.Space().Usage())
 		}
 		watch.Stop() // it must not hang either

@@ -629,7 +629,8 @@ func TestOfflineIsLeftAlone(t *testing.T) {
 			}
 			_, name, _ := strings.Cut(op, " ")
 			dir, _, _ := strings.Cut(name, "/")
-			if touched[dir]++; dir == "bad" {
+			touched[dir]++
+			if dir == "bad" {
 				t.Errorf("%s", op)
 			}
 		}

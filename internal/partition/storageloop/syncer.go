@@ -74,7 +74,8 @@ func (s *Syncer) take(dir *storage.Dir) []*replica.Replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := s.waiting[dir]
-	if s.waiting[dir] = nil; all == nil {
+	s.waiting[dir] = nil
+	if all == nil {
 		delete(s.waiting, dir)
 	}
 	return all

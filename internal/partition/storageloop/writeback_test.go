@@ -44,7 +44,8 @@ func TestWritebackIsNoSync(t *testing.T) {
 				t.Errorf("no writeback of %v KB", want)
 			}
 		}
-		if pass(time.Second); log.RecoveryPoint() > 0 {
+		pass(time.Second)
+		if log.RecoveryPoint() > 0 {
 			t.Errorf("the recovery point is %d", log.RecoveryPoint())
 		}
 	})

@@ -46,7 +46,8 @@ func (k *keys) required(key, what string) string {
 
 func (k *keys) list(key string) (out []string) {
 	for item := range strings.SplitSeq(k.text(key), ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			out = append(out, item)
 		}
 	}

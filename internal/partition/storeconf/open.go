@@ -57,7 +57,8 @@ func OpenObjects(cfg *config.Broker) (*aiven.Store, error) {
 			k.fail("key.prefix", "is not a plain path below storage.root", "Move its directories to the end of storage.root, so that the files keep their paths.")
 		}
 	}
-	if k.refuseUnread(); k.err != nil {
+	k.refuseUnread()
+	if k.err != nil {
 		return nil, k.err
 	}
 	return aiven.New(bucket, opt), nil

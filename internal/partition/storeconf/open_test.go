@@ -120,7 +120,8 @@ func TestEndpointFromVariables(t *testing.T) {
 		t.Setenv("AWS_ENDPOINT_URL_S3", forS3)
 		t.Setenv("AWS_ENDPOINT_URL", forAll)
 		k, got := &keys{values: values}, "none"
-		if u := k.endpoint(); k.err != nil {
+		u := k.endpoint()
+		if k.err != nil {
 			got = k.err.Error()
 		} else if u != nil {
 			got = u.String()

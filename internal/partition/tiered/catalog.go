@@ -94,7 +94,8 @@ func (e *entries) update(s Segment, r *Record) {
 	if r.Custom != nil { // the writer of a deletion may have missed the end of the upload
 		s.Custom = r.Custom
 	}
-	if e.segments[s.ID], e.listing = &s, nil; s.State == DeleteFinished {
+	e.segments[s.ID], e.listing = &s, nil
+	if s.State == DeleteFinished {
 		delete(e.segments, s.ID)
 	}
 }

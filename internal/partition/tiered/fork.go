@@ -132,7 +132,8 @@ func (h History) Branches(kept []*Segment) (all []Branch, others []*Segment) {
 		if !p.Whole() {
 			others = append(others, s)
 		}
-		if p.From = s.Fork.From; p.From < p.End {
+		p.From = s.Fork.From
+		if p.From < p.End {
 			spans = append(spans, p)
 		}
 	}

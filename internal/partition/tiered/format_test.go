@@ -33,7 +33,8 @@ func TestKafkasRecords(t *testing.T) {
 		for _, value := range values {
 			r, err := Decode(value)
 			again, _ := Encode(&r.Segment)
-			if states[r.State] = true; err != nil || !bytes.Equal(again, value) || CatalogPartition(r.Partition, 5) != int32(n) {
+			states[r.State] = true
+			if err != nil || !bytes.Equal(again, value) || CatalogPartition(r.Partition, 5) != int32(n) {
 				t.Fatalf("partition %d: %+v: %v\n%x\n%x", n, r, err, value, again)
 			}
 			for size := range len(value) {

@@ -46,7 +46,8 @@ func (h History) mayLackEpochsIn(damaged []Range) (runs []Range) {
 // Between returns the epochs with offsets in [from, end). None begins below from.
 func (h History) Between(from, end kafka.Offset) (out []Epoch) {
 	for i, e := range h.Epochs {
-		if e.Start = max(e.Start, from); e.Start < min(h.endOf(i), end) {
+		e.Start = max(e.Start, from)
+		if e.Start < min(h.endOf(i), end) {
 			out = append(out, e)
 		}
 	}

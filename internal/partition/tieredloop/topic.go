@@ -42,7 +42,8 @@ func (t topic) keepCreated(ctx context.Context) {
 			continue
 		}
 		if err := t.create(ctx); err != nil && ctx.Err() == nil {
-			if failures++; failures%warnEvery == firstWarning {
+			failures++
+			if failures%warnEvery == firstWarning {
 				t.Log.Warn("could not create the catalogue; nothing is uploaded", "topic", kafka.RemoteLogMetadata, "error", err)
 			}
 		}
@@ -105,7 +106,8 @@ func (t topic) Read(ctx context.Context, partition int32, from remote.Position) 
 	if err == nil {
 		page.End, err = l.offset(ctx, replica.LatestTimestamp)
 	}
-	if page.Next, page.Restart = from, from.TopicID != l.topicID; err == nil && !page.Restart {
+	page.Next, page.Restart = from, from.TopicID != l.topicID
+	if err == nil && !page.Restart {
 		err = l.fetch(ctx, &page)
 	}
 	if err == nil && page.Restart {
@@ -139,7 +141,8 @@ func (l leader) fetch(ctx context.Context, page *remote.Page) error {
 		return cmp.Or(err, errUnanswered)
 	}
 	p := &resp.Topics[0].Partitions[0]
-	if page.Restart = p.ErrorCode == kerr.OffsetOutOfRange.Code || p.DivergingEpoch.EndOffset >= 0; page.Restart {
+	page.Restart = p.ErrorCode == kerr.OffsetOutOfRange.Code || p.DivergingEpoch.EndOffset >= 0
+	if page.Restart {
 		return nil
 	}
 	return cmp.Or(withFix(p.ErrorCode), addBatches(page, p.RecordBatches))

@@ -466,7 +466,8 @@ func TestFetchResponseDecode(t *testing.T) {
 		if v.Unknown == nil {
 			n++
 			var r rpc.Response
-			if f.AppendTo(&r, v.Version); !bytes.Equal(r.Buf, b) {
+			f.AppendTo(&r, v.Version)
+			if !bytes.Equal(r.Buf, b) {
 				t.Errorf("version %d %s is encoded as\n%x, want\n%x", v.Version, v.Case, r.Buf, b)
 			}
 		}

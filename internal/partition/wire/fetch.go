@@ -480,7 +480,8 @@ func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 // Drop removes the most recently added partition.
 func (f *FetchResponse) Drop() {
 	t := &f.Topics[len(f.Topics)-1]
-	if t.Partitions = t.Partitions[:len(t.Partitions)-1]; len(t.Partitions) == 0 {
+	t.Partitions = t.Partitions[:len(t.Partitions)-1]
+	if len(t.Partitions) == 0 {
 		f.Topics = f.Topics[:len(f.Topics)-1]
 	}
 }

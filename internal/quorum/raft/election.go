@@ -346,7 +346,8 @@ func (r *Raft) pollElection(now time.Time) {
 		return
 	}
 	if r.role == Prospective && !r.awaitAllUntil.IsZero() {
-		if r.electionMaybeWon(now); r.role != Prospective {
+		r.electionMaybeWon(now)
+		if r.role != Prospective {
 			return
 		}
 	}

@@ -186,7 +186,8 @@ func (q *quorum) do(w []string) error {
 		}
 	case "lose":
 		m.election = raft.NoElection
-		if m.election.VoteLost = true; len(w) == 2 {
+		m.election.VoteLost = true
+		if len(w) == 2 {
 			m.election.CatchingUp = true
 			m.log, m.start, m.snaps, m.snapCtl = nil, 0, nil, nil
 		}

@@ -381,7 +381,8 @@ func (r *Raft) compareVoters(l LeaderChange, epoch kafka.LeaderEpoch) {
 	}
 	slices.Sort(own)
 	slices.Sort(leaders)
-	if r.otherVoters = !slices.Equal(own, leaders); r.otherVoters && epoch == r.epoch {
+	r.otherVoters = !slices.Equal(own, leaders)
+	if r.otherVoters && epoch == r.epoch {
 		r.note(true, "controller.quorum.voters differs from the leader's; write the same line on all nodes, or two leaders may be elected",
 			"voters", own, "leader", l.Leader, "leadersVoters", leaders)
 	}

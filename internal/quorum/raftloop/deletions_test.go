@@ -225,7 +225,8 @@ func (d deletion) run(t *testing.T) {
 			if err != nil {
 				t.Fatalf("cut after %d calls, outcome %d: %v", cut, outcome, err)
 			}
-			if d.check(t, n, after, done); t.Failed() {
+			d.check(t, n, after, done)
+			if t.Failed() {
 				t.Fatalf("cut after %d calls, outcome %d: %q", cut, outcome, n.names(t, after))
 			}
 		}
@@ -362,7 +363,8 @@ func TestDeletions(t *testing.T) {
 						err = n.snapshot()
 					}
 				}
-				if _, cut := n.r.opt.FS.List("data"); err == nil {
+				_, cut := n.r.opt.FS.List("data")
+				if err == nil {
 					err = cut // a failure to keep the bytes is only logged
 				}
 				return err

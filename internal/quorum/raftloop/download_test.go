@@ -25,7 +25,8 @@ func fetchInPieces(t testing.TB, data []byte, size int) (int, *raft.SnapshotFetc
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pos = end; ev == nil {
+		pos = end
+		if ev == nil {
 			continue
 		}
 		files, err := m.List("d")

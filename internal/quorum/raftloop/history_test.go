@@ -271,7 +271,8 @@ func TestMoreVotersOneDead(t *testing.T) {
 			s.kill(2, 3)
 			s.voters = after
 			s.start(append(span(4, after), 1)...)
-			if s.run(late); restarts { // its quorum-state has the new voters by now
+			s.run(late)
+			if restarts { // its quorum-state has the new voters by now
 				s.kill(1)
 				s.start(1)
 				s.run(time.Second)
@@ -319,7 +320,8 @@ func TestNewQuorumStarts(t *testing.T) {
 		s := newSite(t, 3, 1)
 		began := s.now
 		s.start(span(1, running)...)
-		if s.leader(); s.now.Sub(began) > limit {
+		s.leader()
+		if s.now.Sub(began) > limit {
 			t.Errorf("%d voters took %v", running, s.now.Sub(began))
 		}
 	}

@@ -18,7 +18,8 @@ func TestVoterWithWrongAddress(t *testing.T) {
 		s.start(1, 2)
 		l := s.leader()
 		s.start(3)
-		if s.run(5 * time.Second); dynamic {
+		s.run(5 * time.Second)
+		if dynamic {
 			_, err := l.r.UpgradeKRaftVersion(s.now, l.r.Status().Epoch, 1)
 			must(t, err)
 			s.run(time.Second)

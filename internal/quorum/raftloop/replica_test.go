@@ -245,7 +245,8 @@ func TestSnapshotInterval(t *testing.T) {
 	}
 	l.begin(2, 1)
 	l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = batches, 9 })
-	if l.deliver(); !slices.Equal(due, []kafka.Offset{4, 8}) {
+	l.deliver()
+	if !slices.Equal(due, []kafka.Offset{4, 8}) {
 		t.Errorf("snapshots were due at %v, want 4 and 8", due)
 	}
 }
@@ -270,7 +271,8 @@ func TestLeadershipEndsBeforeCommit(t *testing.T) {
 	l.r.Register(Callbacks{
 		Leader: func(c LeaderChange) { leads = c.Local },
 		Commit: func(b Batch) {
-			if commits++; leads && b.Epoch != 1 {
+			commits++
+			if leads && b.Epoch != 1 {
 				t.Errorf("the leader of epoch 1 got offset %d of epoch %d", b.LastOffset, b.Epoch)
 			}
 		},
@@ -281,7 +283,8 @@ func TestLeadershipEndsBeforeCommit(t *testing.T) {
 	}
 	l.begin(2, 2)
 	l.answer(1, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(1, 1, 2), 2 })
-	if l.deliver(); commits != 2 {
+	l.deliver()
+	if commits != 2 {
 		t.Errorf("%d batches were delivered, want 2", commits)
 	}
 }
@@ -366,7 +369,8 @@ func TestSnapshotAfterClockStep(t *testing.T) {
 		must(t, err)
 		l.answer(at, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = b, at+1 })
 	}
-	if l.deliver(); due != 1 {
+	l.deliver()
+	if due != 1 {
 		t.Errorf("%d snapshots were due, want 1", due)
 	}
 }
@@ -380,7 +384,8 @@ func TestOnlyVoterDeliversBetweenSyncs(t *testing.T) {
 	const records = 5
 	proposed := 0
 	propose := func() {
-		if proposed++; proposed <= records {
+		proposed++
+		if proposed <= records {
 			_, err := n.r.Propose(n.now, n.r.Status().Epoch, [][]byte{{1}})
 			must(t, err)
 		}

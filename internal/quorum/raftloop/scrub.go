@@ -54,7 +54,8 @@ func (r *Replica) scrub(now time.Time) error {
 	case s.next != kafka.NoOffset:
 		return r.checkSegment()
 	default:
-		if s.next, s.due = 0, now.Add(r.opt.ScrubInterval); !ok {
+		s.next, s.due = 0, now.Add(r.opt.ScrubInterval)
+		if !ok {
 			return nil
 		}
 		return r.checkSnapshot(newest, func() error { return nil })
@@ -71,10 +72,12 @@ func (r *Replica) checkSegment() error {
 		found, next, err = log.Health().InspectSegment(from, now)
 		return err
 	}, func(err error) error {
-		if s.busy = false; errors.Is(err, storage.ErrChanged) {
+		s.busy = false
+		if errors.Is(err, storage.ErrChanged) {
 			return nil
 		}
-		if s.next = next; err != nil {
+		s.next = next
+		if err != nil {
 			r.slog.Warn("scrub could not read the metadata log", "error", err)
 		}
 		if len(found) == 0 {

@@ -31,7 +31,8 @@ func (s Stored) Contents() (records, snapshot, formatted bool, err error) {
 		return false, false, false, fmt.Errorf("list %s: %w", s.Path(), err)
 	}
 	_, err = s.FS.Stat(s.LogDir + "/" + BootstrapFile)
-	if formatted = err == nil; !formatted && !errors.Is(err, fs.ErrNotExist) {
+	formatted = err == nil
+	if !formatted && !errors.Is(err, fs.ErrNotExist) {
 		return false, false, false, fmt.Errorf("look for %s: %w", BootstrapFile, err)
 	}
 	for _, e := range entries {

@@ -114,7 +114,8 @@ func (b *Backup) enqueue(done func(string, error)) error {
 func (b *Backup) Close(ctx context.Context) {
 	b.mu.Lock()
 	idle := b.idle
-	if b.closed = true; b.timer != nil {
+	b.closed = true
+	if b.timer != nil {
 		b.timer.Stop()
 	}
 	b.mu.Unlock()
@@ -149,11 +150,13 @@ func (b *Backup) run() {
 func (b *Backup) next(first bool) (waiting []func(string, error), ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if waiting, b.waiting = b.waiting, nil; first || len(waiting) > 0 {
+	waiting, b.waiting = b.waiting, nil
+	if first || len(waiting) > 0 {
 		return waiting, true
 	}
 	close(b.idle)
-	if b.idle = nil; b.timer != nil && !b.closed {
+	b.idle = nil
+	if b.timer != nil && !b.closed {
 		b.timer.Reset(backupCheck)
 	}
 	return nil, false

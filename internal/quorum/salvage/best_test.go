@@ -47,7 +47,8 @@ func randomHistory(r *rand.Rand, dynamic bool) *history {
 	next, change := kafka.BrokerID(len(now)), 0
 	for range 1 + r.IntN(12) {
 		if dynamic && r.IntN(2) == 0 && h.committed() >= change {
-			if now = slices.Clone(now); r.IntN(2) == 0 || len(now) == 1 {
+			now = slices.Clone(now)
+			if r.IntN(2) == 0 || len(now) == 1 {
 				now = append(now, next)
 				next++
 			} else {
@@ -89,7 +90,8 @@ func TestCompleteIsNeverWrong(t *testing.T) {
 			for _, v := range h.voters[end-1] {
 				set = set.With(raft.Voter{Key: raft.ReplicaKey{ID: v, Directory: kafka.UUID{1, byte(v)}}})
 			}
-			if c.Election.Voters = h.voters[end-1]; dynamic {
+			c.Election.Voters = h.voters[end-1]
+			if dynamic {
 				c.KRaft, c.Voters, c.Election.Voters = 1, set, nil
 			}
 			copies = append(copies, c)

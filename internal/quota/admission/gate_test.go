@@ -74,7 +74,8 @@ func TestGrantEndsWithItsSlice(t *testing.T) {
 		queueUp(g, group, Client, func() { seconds.Add(2) })
 	}
 	g.Grant(5 * time.Second)
-	if first.Wait(); g.Waiting() != 2 {
+	first.Wait()
+	if g.Waiting() != 2 {
 		t.Errorf("%d are waiting, want 2", g.Waiting())
 	}
 	g.SetLimit(1)
@@ -97,7 +98,8 @@ func TestStatsIncludeWaitsThatGoOn(t *testing.T) {
 	want.Waiting[Client], want.Waits[Client] = 1, 2
 	want.Waited[Client], want.Oldest[Client] = 9*time.Second, 4*time.Second
 	got := g.Stats()
-	if want.Pressure = got.Pressure; got != want || int(got.Pressure*100) != 45 {
+	want.Pressure = got.Pressure
+	if got != want || int(got.Pressure*100) != 45 {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	close(done)
@@ -128,7 +130,8 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 	g := NewGates([]string{"/d"}, 2, func() time.Time { return time.Unix(seconds.Load(), 0) })
 	f := func(at int64, want ...Overload) {
 		t.Helper()
-		if seconds.Store(at); !slices.Equal(g.Overloads(), want) {
+		seconds.Store(at)
+		if !slices.Equal(g.Overloads(), want) {
 			t.Errorf("got %v, want %v", g.Overloads(), want)
 		}
 	}

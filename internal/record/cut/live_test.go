@@ -52,7 +52,8 @@ func TestLiveKeepsTheOrderOfCoordinators(t *testing.T) {
 	if c.Records[1] != nil || !c.Unsure {
 		t.Errorf("a commit below its floor is undone, or the clocks aren't doubted: %+v", c)
 	}
-	if c = FindLive([]Coordinator{{oldClient(1, 100, 900), 1, 1}}, nil); !c.Hasty {
+	c = FindLive([]Coordinator{{oldClient(1, 100, 900), 1, 1}}, nil)
+	if !c.Hasty {
 		t.Errorf("a commit that ends while the ends are noted is taken for whole: %+v", c)
 	}
 }

@@ -85,7 +85,8 @@ func (l *Log) admit(now time.Time) (suppressed int, ok bool) {
 	if s := now.Unix(); s != l.second {
 		l.second, l.denials = s, 0
 	}
-	if l.denials++; l.denials > denialsPerSecond {
+	l.denials++
+	if l.denials > denialsPerSecond {
 		l.suppressed++
 		return 0, false
 	}

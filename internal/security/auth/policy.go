@@ -77,7 +77,8 @@ func (p *Policy) decide(first *pattern, c *Client, op kmsg.ACLOperation) Decisio
 				if r.operations&(1<<op) == 0 || !r.anyHost && !r.hosts.Contains(c.Host) {
 					continue
 				}
-				if d = (Decision{Allowed: r.allow, Reason: "matching ACL", ACL: r.acl}); !r.allow {
+				d = (Decision{Allowed: r.allow, Reason: "matching ACL", ACL: r.acl})
+				if !r.allow {
 					return d
 				}
 			}

@@ -30,7 +30,8 @@ type mechanism struct {
 // Client returns the mechanism that logs in to brokers whose principals begin with service.
 func (l Login) Client(service string) (sasl.Mechanism, error) {
 	_, err := l.config()
-	if _, realm := types.ParseSPNString(l.Principal); err == nil && l.Keytab != "" {
+	_, realm := types.ParseSPNString(l.Principal)
+	if err == nil && l.Keytab != "" {
 		_, err = l.keys(realm)
 	}
 	if err != nil {

@@ -58,7 +58,8 @@ func (l Login) config() (*krb5.Config, error) {
 var includable = regexp.MustCompile(`^([\w-]+|[^.].*\.conf)$`)
 
 func (p *profile) read(path string) error {
-	if path = filepath.Clean(path); slices.Contains(p.files, path) {
+	path = filepath.Clean(path)
+	if slices.Contains(p.files, path) {
 		return nil
 	}
 	p.files = append(p.files, path)

@@ -52,7 +52,8 @@ func (l Login) fetch(ctx context.Context, service, host string) (t *ticket, err 
 	}
 	// The service's session key must be AES. The client's own key may have an older type.
 	d := &conf.LibDefaults
-	if d.DefaultTGSEnctypeIDs = slices.DeleteFunc(d.DefaultTGSEnctypeIDs, func(t int32) bool { return !isAES(t) }); len(d.DefaultTGSEnctypeIDs) == 0 {
+	d.DefaultTGSEnctypeIDs = slices.DeleteFunc(d.DefaultTGSEnctypeIDs, func(t int32) bool { return !isAES(t) })
+	if len(d.DefaultTGSEnctypeIDs) == 0 {
 		return nil, errors.New("krb5.conf allows no AES; add aes256-cts-hmac-sha1-96 to default_tgs_enctypes or permitted_enctypes")
 	}
 	open := l.fromKeytab
@@ -110,7 +111,8 @@ var otherVersion = regexp.MustCompile(`matching key not found .* kvno: ([1-9]\d*
 
 func (l Login) fromKeytab(conf *krb5.Config) (*client.Client, requester, error) {
 	name, realm := types.ParseSPNString(l.Principal)
-	if realm = cmp.Or(realm, conf.LibDefaults.DefaultRealm); realm == "" {
+	realm = cmp.Or(realm, conf.LibDefaults.DefaultRealm)
+	if realm == "" {
 		return nil, nil, fmt.Errorf("the principal %s has no realm; append @REALM, or set default_realm in krb5.conf", l.Principal)
 	}
 	keys, err := l.keys(realm)

@@ -72,7 +72,8 @@ var certificateRule = regexp.MustCompile(`^(?:(DEFAULT)\s*|RULE:((?:\\.|[^\\/])*
 func ParseCertificateRules(text string) (CertificateRules, error) {
 	var rules CertificateRules
 	for {
-		if text = strings.TrimLeft(text, ", \t\r\n"); text == "" {
+		text = strings.TrimLeft(text, ", \t\r\n")
+		if text == "" {
 			return rules, nil
 		}
 		m := certificateRule.FindStringSubmatch(text)

@@ -80,7 +80,8 @@ func (p Properties) checkClasses(keys ...string) error {
 
 func (p Properties) list(key string) (out []string) {
 	for s := range strings.SplitSeq(p.Get(key), ",") {
-		if s = strings.TrimSpace(s); s != "" {
+		s = strings.TrimSpace(s)
+		if s != "" {
 			out = append(out, s)
 		}
 	}

@@ -154,7 +154,8 @@ func (p *filterParser) literal() any {
 
 func (p *filterParser) pattern() func(any) verdict {
 	text := p.token(patternToken)
-	if p.require(text != ""); text == "" {
+	p.require(text != "")
+	if text == "" {
 		return nil
 	}
 	end := strings.LastIndexByte(text, '/')

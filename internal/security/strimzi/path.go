@@ -15,7 +15,8 @@ const stepSyntax = `\.([\w:/-]+)|\.?\['([^'\\]+)'\]|\.?\["([^"\\]+)"\]|\[(\d{1,9
 var pathStep = regexp.MustCompile(`^(?:` + stepSyntax + `)`)
 
 func parsePath(text string) (p path, err error) {
-	if text = trim(text); strings.HasPrefix(text, "$") || strings.HasPrefix(text, "@") {
+	text = trim(text)
+	if strings.HasPrefix(text, "$") || strings.HasPrefix(text, "@") {
 		text = text[1:]
 	} else {
 		text = "." + text
@@ -45,7 +46,8 @@ func (p path) find(c Claims) (value any, found bool) {
 		case int:
 			// In the library, an element after the end of a list exists, and is null.
 			list, isList := value.([]any)
-			if value, found = nil, isList; step < len(list) {
+			value, found = nil, isList
+			if step < len(list) {
 				value = list[step]
 			}
 		}

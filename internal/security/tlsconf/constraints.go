@@ -149,7 +149,8 @@ const maxConstraintWork = 512 << 10
 type workLeft int
 
 func (w *workLeft) take(bytes int) error {
-	if *w -= workLeft(bytes); *w < 0 {
+	*w -= workLeft(bytes)
+	if *w < 0 {
 		return errors.New("its chain has too many name constraints for its names; reissue it with fewer names or authorities")
 	}
 	return nil
@@ -182,7 +183,8 @@ func (s *Settings) checkConstraints(chain []*x509.Certificate, host string, work
 			if err := work.take(len(c.RawTBSCertificate)); err != nil {
 				return err
 			}
-			if names = append(names, statedNames(c)...); !trusted {
+			names = append(names, statedNames(c)...)
+			if !trusted {
 				names = append(names, impliedNames(c)...)
 			}
 		}

@@ -224,13 +224,15 @@ func (p password) deriveModern(algorithm pkix.AlgorithmIdentifier, size int) ([]
 			return nil, errCostly
 		}
 		if size == 0 {
-			if size = params.Size; size < sha1.Size || size > sha512.BlockSize { // RFC 9579 forbids short keys
+			size = params.Size
+			if size < sha1.Size || size > sha512.BlockSize { // RFC 9579 forbids short keys
 				return nil, errDecrypt
 			}
 		}
 		h := sha1.New
 		if params.HMAC.Algorithm != nil {
-			if h = hashes[params.HMAC.Algorithm.String()]; h == nil {
+			h = hashes[params.HMAC.Algorithm.String()]
+			if h == nil {
 				return nil, unsupportedError{params.HMAC.Algorithm}
 			}
 		}

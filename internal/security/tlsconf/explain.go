@@ -200,7 +200,8 @@ func (s *Settings) constrainedIssuer(c *x509.Certificate) *x509.Certificate {
 		if isRoot(c) {
 			return nil
 		}
-		if c = issuerOf(c, s.anchors); c == nil || hasConstraints(c) {
+		c = issuerOf(c, s.anchors)
+		if c == nil || hasConstraints(c) {
 			return c
 		}
 	}

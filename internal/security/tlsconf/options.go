@@ -41,7 +41,8 @@ func LoadJava() (*Settings, error) {
 		}
 		return nil, errors.New(text)
 	}
-	if s.checkHost = true; s.trusted == nil {
+	s.checkHost = true
+	if s.trusted == nil {
 		s.trustStore = "a trust store (KAFKA_OPTS has no -D" + javaTrustStore + " that names a file)"
 	}
 	return s, nil

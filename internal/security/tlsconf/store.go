@@ -139,7 +139,8 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		// The option also reaches listeners that check no certificates, and they must start. So an
 		// unreadable store only fails the handshakes that need it.
 		err := st.read(path, pass)
-		if st.rescueAnchors(); err != nil || len(st.certs) == 0 {
+		st.rescueAnchors()
+		if err != nil || len(st.certs) == 0 {
 			s.trusted, s.unreadable = newPool(nil), cmp.Or(err, st.orSkipped("no certificate found"))
 			return nil
 		}
@@ -147,7 +148,8 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore = "a trust store (ssl.truststore.location is not set)"
 		return nil
 	}
-	if st.rescueAnchors(); err == nil && len(st.certs) == 0 {
+	st.rescueAnchors()
+	if err == nil && len(st.certs) == 0 {
 		err = st.orSkipped("no certificate found")
 	}
 	if err != nil {
@@ -360,7 +362,8 @@ func (st *store) pairs() ([]tls.Certificate, error) {
 func (st *store) chain(c *x509.Certificate) (chain []*x509.Certificate) {
 	for left := slices.Clone(st.certs); ; {
 		chain, left = append(chain, c), slices.DeleteFunc(left, c.Equal)
-		if c = issuerOf(c, left); c == nil {
+		c = issuerOf(c, left)
+		if c == nil {
 			return chain
 		}
 	}

@@ -64,7 +64,8 @@ func TestTrustInPKCS12(t *testing.T) {
 				got = append(got, c.Subject.CommonName)
 			}
 		}
-		if slices.Sort(got); strings.Join(slices.Compact(got), " ") != want {
+		slices.Sort(got)
+		if strings.Join(slices.Compact(got), " ") != want {
 			t.Errorf("%q: trusts %q, want %q", bags, got, want)
 		}
 	}

@@ -72,7 +72,8 @@ func (s *Settings) chooseProtocols(get func(string) string) error {
 	if len(versions) == 0 {
 		return errors.New("ssl.enabled.protocols must contain TLSv1.2 or TLSv1.3")
 	}
-	if names = splitList(get("ssl.cipher.suites")); len(names) > 0 {
+	names = splitList(get("ssl.cipher.suites"))
+	if len(names) > 0 {
 		var usable []uint16
 		for _, suite := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 			if slices.Contains(names, suite.Name) && !strings.Contains(suite.Name, "RC4") && !strings.Contains(suite.Name, "3DES") {

@@ -43,7 +43,8 @@ func LoadUser(pem, keyPassword string) (user *Settings, subject string, err erro
 // vouch for clients, so the client also trusts the listener's own chain.
 func (s *Settings) For(user *Settings) *Settings {
 	c := *s
-	if c.keys = nil; user != nil {
+	c.keys = nil
+	if user != nil {
 		c.keys, c.insist = user.keys, true
 	}
 	var own []*x509.Certificate

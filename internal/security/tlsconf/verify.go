@@ -69,7 +69,8 @@ func verifyLeaf(leaf *x509.Certificate, options x509.VerifyOptions) ([][]*x509.C
 		return nil, otherErr
 	}
 	bindsURIs := func(c *x509.Certificate) bool { return len(c.PermittedURIDomains)+len(c.ExcludedURIDomains) > 0 }
-	if paths = slices.DeleteFunc(paths, func(path []*x509.Certificate) bool { return slices.ContainsFunc(path[1:], bindsURIs) }); len(paths) == 0 {
+	paths = slices.DeleteFunc(paths, func(path []*x509.Certificate) bool { return slices.ContainsFunc(path[1:], bindsURIs) })
+	if len(paths) == 0 {
 		return nil, err
 	}
 	return paths, nil

@@ -53,8 +53,11 @@ func (p *Partition) Acquire(now time.Time, rules Rules, d Demand, from kafka.Off
 		}
 		if b.Aborted {
 			p.skip(from, b.Last)
-		} else if p.skip(from, b.First-1); !p.acquireBatch(&a, max(from, b.First), b.Last) {
-			break
+		} else {
+			p.skip(from, b.First-1)
+			if !p.acquireBatch(&a, max(from, b.First), b.Last) {
+				break
+			}
 		}
 		from = max(from, b.Last+1)
 	}
@@ -99,7 +102,8 @@ func (p *Partition) acquireBatch(a *acquisition, at, last kafka.Offset) bool {
 		s := &p.spans[p.find(at)]
 		n := min(s.Last, last) - at + 1
 		if s.available() {
-			if n = min(n, a.allowance(s)); n <= 0 {
+			n = min(n, a.allowance(s))
+			if n <= 0 {
 				return false
 			}
 			p.change(at, at+n-1, a.lock)
@@ -135,7 +139,8 @@ func (a *acquisition) lock(s *span) {
 	s.Count++
 	if s.lot == nil {
 		n := len(a.acquired)
-		if s.lot = a.lot; n == 0 || a.acquired[n-1].Count > 1 || !a.Exact && a.lot.size >= a.BatchSize {
+		s.lot = a.lot
+		if n == 0 || a.acquired[n-1].Count > 1 || !a.Exact && a.lot.size >= a.BatchSize {
 			s.lot = new(lot)
 		}
 		s.lot.size += s.size()

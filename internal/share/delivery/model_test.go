@@ -182,7 +182,8 @@ func (m *model) finishWrite(ok bool) {
 		m.store(*m.inFlight)
 		for _, a := range m.sent {
 			for i, kind := range a.Types {
-				if f := &m.offsets[a.First+int64(i)]; kind != Renew {
+				f := &m.offsets[a.First+int64(i)]
+				if kind != Renew {
 					f.holder, f.final = "", kind != Release
 				}
 			}

@@ -127,7 +127,8 @@ func (p *Partition) change(first, last kafka.Offset, f func(*span)) {
 	}
 	if from > 0 && from < to {
 		joined := p.spans[from-1]
-		if joined.First, joined.Last = p.spans[from].First, p.spans[from].Last; joined == p.spans[from] {
+		joined.First, joined.Last = p.spans[from].First, p.spans[from].Last
+		if joined == p.spans[from] {
 			p.spans[from-1].Last = joined.Last
 			p.spans = slices.Delete(p.spans, from, from+1)
 		}

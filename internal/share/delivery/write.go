@@ -46,7 +46,8 @@ func (p *Partition) Written(ok bool) {
 		if s.write != inFlight {
 			continue
 		}
-		if s.write = written; !ok && s.member != "" {
+		s.write = written
+		if !ok && s.member != "" {
 			s.Status = share.Acquired
 		} else {
 			s.member, s.expires = "", time.Time{}

@@ -61,9 +61,12 @@ func (s *States) EndOffsets(partitions []kafka.TopicPartition, done func([]kafka
 		t := image.Topic(tp.Topic)
 		if t == nil || !t.Has(tp.Partition) {
 			errs[i] = kerr.UnknownTopicOrPartition
-		} else if places[tp] = append(places[tp], i); len(places[tp]) == 1 {
-			p, _ := t.Partition(tp.Partition)
-			requests[p.Leader] = askLatest(requests[p.Leader], tp)
+		} else {
+			places[tp] = append(places[tp], i)
+			if len(places[tp]) == 1 {
+				p, _ := t.Partition(tp.Partition)
+				requests[p.Leader] = askLatest(requests[p.Leader], tp)
+			}
 		}
 	}
 	var leaderReplaced atomic.Bool

@@ -123,7 +123,8 @@ func (s *States) take(l lane) map[share.Key][]*call {
 			later = append(later, c)
 		}
 	}
-	if s.waiting[l] = later; len(calls) == 0 {
+	s.waiting[l] = later
+	if len(calls) == 0 {
 		delete(s.waiting, l)
 	}
 	return calls

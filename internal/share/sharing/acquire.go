@@ -120,7 +120,8 @@ func listBatches(read *replica.Read, committed bool, from kafka.Offset, length i
 		if h.Control() {
 			delete(aborting, h.ProducerID())
 		}
-		if b.Aborted = h.Transactional() && aborting[h.ProducerID()]; !b.Aborted {
+		b.Aborted = h.Transactional() && aborting[h.ProducerID()]
+		if !b.Aborted {
 			length -= b.Last - b.First + 1
 		}
 		batches, positions, from = append(batches, b), append(positions, positions[len(batches)]+size), b.Last+1

@@ -43,7 +43,8 @@ func DeadLetterBatch(now time.Time, group string, from *replica.Replica, letters
 			break
 		}
 		b.Append(now.UnixMilli(), key, value, headers...)
-		if l.First++; l.First > l.Last {
+		l.First++
+		if l.First > l.Last {
 			letters = letters[1:]
 		}
 	}
@@ -90,7 +91,8 @@ func (o *originals) find(now time.Time, offset kafka.Offset) (*record.Record, er
 		}
 	}
 	for o.current == nil || o.current.Offset < offset {
-		if o.current = nil; !o.reader.Next() {
+		o.current = nil
+		if !o.reader.Next() {
 			return nil, nil
 		}
 		o.current = o.reader.Record()

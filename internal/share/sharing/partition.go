@@ -110,7 +110,8 @@ func (p *Partition) step(f func(now time.Time)) (ran bool) {
 		letters     []delivery.DeadLetter
 	)
 	p.locked(func() {
-		if ran = p.ended == nil && p.state != nil; !ran {
+		ran = p.ended == nil && p.state != nil
+		if !ran {
 			return
 		}
 		now := p.set.opts.Now()

@@ -111,7 +111,8 @@ func changed(image *metadata.Image, old []Entry, add, forget []kafka.TopicIDPart
 		}
 		if !e.Seen {
 			t := image.TopicByID(e.TopicID)
-			if e.Seen = t != nil && t.Has(e.Partition); !e.Seen {
+			e.Seen = t != nil && t.Has(e.Partition)
+			if !e.Seen {
 				unseen++
 			}
 		}

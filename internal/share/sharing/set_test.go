@@ -155,7 +155,8 @@ func TestAcknowledgementWaitsForTheCoordinator(t *testing.T) {
 func TestStartOffsetIsStoredAtOnce(t *testing.T) {
 	b := newBroker(t)
 	b.load(-1)
-	if b.timer(); b.asked.StartOffset != 3 {
+	b.timer()
+	if b.asked.StartOffset != 3 {
 		t.Errorf("stored the start offset %d, want 3", b.asked.StartOffset)
 	}
 }
@@ -166,7 +167,8 @@ func TestPartitionEndsWithItsTopic(t *testing.T) {
 	b.apply(&schema.RemoveTopicRecord{TopicID: orders.TopicID})
 	b.acquires(p, alice, "NOT_LEADER_OR_FOLLOWER")
 	b.Close(alice)
-	if b.Close(bob); len(b.groups) > 0 {
+	b.Close(bob)
+	if len(b.groups) > 0 {
 		t.Error("the group is still in memory")
 	}
 }

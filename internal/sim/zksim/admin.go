@@ -134,10 +134,13 @@ func (a *admin) deleteTopic(b *broker, t *topic) {
 		change := c.check.attempt(f, "")
 		forward(a, b, &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: t.id}}},
 			func(r *kmsg.DeleteTopicsResponse) int16 { return r.Topics[0].ErrorCode }, func(*kmsg.DeleteTopicsResponse) { c.check.inLog(change) })
-	} else if t = named(c.zk.topics, t.name); t != nil && !t.marked {
-		c.check.doomed[t.id] = true
-		c.check.inZooKeeper(f, "")
-		c.check.must(c.zk.commit(nil, c.zk.put(deletionsDir+t.name, nil)...))
+	} else {
+		t = named(c.zk.topics, t.name)
+		if t != nil && !t.marked {
+			c.check.doomed[t.id] = true
+			c.check.inZooKeeper(f, "")
+			c.check.must(c.zk.commit(nil, c.zk.put(deletionsDir+t.name, nil)...))
+		}
 	}
 }
 
@@ -147,9 +150,12 @@ func (a *admin) addPartition(b *broker, t *topic) {
 		forward(a, b, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: t.name, Count: int32(len(t.partitions) + 1),
 			Assignment: []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: replicas}}}}},
 			func(r *kmsg.CreatePartitionsResponse) int16 { return r.Topics[0].ErrorCode }, func(*kmsg.CreatePartitionsResponse) { c.Stats["partitions added in the log"]++ })
-	} else if t = named(c.zk.topics, t.name); t != nil && !t.marked && len(c.broker(b.follows).controller.plan) == 0 {
-		c.check.direct("topics/" + t.name)
-		c.check.must(c.zk.commit(nil, c.zk.put(topicsDir+t.name, c.zk.encodeTopic(t.id, append(slices.Clone(t.partitions), state{replicas: replicas})))...))
+	} else {
+		t = named(c.zk.topics, t.name)
+		if t != nil && !t.marked && len(c.broker(b.follows).controller.plan) == 0 {
+			c.check.direct("topics/" + t.name)
+			c.check.must(c.zk.commit(nil, c.zk.put(topicsDir+t.name, c.zk.encodeTopic(t.id, append(slices.Clone(t.partitions), state{replicas: replicas})))...))
+		}
 	}
 }
 
@@ -199,7 +205,8 @@ func (a *admin) set(b *broker, f fact) {
 		var node aclNode
 		c.zk.decode(aclDir+f.subject, &node)
 		node.ACLs = slices.DeleteFunc(node.ACLs, func(e aclEntry) bool { return e.Principal == f.key })
-		if node.Version = 1; value != "" {
+		node.Version = 1
+		if value != "" {
 			node.ACLs = append(node.ACLs, aclEntry{f.key, "Allow", "Read", "*"})
 		}
 		ops := c.zk.put(aclDir+f.subject, c.zk.encode(node))
@@ -211,7 +218,8 @@ func (a *admin) set(b *broker, f fact) {
 	case !c.zk.claimed():
 		node := configNode{1, map[string]string{}}
 		c.zk.decode(configDir+f.subject, &node)
-		if node.Config[f.key] = value; value == "" {
+		node.Config[f.key] = value
+		if value == "" {
 			delete(node.Config, f.key)
 		}
 		c.check.inZooKeeper(f, value)

@@ -153,7 +153,8 @@ func (b *broker) heartbeat() {
 	b.asking = true
 	var req kmsg.Request = &kmsg.BrokerHeartbeatRequest{Version: 1, BrokerID: b.id, BrokerEpoch: b.kraftEpoch,
 		CurrentMetadataOffset: b.image.Provenance().Offset, WantShutdown: b.stopping}
-	if level := int16(b.c.version); b.kraftEpoch < 0 {
+	level := int16(b.c.version)
+	if b.kraftEpoch < 0 {
 		req = &kmsg.BrokerRegistrationRequest{Version: 3, BrokerID: b.id, ClusterID: clusterID, IncarnationID: b.incarnation,
 			IsMigratingZkBroker: b.mode == migratingMode, LogDirs: [][16]byte{b.directory}, PreviousBrokerEpoch: -1,
 			Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: listener, Host: fmt.Sprint("b", b.id), Port: 9092}},
@@ -338,7 +339,8 @@ func (b *broker) updateMetadata(o *order) {
 		clear(b.leaders)
 	}
 	for _, s := range o.states {
-		if b.leaders[s.TopicPartition] = s.leader; s.leader == deleted {
+		b.leaders[s.TopicPartition] = s.leader
+		if s.leader == deleted {
 			delete(b.leaders, s.TopicPartition)
 		}
 	}

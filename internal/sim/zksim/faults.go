@@ -153,7 +153,8 @@ func (f *faults) reach(at moment) {
 		if p.at != at {
 			continue
 		}
-		if p.skip--; p.skip != -1 {
+		p.skip--
+		if p.skip != -1 {
 			continue
 		}
 		c.w.After(p.delay, func() {

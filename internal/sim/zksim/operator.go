@@ -66,7 +66,8 @@ func (o *operator) roll(from, to mode) (waits string, more bool) {
 	if len(left) == 0 {
 		return "", false
 	}
-	if waits = o.calm(); waits == "" {
+	waits = o.calm()
+	if waits == "" {
 		pick(c.rand, left...).restart(to)
 		_, brokerRules := c.check.ruler.(*zkController)
 		c.check.twoRules = c.check.twoRules || to == kraftMode && c.check.byHand && brokerRules

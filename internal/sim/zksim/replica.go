@@ -138,7 +138,8 @@ func (r *replica) advance() {
 		}
 	}
 	if end > r.highWatermark {
-		if r.highWatermark = end; end > r.epochStart {
+		r.highWatermark = end
+		if end > r.epochStart {
 			r.served = r.b.c.w.Now
 			r.b.c.check.acknowledged(r)
 		}
@@ -169,7 +170,8 @@ func (r *replica) alterISR(want *state) {
 			r.isr, r.partitionEpoch, r.pending = a.isr, a.partitionEpoch, nil
 		} // in all other cases, it waits for a new state from the controller
 	}
-	if epoch := b.zkEpoch; !b.followsKRaft {
+	if !b.followsKRaft {
+		epoch := b.zkEpoch
 		askZkController(b, func(k *zkController, answer func(isrAnswer)) { k.alterISR(epoch, *want, answer) }, done)
 		return
 	}

@@ -78,7 +78,8 @@ func (k *zkController) step() {
 		return
 	case len(k.plan) > 0:
 		err := k.zk.commit(k, append([]znode.Op{k.fence}, k.plan[0]...)...)
-		if k.plan = k.plan[1:]; err != nil {
+		k.plan = k.plan[1:]
+		if err != nil {
 			k.plan, k.then = nil, nil
 			k.resigned = k.zk.tree()[epochPath].Version != k.fence.Version
 		} else if then := k.then; len(k.plan) == 0 && then != nil {
@@ -150,7 +151,8 @@ func (k *zkController) repair(s state) bool {
 	alive := without(s.isr, k.dead)
 	switch {
 	case s.isr == nil:
-		if s.isr = without(s.replicas, k.dead); len(s.isr) == 0 {
+		s.isr = without(s.replicas, k.dead)
+		if len(s.isr) == 0 {
 			return false
 		}
 		s.leader, s.leaderEpoch = s.isr[0], -1
@@ -182,7 +184,8 @@ func (k *zkController) move(t *topic, s state) bool {
 	case s.leader == -1 || len(without(target, in(s.isr))) > 0:
 		return false
 	}
-	if s.isr = target; !slices.Contains(target, s.leader) {
+	s.isr = target
+	if !slices.Contains(target, s.leader) {
 		s.leader = target[0]
 	}
 	k.write(s)
@@ -227,7 +230,8 @@ func (k *zkController) deleteTopic(name string) bool {
 				waits = waits || len(k.peers[id].queue) > 0
 			}
 		}
-		if k.deleting[t.id] = true; waits {
+		k.deleting[t.id] = true
+		if waits {
 			return false
 		}
 	}

@@ -40,7 +40,8 @@ func (t *Table) AddNotice(now time.Duration, s *Sender, refused bool, text strin
 			return
 		}
 		*seen = true
-		if n := (&Notice{e.Key, s.Listener, refused, text}); t.log.take(now) {
+		n := (&Notice{e.Key, s.Listener, refused, text})
+		if t.log.take(now) {
 			due = n
 		} else {
 			e.unlogged = n

@@ -93,7 +93,8 @@ func (t *Table) change(now time.Duration, s *Sender, f func(*entry)) {
 		e.Software, e.SoftwareVersion = Shorten(s.Software), Shorten(s.SoftwareVersion)
 	}
 	f(e)
-	if t.size += e.size(); t.size > maxTableBytes {
+	t.size += e.size()
+	if t.size > maxTableBytes {
 		t.dropLeastBusy(now)
 	}
 }

@@ -62,7 +62,8 @@ func TestGoneClientsCostNothing(t *testing.T) {
 	if got := table.ranked(Retention, Query{}); len(got) != 1 || len(got[0].Writes) != 1 || got[0].Writes[0].Bytes != 2 {
 		t.Errorf("%+v", got)
 	}
-	if table.Expire(3 * Retention); table.size != 0 || table.byKey != nil {
+	table.Expire(3 * Retention)
+	if table.size != 0 || table.byKey != nil {
 		t.Errorf("%d bytes are left", table.size)
 	}
 }

@@ -71,7 +71,8 @@ const keptNotes = 512
 // Reset prepares the notes for another request.
 func (n *Notes) Reset() {
 	clear(n.used)
-	if n.used, n.errorCode = n.used[:0], 0; cap(n.used) > keptNotes {
+	n.used, n.errorCode = n.used[:0], 0
+	if cap(n.used) > keptNotes {
 		n.used = nil
 	}
 }

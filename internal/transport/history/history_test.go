@@ -98,7 +98,8 @@ func TestLag(t *testing.T) {
 	h := New(began.Start())
 	of := func(records int64) []Lag { return []Lag{{Group: "g", Records: records}} }
 	for i, lags := range [][]Lag{of(5), nil, of(0), of(Unknown), of(3), {}, nil, of(7), nil} {
-		if write(h, Slot(i+1), 0); lags != nil {
+		write(h, Slot(i+1), 0)
+		if lags != nil {
 			h.AddLags(lags)
 		}
 	}
@@ -125,7 +126,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		h.AddLags(lags)
 	}
 	size := heap() - before
-	if t.Log(size, "bytes"); size > 10e6 {
+	t.Log(size, "bytes")
+	if size > 10e6 {
 		t.Error("that is more than 10 MB")
 	}
 	check(t, len(h.topics.rows)+len(h.groups.rows), fmt.Sprint(maxTopics+maxGroups))

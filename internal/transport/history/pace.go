@@ -30,7 +30,8 @@ func (p *Pace) Measured(now Slot, lags []Lag, positions int) {
 	for _, l := range lags {
 		digest += (int64(crc32.ChecksumIEEE([]byte(l.Group))) + 1) * (l.Records + 1)
 	}
-	if p.doublings = min(p.doublings+1, maxDoublings); digest != p.digest {
+	p.doublings = min(p.doublings+1, maxDoublings)
+	if digest != p.digest {
 		p.Wake()
 	}
 	p.last, p.pause, p.digest = now, Slot(1+positions/positionsPerSlot), digest

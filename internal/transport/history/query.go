@@ -141,7 +141,8 @@ func (h *History) lines(q Query, metrics []Metric, value source) Lines {
 					sum, known, highest = sum+v, known+1, max(highest, v)
 				}
 			}
-			if points[p] = highest; known > 0 && m.isRate() {
+			points[p] = highest
+			if known > 0 && m.isRate() {
 				points[p] = sum / known
 			}
 		}

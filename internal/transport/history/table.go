@@ -80,7 +80,8 @@ func (t *table) evictBelow(weight float64) bool {
 		return false
 	}
 	lightest := slices.MinFunc(t.rows, func(a, b *series) int { return cmp.Compare(a.weight, b.weight) })
-	if t.floor = lightest.weight; t.floor >= weight {
+	t.floor = lightest.weight
+	if t.floor >= weight {
 		return false
 	}
 	t.complete = max(t.complete, lightest.end)

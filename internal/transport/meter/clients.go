@@ -46,7 +46,8 @@ func (c *Connection) Add(now time.Time, r *activity.Request) {
 	if c.tally.Due(r.At) {
 		c.clients.take(now, &c.tally)
 	}
-	if c.tally.Add(r); c.tally.Full() {
+	c.tally.Add(r)
+	if c.tally.Full() {
 		c.clients.take(now, &c.tally)
 	}
 }

@@ -71,7 +71,8 @@ func (h *Histogram) Read(now time.Time) *Snapshot {
 func (s *Snapshot) Quantile(q float64) float64 {
 	left := max(int64(math.Ceil(q*float64(s.recent))), 1)
 	for i, n := range s.counts {
-		if left -= n; left <= 0 {
+		left -= n
+		if left <= 0 {
 			return middle(i)
 		}
 	}

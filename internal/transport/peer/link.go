@@ -321,7 +321,8 @@ func (l *link) write(conn *connection) error {
 		return err
 	}
 	_, err := conn.nc.Write(out)
-	if l.buf = out; cap(out) > keptBuffer {
+	l.buf = out
+	if cap(out) > keptBuffer {
 		l.buf = nil
 	}
 	return err

@@ -146,7 +146,8 @@ func (n *node) serve(conn net.Conn) {
 				n.t.Errorf("the server cannot read API %d version %d: %v", key, version, err)
 				return
 			}
-			if body = n.handle(n, conn, req, id); body == nil {
+			body = n.handle(n, conn, req, id)
+			if body == nil {
 				continue
 			}
 			if req.IsFlexible() {

@@ -27,7 +27,8 @@ func (c *Client) probe(to []Endpoint, timeout time.Duration) (refusal error) {
 		if err == nil {
 			return conn.Close()
 		}
-		if refusal = err; !Refused(err) {
+		refusal = err
+		if !Refused(err) {
 			return err
 		}
 	}

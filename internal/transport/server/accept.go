@@ -254,11 +254,13 @@ func (q *connectionQuota) enter(l *listener, a netip.Addr) (most int, ok bool) {
 
 func (q *connectionQuota) leave(l *listener, a netip.Addr) {
 	q.mu.Lock()
-	if q.byAddr[a]--; q.byAddr[a] == 0 {
+	q.byAddr[a]--
+	if q.byAddr[a] == 0 {
 		delete(q.byAddr, a)
 	}
 	q.total--
-	if q.per[l]--; q.per[l] == 0 {
+	q.per[l]--
+	if q.per[l] == 0 {
 		delete(q.per, l) // the listener may have been removed
 	}
 	q.mu.Unlock()

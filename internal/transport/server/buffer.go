@@ -150,7 +150,8 @@ func (b *budget) try(c *conn, n int) bool {
 		if b.reserve.serves(n) {
 			c.claim.reservePlace = b.reserve.waiting.PushBack(c.claim)
 		}
-		if b.grantLocked(c); c.claim.place != nil {
+		b.grantLocked(c)
+		if c.claim.place != nil {
 			b.totals.Waits++
 			b.missLocked()
 		}
@@ -180,7 +181,8 @@ func (b *budget) grantLocked(caller *conn) {
 		if w == nil {
 			return
 		}
-		if b.dequeueLocked(w); w.c != caller {
+		b.dequeueLocked(w)
+		if w.c != caller {
 			b.totals.Waited += time.Since(w.since)
 			w.c.wake()
 		}
@@ -304,7 +306,8 @@ func (b *budget) left() int64 {
 // forget ends the wait of a connection, if there is one. If its turn has come, it passes to others.
 func (b *budget) forget(c *conn) {
 	if w := c.claim; w != nil {
-		if c.claim = nil; !b.withdraw(w) {
+		c.claim = nil
+		if !b.withdraw(w) {
 			b.releaseTo(w.fromReserve, w.bytes)
 		}
 	}

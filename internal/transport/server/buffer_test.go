@@ -55,7 +55,8 @@ func TestWaitersTakeTurns(t *testing.T) {
 			}
 			b.forget(late)
 		}
-		if b.release(size); b.left() != int64(size) {
+		b.release(size)
+		if b.left() != int64(size) {
 			t.Errorf("%d of %d bytes are left", b.left(), size)
 		}
 	}
@@ -70,7 +71,8 @@ func TestWaitingHugeFrameIsPassed(t *testing.T) {
 	if b.try(&huge, 30<<20) || b.try(&ordinary, 1<<20) {
 		t.Fatal("granted more than the budget")
 	}
-	if b.release(2 << 20); b.try(&huge, 30<<20) || !b.try(&ordinary, 1<<20) {
+	b.release(2 << 20)
+	if b.try(&huge, 30<<20) || !b.try(&ordinary, 1<<20) {
 		t.Error("the free bytes didn't go to the ordinary frame")
 	}
 }
@@ -81,7 +83,8 @@ func TestReserve(t *testing.T) {
 	b := newBudget(total)
 	f := func(c *conn, n int, want bool) {
 		t.Helper()
-		if c.budget = b; c.charge(n, n) != want {
+		c.budget = b
+		if c.charge(n, n) != want {
 			t.Fatalf("granted %d bytes: %v", n, !want)
 		}
 	}

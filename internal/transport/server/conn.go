@@ -238,7 +238,8 @@ func (c *conn) run() (err error) {
 		if err == nil {
 			err = c.respondReady()
 		}
-		if ferr := c.flush(); err == nil {
+		ferr := c.flush()
+		if err == nil {
 			err = ferr
 		}
 		c.count()
@@ -580,7 +581,8 @@ func (c *conn) handleFrames() error {
 		if 4+int(size) > window {
 			c.lastSize, c.quiet = 4+int(size), 0
 		} else if c.lastSize > 0 {
-			if c.quiet++; c.quiet > quietFrames {
+			c.quiet++
+			if c.quiet > quietFrames {
 				c.lastSize = 0
 			}
 		}
@@ -795,7 +797,8 @@ func (c *conn) respondReady() error {
 		} else {
 			c.held -= len(s.req.Response.Buf)
 		}
-		if c.head = s.next; c.head == nil {
+		c.head = s.next
+		if c.head == nil {
 			c.tail = nil
 		}
 		c.queued--

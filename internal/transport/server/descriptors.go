@@ -118,7 +118,8 @@ func (l *listener) silentSince(before int64) *conn {
 		if c.dead.Load() == nil && !c.served.Load() && c.active.Load() < before {
 			return c
 		}
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			break
 		}
 	}
@@ -145,13 +146,15 @@ func (s *Server) leastNeeded(newcomer *conn, all bool) *conn {
 		}
 		left := sample
 		for c := range l.conns { // starts at a random place
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				break
 			}
 			if c.dead.Load() != nil || c == newcomer {
 				continue
 			}
-			if seen++; !c.served.Load() {
+			seen++
+			if !c.served.Load() {
 				seenUnserved++
 				unserved = older(unserved, c)
 			}

@@ -105,7 +105,8 @@ func (k *cork) Read(b []byte) (int, error) {
 	if !k.handshaking || err != nil {
 		return n, err
 	}
-	if k.received += n; k.received > maxHandshakeBytes {
+	k.received += n
+	if k.received > maxHandshakeBytes {
 		return 0, errHugeHandshake
 	}
 	if k.received > freeHandshakeBytes {

@@ -57,7 +57,8 @@ func (l *refusalLog) Log(r *rpc.Request, x rpc.Refusal) {
 	default:
 		message, attrs = "refused a change", append(attrs, "api", kmsg.NameForKey(r.Key))
 	}
-	if attrs = append(attrs, "error", audit.Quoted(x.Cause.Error())); x.Detail != "" {
+	attrs = append(attrs, "error", audit.Quoted(x.Cause.Error()))
+	if x.Detail != "" {
 		attrs = append(attrs, "detail", audit.Quoted(x.Detail))
 	}
 	l.log.Info(message, append(attrs, "principal", audit.Quoted(r.Conn.Principal), "address", audit.Quoted(r.Conn.Remote.Addr().Unmap().String()),

@@ -35,7 +35,8 @@ func describeRequest(r *rpc.Request) string {
 	if req == nil || len(r.Body) > maxDescribed {
 		return notDescribed
 	}
-	if req.SetVersion(r.Version); schema.ReadRequest(req, r.Body) != nil {
+	req.SetVersion(r.Version)
+	if schema.ReadRequest(req, r.Body) != nil {
 		return notDescribed
 	}
 	return describeMessage(req)
@@ -55,7 +56,8 @@ func describeResponse(r *rpc.Request) string {
 		body, at = append(body, out.Buf[at:p.At]...), p.At
 		body = body[:len(body)+p.Len()]
 	}
-	if resp.SetVersion(r.Version); schema.ReadResponse(resp, append(body, out.Buf[at:]...)) != nil {
+	resp.SetVersion(r.Version)
+	if schema.ReadResponse(resp, append(body, out.Buf[at:]...)) != nil {
 		return notDescribed
 	}
 	return describeMessage(resp)

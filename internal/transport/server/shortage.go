@@ -50,7 +50,8 @@ func (b *budget) miss() {
 }
 
 func (b *budget) missLocked() {
-	if b.missed = true; !b.watched && b.watch != nil {
+	b.missed = true
+	if !b.watched && b.watch != nil {
 		b.watched = true
 		b.watch()
 	}
@@ -68,7 +69,8 @@ func (b *budget) noteLook() (short, watched bool) {
 		b.since = time.Now()
 	}
 	short, b.missed = waiting || b.missed, false
-	if b.calmLooks++; short {
+	b.calmLooks++
+	if short {
 		b.calmLooks = 0
 	}
 	b.watched = b.calmLooks < lingerLooks

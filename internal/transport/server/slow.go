@@ -72,7 +72,8 @@ func (c *conn) beginTrace(s *slot) {
 	*s.trace = trace{api: s.api.Name, version: r.Version, correlation: r.CorrelationID, clientID: r.ClientID, size: r.Size, arrived: at, since: at}
 	r.Trace = &s.trace.Trace
 	c.enter(s, local)
-	if s.trace.slow = slow; logsAll {
+	s.trace.slow = slow
+	if logsAll {
 		s.trace.request, s.trace.response = describeRequest(r), "(none)"
 	}
 }
@@ -157,7 +158,8 @@ func (c *conn) traceSent(ok bool) {
 		c.traces.advance(t, sending, now)
 		c.judge(t, ok)
 	}
-	if c.traces.unsent = c.traces.unsent[:0]; cap(c.traces.unsent) > 16 {
+	c.traces.unsent = c.traces.unsent[:0]
+	if cap(c.traces.unsent) > 16 {
 		c.traces.unsent = nil // an idle connection must not keep the memory of a burst
 	}
 }

@@ -16,7 +16,8 @@ func TestVoluntaryWaits(t *testing.T) {
 	f := func(tr trace, from, until, want time.Duration) {
 		t.Helper()
 		tr.since = at(from)
-		if ts.advance(&tr, local, at(until)); tr.excused != want*time.Millisecond {
+		ts.advance(&tr, local, at(until))
+		if tr.excused != want*time.Millisecond {
 			t.Errorf("%v are excused, want %d ms", tr.excused, want)
 		}
 	}

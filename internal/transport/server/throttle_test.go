@@ -54,7 +54,8 @@ func TestAddressRateCloses(t *testing.T) {
 func TestMutedConnectionReturnsBudget(t *testing.T) {
 	const budget = 8 << 20
 	w := start(t, Config{QueuedBytes: budget}, map[int16]rpc.Handler{echoKey: func(r *rpc.Request) *rpc.Pending {
-		if r.Response.Throttle = time.Millisecond; r.CorrelationID == 3 {
+		r.Response.Throttle = time.Millisecond
+		if r.CorrelationID == 3 {
 			r.Response.Throttle = time.Hour
 		}
 		return nil

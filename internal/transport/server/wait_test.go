@@ -175,7 +175,8 @@ func TestOrderUnderLoad(t *testing.T) {
 			for n := int32(0); n < each; {
 				var b []byte
 				for range 1 + r.IntN(40) {
-					if n++; n > each {
+					n++
+					if n > each {
 						break
 					}
 					key := int16(echoKey)

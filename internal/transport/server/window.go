@@ -84,7 +84,8 @@ func (c *conn) charge(part, whole int) bool {
 	}
 	share, partial := part, c.claim == nil && part < whole && c.budget.tryPart(part)
 	if !partial {
-		if share = whole; !c.budget.try(c, whole) {
+		share = whole
+		if !c.budget.try(c, whole) {
 			return false
 		}
 	}

@@ -61,7 +61,8 @@ func TestMemoryFollowsBytes(t *testing.T) {
 func TestWindowOfProducer(t *testing.T) {
 	c := newReceiver(newBudget(256 << 20))
 	c.lastSize = 900_000
-	if c.receive(1<<20, 0, 1<<20); c.widened != 1 {
+	c.receive(1<<20, 0, 1<<20)
+	if c.widened != 1 {
 		t.Errorf("the window was replaced %d times", c.widened)
 	}
 }

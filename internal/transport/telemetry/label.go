@@ -67,12 +67,14 @@ func Label(metrics []byte, labels []Attribute, maxBytes int) ([]byte, error) {
 			run.scopes = append(run.scopes, next.scopes...)
 			continue
 		}
-		if endRun(); len(out) > 2*maxBytes {
+		endRun()
+		if len(out) > 2*maxBytes {
 			return nil, errResources
 		}
 		run = next
 	}
-	if endRun(); p.failed {
+	endRun()
+	if p.failed {
 		return nil, errMalformed
 	}
 	return out, nil
@@ -141,7 +143,8 @@ func (p *parser) fields(message []byte) iter.Seq[field] {
 	return func(yield func(field) bool) {
 		for rest := message; len(rest) > 0; {
 			f, ok := firstField(rest)
-			if p.failed = p.failed || !ok; p.failed || !yield(f) {
+			p.failed = p.failed || !ok
+			if p.failed || !yield(f) {
 				return
 			}
 			rest = rest[len(f.whole):]

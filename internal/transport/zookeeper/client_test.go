@@ -110,7 +110,8 @@ func TestTLSNames(t *testing.T) {
 	f := func(host, commonName string, names []string, address net.IP, want bool) {
 		t.Helper()
 		own := ca.Issue(t, commonName, func(c *x509.Certificate) {
-			if c.DNSNames, c.IPAddresses = names, nil; address != nil {
+			c.DNSNames, c.IPAddresses = names, nil
+			if address != nil {
 				c.IPAddresses = []net.IP{address}
 			}
 		})

@@ -32,7 +32,8 @@ func (c *Client) Commit(ctx context.Context, ops []znode.Op) error {
 	}
 	requests, size := make([]any, len(ops)), opOverhead
 	for i, op := range ops {
-		if requests[i] = c.request(op); requests[i] == nil {
+		requests[i] = c.request(op)
+		if requests[i] == nil {
 			return fmt.Errorf("%q is not an operation on znodes", op.Kind)
 		}
 		size += opOverhead + len(c.options.Chroot) + len(op.Path) + len(op.Data)

@@ -95,7 +95,8 @@ func parseSASLResponse(frame []byte) (token []byte, err error) {
 	default:
 		return nil, fmt.Errorf("ZooKeeper's error %d", code)
 	}
-	if token = f.bytes(); f.short {
+	token = f.bytes()
+	if f.short {
 		return nil, errMalformed
 	}
 	return token, nil
@@ -138,14 +139,16 @@ type fields struct {
 }
 
 func (f *fields) take(n int32) (b []byte) {
-	if f.short = f.short || n < 0 || int(n) > len(f.rest); !f.short {
+	f.short = f.short || n < 0 || int(n) > len(f.rest)
+	if !f.short {
 		b, f.rest = f.rest[:n], f.rest[n:]
 	}
 	return b
 }
 
 func (f *fields) number() int32 {
-	if b := f.take(4); !f.short {
+	b := f.take(4)
+	if !f.short {
 		return int32(binary.BigEndian.Uint32(b))
 	}
 	return 0

@@ -152,7 +152,8 @@ func (p *parser) connect(text string) (servers []string, chroot string) {
 		p.fail("zookeeper.connect=%s has an invalid chroot; write it once, after the last server and without a final slash", text)
 	}
 	for server := range strings.SplitSeq(list, ",") {
-		if server = strings.TrimSpace(server); server == "" {
+		server = strings.TrimSpace(server)
+		if server == "" {
 			continue
 		}
 		host, port := server, "2181"

@@ -104,7 +104,8 @@ func (s *session) visitAll(level []visit) error {
 // visit fills in a node, and the children to visit next.
 func (s *session) visit(v *visit) error {
 	err := s.fetch(v)
-	if v.exists = err == nil; v.exists || errors.Is(err, zk.ErrNoNode) {
+	v.exists = err == nil
+	if v.exists || errors.Is(err, zk.ErrNoNode) {
 		return nil
 	}
 	return s.explain("read", v.path, err)

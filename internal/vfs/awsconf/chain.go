@@ -94,7 +94,8 @@ func (c *Chain) Choose() (Identity, error) {
 			absent = append(absent, fmt.Sprintf("%s: %v", source, err))
 			continue
 		}
-		if id.Source = source; err != nil {
+		id.Source = source
+		if err != nil {
 			return id, fmt.Errorf("no AWS credentials: %w", err)
 		}
 		if variable, _ := namedProfile(); variable != "" && source != Profile && c.precedesProfile(source) {

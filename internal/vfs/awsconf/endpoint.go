@@ -66,7 +66,8 @@ func ProfileEndpoint(service string) (Endpoint, error) {
 
 // serviceEndpoint is for the services that give out credentials.
 func serviceEndpoint(service string) (e Endpoint, err error) {
-	if e = EndpointVariable(service); e.URL == "" {
+	e = EndpointVariable(service)
+	if e.URL == "" {
 		e, err = ProfileEndpoint(service)
 	}
 	if e.URL != "" && !isServer(e.URL) {

@@ -136,7 +136,8 @@ func readToken(file string) (string, error) {
 func (f *files) fromSSO(p section) (Identity, error) {
 	sessionName, login := p["sso_session"], p
 	if sessionName != "" {
-		if login = f.sections["sso-session "+sessionName]; login == nil {
+		login = f.sections["sso-session "+sessionName]
+		if login == nil {
 			return Identity{}, fmt.Errorf("the config file has no [sso-session %s]", sessionName)
 		}
 	}

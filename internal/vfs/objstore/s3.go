@@ -212,9 +212,11 @@ func (s *S3) Delete(ctx context.Context, key string) error {
 	if err != nil && !errors.Is(err, ErrMissing) {
 		return err
 	}
-	if err := s.abortAll(ctx, key); errors.Is(ctx.Err(), context.Canceled) {
+	err = s.abortAll(ctx, key)
+	if errors.Is(ctx.Err(), context.Canceled) {
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		s.reportPartsLeft(err)
 	}
 	return nil

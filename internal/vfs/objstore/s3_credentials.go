@@ -111,7 +111,8 @@ func (k *keyring) finish(key awsconf.Key, err error) {
 		distance = min(time.Since(k.key.Expires), time.Since(k.failed))
 	}
 	pause := min(distance/4, maxLoadPause)
-	if k.err = err; err == nil {
+	k.err = err
+	if err == nil {
 		k.key, k.isNew, pause = key, true, time.Until(key.RenewAt)
 	}
 	k.next = time.Now().Add(max(pause, minLoadPause))

@@ -61,7 +61,8 @@ func (w *witness) expect(after time.Duration, want string) {
 	if err := w.Put(w.t.Context(), "a", Bytes(nil)); err != nil {
 		w.last = err.Error()
 	}
-	if synctest.Wait(); !strings.Contains(w.last, want) {
+	synctest.Wait()
+	if !strings.Contains(w.last, want) {
 		w.t.Errorf("got %s, want %s", w.last, want)
 	}
 }

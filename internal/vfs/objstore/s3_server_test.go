@@ -62,7 +62,8 @@ func TestS3ListsEachObjectOnce(t *testing.T) {
 		}
 		var got []string
 		must(t, client.List(t.Context(), "a/1", func(o objstore.Object) { got = append(got, o.Key) }))
-		if slices.Sort(got); !slices.Equal(got, server.Contents().Keys[1:11]) {
+		slices.Sort(got)
+		if !slices.Equal(got, server.Contents().Keys[1:11]) {
 			t.Errorf("listed %q", got)
 		}
 	})

@@ -77,7 +77,8 @@ func TestS3Patience(t *testing.T) {
 			began, requests := time.Now(), 0
 			s := withoutNetwork(t, func(*http.Request) (*http.Response, error) {
 				w := httptest.NewRecorder()
-				if requests++; time.Since(began) < lasts {
+				requests++
+				if time.Since(began) < lasts {
 					refuse(w, status, code)
 				}
 				return w.Result(), nil

@@ -68,7 +68,8 @@ func (p *streamParts) acquire(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if p.large, _ = p.s.spare.Get().(*[]byte); p.large == nil {
+	p.large, _ = p.s.spare.Get().(*[]byte)
+	if p.large == nil {
 		p.large = new(make([]byte, p.s.opt.PartSize))
 	}
 	return nil
@@ -92,7 +93,8 @@ func (p *streamParts) release(arrived bool) {
 func readFull(buffer []byte, content io.Reader) (size int, ended bool, _ error) {
 	for size < len(buffer) {
 		n, err := content.Read(buffer[size:])
-		if size += n; err == io.EOF {
+		size += n
+		if err == io.EOF {
 			return size, true, nil
 		} else if err != nil {
 			return size, false, err

@@ -27,7 +27,8 @@ func fallocate(f *os.File, from, length int64) error {
 // not wait for them: a wait would consume the error that a later Sync has to report.
 func StartWriteback(f vfs.File, from, to int64) error {
 	fd, ok := f.Fd()
-	if to -= to % int64(os.Getpagesize()); !ok || to <= from {
+	to -= to % int64(os.Getpagesize())
+	if !ok || to <= from {
 		return nil
 	}
 	switch err := unix.SyncFileRange(int(fd), from, to-from, unix.SYNC_FILE_RANGE_WRITE); err {

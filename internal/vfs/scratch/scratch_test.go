@@ -37,7 +37,8 @@ func TestBlobsReuseSpaceAndLeaveOtherFiles(t *testing.T) {
 	d, r := New(osfs.New(""), dir, func(err error) { t.Error(err) }), rand.New(rand.NewPCG(1, 1))
 	var blobs []*Blob
 	for range 100 {
-		if blobs = append(blobs, save(t, d, random(1+r.IntN(3*pageSize)))); len(blobs) < 5 {
+		blobs = append(blobs, save(t, d, random(1+r.IntN(3*pageSize))))
+		if len(blobs) < 5 {
 			continue
 		}
 		i := r.IntN(len(blobs))
@@ -102,7 +103,8 @@ func TestFaults(t *testing.T) {
 			synctest.Wait()
 			d.file.File = healthy
 			save(t, d, got).Free()
-			if b.Free(); d.file != nil || slices.Max(got) != 0 {
+			b.Free()
+			if d.file != nil || slices.Max(got) != 0 {
 				t.Errorf("%s: pages are lost, or the failed read has written %v", name, got)
 			}
 		})

@@ -48,7 +48,8 @@ func Pause(ctx context.Context) (resume func()) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pauses++; c.pauses == 1 {
+	c.pauses++
+	if c.pauses == 1 {
 		c.timer.Stop()
 		c.left -= time.Since(c.since)
 	}
@@ -58,7 +59,8 @@ func Pause(ctx context.Context) (resume func()) {
 func (c *clock) resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pauses--; c.pauses == 0 && c.Context.Err() == nil {
+	c.pauses--
+	if c.pauses == 0 && c.Context.Err() == nil {
 		c.since = time.Now()
 		c.timer.Reset(c.left)
 	}

@@ -100,7 +100,8 @@ func find(name []byte) *topic {
 	}
 	topicsMu.Lock()
 	defer topicsMu.Unlock()
-	if t = topics[string(name)]; t == nil {
+	t = topics[string(name)]
+	if t == nil {
 		t = &topic{name: filepath.Join(*dir, string(name))}
 		t.begin()
 		topics[string(name)] = t

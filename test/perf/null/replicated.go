@@ -124,7 +124,8 @@ func serveFollower(c *net.TCPConn, r io.Reader) {
 		to := end()
 		for to == from {
 			cluster.mu.Lock()
-			if to = end(); to == from {
+			to = end()
+			if to == from {
 				cluster.idle = append(cluster.idle, ready)
 			}
 			cluster.mu.Unlock()

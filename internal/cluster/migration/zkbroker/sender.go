@@ -206,8 +206,10 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 	if err == nil {
 		err = kerr.ForCode(errorCode(resp))
 	}
-	if p.err = err; err == nil {
-		if p.round = p.round[1:]; len(p.round) == 0 {
+	p.err = err
+	if err == nil {
+		p.round = p.round[1:]
+		if len(p.round) == 0 {
 			p.backoff, p.keepsStrays = 0, false
 		}
 		return

@@ -187,7 +187,8 @@ func TestFailedStateIsNotRepeated(t *testing.T) {
 			t.Fatalf("repeats %v, deadline %v", got, b.Sender.Deadline())
 		}
 		b.publish(alone)
-		if b.now = b.now.Add(pause); !b.Sender.Deadline().Equal(b.now) {
+		b.now = b.now.Add(pause)
+		if !b.Sender.Deadline().Equal(b.now) {
 			t.Fatalf("the deadline is %v, want %v", b.Sender.Deadline(), b.now)
 		}
 		b.Answered(b.now, b.Next(b.now)[0], new(kmsg.UpdateMetadataResponse), nil)

@@ -38,7 +38,8 @@ func recordedLog(t testing.TB, each func(metadata.Provenance, schema.Record)) {
 	t.Helper()
 	for rest := fixture.Read(t, "zk/metadata.log.gz"); len(rest) > 0; {
 		batch, after, err := record.Next(rest)
-		if rest = after; err != nil {
+		rest = after
+		if err != nil {
 			t.Fatal(err)
 		}
 		if batch.Control() {

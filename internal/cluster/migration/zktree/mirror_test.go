@@ -220,7 +220,8 @@ func TestWhatCannotBeWritten(t *testing.T) {
 		t.Errorf("version %d after %d, and skipped %v", after.Version, before.Version, p.mirror.Skipped)
 	}
 	p.differences("/config/brokers/1 differs", "/config/clients/.. is missing in ZooKeeper")
-	if p.write(quota("client-id", "..", "producer_byte_rate", -1)); len(p.mirror.Skipped) != 1 {
+	p.write(quota("client-id", "..", "producer_byte_rate", -1))
+	if len(p.mirror.Skipped) != 1 {
 		t.Errorf("skipped %v", p.mirror.Skipped)
 	}
 }
@@ -237,7 +238,8 @@ func TestHalfWrittenRecreation(t *testing.T) {
 	image, _ := p.log.Apply()
 	for _, w := range p.mirror.Update(image, &p.control) {
 		p.commit(append(p.control.Record(-1, -1), w...)...)
-		if p.read(); p.mirror.Ahead(image, &p.control) != "" {
+		p.read()
+		if p.mirror.Ahead(image, &p.control) != "" {
 			t.Errorf("after %s %s: %s", w[0].Kind, w[0].Path, p.mirror.Ahead(image, &p.control))
 		}
 	}

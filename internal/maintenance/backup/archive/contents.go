@@ -87,7 +87,8 @@ func (s *Store) survey(ctx context.Context, logs []*backup.Log, lost func(*backu
 				faults[p] = s.checkSize(p, sizes)
 				c.Objects++
 			}
-			if c.Bytes += part.Size; faults[p] != nil {
+			c.Bytes += part.Size
+			if faults[p] != nil {
 				lost(log, faults[p])
 			}
 		}

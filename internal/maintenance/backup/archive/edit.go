@@ -24,7 +24,8 @@ func restored(p portion, stored []byte, from kafka.Offset) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if end = b.NextOffset(); end <= from {
+		end = b.NextOffset()
+		if end <= from {
 			unchanged = position + len(b)
 		} else if changed != nil {
 			edited = append(append(edited, stored[unchanged:position]...), changed...)

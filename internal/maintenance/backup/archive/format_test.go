@@ -15,7 +15,8 @@ var rewrite = flag.Bool("rewrite", false, "write the stores of a new format vers
 func TestVersion1(t *testing.T) {
 	for prefix, key := range map[string][]byte{"plain/": nil, "encrypted/": testKey} {
 		s, dir := newTestStore(t, key), objstore.NewDir("testdata")
-		if s.o.Prefix = "v1/" + prefix; *rewrite {
+		s.o.Prefix = "v1/" + prefix
+		if *rewrite {
 			s.o.Bucket = dir
 		}
 		id := s.addPoint(2, 10)

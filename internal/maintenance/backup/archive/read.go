@@ -99,7 +99,8 @@ type portion struct {
 func (r *reader) read(from func(*backup.Log) kafka.Offset) error {
 	r.from, r.tails = map[*backup.Log]kafka.Offset{}, map[backup.Link]*backup.Log{}
 	for _, log := range r.logs {
-		if r.from[log] = log.Start; from != nil {
+		r.from[log] = log.Start
+		if from != nil {
 			r.from[log] = max(log.Start, from(log))
 		}
 	}

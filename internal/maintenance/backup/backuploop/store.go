@@ -49,7 +49,8 @@ func newDirectory(path string) (*Store, error) {
 	if decoded, err := url.PathUnescape(path); err == nil {
 		path = decoded
 	}
-	if path = filepath.Clean(path); path == "/" {
+	path = filepath.Clean(path)
+	if path == "/" {
 		return nil, errors.New("--store names no directory after file:///")
 	}
 	return &Store{Bucket: objstore.NewPrivateDir(path), root: path}, nil

@@ -28,7 +28,8 @@ func (r *runner) beginCheck(id string) {
 	if r.check != nil || r.rt.Now().Sub(r.checked) < checkEvery {
 		return
 	}
-	if r.checked = r.rt.Now(); id == "" { // the store is new
+	r.checked = r.rt.Now()
+	if id == "" { // the store is new
 		return
 	}
 	ctx, cancel := context.WithCancel(r.ctx)

@@ -162,7 +162,8 @@ func (p *partition) noteTurn(round int64, inVain bool) {
 }
 
 func (p *partition) reschedule(now time.Time, grown bool) {
-	if p.pause = min(max(2*p.pause, shortestPause), longestPause); grown {
+	p.pause = min(max(2*p.pause, shortestPause), longestPause)
+	if grown {
 		p.pause = shortestPause
 	}
 	p.problem, p.due = "", now.Add(p.pause)
@@ -208,10 +209,12 @@ func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, now time.T
 		if err != nil {
 			return fmt.Errorf("the source has sent a corrupt batch: %w", err)
 		}
-		if batches = rest; b == nil {
+		batches = rest
+		if b == nil {
 			break
 		}
-		if c.Stopped = p.whyRefuse(c, b); c.Stopped != "" {
+		c.Stopped = p.whyRefuse(c, b)
+		if c.Stopped != "" {
 			break
 		}
 		gap := c.followsGap(b, p.policy.Compacts)

@@ -102,7 +102,8 @@ func (p *partition) renew(now time.Time) (why string) {
 		p.noteSkipped(p.next.start)
 		p.current, p.next, p.failedCopies = p.next, nil, 0
 	}
-	if why = p.whyRenew(now); why == "" || p.next != nil || now.Before(p.renewAt) {
+	why = p.whyRenew(now)
+	if why == "" || p.next != nil || now.Before(p.renewAt) {
 		return ""
 	}
 	p.next, p.due = newCopy(p.topic, 0), now
@@ -110,7 +111,8 @@ func (p *partition) renew(now time.Time) (why string) {
 }
 
 func (p *partition) dropNext(now time.Time) {
-	if p.failedCopies++; p.failedCopies >= quickCopies {
+	p.failedCopies++
+	if p.failedCopies >= quickCopies {
 		p.renewAt = now.Add(time.Minute << min(p.failedCopies-quickCopies, 6))
 	}
 	if p.current.Stopped != "" {

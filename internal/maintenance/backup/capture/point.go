@@ -130,7 +130,8 @@ func (r *runner) noteProgress(a *attempt) error {
 	for p, start := range starts { // in any order
 		p.followStart(p.current, start.offset)
 	}
-	if a.polled = !r.copiesTopic(kafka.ConsumerOffsetsTopic); a.polled {
+	a.polled = !r.copiesTopic(kafka.ConsumerOffsetsTopic)
+	if a.polled {
 		if a.offsets, a.lacks, err = r.settings().Offsets(r.chosen); err != nil {
 			return err
 		}

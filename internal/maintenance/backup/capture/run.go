@@ -120,7 +120,8 @@ func (r *runner) cycle(due time.Time) (began time.Time, err error) {
 	if err == nil {
 		err = r.follow(due)
 	}
-	if began = r.rt.Now(); err == nil {
+	began = r.rt.Now()
+	if err == nil {
 		r.finishCheck()
 		err = r.completePoint()
 	}

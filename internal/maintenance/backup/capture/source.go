@@ -140,7 +140,8 @@ func (s *source) probe(probes map[string]probe, addresses []string) {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", "0"
 			resp, err := request[*kmsg.ApiVersionsResponse](s, address, req, probeTimeout)
-			if p.err = err; err == nil {
+			p.err = err
+			if err == nil {
 				p.offset = resp.FinalizedFeaturesEpoch
 				p.zooKeeper = slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.LeaderAndISR.Int16() })
 			}

@@ -81,7 +81,8 @@ func (f *fixture) Read(_ context.Context, _ func(*backup.Log) kafka.Offset, each
 // write stores a batch from 1970. With a producer, it is part of a transaction.
 func (f *fixture) write(producer kafka.ProducerID, values ...string) {
 	o := record.DefaultBatchOptions(f.log.End)
-	if o.Codec = codec.Gzip; producer > 0 {
+	o.Codec = codec.Gzip
+	if producer > 0 {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = producer, 0, 0, true
 	}
 	builder := record.NewBuilder(o)

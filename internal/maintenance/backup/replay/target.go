@@ -85,7 +85,8 @@ func (t *target) retry(ctx context.Context, step func() error) error {
 		if backoff == maxBackoff && t.retrying != nil {
 			t.retrying(err)
 		}
-		if t.runtime.Sleep(backoff); ctx.Err() != nil {
+		t.runtime.Sleep(backoff)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

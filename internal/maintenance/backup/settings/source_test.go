@@ -115,7 +115,8 @@ type failing struct {
 }
 
 func (f *failing) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
-	if f.left--; f.left == 0 {
+	f.left--
+	if f.left == 0 {
 		return nil, errors.New("lost")
 	}
 	return f.Network.Request(address, req, timeout)

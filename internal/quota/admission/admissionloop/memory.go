@@ -45,7 +45,8 @@ func (m *MemoryShares) Take(dir string, n int) bool {
 		}
 		before := s.freed.Load()
 		time.Sleep(retryShare)
-		if waited += retryShare; s.freed.Load() != before {
+		waited += retryShare
+		if s.freed.Load() != before {
 			waited = 0
 		} else if waited >= stallTime {
 			s.stalled.Store(true)

@@ -49,7 +49,8 @@ func TestTurnsBeginAndEndWithTheLoad(t *testing.T) {
 	crowd(p, &all, &stop, func() {})
 	stop.Store(true)
 	all.Wait()
-	if p.running.Wait(); p.Gate(time.Now()) != nil {
+	p.running.Wait()
+	if p.Gate(time.Now()) != nil {
 		t.Error("the turns have outlasted the load")
 	}
 }
@@ -69,7 +70,8 @@ func TestBlockedHandlersKeepNobodyOut(t *testing.T) {
 	for range clients {
 		<-blocked
 	}
-	if close(thaw); p.gate.Stats().Waits[admission.Client] == 0 {
+	close(thaw)
+	if p.gate.Stats().Waits[admission.Client] == 0 {
 		t.Error("nobody has waited")
 	}
 	all.Wait()

@@ -85,7 +85,8 @@ func (s *Store) Commit(ops []znode.Op) error {
 		}
 		if err := s.apply(op); err != nil {
 			for path, node := range before {
-				if delete(s.tree, path); node != nil {
+				delete(s.tree, path)
+				if node != nil {
 					s.tree[path] = *node
 				}
 			}

@@ -84,7 +84,8 @@ func (f *Faulty) Put(ctx context.Context, key string, content io.Reader) error {
 
 func (f *Faulty) get(ctx context.Context, key string) (b []byte, err error) {
 	err = f.do(ctx, "read", key, func() error {
-		if b = f.objects[key]; b == nil {
+		b = f.objects[key]
+		if b == nil {
 			return objstore.ErrMissing
 		}
 		return nil

@@ -122,7 +122,8 @@ func (s *S3) get(r *request) *response {
 	if n, _ := fmt.Sscanf(r.header.Get("Range"), "bytes=%d-%d", &first, &last); n == 0 {
 		return &response{http.StatusOK, header, o.content}
 	}
-	if last = min(last, size-1); first < 0 || first > last {
+	last = min(last, size-1)
+	if first < 0 || first > last {
 		return failure(http.StatusRequestedRangeNotSatisfiable, "InvalidRange", "The range is outside of the object.")
 	}
 	header.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", first, last, size))
