@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -42,7 +43,7 @@ func restoreMutants(caughtBy mutantAdder) {
 	f("expected-end", "a log that has lost its end takes no later batches", broker, "case at.Offset != q.End:", "case false:")
 	f("sync", "a restore ends with synced logs", broker, "log.Flush(l.End)", "nil")
 	f("compare", "and only if they have the point's offsets", decisions, "len(unfinished) > 0", "false")
-	f("hold", "old records don't expire", decisions, "d.setFlag(img, ClusterDefaults, holdKey, true)", "")
+	f("hold", "old records don't expire", decisions, "d.setFlag(img, describe.ClusterDefaults, holdKey, true)", "")
 	f("gap", "an only replica ends before a gap in its unsynced records", "partition/replica/incomplete.go", "Role != pair.Restoring", "Role != pair.Unknown")
 
 	f = caughtBy(restoreWithLostSegment)
@@ -119,11 +120,11 @@ func (m *restoreScript) makePoint() {
 		Resource: metadata.Resource{Type: metadata.ResourceTopic, Name: stream},
 	}}
 	for _, name := range []string{stream, table} {
-		t := standby.Topic{ID: s.UUID("topic"), Name: name, Factor: 1 + s.rand.IntN(3)}
+		t := describe.Topic{ID: s.UUID("topic"), Name: name, Factor: 1 + s.rand.IntN(3)}
 		for n := range 1 + s.rand.Int32N(3) {
 			l := backup.Log{Topic: name, TopicID: t.ID, Partition: n}
 			m.batches = append(m.batches, m.makeLog(&l))
-			p.Logs, t.Leaders = append(p.Logs, l), append(t.Leaders, standby.Leader{Epoch: l.LastEpoch})
+			p.Logs, t.Leaders = append(p.Logs, l), append(t.Leaders, describe.Leader{Epoch: l.LastEpoch})
 		}
 		p.Catalog.Topics = append(p.Catalog.Topics, t)
 	}

@@ -58,7 +58,7 @@ func (k *peerCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp kmsg
 	}
 	code, epoch, leader := partitionAnswer(resp)
 	if code == kerr.InvalidRequest.Code {
-		k.c.w.Fail("K12", "node %d answers node %d with INVALID_REQUEST for the partition: %s", to, from, describe(req))
+		k.c.w.Fail("K12", "node %d answers node %d with INVALID_REQUEST for the partition: %s", to, from, requestText(req))
 	}
 	if leader >= 0 {
 		k.named(to, from, epoch, leader)

@@ -187,7 +187,7 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 	must(err)
 	to := kafka.BrokerID(id)
 	if c.w.Trace != nil {
-		c.w.Log("n%d>n%d %s", n.id, to, describe(s.Msg))
+		c.w.Log("n%d>n%d %s", n.id, to, requestText(s.Msg))
 	}
 	c.voters.sending(n, s.Msg)
 	if p := c.net.cfg.Repeat; p > 0 && c.w.Rand("repeats").Float64() < p {
@@ -217,7 +217,7 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 func (c *RaftCluster) repeat(n *raftNode, to kafka.BrokerID, s raft.Send) {
 	k := &client{n: c.net, from: n.id, to: to, listener: controllerListener, inFlight: 1, old: n.old}
 	c.w.After(upTo(c.w.Rand("repeats"), 4*time.Second), func() {
-		c.w.Log("n%d>n%d again: %s", n.id, to, describe(s.Msg))
+		c.w.Log("n%d>n%d again: %s", n.id, to, requestText(s.Msg))
 		k.request(s.Msg, raft.MinVersion(s.Msg), s.Timeout, func(_ kmsg.Response, err error) {
 			if err == nil {
 				c.Stats["requests repeated"]++
@@ -477,7 +477,7 @@ func (c *RaftCluster) every(random func(int64) int64, period time.Duration, unti
 	c.w.After(time.Duration(random(int64(2*period)))+time.Millisecond, next)
 }
 
-func describe(m kmsg.Request) string {
+func requestText(m kmsg.Request) string {
 	switch m := m.(type) {
 	case *kmsg.VoteRequest:
 		p := m.Topics[0].Partitions[0]

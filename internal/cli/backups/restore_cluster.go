@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -72,7 +73,7 @@ func (c *clusterRestore) adviceAfterLoss(topics []string) string {
 }
 
 // excludedTopics refuses an entry without effect, because a finished restore can't be corrected.
-func excludedTopics(list patterns, topics []standby.Topic) (map[string]bool, error) {
+func excludedTopics(list patterns, topics []describe.Topic) (map[string]bool, error) {
 	excluded := map[string]bool{}
 	for _, t := range topics {
 		if !kafka.IsInternalTopic(t.Name) && list.match(t.Name) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/aiven"
@@ -223,7 +224,7 @@ func (t *tieredTool) askIfRestored() error {
 	if errors.Is(err, standby.ErrUnsupported) {
 		return nil
 	}
-	if errors.Is(err, standby.ErrDenied) && t.readOnly {
+	if errors.Is(err, describe.ErrDenied) && t.readOnly {
 		t.Env.Errorf("The user lacks Describe on the cluster. If this cluster was restored from a backup, the output may include segments of the original.")
 		return nil
 	}

@@ -3,6 +3,7 @@ package controller
 import (
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -13,7 +14,7 @@ func TestNewHoldIsNotShared(t *testing.T) {
 	metadatatest.Replay(t, d, configRecord(pair.Resource, standby.SharedHoldKey, new("true")).Message)
 	img, _ := d.Apply()
 	img, err := HoldDeletions(img)
-	if err != nil || !standby.Diff(img, pair.State{}, &standby.Catalog{}).Empty() {
+	if err != nil || !standby.Diff(img, pair.State{}, &describe.Catalog{}).Empty() {
 		t.Errorf("the source would end the hold: %v", err)
 	}
 }

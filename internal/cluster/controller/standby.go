@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -121,7 +122,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 			return kerr.UnsupportedVersion.With("This broker would ignore the cluster's role. Run highwater standby detach first.")
 		}
 	case *kmsg.CreateTopicsRequest:
-		copied = slices.ContainsFunc(q.Topics, func(t kmsg.CreateTopicsRequestTopic) bool { return !standby.Local(t.Topic) })
+		copied = slices.ContainsFunc(q.Topics, func(t kmsg.CreateTopicsRequestTopic) bool { return !describe.Local(t.Topic) })
 	case *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.AlterClientQuotasRequest:
 		copied = true
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
@@ -147,7 +148,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 // checkTier refuses a tiered topic in a pair. It would silently lack a copy, and keep its cluster
 // from rejoining.
 func (p *pairing) checkTier(res metadata.Resource, ch configChange) error {
-	if res.Type != metadata.ResourceTopic || !standby.EnablesTier(ch.name, ch.value) || p.state().Role == pair.None {
+	if res.Type != metadata.ResourceTopic || !describe.EnablesTier(ch.name, ch.value) || p.state().Role == pair.None {
 		return nil
 	}
 	return kerr.InvalidConfig.With("Topic %s can't have %s=true, because a standby can't copy tiered topics. Run highwater standby detach first.", res.Name, ch.name)

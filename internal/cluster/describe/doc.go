@@ -1,5 +1,6 @@
-// Package describe reads another cluster's configs, ACLs, quotas and offsets by Kafka's admin
-// requests. A standby of Kafka and a backup use it, and each decides what a refusal means.
+// Package describe has what a standby and a backup know about another cluster: its brokers, and a
+// Catalog of its topics, configs, ACLs and quotas. It reads them by Kafka's admin requests, and
+// each caller decides what a refusal means.
 //
-// It has no goroutines, and sends through a function of its caller. Start with Reader.
+// It has no goroutines, and sends through a function of its caller. Start with Catalog and Reader.
 package describe

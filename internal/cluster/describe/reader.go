@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -84,12 +83,12 @@ func Overrides(x *kmsg.DescribeConfigsResponseResource) metadata.Config {
 }
 
 // AddDefaults adds the configs of a broker to a catalog's Defaults and Settings.
-func AddDefaults(c *standby.Catalog, broker *kmsg.DescribeConfigsResponseResource) {
+func AddDefaults(c *Catalog, broker *kmsg.DescribeConfigsResponseResource) {
 	for _, e := range broker.Configs {
 		if e.IsSensitive { // hidden, which is not the same as empty
 			continue
 		}
-		if slices.Contains(standby.ComparedKeys, e.Name) {
+		if slices.Contains(ComparedKeys, e.Name) {
 			c.Defaults[e.Name] = Text(e.Value)
 		}
 		if e.Value != nil && e.Source != kmsg.ConfigSourceDefaultConfig {
@@ -116,7 +115,7 @@ func (r *Reader) ACLs() (all []metadata.ACL, err error) {
 
 // AddQuotas adds all quotas to a catalog. It asks twice, because Kafka keeps those of addresses
 // apart.
-func (r *Reader) AddQuotas(c *standby.Catalog) error {
+func (r *Reader) AddQuotas(c *Catalog) error {
 	for _, filter := range [][]kmsg.DescribeClientQuotasRequestComponent{nil, {{EntityType: "ip", MatchType: kmsg.QuotasMatchTypeAny}}} {
 		resp := Call[*kmsg.DescribeClientQuotasResponse](r, &kmsg.DescribeClientQuotasRequest{Components: filter})
 		c.NoQuotas = resp.ErrorCode != 0

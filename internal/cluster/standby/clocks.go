@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -75,7 +76,7 @@ type Stampings map[kafka.BrokerID]pair.Stamping
 
 // After returns the answers after a round that has asked all brokers. One that is silent keeps its
 // last answer, because its markers are still in the logs.
-func (s Stampings) After(brokers []Broker, answers []pair.Stamping) Stampings {
+func (s Stampings) After(brokers []describe.Broker, answers []pair.Stamping) Stampings {
 	next := Stampings{}
 	for i, b := range brokers {
 		next[b.ID] = cmp.Or(answers[i], s[b.ID])

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -13,17 +14,14 @@ import (
 // defaults has a cluster's values of ComparedKeys. Kafka may hide them.
 type defaults map[string]string
 
-const (
-	policyKey     = "log.cleanup.policy"
-	authorizerKey = "authorizer.class.name"
-)
+const policyKey = "log.cleanup.policy"
 
 // compared returns the defaults of both clusters, as they are once the configs have been copied.
-func compared(v *View, c *Catalog) (own, source defaults) {
+func compared(v *View, c *describe.Catalog) (own, source defaults) {
 	own = defaultsOf(v.Image, v.Static)
 	for _, of := range c.Configs {
 		for _, e := range of.Entries {
-			if of.Resource == ClusterDefaults && Copied(of.Resource, e.Name) {
+			if of.Resource == describe.ClusterDefaults && Copied(of.Resource, e.Name) {
 				own[e.Name] = strings.TrimSpace(e.Value)
 			}
 		}
@@ -83,7 +81,7 @@ func (d defaults) retention() float64 {
 }
 
 // harms returns what a standby's own defaults would do to the records if it were the primary.
-func harms(v *View, c *Catalog) (out []string) {
+func harms(v *View, c *describe.Catalog) (out []string) {
 	const bytes = "log.retention.bytes"
 	own, source := compared(v, c)
 	deletesAlone, compactsAlone := own.deletes() && !source.deletes(), own.compacts() && !source.compacts()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
@@ -19,8 +20,8 @@ const EpochMargin = 20
 type Changes struct {
 	// On a standby Remove comes alone, because it may free a name.
 	Remove []*metadata.Topic
-	Grow   []Topic  // topics that are missing, or lack partitions
-	Raise  []Report // partitions, each with its new Epoch
+	Grow   []describe.Topic // topics that are missing, or lack partitions
+	Raise  []Report         // partitions, each with its new Epoch
 	// Records has all other changes. The ACLs in it have no IDs yet.
 	Records []schema.Record
 }
@@ -29,7 +30,7 @@ type Changes struct {
 func (d *Changes) Empty() bool { return len(d.Remove)+len(d.Grow)+len(d.Raise)+len(d.Records) == 0 }
 
 // Diff compares a standby with its source.
-func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
+func Diff(img *metadata.Image, s pair.State, c *describe.Catalog) *Changes {
 	if s.Role == pair.Restoring {
 		return diffForRestore(img, s, c)
 	}
@@ -63,14 +64,14 @@ func Diff(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 }
 
 // topicsToRemove returns the standby's topics that the source has deleted or renamed.
-func topicsToRemove(img *metadata.Image, s pair.State, c *Catalog) (out []*metadata.Topic) {
-	topics, deleted := c.ByID(), c.goneSet()
+func topicsToRemove(img *metadata.Image, s pair.State, c *describe.Catalog) (out []*metadata.Topic) {
+	topics, deleted := c.ByID(), c.GoneSet()
 	for t := range img.Topics() {
 		source := topics[t.ID]
 		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
 		// The first changes keep a topic for good. After the hold it would be kept only for a day.
 		forGood := source == nil && c.Recovered && s.Synced == 0
-		obsolete := (gone || forGood) && !Local(t.Name)
+		obsolete := (gone || forGood) && !describe.Local(t.Name)
 		renamed := source != nil && source.Name != t.Name
 		if obsolete || renamed {
 			out = append(out, t)
@@ -89,7 +90,7 @@ func keptForGood(img *metadata.Image, id kafka.TopicID) bool {
 // Internal returns only the changes that create the coordinators' topics, or nil. They must be in
 // one batch, because a broker spreads groups over the partitions that it sees first.
 func (d *Changes) Internal() *Changes {
-	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t Topic) bool { return !kafka.IsInternalTopic(t.Name) })
+	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t describe.Topic) bool { return !kafka.IsInternalTopic(t.Name) })
 	if len(grow) == 0 {
 		return nil
 	}
@@ -99,7 +100,7 @@ func (d *Changes) Internal() *Changes {
 	})}
 }
 
-func (d *Changes) topic(own *metadata.Topic, t Topic) {
+func (d *Changes) topic(own *metadata.Topic, t describe.Topic) {
 	if own == nil || own.Len() < len(t.Leaders) {
 		d.Grow = append(d.Grow, t)
 	}
@@ -115,7 +116,7 @@ func (d *Changes) topic(own *metadata.Topic, t Topic) {
 	}
 }
 
-func (d *Changes) configs(img *metadata.Image, c *Catalog, topics map[string]bool) {
+func (d *Changes) configs(img *metadata.Image, c *describe.Catalog, topics map[string]bool) {
 	set := func(of metadata.Resource, key string, value *string) {
 		if Copied(of, key) && (of.Type != metadata.ResourceTopic || topics[of.Name]) {
 			d.Records = append(d.Records, &schema.ConfigRecord{ResourceType: int8(of.Type), ResourceName: of.Name, Name: key, Value: value})
@@ -139,7 +140,7 @@ func (d *Changes) configs(img *metadata.Image, c *Catalog, topics map[string]boo
 	}
 }
 
-func (d *Changes) quotas(img *metadata.Image, c *Catalog) {
+func (d *Changes) quotas(img *metadata.Image, c *describe.Catalog) {
 	set := func(q *metadata.ClientQuota, v metadata.QuotaValue, remove bool) {
 		r := &schema.ClientQuotaRecord{Key: v.Key, Value: v.Value, Remove: remove}
 		for _, e := range q.Entity {
@@ -166,7 +167,7 @@ func (d *Changes) quotas(img *metadata.Image, c *Catalog) {
 	}
 }
 
-func (d *Changes) acls(img *metadata.Image, s pair.State, c *Catalog) {
+func (d *Changes) acls(img *metadata.Image, s pair.State, c *describe.Catalog) {
 	own, source := map[metadata.ACL]bool{}, map[metadata.ACL]bool{}
 	for a := range img.ACLs() {
 		own[rule(a)] = true
@@ -187,7 +188,7 @@ func (d *Changes) acls(img *metadata.Image, s pair.State, c *Catalog) {
 	}
 }
 
-func (d *Changes) users(img *metadata.Image, s pair.State, c *Catalog) {
+func (d *Changes) users(img *metadata.Image, s pair.State, c *describe.Catalog) {
 	stay := map[*metadata.ScramCredential]bool{}
 	for _, u := range c.Users {
 		own := img.Scram(u.Mechanism, u.User)

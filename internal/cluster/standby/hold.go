@@ -5,6 +5,7 @@ package standby
 // standby must keep the hold from a recovery of its own quorum.
 
 import (
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
@@ -16,20 +17,20 @@ const holdKey = "highwater.recovery.hold.deletions"
 const SharedHoldKey = pair.Prefix + "shared.hold"
 
 // Holds reports whether a cluster holds deletions.
-func Holds(img *metadata.Image) bool { return hasFlag(img, ClusterDefaults, holdKey) }
+func Holds(img *metadata.Image) bool { return hasFlag(img, describe.ClusterDefaults, holdKey) }
 
 // beginHold must precede the source's configs, because the records may span batches.
-func (d *Changes) beginHold(img *metadata.Image, c *Catalog) {
+func (d *Changes) beginHold(img *metadata.Image, c *describe.Catalog) {
 	if c.Recovered {
 		d.setFlag(img, pair.Resource, SharedHoldKey, true)
-		d.setFlag(img, ClusterDefaults, holdKey, true)
+		d.setFlag(img, describe.ClusterDefaults, holdKey, true)
 	}
 }
 
 // endHold must follow them.
-func (d *Changes) endHold(img *metadata.Image, c *Catalog) {
+func (d *Changes) endHold(img *metadata.Image, c *describe.Catalog) {
 	if !c.Recovered && hasFlag(img, pair.Resource, SharedHoldKey) {
-		d.setFlag(img, ClusterDefaults, holdKey, false)
+		d.setFlag(img, describe.ClusterDefaults, holdKey, false)
 		d.setFlag(img, pair.Resource, SharedHoldKey, false)
 	}
 }
@@ -47,5 +48,5 @@ func (d *Changes) setFlag(img *metadata.Image, of metadata.Resource, key string,
 
 func hasFlag(img *metadata.Image, of metadata.Resource, key string) bool {
 	value, _ := img.ConfigValue(of, key)
-	return isTrue(value)
+	return describe.IsTrue(value)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -90,14 +91,14 @@ type Answer struct {
 	Now     int64 `json:",omitempty"` // its clock; 0.4.0 leaves it out
 	// Listener is the one that the query came in by, and Brokers have their addresses on it.
 	Listener string
-	Brokers  []Broker
+	Brokers  []describe.Broker
 	// Unreached says why this broker can't reach its peer.
 	Unreached string `json:",omitempty"`
 
 	// Digest identifies the catalog, which is left out if the sender has it. It was read between
 	// the metadata offsets Oldest and Newest.
-	Digest         string   `json:",omitempty"`
-	Catalog        *Catalog `json:",omitempty"`
+	Digest         string            `json:",omitempty"`
+	Catalog        *describe.Catalog `json:",omitempty"`
 	Oldest, Newest kafka.Offset
 	Processes      []Process
 	Followed       pair.Mark `json:",omitzero"` // the newest point that it has seen of its source
@@ -117,12 +118,6 @@ type Answer struct {
 	// These are as in a View.
 	Listed     int64 `json:",omitempty"`
 	OldBrokers bool  `json:"-"`
-}
-
-// Broker is a broker's address on one listener.
-type Broker struct {
-	ID      kafka.BrokerID
-	Address string
 }
 
 // Addresses returns those of the cluster's first brokers, which is enough to find the others.
@@ -190,8 +185,8 @@ type Command struct {
 	Resigned []Report
 	// These replace their lists, unless they are nil.
 	Receipt, Rewinds, Reached []pair.Fork
-	Catalog                   *Catalog // to be copied
-	Cut                       *Cutting `json:",omitempty"`
+	Catalog                   *describe.Catalog // to be copied
+	Cut                       *Cutting          `json:",omitempty"`
 	// Factor, unless it is 0, is the number of replicas of the topics that Catalog creates.
 	Factor int `json:",omitempty"`
 	// Restore comes alone, and has a command of a restore. A controller of 0.4.0 thus only reads.
@@ -212,9 +207,6 @@ func (c *Command) Lists() map[pair.List]any {
 // ErrUnsupported indicates that a node has ignored a Query or a Command.
 var ErrUnsupported = errors.New("it doesn't run Highwater 0.4.0 or later")
 
-// ErrDenied indicates that credentials or permissions are at fault, so the broker may well run.
-var ErrDenied = errors.New("access is denied")
-
 // Alive is the error of a broker that runs, so its cluster may take writes.
 type Alive struct{ Err error }
 
@@ -223,7 +215,7 @@ func (a Alive) Unwrap() error { return a.Err }
 
 // MayRun reports whether an error is no sign of a lost cluster.
 func MayRun(err error) bool {
-	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.As(err, new(Alive))
+	return errors.Is(err, describe.ErrDenied) || errors.Is(err, ErrUnsupported) || errors.As(err, new(Alive))
 }
 
 // Request returns the request that carries the query.
@@ -243,7 +235,7 @@ func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
 	case !extension.StandbyQuery.GetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a):
 		return nil, ErrUnsupported
 	case a.Denied:
-		return nil, fmt.Errorf("%w: %s", ErrDenied, a.Error)
+		return nil, fmt.Errorf("%w: %s", describe.ErrDenied, a.Error)
 	case a.Error != "":
 		return nil, Alive{errors.New(a.Error)}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -74,7 +75,7 @@ type View struct {
 	Peer      *Answer
 	Unreached error
 	// Last is the source's catalog as the broker has last seen it, or nil.
-	Last *Catalog
+	Last *describe.Catalog
 	// Reports has an entry for each partition, if it isn't nil.
 	Reports []Report
 	// OldBrokers is set if a broker of 0.4.0 has reported.

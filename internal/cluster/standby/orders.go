@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -171,7 +172,7 @@ func hasCopied(s pair.State) bool { return s.Synced > 0 || s.Source.Since > 0 }
 func (p *planner) ownTopics() (names []string) {
 	topics := p.Peer.Catalog.ByID()
 	for t := range p.Image.Topics() {
-		if topics[t.ID] == nil && !Local(t.Name) {
+		if topics[t.ID] == nil && !describe.Local(t.Name) {
 			names = append(names, t.Name)
 		}
 	}
@@ -181,7 +182,7 @@ func (p *planner) ownTopics() (names []string) {
 func (p *planner) checkFollow(s pair.State) {
 	var topics []string
 	for t := range p.Image.Topics() {
-		if !Local(t.Name) {
+		if !describe.Local(t.Name) {
 			topics = append(topics, t.Name)
 		}
 	}
@@ -333,7 +334,7 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		} else if p.Last != nil {
 			p.Notes = append(p.Notes, mismatches(p.Image, p.Last)...)
 		}
-		stored := &Catalog{Defaults: s.Defaults}
+		stored := &describe.Catalog{Defaults: s.Defaults}
 		p.Risks = slices.Concat(p.Risks, harms(p.View, stored), openResources(p.View, stored))
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
@@ -368,7 +369,7 @@ func (p *planner) rejoin() *Command {
 	case peer.Role != pair.Primary || peer.Term < s.Term:
 		return p.refuse("Cluster %s is not the primary of this pair.", s.Peer)
 	}
-	if names := CatalogOf(p.Image, nil).tiered(); names != nil {
+	if names := CatalogOf(p.Image, nil).TieredTopics(); names != nil {
 		p.refuse(tieredRefused, few(names))
 	}
 	if names := p.partitions(func(r Report) bool { return p.placement(r).Reassigning() }); names != nil {

@@ -133,8 +133,8 @@ func (c *Cutting) doubtCopy(v *View) {
 	} else if v.State.Through.Thinned > c.Groups.Time {
 		add(&c.Doubts, "Records were deleted or compacted after the cut. Applications that go back to it may miss them.")
 	}
-	if v.Last != nil && v.Last.tiered() != nil {
-		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(v.Last.tiered()))
+	if v.Last != nil && v.Last.TieredTopics() != nil {
+		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(v.Last.TieredTopics()))
 	}
 	if v.Clocks != nil && len(v.Clocks) == 0 {
 		add(&c.Doubts, "The source hasn't shown its time. If this cluster's clocks are ahead of its clocks, the last transactions may be torn.")
@@ -154,19 +154,19 @@ func (c *Cutting) Sentences() (out []string) {
 	if !c.Found {
 		return nil
 	}
-	describe := func(l cut.Limit) (moment, holder string) {
+	momentOf := func(l cut.Limit) (moment, holder string) {
 		if l.HeldBy.Topic != "" {
 			holder = fmt.Sprintf(" The copy of %s holds that time back.", l.HeldBy)
 		}
 		return time.UnixMilli(l.Time).UTC().Format("2006-01-02 15:04:05.000 MST"), holder
 	}
-	moment, holder := describe(c.Transactions)
+	moment, holder := momentOf(c.Transactions)
 	if c.Transactions.Time < c.Until {
 		add(&out, "The cut keeps the transactions that were committed by %s, and aborts all later ones (%d known).%s", moment, c.Aborted, holder)
 	} else {
 		add(&out, "The cut aborts no committed transaction.")
 	}
-	moment, holder = describe(c.Groups)
+	moment, holder = momentOf(c.Groups)
 	if c.Groups.Time < c.Until {
 		add(&out, "Offsets that groups have committed outside transactions go back to %s.%s", moment, holder)
 		add(&out, "A group without an earlier commit starts where its auto.offset.reset says.")

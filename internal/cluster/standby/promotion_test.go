@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -121,7 +122,7 @@ func TestSourceStamping(t *testing.T) {
 		t.Helper()
 		v := View{State: pair.State{Through: pair.Through{Stamping: stored}}}
 		for _, answers := range rounds {
-			v.Stampings = v.Stampings.After([]Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
+			v.Stampings = v.Stampings.After([]describe.Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
 		}
 		if got := v.sourceStamping(); got != want {
 			t.Errorf("%s: got %d, want %d", name, got, want)

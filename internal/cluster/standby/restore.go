@@ -14,6 +14,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -55,7 +56,7 @@ type restorer struct {
 	*RestoreView
 	RestoreDecision
 	order   *RestoreOrder
-	catalog *Catalog // the order's, as this cluster gets it
+	catalog *describe.Catalog // the order's, as this cluster gets it
 }
 
 // DecideRestore returns the plan of a restore, and the next command for an order.
@@ -93,7 +94,7 @@ func (r *restorer) begin() {
 	r.Waiting = "the restore begins"
 }
 
-func (r *restorer) withoutQuotas() *Catalog {
+func (r *restorer) withoutQuotas() *describe.Catalog {
 	c := *r.catalog
 	c.Quotas = nil
 	return &c
@@ -101,7 +102,7 @@ func (r *restorer) withoutQuotas() *Catalog {
 
 // diffForRestore is Diff for a cluster that is being restored. It removes only the topics in Gone,
 // because the cluster's nodes and operators may need their own ACLs, users and configs.
-func diffForRestore(img *metadata.Image, s pair.State, c *Catalog) *Changes {
+func diffForRestore(img *metadata.Image, s pair.State, c *describe.Catalog) *Changes {
 	d, topics := new(Changes), map[string]bool{}
 	for _, t := range c.Topics {
 		topics[t.Name] = true
@@ -112,10 +113,10 @@ func diffForRestore(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 			d.Remove = append(d.Remove, t)
 		}
 	}
-	d.setFlag(img, ClusterDefaults, holdKey, true)
-	for _, e := range c.clusterConfigs() {
+	d.setFlag(img, describe.ClusterDefaults, holdKey, true)
+	for _, e := range c.ClusterConfigs() {
 		if restoresSafeguard(img, e.Name) {
-			d.Records = append(d.Records, &schema.ConfigRecord{ResourceType: int8(ClusterDefaults.Type), Name: e.Name, Value: &e.Value})
+			d.Records = append(d.Records, &schema.ConfigRecord{ResourceType: int8(describe.ClusterDefaults.Type), Name: e.Name, Value: &e.Value})
 		}
 	}
 	d.configs(img, c, topics)
@@ -129,7 +130,7 @@ func diffForRestore(img *metadata.Image, s pair.State, c *Catalog) *Changes {
 // restoresSafeguard reports whether a cluster gets a config although it isn't Copied. These two
 // don't depend on the brokers or their racks. A value that the cluster has already stays.
 func restoresSafeguard(img *metadata.Image, key string) bool {
-	_, isSet := img.ConfigValue(ClusterDefaults, key)
+	_, isSet := img.ConfigValue(describe.ClusterDefaults, key)
 	return !isSet && (key == safeguard.ProtectedTopicsKey || key == safeguard.KeepDeletedKey)
 }
 
@@ -164,7 +165,7 @@ func (r *restorer) finish() {
 	s.FirstProducer = baseAbove(max(min(r.catalog.NextProducer, MaxRestoredProducer), r.Image.NextProducerID()))
 	s.Promotion = pair.Promotion{Time: now, Producer: s.FirstProducer}
 	r.Command = &Command{
-		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &Catalog{Quotas: r.catalog.Quotas, Gone: r.order.Excluded},
+		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &describe.Catalog{Quotas: r.catalog.Quotas, Gone: r.order.Excluded},
 		Why: "the restore is complete",
 	}
 }
@@ -187,7 +188,7 @@ func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]stri
 	}
 	unfinished = map[string][]string{}
 	for t := range r.Image.Topics() {
-		if Local(t.Name) || slices.Contains(r.order.Excluded, t.ID) {
+		if describe.Local(t.Name) || slices.Contains(r.order.Excluded, t.ID) {
 			continue
 		}
 		for n, p := range t.Partitions() {

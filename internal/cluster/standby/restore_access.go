@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/security/auth"
@@ -32,18 +32,10 @@ func (r *restorer) ownUsers() (names []string) {
 }
 
 // HasAuthorizer reports whether the broker obeys ACLs.
-func (s *Survey) HasAuthorizer() bool { return s.Defaults[authorizerKey] != "" }
+func (s *Survey) HasAuthorizer() bool { return s.Defaults[describe.AuthorizerKey] != "" }
 
 func (s *Survey) policy() *auth.Policy {
-	return &auth.Policy{SuperUsers: s.SuperUsers, AllowEveryone: isTrue(s.Defaults[everyoneKey])}
-}
-
-// plainAuthorizers decide by nothing but ACLs. "" stands for a class that the login may not see.
-var plainAuthorizers = []string{"", config.StandardAuthorizer, "kafka.security.authorizer.AclAuthorizer"}
-
-// HasCustomAuthorizer reports whether the source is known to have rules that its ACLs may not show.
-func (c *Catalog) HasCustomAuthorizer() bool {
-	return !slices.Contains(plainAuthorizers, c.Defaults[authorizerKey])
+	return &auth.Policy{SuperUsers: s.SuperUsers, AllowEveryone: describe.IsTrue(s.Defaults[describe.EveryoneKey])}
 }
 
 // checkAccess adds a risk for each way in which a topic that was closed may be open here.
@@ -61,19 +53,19 @@ func (r *restorer) checkAccess() {
 		add(&r.Notes, "The point has no ACLs, and this cluster has an authorizer. Give the applications their ACLs after the restore.")
 	}
 	if c.HasCustomAuthorizer() {
-		add(&r.Risks, "The original had the authorizer %s, which may have closed topics by rules that the point lacks.", c.Defaults[authorizerKey])
+		add(&r.Risks, "The original had the authorizer %s, which may have closed topics by rules that the point lacks.", c.Defaults[describe.AuthorizerKey])
 	} else if r.order.WasOpen {
 		return
 	}
 	if unguarded != nil {
-		add(&r.Risks, "Everybody could read all topics, because these brokers have no %s: %s.", authorizerKey, few(unguarded))
+		add(&r.Risks, "Everybody could read all topics, because these brokers have no %s: %s.", describe.AuthorizerKey, few(unguarded))
 	}
-	wasAsLenient := isTrue(c.Defaults[everyoneKey]) && !c.NoACLs
+	wasAsLenient := describe.IsTrue(c.Defaults[describe.EveryoneKey]) && !c.NoACLs
 	if lenient != nil && !wasAsLenient {
-		add(&r.Risks, "Everybody could read the topics without ACLs, because these brokers have %s=true: %s.", everyoneKey, few(lenient))
+		add(&r.Risks, "Everybody could read the topics without ACLs, because these brokers have %s=true: %s.", describe.EveryoneKey, few(lenient))
 	}
 	if names := r.newSuperUsers(); len(names) > 0 {
-		add(&r.Risks, "These principals could read all topics, because only this cluster has them in %s: %s.", superUsersKey, few(names))
+		add(&r.Risks, "These principals could read all topics, because only this cluster has them in %s: %s.", describe.SuperUsersKey, few(names))
 	}
 	if names := r.openedByOwnACLs(); names != nil {
 		add(&r.Risks, "This cluster has ACLs that the point lacks, and that open restored topics: %s.", few(names))
@@ -83,7 +75,7 @@ func (r *restorer) checkAccess() {
 // newSuperUsers returns the super users that the original is known to have lacked. The operator and
 // the brokers have the records anyway, but anybody can be anonymous.
 func (r *restorer) newSuperUsers() (names []string) {
-	if _, known := r.catalog.Settings[superUsersKey]; !known {
+	if _, known := r.catalog.Settings[describe.SuperUsersKey]; !known {
 		return nil
 	}
 	logins := map[string]bool{r.Operator.Principal: true}
@@ -95,7 +87,7 @@ func (r *restorer) newSuperUsers() (names []string) {
 	}
 	// A fenced broker's login must not stop a restore. All brokers were surveyed before it began.
 	lacksLogins := len(r.Surveys) < len(slices.Collect(r.Image.Brokers()))
-	original := r.catalog.Settings.superUsers()
+	original := r.catalog.Settings.SuperUsers()
 	names = slices.DeleteFunc(names, func(user string) bool {
 		exempt := user != "User:ANONYMOUS" && (logins[user] || lacksLogins)
 		return exempt || slices.Contains(original, user)
@@ -111,7 +103,7 @@ func (r *restorer) openedByOwnACLs() (names []string) {
 	}
 	for a := range r.Image.ACLs() {
 		opensTopics := a.ResourceType == int8(kmsg.ACLResourceTypeTopic) && a.Permission == int8(kmsg.ACLPermissionTypeAllow)
-		if opensTopics && !inPoint[rule(a)] && slices.ContainsFunc(r.catalog.Topics, func(t Topic) bool { return covers(a, t.Name) }) {
+		if opensTopics && !inPoint[rule(a)] && slices.ContainsFunc(r.catalog.Topics, func(t describe.Topic) bool { return covers(a, t.Name) }) {
 			add(&names, "%v on %s for %s", kmsg.ACLOperation(a.Operation), a.ResourceName, a.Principal)
 		}
 	}
@@ -155,6 +147,6 @@ func (r *restorer) checkLogins() {
 		}
 	}
 	if locked != nil {
-		add(&r.Obstacles, "The point's ACLs would lock out this command or this cluster's brokers, which log in as: %s. Give them logins that are in %s on all nodes.", few(locked), superUsersKey)
+		add(&r.Obstacles, "The point's ACLs would lock out this command or this cluster's brokers, which log in as: %s. Give them logins that are in %s on all nodes.", few(locked), describe.SuperUsersKey)
 	}
 }

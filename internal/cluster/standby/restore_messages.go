@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -50,7 +51,7 @@ type RestoreOrder struct {
 	// Version is that of the state for which the plan was shown. Only that state begins a restore.
 	Version int64
 	// Catalog has a NextProducer above all producer IDs of the point.
-	Catalog Catalog
+	Catalog describe.Catalog
 	// Excluded has the topics that Catalog leaves out. An earlier order may have created them.
 	Excluded []kafka.TopicID `json:",omitempty"`
 	// WasOpen means that the source is known to have had no authorizer.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
@@ -19,7 +20,7 @@ const defaultCompactionLag = "log.cleaner.min.compaction.lag.ms"
 
 // SurveyOf returns a broker's survey, without its logins. static is its file.
 func SurveyOf(id kafka.BrokerID, img *metadata.Image, static map[string]string) Survey {
-	s := Survey{Broker: id, Defaults: defaultsOf(img, static), SuperUsers: Settings(static).superUsers()}
+	s := Survey{Broker: id, Defaults: defaultsOf(img, static), SuperUsers: describe.Settings(static).SuperUsers()}
 	s.Defaults[defaultCompactionLag] = defaultOf(img, static, defaultCompactionLag)
 	return s
 }
@@ -28,7 +29,7 @@ func SurveyOf(id kafka.BrokerID, img *metadata.Image, static map[string]string) 
 func CheckEmpty(img *metadata.Image) error {
 	var names []string
 	for t := range img.Topics() {
-		if !Local(t.Name) {
+		if !describe.Local(t.Name) {
 			names = append(names, t.Name)
 		}
 	}
@@ -66,7 +67,7 @@ func (r *restorer) checkTarget() {
 	if r.Cluster == r.order.Point.Cluster {
 		add(&r.Obstacles, "This cluster has the original's cluster id %s, so the original's nodes and backups couldn't tell the two apart. Format a new cluster with another id.", r.Cluster)
 	}
-	if slices.ContainsFunc(c.Topics, func(t Topic) bool { return kept.Has(img, t.ID) }) {
+	if slices.ContainsFunc(c.Topics, func(t describe.Topic) bool { return kept.Has(img, t.ID) }) {
 		add(&r.Obstacles, "This cluster keeps deleted topics of the point for highwater undelete. Restore into a new cluster.")
 	}
 	if err := CheckNodes(img); err != nil {
@@ -98,8 +99,8 @@ func (r *restorer) checkCatalog() {
 	ids, names := map[kafka.TopicID]bool{}, map[string]bool{}
 	for _, t := range r.order.Catalog.Topics {
 		repeated := ids[t.ID] || names[t.Name]
-		badEpoch := slices.ContainsFunc(t.Leaders, func(l Leader) bool { return l.Epoch > math.MaxInt32-3*promotionStep })
-		if repeated || badEpoch || t.ID.IsZero() || len(t.Leaders) == 0 || Local(t.Name) {
+		badEpoch := slices.ContainsFunc(t.Leaders, func(l describe.Leader) bool { return l.Epoch > math.MaxInt32-3*promotionStep })
+		if repeated || badEpoch || t.ID.IsZero() || len(t.Leaders) == 0 || describe.Local(t.Name) {
 			add(&r.Obstacles, "The point's description of topic %q is not valid.", t.Name)
 		}
 		ids[t.ID], names[t.Name] = true, true
@@ -112,7 +113,7 @@ func (r *restorer) adaptCatalog() {
 	r.catalog.Configs = slices.Clone(r.catalog.Configs)
 	for _, t := range r.catalog.Topics {
 		if t.Name == kafka.ConsumerOffsetsTopic || t.Name == kafka.TransactionStateTopic {
-			r.catalog.addConfig(topicResource(t.Name), "cleanup.policy", "compact")
+			r.catalog.AddConfig(topicResource(t.Name), "cleanup.policy", "compact")
 		}
 	}
 	r.keepUnknownTopics()
@@ -120,7 +121,7 @@ func (r *restorer) adaptCatalog() {
 	source := defaults(r.catalog.Defaults).forLogs()
 	for _, key := range slices.Sorted(maps.Keys(source)) {
 		differs := slices.ContainsFunc(r.Surveys, func(s Survey) bool { return defaults(s.Defaults).forLogs()[key] != source[key] })
-		if differs && r.catalog.addConfig(ClusterDefaults, key, source[key]) {
+		if differs && r.catalog.AddConfig(describe.ClusterDefaults, key, source[key]) {
 			added = append(added, key+"="+source[key])
 		}
 	}
@@ -168,21 +169,6 @@ func (d defaults) forLogs() map[string]string {
 	return out
 }
 
-// addConfig reports whether the catalog has lacked the key. It changes no existing Entries.
-func (c *Catalog) addConfig(to metadata.Resource, key, value string) bool {
-	i := slices.IndexFunc(c.Configs, func(of metadata.Config) bool { return of.Resource == to })
-	if i < 0 {
-		i, c.Configs = len(c.Configs), append(c.Configs, metadata.Config{Resource: to})
-	}
-	of := &c.Configs[i]
-	if slices.ContainsFunc(of.Entries, func(e metadata.ConfigEntry) bool { return e.Name == key }) {
-		return false
-	}
-	of.Entries = append(slices.Clone(of.Entries), metadata.ConfigEntry{Name: key, Value: value})
-	slices.SortFunc(of.Entries, func(a, b metadata.ConfigEntry) int { return strings.Compare(a.Name, b.Name) })
-	return true
-}
-
 // noteReplicas names the topics that won't have the number of replicas that the operator expects.
 func (r *restorer) noteReplicas() {
 	brokers := len(slices.Collect(r.Image.Brokers()))
@@ -222,25 +208,16 @@ func hasFactor(t *metadata.Topic, factor int) bool {
 	return true
 }
 
-func (c *Catalog) clusterConfigs() []metadata.ConfigEntry {
-	for _, of := range c.Configs {
-		if of.Resource == ClusterDefaults {
-			return of.Entries
-		}
-	}
-	return nil
-}
-
 // noteClusterConfigs names the original's cluster-wide configs that aren't Copied.
 func (r *restorer) noteClusterConfigs() {
 	var restored, dropped []string
-	for _, e := range r.catalog.clusterConfigs() {
+	for _, e := range r.catalog.ClusterConfigs() {
 		assignment := e.Name + "=" + e.Value
 		if e.Value == "" || strings.Contains(e.Value, ",") { // the syntax of --add-config
 			assignment = e.Name + "=[" + e.Value + "]"
 		}
 		switch {
-		case Copied(ClusterDefaults, e.Name), e.Name == holdKey:
+		case Copied(describe.ClusterDefaults, e.Name), e.Name == holdKey:
 		case restoresSafeguard(r.Image, e.Name):
 			restored = append(restored, assignment)
 		case defaultOf(r.Image, r.Static, e.Name) != strings.TrimSpace(e.Value):
@@ -259,7 +236,7 @@ func (r *restorer) noteClusterConfigs() {
 // noteDifferences names what else the restored cluster won't have like the original.
 func (r *restorer) noteDifferences() {
 	c := r.catalog
-	if names := c.tiered(); names != nil {
+	if names := c.TieredTopics(); names != nil {
 		add(&r.Notes, "These tiered topics become local ones, with all their records on the brokers' disks: %s.", few(names))
 	}
 	if names := r.ownUsers(); names != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -28,10 +29,10 @@ type restoreCase struct {
 }
 
 func decideRestore(t *testing.T, change func(*restoreCase)) (*View, RestoreDecision) {
-	c := &restoreCase{operator: "User:admin", static: map[string]string{authorizerKey: config.StandardAuthorizer}}
+	c := &restoreCase{operator: "User:admin", static: map[string]string{describe.AuthorizerKey: config.StandardAuthorizer}}
 	c.Verb, c.Point = PrepareRestore, pair.Restore{Point: "first", Cluster: "east"}
 	c.Catalog = *CatalogOf(metadata.Empty(), c.static)
-	c.Catalog.Topics = []Topic{{ID: kafka.TopicID{1}, Name: "orders", Leaders: make([]Leader, 1)}}
+	c.Catalog.Topics = []describe.Topic{{ID: kafka.TopicID{1}, Name: "orders", Leaders: make([]describe.Leader, 1)}}
 	change(c)
 	delta := metadata.NewDelta(metadata.Empty())
 	for i, r := range c.records {
@@ -66,12 +67,12 @@ func (c *restoreCase) letsRead(prefix string) {
 }
 
 func (c *restoreCase) bothLenient() {
-	c.static[everyoneKey], c.Catalog.Defaults[everyoneKey] = "true", "true"
+	c.static[describe.EveryoneKey], c.Catalog.Defaults[describe.EveryoneKey] = "true", "true"
 }
 
 func (c *restoreCase) closesClusterTo(superUsers string) {
 	c.bothLenient()
-	c.static[superUsersKey] = superUsers
+	c.static[describe.SuperUsersKey] = superUsers
 	c.Catalog.ACLs = []metadata.ACL{{
 		ResourceType: int8(kmsg.ACLResourceTypeCluster), ResourceName: "kafka-cluster", PatternType: int8(kmsg.ACLResourcePatternTypeLiteral),
 		Principal: "User:old", Host: "*", Operation: int8(kmsg.ACLOperationAll), Permission: int8(kmsg.ACLPermissionTypeAllow),
@@ -100,20 +101,22 @@ func TestRestoreRefusals(t *testing.T) {
 	f("have no authorizer", func(c *restoreCase) { clear(c.static); c.hasBegun() })
 	f("", func(c *restoreCase) { clear(c.static); c.WasOpen = true })
 	f("", func(c *restoreCase) { clear(c.static); c.AllowWiderAccess = true })
-	f("topics without ACLs", func(c *restoreCase) { c.static[everyoneKey] = "true" })
+	f("topics without ACLs", func(c *restoreCase) { c.static[describe.EveryoneKey] = "true" })
 	f("topics without ACLs", func(c *restoreCase) { c.bothLenient(); c.Catalog.NoACLs = true })
 	f("", (*restoreCase).bothLenient)
 	f("READ on ord for User:guest", func(c *restoreCase) { c.letsRead("ord") })
 	f("", func(c *restoreCase) { c.letsRead("other") })
-	f("the authorizer com.example.Rules", func(c *restoreCase) { c.Catalog.Defaults[authorizerKey] = "com.example.Rules" })
+	f("the authorizer com.example.Rules", func(c *restoreCase) { c.Catalog.Defaults[describe.AuthorizerKey] = "com.example.Rules" })
 
-	f("super.users: User:eve.", func(c *restoreCase) { c.static[superUsersKey] = "User:admin;User:broker;User:eve" })
-	f("super.users: User:ANONYMOUS.", func(c *restoreCase) { c.static[superUsersKey], c.operator = "User:ANONYMOUS", "User:ANONYMOUS" })
-	f("", func(c *restoreCase) {
-		c.static[superUsersKey], c.Catalog.Settings[superUsersKey] = "User:eve", "User:eve"
+	f("super.users: User:eve.", func(c *restoreCase) { c.static[describe.SuperUsersKey] = "User:admin;User:broker;User:eve" })
+	f("super.users: User:ANONYMOUS.", func(c *restoreCase) {
+		c.static[describe.SuperUsersKey], c.operator = "User:ANONYMOUS", "User:ANONYMOUS"
 	})
-	f("", func(c *restoreCase) { c.static[superUsersKey], c.Catalog.Settings = "User:eve", nil })
-	f("", func(c *restoreCase) { c.static[superUsersKey] = "User:fenced"; c.hasBegun(); c.hasBrokers(2) })
+	f("", func(c *restoreCase) {
+		c.static[describe.SuperUsersKey], c.Catalog.Settings[describe.SuperUsersKey] = "User:eve", "User:eve"
+	})
+	f("", func(c *restoreCase) { c.static[describe.SuperUsersKey], c.Catalog.Settings = "User:eve", nil })
+	f("", func(c *restoreCase) { c.static[describe.SuperUsersKey] = "User:fenced"; c.hasBegun(); c.hasBrokers(2) })
 
 	f("log in as: User:admin.", func(c *restoreCase) { c.closesClusterTo("User:broker") })
 	f("log in as: User:broker.", func(c *restoreCase) { c.closesClusterTo("User:admin") })
@@ -128,7 +131,7 @@ func TestRestoreMetadata(t *testing.T) {
 		c.letsRead("other")
 		c.static[policyKey], c.static["log.retention.minutes"] = "compact", "1"
 		c.Catalog.Topics[0].Tiered = true
-		c.Catalog.addConfig(topicResource("orders"), tieredKey, "true")
+		c.Catalog.AddConfig(topicResource("orders"), describe.TieredKey, "true")
 		c.Catalog.Quotas = []metadata.ClientQuota{{Values: []metadata.QuotaValue{{Key: "request_percentage", Value: 1}}}}
 	})
 	changes, got := Diff(v.Image, v.State, d.Command.Catalog), ""
@@ -157,12 +160,12 @@ func TestRestoreNotes(t *testing.T) {
 	f("Set their configs after the restore: orders.", "cleanup.policy=delete retention.bytes=-1 retention.ms=-1", func(*restoreCase) {})
 	f(defaultCompactionLag+"=5", defaultCompactionLag+"=5", func(c *restoreCase) { c.Catalog.Defaults[defaultCompactionLag] = "5" })
 	f("not restored: highwater.leader.racks=[a,b], min.insync.replicas=2.", safeguard.ProtectedTopicsKey+"=orders", func(c *restoreCase) {
-		c.Catalog.addConfig(ClusterDefaults, safeguard.ProtectedTopicsKey, "orders")
-		c.Catalog.addConfig(ClusterDefaults, safeguard.LeaderRacksKey, "a,b")
-		c.Catalog.addConfig(ClusterDefaults, "min.insync.replicas", "2")
+		c.Catalog.AddConfig(describe.ClusterDefaults, safeguard.ProtectedTopicsKey, "orders")
+		c.Catalog.AddConfig(describe.ClusterDefaults, safeguard.LeaderRacksKey, "a,b")
+		c.Catalog.AddConfig(describe.ClusterDefaults, "min.insync.replicas", "2")
 	})
 	f("not restored: "+safeguard.KeepDeletedKey+"=5.", "", func(c *restoreCase) {
-		c.Catalog.addConfig(ClusterDefaults, safeguard.KeepDeletedKey, "5")
+		c.Catalog.AddConfig(describe.ClusterDefaults, safeguard.KeepDeletedKey, "5")
 		c.has(&schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), Name: safeguard.KeepDeletedKey, Value: new("7")})
 	})
 	f("get 2 replicas", "", func(c *restoreCase) { c.hasBrokers(2); c.static["default.replication.factor"] = "3" })

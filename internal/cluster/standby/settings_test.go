@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
 func TestWeakerAccessRules(t *testing.T) {
-	f := func(verb string, own defaults, source *Catalog, refused bool) {
+	f := func(verb string, own defaults, source *describe.Catalog, refused bool) {
 		t.Helper()
 		v := &View{Image: metadata.Empty(), Static: own, Peer: &Answer{Catalog: source}}
 		if verb != Follow {
@@ -31,8 +32,8 @@ func TestWeakerAccessRules(t *testing.T) {
 			t.Errorf("%s --force: plan %+v", verb, p)
 		}
 	}
-	of := func(d defaults) *Catalog { return CatalogOf(metadata.Empty(), d) }
-	closed, open := defaults{authorizerKey: "any"}, defaults{authorizerKey: "any", everyoneKey: "TRUE "}
+	of := func(d defaults) *describe.Catalog { return CatalogOf(metadata.Empty(), d) }
+	closed, open := defaults{describe.AuthorizerKey: "any"}, defaults{describe.AuthorizerKey: "any", describe.EveryoneKey: "TRUE "}
 	f(Follow, nil, of(closed), true)
 	for _, verb := range []string{Follow, Switch, Promote} {
 		f(verb, open, of(closed), true)
@@ -40,25 +41,25 @@ func TestWeakerAccessRules(t *testing.T) {
 		f(verb, closed, of(open), false)
 		f(verb, open, of(open), false)
 		f(verb, open, of(nil), false)
-		f(verb, open, &Catalog{Defaults: closed}, false) // from Kafka or release 0.4.0
+		f(verb, open, &describe.Catalog{Defaults: closed}, false) // from Kafka or release 0.4.0
 	}
 }
 
 func TestDifferentSettings(t *testing.T) {
-	f := func(own defaults, source *Catalog, want string) {
+	f := func(own defaults, source *describe.Catalog, want string) {
 		t.Helper()
 		if got := fmt.Sprint(notes(&View{Image: metadata.Empty(), Static: own}, pair.State{}, source)); !strings.Contains(got, want) {
 			t.Errorf("the notes are %s; want %q", got, want)
 		}
 	}
-	of := func(d defaults) *Catalog { return CatalogOf(metadata.Empty(), d) }
+	of := func(d defaults) *describe.Catalog { return CatalogOf(metadata.Empty(), d) }
 	const rules = "listener.name.a.ssl.principal.mapping.rules"
 	f(defaults{"node.id": "1", "log.dirs": "a", "num.partitions": "1", rules: "DEFAULT"}, of(nil), "[]")
 	f(defaults{rules: "RULE:.*/admin/"}, of(defaults{"ssl.client.auth": "required"}), rules+", ssl.client.auth.")
-	f(defaults{superUsersKey: "User:a; User:b;"}, of(defaults{superUsersKey: "User:b;User:a"}), "[]")
-	f(defaults{superUsersKey: "User:a"}, of(nil), "different super.users")
-	f(defaults{"num.partitions": "2"}, &Catalog{}, "[]")
-	f(nil, &Catalog{Defaults: defaults{authorizerKey: "any"}}, "Compare them yourself")
+	f(defaults{describe.SuperUsersKey: "User:a; User:b;"}, of(defaults{describe.SuperUsersKey: "User:b;User:a"}), "[]")
+	f(defaults{describe.SuperUsersKey: "User:a"}, of(nil), "different super.users")
+	f(defaults{"num.partitions": "2"}, &describe.Catalog{}, "[]")
+	f(nil, &describe.Catalog{Defaults: defaults{describe.AuthorizerKey: "any"}}, "Compare them yourself")
 }
 
 func TestCatalogHasNoSecretConfigs(t *testing.T) {
@@ -73,7 +74,7 @@ func TestCatalogHasNoSecretConfigs(t *testing.T) {
 }
 
 func TestRejoinNamesWiderAccess(t *testing.T) {
-	closed := defaults{authorizerKey: "any"}
+	closed := defaults{describe.AuthorizerKey: "any"}
 	f := func(own defaults, want string) {
 		t.Helper()
 		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), closed), State: pair.State{Role: pair.Primary}}
@@ -84,5 +85,5 @@ func TestRejoinNamesWiderAccess(t *testing.T) {
 	}
 	f(closed, "[]")
 	f(nil, "would ignore the ACLs")
-	f(defaults{authorizerKey: "any", everyoneKey: "true"}, "Only this cluster has "+everyoneKey)
+	f(defaults{describe.AuthorizerKey: "any", describe.EveryoneKey: "true"}, "Only this cluster has "+describe.EveryoneKey)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
@@ -36,7 +37,7 @@ func logins(password byte) []schema.Record {
 }
 
 func follow(own, source *metadata.Image) (*Plan, *Command) {
-	peer := &Answer{Catalog: CatalogOf(source, nil), State: pair.Of(source), Brokers: []Broker{{ID: 1}}}
+	peer := &Answer{Catalog: CatalogOf(source, nil), State: pair.Of(source), Brokers: []describe.Broker{{ID: 1}}}
 	return Decide(&View{Image: own, Peer: peer}, Order{Verb: Follow, Force: true}, kafka.UUID{1})
 }
 
@@ -71,12 +72,12 @@ func TestTopicBecomesTiered(t *testing.T) {
 func TestMissingPermissionDeletesNothing(t *testing.T) {
 	quota := &schema.ClientQuotaRecord{Entity: []schema.ClientQuotaRecordEntityData{{EntityType: "user"}}, Key: "producer_byte_rate", Value: 1}
 	own := imageOf(t, append(slices.Concat(orders("retention.ms", "1"), logins(1)), quota)...)
-	for _, topics := range [][]Topic{nil, {{ID: metadatatest.TopicID(1), Name: "orders"}}} {
-		if d := Diff(own, pair.State{}, &Catalog{Kafka: true, NoACLs: true, NoQuotas: true, Topics: topics}); !d.Empty() {
+	for _, topics := range [][]describe.Topic{nil, {{ID: metadatatest.TopicID(1), Name: "orders"}}} {
+		if d := Diff(own, pair.State{}, &describe.Catalog{Kafka: true, NoACLs: true, NoQuotas: true, Topics: topics}); !d.Empty() {
 			t.Errorf("changes %+v", d)
 		}
 	}
-	if d := Diff(own, pair.State{}, &Catalog{Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}); len(d.Remove) != 1 {
+	if d := Diff(own, pair.State{}, &describe.Catalog{Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}); len(d.Remove) != 1 {
 		t.Error("a deleted topic stays")
 	}
 }
@@ -95,7 +96,7 @@ func TestOwnCatalogueOfTiers(t *testing.T) {
 	if p, c := follow(own, source); c == nil {
 		t.Errorf("refused: %q", p.Obstacles)
 	}
-	for _, c := range []*Catalog{CatalogOf(source, nil), {Kafka: true}, {Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}} {
+	for _, c := range []*describe.Catalog{CatalogOf(source, nil), {Kafka: true}, {Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}} {
 		if d := Diff(own, pair.State{}, c); !d.Empty() || mismatches(own, c) != nil {
 			t.Errorf("changes %+v, problems %q", d, mismatches(own, c))
 		}
@@ -138,13 +139,13 @@ func TestHarmfulDefaults(t *testing.T) {
 	f(nil, defaults{"log.retention.hours": "-1"}, true)
 	f(defaults{"log.retention.bytes": "1000"}, nil, true)
 	f(nil, defaults{policyKey: "compact"}, true)
-	f(nil, defaults{authorizerKey: "any"}, true)
+	f(nil, defaults{describe.AuthorizerKey: "any"}, true)
 }
 
 func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 	lost := errors.New("no response")
-	for _, err := range []error{lost, Alive{lost}, ErrDenied, ErrUnsupported} {
-		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, Unreached: err, Last: &Catalog{Problems: []string{"not copied"}}}
+	for _, err := range []error{lost, Alive{lost}, describe.ErrDenied, ErrUnsupported} {
+		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, Unreached: err, Last: &describe.Catalog{Problems: []string{"not copied"}}}
 		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c != nil) != (err == lost) || !slices.Contains(p.Notes, "not copied") {
 			t.Errorf("%v: plan %+v", err, p)
 		}
@@ -153,7 +154,7 @@ func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 
 func TestFollowAgainRefusesAFormattedSource(t *testing.T) {
 	for synced := range kafka.Offset(2) {
-		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, Synced: synced}, Peer: &Answer{Catalog: new(Catalog)}}
+		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, Synced: synced}, Peer: &Answer{Catalog: new(describe.Catalog)}}
 		if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); (c == nil) != (synced > 0) {
 			t.Errorf("plan %+v", p)
 		}
@@ -232,7 +233,7 @@ func TestHoldComesAndGoesWithTheConfigs(t *testing.T) {
 // Only the first changes after a rejoin keep topics for good, so they can't wait for the hold.
 func TestRejoinDuringHold(t *testing.T) {
 	for synced, want := range []int{1, 0} {
-		if d := Diff(imageOf(t, orders("a", "b")...), pair.State{Synced: kafka.Offset(synced)}, &Catalog{Recovered: true}); len(d.Remove) != want {
+		if d := Diff(imageOf(t, orders("a", "b")...), pair.State{Synced: kafka.Offset(synced)}, &describe.Catalog{Recovered: true}); len(d.Remove) != want {
 			t.Errorf("at offset %d, %d topics are removed", synced, len(d.Remove))
 		}
 	}
@@ -240,7 +241,7 @@ func TestRejoinDuringHold(t *testing.T) {
 
 // BenchmarkDiffGone compares a standby with a Kafka cluster that has deleted 10,000 topics.
 func BenchmarkDiffGone(b *testing.B) {
-	d, c := metadata.NewDelta(metadata.Empty()), &Catalog{Kafka: true}
+	d, c := metadata.NewDelta(metadata.Empty()), &describe.Catalog{Kafka: true}
 	for i := range 10_000 {
 		metadatatest.Replay(b, d, metadatatest.Topic(i, fmt.Sprint("t", i)))
 		c.Gone = append(c.Gone, metadatatest.TopicID(i))

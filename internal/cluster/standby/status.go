@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
@@ -176,7 +177,7 @@ func (s *Status) describeCopy(v *View) {
 	s.Warnings = slices.Concat(s.Warnings, openResources(v, c), v.clockWarning(), v.unprovenWarning())
 	var missing, offline []string
 	for _, t := range c.Topics {
-		if t.offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
+		if t.Offline() && !(c.Hidden && kafka.IsInternalTopic(t.Name)) {
 			offline = append(offline, t.Name)
 		}
 	}
@@ -243,15 +244,15 @@ func Name(img *metadata.Image, p kafka.TopicIDPartition) string { return NameOf(
 const tieredRefused = "Topics with remote.storage.enable=true can't be copied: %s."
 
 // mismatches returns why a cluster couldn't stand in for its source.
-func mismatches(img *metadata.Image, c *Catalog) (out []string) {
+func mismatches(img *metadata.Image, c *describe.Catalog) (out []string) {
 	out = slices.Clone(c.Problems)
-	if names := c.tiered(); names != nil {
+	if names := c.TieredTopics(); names != nil {
 		add(&out, tieredRefused, few(names))
 	}
 	var hidden []string
-	listed, deleted := c.ByID(), c.goneSet()
+	listed, deleted := c.ByID(), c.GoneSet()
 	for t := range img.Topics() {
-		if !Local(t.Name) && listed[t.ID] == nil && !deleted[t.ID] {
+		if !describe.Local(t.Name) && listed[t.ID] == nil && !deleted[t.ID] {
 			hidden = append(hidden, t.Name)
 		}
 	}
@@ -289,7 +290,7 @@ func sharedIDs(img *metadata.Image, source *Answer) (out []string) {
 }
 
 // notes names what a standby doesn't copy.
-func notes(v *View, s pair.State, c *Catalog) (out []string) {
+func notes(v *View, s pair.State, c *describe.Catalog) (out []string) {
 	out = slices.Clone(c.Notes)
 	if s.Kafka {
 		add(&out, "The source is Kafka. Clients must never list both clusters, and switch and rejoin don't work.")
@@ -307,7 +308,7 @@ func notes(v *View, s pair.State, c *Catalog) (out []string) {
 		add(&out, "This cluster keeps %d ACLs of its own. Once it is the primary, they are copied too.", len(s.OwnACLs))
 	}
 	own, _ := compared(v, c)
-	for _, key := range ComparedKeys {
+	for _, key := range describe.ComparedKeys {
 		if value, ok := c.Defaults[key]; ok && value != own[key] {
 			add(&out, "%s is %q on the source, but %q here.", key, value, own[key])
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -94,7 +95,7 @@ func (v *View) listed() int64 {
 }
 
 // HasAll reports whether a cluster has all partitions of a catalog that can be copied.
-func HasAll(img *metadata.Image, c *Catalog) bool {
+func HasAll(img *metadata.Image, c *describe.Catalog) bool {
 	for _, t := range c.Topics {
 		if own := img.TopicByID(t.ID); !t.Tiered && (own == nil || own.Len() < len(t.Leaders)) {
 			return false

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -85,9 +86,6 @@ const (
 	clockMargin = time.Minute
 )
 
-// Former describes the earlier values of delete.retention.ms.
-type Former struct{ Lowest, Until int64 }
-
 // millis returns the largest number for a value that isn't set.
 func millis(value string) int64 {
 	if n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil {
@@ -96,11 +94,11 @@ func millis(value string) int64 {
 	return math.MaxInt64
 }
 
-func notesOfRetention(img *metadata.Image, f func(topic string, former Former)) {
+func notesOfRetention(img *metadata.Image, f func(topic string, former describe.Former)) {
 	if c := img.Config(pair.Resource); c != nil {
 		for _, e := range c.Entries {
 			if topic, ok := strings.CutPrefix(e.Name, formerPrefix); ok {
-				var former Former
+				var former describe.Former
 				_, _ = fmt.Sscan(e.Value, &former.Lowest, &former.Until) // NoteRetention wrote it
 				f(topic, former)
 			}
@@ -108,9 +106,9 @@ func notesOfRetention(img *metadata.Image, f func(topic string, former Former)) 
 	}
 }
 
-func formerOf(img *metadata.Image) map[string]Former {
-	all := map[string]Former{}
-	notesOfRetention(img, func(topic string, f Former) { all[topic] = f })
+func formerOf(img *metadata.Image) map[string]describe.Former {
+	all := map[string]describe.Former{}
+	notesOfRetention(img, func(topic string, f describe.Former) { all[topic] = f })
 	return all
 }
 
@@ -129,14 +127,14 @@ func NoteRetention(img *metadata.Image, changes []*schema.ConfigRecord, now int6
 			continue
 		}
 		old, _ := img.ConfigValue(of, r.Name)
-		f := Former{millis(old), now}
+		f := describe.Former{Lowest: millis(old), Until: now}
 		if earlier, ok := former[topic]; ok {
 			f.Lowest = min(f.Lowest, earlier.Lowest)
 		}
 		former[topic] = f
 		set(topic, new(fmt.Sprint(f.Lowest, f.Until)))
 	}
-	notesOfRetention(img, func(topic string, _ Former) {
+	notesOfRetention(img, func(topic string, _ describe.Former) {
 		if out != nil && topic != "" && img.Topic(topic) == nil {
 			set(topic, nil)
 		}
@@ -146,7 +144,7 @@ func NoteRetention(img *metadata.Image, changes []*schema.ConfigRecord, now int6
 
 // KeptTombstones returns the lowest delete.retention.ms that a topic is known to have had since a
 // time, or math.MaxInt64.
-func (c *Catalog) KeptTombstones(topic string, since int64) int64 {
+func KeptTombstones(c *describe.Catalog, topic string, since int64) int64 {
 	since -= clockMargin.Milliseconds()
 	inherited := millis(c.Defaults[defaultTombstones])
 	if f, ok := c.Former[""]; ok && f.Until >= since {

@@ -3,6 +3,7 @@ package standby
 import (
 	"fmt"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -70,7 +71,7 @@ var consequences = [whole]consequence{
 type judge struct {
 	*View
 	rewinds pair.Forks
-	sources map[kafka.TopicID]*Topic // nil if the source's metadata is unknown
+	sources map[kafka.TopicID]*describe.Topic // nil if the source's metadata is unknown
 	brokers int
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
@@ -53,7 +54,7 @@ func TestCommandsShareTheVerdict(t *testing.T) {
 }
 
 func TestFollowRefusesTheSameClusterID(t *testing.T) {
-	v := &View{Cluster: "same", Image: metadata.Empty(), Peer: &Answer{Cluster: "same", Catalog: new(Catalog)}}
+	v := &View{Cluster: "same", Image: metadata.Empty(), Peer: &Answer{Cluster: "same", Catalog: new(describe.Catalog)}}
 	if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); c != nil || !strings.Contains(fmt.Sprint(p.Obstacles), "cluster id same") {
 		t.Errorf("plan %+v", p)
 	}

@@ -1,7 +1,7 @@
 package backup
 
 import (
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -9,7 +9,7 @@ import (
 type Settings struct {
 	// Catalog has the topics that the point contains, with their configs, and the ACLs and quotas.
 	// It has Users only if the store is encrypted.
-	Catalog standby.Catalog `json:"Catalog"`
+	Catalog describe.Catalog `json:"Catalog"`
 	// Access says what is known about the source's ACLs.
 	Access Access `json:"Access"`
 	// Secrets names the credentials and sensitive configs that must be set again after a restore.

@@ -3,6 +3,7 @@ package clusterview
 import (
 	"errors"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -15,7 +16,7 @@ func (s Reader) pairStatus(v *View) *standby.Status {
 			if err == nil && a.State.Role != pair.None {
 				return a.Status
 			}
-			if err == nil || errors.Is(err, standby.ErrUnsupported) || errors.Is(err, standby.ErrDenied) {
+			if err == nil || errors.Is(err, standby.ErrUnsupported) || errors.Is(err, describe.ErrDenied) {
 				break
 			}
 		}

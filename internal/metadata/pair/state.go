@@ -71,7 +71,7 @@ type State struct {
 	// history, so nothing is copied until a person decides.
 	Source Mark `json:"Source,omitzero"`
 	Halted bool `json:"Halted,omitempty"`
-	// Defaults has the source's values of standby.ComparedKeys, for the time when it is gone.
+	// Defaults has the source's values of describe.ComparedKeys, for the time when it is gone.
 	Defaults map[string]string `json:"Defaults,omitempty"`
 	// Complete is a time at which all copies were complete, or at which they began.
 	Complete int64 `json:"Complete"`

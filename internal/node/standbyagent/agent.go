@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -75,9 +76,9 @@ type Agent struct {
 type known struct {
 	image   *metadata.Image
 	state   pair.State
-	since   time.Time                         // of the role, and of the attempt at a switch
-	catalog func() (*standby.Catalog, string) // of image, with its digest
-	failure error                             // of the last command
+	since   time.Time                          // of the role, and of the attempt at a switch
+	catalog func() (*describe.Catalog, string) // of image, with its digest
+	failure error                              // of the last command
 	// changed is when the state has last changed, and throughChanged the same for its Through.
 	changed, throughChanged time.Time
 	contact
@@ -88,10 +89,10 @@ type contact struct {
 	seen, vouched int64 // terms; see standby.Withheld
 	peer          *standby.Answer
 	unreached     error
-	last          *standby.Catalog // outlasts peer
-	mark          pair.Mark        // of last
-	listing       listing          // of last
-	clocks        standby.Clocks   // nil until they were asked for
+	last          *describe.Catalog // outlasts peer
+	mark          pair.Mark         // of last
+	listing       listing           // of last
+	clocks        standby.Clocks    // nil until they were asked for
 	stampings     standby.Stampings
 	address       string    // that peer came from
 	chosen        time.Time // when that was chosen, or last had newer metadata
@@ -147,7 +148,7 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 		k.stampings = nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ *progress) bool { return image.TopicByID(id.TopicID) == nil })
-	k.state, k.catalog = s, sync.OnceValues(func() (*standby.Catalog, string) {
+	k.state, k.catalog = s, sync.OnceValues(func() (*describe.Catalog, string) {
 		c := standby.CatalogOf(image, a.o.Static)
 		b, _ := json.Marshal(c) // never fails, because quotas are finite
 		return c, fmt.Sprintf("%x", sha256.Sum256(b))

@@ -69,10 +69,10 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	return out
 }
 
-func brokersOn(image *metadata.Image, listener string) (all []standby.Broker) {
+func brokersOn(image *metadata.Image, listener string) (all []describe.Broker) {
 	for b := range image.Brokers() {
 		if e, ok := b.Endpoint(listener); ok {
-			all = append(all, standby.Broker{ID: b.ID, Address: describe.Address(e.Host, int32(e.Port))})
+			all = append(all, describe.Broker{ID: b.ID, Address: describe.Address(e.Host, int32(e.Port))})
 		}
 	}
 	return all
@@ -106,7 +106,7 @@ func (a *Agent) OwnStatus() *standby.Status {
 	if k.state.Role == pair.Standby {
 		for t := range k.image.Topics() {
 			for n, p := range t.Partitions() {
-				if r, err := a.o.Replicas().LookupID(t.ID, n); err == nil && p.Leader == a.o.ID && !standby.Local(t.Name) {
+				if r, err := a.o.Replicas().LookupID(t.ID, n); err == nil && p.Leader == a.o.ID && !describe.Local(t.Name) {
 					v.Reports = append(v.Reports, a.reportOf(&k, r, r.Log().EndOffset()))
 				}
 			}

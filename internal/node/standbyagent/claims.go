@@ -43,7 +43,7 @@ func (a *Agent) ReadClocks() {
 		current := standby.Clocks{}
 		maps.Copy(current, k.clocks)
 		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.Lead) bool {
-			return !slices.ContainsFunc(brokers, func(b standby.Broker) bool { return b.ID == id })
+			return !slices.ContainsFunc(brokers, func(b describe.Broker) bool { return b.ID == id })
 		})
 		k.clocks, k.stampings = current, k.stampings.After(brokers, stamping)
 	})
@@ -115,7 +115,7 @@ type point struct {
 type claim struct {
 	copied point // the log's end when it was last complete
 	sure   int64
-	source standby.Leader // that has said so
+	source describe.Leader // that has said so
 	// committed is an earlier value of copied that the high watermark has reached, and awaited the
 	// next.
 	committed, awaited point
@@ -135,7 +135,7 @@ func (c *claim) commit(highWatermark kafka.Offset) {
 }
 
 // report returns the claim for a log. source is the last known state of its topic, or nil.
-func (c claim) report(log *storage.Log, source *standby.Topic) standby.Claim {
+func (c claim) report(log *storage.Log, source *describe.Topic) standby.Claim {
 	if log.EndOffset() < c.copied.offset { // it was truncated since
 		return standby.Claim{}
 	}
@@ -161,7 +161,7 @@ func (c *Copier) noteClaim(k *known, p *part) {
 		}
 		x.claim.copied = point{x.complete + c.lead.Least, p.Log().EndOffset()}
 		x.claim.sure = min(x.complete, k.listing.current) + c.lead.Least
-		x.claim.source = standby.Leader{ID: c.source, Epoch: p.sourceEpoch}
+		x.claim.source = describe.Leader{ID: c.source, Epoch: p.sourceEpoch}
 		x.claim.commit(p.Log().HighWatermark())
 	})
 }

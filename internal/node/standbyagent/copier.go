@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -51,7 +52,7 @@ type Copier struct {
 	fetch  Fetch
 
 	image          *metadata.Image // with catalog, what parts was made from
-	catalog        *standby.Catalog
+	catalog        *describe.Catalog
 	assigned       time.Time
 	parts          []*part // also those that the session must forget
 	byID           map[kafka.TopicIDPartition]*part
@@ -74,7 +75,7 @@ type part struct {
 }
 
 // Sources returns the brokers that need a Copier.
-func (a *Agent) Sources() []standby.Broker {
+func (a *Agent) Sources() []describe.Broker {
 	if k := a.snapshot(); standby.Feeds(k.peer, k.state) {
 		return k.peer.Brokers
 	}
@@ -95,7 +96,7 @@ func (c *Copier) Obsolete() bool {
 	return len(c.parts) == 0 && !slices.ContainsFunc(c.a.Sources(), c.isSource)
 }
 
-func (c *Copier) isSource(b standby.Broker) bool { return b.ID == c.source }
+func (c *Copier) isSource(b describe.Broker) bool { return b.ID == c.source }
 
 // Step fetches once. It returns false if there was nothing to ask for, or no response.
 func (c *Copier) Step() bool {
@@ -334,7 +335,7 @@ func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64)
 		case x.stop != nil && x.stop.offset == p.at.Offset: // a higher retention brings nothing back
 		case gap && since == 0: // the copy wasn't too slow, so the next one needs no pause
 			x.stop = &stop{p.at.Offset, retention, now}
-		case gap && age > min(retention, k.peer.Catalog.KeptTombstones(p.Partition().Topic, since)):
+		case gap && age > min(retention, standby.KeptTombstones(k.peer.Catalog, p.Partition().Topic, since)):
 			x.stop = &stop{p.at.Offset, retention, now + age*(1<<min(x.attempts, 16)-1)}
 			x.attempts++
 		default:

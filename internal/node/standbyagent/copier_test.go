@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
@@ -52,10 +53,10 @@ func newCopyWorld(t testing.TB, partitions int32, fetch Fetch) *copyWorld {
 	var state pair.State
 	state.Role, state.Kafka, state.Version = pair.Standby, true, 1
 	metadatatest.Replay(t, d, state.Record(), metadatatest.Topic(1, "t"))
-	topic := standby.Topic{ID: metadatatest.TopicID(1), Name: "t"}
+	topic := describe.Topic{ID: metadatatest.TopicID(1), Name: "t"}
 	for n := range partitions {
 		r := metadatatest.Partition(1, n, 1)
-		r.LeaderEpoch, topic.Leaders = 1, append(topic.Leaders, standby.Leader{ID: 7})
+		r.LeaderEpoch, topic.Leaders = 1, append(topic.Leaders, describe.Leader{ID: 7})
 		metadatatest.Replay(t, d, r)
 	}
 	image, _ := d.Apply()
@@ -63,7 +64,7 @@ func newCopyWorld(t testing.TB, partitions int32, fetch Fetch) *copyWorld {
 	replicas.Start(w.now, image)
 	a := New(Options{ID: 1, Replicas: func() *replica.Set { return replicas }, Now: func() time.Time { return w.now }})
 	a.Apply(image, true)
-	a.known.peer = &standby.Answer{Course: standby.Continues, Brokers: []standby.Broker{{ID: 7}}, Catalog: &standby.Catalog{Topics: []standby.Topic{topic}}}
+	a.known.peer = &standby.Answer{Course: standby.Continues, Brokers: []describe.Broker{{ID: 7}}, Catalog: &describe.Catalog{Topics: []describe.Topic{topic}}}
 	w.Copier = a.NewCopier(7, fetch)
 	return w
 }
@@ -85,8 +86,8 @@ func TestCopierBecomesObsolete(t *testing.T) {
 	}
 	f(func(*known) {}, false, true)
 	f(func(k *known) { k.peer = nil }, false, true)
-	f(func(k *known) { k.peer.Catalog = new(standby.Catalog) }, false, false)
-	f(func(k *known) { k.peer.Catalog, k.peer.Brokers = new(standby.Catalog), []standby.Broker{{ID: 8}} }, true, false)
+	f(func(k *known) { k.peer.Catalog = new(describe.Catalog) }, false, false)
+	f(func(k *known) { k.peer.Catalog, k.peer.Brokers = new(describe.Catalog), []describe.Broker{{ID: 8}} }, true, false)
 	f(func(k *known) { k.state.Role = pair.Primary }, true, true)
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -189,7 +190,7 @@ func (a *Agent) cutLogs(k *known) {
 		w := a.rewriteOf(k, s.Replica)
 		justFailed := w.problem != "" && a.o.Now().Sub(w.lastFailed) < slow
 		pauses := w.failures >= maxFailedRewrites || justFailed
-		return s.Resigned || w.doneIn == s.LeaderEpoch || pauses || standby.Local(s.Partition().Topic)
+		return s.Resigned || w.doneIn == s.LeaderEpoch || pauses || describe.Local(s.Partition().Topic)
 	})
 	if len(all) == 0 || version != k.state.Version {
 		return
@@ -222,7 +223,7 @@ func (a *Agent) cutLog(k *known, s replica.Standing) {
 }
 
 // reportCut adds to a report what the cut needs, or what it has done. source may be nil.
-func (a *Agent) reportCut(k *known, s replica.Standing, source *standby.Topic, r *standby.Report) {
+func (a *Agent) reportCut(k *known, s replica.Standing, source *describe.Topic, r *standby.Report) {
 	if k.state.Role == pair.Standby || k.state.Cutting() {
 		r.Claim = a.progressOf(r.TopicIDPartition).claim.report(s.Log(), source)
 		clean, _ := s.Log().Dir().Clean()

@@ -43,9 +43,9 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	m := describe.Call[*kmsg.MetadataResponse](r.Reader, req)
 	out := &standby.Answer{Cluster: describe.Text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
 	for _, b := range m.Brokers {
-		out.Brokers = append(out.Brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
+		out.Brokers = append(out.Brokers, describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
 	}
-	slices.SortFunc(out.Brokers, func(a, b standby.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(out.Brokers, func(a, b describe.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	out.Newest = out.Oldest
 	if !withCatalog || r.Err != nil {
 		return out, r.Err
@@ -76,15 +76,15 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 }
 
 // topics sets the topics, and asks about those that only the standby has.
-func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *standby.Catalog) {
+func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *describe.Catalog) {
 	tiered := map[string]bool{}
 	for _, of := range c.Configs {
-		tiered[of.Resource.Name] = standby.IsTiered(&of)
+		tiered[of.Resource.Name] = describe.IsTiered(&of)
 	}
 	c.Topics, c.Gone = nil, nil
 	for _, t := range m.Topics {
 		name := describe.Text(t.Topic)
-		if t.ErrorCode != 0 || standby.Local(name) || c.Hidden && kafka.IsInternalTopic(name) {
+		if t.ErrorCode != 0 || describe.Local(name) || c.Hidden && kafka.IsInternalTopic(name) {
 			continue
 		}
 		topic := describe.TopicOf(t)
@@ -111,8 +111,8 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *standby.Cata
 }
 
 // details returns a catalog without its topics.
-func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVersionsResponse) *standby.Catalog {
-	c := &standby.Catalog{Kafka: true, Hidden: k.state.Polls, Features: map[string]int16{}, Defaults: map[string]string{}, Notes: []string{
+func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVersionsResponse) *describe.Catalog {
+	c := &describe.Catalog{Kafka: true, Hidden: k.state.Polls, Features: map[string]int16{}, Defaults: map[string]string{}, Notes: []string{
 		"Kafka's SCRAM secrets, delegation tokens, and configs of groups and client metrics are not copied. Create them here, with client.id=" + extension.LocalClient + ".",
 	}}
 	for _, f := range v.FinalizedFeatures {
@@ -147,11 +147,11 @@ func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVer
 }
 
 // defaults asks a broker at its own address. It only describes itself, and r may have an alias.
-func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
+func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *describe.Catalog) {
 	same := func(b kmsg.MetadataResponseBroker) bool { return describe.Address(b.Host, b.Port) == r.Address }
 	b := m.Brokers[max(0, slices.IndexFunc(m.Brokers, same))]
 	own := describe.Reader{Send: r.Send, Address: describe.Address(b.Host, b.Port), Timeout: quick, Err: r.Err}
-	c.Settings = standby.Settings{}
+	c.Settings = describe.Settings{}
 	own.Configs([]metadata.Resource{{Type: metadata.ResourceBroker, Name: fmt.Sprint(b.NodeID)}}, func(x *kmsg.DescribeConfigsResponseResource) {
 		describe.AddDefaults(c, x)
 	})
@@ -160,8 +160,8 @@ func (r *kafkaReader) defaults(m *kmsg.MetadataResponse, c *standby.Catalog) {
 	}
 }
 
-func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
-	all := []metadata.Resource{standby.ClusterDefaults}
+func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *describe.Catalog) {
+	all := []metadata.Resource{describe.ClusterDefaults}
 	for _, t := range m.Topics {
 		if name := describe.Text(t.Topic); !c.Hidden || !kafka.IsInternalTopic(name) {
 			all = append(all, metadata.Resource{Type: metadata.ResourceTopic, Name: name})
@@ -173,7 +173,7 @@ func (r *kafkaReader) configs(m *kmsg.MetadataResponse, c *standby.Catalog) {
 	r.Configs(all, func(x *kmsg.DescribeConfigsResponseResource) { addConfig(c, x) })
 }
 
-func addConfig(c *standby.Catalog, x *kmsg.DescribeConfigsResponseResource) {
+func addConfig(c *describe.Catalog, x *kmsg.DescribeConfigsResponseResource) {
 	switch topic := x.ResourceType == kmsg.ConfigResourceTypeTopic; {
 	case x.ErrorCode == kerr.UnknownTopicOrPartition.Code:
 	case x.ErrorCode != 0 && topic:
@@ -185,7 +185,7 @@ func addConfig(c *standby.Catalog, x *kmsg.DescribeConfigsResponseResource) {
 	}
 }
 
-func (r *kafkaReader) acls(c *standby.Catalog) {
+func (r *kafkaReader) acls(c *describe.Catalog) {
 	var err error
 	c.ACLs, err = r.ACLs()
 	c.NoACLs = err != nil

@@ -22,8 +22,8 @@ import (
 // of its groups, and writes them as a coordinator would.
 
 // ownOffsetsTopic has Kafka's default layout, and no leaders to fetch from.
-func ownOffsetsTopic(id kafka.TopicID) standby.Topic {
-	return standby.Topic{ID: id, Name: kafka.ConsumerOffsetsTopic, Factor: 3, Leaders: slices.Repeat([]standby.Leader{{ID: kafka.NoBroker}}, 50)}
+func ownOffsetsTopic(id kafka.TopicID) describe.Topic {
+	return describe.Topic{ID: id, Name: kafka.ConsumerOffsetsTopic, Factor: 3, Leaders: slices.Repeat([]describe.Leader{{ID: kafka.NoBroker}}, 50)}
 }
 
 var ownOffsetsConfig = metadata.Config{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -22,7 +23,7 @@ func (a *Agent) HasPartition(id kafka.TopicIDPartition) bool {
 	k := a.snapshot()
 	t := k.image.TopicByID(id.TopicID)
 	hasSource := k.state.Role == pair.Standby || k.state.Role == pair.Restoring
-	if !hasSource || t == nil || standby.Local(t.Name) {
+	if !hasSource || t == nil || describe.Local(t.Name) {
 		return false
 	}
 	if !standby.Feeds(k.peer, k.state) {
@@ -42,7 +43,7 @@ func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Res
 		return nil, cmp.Or(k.unreached, errNoFeed)
 	}
 	leader, _ := leaderOf(k.peer.Catalog, id)
-	i := slices.IndexFunc(k.peer.Brokers, func(b standby.Broker) bool { return b.ID == leader })
+	i := slices.IndexFunc(k.peer.Brokers, func(b describe.Broker) bool { return b.ID == leader })
 	if i < 0 {
 		return nil, errMoving
 	}
@@ -52,7 +53,7 @@ func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Res
 	return a.o.Network.Peer(k.peer.Brokers[i].Address, req, slow)
 }
 
-func leaderOf(c *standby.Catalog, id kafka.TopicIDPartition) (_ kafka.BrokerID, listed bool) {
+func leaderOf(c *describe.Catalog, id kafka.TopicIDPartition) (_ kafka.BrokerID, listed bool) {
 	for _, t := range c.Topics {
 		if t.ID == id.TopicID && !t.Tiered && int(id.Partition) < len(t.Leaders) {
 			return t.Leaders[id.Partition].ID, true

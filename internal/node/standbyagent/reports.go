@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -134,7 +135,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		out.State.Version = -1
 	}
 	out.Now, out.Listed = a.o.Now().UnixMilli(), k.listed()
-	var sources map[kafka.TopicID]*standby.Topic
+	var sources map[kafka.TopicID]*describe.Topic
 	if k.last != nil {
 		sources = k.last.ByID()
 	}
@@ -222,7 +223,7 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 				r = standby.Report{Epoch: kafka.NoLeaderEpoch, Problem: "no leader answers in this cluster"}
 				r.Fork = pair.Fork{TopicIDPartition: id, End: pair.UnknownEnd, SourceEnd: kafka.NoOffset, Complete: k.state.Complete}
 			}
-			if !standby.Local(t.Name) {
+			if !describe.Local(t.Name) {
 				out.Reports = append(out.Reports, r)
 			}
 		}

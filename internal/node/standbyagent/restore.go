@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -30,7 +31,7 @@ func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.Res
 	case kind == standby.RestoreState:
 		err = a.checkCurrent(&k)
 		out.Restore.Empty, out.Restore.Holds = standby.CheckEmpty(k.image) == nil, standby.Holds(k.image)
-		out.Brokers = slices.DeleteFunc(brokersOn(k.image, listener), func(b standby.Broker) bool { return k.image.Broker(b.ID).Fenced })
+		out.Brokers = slices.DeleteFunc(brokersOn(k.image, listener), func(b describe.Broker) bool { return k.image.Broker(b.ID).Fenced })
 	case kind == standby.RestoreLogin:
 		out.Restore.Sender = q.Sender
 	case kind == standby.RestoreSurvey:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -58,7 +59,7 @@ func (a *Agent) logContact(s *pair.State, err error) {
 		log.Info("reached the other cluster of the pair", "role", s.Role, "peer", s.Peer)
 	case a.Withheld(s):
 		fix := "start the peer; if it is gone, run highwater standby promote on this cluster"
-		if errors.Is(err, standby.ErrDenied) { // the peer may well run
+		if errors.Is(err, describe.ErrDenied) { // the peer may well run
 			fix = "correct the file in highwater.standby.client.config, or its user's login and ACLs on the peer"
 		}
 		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.Peer, "error", err, "fix", fix)

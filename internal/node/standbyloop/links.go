@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -124,11 +124,11 @@ func (l *links) await(start func(done func(kmsg.Response, error))) (kmsg.Respons
 func (l *links) send(purpose int, address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
 	c, to, err := l.to(purpose, address)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", standby.ErrDenied, err)
+		return nil, fmt.Errorf("%w: %w", describe.ErrDenied, err)
 	}
 	resp, err := l.await(func(done func(kmsg.Response, error)) { c.Send(to, req, timeout, done) })
 	if errors.Is(err, peer.ErrRejected) {
-		err = fmt.Errorf("%w: %w", standby.ErrDenied, err)
+		err = fmt.Errorf("%w: %w", describe.ErrDenied, err)
 	}
 	return resp, err
 }

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -86,7 +87,7 @@ func promotionView(url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
 		query := standby.Query{Kind: standby.AskOrder, Order: standby.Order{Verb: standby.Promote}}
 		a, err := standby.AnswerOf(k.Admin.Any("describeCluster", query.Request()))
-		if errors.Is(err, standby.ErrDenied) {
+		if errors.Is(err, describe.ErrDenied) {
 			return nil, 0, errors.New("the plan of a promotion needs Alter on the cluster")
 		}
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
@@ -48,7 +48,7 @@ func NewNetwork(ctx context.Context, login *Login, clientID string) *Network {
 }
 
 // Request implements backup.Network. It sets the version of req. The error for a login or a
-// certificate that was rejected matches standby.ErrDenied.
+// certificate that was rejected matches describe.ErrDenied.
 func (n *Network) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
 	to, err := peer.ParseEndpoint(address)
 	if err := cmp.Or(err, n.ctx.Err()); err != nil {
@@ -66,7 +66,7 @@ func (n *Network) Request(address string, req kmsg.Request, timeout time.Duratio
 	select {
 	case r := <-done:
 		if errors.Is(r.err, peer.ErrRejected) {
-			return nil, fmt.Errorf("%w: %w", standby.ErrDenied, r.err)
+			return nil, fmt.Errorf("%w: %w", describe.ErrDenied, r.err)
 		}
 		return r.resp, r.err
 	case <-n.ctx.Done():

@@ -6,7 +6,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/backup/settings"
@@ -16,7 +16,7 @@ import (
 type partition struct {
 	id        kafka.TopicIDPartition
 	topic     string
-	leader    standby.Leader
+	leader    describe.Leader
 	policy    settings.Policy // zero if it is unknown, which trusts no gap
 	described bool            // its policy was asked for
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -61,8 +61,8 @@ type runner struct {
 	checked  time.Time
 	check    *objectCheck // nil unless one has begun
 
-	chosen     []standby.Topic // sorted by name
-	partitions []*partition    // in their order
+	chosen     []describe.Topic // sorted by name
+	partitions []*partition     // in their order
 	byID       map[kafka.TopicIDPartition]*partition
 	closed     bool      // an attempt has noted its ends, and takes no new topics
 	described  time.Time // when the configs were read

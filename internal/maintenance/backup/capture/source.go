@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -33,9 +32,9 @@ type view struct {
 	cluster string
 	offset  kafka.Offset
 	// brokers have answered, and the first has sent this. silent has the others.
-	brokers, silent []standby.Broker
-	topics          []standby.Topic // sorted by name
-	unreadable      map[string]bool // the login may only describe these
+	brokers, silent []describe.Broker
+	topics          []describe.Topic // sorted by name
+	unreadable      map[string]bool  // the login may only describe these
 }
 
 // probe is a broker's metadata offset, or the reason why it hasn't answered.
@@ -61,7 +60,7 @@ func request[R kmsg.Response](s *source, address string, req kmsg.Request, timeo
 	return m.(R), nil
 }
 
-func addressesOf(brokers ...[]standby.Broker) (all []string) {
+func addressesOf(brokers ...[]describe.Broker) (all []string) {
 	for _, b := range slices.Concat(brokers...) {
 		all = append(all, b.Address)
 	}
@@ -100,7 +99,7 @@ func (s *source) look() (view, error) {
 // newerOfTwo compares a view with that of a second broker, in case the first one is cut off from
 // its controller. Asking all brokers would cost too much.
 func (s *source) newerOfTwo(v view, from string, probes map[string]probe) view {
-	i := slices.IndexFunc(v.brokers, func(b standby.Broker) bool { return b.Address != from && probes[b.Address].err == nil })
+	i := slices.IndexFunc(v.brokers, func(b describe.Broker) bool { return b.Address != from && probes[b.Address].err == nil })
 	if i < 0 {
 		return v
 	}
@@ -116,7 +115,7 @@ func (s *source) newerOfTwo(v view, from string, probes map[string]probe) view {
 }
 
 func (v *view) hasLaterLeader(than *view) bool {
-	earlier := (&standby.Catalog{Topics: than.topics}).ByID()
+	earlier := (&describe.Catalog{Topics: than.topics}).ByID()
 	for _, t := range v.topics {
 		for n, leader := range t.Leaders {
 			if e := earlier[t.ID]; e != nil && n < len(e.Leaders) && leader.Epoch > e.Leaders[n].Epoch {
@@ -169,7 +168,7 @@ func newest(probes map[string]probe) (best string, err error) {
 
 func (v *view) sortBrokers(probes map[string]probe) error {
 	all := v.brokers
-	slices.SortFunc(all, func(a, b standby.Broker) int {
+	slices.SortFunc(all, func(a, b describe.Broker) int {
 		return cmp.Or(cmp.Compare(probes[b.Address].offset, probes[a.Address].offset), cmp.Compare(a.ID, b.ID))
 	})
 	v.brokers = nil
@@ -199,12 +198,12 @@ func (s *source) readView(address string) (view, error) {
 	}
 	v := view{cluster: *m.ClusterID, unreadable: map[string]bool{}}
 	for _, b := range m.Brokers {
-		v.brokers = append(v.brokers, standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
+		v.brokers = append(v.brokers, describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
 	}
 	for _, t := range m.Topics {
 		name := describe.Text(t.Topic)
 		switch {
-		case standby.Local(name), t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		case describe.Local(name), t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
 		case t.ErrorCode != 0:
 			return view{}, fmt.Errorf("describe topic %s at %s: %w", name, address, kerr.ForCode(t.ErrorCode))
 		case len(t.Partitions) > 0:
@@ -216,11 +215,11 @@ func (s *source) readView(address string) (view, error) {
 	return v, nil
 }
 
-func byName(a, b standby.Topic) int { return strings.Compare(a.Name, b.Name) }
+func byName(a, b describe.Topic) int { return strings.Compare(a.Name, b.Name) }
 
 // addHidden adds those of some topics that a view lacks only because the login may not see them.
-func (s *source) addHidden(v *view, known []standby.Topic) error {
-	req, vanished := new(kmsg.MetadataRequest), map[kafka.TopicID]standby.Topic{}
+func (s *source) addHidden(v *view, known []describe.Topic) error {
+	req, vanished := new(kmsg.MetadataRequest), map[kafka.TopicID]describe.Topic{}
 	for _, t := range known {
 		if _, listed := slices.BinarySearchFunc(v.topics, t, byName); !listed {
 			req.Topics, vanished[t.ID] = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: t.ID}), t

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -136,7 +136,7 @@ func (r *runner) checkChoice() error {
 	return nil
 }
 
-func (r *runner) choose(t standby.Topic, known map[kafka.TopicIDPartition]*partition) {
+func (r *runner) choose(t describe.Topic, known map[kafka.TopicIDPartition]*partition) {
 	for n, leader := range t.Leaders {
 		id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
 		p := known[id]
@@ -160,7 +160,7 @@ func (r *runner) checkHistory(v *view) error {
 		return fmt.Errorf("the brokers now belong to cluster %s instead of %s, as after a switch to a standby: %w", v.cluster, r.cluster, errOtherCluster)
 	}
 	wentBack := v.offset < r.lastOffset
-	shared := slices.ContainsFunc(v.topics, func(t standby.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
+	shared := slices.ContainsFunc(v.topics, func(t describe.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
 	hadInternal := slices.ContainsFunc(r.partitions, func(p *partition) bool { return kafka.IsInternalTopic(p.topic) })
 	switch {
 	case len(r.partitions) > 0 && !shared && (wentBack || hadInternal):
@@ -177,7 +177,7 @@ func (r *runner) wants(topic string) bool {
 }
 
 func (r *runner) copiesTopic(name string) bool {
-	_, found := slices.BinarySearchFunc(r.chosen, standby.Topic{Name: name}, byName)
+	_, found := slices.BinarySearchFunc(r.chosen, describe.Topic{Name: name}, byName)
 	return found
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -99,8 +99,8 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 }
 
 // Find returns a topic of a point, or nil.
-func Find(p *backup.Point, name string) *standby.Topic {
-	if i := slices.IndexFunc(p.Catalog.Topics, func(t standby.Topic) bool { return t.Name == name }); i >= 0 {
+func Find(p *backup.Point, name string) *describe.Topic {
+	if i := slices.IndexFunc(p.Catalog.Topics, func(t describe.Topic) bool { return t.Name == name }); i >= 0 {
 		return &p.Catalog.Topics[i]
 	}
 	return nil
@@ -114,7 +114,7 @@ func (p *Plan) compareAccess() error {
 	if p.o.Point.Access == backup.AccessOpen && p.Cluster != p.o.Point.Cluster {
 		return nil
 	}
-	now, _, err := settings.Source{Network: p.o.Network, Brokers: []standby.Broker{p.target.controller}}.Read(nil, false)
+	now, _, err := settings.Source{Network: p.o.Network, Brokers: []describe.Broker{p.target.controller}}.Read(nil, false)
 	if err != nil {
 		return err
 	}

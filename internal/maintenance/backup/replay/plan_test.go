@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/highwatertest"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -57,7 +57,7 @@ func newFixture(t *testing.T, configs ...string) *fixture {
 		of.Entries = append(of.Entries, metadata.ConfigEntry{Name: key, Value: value})
 	}
 	f.point.Access = backup.AccessOpen
-	f.point.Catalog = standby.Catalog{Topics: []standby.Topic{{Name: "old", Factor: 3, Leaders: make([]standby.Leader, 1)}}, Configs: []metadata.Config{of}}
+	f.point.Catalog = describe.Catalog{Topics: []describe.Topic{{Name: "old", Factor: 3, Leaders: make([]describe.Leader, 1)}}, Configs: []metadata.Config{of}}
 	return f
 }
 

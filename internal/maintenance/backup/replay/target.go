@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -28,7 +27,7 @@ type target struct {
 	// describe sets these.
 	cluster    string
 	brokers    map[int32]string // addresses
-	controller standby.Broker   // with KRaft, any broker
+	controller describe.Broker  // with KRaft, any broker
 	turn       int
 }
 
@@ -53,7 +52,7 @@ func call[R kmsg.Response](t *target, address string, req kmsg.Request) (none R,
 	switch {
 	case err == nil:
 		return resp.(R), nil
-	case errors.Is(err, standby.ErrDenied), errors.Is(err, kerr.UnsupportedVersion):
+	case errors.Is(err, describe.ErrDenied), errors.Is(err, kerr.UnsupportedVersion):
 		return none, err
 	}
 	return none, transient{err}
@@ -120,7 +119,7 @@ func (t *target) setBrokers(m *kmsg.MetadataResponse) {
 	for i, b := range m.Brokers {
 		t.brokers[b.NodeID] = describe.Address(b.Host, b.Port)
 		if i == 0 || b.NodeID == m.ControllerID {
-			t.controller = standby.Broker{ID: kafka.BrokerID(b.NodeID), Address: t.brokers[b.NodeID]}
+			t.controller = describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: t.brokers[b.NodeID]}
 		}
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"slices"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -22,7 +22,7 @@ const (
 
 // addOffsetsTopic adds __consumer_offsets to a catalog that lacks it, and returns a log for each of
 // its partitions. They depend only on the point, so a repeated restore continues the same logs.
-func addOffsetsTopic(c *standby.Catalog, p *backup.Point) ([]archive.Chunk, error) {
+func addOffsetsTopic(c *describe.Catalog, p *backup.Point) ([]archive.Chunk, error) {
 	ids := map[string]kafka.TopicID{}
 	for _, t := range c.Topics {
 		ids[t.Name] = t.ID
@@ -32,7 +32,7 @@ func addOffsetsTopic(c *standby.Catalog, p *backup.Point) ([]archive.Chunk, erro
 	}
 	sum := sha256.Sum256([]byte(p.ID))
 	sum[0] &= 0x7f // the text of an ID must not begin with a dash
-	topic := standby.Topic{ID: kafka.TopicID(sum[:16]), Name: kafka.ConsumerOffsetsTopic, Factor: offsetsFactor, Leaders: make([]standby.Leader, offsetsPartitions)}
+	topic := describe.Topic{ID: kafka.TopicID(sum[:16]), Name: kafka.ConsumerOffsetsTopic, Factor: offsetsFactor, Leaders: make([]describe.Leader, offsetsPartitions)}
 	c.Topics = append(slices.Clone(c.Topics), topic)
 	c.Configs = append(slices.Clone(c.Configs), metadata.Config{
 		Resource: metadata.Resource{Type: metadata.ResourceTopic, Name: topic.Name},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -41,8 +42,8 @@ type Target struct {
 	Cluster string
 	State   pair.State
 	Empty   bool
-	Holds   bool             // retention and compaction are off
-	Brokers []standby.Broker // those that run
+	Holds   bool              // retention and compaction are off
+	Brokers []describe.Broker // those that run
 
 	o       Options
 	address string    // of the broker that has given that answer
@@ -108,7 +109,7 @@ type final struct{ error }
 func (f final) Unwrap() error { return f.error }
 
 func isFinal(err error) bool {
-	return errors.As(err, new(final)) || errors.Is(err, standby.ErrDenied) || strings.HasSuffix(err.Error(), standby.ErrCannotRestore.Error())
+	return errors.As(err, new(final)) || errors.Is(err, describe.ErrDenied) || strings.HasSuffix(err.Error(), standby.ErrCannotRestore.Error())
 }
 
 // retry repeats attempt until it succeeds, or until there was no progress for a time.

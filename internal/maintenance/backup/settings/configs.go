@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -87,7 +86,7 @@ func (r *reading) removeSecrets(x *described) {
 // configs belong to its machine, so they aren't kept.
 func (r *reading) brokerConfigs() error {
 	allowed := false
-	err := r.configs(r.first, []metadata.Resource{standby.ClusterDefaults}, func(x *described) {
+	err := r.configs(r.first, []metadata.Resource{describe.ClusterDefaults}, func(x *described) {
 		allowed = true
 		r.keep(x)
 	})
@@ -125,7 +124,7 @@ func (r *reading) topicConfigs() error {
 			if key := defaultKeys[e.Name]; key != "" && e.Value != nil && !describe.IsOverride(x, e.Source) {
 				c.Defaults[key] = *e.Value
 			}
-			if standby.EnablesTier(e.Name, e.Value) {
+			if describe.EnablesTier(e.Name, e.Value) {
 				tiered[x.ResourceName] = true
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -24,11 +23,11 @@ const (
 
 // Offsets returns what the groups have committed in these topics, sorted. It is for a login that
 // may not read __consumer_offsets.
-func (s Source) Offsets(topics []standby.Topic) ([]backup.GroupOffset, []backup.Lack, error) {
+func (s Source) Offsets(topics []describe.Topic) ([]backup.GroupOffset, []backup.Lack, error) {
 	if len(s.Brokers) == 0 {
 		return nil, nil, errNoBrokers
 	}
-	p := polling{byName: map[string]*standby.Topic{}, byID: map[kafka.TopicID]*standby.Topic{}, groups: map[string][]backup.GroupOffset{}}
+	p := polling{byName: map[string]*describe.Topic{}, byID: map[kafka.TopicID]*describe.Topic{}, groups: map[string][]backup.GroupOffset{}}
 	for i, t := range topics {
 		p.byName[t.Name], p.byID[t.ID] = &topics[i], &topics[i]
 	}
@@ -51,20 +50,20 @@ func (s Source) Offsets(topics []standby.Topic) ([]backup.GroupOffset, []backup.
 
 // polling is one call of Offsets.
 type polling struct {
-	byName map[string]*standby.Topic
-	byID   map[kafka.TopicID]*standby.Topic
+	byName map[string]*describe.Topic
+	byID   map[kafka.TopicID]*describe.Topic
 	groups map[string][]backup.GroupOffset // two brokers may list a group while it moves
 	lacks  lacks
 }
 
 // checkCoverage adds a lack if the lists of these brokers may not have all groups.
-func (p *polling) checkCoverage(first *describe.Reader, reached []standby.Broker) {
+func (p *polling) checkCoverage(first *describe.Reader, reached []describe.Broker) {
 	c := describeCluster(first)
 	if !may(c, kmsg.ACLOperationDescribe) {
 		p.lacks.add(backup.Denied, notAllGroups)
 	}
 	for _, b := range c.Brokers {
-		if !slices.ContainsFunc(reached, func(r standby.Broker) bool { return r.ID == kafka.BrokerID(b.NodeID) }) {
+		if !slices.ContainsFunc(reached, func(r describe.Broker) bool { return r.ID == kafka.BrokerID(b.NodeID) }) {
 			p.lacks.add(backup.Behind, noCoordinator, fmt.Sprint("broker ", b.NodeID))
 		}
 	}

@@ -20,7 +20,7 @@ import (
 type Source struct {
 	Network backup.Network
 	// Brokers has those that can be reached. The first has the newest metadata.
-	Brokers []standby.Broker
+	Brokers []describe.Broker
 }
 
 // timeout is half of the default request.timeout.ms of Kafka's clients.
@@ -31,14 +31,14 @@ var errNoBrokers = errors.New("no broker can be reached")
 // Read returns the settings of a point with these topics. Catalog.Configs has an entry for exactly
 // those topics whose configs are known. Catalog.Kafka is false only if Catalog.Users is complete,
 // which needs withSecrets, a source that runs Highwater, and ClusterAction on it.
-func (s Source) Read(topics []standby.Topic, withSecrets bool) (*backup.Settings, []backup.Lack, error) {
+func (s Source) Read(topics []describe.Topic, withSecrets bool) (*backup.Settings, []backup.Lack, error) {
 	if len(s.Brokers) == 0 {
 		return nil, nil, errNoBrokers
 	}
 	r := &reading{source: s, first: s.reader(s.Brokers[0]), withSecrets: withSecrets}
-	r.Catalog = standby.Catalog{
+	r.Catalog = describe.Catalog{
 		Kafka: true, Topics: slices.Clone(topics),
-		Features: map[string]int16{}, Defaults: map[string]string{}, Settings: standby.Settings{},
+		Features: map[string]int16{}, Defaults: map[string]string{}, Settings: describe.Settings{},
 	}
 	steps := []struct {
 		name string
@@ -66,7 +66,7 @@ func (s Source) Read(topics []standby.Topic, withSecrets bool) (*backup.Settings
 	return new(r.Settings), r.lacks, nil
 }
 
-func (s Source) reader(b standby.Broker) *describe.Reader {
+func (s Source) reader(b describe.Broker) *describe.Reader {
 	return &describe.Reader{Send: s.Network.Request, Address: b.Address, Timeout: timeout}
 }
 
@@ -78,8 +78,8 @@ type reading struct {
 
 	apis      []kmsg.ApiVersionsResponseApiKey
 	cluster   *kmsg.DescribeClusterResponse
-	highwater *standby.Catalog // nil if the source is Kafka, or has refused
-	hasTokens bool             // delegation tokens are enabled
+	highwater *describe.Catalog // nil if the source is Kafka, or has refused
+	hasTokens bool              // delegation tokens are enabled
 
 	backup.Settings
 	lacks lacks
@@ -111,7 +111,7 @@ func (r *reading) highwaterCatalog() error {
 	}
 	resp := describe.Call[kmsg.Response](r.first, standby.Query{Kind: standby.AskCatalog}.Request())
 	answer, err := standby.AnswerOf(resp, nil)
-	if errors.Is(err, standby.ErrUnsupported) || errors.Is(err, standby.ErrDenied) {
+	if errors.Is(err, standby.ErrUnsupported) || errors.Is(err, describe.ErrDenied) {
 		return nil
 	}
 	if err != nil || answer.Catalog == nil {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/highwater/highwater/highwatertest"
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -45,12 +44,12 @@ func login(t *testing.T, c *highwatertest.Cluster, user string) Source {
 	must(t, err)
 	n := backuploop.NewNetwork(t.Context(), l, "")
 	t.Cleanup(func() { n.Close(); l.Close() })
-	return Source{n, []standby.Broker{{ID: 1, Address: c.Brokers()[0]}}}
+	return Source{n, []describe.Broker{{ID: 1, Address: c.Brokers()[0]}}}
 }
 
 // startSource has three users. root may do everything, most all but ClusterAction and one prefix,
 // and few may only describe the topic state.
-func startSource(t *testing.T) (*highwatertest.Cluster, []standby.Topic) {
+func startSource(t *testing.T) (*highwatertest.Cluster, []describe.Topic) {
 	set := highwatertest.Property
 	c := highwatertest.Start(t,
 		set("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT"), set("sasl.enabled.mechanisms", "PLAIN"),
@@ -89,10 +88,10 @@ func startSource(t *testing.T) (*highwatertest.Cluster, []standby.Topic) {
 	acl("most", kmsg.ACLPermissionTypeDeny, kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic, "hr.", kmsg.ACLResourcePatternTypePrefixed)
 	wait.Equal(t, 7, func() int { all, _ := r.ACLs(); return len(all) })
 
-	var topics []standby.Topic
+	var topics []describe.Topic
 	for _, name := range []string{"orders", "state"} {
 		m := describe.Call[*kmsg.MetadataResponse](r, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
-		topics = append(topics, standby.Topic{ID: m.Topics[0].TopicID, Name: name, Leaders: make([]standby.Leader, 1)})
+		topics = append(topics, describe.Topic{ID: m.Topics[0].TopicID, Name: name, Leaders: make([]describe.Leader, 1)})
 	}
 	wait.For(t, "a commit", func() error {
 		describe.Call[kmsg.Response](r, &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"billing"}})
@@ -175,7 +174,7 @@ func TestSource(t *testing.T) {
 		equal(t, s.Access, backup.AccessUnknown)
 	})
 	t.Run("offsets", func(t *testing.T) {
-		f := func(user string, topics []standby.Topic, want []backup.GroupOffset, wantLacks ...backup.Lack) {
+		f := func(user string, topics []describe.Topic, want []backup.GroupOffset, wantLacks ...backup.Lack) {
 			t.Helper()
 			got, lacks, err := login(t, c, user).Offsets(topics)
 			must(t, err)
