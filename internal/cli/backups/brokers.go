@@ -3,6 +3,7 @@ package backups
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -38,8 +39,9 @@ func newBrokers(c *command, help string) *brokers {
 	}
 }
 
-// read reads the options and their files. It doesn't connect.
-func (b *brokers) read() (err error) {
+// read reads the options and their files. It doesn't connect. log gets the failures to renew
+// certificates and tokens, and may be nil.
+func (b *brokers) read(log *slog.Logger) (err error) {
 	servers := strings.Fields(strings.ReplaceAll(b.c.text(b.servers), ",", " "))
 	if len(servers) == 0 {
 		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker)
@@ -57,7 +59,7 @@ func (b *brokers) read() (err error) {
 	for _, p := range b.props {
 		values[p.Key] = p.Value
 	}
-	if b.login, err = backuploop.NewLogin(values); err != nil {
+	if b.login, err = backuploop.NewLogin(values, log); err != nil {
 		return fmt.Errorf("--command-config: %w", err)
 	}
 	b.c.closers = append(b.c.closers, b.login.Close)

@@ -154,7 +154,7 @@ func TestRenewedCertificate(t *testing.T) {
 	s, file := newSession(t, v.Addr), ca.Issue(t, "old", tlstest.Expired).File
 	s.expect("run B --once", 2, "for TLS or SASL")
 	login, err := backuploop.NewLogin(map[string]string{"security.protocol": "SSL", "ssl.keystore.type": "PEM", "ssl.keystore.location": file,
-		"ssl.truststore.type": "PEM", "ssl.truststore.certificates": ca.CertPEM})
+		"ssl.truststore.type": "PEM", "ssl.truststore.certificates": ca.CertPEM}, nil)
 	s.must(err)
 	n := backuploop.NewNetwork(t.Context(), login, "")
 	defer n.Close()
@@ -162,8 +162,10 @@ func TestRenewedCertificate(t *testing.T) {
 		t.Error("the node has taken an expired certificate")
 	}
 	s.must(os.Rename(ca.Issue(t, "new").File, file))
-	_, err = n.Request(v.Addr, kmsg.NewPtrMetadataRequest(), wait.Patience)
-	s.must(err)
+	wait.For(t, "the new certificate", func() error {
+		_, err := n.Request(v.Addr, kmsg.NewPtrMetadataRequest(), wait.Patience)
+		return err
+	})
 }
 
 // awaitMetrics runs a backup until its metrics match, and returns them.

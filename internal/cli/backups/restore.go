@@ -51,7 +51,7 @@ func restoreCommand(c *command) error {
 	if err := r.readOptions(); err != nil {
 		return err
 	}
-	if err := cmp.Or(choice.read(), r.brokers.read()); err != nil {
+	if err := cmp.Or(choice.read(), r.brokers.read(nil)); err != nil {
 		return err
 	}
 	var err error

@@ -38,6 +38,7 @@ type running struct {
 	include, exclude patterns
 	listener         *config.HTTP // nil without metrics
 	dryRun, strict   bool
+	log              *slog.Logger
 }
 
 func runCommand(c *command) error {
@@ -57,7 +58,7 @@ func runCommand(c *command) error {
 	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	log, o := r.newLog(), &r.options
+	log, o := r.log, &r.options
 	o.Store, o.Network, o.Bootstrap = store, r.source.newNetwork(""), r.source.bootstrap
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
 	o.NeedsTopic = len(r.include) > 0
@@ -116,7 +117,8 @@ func (r *running) readOptions() error {
 	case r.strict && !o.Once:
 		return errors.New("--strict needs --once")
 	}
-	return r.source.read()
+	r.log = r.newLog()
+	return r.source.read(r.log)
 }
 
 // newLog gives a service a log like a node's. A command that ends prints its result instead, and

@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/security/saslconf"
-	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 const about = `Leads a running cluster from ZooKeeper to KRaft, and back. FILE is a controller's properties file.
@@ -39,7 +38,7 @@ type command struct {
 	// Each is nil until it is opened.
 	zk                   zooKeeper
 	controllers, brokers nodes
-	secured              []peer.Security // of controllers and brokers
+	logins               []clientconf.Login // of controllers and brokers
 }
 
 // Run implements highwater migrate. It returns 0 for success, 1 for a no or a refusal, and 2 for an
@@ -77,8 +76,8 @@ func (c *command) close() {
 			client.Close()
 		}
 	}
-	for _, s := range c.secured {
-		saslconf.Close(s.SASL)
+	for _, l := range c.logins {
+		l.Close()
 	}
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/security/saslconf"
-	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/znode"
 	"github.com/highwater/highwater/internal/transport/zookeeper"
@@ -127,7 +126,7 @@ func (c *command) openControllers() error {
 		conf, err = clientconf.New(clientconf.Admin, p.Map())
 	}
 	if err == nil {
-		err = c.open(&c.controllers, strings.ToUpper(conf.Get("security.protocol")), saslconf.Properties{Mechanism: conf.Get("sasl.mechanism"), Get: conf.Get})
+		err = c.open(&c.controllers, conf.Protocol(), conf.SASL(nil))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -143,22 +142,13 @@ func (c *command) openListener(n *nodes, listener, mechanism string) error {
 	return nil
 }
 
-func (c *command) open(n *nodes, protocol string, settings saslconf.Properties) (err error) {
-	s := peer.Security{Listener: settings.Listener}
-	if config.UsesTLS(protocol) {
-		stores, err := tlsconf.Load(settings.Get)
-		if err != nil {
-			return err
-		}
-		s.TLS = func() *tlsconf.Settings { return stores }
+func (c *command) open(n *nodes, protocol string, settings saslconf.Properties) error {
+	login, err := clientconf.NewLogin(protocol, settings)
+	if err != nil {
+		return err
 	}
-	if config.UsesSASL(protocol) {
-		if s.SASL, err = settings.Client(); err != nil {
-			return err
-		}
-	}
-	c.secured = append(c.secured, s)
-	*n = c.world.nodes(s)
+	c.logins = append(c.logins, login)
+	*n = c.world.nodes(peer.Security{Listener: settings.Listener, TLS: login.TLS, SASL: login.SASL})
 	return nil
 }
 

@@ -1,31 +1,87 @@
 package clientconf
 
 import (
-	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
-// LoginError indicates that a client could not get its credentials, for example from a KDC or an
-// identity provider. It tells such errors apart from those of the connection to the broker.
-type LoginError struct{ text string }
-
-func (e *LoginError) Error() string { return e.text }
-
-// login is a mechanism that returns a *LoginError if it can't begin.
-type login struct{ sasl.Mechanism }
-
-func (l login) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
-	session, message, err := l.Mechanism.Authenticate(ctx, host)
-	if err != nil && ctx.Err() == nil {
-		err = &LoginError{l.Name() + " login: " + err.Error()}
-	}
-	return session, message, err
+// Login has the certificates and credentials with which a client reaches a cluster. Connections may
+// share one. The zero value stands for PLAINTEXT.
+type Login struct {
+	// TLS returns the certificates for a new connection. It is nil without TLS.
+	TLS func() *tlsconf.Settings
+	// SASL is nil without SASL.
+	SASL sasl.Mechanism
 }
 
-// Close implements sasl.ClosingMechanism.
-func (l login) Close() {
-	if c, ok := l.Mechanism.(sasl.ClosingMechanism); ok {
-		c.Close()
+// Login reads the files that the properties name. log gets later failures, and may be nil.
+func (c *Config) Login(log *slog.Logger) (Login, error) {
+	return NewLogin(c.Protocol(), c.SASL(log))
+}
+
+// Protocol returns security.protocol in upper case.
+func (c *Config) Protocol() string { return strings.ToUpper(c.Get("security.protocol")) }
+
+// SASL returns the properties of a login. log may be nil.
+func (c *Config) SASL(log *slog.Logger) saslconf.Properties {
+	return saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get, Log: log}
+}
+
+// NewLogin is for properties that don't come from a client's file. It also takes ssl.* from p.
+func NewLogin(protocol string, p saslconf.Properties) (l Login, err error) {
+	if config.UsesTLS(protocol) {
+		c := &certificates{get: p.Get, log: p.Log, readAt: time.Now()}
+		if c.last, err = tlsconf.Load(p.Get); err != nil {
+			return Login{}, err
+		}
+		l.TLS = c.current
 	}
+	if config.UsesSASL(protocol) {
+		l.SASL, err = p.Client()
+	}
+	return l, err
+}
+
+// Close ends the renewal of tokens and tickets.
+func (l Login) Close() { saslconf.Close(l.SASL) }
+
+// rereadTime keeps a client that connects in a loop from decrypting its stores each time. It is a
+// guess.
+const rereadTime = time.Second
+
+// certificates follows the renewal of the stores, because a service outlives its certificates.
+type certificates struct {
+	get func(key string) string
+	log *slog.Logger
+
+	mu      sync.Mutex
+	last    *tlsconf.Settings // the last that could be read
+	readAt  time.Time
+	failing bool // since the last warning
+}
+
+// current keeps the last certificates while the stores are unreadable, because a file may be in
+// the middle of its rotation.
+func (c *certificates) current() *tlsconf.Settings {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.readAt) < rereadTime {
+		return c.last
+	}
+	renewed, err := tlsconf.Load(c.get)
+	if err == nil {
+		c.last = renewed
+	} else if !c.failing && c.log != nil {
+		c.log.Warn("could not read a client's certificates again; keeping the previous ones", "error", err)
+	}
+	c.readAt, c.failing = time.Now(), err != nil
+	return c.last
 }

@@ -14,8 +14,6 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
-	"github.com/highwater/highwater/internal/security/saslconf"
-	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 var (
@@ -99,27 +97,22 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 
 // security returns the options for TLS and SASL.
 func (c *Config) security() (opts []kgo.Opt, err error) {
-	protocol := strings.ToUpper(c.Get("security.protocol"))
-	if config.UsesTLS(protocol) {
-		settings, err := tlsconf.Load(c.Get)
-		if err != nil {
-			return nil, err
-		}
+	login, err := c.Login(nil)
+	if err != nil {
+		return nil, err
+	}
+	if login.TLS != nil {
 		opts = append(opts, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			host, _, err := net.SplitHostPort(addr)
 			if err != nil {
 				return nil, err
 			}
-			d := tls.Dialer{NetDialer: &net.Dialer{Timeout: c.Duration("socket.connection.setup.timeout.ms")}, Config: settings.Client(host)}
+			d := tls.Dialer{NetDialer: &net.Dialer{Timeout: c.Duration("socket.connection.setup.timeout.ms")}, Config: login.TLS().Client(host)}
 			return d.DialContext(ctx, network, addr)
 		}))
 	}
-	if config.UsesSASL(protocol) {
-		m, err := saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get}.Client()
-		if err != nil {
-			return nil, err
-		}
-		opts = append(opts, kgo.SASL(login{m}))
+	if login.SASL != nil {
+		opts = append(opts, kgo.SASL(reporting{login.SASL}))
 	}
 	return opts, nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -17,13 +16,11 @@ import (
 // clientFile is the file that highwater.standby.client.config names.
 type clientFile struct {
 	*clientconf.Config
-	text     []byte
-	lines    *config.Properties
-	protocol string
-	tls      *tlsconf.Settings // nil without TLS
+	text  []byte
+	lines *config.Properties
 }
 
-// readClientFile also reads the stores. An empty path gives the defaults.
+// readClientFile gives the defaults for an empty path.
 func readClientFile(disk vfs.FS, path string) (c clientFile, err error) {
 	if path != "" {
 		if c.text, err = disk.ReadFile(path, 1<<20); err != nil {
@@ -33,29 +30,32 @@ func readClientFile(disk vfs.FS, path string) (c clientFile, err error) {
 	if c.lines, err = config.ParseProperties(c.text); err != nil {
 		return c, err
 	}
-	if c.Config, err = clientconf.New(clientconf.Admin, c.lines.Map()); err != nil {
-		return c, err
-	}
-	c.protocol = strings.ToUpper(c.Get("security.protocol"))
-	if config.UsesTLS(c.protocol) {
-		c.tls, err = tlsconf.Load(c.Get)
-	}
+	c.Config, err = clientconf.New(clientconf.Admin, c.lines.Map())
 	return c, err
 }
 
-func (c clientFile) login(log *slog.Logger) saslconf.Properties {
-	return saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get, Log: log}
+// readWithStores also returns the warnings of the file's key store and trust store.
+func readWithStores(disk vfs.FS, path string) (clientFile, []tlsconf.Warning, error) {
+	c, err := readClientFile(disk, path)
+	if err != nil || !config.UsesTLS(c.Protocol()) {
+		return c, nil, err
+	}
+	stores, err := tlsconf.Load(c.Get)
+	if err != nil {
+		return c, nil, err
+	}
+	return c, stores.Warnings(), nil
 }
 
 // CheckClientFile reads a file as a connection would, and returns its errors and likely mistakes.
 // It contacts nobody.
 func CheckClientFile(disk vfs.FS, path string) (problems []error) {
-	c, err := readClientFile(disk, path)
+	c, _, err := readWithStores(disk, path)
 	if err != nil {
 		return []error{err}
 	}
-	if config.UsesSASL(c.protocol) {
-		problems = c.login(slog.New(slog.DiscardHandler)).CheckClient()
+	if config.UsesSASL(c.Protocol()) {
+		problems = c.SASL(slog.New(slog.DiscardHandler)).CheckClient()
 	}
 	known := slices.Concat(clientconf.Admin.Names(), clientconf.Producer.Names(), clientconf.Consumer.Names())
 	for _, key := range c.lines.Keys() {
@@ -70,16 +70,13 @@ func CheckClientFile(disk vfs.FS, path string) (problems []error) {
 }
 
 // StoreWarnings returns the warnings of the stores that a file names, if it can be read.
-func StoreWarnings(disk vfs.FS, path string) (warnings []tlsconf.Warning) {
-	c, err := readClientFile(disk, path)
+func StoreWarnings(disk vfs.FS, path string) []tlsconf.Warning {
+	c, warnings, err := readWithStores(disk, path)
 	if err != nil {
 		return nil
 	}
-	if c.tls != nil {
-		warnings = c.tls.Warnings()
-	}
-	if config.UsesSASL(c.protocol) {
-		warnings = append(warnings, c.login(nil).StoreWarnings()...)
+	if config.UsesSASL(c.Protocol()) {
+		warnings = append(warnings, c.SASL(nil).StoreWarnings()...)
 	}
 	return warnings
 }
@@ -92,11 +89,11 @@ func (c clientFile) suspect(key string, known []string) string {
 		}
 		return "the key is unknown" // it may be the rest of a password
 	}
-	lacksTLS := strings.HasPrefix(key, "ssl.") && !config.UsesTLS(c.protocol)
-	lacksSASL := strings.HasPrefix(key, "sasl.") && !config.UsesSASL(c.protocol)
+	lacksTLS := strings.HasPrefix(key, "ssl.") && !config.UsesTLS(c.Protocol())
+	lacksSASL := strings.HasPrefix(key, "sasl.") && !config.UsesSASL(c.Protocol())
 	switch {
 	case lacksTLS, lacksSASL:
-		return key + " has no effect, because security.protocol is " + c.protocol
+		return key + " has no effect, because security.protocol is " + c.Protocol()
 	case strings.Contains(c.Get(key), "${"):
 		return key + " has a variable, but config providers don't apply to this file"
 	}

@@ -7,19 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node/standbyagent"
 	"github.com/highwater/highwater/internal/partition/wire"
-	"github.com/highwater/highwater/internal/security/saslconf"
-	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
@@ -34,7 +31,7 @@ const (
 const (
 	connectTimeout = 3 * time.Second
 	fetchTimeout   = 30 * time.Second
-	// reloadInterval is how often the client properties and their certificates are read.
+	// reloadInterval is how often the client properties are read.
 	reloadInterval = 5 * time.Second
 )
 
@@ -42,13 +39,12 @@ const (
 type links struct {
 	o   *Options
 	ctx context.Context
-	tls atomic.Pointer[tlsconf.Settings]
 
-	mu       sync.Mutex
-	loaded   time.Time
-	file     []byte // that clients were made from
-	clients  []*peer.Client
-	security peer.Security // of clients
+	mu      sync.Mutex
+	loaded  time.Time
+	file    []byte // that clients were made from
+	clients []*peer.Client
+	login   clientconf.Login // of clients
 }
 
 func (l *links) client(purpose int) (*peer.Client, error) {
@@ -68,21 +64,16 @@ func (l *links) loadLocked() error {
 	if err != nil {
 		return err
 	}
-	security := peer.Security{Listener: l.o.ClientConfig}
-	if c.tls != nil {
-		l.tls.Store(c.tls)
-		security.TLS = l.tls.Load
-	}
 	if l.clients != nil && bytes.Equal(c.text, l.file) {
 		return nil
 	}
-	if config.UsesSASL(c.protocol) {
-		if security.SASL, err = c.login(l.o.Log).Client(); err != nil {
-			return err
-		}
+	login, err := c.Login(l.o.Log)
+	if err != nil {
+		return err
 	}
 	l.close()
-	l.file, l.clients, l.security = c.text, nil, security
+	l.file, l.clients, l.login = c.text, nil, login
+	security := peer.Security{Listener: l.o.ClientConfig, TLS: login.TLS, SASL: login.SASL}
 	for range purposes {
 		l.clients = append(l.clients, peer.New(peer.Config{
 			ClientID: cmp.Or(c.Get("client.id"), "highwater-standby"), Security: security, Dial: l.o.Dial,
@@ -96,7 +87,7 @@ func (l *links) close() {
 	for _, c := range l.clients {
 		c.Close()
 	}
-	saslconf.Close(l.security.SASL)
+	l.login.Close()
 }
 
 func (l *links) to(purpose int, address string) (*peer.Client, peer.Endpoint, error) {

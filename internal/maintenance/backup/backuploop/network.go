@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -30,6 +31,22 @@ type Network struct {
 	idle map[peer.Endpoint][]*peer.Client // each has at most one connection
 }
 
+// Login has a client's properties, and the login that they describe. Networks may share one.
+type Login struct {
+	clientconf.Login
+	conf *clientconf.Config
+}
+
+// NewLogin reads the files that the properties name. No properties give PLAINTEXT. log may be nil.
+func NewLogin(properties map[string]string, log *slog.Logger) (*Login, error) {
+	conf, err := clientconf.New(clientconf.Admin, properties)
+	if err != nil {
+		return nil, err
+	}
+	login, err := conf.Login(log)
+	return &Login{login, conf}, err
+}
+
 // maxResponse is three times the largest request that a broker takes by default. It is less than
 // the length that a TLS alert seems to announce to a client without TLS.
 const maxResponse = 300 << 20
@@ -40,7 +57,7 @@ func NewNetwork(ctx context.Context, login *Login, clientID string) *Network {
 	return &Network{ctx: ctx, idle: map[peer.Endpoint][]*peer.Client{}, config: peer.Config{
 		ClientID:         cmp.Or(clientID, login.conf.Get("client.id"), "highwater-backup"),
 		SoftwareVersion:  kafka.Release,
-		Security:         login.security,
+		Security:         peer.Security{TLS: login.TLS, SASL: login.SASL},
 		ConnectTimeout:   max(0, login.conf.Duration("socket.connection.setup.timeout.ms")),
 		IdleTime:         max(0, login.conf.Duration("connections.max.idle.ms")),
 		MaxResponseBytes: maxResponse,

@@ -18,7 +18,7 @@ func TestWaitingRequests(t *testing.T) {
 	must(t, err)
 	defer broker.Close()
 	must(t, broker.SetDeadline(time.Now().Add(wait.Patience)))
-	login, err := NewLogin(map[string]string{"socket.connection.setup.timeout.ms": "3600000"})
+	login, err := NewLogin(map[string]string{"socket.connection.setup.timeout.ms": "3600000"}, nil)
 	must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	n, results := NewNetwork(ctx, login, ""), make(chan error)

@@ -46,7 +46,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, configs ...string) *fixture {
 	t.Parallel()
-	login, err := backuploop.NewLogin(nil)
+	login, err := backuploop.NewLogin(nil, nil)
 	must(t, err)
 	n := backuploop.NewNetwork(t.Context(), login, "")
 	t.Cleanup(n.Close)

@@ -40,7 +40,7 @@ const plain = "org.apache.kafka.common.security.plain.PlainLoginModule required 
 func login(t *testing.T, c *highwatertest.Cluster, user string) Source {
 	l, err := backuploop.NewLogin(map[string]string{
 		"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": fmt.Sprintf(`%s username=%q password="hush";`, plain, user),
-	})
+	}, nil)
 	must(t, err)
 	n := backuploop.NewNetwork(t.Context(), l, "")
 	t.Cleanup(func() { n.Close(); l.Close() })

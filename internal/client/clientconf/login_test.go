@@ -1,0 +1,54 @@
+package clientconf
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+)
+
+func TestLoginFollowsRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		ca := tlstest.Authority(t, "ca")
+		file := ca.Issue(t, "old").File
+		c, err := New(Admin, map[string]string{"security.protocol": "ssl", "ssl.keystore.type": "PEM", "ssl.keystore.location": file})
+		must(err)
+		var log strings.Builder
+		login, err := c.Login(slog.New(slog.NewTextHandler(&log, nil)))
+		must(err)
+		first := login.TLS()
+		f := func(state string, wantFirst bool, wantWarnings int) {
+			t.Helper()
+			time.Sleep(rereadTime)
+			if got := login.TLS(); got == nil || got.SameStores(first) != wantFirst {
+				t.Errorf("%s: got other certificates than expected", state)
+			}
+			if n := strings.Count(log.String(), "keeping the previous ones"); n != wantWarnings {
+				t.Errorf("%s: %d warnings, want %d:\n%s", state, n, wantWarnings, log.String())
+			}
+		}
+
+		must(os.Truncate(file, 0))
+		f("empty", true, 1)
+		must(os.Remove(file))
+		f("missing", true, 1)
+		must(os.Rename(ca.Issue(t, "new").File, file))
+		f("renewed", false, 1)
+		must(os.Remove(file))
+		f("missing again", false, 2)
+
+		if _, err := c.Login(nil); err == nil {
+			t.Error("a new login needs no key store")
+		}
+	})
+}
