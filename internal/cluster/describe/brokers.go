@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -12,6 +14,14 @@ import (
 type Broker struct {
 	ID      kafka.BrokerID
 	Address string
+}
+
+// BrokersOf returns the brokers of a Metadata response, in its order.
+func BrokersOf(m *kmsg.MetadataResponse) (all []Broker) {
+	for _, b := range m.Brokers {
+		all = append(all, Broker{ID: kafka.BrokerID(b.NodeID), Address: Address(b.Host, b.Port)})
+	}
+	return all
 }
 
 // Address returns host:port.

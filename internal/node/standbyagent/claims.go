@@ -14,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -191,11 +190,7 @@ func (c *Copier) askNewLeaders(address string) {
 			continue
 		}
 		tp := p.Partition()
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != tp.Topic {
-			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
-		}
-		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: tp.Partition, CurrentLeaderEpoch: int32(p.sourceEpoch), Timestamp: replica.LatestTimestamp})
+		describe.AskOffset(req, tp, p.sourceEpoch, describe.Latest)
 		asked[tp] = p
 	}
 	if len(asked) == 0 {
@@ -203,13 +198,10 @@ func (c *Copier) askNewLeaders(address string) {
 	}
 	resp := describe.Call[*kmsg.ListOffsetsResponse](c.a.reader(address, quick), req)
 	now := c.a.o.Now()
-	for _, t := range resp.Topics {
-		for _, q := range t.Partitions {
-			tp := kafka.TopicPartition{Topic: t.Topic, Partition: q.Partition}
-			if p := asked[tp]; p != nil && q.ErrorCode == 0 {
-				p.established = established{p.sourceEpoch, now.UnixMilli()}
-				delete(asked, tp)
-			}
+	for tp, q := range describe.ListedOffsets(resp) {
+		if p := asked[tp]; p != nil && q.ErrorCode == 0 {
+			p.established = established{p.sourceEpoch, now.UnixMilli()}
+			delete(asked, tp)
 		}
 	}
 	if len(asked) > 0 {

@@ -391,18 +391,17 @@ func (c *Copier) advance(k *known, p *part, sent int64) {
 // restart handles OFFSET_OUT_OF_RANGE.
 func (c *Copier) restart(k *known, as kafka.BrokerID, p *part) error {
 	tp := p.Partition()
-	m, err := c.a.o.Network.Peer(k.address, &kmsg.ListOffsetsRequest{ReplicaID: int32(as), Topics: []kmsg.ListOffsetsRequestTopic{{
-		Topic:      tp.Topic,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: tp.Partition, CurrentLeaderEpoch: int32(p.sourceEpoch), Timestamp: replica.EarliestTimestamp}},
-	}}}, quick)
+	req := &kmsg.ListOffsetsRequest{ReplicaID: int32(as)}
+	describe.AskOffset(req, tp, p.sourceEpoch, describe.Earliest)
+	m, err := c.a.o.Network.Peer(k.address, req, quick)
 	if err != nil {
 		return errUnreached
 	}
-	topics := m.(*kmsg.ListOffsetsResponse).Topics
-	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+	q, answered := describe.ListedOffsets(m.(*kmsg.ListOffsetsResponse))[tp]
+	if !answered {
 		return errMoving
 	}
-	q, empty := topics[0].Partitions[0], p.at.Offset == p.at.LogStart
+	empty := p.at.Offset == p.at.LogStart
 	switch {
 	case q.ErrorCode != 0:
 		return fmt.Errorf("ask for the source's log start: %w", kerr.ForCode(q.ErrorCode))

@@ -42,9 +42,7 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	}
 	m := describe.Call[*kmsg.MetadataResponse](r.Reader, req)
 	out := &standby.Answer{Cluster: describe.Text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
-	for _, b := range m.Brokers {
-		out.Brokers = append(out.Brokers, describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
-	}
+	out.Brokers = describe.BrokersOf(m)
 	slices.SortFunc(out.Brokers, func(a, b describe.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	out.Newest = out.Oldest
 	if !withCatalog || r.Err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -245,7 +246,7 @@ func (p *partition) whyRefuse(c *logCopy, b record.Batch) string {
 
 // findStarts handles OFFSET_OUT_OF_RANGE, which doesn't say on which side the offset lies.
 func (d *round) findStarts() {
-	starts := d.listOffsets(d.outOfRange, earliest)
+	starts := d.listOffsets(d.outOfRange, describe.Earliest)
 	for _, p := range d.outOfRange {
 		switch start, found := starts[p]; {
 		case !found:

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -89,7 +90,7 @@ func (r *runner) catchUp() error {
 		for _, p := range r.partitions {
 			p.behind = ""
 		}
-		ends, err := r.noteOffsets(latest, anyPartition)
+		ends, err := r.noteOffsets(describe.Latest, anyPartition)
 		if err != nil {
 			return err
 		}
@@ -123,7 +124,7 @@ func (r *runner) try(a *attempt, pause time.Duration) (*archive.State, error) {
 
 // noteProgress is step 2.
 func (r *runner) noteProgress(a *attempt) error {
-	starts, err := r.noteOffsets(earliest, anyPartition)
+	starts, err := r.noteOffsets(describe.Earliest, anyPartition)
 	if err != nil {
 		return err
 	}
@@ -136,13 +137,13 @@ func (r *runner) noteProgress(a *attempt) error {
 			return err
 		}
 	}
-	a.groups, err = r.noteOffsets(latest, ofGroups)
+	a.groups, err = r.noteOffsets(describe.Latest, ofGroups)
 	return err
 }
 
 // noteEnds is step 3. A partition that is created meanwhile counts as empty in the earlier results.
 func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
-	if a.floors, err = r.noteOffsets(latest, ofTransactions); err != nil {
+	if a.floors, err = r.noteOffsets(describe.Latest, ofTransactions); err != nil {
 		return err
 	}
 	// Applications may delete their input soon after they have written it, so the copy goes on.
@@ -152,14 +153,14 @@ func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
 			return err
 		}
 	}
-	if a.ceilings, err = r.noteOffsets(latest, ofTransactions); err != nil {
+	if a.ceilings, err = r.noteOffsets(describe.Latest, ofTransactions); err != nil {
 		return err
 	}
-	if a.ends, err = r.noteOffsets(latest, ofOthers); err != nil {
+	if a.ends, err = r.noteOffsets(describe.Latest, ofOthers); err != nil {
 		return err
 	}
 	r.closed = true
-	last, err := r.noteOffsets(latest, ofTransactions)
+	last, err := r.noteOffsets(describe.Latest, ofTransactions)
 	maps.Copy(a.ends, last)
 	return err
 }

@@ -181,7 +181,7 @@ func Preview(ctx context.Context, o Options) (*backup.Summary, []string, error) 
 		return nil, nil, err
 	}
 	ofTopics, err := r.lacksOfTopics()
-	r.listOffsets(r.partitions, latest)
+	r.listOffsets(r.partitions, describe.Latest)
 	for _, p := range r.partitions {
 		p.behind = p.problem
 	}

@@ -196,10 +196,7 @@ func (s *source) readView(address string) (view, error) {
 	case len(m.Brokers) == 0 || m.ErrorCode != 0 || describe.Text(m.ClusterID) == "":
 		return view{}, fmt.Errorf("%s has no metadata yet", address)
 	}
-	v := view{cluster: *m.ClusterID, unreadable: map[string]bool{}}
-	for _, b := range m.Brokers {
-		v.brokers = append(v.brokers, describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: describe.Address(b.Host, b.Port)})
-	}
+	v := view{cluster: *m.ClusterID, brokers: describe.BrokersOf(m), unreadable: map[string]bool{}}
 	for _, t := range m.Topics {
 		name := describe.Text(t.Topic)
 		switch {
@@ -280,27 +277,24 @@ func (s *source) byLeader(all []*partition) [][]*partition {
 	return led
 }
 
-// The timestamps with a special meaning in ListOffsets.
-const (
-	latest   = -1
-	earliest = -2
-)
-
 var errNotAnswered = errors.New("the leader has left the partition out of its response")
 
-// listOffsets asks each leader once. A new leader refuses latest while its high watermark may be
-// too low (KIP-207). The partitions that are not in the result have failed.
+// listOffsets asks each leader once. The partitions that are not in the result have failed.
 func (s *source) listOffsets(all []*partition, timestamp int64) map[*partition]position {
 	found, q := map[*partition]position{}, backup.NewQueue(s.rt, brokersAtOnce)
 	for i, led := range s.byLeader(all) {
 		if led == nil {
 			continue
 		}
-		req, address := listOffsetsRequest(led, timestamp), s.brokers[i].Address
+		req, address := kmsg.NewPtrListOffsetsRequest(), s.brokers[i].Address
+		req.ReplicaID = -1
+		for _, p := range led {
+			describe.AskOffset(req, p.name(), p.leader.Epoch, timestamp)
+		}
 		var resp *kmsg.ListOffsetsResponse
 		var err error
 		q.Add(func() { resp, err = request[*kmsg.ListOffsetsResponse](s, address, req, requestTimeout) }, func() error {
-			answers, now := listedOffsets(resp), s.rt.Now()
+			answers, now := describe.ListedOffsets(resp), s.rt.Now()
 			for _, p := range led {
 				switch a, answered := answers[p.name()]; {
 				case a.ErrorCode != 0:
@@ -316,32 +310,4 @@ func (s *source) listOffsets(all []*partition, timestamp int64) map[*partition]p
 	}
 	_ = q.Wait() // no job fails
 	return found
-}
-
-func listOffsetsRequest(all []*partition, timestamp int64) *kmsg.ListOffsetsRequest {
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.ReplicaID = -1
-	for _, p := range all {
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
-			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.topic})
-		}
-		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{
-			Partition: p.id.Partition, CurrentLeaderEpoch: int32(p.leader.Epoch), Timestamp: timestamp,
-		})
-	}
-	return req
-}
-
-func listedOffsets(resp *kmsg.ListOffsetsResponse) map[kafka.TopicPartition]kmsg.ListOffsetsResponseTopicPartition {
-	if resp == nil {
-		return nil
-	}
-	all := map[kafka.TopicPartition]kmsg.ListOffsetsResponseTopicPartition{}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			all[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p
-		}
-	}
-	return all
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 )
@@ -36,8 +35,6 @@ const (
 	requestTimeout  = 35 * time.Second
 	// patience is how long a step may fail. It is long, because giving up loses all the work.
 	patience = 10 * time.Minute
-	// These are Kafka's retry.backoff.ms and retry.backoff.max.ms.
-	firstBackoff, maxBackoff = 100 * time.Millisecond, time.Second
 )
 
 // transient marks an error that may pass.
@@ -75,20 +72,12 @@ func errorOf(code int16, message *string) error {
 
 // retry repeats a step while its error is transient.
 func (t *target) retry(ctx context.Context, step func() error) error {
-	began := t.runtime.Now()
-	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
-		err := step()
-		if !isTransient(err) || t.runtime.Now().Sub(began) > patience {
-			return err
+	r := backup.Retry{Runtime: t.runtime, Transient: isTransient, Waiting: func(why error, stalled time.Duration) {
+		if stalled >= time.Second && t.retrying != nil {
+			t.retrying(why)
 		}
-		if backoff == maxBackoff && t.retrying != nil {
-			t.retrying(err)
-		}
-		t.runtime.Sleep(backoff)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
+	}}
+	return r.Do(ctx, patience, step)
 }
 
 // describe returns the metadata of a topic, and updates the brokers. Each call begins with another
@@ -116,10 +105,10 @@ func (t *target) describe(topic string) (_ *kmsg.MetadataResponseTopic, err erro
 
 func (t *target) setBrokers(m *kmsg.MetadataResponse) {
 	t.cluster, t.brokers = describe.Text(m.ClusterID), map[int32]string{}
-	for i, b := range m.Brokers {
-		t.brokers[b.NodeID] = describe.Address(b.Host, b.Port)
-		if i == 0 || b.NodeID == m.ControllerID {
-			t.controller = describe.Broker{ID: kafka.BrokerID(b.NodeID), Address: t.brokers[b.NodeID]}
+	for i, b := range describe.BrokersOf(m) {
+		t.brokers[int32(b.ID)] = b.Address
+		if i == 0 || int32(b.ID) == m.ControllerID {
+			t.controller = b
 		}
 	}
 }

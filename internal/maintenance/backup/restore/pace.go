@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/maintenance/backup"
 )
 
 // A follower stays in the ISR only if it reaches its leader's end now and then. A limit on its lag
@@ -64,7 +65,7 @@ func (r *Restore) awaitFollowers(ctx context.Context) error {
 		if waited >= explainAfter { // that broker may have been replaced as the leader
 			return errors.New(lag)
 		}
-		rt.Sleep(shortestPause + waited/8)
+		rt.Sleep(backup.ShortestPause + waited/8)
 	}
 	r.pace.began, r.pace.sent = rt.Now(), 0
 	return ctx.Err()

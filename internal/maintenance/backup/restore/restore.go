@@ -98,7 +98,7 @@ func (r *Restore) addLog(of *backup.Log) {
 
 // Plan returns the cluster's notes and objections. Its Risks are all about wider access.
 func (r *Restore) Plan(ctx context.Context) (plan *standby.Plan, _ error) {
-	err := r.target.retry(ctx, planPatience, func() error {
+	err := r.target.retry.Do(ctx, planPatience, func() error {
 		if err := r.target.refresh(); err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (r *Restore) Plan(ctx context.Context) (plan *standby.Plan, _ error) {
 // Run returns nil when the cluster has the point, and serves clients.
 func (r *Restore) Run(ctx context.Context, read Read) error {
 	t, prepared := r.target, false
-	return t.retry(ctx, patience, func() error {
+	return t.retry.Do(ctx, patience, func() error {
 		if err := t.refresh(); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (r *Restore) Run(ctx context.Context, read Read) error {
 		if err := r.step(standby.FinishRestore); err != nil {
 			return err
 		}
-		t.moved = t.o.Runtime.Now()
+		t.retry.NoteProgress()
 		return errors.New("the cluster is opening")
 	})
 }

@@ -19,8 +19,6 @@ const (
 	queryTimeout  = 15 * time.Second
 	appendTimeout = time.Minute
 	stepTimeout   = time.Minute
-	shortestPause = 5 * time.Millisecond
-	longestPause  = 2 * time.Second
 	// explainAfter is how long an obstacle lasts before the operator hears of it.
 	explainAfter = 10 * time.Second
 	// Before the plan, a mistake is more likely than a fault. Later a broker may be restarting.
@@ -45,15 +43,17 @@ type Target struct {
 	Holds   bool              // retention and compaction are off
 	Brokers []describe.Broker // those that run
 
-	o       Options
-	address string    // of the broker that has given that answer
-	moved   time.Time // when there was last progress
+	o         Options
+	address   string // of the broker that has given that answer
+	retry     backup.Retry
+	explained time.Time // when Waiting was last called
 }
 
 // Connect asks a cluster for its state.
 func Connect(ctx context.Context, o Options) (*Target, error) {
 	t := &Target{o: o}
-	return t, t.retry(ctx, planPatience, t.refresh)
+	t.retry = backup.Retry{Runtime: o.Runtime, Transient: func(err error) bool { return !isFinal(err) }, Waiting: t.explain}
+	return t, t.retry.Do(ctx, planPatience, t.refresh)
 }
 
 // refresh takes the state from the first broker that has the current one.
@@ -112,22 +112,11 @@ func isFinal(err error) bool {
 	return errors.As(err, new(final)) || errors.Is(err, describe.ErrDenied) || strings.HasSuffix(err.Error(), standby.ErrCannotRestore.Error())
 }
 
-// retry repeats attempt until it succeeds, or until there was no progress for a time.
-func (t *Target) retry(ctx context.Context, limit time.Duration, attempt func() error) error {
-	rt := t.o.Runtime
-	t.moved = rt.Now()
-	var explained time.Time
-	for ctx.Err() == nil {
-		err := attempt()
-		stalled := rt.Now().Sub(t.moved)
-		if err == nil || isFinal(err) || stalled >= limit {
-			return err
-		}
-		if t.o.Waiting != nil && stalled >= explainAfter && rt.Now().Sub(explained) >= time.Minute {
-			explained = rt.Now()
-			t.o.Waiting(err)
-		}
-		rt.Sleep(min(shortestPause+stalled/4, longestPause))
+// explain tells the operator of an obstacle that lasts, once a minute.
+func (t *Target) explain(why error, stalled time.Duration) {
+	now := t.o.Runtime.Now()
+	if t.o.Waiting != nil && stalled >= explainAfter && now.Sub(t.explained) >= time.Minute {
+		t.explained = now
+		t.o.Waiting(why)
 	}
-	return ctx.Err()
 }

@@ -46,7 +46,8 @@ func (r *Restore) noteProgress() {
 		ends += l.has.End
 	}
 	if ends != r.sumOfEnds {
-		r.sumOfEnds, r.target.moved = ends, r.target.o.Runtime.Now()
+		r.sumOfEnds = ends
+		r.target.retry.NoteProgress()
 	}
 }
 
