@@ -22,7 +22,7 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/duration internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/quota/admission"
+const ground = "internal/invariant internal/duration internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/vfs/dirhealth internal/quota/admission"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
@@ -36,7 +36,8 @@ var packages = []row{
 	{"internal/codec", deterministic, "internal/invariant"},
 	{"internal/config", pure, "internal/duration internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},
-	{"internal/quota/admission", deterministic, "internal/vfs"},
+	{"internal/vfs/dirhealth", pure, ""},
+	{"internal/quota/admission", deterministic, "internal/vfs internal/vfs/dirhealth"},
 	{"internal/quota/admission/admissionloop", live, ""},
 	{"internal/vfs/osfs", live, ""},
 	{"internal/vfs/scratch", live, ""},

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/quota/admission"
-	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/transport/server"
@@ -49,7 +49,7 @@ func (n *Node) bind(ctx context.Context) error {
 		BrokerDescriptors: shares.broker, ControllerDescriptors: shares.controller,
 	}
 	if n.broker != nil && len(c.LogDirs) > 1 && cfg.QueuedBytes > 0 {
-		n.broker.memory = admissionloop.NewMemoryShares(c.LogDirs, cfg.QueuedBytes)
+		n.broker.memory = admission.NewMemoryShares(c.LogDirs, cfg.QueuedBytes, time.Sleep)
 	}
 	if n.telemetry.Handlers != nil {
 		cfg.Closed = n.telemetry.Handlers.Disconnected

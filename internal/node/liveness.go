@@ -77,9 +77,7 @@ type watchedDir struct {
 
 func (d watchedDir) Sample() liveness.Sample {
 	s := liveness.Sample{Name: d.Name, ID: d.ID, Logs: slices.Contains(d.static.LogDirs, d.Path()), Metadata: d.Path() == d.static.MetadataLogDir}
-	s.Waiting, s.Ended = d.Waits().Count()
-	s.ColdReads.Waiting, s.ColdReads.Ended = d.gates.Reads.Count()
-	s.Calls.Waiting, s.Calls.Ended = d.gates.Calls.Count()
+	s.Counters = d.gates.Counters(d.Waits())
 	read, written := d.devices.Bytes(d.Path())
 	s.Bytes, s.Written = read+written, written
 	s.Full = s.Logs && d.Space().Full()
@@ -99,7 +97,7 @@ func (n *Node) stallsStep() step {
 	return step{
 		name: "watch for stalled disks",
 		start: func(context.Context) error {
-			stop = admissionloop.WatchStalls(n.gates, n.dirAmongSeveral)
+			stop = admissionloop.WatchStalls(admission.NewWatch(n.gates, n.dirAmongSeveral))
 			return nil
 		},
 		stop: func(context.Context) error {
@@ -110,7 +108,7 @@ func (n *Node) stallsStep() step {
 }
 
 // dirAmongSeveral returns nil if there is only one log directory, where refusals would help nobody.
-func (n *Node) dirAmongSeveral(path string) admissionloop.Appends {
+func (n *Node) dirAmongSeveral(path string) admission.Appends {
 	if len(n.static.LogDirs) < 2 {
 		return nil
 	}

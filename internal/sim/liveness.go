@@ -198,15 +198,16 @@ func (b *broker) samples() []liveness.Sample {
 	if b.replicas == nil {
 		return nil
 	}
-	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true, Full: b.dir().Space().Full(), Waiting: b.waiting}
-	_, s.Ended = b.dir().Waits().Count()
+	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true}
+	s.Full, s.Writes.Waiting = b.dir().Space().Full(), b.waiting
+	_, s.Writes.Ended = b.dir().Waits().Count()
 	b.n.slow.hadFault = b.n.slow.hadFault || s.Full
 	if b.n.slow.saturated {
 		s.Bytes = uint64(b.n.c.w.Now.UnixMicro()) * 100 // 100 MB/s
 		s.Written = s.Bytes
 	}
 	if b.n.slow.inHandlers {
-		s.Waiting = 0
+		s.Writes.Waiting = 0
 	}
 	return []liveness.Sample{s}
 }

@@ -66,7 +66,7 @@ var livenessMutants = []mutantOf[simulation]{
 		{"cluster/controller/change.go", `c.heart.disk(b, p).HasBetterPeer`, `c.heart.disk(b, p).Impaired`},
 	}, tried((*trial).allSlowAndPause)},
 	{"WellAtOnce", "a directory must be well for a while", []mutant.Edit{
-		{"cluster/liveness/disks.go", `d.impaired && d.proof >= d.needed:`, `d.impaired:`},
+		{"vfs/dirhealth/recovery.go", `r.impaired && r.proof >= r.needed:`, `r.impaired:`},
 	}, tried((*trial).slowDisk)},
 	{"SlowLeaderAcknowledges", "a leader with an impaired directory treats acks=1 like acks=all", []mutant.Edit{
 		{"partition/replica/liveness.go", `case r.impaired():`, `case false:`},

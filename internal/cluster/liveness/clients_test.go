@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 func TestStuckClients(t *testing.T) {
@@ -13,12 +15,12 @@ func TestStuckClients(t *testing.T) {
 	w.clients.Writes.Waiting = 500
 	for range 10 { // overloaded
 		w.clients.Writes.Ended++
-		w.expect(stuckAfter-2*round, "")
+		w.expect(dirhealth.StuckAfter-2*round, "")
 	}
 	w.clients.Reads.Ended++
 	w.expect(4*round, "clients_stuck")
 
-	w.beside(5, Disk{Logs: true, Probed: true, Slow: true, Impaired: true, Lag: stuckAfter})
+	w.beside(5, Disk{Logs: true, Probed: true, Slow: true, Impaired: true, Lag: dirhealth.StuckAfter})
 	w.wantBypass(false)
 	w.beside(1, fastDisk(0))
 	w.wantBypass(true)
@@ -35,7 +37,7 @@ func TestNearlyStuckBrokerRelievesNobody(t *testing.T) {
 	w := newWorld(t, 2)
 	w.drive.Logs = true
 	w.clients.Reads.Waiting = 1
-	stuck := Disk{Logs: true, Slow: true, Impaired: true, Lag: stuckAfter}
+	stuck := Disk{Logs: true, Slow: true, Impaired: true, Lag: dirhealth.StuckAfter}
 	w.beside(10, stuck)
 	if w.own.Dirs[0].CanReplace(stuck) {
 		t.Errorf("%+v", w.own.Dirs[0])
@@ -50,7 +52,7 @@ func TestOtherCausesOfWaitingClients(t *testing.T) {
 	w.now = w.now.Add(time.Hour) // a pause of the process
 	w.run(2 * round)
 	w.drive.call = time.Hour
-	w.run(2 * stuckAfter)
+	w.run(2 * dirhealth.StuckAfter)
 	if slices.Contains(w.said, "clients_stuck") {
 		t.Errorf("verdicts %v", w.said)
 	}
@@ -71,9 +73,9 @@ func TestHangingReadsCountForTheirDirectory(t *testing.T) {
 		for range 3 { // saturated
 			reads.Ended++
 			w.clients.Reads.Ended++
-			w.expect(stuckAfter-2*round, "")
+			w.expect(dirhealth.StuckAfter-2*round, "")
 		}
-		w.expect(stuckAfter, "disk_slow")
+		w.expect(dirhealth.StuckAfter, "disk_slow")
 		w.beside(2, fastDisk(0))
 		w.wantBypass(true)
 		if w.Impaired("healthy") {
@@ -90,7 +92,7 @@ func TestHangingReadsCountForTheirDirectory(t *testing.T) {
 func TestStuckLargeRequests(t *testing.T) {
 	w := newWorld(t, 2)
 	w.clients.Large.Waiting = 3
-	w.expect(stuckAfter+2*round, "clients_stuck")
+	w.expect(dirhealth.StuckAfter+2*round, "clients_stuck")
 	w.clients.Large.Ended++
 	w.expect(2*round, "clients_served")
 }

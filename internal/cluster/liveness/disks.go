@@ -1,13 +1,7 @@
 package liveness
 
-// This file finds log directories that are slow or full.
-//
-// The obvious way is to time each call. But a call that hangs never reports its time, and a paused
-// process makes every call look long. So a broker only counts the calls that clients wait for, and
-// looks at the counters during the ticks that it makes anyway. While a call is under way, it looks
-// at every step. Only a call that two looks in a row have found is evidence: short calls of a
-// regular writer can meet every look. A look that comes late is no evidence either, because then
-// the process didn't run.
+// This file compares this broker's directories with those of the others. Package dirhealth judges
+// each one by itself, during the ticks that a broker makes anyway.
 //
 // Slow only means something in comparison, and the other disks may have nothing to do: followers
 // get no records from a leader that hangs. So a broker with an impaired directory describes its
@@ -25,30 +19,17 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // All these values are guesses.
 const (
-	// slowCall is the time of a call from which a probe is bad.
-	slowCall = 50 * time.Millisecond
-	// A stalled step adds stall to a directory's score, and any other takes 1 away. It is slow from
-	// slowScore until it falls below easedScore. So a disk that hangs is slow after ten steps.
-	stall, slowScore, easedScore = 3, 30, 26
-	// linger is how long the looks go on after one has found a call under way. The next ones may
-	// fall between two slow calls.
-	linger = 4 * step
-	// lateLook is how late a look at the counters may be.
-	lateLook = step / 2
 	// farSlower is the factor between a slow disk and one that may take over.
 	farSlower = 5
 
 	// round is the interval of probes and of descriptions. Both expire after stale.
 	round = time.Second
 	stale = 3 * round
-	// An impaired directory is well after firstProof good probes. A bad one takes back setback of
-	// them. Each relapse within the time relapse doubles the number, up to longestProof.
-	firstProof, longestProof, setback = 10, 40, 3
-	relapse                           = 10 * time.Minute
 	// betterPeerFor is how long the proof of a far faster disk holds. One bad probe of that disk
 	// must not end all pauses of fetching.
 	betterPeerFor = 10 * round
@@ -63,13 +44,7 @@ type Sample struct {
 	ID   kafka.DirectoryID
 	// Logs is set if it is in log.dirs, and Metadata if it has the metadata log.
 	Logs, Metadata bool
-	Full           bool
-	Waiting, Ended uint64 // the calls that clients wait for
-	Bytes          uint64 // that its device has read and written, or 0 if that is unknown
-	Written        uint64 // the part of Bytes that was written
-	// ColdReads counts the reads that may go to the disk, and Calls all calls that change nothing.
-	// They are separate, because reads from the page cache go on while the disk hangs.
-	ColdReads, Calls Requests
+	dirhealth.Counters
 }
 
 // Disk is a broker's description of one of its directories.
@@ -132,29 +107,23 @@ type description struct {
 	at     time.Time // when this node made it, or first saw it
 }
 
-// dir is the evidence about one of this broker's directories.
+// dir is one of this broker's directories.
 type dir struct {
-	Sample // the last one that was looked at
-	looked time.Time
-	busy   time.Time // the last look that found a call under way
-	stuck  time.Time // the last look that found a call of the look before
-	score  int
-	// waited and calls are the recent sums of proven waiting time and of ended calls. hung is the
-	// time for which calls have waited, and none has ended.
-	waited, hung time.Duration
-	calls        float64
+	Name           string
+	ID             kafka.DirectoryID
+	Logs, Metadata bool // as in Sample
 
-	load, written loadMeter
-	reads         dirReads
-	metadata      metadataStall
-	clientLag     time.Duration // of its own reads, service.clientLag or Machine.metadataLag
+	judge    dirhealth.Judge
+	state    dirhealth.State // of the judge
+	recovery dirhealth.Recovery
+
+	metadata  metadataStall
+	clientLag time.Duration // of its own reads, service.clientLag or Machine.metadataLag
+	// slow is also set if the broker is stuck, or if its metadata log hangs in another directory.
+	slow      bool
+	slowSince time.Time
 	// An impaired directory is excused while it is only busy. It is blamed once it was not.
 	excused, blamed bool
-
-	slow, impaired bool
-	slowSince      time.Time
-	recovered      time.Time
-	proof, needed  int // good probes
 
 	worst           Disk      // the last description in which it was slow or full
 	betterPeerUntil time.Time // see Disk.HasBetterPeer
@@ -214,98 +183,48 @@ func (m *Machine) Probed(now time.Time, name string, ok bool) {
 	if ok {
 		d.answered = now
 	}
-	if ok && took < slowCall {
-		d.proof++
-	} else {
-		d.proof = max(d.proof-setback, 0)
-	}
+	d.recovery.Probed(ok, took)
 	m.at(now)
 }
 
-// look takes a sample, unless the last one is too young.
+// look passes a sample to the directory's judge.
 func (m *Machine) look(now time.Time, d *dir, s Sample) {
-	following := d.following()
-	if following && !m.passed(now, d.looked.Add(step)) {
-		return
+	d.Logs, d.Metadata = s.Logs, s.Metadata
+	if !s.Logs {
+		s.ColdReads, s.Calls = dirhealth.Count{}, dirhealth.Count{} // no client waits for these
 	}
-	elapsed, ended := now.Sub(d.looked), s.Ended-d.Ended
-	punctual := following && elapsed <= step+lateLook
-	// At least this many calls were under way at both looks.
-	spanning := min(d.Waiting-min(ended, d.Waiting), s.Waiting)
-	waited := time.Duration(spanning) * elapsed
-	// The step in which such a call ends is stalled too, unless a new call fits into it.
-	ends := d.stuck.Equal(d.looked) && ended <= d.Waiting
-	d.load.add(now, s.Bytes)
-	d.written.add(now, s.Written)
-	if punctual && spanning > 0 {
-		d.stuck = now
-		if d.score == 0 {
-			d.load.restart() // only the load during a stall can explain it
-			d.written.restart()
-		}
+	d.judge.Look(now, s.Counters)
+	d.state = d.judge.State()
+	if at, needed := d.judge.Deadline(); needed {
+		m.at(at)
 	}
-	if punctual && (spanning > 0 || ends) {
-		d.score = min(d.score+stall, slowScore)
-	} else {
-		d.score = max(d.score-1, 0)
+	if s.Logs {
+		d.clientLag = max(m.clientLag(), lagOf(d.state.Reads.HangsFor), m.metadataLag(d))
 	}
-	switch {
-	case d.score == 0:
-		d.waited, d.calls, d.hung = 0, 0, 0
-	case punctual:
-		d.waited, d.calls, d.hung = d.waited*9/10+waited, d.calls*0.9+float64(ended), d.hung+elapsed
-	}
-	if ended > 0 || s.Waiting == 0 {
-		d.hung = 0
-	}
-	if s.Waiting > 0 {
-		d.busy = now
-	}
-	d.Sample, d.looked = s, now
-	if d.following() {
-		m.at(now.Add(step))
-	}
-}
-
-// following reports whether the next look is due after a step.
-func (d *dir) following() bool {
-	return d.score > 0 || !d.busy.IsZero() && d.looked.Sub(d.busy) < linger
 }
 
 // lag returns the time that a call of clients takes, or 0 if it is short.
-func (d *dir) lag() time.Duration {
-	return max(d.hung, d.clientLag, time.Duration(float64(d.waited)/max(d.calls+float64(d.Waiting), 1)))
-}
+func (d *dir) lag() time.Duration { return max(d.state.WriteTakes, d.clientLag) }
 
 // stillSlow reports whether the directory is slow, or was and fails its probes. A bypassed one has
 // too few calls of clients to show it.
 func (d *dir) stillSlow() bool {
-	return d.slow || d.impaired && d.worst.Slow && d.took[0] >= slowCall
+	failsProbes := d.recovery.Impaired() && d.worst.Slow && d.took[0] >= dirhealth.SlowProbe
+	return d.slow || failsProbes
 }
 
 // judgeDir decides whether a directory is impaired.
 func (m *Machine) judgeDir(now time.Time, d *dir) {
-	heldUp := d.clientLag >= stuckAfter || m.metadataLag(d) > 0
-	slow := d.score >= slowScore || d.slow && d.score >= easedScore || heldUp
+	brokerStuck := d.Logs && m.stuck
+	slow := d.state.Slow() || brokerStuck || m.metadataLag(d) > 0
 	if slow && !d.stillSlow() {
 		d.slowSince = now
 	}
 	d.slow = slow
-	switch {
-	case slow || d.Full:
-		d.proof = 0
-		if d.impaired {
-			return
-		}
-		d.impaired = true
-		if now.Sub(d.recovered) > relapse {
-			d.needed = 0
-		}
-		d.needed = min(max(2*d.needed, firstProof), longestProof)
-	case d.impaired && d.proof >= d.needed:
-		d.impaired, d.recovered, d.betterPeerUntil = false, now, time.Time{}
+	if recovered := d.recovery.Update(now, slow || d.state.Full); recovered {
+		d.betterPeerUntil = time.Time{}
 		d.excused, d.blamed = false, false
-		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
+		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.recovery.GoodProbes())
 		m.ready.ReviewPauses = true
 	}
 }
@@ -313,7 +232,7 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 // compareDir decides whether an impaired directory has a better peer. While it proves itself, it
 // counts as bad as it was, because its replicas may pause fetching and then make no calls.
 func (m *Machine) compareDir(now time.Time, d *dir) {
-	if d.slow || d.Full {
+	if d.slow || d.state.Full {
 		d.worst = d.describe(now)
 		d.worst.Slow = d.slow
 		m.blameOrExcuse(d)
@@ -324,7 +243,7 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 	relieved := func(l *link) bool {
 		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.CanReplace(d.worst) })
 	}
-	if d.Full || slices.ContainsFunc(m.links, relieved) {
+	if d.state.Full || slices.ContainsFunc(m.links, relieved) {
 		d.betterPeerUntil = now.Add(betterPeerFor)
 	} else if !now.Before(d.betterPeerUntil) {
 		d.betterPeerUntil = time.Time{}
@@ -335,7 +254,7 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 // peer stays blamed, because its bypass changes the loads.
 func (m *Machine) blameOrExcuse(d *dir) {
 	reason := ""
-	if !d.Full && d.betterPeerUntil.IsZero() {
+	if !d.state.Full && d.betterPeerUntil.IsZero() {
 		reason = m.whyBusy(d)
 	}
 	if reason != "" {
@@ -347,11 +266,12 @@ func (m *Machine) blameOrExcuse(d *dir) {
 	}
 	switch {
 	case d.blamed:
-	case d.Full:
+	case d.state.Full:
 		m.say(DiskFull, "dir", d.Name)
 	case !m.stuck: // that has its own verdict
-		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.Waiting, "bytesPerSecond", d.worst.Load,
-			"readsHangFor", d.reads.lag().Round(time.Second), "metadataHangsElsewhereFor", m.metadataLag(d).Round(time.Second))
+		m.say(DiskSlow, "dir", d.Name, "callTakes", d.worst.Lag, "waitingCalls", d.state.WriteCount.Waiting,
+			"bytesPerSecond", d.worst.Load, "readsHangFor", lagOf(d.state.Reads.HangsFor).Round(time.Second),
+			"metadataHangsElsewhereFor", m.metadataLag(d).Round(time.Second))
 	}
 	d.excused, d.blamed = false, true
 }
@@ -359,13 +279,14 @@ func (m *Machine) blameOrExcuse(d *dir) {
 // describe returns what other nodes learn about a directory.
 func (d *dir) describe(now time.Time) Disk {
 	out := Disk{
-		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow && !d.excused, Full: d.Full, Impaired: d.impaired,
-		HasBetterPeer: !d.betterPeerUntil.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(), Load: d.load.rate(),
+		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata,
+		Slow: d.slow && !d.excused, Full: d.state.Full, Impaired: d.recovery.Impaired(),
+		HasBetterPeer: !d.betterPeerUntil.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(), Load: d.state.Load,
 	}
-	if !d.impaired { // a slow disk is judged only by what clients wait for
+	if !out.Impaired { // a slow disk is judged only by what clients wait for
 		out.Lag = max(out.Lag, d.took[0], d.took[1])
-		if now.Sub(d.stuck) < stale { // a probe is much less work than the calls of a busy disk
-			out.Lag = max(out.Lag, step)
+		if now.Sub(d.state.LastStall) < stale { // a probe is much less work than the calls of a busy disk
+			out.Lag = max(out.Lag, dirhealth.Step)
 		}
 		if d.probing && now.Sub(d.began) > step {
 			out.Probed = false
@@ -390,16 +311,12 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 	for _, s := range samples {
 		d := m.dir(s.Name)
 		if d == nil {
-			d = new(dir)
+			d = &dir{Name: s.Name, ID: s.ID}
 			m.dirs = append(m.dirs, d)
 		}
 		m.look(now, d, s)
-		if s.Logs {
-			m.countReads(now, &d.reads, s)
-			d.clientLag = max(m.clientLag(), d.reads.lag(), m.metadataLag(d))
-		}
 		m.judgeDir(now, d)
-		if d.impaired {
+		if d.recovery.Impaired() {
 			asked = true
 			m.compareDir(now, d)
 		}
@@ -413,13 +330,13 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 			d.took = [2]time.Duration{}
 			continue
 		}
-		if !d.probing && !d.Full && m.passed(now, d.began.Add(round)) {
+		if !d.probing && !d.state.Full && m.passed(now, d.began.Add(round)) {
 			d.probing, d.began = true, now
 			m.ready.Probe = append(m.ready.Probe, d.Name)
 		}
 		all = append(all, d.describe(now))
 	}
-	changed := !slices.EqualFunc(all, m.own.Dirs, func(a, b Disk) bool { a.Lag, a.Load = b.Lag, b.Load; return a == b })
+	changed := !slices.EqualFunc(all, m.own.Dirs, sameVerdict)
 	if changed || asked && m.passed(now, m.own.at.Add(round)) {
 		m.own = description{Disks{m.self.ID, m.self.Epoch, all}, m.own.number + 1, now}
 		m.ready.ReviewPauses = m.ready.ReviewPauses || m.own.impaired()
@@ -434,6 +351,12 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 			}
 		}
 	}
+}
+
+// sameVerdict reports whether two descriptions differ at most in their measurements.
+func sameVerdict(a, b Disk) bool {
+	a.Lag, a.Load = b.Lag, b.Load
+	return a == b
 }
 
 // probes reports whether a node answers a description with its own.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // drive is the directory of a world's broker.
@@ -38,14 +39,14 @@ func (d *drive) turn(w *world) []Sample {
 		}
 	}
 	d.turned = w.now
-	d.Waiting = 0
+	d.Writes.Waiting = 0
 	if d.call > 0 {
-		d.Waiting = 1
+		d.Writes.Waiting = 1
 		if d.due.IsZero() {
 			d.due = w.now.Add(d.call)
 		}
 		for ; !d.due.After(w.now); d.due = d.due.Add(d.call) {
-			d.Ended++
+			d.Writes.Ended++
 		}
 	} else {
 		d.due = time.Time{}
@@ -124,14 +125,14 @@ func TestDirectoryMustProveItself(t *testing.T) {
 	for _, proof := range []time.Duration{10 * round, 20 * round, 40 * round, 40 * round} {
 		w.drive.Full = true
 		w.expect(5*time.Second, "disk_full")
-		w.drive.Full, w.drive.probe = false, 4*slowCall
+		w.drive.Full, w.drive.probe = false, 4*dirhealth.SlowProbe
 		w.expect(time.Minute, "")
 		w.drive.probe = 0
 		w.expect(proof-2*round, "")
 		w.expect(4*round, "disk_recovered")
 	}
 	probes := w.drive.probes
-	w.expect(relapse, "")
+	w.expect(10*time.Minute, "")
 	if w.drive.probes != probes || w.drive.told[0].Dirs != nil {
 		t.Errorf("after the recovery: %+v", w.drive)
 	}
@@ -210,7 +211,7 @@ func TestRegularCallsAreNoStall(t *testing.T) {
 	w := newWorld(t, 2)
 	for n := range uint64(100) {
 		w.now = w.now.Add(step)
-		w.Step(w.now, Event{Kind: Tick, Samples: []Sample{{Waiting: 1, Ended: n}}})
+		w.Step(w.now, Event{Kind: Tick, Samples: []Sample{{Counters: dirhealth.Counters{Writes: dirhealth.Count{Waiting: 1, Ended: n}}}}})
 		if w.Impaired("") {
 			t.Fatalf("slow after %d calls", n)
 		}

@@ -18,7 +18,8 @@
 //   - A node that was paused, or that heard from nobody, collects its evidence again.
 //   - A leader can be replaced only if the controller and enough followers miss it. It knows that
 //     they don't while one of them has answered a request that it sent less than its silence ago.
-//   - A log directory is impaired if it is slow or full. The other brokers then probe their disks.
+//   - A log directory is impaired if it is slow or full, which package dirhealth decides. The
+//     other brokers then probe their disks.
 //   - One that is only busy keeps its leaders.
 //   - A broker that finishes no requests of clients counts as having slow directories.
 //

@@ -9,8 +9,7 @@ package liveness
 //     well. The trouble has then moved here.
 //  3. The load may be unknown, or consist of small calls. So after a few such bypasses on different
 //     brokers, every slow disk counts as busy for a while.
-//  4. A disk that hangs is never busy. Reads don't excuse hanging writes, because a frozen file
-//     system can still be read.
+//  4. A disk that hangs is never busy.
 //
 // A busy directory is described as impaired, so that the others send their loads and nothing moves
 // to it. But it isn't described as slow, so no controller bypasses it.
@@ -26,50 +25,10 @@ import (
 const (
 	// leastLoad is the fewest bytes per second that can saturate a healthy volume.
 	leastLoad = 2 << 20
-	// The load is the average of the last one or two loadWindows.
-	loadWindow = 1500 * time.Millisecond
-	// longestBusyWait is how long a loaded disk that still writes may end no call of clients.
-	longestBusyWait = 10 * time.Second
-	// maxBypasses within the time relapse are a circle.
-	maxBypasses = 3
+	// maxBypasses within the time bypassMemory are a circle.
+	maxBypasses  = 3
+	bypassMemory = 10 * time.Minute
 )
-
-// loadMeter turns a counter of bytes into a rate.
-type loadMeter struct {
-	from, middle, last reading
-	moved              time.Time // when the counter last changed
-}
-
-type reading struct {
-	at    time.Time
-	bytes uint64
-}
-
-func (l *loadMeter) add(now time.Time, bytes uint64) {
-	sameCounter := l.last.bytes > 0 && bytes >= l.last.bytes
-	if bytes != l.last.bytes {
-		l.moved = now
-	}
-	l.last = reading{now, bytes}
-	switch {
-	case !sameCounter:
-		l.restart()
-	case now.Sub(l.middle.at) >= loadWindow:
-		l.from, l.middle = l.middle, l.last
-	}
-}
-
-// restart forgets the load before the last reading.
-func (l *loadMeter) restart() { l.from, l.middle = l.last, l.last }
-
-// rate returns bytes per second. It is 0 for a disk that has stopped.
-func (l *loadMeter) rate() int64 {
-	elapsed := l.last.at.Sub(l.from.at)
-	if elapsed <= 0 || l.last.at.Sub(l.moved) >= round {
-		return 0
-	}
-	return int64(float64(l.last.bytes-l.from.bytes) / elapsed.Seconds())
-}
 
 // reaches reports whether a load is about as high as another one, or higher.
 func reaches(load, other int64) bool { return 3*load >= 2*other }
@@ -81,11 +40,11 @@ type bypass struct {
 	ended  time.Time // zero while it lasts
 }
 
-// trackBypasses remembers the bypasses in the cluster until the time relapse after their end.
+// trackBypasses remembers the bypasses in the cluster until bypassMemory after their end.
 func (m *Machine) trackBypasses(now time.Time) {
 	m.bypasses = slices.DeleteFunc(m.bypasses, func(b bypass) bool {
 		if !b.ended.IsZero() {
-			return now.Sub(b.ended) > relapse
+			return now.Sub(b.ended) > bypassMemory
 		}
 		l := m.link(b.broker)
 		return b.broker != m.self.ID && (l == nil || l.Fenced) // it has stopped, and not recovered
@@ -110,11 +69,8 @@ func (m *Machine) trackBypass(now time.Time, broker kafka.BrokerID, disks Disks)
 // whyBusy returns the reason why the leaders of a slow directory should stay, or "".
 func (m *Machine) whyBusy(d *dir) string {
 	loaded := d.worst.Load >= leastLoad && !m.stuck
-	stillWrites := loaded && d.written.rate() > 0
-	writesHang := d.hung >= longestBusyWait || d.hung >= round && !stillWrites
-	readsHang := d.reads.lag() >= stuckAfter
 	switch {
-	case writesHang || readsHang || m.metadataLag(d) > 0:
+	case d.state.Hangs(loaded) || m.metadataLag(d) > 0:
 		return ""
 	case loaded && !m.outdoneUnderLoad(d.worst):
 		return "no other disk is far faster under such a load"

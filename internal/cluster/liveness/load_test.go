@@ -112,7 +112,7 @@ func TestBypassesEnd(t *testing.T) {
 		return w
 	}
 	w := circle()
-	w.run(relapse)
+	w.run(bypassMemory)
 	slow(w, true)
 
 	w = circle()

@@ -9,21 +9,19 @@ package liveness
 
 import "time"
 
-// metadataStallAfter spares the healthy directories in a short freeze. It is a guess.
-const metadataStallAfter = 5 * time.Second
-
 // metadataStall is the verdict that the directory of the metadata log hangs.
 type metadataStall struct {
 	lag   time.Duration // 0 if it doesn't
-	ended uint64        // Sample.Ended while it hung
+	ended uint64        // the writes that had ended while it hung
 }
 
 // judgeMetadata begins or ends the stall of the directory that has the metadata log.
 func (d *dir) judgeMetadata() {
-	answers := d.Waiting == 0 || d.Ended != d.metadata.ended
+	writes := d.state.WriteCount
+	answers := writes.Waiting == 0 || writes.Ended != d.metadata.ended
 	switch {
-	case d.hung >= metadataStallAfter && d.slow && !d.excused:
-		d.metadata = metadataStall{lag: d.hung, ended: d.Ended}
+	case d.state.HoldsUpMetadata() && d.slow && !d.excused:
+		d.metadata = metadataStall{lag: d.state.Writes.HangsFor, ended: writes.Ended}
 	case answers && (!d.slow || d.excused):
 		d.metadata = metadataStall{}
 	}

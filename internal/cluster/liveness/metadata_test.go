@@ -45,7 +45,7 @@ func TestHangingMetadataLogCountsForAllDirectories(t *testing.T) {
 			w.run(10 * time.Millisecond)
 		}
 		w.useHealthyDir(3, true)
-		w.drive.Ended++ // nor is a single call
+		w.drive.Writes.Ended++ // nor is a single call
 		w.useHealthyDir(2, true)
 		w.drive.call = 0
 		w.useHealthyDir(14, false)

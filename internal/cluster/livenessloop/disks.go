@@ -30,7 +30,7 @@ func (l *Loop) sample() {
 	if l.opts.Clients != nil {
 		l.clients = l.opts.Clients()
 	}
-	l.following = slices.ContainsFunc(l.samples, func(s liveness.Sample) bool { return s.Waiting > 0 })
+	l.following = slices.ContainsFunc(l.samples, func(s liveness.Sample) bool { return s.Writes.Waiting > 0 })
 }
 
 // probe times one directory on a goroutine of its own.

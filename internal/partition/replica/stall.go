@@ -9,7 +9,7 @@ package replica
 //  2. If that takes long, the replica is stalled, and the work is postponed. A later piece of the
 //     same kind replaces it, so nothing grows.
 //  3. When the lock is free again, the postponed work runs before the next append. For metadata,
-//     which needs Set.changing, appends wait only for stallPatience.
+//     which needs Set.changing, appends wait only for dirhealth.PostponeWorkAfter.
 //  4. A stalled leader that the metadata replaces stops serving at once, and resigns before its
 //     next step.
 
@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // stall has a replica's state for these rules. It is nil without Options.Detach.
@@ -53,10 +54,6 @@ const (
 	livenessWork
 	tickWork
 )
-
-// stallPatience is the wait for the first replica of a directory. There is none for the others,
-// because they may be thousands. The value is a guess.
-const stallPatience = 100 * time.Millisecond
 
 func newStall() *stall {
 	s := new(stall)
@@ -96,8 +93,9 @@ func (r *Replica) lockUnlessStalled() bool {
 }
 
 // awaitLock lets another goroutine wait for the lock, because a wait for a mutex can't be given up.
+// Only the first stalled replica of a directory is waited for, because the others may be thousands.
 func (r *Replica) awaitLock() (locked bool) {
-	s, inDir, patience := r.stall, &r.Log().Dir().Waits().Abandoned, stallPatience
+	s, inDir, patience := r.stall, &r.Log().Dir().Waits().Abandoned, dirhealth.PostponeWorkAfter
 	if inDir.Load() > 0 {
 		patience = 0
 	}
@@ -113,7 +111,7 @@ func (r *Replica) awaitLock() (locked bool) {
 		inDir.Add(-1)
 		for _, p := range s.endWait() {
 			if p.kind == metadataWork { // appends must not wait for Set.changing for long
-				r.set.opts.Detach(stallPatience, p.do)
+				r.set.opts.Detach(dirhealth.PostponeWorkAfter, p.do)
 			} else {
 				p.do()
 			}
@@ -178,11 +176,8 @@ func (r *Replica) appendStep(w *Wakeups, f func(*after) error) error {
 	return r.stepAndUnlock(w, f)
 }
 
-// A directory gets tryPatience for a small change, at most once in tryEvery. Both are guesses.
-const (
-	tryPatience = time.Second
-	tryEvery    = 100 * time.Millisecond
-)
+// A directory is tried with a small change at most once in tryEvery. The value is a guess.
+const tryEvery = 100 * time.Millisecond
 
 // takesChanges reports whether a new replica can be created in a directory without a long wait. An
 // idle directory may have frozen unnoticed, so it first gets a harmless change.
@@ -201,7 +196,7 @@ func (s *Set) answers(d *Dir, try func()) bool {
 	}
 	waits := d.Waits()
 	var decided atomic.Bool // by the side that comes first
-	s.opts.Detach(tryPatience, func() {
+	s.opts.Detach(dirhealth.PostponeChangesAfter, func() {
 		waits.Begin()
 		try()
 		waits.End()

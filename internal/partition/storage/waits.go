@@ -7,8 +7,8 @@ import (
 )
 
 // Waits counts the calls to a directory that clients wait for: appends, and the syncs before an
-// acknowledgement. It needs no clock. Package liveness looks at it from time to time, and so also
-// sees a call that never returns.
+// acknowledgement. It needs no clock. Package dirhealth judges the counts, and so also sees a call
+// that never returns. The verdicts are kept here, where requests read them without a lock.
 type Waits struct {
 	begun, ended atomic.Uint64
 	// Impaired is package liveness's verdict: the directory is slow or full, or was so a short
@@ -18,8 +18,8 @@ type Waits struct {
 	HasBetterPeer atomic.Bool
 	// Abandoned counts the waits for the directory that were given up, and haven't ended yet.
 	Abandoned atomic.Int32
-	// ReadsStalled and AppendsStalled are set while such calls hang, if the broker has other
-	// directories. Clients are then refused, or they would use up the broker's connections.
+	// ReadsStalled and AppendsStalled are the verdicts of dirhealth.Refusals. They are set only if
+	// the broker has other directories.
 	ReadsStalled, AppendsStalled atomic.Bool
 }
 

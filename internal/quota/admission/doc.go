@@ -11,6 +11,9 @@
 //     that of arrival.
 //   - While nothing waits, a turn takes no lock, reads no clock and allocates nothing.
 //
+// A stalled directory is the one reason to refuse work. Watch and MemoryShares do that, by the
+// rules of package dirhealth.
+//
 // The package has no goroutines. Start with gate.go. docs/decisions/0014-admission.md has the
 // reasons.
 package admission

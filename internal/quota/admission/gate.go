@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // Gate limits the work that uses a resource at the same time. A nil Gate admits everything.
@@ -41,7 +43,7 @@ type Stats struct {
 	SaturatedFor, StalledFor time.Duration
 	// Pressure is the share of about the last pressureTime in which something was waiting.
 	Pressure float64
-	// Longest is a time that some turn under way has lasted at least. See Gates.Look.
+	// Longest is a time that some turn under way has lasted at least. See Watch.Look.
 	Longest time.Duration
 }
 
@@ -161,7 +163,7 @@ func (g *Gate) Stats() Stats {
 	defer g.mu.Unlock()
 	now := g.countTimeLocked()
 	s := g.stats
-	s.Longest = time.Duration(g.ages.looks.Load()) * LookEvery
+	s.Longest = time.Duration(g.ages.looks.Load()) * dirhealth.LookEvery
 	s.Limit, s.Running = int(g.limit.Load()), int(g.running.Load())
 	for c, l := range g.lines {
 		if l.head != nil {

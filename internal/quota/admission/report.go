@@ -3,6 +3,8 @@ package admission
 import (
 	"slices"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // Resource names what a gate protects, in metrics and on the wire.
@@ -63,7 +65,7 @@ func (g *Gates) Overloads() (all []Overload) {
 		for _, n := range r.Waiting {
 			o.Waiting += n
 		}
-		if r.Longest >= hangTime {
+		if r.Longest >= dirhealth.TellDoctorAfter {
 			o.HangsMs = r.Longest.Milliseconds()
 		}
 		busy := r.Resource == DiskWrites && g.Dir(r.Dir).isBusy()

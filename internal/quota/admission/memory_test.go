@@ -1,14 +1,16 @@
-package admissionloop
+package admission
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 func TestOnlyAStalledDirectoryRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := NewMemoryShares([]string{"a", "b"}, 200)
+		m := NewMemoryShares([]string{"a", "b"}, 200, time.Sleep)
 		f := func(dir string, want bool, wantWait time.Duration) {
 			t.Helper()
 			began := time.Now()
@@ -18,7 +20,7 @@ func TestOnlyAStalledDirectoryRefuses(t *testing.T) {
 		}
 		f("a", true, 0)
 		f("a", true, 0)
-		f("a", false, stallTime)
+		f("a", false, dirhealth.RefuseLargeWritesAfter)
 		f("a", false, 0)
 		f("b", true, 0)
 		m.Free("a", 60)

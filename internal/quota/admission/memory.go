@@ -1,8 +1,10 @@
-package admissionloop
+package admission
 
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
 // MemoryShares limits how much of the memory for requests may wait in each log directory. Without
@@ -10,25 +12,23 @@ import (
 type MemoryShares struct {
 	limit int64
 	dirs  map[string]*share // never modified
+	sleep func(time.Duration)
 }
 
 type share struct {
 	held  atomic.Int64
 	freed atomic.Int64 // calls of Free
-	// stalled is set from when a waiter has seen no call of Free for stallTime, until the next one.
+	// stalled is set from when a waiter has given up, until the next call of Free.
 	stalled atomic.Bool
 }
 
-// A waiter looks again after retryShare, and gives up after stallTime. Both are guesses.
-const (
-	retryShare = 5 * time.Millisecond
-	stallTime  = 500 * time.Millisecond
-)
+// retryShare is the time after which a waiter looks again. It is a guess.
+const retryShare = 5 * time.Millisecond
 
 // NewMemoryShares divides total among two or more directories. Half of it remains if all but one
 // are stalled.
-func NewMemoryShares(dirs []string, total int64) *MemoryShares {
-	m := &MemoryShares{limit: max(total/2/int64(len(dirs)-1), 1), dirs: map[string]*share{}}
+func NewMemoryShares(dirs []string, total int64, sleep func(time.Duration)) *MemoryShares {
+	m := &MemoryShares{limit: max(total/2/int64(len(dirs)-1), 1), dirs: map[string]*share{}, sleep: sleep}
 	for _, dir := range dirs {
 		m.dirs[dir] = new(share)
 	}
@@ -44,11 +44,11 @@ func (m *MemoryShares) Take(dir string, n int) bool {
 			return false
 		}
 		before := s.freed.Load()
-		time.Sleep(retryShare)
+		m.sleep(retryShare)
 		waited += retryShare
 		if s.freed.Load() != before {
 			waited = 0
-		} else if waited >= stallTime {
+		} else if waited >= dirhealth.RefuseLargeWritesAfter {
 			s.stalled.Store(true)
 		}
 	}
