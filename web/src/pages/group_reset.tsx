@@ -78,6 +78,10 @@ export function ResetOffsets({ group, topics, onClose }: { group: string; topics
           <p class="muted">
             Consumers that assign their own partitions are no members. Stop them too, or they commit their old offsets again.
           </p>
+          <p class="muted">
+            Partitions in which the group has never committed are left out. There, auto.offset.reset decides, and latest skips their
+            records.
+          </p>
         </>
       )}
     </Dialog>
