@@ -55,6 +55,7 @@ type fetchCall struct {
 	resp         *wire.FetchResponse
 	session      *FetchContext
 	reader       replica.Reader
+	clientID     string
 	causes       causes
 	version      int16
 	maxSize      int // maximum size of the response in bytes
@@ -116,6 +117,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c := fetchCalls.Get().(*fetchCall)
 	c.causes = causesOf(r)
 	c.broker, c.req, c.version, c.resp = b, req, r.Version, wire.GetFetchResponse()
+	c.clientID = r.ClientID
 	c.reader = replica.Reader{Follower: -1, FollowerEpoch: -1, Committed: req.Isolation == 1, AnyReplica: r.Version >= 11}
 	c.reader.Repairing = req.ReplicaID == extension.RepairReplicaID
 	c.reader.Uncommitted = c.reader.Repairing && req.RackID == extension.UncommittedRack && b.Authorize.isBroker(r)
@@ -290,7 +292,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	if err != nil {
 		countFailedRead(rep, err)
 		if c.req.ReplicaID == kafka.NoBroker && out.Log != nil {
-			out.Log.Arrivals().Refused(p.FetchOffset)
+			out.Log.Arrivals().Refused(c.clientID, p.FetchOffset)
 		}
 		c.fail(p, q, err)
 		if out.DamageEnd > 0 {

@@ -45,6 +45,7 @@ func (g *Groups) OffsetCommit(r *rpc.Request) *rpc.Pending {
 	var reset *offsetChanges
 	if req.Generation < 0 && fromAdminTool(r) {
 		reset = g.offsetChanges(r, timeline.ResetOffsets, req.Group)
+		outsider = group.Client{} // a tool that also reads the topic is not the group's consumer
 	}
 	return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 		reset.readOld(s, call)

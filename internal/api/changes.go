@@ -55,7 +55,7 @@ func (c changes) record(events ...timeline.Event) {
 // fromAdminTool recognizes the default client ids of Kafka's tools, of ours and of the console.
 // Nothing else tells a reset of offsets from the commit of a consumer without a membership.
 func fromAdminTool(r *rpc.Request) bool {
-	return strings.HasPrefix(r.ClientID, "adminclient-") || r.ClientID == extension.LocalClient || r.ClientID == extension.ConsoleClient
+	return strings.HasPrefix(r.ClientID, "adminclient-") || extension.IsLocalClient(r.ClientID)
 }
 
 // onBroker returns the event for a change of this broker's replica.

@@ -56,7 +56,7 @@ func lagCommand(m *maintenance) error {
 	}
 	if m.Has(asJSON) {
 		text, _ := json.MarshalIndent(r, "", "  ") // never fails for plain values
-		m.Env.Println(string(text))
+		m.Env.Println(printableJSON(text))
 	} else {
 		m.printLag(r, q.Partitions)
 	}

@@ -76,6 +76,32 @@ func TestLagOfMarkersAndLosses(t *testing.T) {
 	}
 }
 
+func TestLagJSONKeepsNamesAsText(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("t")
+	commitAt(t, lagClient(v), "a\u009b\u202e", "t", 0)
+	v.Await(`"a\u009b\u202e"`, RunLag, "--json")
+}
+
+// TestResetMakesNoConsumer has a tool that resets a stopped group, and also reads the topic.
+func TestResetMakesNoConsumer(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("t")
+	for _, id := range []string{extension.ConsoleClient, extension.LocalClient + "-ops"} {
+		tool := lagClient(v, kgo.ClientID(id), kgo.ConsumeTopics("t"))
+		if err := tool.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		commitAt(t, tool, id, "t", 0)
+		if err := tool.PollFetches(t.Context()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		if out := v.Await("t-0", RunLag, "--group", id); strings.Contains(out, "127.0.0.1") {
+			t.Error(out)
+		}
+	}
+}
+
 func TestLagObeysACLs(t *testing.T) {
 	v := clitest.StartSecured(t)
 	cl := lagClient(v.Node, kgo.SASL(plain.Auth{User: "admin", Pass: "p"}.AsMechanism()), kgo.AllowAutoTopicCreation())

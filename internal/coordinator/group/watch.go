@@ -192,7 +192,7 @@ func (c *consumerChange) noteMember(joins bool, reason string) {
 func topicList(names []string) string { return strings.Join(names[:min(len(names), maxText)], ",") }
 
 // WatchCommit observes the result of OffsetCommit or TxnOffsetCommit, and returns it. outsider is
-// the sender if the request names no generation, and zero otherwise.
+// the sender if that may be a consumer without a membership, and zero otherwise.
 func (s *Shard) WatchCommit(now time.Time, group string, outsider Client, result coordinator.Result) coordinator.Result {
 	if len(result.Records) == 0 {
 		return result

@@ -56,12 +56,11 @@ func (l *Loop) answer(q *question) *answer {
 		a.Logs = append(a.Logs, l.describe(now, p))
 	}
 	if len(q.Clients) > 0 {
-		wanted := setOf(q.Clients)
-		for _, r := range l.o.Readers(now) {
-			if !wanted[r.ClientID] || now.Sub(r.LastRead) > 2*lately && now.Sub(r.LastThrottled) > lately {
+		for _, r := range l.o.Readers(now, setOf(q.Clients)) {
+			if now.Sub(r.LastRead) > 2*lately && now.Sub(r.LastThrottled) > lately {
 				continue
 			}
-			x := (reader{r.Topic, r.ClientID, r.Host.Unmap()})
+			x := reader{r.Topic, r.ClientID, r.Host.Unmap()}
 			if now.Sub(r.LastThrottled) <= lately {
 				a.Throttled = append(a.Throttled, x)
 			} else if now.Sub(r.LastFetch) <= lately {

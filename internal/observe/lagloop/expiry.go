@@ -11,9 +11,10 @@ import (
 func (l *Loop) Expiring(groups []*lag.Facts) {
 	l.enqueue(l.forClients, func() (any, error) {
 		l.complete(l.ctx, groups)
-		l.warn(expiryWarnings(groups), "the commits of more groups have expired")
 		return nil, nil
-	}, func(any, error) {})
+	}, func(any, error) { // if the queue is full, the warnings say that the facts are not known
+		l.warn(expiryWarnings(groups), "the commits of more groups have expired")
+	})
 }
 
 func expiryWarnings(groups []*lag.Facts) (warnings []warning) {

@@ -44,7 +44,7 @@ type Options struct {
 	Transactions api.Shards[*txn.Shard]
 	Shares       *sharing.Set
 	ShareStarts  func(*kmsg.ReadShareGroupStateSummaryRequest, func(*kmsg.ReadShareGroupStateSummaryResponse))
-	Readers      func(now time.Time) []activity.Reader
+	Readers      func(now time.Time, clientIDs map[string]bool) []activity.Reader
 	Send         func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
 	Log          *slog.Logger
 }

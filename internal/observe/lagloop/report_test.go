@@ -125,3 +125,16 @@ func TestExpiryAfterAKnownLoss(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestExpiryIsLoggedWhileClientsFillTheQueue(t *testing.T) {
+	l, shard := withGroups(t, 1)
+	var log strings.Builder
+	l.o.Log = slog.New(slog.NewTextHandler(&log, nil))
+	for range cap(l.forClients) {
+		l.forClients <- func() {}
+	}
+	shard.Wait(169 * time.Hour)
+	if got := log.String(); !strings.Contains(got, `everything" group=0 partition=t-0 offset=0`) {
+		t.Errorf("logged %q", got)
+	}
+}

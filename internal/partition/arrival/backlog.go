@@ -18,8 +18,8 @@ type Backlog struct {
 	Doubtful int64 `json:",omitzero"`
 	// Deleted is set if data at or above the offset was deleted.
 	Deleted bool `json:",omitzero"`
-	// RefusedEnd is one above the highest offset that a consumer asked for after its deletion.
-	RefusedEnd kafka.Offset `json:",omitzero"`
+	// Refusals has the consumers that asked for deleted offsets.
+	Refusals Refusals `json:",omitzero"`
 	// Rate is in offsets per second, over half a minute.
 	Rate float32 `json:",omitzero"`
 	// Transaction is set if the next record belongs to an open one.
@@ -38,7 +38,7 @@ type Transaction struct {
 // Backlog describes the records from an offset on. The log has those from start up to end, and
 // those from localStart on are on its disk.
 func (h *History) Backlog(now time.Time, offset, start, localStart, end kafka.Offset) Backlog {
-	b := Backlog{Start: start, End: end, Deleted: offset < h.deletedEnd, RefusedEnd: h.refusedEnd}
+	b := Backlog{Start: start, End: end, Deleted: offset < h.deletedEnd, Refusals: h.refusals}
 	b.Doubtful = max(min(localStart, h.noDataFrom)-offset, 0)
 	offset = max(offset, start)
 	if offset >= end {

@@ -26,8 +26,7 @@ type History struct {
 	copiedEnd kafka.Offset
 	// deletedEnd is the end of the data that the log start offset has passed, as far as known.
 	deletedEnd kafka.Offset
-	// refusedEnd is one above the highest offset that a consumer asked for after its deletion.
-	refusedEnd kafka.Offset
+	refusals   Refusals
 
 	oldest           transaction
 	opened, released second // released is the end of the last long transaction
@@ -121,7 +120,9 @@ func (h *History) CopiedLate(end kafka.Offset) { h.copiedEnd = max(h.copiedEnd, 
 func (h *History) StartMoved(start kafka.Offset) { h.deletedEnd = min(start, h.dataEnd()) }
 
 // Refused notes a consumer's fetch below the log start offset.
-func (h *History) Refused(offset kafka.Offset) { h.refusedEnd = max(h.refusedEnd, offset+1) }
+func (h *History) Refused(clientID string, offset kafka.Offset) {
+	h.refusals = h.refusals.With(clientID, offset)
+}
 
 // Truncated forgets the offsets from end on.
 func (h *History) Truncated(end kafka.Offset) {
@@ -135,8 +136,11 @@ func (h *History) Truncated(end kafka.Offset) {
 	if h.oldDataEnd > end {
 		h.oldDataEnd = 0
 	}
-	for _, o := range []*kafka.Offset{&h.openedEnd, &h.noDataFrom, &h.copiedEnd, &h.deletedEnd, &h.refusedEnd} {
+	for _, o := range []*kafka.Offset{&h.openedEnd, &h.noDataFrom, &h.copiedEnd, &h.deletedEnd} {
 		*o = min(*o, end)
+	}
+	if h.refusals.End() > end { // the log begins again
+		h.refusals = nil
 	}
 }
 

@@ -1,6 +1,7 @@
 package arrival
 
 import (
+	"reflect"
 	"testing"
 	"time"
 )
@@ -30,7 +31,7 @@ func TestBacklog(t *testing.T) {
 		t.Helper()
 		got := h.Backlog(at(1000), offset, 0, 0, 30)
 		got.End, got.Rate = 0, 0
-		if got != want {
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("offset %d: %+v, want %+v", offset, got, want)
 		}
 	}

@@ -55,7 +55,7 @@ func (t *trial) explain(g *Group, p *Position) string {
 }
 
 func (t *trial) readerName(p *Position) string {
-	if c := t.knownReader(p); c != nil {
+	if c := t.knownReader(t.now, p); c != nil {
 		return c.String()
 	}
 	return "the partition's consumer"

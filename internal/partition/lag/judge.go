@@ -77,7 +77,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 		topic.add(amount)
 		g.add(amount)
 		if detailed {
-			x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(p)}
+			x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(t.now, p)}
 			if p.Log != nil {
 				x.End = p.Log.End
 			}
@@ -129,6 +129,8 @@ func (t *trial) cause(p *Position) Cause {
 		return Transaction
 	case reader == nil || p.Log.Released || t.justBegan(reader) || p.Progress.Rewound && !t.stands(p):
 		return Unknown
+	case t.stands(p) && t.joinedWithin(t.patience, reader): // it isn't to blame for the time before
+		return Unknown
 	case t.stands(p) && !t.busy[*reader]:
 		return Stuck
 	}
@@ -173,11 +175,11 @@ func (f *Facts) reader(now time.Time, p *Position) *Client {
 }
 
 // knownReader is like reader, but nil if that may be the wrong one of several outsiders.
-func (t *trial) knownReader(p *Position) *Client {
-	if t.Members == 0 && p.OtherOutsider {
+func (f *Facts) knownReader(now time.Time, p *Position) *Client {
+	if f.Members == 0 && p.OtherOutsider {
 		return nil
 	}
-	return t.reader(t.now, p)
+	return f.reader(now, p)
 }
 
 // firstUncommitted returns a partition without a commit that may have records, or nil.
@@ -197,7 +199,11 @@ func (t *trial) stands(p *Position) bool { return min(p.age(), p.Progress.Standi
 func (t *trial) trails(p *Position) bool { return p.age()-p.Progress.Standing >= trailingAge }
 
 func (t *trial) justBegan(reader *Client) bool {
-	return t.Watched < settleTime || slices.ContainsFunc(t.recent(settleTime), func(e Event) bool {
+	return t.Watched < settleTime || t.joinedWithin(settleTime, reader)
+}
+
+func (t *trial) joinedWithin(while time.Duration, reader *Client) bool {
+	return slices.ContainsFunc(t.recent(while), func(e Event) bool {
 		return e.Kind == Joined && e.Client.Member == reader.Member
 	})
 }

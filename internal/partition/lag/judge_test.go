@@ -93,6 +93,12 @@ func TestJudge(t *testing.T) {
 	f(0, 0, Unknown, "not known yet", func(_ *Facts, p *Position) { p.Log.Unexamined = true })
 	f(50*s, 50*s, Unknown, "just ended", func(_ *Facts, p *Position) { p.Log.Released = true })
 	f(50*s, 50*s, Unknown, "just started", func(f *Facts, p *Position) { f.Events = []Event{{At: now, Client: *p.Owner}} })
+	resumed := func(ago time.Duration) change {
+		return func(f *Facts, p *Position) { f.Events = []Event{{At: now.Add(-ago), Client: *p.Owner}} }
+	}
+	f(2*time.Hour, 2*time.Hour, Unknown, "just started", resumed(30*s))
+	f(2*time.Hour, 2*time.Hour, Stuck, "", resumed(41*s))
+	f(2*time.Hour, s, Slow, "", resumed(30*s))
 	f(0, 0, Unknown, "not committed yet", func(f *Facts, _ *Position) { f.Positions = nil })
 	f(0, 0, Unknown, "beyond the end", func(_ *Facts, p *Position) { p.Offset = 101 })
 	f(0, 0, Unknown, "10 to 14 of t-0 are only in tiered storage", empty, func(_ *Facts, p *Position) { p.Log.Doubtful = 5 })

@@ -2,7 +2,7 @@ package lag
 
 // A log start offset above a commit is a loss at once if nobody reads the partition. A running
 // consumer may have read those records without having committed yet. So its loss is a suspicion,
-// until the leader refuses a fetch there, or the commit has had its time and is still too low.
+// until the leader refuses its fetch there, or the commit has had its time and is still too low.
 
 import (
 	"maps"
@@ -73,7 +73,7 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	mayHaveRead := f.Type != "share" && f.hasConsumer(now, p)
 	switch {
 	case s.At.IsZero():
-	case p.Log.RefusedEnd > s.From && mayHaveRead:
+	case f.refusedEnd(now, p) > s.From && mayHaveRead:
 		e.confirm(now, s.From, max(s.End, min(p.Offset, p.Log.Start)))
 	case p.Offset >= s.End && passed:
 		*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
@@ -104,6 +104,15 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 		return warn && now.Equal(l.overflowWarned), false
 	}
 	return warn, !s.At.IsZero()
+}
+
+// refusedEnd returns one above the highest offset that the leader has refused to the partition's
+// consumer. If that consumer isn't known, any client counts.
+func (f *Facts) refusedEnd(now time.Time, p *Position) kafka.Offset {
+	if reader := f.knownReader(now, p); reader != nil {
+		return p.Log.Refusals.EndOf(reader.ID)
+	}
+	return p.Log.Refusals.End()
 }
 
 // lacksRecords reports whether records after the commit are gone.

@@ -18,12 +18,13 @@ func TestLosses(t *testing.T) {
 			t.Errorf("%+v, warn %v, again %v", p.Loss, w, a)
 		}
 	}
-	// The member had read the records.
+	// The member had read the records, but another client hadn't.
+	p.Log.Refusals = p.Log.Refusals.With("other", 15)
 	f(0, 10, 20, 0, false, true)
 	f(5*s, 20, 20, 0, false, false)
 	// It was overtaken, and has reset its position.
 	f(10*s, 20, 30, 0, false, true)
-	p.Log.RefusedEnd = 21
+	p.Log.Refusals = p.Log.Refusals.With(p.Owner.ID, 20).With("other", 25)
 	f(15*s, 35, 30, 10, true, false)
 	// It hangs.
 	f(20*s, 35, 40, 10, false, true)

@@ -106,9 +106,9 @@ func (a Arrivals) FirstSince(t time.Time) (first kafka.Offset, found bool) {
 }
 
 // Refused notes that a consumer's read has failed, if that was below the log start offset.
-func (a Arrivals) Refused(offset kafka.Offset) {
+func (a Arrivals) Refused(clientID string, offset kafka.Offset) {
 	if offset < a.l.LogStartOffset() {
-		a.l.arrivals.with(func(h *arrival.History) { h.Refused(offset) })
+		a.l.arrivals.with(func(h *arrival.History) { h.Refused(clientID, offset) })
 	}
 }
 
@@ -161,11 +161,21 @@ func (a Arrivals) Retained(offset kafka.Offset) (newest, bytesAfter int64, known
 // examineBytes is the size of the ranges whose batch headers Examine reads.
 const examineBytes = 64 << 10
 
+// examineTails are the numbers of offsets before the end from which Examine looks for data first.
+// Data near the end answers for all lower offsets, so a reader that moves can't outrun the answer.
+var examineTails = []kafka.Offset{1, 8, 64, 512}
+
 // Examine reads what Backlog and Retained lack for an offset after a restart: the timestamp of its
-// segment, and batch headers up to the first data. It ends early once stopped returns true.
+// segment, and batch headers until it finds data. It ends early once stopped returns true.
 func (a Arrivals) Examine(offset kafka.Offset, stopped func() bool) error {
 	l := a.l
 	offset = max(offset, l.LocalStartOffset())
+	end := min(a.UnexaminedEnd(), l.LastStableOffset(l.HighWatermark()))
+	for _, tail := range examineTails {
+		if end-tail <= offset || a.findData(end-tail, stopped) != nil {
+			break // the reader may not be affected by an error here
+		}
+	}
 	if err := a.findData(offset, stopped); err != nil || stopped() {
 		return err
 	}

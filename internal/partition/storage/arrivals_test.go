@@ -2,6 +2,7 @@ package storage
 
 import (
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
@@ -39,5 +40,24 @@ func TestExamineReadsOneSegmentOnce(t *testing.T) {
 	}
 	if few, many := operations(3), operations(15); many > few {
 		t.Errorf("%d operations with 3 segments, and %d with 15", few, many)
+	}
+}
+
+// TestExamineAnswersForAReaderThatMoves has a reader that passes any range which is read for it.
+func TestExamineAnswersForAReaderThatMoves(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, smallSegments())
+	write(t, l, 15, 1000)
+	if err := d.Close(1); err != nil {
+		t.Fatal(err)
+	}
+	_, l, _ = reopen(t, fsys, smallSegments())
+	end := l.EndOffset()
+	l.SetHighWatermark(end)
+	if err := l.Arrivals().Examine(0, func() bool { return false }); err != nil {
+		t.Fatal(err)
+	}
+	if b := l.Arrivals().Backlog(time.Time{}, end-1, end); !b.Unread || b.Unexamined {
+		t.Errorf("%+v", b)
 	}
 }

@@ -17,9 +17,12 @@ type Reader struct {
 	LastThrottled time.Time
 }
 
-// Readers returns the readers of all topics. origin is the time of moment 0.
-func (t *Table) Readers(origin time.Time) (all []Reader) {
+// Readers returns the readers that have one of the client ids. origin is the time of moment 0.
+func (t *Table) Readers(origin time.Time, clientIDs map[string]bool) (all []Reader) {
 	for _, e := range t.entries {
+		if !clientIDs[e.ClientID] {
+			continue
+		}
 		r := Reader{ClientID: e.ClientID, User: e.User, Host: e.Address, LastFetch: origin.Add(e.latest.fetch)}
 		if e.latest.fetchPauseEnd > 0 {
 			r.LastThrottled = origin.Add(e.latest.fetchPauseEnd)

@@ -110,14 +110,14 @@ func (c *Clients) Report(now time.Time, q activity.Query) activity.Report {
 }
 
 // Readers is Table.Readers with all requests so far. c may be nil.
-func (c *Clients) Readers(now time.Time) []activity.Reader {
+func (c *Clients) Readers(now time.Time, clientIDs map[string]bool) []activity.Reader {
 	if c == nil {
 		return nil
 	}
 	c.flush(now)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.table.Readers(c.origin)
+	return c.table.Readers(c.origin, clientIDs)
 }
 
 // AddNotice is Table.AddNotice.

@@ -29,7 +29,10 @@ func TestConnectionsAreSummed(t *testing.T) {
 	if a := clients.Report(now, activity.Query{}).Clients[0]; a.Connections != 1 || a.Total.Requests != 4 || a.PerSecond.Requests != 0.3 || a.Total.ThrottledMs != 1000 {
 		t.Errorf("%+v", a)
 	}
-	if r := clients.Readers(now); len(r) != 2 || r[0].LastThrottled.Sub(now) != time.Second || !r[1].LastThrottled.IsZero() || !r[1].LastFetch.Equal(now) {
+	if r := clients.Readers(now, map[string]bool{"b": true}); len(r) != 1 {
+		t.Errorf("%+v", r)
+	}
+	if r := clients.Readers(now, map[string]bool{"a": true, "b": true}); len(r) != 2 || r[0].LastThrottled.Sub(now) != time.Second || !r[1].LastThrottled.IsZero() || !r[1].LastFetch.Equal(now) {
 		t.Errorf("%+v", r)
 	}
 	renamed.Close(now)
