@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -77,6 +78,11 @@ type TopicPartition struct {
 }
 
 func (t TopicPartition) String() string { return t.Topic + "-" + strconv.Itoa(int(t.Partition)) }
+
+// Compare orders partitions by the topic's name, and then by number.
+func (t TopicPartition) Compare(u TopicPartition) int {
+	return cmp.Or(cmp.Compare(t.Topic, u.Topic), cmp.Compare(t.Partition, u.Partition))
+}
 
 // ParseTopicPartition splits "topic-0" at its last dash.
 func ParseTopicPartition(s string) (TopicPartition, bool) {

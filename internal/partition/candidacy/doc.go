@@ -1,20 +1,19 @@
-// Package candidacy decides when a replica that lacks records may lead again.
+// Package candidacy decides what the controller must hear about a broker's replicas, so that it
+// elects only those that may lead.
 //
-// Kafka doesn't know that a log has lost records. It elects the replica, and the others drop those
-// records too. So a Highwater broker reports such a replica, and the partition waits for a better
-// copy. But a power failure shortens nearly every busy log, and the better copy may never come. How
-// long the partition waits therefore depends on what the log has lost:
+// A broker has one way to tell the controller about a single replica: it reports the replica's
+// directory (KIP-858). The reports have these meanings:
 //
-//	loss                                       the wait ends
-//	only an unsynced tail, or a torn sector    after highwater.election.wait.ms
-//	segments that the partition has waived     at once
-//	other segments                             when all replicas run, and each lacks records
-//	synced records at its end                  never
+//	meaning     directory                the controller then
+//	stored      the real one             may elect the replica, or adds it in a recovered quorum
+//	moving      the move's target        records it, after which the move may end
+//	lost        DirLost                  removes the replica from the ISR, and doesn't elect it
+//	incomplete  extension.IncompleteDir  prefers other replicas; see wait.go
+//	unplaced    DirUnassigned            forgets the old disk, so that the broker creates a log
 //
-// The controller ends any wait earlier if it finds a whole copy, or has compared all of them. So
-// does an unclean election. Kafka's controllers never look for a better copy, so under them a lost
-// tail doesn't wait at all.
+// A Ledger has a record for each replica that lacks records, or whose directory has returned. It
+// takes the facts about a replica with an open log, and returns the reports that are due. Package
+// replica gathers the facts and sends the reports. It also sends those that need no record.
 //
-// The broker keeps the time, because that works under every controller. The package is pure. Start
-// reading at wait.go. controller/incomplete.go has the election.
+// The package is pure. Start reading at Ledger.Due. controller/incomplete.go has the election.
 package candidacy

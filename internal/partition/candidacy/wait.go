@@ -1,5 +1,22 @@
 package candidacy
 
+// Kafka doesn't know that a log has lost records. It elects the replica, and the others drop those
+// records too. So a Highwater broker reports such a replica, and the partition waits for a better
+// copy. But a power failure shortens nearly every busy log, and the better copy may never come. How
+// long the partition waits therefore depends on what the log has lost:
+//
+//	loss                                       the wait ends
+//	only an unsynced tail, or a torn sector    after highwater.election.wait.ms
+//	segments that the partition has waived     at once
+//	other segments                             when all replicas run, and each lacks records
+//	synced records at its end                  never
+//
+// The controller ends any wait earlier if it finds a whole copy, or has compared all of them. So
+// does an unclean election. Kafka's controllers never look for a better copy, so under them a lost
+// tail doesn't wait at all.
+//
+// The broker keeps the time, because that works under every controller.
+
 import (
 	"slices"
 	"time"
@@ -43,15 +60,6 @@ const (
 	WaivedSegments             // the partition has already had a leader without them
 )
 
-// Facts are the inputs of a decision.
-type Facts struct {
-	Image     *metadata.Image
-	Partition *metadata.Partition
-	ID        kafka.BrokerID
-	Loss      Loss
-	TailWait  time.Duration // highwater.election.wait.ms; negative for no limit
-}
-
 const (
 	// DefaultTailWait is the default of highwater.election.wait.ms. With electionTime, a partition
 	// is back less than 30 seconds after Kafka's would be.
@@ -89,7 +97,7 @@ func (w *Wait) End() { w.stage, w.since = max(w.stage, Ranked), time.Time{} }
 
 // limit returns how long a stage lasts from now on, if it ends by itself.
 func (f Facts) limit(stage Stage) (limit time.Duration, limited bool) {
-	if f.Partition.Leader != kafka.NoBroker {
+	if !f.leaderless() {
 		return 0, false
 	}
 	switch stage {
@@ -126,13 +134,10 @@ func (f Facts) rankedLimit() (limit time.Duration, limited bool) {
 	return electionTime, f.runs(f.ID) && (f.trusted() || f.mayHinder())
 }
 
-func (f Facts) trusted() bool { return slices.Contains(f.Partition.Trusted(), f.ID) }
-
 // mayBeElected reports whether the bar may be in the way of an election. A member of the ISR or the
 // ELR stays barred beside a whole one.
 func (f Facts) mayBeElected() bool {
-	eligible := f.Partition.InISR(f.ID) || slices.Contains(f.Partition.ELR, f.ID)
-	hindersFromOutside := !eligible && f.Loss == UnsyncedTail && f.mayHinder()
+	hindersFromOutside := !f.eligible() && f.Loss == UnsyncedTail && f.mayHinder()
 	return f.trusted() || hindersFromOutside
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -21,7 +22,7 @@ var errNoLog = errors.New("the quorum was recovered, and this broker has no log 
 
 func (s *Set) awaitsReports(p *metadata.Partition) bool {
 	image := s.Image()
-	return s.opts.AwaitsReports != nil && s.opts.AwaitsReports(image, p) && image.MetadataVersion().Facts().DirectoryAssignmentSupported
+	return s.opts.AwaitsReports != nil && s.opts.AwaitsReports(image, p) && candidacy.CanReport(image)
 }
 
 // checkRecovering returns an error if a recovery forbids an empty log. A replica that a

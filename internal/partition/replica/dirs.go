@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -180,7 +179,7 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	if r.role.Load().offline != nil {
 		return kerr.KafkaStorageError.With("Partition %v is offline", p)
 	}
-	if s.onProbation(r) {
+	if s.ledger.Doubts(r.key()) {
 		return kerr.ReplicaNotAvailable.With("Partition %v lacks records, or has not caught up since its log directory came back", p)
 	}
 	switch to := r.movesTo(); {
@@ -291,9 +290,7 @@ func (s *Set) SpaceFreed(now time.Time) {
 		}
 	}
 	s.mu.RUnlock()
-	slices.SortFunc(refused, func(a, b kafka.TopicPartition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(refused, kafka.TopicPartition.Compare)
 	image := s.Image()
 	for _, tp := range refused {
 		if t := image.Topic(tp.Topic); t != nil && t.Has(tp.Partition) {

@@ -1,21 +1,15 @@
 package replica
 
-// A replica whose log is known to lack records must not lead, because the others would drop those
-// records too. So before its broker is unfenced, it reports a directory that no broker has; see
-// extension.IncompleteDir. No controller elects such a replica cleanly. It follows as usual, and
-// reports its real directory once it has caught up and its missing segments are repaired.
-//
-// Package candidacy decides how long a partition without a leader waits for a better copy.
+// This file tells the ledger which logs lack records, and what they lack. candidacy/lack.go says
+// what follows from that. Unless a method is exported, the caller must hold Set.changing.
 
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/candidacy"
@@ -23,20 +17,6 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
-
-// incomplete is the state of a replica that lacks records. Set.changing guards it.
-type incomplete struct {
-	candidacy.Wait
-	had kafka.Offset // the end that the log had, or 0 if it lacks only segments
-}
-
-// dir returns the directory to report.
-func (i *incomplete) dir() kafka.DirectoryID {
-	if i.Stage() == candidacy.Barred {
-		return extension.IncompleteDir(i.had)
-	}
-	return extension.RankedDir
-}
 
 // MustSkipRecovery reports whether a log that has lost its end since a clean stop must be opened
 // without recovery, so that it keeps its end offset. An only replica with a damaged end would be
@@ -69,13 +49,14 @@ func RecoveryConfig(c storage.Config, image *metadata.Image, tp kafka.TopicParti
 
 // checkIncomplete must be called for a new replica, before its directory is reported.
 func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
+	s.ledger.ForgetLack(r.key()) // of an earlier log
 	log := r.Log()
 	if !log.Incomplete() {
 		return
 	}
 	if len(p.Replicas) > 1 {
-		s.incomplete[r] = &incomplete{had: log.Health().MissingEnd()}
-		s.lacking = append(s.lacking, r.partition)
+		s.ledger.BeginLack(r.key(), log.Health().MissingEnd())
+		s.incomplete.found = append(s.incomplete.found, r.partition)
 		s.stepIncomplete(now, r, p)
 		return
 	}
@@ -96,28 +77,11 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	}
 }
 
-// noteIncomplete reports the new incomplete replicas in one line, and those whose wait has ended in
-// another. A power failure can make many.
-func (s *Set) noteIncomplete() {
-	if len(s.lacking) > 0 {
-		slices.SortFunc(s.lacking, comparePartitions)
-		s.opts.Note("replicas lack records, and won't lead while others may have them", s.lacking[0],
-			fmt.Errorf("the records of %s are copied once another replica leads. For records that were never synced, the wait ends after highwater.election.wait.ms. "+
-				"If a partition stays without a leader, highwater doctor names the way out", list(s.lacking)))
-	}
-	if len(s.ranked) > 0 {
-		slices.SortFunc(s.ranked, comparePartitions)
-		s.opts.Note("replicas that lack records no longer wait for a better copy, and may lead", s.ranked[0],
-			fmt.Errorf("a broker that returns with more records of %s saves them in %s files", list(s.ranked), storage.DivergedSuffix))
-	}
-	s.lacking, s.ranked = nil, nil
-}
-
 // stepIncomplete advances the wait of a replica, if it lacks records. It must be called for each
 // change of the partition, before the replica's directory is reported.
 func (s *Set) stepIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
-	state, log := s.incomplete[r], r.Log()
-	if state == nil || !log.Incomplete() {
+	log := r.Log()
+	if !s.ledger.Lacks(r.key()) || !log.Incomplete() {
 		return
 	}
 	if p.Leader == s.opts.ID {
@@ -125,14 +89,13 @@ func (s *Set) stepIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
 			_ = log.Health().Waive(d) // the next review tries again
 		}
 	}
-	facts := candidacy.Facts{Image: s.Image(), Partition: p, ID: s.opts.ID, Loss: lossOf(log), TailWait: candidacy.DefaultTailWait}
+	facts := s.facts(p)
+	facts.Loss, facts.TailWait = lossOf(log), candidacy.DefaultTailWait
 	if s.opts.ElectionWait != nil {
 		facts.TailWait = s.opts.ElectionWait()
 	}
-	barred := state.Stage() == candidacy.Barred
-	state.Step(now, facts)
-	if barred && state.Stage() != candidacy.Barred && facts.Loss != candidacy.WaivedSegments {
-		s.ranked = append(s.ranked, r.partition)
+	if gaveUp := s.ledger.StepWait(now, r.key(), facts); gaveUp {
+		s.incomplete.ranked = append(s.incomplete.ranked, r.partition)
 	}
 }
 
@@ -158,8 +121,8 @@ func lossOf(log *storage.Log) candidacy.Loss {
 func (s *Set) ReportingIncomplete() bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	for r, state := range s.incomplete { // any order
-		if p, ok := r.state(); ok && r.role.Load().offline == nil && s.mustReport(state, &p) && p.Directory(s.opts.ID) != state.dir() {
+	for _, key := range s.ledger.Lacking() {
+		if r, p := s.inService(key); r != nil && s.ledger.Unheard(key, s.facts(p)) {
 			return true
 		}
 	}
@@ -168,21 +131,29 @@ func (s *Set) ReportingIncomplete() bool {
 
 // reviewIncomplete advances the waits, and reports the replicas that have become whole.
 func (s *Set) reviewIncomplete(now time.Time) {
-	defer s.noteIncomplete()
-	for _, r := range slices.SortedFunc(maps.Keys(s.incomplete), compareReplicas) {
-		p, ok := r.state()
-		if !ok || r.role.Load().offline != nil {
-			delete(s.incomplete, r)
+	defer s.incomplete.flush(s.opts.Note)
+	for _, key := range s.ledger.Lacking() {
+		r, p := s.inService(key)
+		if r == nil {
+			s.ledger.ForgetLack(key)
 			continue
 		}
-		s.stepIncomplete(now, r, &p)
-		d := s.dirOf(r.Log())
-		awaited := p.InISR(s.opts.ID) || slices.Contains(p.ELR, s.opts.ID) || slices.Contains(p.Trusted(), s.opts.ID)
-		if awaited && s.incomplete[r].Stage() == candidacy.Unreported {
-			s.reportAgain(r, &p)
+		s.stepIncomplete(now, r, p)
+		if s.ledger.AsksForElection(key, s.facts(p)) {
+			s.report().stored(key, s.dirOf(r.Log()))
 		}
-		s.assign(r, d, &p)
+		s.assign(r, p)
 	}
+}
+
+// inService returns a replica with its partition, or nil if it is gone or offline.
+func (s *Set) inService(key kafka.TopicIDPartition) (*Replica, *metadata.Partition) {
+	if r, _ := s.LookupID(key.TopicID, key.Partition); r != nil && r.role.Load().offline == nil {
+		if p, ok := r.state(); ok {
+			return r, &p
+		}
+	}
+	return nil, nil
 }
 
 // missingEnd returns the finding for a log that has lost its end, if it has.
@@ -191,4 +162,27 @@ func (r *Replica) missingEnd() []repair.Finding {
 		return []repair.Finding{{First: r.Log().EndOffset(), Last: end - 1, Missing: true, Unsynced: lossOf(r.Log()) == candidacy.UnsyncedTail, Why: "the log has lost its end"}}
 	}
 	return nil
+}
+
+// incompleteNotes collects partitions for two lines in the log, because a power failure can make
+// many replicas incomplete.
+type incompleteNotes struct {
+	found  []kafka.TopicPartition // opened without some of their records
+	ranked []kafka.TopicPartition // their wait has ended
+}
+
+// flush writes the lines, and forgets their partitions.
+func (n *incompleteNotes) flush(note func(string, kafka.TopicPartition, error)) {
+	if len(n.found) > 0 {
+		slices.SortFunc(n.found, kafka.TopicPartition.Compare)
+		note("replicas lack records, and won't lead while others may have them", n.found[0],
+			fmt.Errorf("the records of %s are copied once another replica leads. For records that were never synced, the wait ends after highwater.election.wait.ms. "+
+				"If a partition stays without a leader, highwater doctor names the way out", list(n.found)))
+	}
+	if len(n.ranked) > 0 {
+		slices.SortFunc(n.ranked, kafka.TopicPartition.Compare)
+		note("replicas that lack records no longer wait for a better copy, and may lead", n.ranked[0],
+			fmt.Errorf("a broker that returns with more records of %s saves them in %s files", list(n.ranked), storage.DivergedSuffix))
+	}
+	*n = incompleteNotes{}
 }

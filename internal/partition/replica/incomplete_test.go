@@ -42,12 +42,12 @@ func TestRepairedWithoutLeader(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
 	w.place(-1, extension.IncompleteDir(0))
-	w.set.incomplete[r] = &incomplete{}
+	w.set.ledger.BeginLack(r.key(), 0)
 	w.set.Review(t0)
 	w.place(-1, w.dir.ID)
 	w.set.Review(t0)
-	if len(w.assigned) != 1 || len(w.set.incomplete) != 0 {
-		t.Errorf("reported %v after the metadata had the directory, and kept %v", w.assigned, w.set.incomplete)
+	if len(w.assigned) != 1 || len(w.set.ledger.Lacking()) != 0 {
+		t.Errorf("reported %v after the metadata had the directory, and kept %v", w.assigned, w.set.ledger.Lacking())
 	}
 }
 

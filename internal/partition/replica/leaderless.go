@@ -1,72 +1,31 @@
 package replica
 
-// Before an election that may lose records, the controller asks the brokers where their logs end.
-// But Kafka's controllers never connect to a broker, so many have neither a login nor a route for
-// that. The broker therefore also describes its leaderless replicas in its heartbeats.
-
 import (
-	"bytes"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// leaderless has this broker's partitions without a leader. Set.changing guards it.
-type leaderless struct {
-	partitions map[kafka.TopicPartition]bool // may contain some that have a leader again
-	reported   []byte                        // the last argument of Options.LogEnds
-}
-
-// Review ends the waits whose time is up, and reports the replicas that have become whole. Call it
-// about once a second.
-func (s *Set) Review(now time.Time) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	s.finishRemovals(func(m *removal) bool { return !m.dir.holdsUpRemovals() })
-	s.reviewIncomplete(now)
-	s.reportLogEnds()
-}
-
-// leaderlessState returns a partition that has a replica on this broker and no leader, or nil.
-func (s *Set) leaderlessState(tp kafka.TopicPartition) (*metadata.Topic, *metadata.Partition) {
-	if t := s.Image().Topic(tp.Topic); t != nil {
-		if p, ok := t.Partition(tp.Partition); ok && p.Leader == kafka.NoBroker && p.HasReplica(s.opts.ID) {
-			return t, &p
-		}
-	}
-	return nil, nil
-}
-
+// reportLogEnds describes the replicas without a leader for the heartbeats; see
+// candidacy/leaderless.go. The caller must hold Set.changing.
 func (s *Set) reportLogEnds() {
-	var report []byte
-	for _, tp := range slices.SortedFunc(maps.Keys(s.leaderless.partitions), comparePartitions) {
-		t, p := s.leaderlessState(tp)
-		if p == nil {
-			delete(s.leaderless.partitions, tp)
-			continue
-		}
-		e := extension.LogEnd{TopicIDPartition: kafka.TopicIDPartition{TopicID: t.ID, Partition: tp.Partition}, LeaderEpoch: p.LeaderEpoch, End: kafka.NoOffset}
-		if r, _ := s.Lookup(tp.Topic, tp.Partition); r != nil && r.role.Load().offline == nil {
-			e.End, e.Epochs = r.Log().EndOffset(), lastEpochs(r.Log())
-		} else if !s.awaitsOldDisk(tp) {
-			continue
-		}
-		// The others follow when these have a leader.
-		if longer := e.AppendTo(report); len(longer) <= extension.MaxLogEndsBytes {
-			report = longer
-		}
-	}
-	if s.opts.LogEnds != nil && !bytes.Equal(report, s.leaderless.reported) {
-		s.leaderless.reported = report
+	report, changed := s.leaderless.Report(s.Image(), s.opts.ID, s.endOf)
+	if changed && s.opts.LogEnds != nil {
 		s.opts.LogEnds(report)
 	}
+}
+
+// endOf implements candidacy.EndOf.
+func (s *Set) endOf(tp kafka.TopicPartition) (end kafka.Offset, epochs []extension.EpochEnd, ok bool) {
+	if r, _ := s.Lookup(tp.Topic, tp.Partition); r != nil && r.role.Load().offline == nil {
+		return r.Log().EndOffset(), lastEpochs(r.Log()), true
+	}
+	return kafka.NoOffset, nil, s.awaitsOldDisk(tp)
 }
 
 func lastEpochs(log *storage.Log) (last []extension.EpochEnd) {
@@ -93,7 +52,7 @@ func (s *Set) awaitsOldDisk(tp kafka.TopicPartition) bool {
 func (s *Set) AcceptLoss(now time.Time, tp kafka.TopicPartition, epoch kafka.LeaderEpoch) bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	t, p := s.leaderlessState(tp)
+	t, p := candidacy.WithoutLeader(s.Image(), s.opts.ID, tp)
 	if p == nil || p.LeaderEpoch != epoch || candidacy.AllControllersCompare(s.Image()) {
 		return false
 	}
@@ -103,11 +62,11 @@ func (s *Set) AcceptLoss(now time.Time, tp kafka.TopicPartition, epoch kafka.Lea
 		return true
 	}
 	r, _ := s.Lookup(tp.Topic, tp.Partition)
-	if s.incomplete[r] == nil || r.role.Load().offline != nil {
+	if r == nil || !s.ledger.Lacks(r.key()) || r.role.Load().offline != nil {
 		return false
 	}
 	s.stepIncomplete(now, r, p)
-	s.incomplete[r].End()
-	s.assign(r, s.dirOf(r.Log()), p)
+	s.ledger.EndWait(r.key())
+	s.assign(r, p)
 	return true
 }

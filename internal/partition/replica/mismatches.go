@@ -31,7 +31,7 @@ func (s *Set) markStray(what string, d *Dir, l *storage.Log, why error) {
 func (s *Set) brokenPartitions() []kafka.TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return slices.SortedFunc(maps.Keys(s.broken), comparePartitions)
+	return slices.SortedFunc(maps.Keys(s.broken), kafka.TopicPartition.Compare)
 }
 
 // markStrayBroken sets aside the files of a partition that no longer belongs to this broker, if
@@ -125,7 +125,7 @@ func (s *Set) noteMissingDirs() {
 	s.mu.RUnlock()
 	for _, id := range slices.SortedFunc(maps.Keys(waiting), kafka.DirectoryID.Compare) {
 		partitions := waiting[id]
-		slices.SortFunc(partitions, comparePartitions)
+		slices.SortFunc(partitions, kafka.TopicPartition.Compare)
 		s.opts.Note("partitions are offline because a log directory is missing", partitions[0], fmt.Errorf("log.dirs contains no directory with ID %v, which held %s. "+
 			"Is it missing from log.dirs, or not mounted? If its disk is permanently lost, each partition is copied here once another broker leads it. "+
 			"If one stays without a leader, start all brokers that have its records, keep the controllers running, and run kafka-leader-election.sh --election-type unclean. "+
@@ -138,7 +138,7 @@ func (s *Set) noteReplaced() {
 	if len(s.replaced) == 0 {
 		return
 	}
-	slices.SortFunc(s.replaced, comparePartitions)
+	slices.SortFunc(s.replaced, kafka.TopicPartition.Compare)
 	s.opts.Note("copying partitions from their leaders again, because their log directory is missing", s.replaced[0],
 		fmt.Errorf("no directory in log.dirs is the one that held %s. If you didn't remove or replace it, check log.dirs and the mounts", list(s.replaced)))
 	s.replaced = nil
@@ -213,7 +213,7 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		return cmp.Or(cmp.Compare(a.in.Path(), b.in.Path()), cmp.Compare(a.was.String(), b.was.String()))
 	}) {
 		partitions := changed[c]
-		slices.SortFunc(partitions, comparePartitions)
+		slices.SortFunc(partitions, kafka.TopicPartition.Compare)
 		s.opts.Note("partitions have no leader: their log directory has another id", partitions[0], fmt.Errorf("the metadata places %s in directory %v, but the id in %s/meta.properties is %v. The broker reports the new id, and the partitions can then be elected",
 			list(partitions), c.was, c.in.Path(), c.in.ID))
 	}
@@ -229,9 +229,5 @@ func andMore(n int) string {
 
 // firstOf returns the smallest partition in sort order.
 func firstOf(partitions iter.Seq[kafka.TopicPartition]) kafka.TopicPartition {
-	return slices.MinFunc(slices.Collect(partitions), comparePartitions)
-}
-
-func comparePartitions(a, b kafka.TopicPartition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	return slices.MinFunc(slices.Collect(partitions), kafka.TopicPartition.Compare)
 }

@@ -98,6 +98,10 @@ func (r *Replica) Partition() kafka.TopicPartition { return r.partition }
 // TopicID returns the topic's id.
 func (r *Replica) TopicID() kafka.TopicID { return r.topicID }
 
+func (r *Replica) key() kafka.TopicIDPartition {
+	return kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}
+}
+
 // Log returns the partition's log, for reading. Only the Replica may append to it or truncate it.
 // After a move to another log directory, Log returns a different log with the same content.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }

@@ -1,17 +1,8 @@
 package replica
 
-// A broker has one way to tell the controller about a single replica: it reports the replica's
-// directory (KIP-858). All such reports are made here. They have these meanings:
-//
-//	meaning     directory            the controller then
-//	stored      the real one         may elect the replica, or adds it in a recovered quorum
-//	moving      the move's target    records it, after which the move may end
-//	lost        DirLost              removes the replica from the ISR, and doesn't elect it
-//	incomplete  see incomplete.dir   prefers other replicas; see package candidacy
-//	unplaced    DirUnassigned        forgets the old disk, so that the broker creates a log
-//
-// A replica is lost if it has failed while its log directory works, or if it resigns as the leader.
-// For a replica with an open log, Set.assign chooses the report.
+// All reports of a replica's directory are made here. Package candidacy has their meanings, and
+// chooses the report for a replica with an open log. A replica is lost if it has failed while its
+// log directory works, or if it resigns as the leader.
 
 import (
 	"errors"
@@ -32,13 +23,13 @@ func (s *Set) report() reporter { return reporter{s.opts.Assigned, s.opts.Assign
 
 func (t reporter) stored(p kafka.TopicIDPartition, d *Dir) { t.send(p, d.ID, nil) }
 
-// stillStored is stored for a replica that has only resigned, and so may stay in the ELR.
-func (t reporter) stillStored(p kafka.TopicIDPartition, d *Dir) {
+// sameLog reports the directory of a replica that has only resigned, and so may stay in the ELR.
+func (t reporter) sameLog(p kafka.TopicIDPartition, dir kafka.DirectoryID) {
 	if t.sendSameLog == nil {
-		t.stored(p, d)
+		t.send(p, dir, nil)
 		return
 	}
-	t.sendSameLog(p, d.ID)
+	t.sendSameLog(p, dir)
 }
 
 func (t reporter) moving(p kafka.TopicIDPartition, to *Dir, accepted func()) {
@@ -47,110 +38,39 @@ func (t reporter) moving(p kafka.TopicIDPartition, to *Dir, accepted func()) {
 
 func (t reporter) lost(p kafka.TopicIDPartition, accepted func()) { t.send(p, kafka.DirLost, accepted) }
 
-func (t reporter) incomplete(p kafka.TopicIDPartition, i *incomplete) { t.send(p, i.dir(), nil) }
-
 func (t reporter) unplaced(p kafka.TopicIDPartition) { t.send(p, kafka.DirUnassigned, nil) }
 
 // canReport reports whether the metadata has directories.
-func (s *Set) canReport() bool {
-	return s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported
+func (s *Set) canReport() bool { return candidacy.CanReport(s.Image()) }
+
+// facts describes this broker's replica of a partition in the newest image.
+func (s *Set) facts(p *metadata.Partition) candidacy.Facts {
+	return candidacy.Facts{Image: s.Image(), Partition: p, ID: s.opts.ID, AwaitsReports: s.awaitsReports(p)}
 }
 
-// assign makes the report that is due for a replica in d. It must be called for each change of the
-// partition, with Set.changing held. The first rule that applies decides:
-//
-//  1. A replica that lacks records is reported as incomplete, while the metadata must show that.
-//  2. A replica on probation stays lost; see revive.go.
-//  3. Any other is reported as stored, unless the metadata says so already.
-func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
-	s.noteCaughtUp(r, p)
-	if s.reportIncomplete(r, p) || s.withholds(r, d, p) {
-		return
-	}
-	listed := p.Directory(s.opts.ID)
-	if d.ID.IsZero() || listed == d.ID || !s.canReport() {
-		return
-	}
-	if p.Leader == kafka.NoBroker && s.lacks(listed) && !p.Incomplete(s.opts.ID) {
-		s.returning[r.key()] = reported // so withholds sends the second report that an election needs
-	}
-	if r.resigned.Load() {
-		s.report().stillStored(r.key(), d)
-	} else {
-		s.report().stored(r.key(), d)
-	}
-}
-
-// reportIncomplete is rule 1. It returns false if the real directory may be reported instead.
-func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
-	state, log := s.incomplete[r], r.Log()
-	if state == nil {
-		return false
-	}
-	end := log.Health().MissingEnd()
-	if end > 0 { // a truncation may have caused it
-		state.had = end
-	}
-	mustShow := s.mustReport(state, p)
-	due := mustShow && p.Directory(s.opts.ID) != state.dir()
-	// Until the controller knows of the loss, a place in the ISR proves nothing.
-	caughtUp := end > 0 && p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && !due
-	if caughtUp || !log.Incomplete() {
-		_ = log.Health().AcceptEnd() // an error takes the directory offline
-	}
-	if log.Incomplete() {
-		if due {
-			s.report().incomplete(r.key(), state)
+// assign makes the reports that are due for a replica with an open log. It must be called for each
+// change of the partition, with Set.changing held.
+func (s *Set) assign(r *Replica, p *metadata.Partition) {
+	key, log, facts := r.key(), r.Log(), s.facts(p)
+	state := candidacy.Log{Dir: s.dirOf(log).ID, ListedDirMissing: s.lacks(p.Directory(s.opts.ID))}
+	if s.ledger.Lacks(key) {
+		caughtUp := s.ledger.UpdateEnd(key, facts, log.Health().MissingEnd())
+		if caughtUp || !log.Incomplete() {
+			_ = log.Health().AcceptEnd() // an error takes the directory offline
 		}
-		leadsIncomplete := p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
-		return mustShow || leadsIncomplete
+		state.Incomplete = log.Incomplete()
 	}
-	if mustShow && !due && p.Leader == kafka.NoBroker {
-		return false // reviewIncomplete comes back
-	}
-	if due { // the report as incomplete may still be on its way
-		s.reportAgain(r, p)
-	}
-	delete(s.incomplete, r)
-	if !s.onProbation(r) {
-		s.resumeMove(r)
-	}
-	return false
-}
-
-// reportAgain reports a replica as stored even if the metadata says so, unless it is on probation.
-// Other controllers hold an election for each report, but with the directory from before it.
-func (s *Set) reportAgain(r *Replica, p *metadata.Partition) {
-	if s.returning[r.key()].passed(s.opts.ID, p) {
-		s.report().stored(r.key(), s.dirOf(r.Log()))
-	}
-}
-
-// mustReport reports whether the metadata must show a replica as incomplete. A recovered quorum
-// compares all copies by itself.
-func (s *Set) mustReport(state *incomplete, p *metadata.Partition) bool {
-	return state.Stage() != candidacy.Unreported && p.Leader != s.opts.ID && s.canReport() && !s.awaitsReports(p)
-}
-
-// withholds is rule 2. It reports whether the controller must not learn yet that r is in d.
-func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
-	state, returns := s.returning[r.key()]
-	switch {
-	case p.Directory(s.opts.ID) == kafka.DirLost, returns && p.Incomplete(s.opts.ID):
-		if !state.passed(s.opts.ID, p) {
-			return true
-		}
-		s.returning[r.key()] = reported
-	case returns:
-		delete(s.returning, r.key())
-		if p.Leader == kafka.NoBroker && p.Directory(s.opts.ID) == d.ID {
-			s.reportAgain(r, p)
-		}
-		if !s.onProbation(r) {
+	state.Resigned = r.resigned.Load()
+	for _, a := range s.ledger.Due(key, facts, state) {
+		switch a.Kind {
+		case candidacy.Report:
+			s.report().send(key, a.Dir, nil)
+		case candidacy.ReportSameLog:
+			s.report().sameLog(key, a.Dir)
+		case candidacy.ResumeMove:
 			s.resumeMove(r)
 		}
 	}
-	return false
 }
 
 // HandOver lets other replicas take over from this one, which has failed. It takes no locks.
@@ -190,7 +110,7 @@ func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition)
 }
 
 func (s *Set) reportLost(t *metadata.Topic, id int32, p *metadata.Partition) {
-	if p.InISR(s.opts.ID) && len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.canReport() {
+	if s.facts(p).MustReportFailure() {
 		s.report().lost(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, nil)
 	}
 }

@@ -187,6 +187,6 @@ func (u *resumption) begin(log *storage.Log, prefix *storage.Prefix) error {
 	if err := log.Flush(log.EndOffset()); err != nil {
 		return err
 	}
-	delete(u.returning, kafka.TopicIDPartition{TopicID: u.topic.ID, Partition: u.tp.Partition})
+	u.ledger.EndProbation(kafka.TopicIDPartition{TopicID: u.topic.ID, Partition: u.tp.Partition})
 	return log.Health().AcceptEnd()
 }

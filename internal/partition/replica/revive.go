@@ -9,8 +9,7 @@ package replica
 //     Highwater's begins a leader epoch, which fences their earlier fetches.
 //  2. It registers again, with the directory. Highwater's controller takes the lost replicas out of
 //     the ELRs. Kafka's controller and older ones don't.
-//  3. Revive lets them follow, on probation. Each is reported in its real directory only when the
-//     metadata trusts it no more than it would after a crash, or when it has caught up.
+//  3. Revive lets them follow, on probation; see candidacy/probation.go.
 
 import (
 	"errors"
@@ -25,78 +24,13 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
-// probation is the state of a replica that the metadata calls lost.
-type probation int8
-
-const (
-	reported  probation = iota // its directory may be reported, or has been
-	recovered                  // its log may lack the tail
-	copied                     // its log began empty
-	leftISR                    // like copied, and it was seen outside the ISR since
-	leftELR                    // like leftISR, and it was also seen outside the ELR
-)
-
-// passed reports whether the directory of broker id's replica may be reported.
-func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
-	// The leader that has let it in may be gone before this broker hears of that.
-	joined := (b == leftISR && p.InISR(id)) || (b == leftELR && isEligible(id, p))
-	inSync := p.InISR(id) && p.Leader != kafka.NoBroker
-	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
-	trustedAsAfterCrash := b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
-	return b == reported || joined || inSync || trustedAsAfterCrash
-}
-
-// seen returns the state of an empty replica after it was seen in a partition's metadata.
-func (b probation) seen(id kafka.BrokerID, p *metadata.Partition) probation {
-	switch {
-	case b != copied && b != leftISR, p.InISR(id):
-		return b
-	case slices.Contains(p.ELR, id):
-		return leftISR
-	}
-	return leftELR
-}
-
-func isEligible(id kafka.BrokerID, p *metadata.Partition) bool {
-	return p.InISR(id) || slices.Contains(p.ELR, id)
-}
-
-func (r *Replica) key() kafka.TopicIDPartition {
-	return kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}
-}
-
-// onProbation reports whether r must stay in its directory, because a move would report another.
-// The caller must hold Set.changing.
-func (s *Set) onProbation(r *Replica) bool {
-	return s.returning[r.key()] != reported || s.incomplete[r] != nil
-}
-
-// noteCaughtUp ends the probation of a replica that is in sync, even if it still lacks an old
-// segment.
-func (s *Set) noteCaughtUp(r *Replica, p *metadata.Partition) {
-	switch state := s.returning[r.key()]; {
-	case state == reported:
-	case copied.passed(s.opts.ID, p):
-		s.returning[r.key()] = reported
-	default:
-		s.returning[r.key()] = state.seen(s.opts.ID, p)
-	}
-}
-
 // HasUnprovenELR reports whether a replica on probation is still an eligible leader. The next
 // process would report its directory. So the controller must not take this shutdown for a clean
 // one.
 func (s *Set) HasUnprovenELR() bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	for key, state := range s.returning {
-		if t := s.Image().TopicByID(key.TopicID); t != nil && state != reported {
-			if p, _ := t.Partition(key.Partition); slices.Contains(p.ELR, s.opts.ID) {
-				return true
-			}
-		}
-	}
-	return false
+	return s.ledger.HasUnprovenELR(s.Image(), s.opts.ID)
 }
 
 // WithoutDir returns the replicas that may return with d, because no online directory has them.
@@ -169,17 +103,16 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		if r, _ := s.LookupID(key.TopicID, key.Partition); r != nil || !p.HasReplica(s.opts.ID) {
 			continue
 		}
-		state := recovered
-		if s.currentLog(tp) == nil && !s.isBroken(tp) {
+		empty := s.currentLog(tp) == nil && !s.isBroken(tp)
+		if empty {
 			earlier := s.preferred[tp] // its own disk may have been replaced before this one
-			state = copied
 			if !s.cordoned(d) && (earlier == nil || !earlier.online()) {
 				s.preferred[tp] = d
 			}
 		} else {
 			s.setAbsent(tp, nil)
 		}
-		s.returning[key] = state
+		s.ledger.BeginProbation(key, empty)
 		s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(key.Partition, p) })
 		switch why := s.waitsBecause(tp, key, &p); {
 		case why != "":
@@ -187,7 +120,7 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 			if v.Offline <= maxWaiting {
 				v.Waiting = append(v.Waiting, fmt.Sprintf("%v: %s", tp, why))
 			}
-		case state == copied:
+		case empty:
 			v.Copying++
 		default:
 			v.Recovered++
@@ -206,7 +139,7 @@ func (s *Set) reviveFutures(image *metadata.Image, d *Dir) {
 			s.markStray("future replica", d, l, why)
 		case d.Log(l.Partition()) != nil || movesElsewhere:
 			s.markStray("future replica", d, l, errElsewhere)
-		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
+		case r != nil && r.role.Load().offline == nil && !s.ledger.Doubts(r.key()):
 			s.resumeMove(r)
 		}
 	}
@@ -262,7 +195,7 @@ func (s *Set) sortOut(image *metadata.Image, d *Dir, refused map[kafka.TopicPart
 			s.markStray("partition", d, l, errElsewhere)
 		}
 	}
-	for _, tp := range slices.SortedFunc(maps.Keys(refused), comparePartitions) {
+	for _, tp := range slices.SortedFunc(maps.Keys(refused), kafka.TopicPartition.Compare) {
 		why := errNoTopic
 		if t := image.Topic(tp.Topic); t != nil {
 			p, _ := t.Partition(tp.Partition)
@@ -296,7 +229,7 @@ func (s *Set) waitsBecause(tp kafka.TopicPartition, key kafka.TopicIDPartition, 
 		return "it is copied once another replica leads; highwater doctor says why none does"
 	case absent != nil:
 		return absent.Error()
-	case p.Leader == kafka.NoBroker && s.returning[key] != reported:
+	case p.Leader == kafka.NoBroker && s.ledger.OnProbation(key):
 		return "it may have lost records, and the controller still calls it eligible; start its other replicas, or restart this broker"
 	}
 	return ""

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -125,16 +126,13 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning, incomplete, lacking, ranked, leaderless, claims, removals, starting and
-	// releaseDue.
+	// replaced and the other fields up to mu.
 	changing   sync.Mutex
 	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
 	replaced   []kafka.TopicPartition        // for noteReplaced
-	returning  map[kafka.TopicIDPartition]probation
-	incomplete map[*Replica]*incomplete
-	lacking    []kafka.TopicPartition // for noteIncomplete
-	ranked     []kafka.TopicPartition // for noteIncomplete
-	leaderless leaderless
+	ledger     candidacy.Ledger
+	leaderless candidacy.Leaderless
+	incomplete incompleteNotes
 	claims     []kafka.TopicPartition // see claims.go
 	removals   []*removal             // see stall.go
 	starting   bool                   // true while Start or Revive runs
@@ -165,8 +163,7 @@ type topic struct {
 // NewSet returns an empty set.
 func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
-		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation), incomplete: make(map[*Replica]*incomplete)}
-	s.leaderless.partitions = make(map[kafka.TopicPartition]bool)
+		preferred: make(map[kafka.TopicPartition]*Dir)}
 	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
 	s.pairing.Store(new(pairing))
 	s.setImage(metadata.Empty())
@@ -357,7 +354,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.noteMissingDirs()
 	s.noteReplaced()
 	s.noteMissing()
-	s.noteIncomplete()
+	s.incomplete.flush(s.opts.Note)
 	s.noteRenamed(image)
 	s.reportLogEnds()
 }
@@ -387,7 +384,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			continue
 		}
 		if p.Leader == kafka.NoBroker {
-			s.leaderless.partitions[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
+			s.leaderless.Add(kafka.TopicPartition{Topic: t.Name, Partition: id})
 		}
 		source, isSource := restoration.Awaits(s.opts.ID, id, &p)
 		if r == nil {
@@ -411,9 +408,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 		} else if r.role.Load().offline != nil {
 			r.HandOver()
-		} else if l := r.Log(); l.Dir().Err() == nil && r.movesTo() == nil {
+		} else if r.Log().Dir().Err() == nil && r.movesTo() == nil {
 			s.stepIncomplete(now, r, &p)
-			s.assign(r, s.dirOf(l), &p)
+			s.assign(r, &p)
 		}
 		r.setAdding(p.Adding)
 		move, replacing := safeguard.MoveOf(image, t.ID, id, &p)
@@ -485,11 +482,11 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	r.role.Store(&role{leader: kafka.NoBroker, epoch: kafka.NoLeaderEpoch})
 	s.enter(t, r)
 	s.checkIncomplete(now, r, p)
-	if !s.onProbation(r) {
+	if !s.ledger.Doubts(r.key()) {
 		s.resumeMove(r)
 	}
 	if r.movesTo() == nil {
-		s.assign(r, s.dirOf(log), p)
+		s.assign(r, p)
 	}
 	return r
 }
@@ -633,14 +630,24 @@ func (s *Set) leave(r *Replica) {
 
 // deleteLog stops a replica and deletes its log. Pending appends fail with the error why.
 func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) {
-	intact := !s.onProbation(r)
+	intact := !s.ledger.Doubts(r.key())
 	r.stop(why)
-	delete(s.returning, r.key())
+	s.ledger.Forget(r.key())
 	s.endMove(r, false)
 	s.deleteCancelled(r)
 	if d := s.dirOf(r.Log()); !s.keep(d, r.Log(), intact) {
 		remove(d, r.Log())
 	}
+}
+
+// Review ends the waits whose time is up, and reports the replicas that have become whole. Call it
+// about once a second.
+func (s *Set) Review(now time.Time) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	s.finishRemovals(func(m *removal) bool { return !m.dir.holdsUpRemovals() })
+	s.reviewIncomplete(now)
+	s.reportLogEnds()
 }
 
 // Configure applies a change to a topic's configuration.

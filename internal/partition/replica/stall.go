@@ -309,7 +309,7 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 	log, image := r.Log(), s.Image()
 	m := &removal{
 		dir: s.dirOf(log), log: log, remove: remove,
-		mustKeep: s.mustKeep(log), intact: !s.onProbation(r), offset: image.Provenance().Offset,
+		mustKeep: s.mustKeep(log), intact: !s.ledger.Doubts(r.key()), offset: image.Provenance().Offset,
 	}
 	m.entry, _ = kept.Get(image, r.topicID)
 	if !m.dir.online() || !m.mayOutlast(image, s.opts.ID) {
@@ -322,8 +322,7 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 	r.removed.Store(true)
 	r.depose(&role{leader: kafka.NoBroker, epoch: r.role.Load().epoch})
 	r.following()
-	delete(s.returning, r.key())
-	delete(s.incomplete, r)
+	s.ledger.Forget(r.key())
 	s.removals = append(s.removals, m)
 	s.opts.Note("log will be removed when its stalled directory answers", r.partition, nil)
 	return true
