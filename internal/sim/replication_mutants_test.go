@@ -150,7 +150,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		c.CrashEvery, c.StopEvery = 2*time.Second, time.Second
 	}},
 	{"DeleteStray", "a log that the metadata doesn't name is set aside, not deleted", []mutant.Edit{
-		{"partition/replica/set.go", `s.markStray("partition", d, l, why)`, `s.deleteDir(d, l)`},
+		{"partition/placement/start.go", `s.MarkStray("partition", d, l, why)`, `s.Delete(d, l)`},
 	}, wiping},
 	{"StartWithOldMetadata", "a broker compares its logs with the metadata only when that is current", []mutant.Edit{
 		{"cluster/lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},

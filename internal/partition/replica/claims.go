@@ -10,11 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/candidacy"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -31,12 +31,12 @@ func (s *Set) checkRecovering(key kafka.TopicIDPartition, p *metadata.Partition)
 	if !s.awaitsReports(p) || slices.Contains(p.Adding, s.opts.ID) {
 		return nil
 	}
-	if off := s.offlineDirs(); len(off) > 0 {
-		return &offlineDirError{strings.Join(off, ", ")}
+	if err := s.dirs.CheckAllOnline(); err != nil {
+		return err
 	}
 	if dir := p.Directory(s.opts.ID); dir != kafka.DirLost {
-		if s.lacks(dir) {
-			return &missingDirError{dir} // only the operator knows whether that disk is lost
+		if err := s.dirs.CheckPresent(dir); err != nil {
+			return err // only the operator knows whether that disk is lost
 		}
 		s.report().lost(key, nil)
 	}
@@ -71,17 +71,17 @@ func (s *Set) claim() {
 			}
 		}
 	}
-	for _, tp := range s.brokenPartitions() {
-		if !s.awaitsClaim(tp) || s.currentLog(tp) != nil {
+	for _, tp := range s.dirs.Broken() {
+		if !s.awaitsClaim(tp) || s.dirs.Log(tp) != nil {
 			continue
 		}
-		if i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { _, exists := d.OfflineTopicID(tp); return exists && d.online() }); i >= 0 {
+		if d := s.dirs.HolderOf(tp); d != nil {
 			s.claims = append(s.claims, tp)
-			s.report().stored(kafka.TopicIDPartition{TopicID: s.Image().Topic(tp.Topic).ID, Partition: tp.Partition}, s.Dirs()[i])
+			s.report().stored(kafka.TopicIDPartition{TopicID: s.Image().Topic(tp.Topic).ID, Partition: tp.Partition}, d)
 		}
 	}
 	if len(s.claims) > 0 {
-		s.opts.Note("offering logs to the recovered quorum", s.claims[0], fmt.Errorf("its metadata places %s on other brokers", list(s.claims)))
+		s.opts.Note("offering logs to the recovered quorum", s.claims[0], fmt.Errorf("its metadata places %s on other brokers", placement.List(s.claims)))
 	}
 }
 
@@ -89,15 +89,15 @@ func (s *Set) claim() {
 // that came too late.
 func (s *Set) settleClaims() {
 	s.claims = slices.DeleteFunc(s.claims, func(tp kafka.TopicPartition) bool {
-		l := s.currentLog(tp)
+		l := s.dirs.Log(tp)
 		if l == nil { // applyTopic sets a refused log aside
-			return !s.isBroken(tp) || !s.awaitsClaim(tp)
+			return !s.dirs.IsBroken(tp) || !s.awaitsClaim(tp)
 		}
 		if s.claimable(l) {
 			return false
 		}
-		if why := s.strayBecause(s.Image(), l); why != nil {
-			s.markStray("partition", s.dirOf(l), l, why)
+		if why := s.dirs.StrayBecause(s.Image(), l); why != nil {
+			s.dirs.MarkStray("partition", s.dirs.Of(l), l, why)
 		}
 		return true
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -233,7 +234,7 @@ func (s *Set) refuse(r *Replica) {
 		s.failures.add(r, why)
 		return
 	}
-	s.Broken(r.partition, why)
+	s.dirs.MarkBroken(r.partition, why)
 	s.retire(r)
 	l.Dir().RepairQueue().Refuse(l, why)
 }
@@ -241,9 +242,7 @@ func (s *Set) refuse(r *Replica) {
 // Reopenable reports whether the log that d has refused is this broker's only one of a replica. It
 // also returns the log's configuration.
 func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config, bool) {
-	s.mu.RLock()
-	broken := s.broken[p] != nil
-	s.mu.RUnlock()
+	broken := s.dirs.IsBroken(p)
 	image := s.Image()
 	t := image.Topic(p.Topic)
 	if !broken || t == nil || !t.Has(p.Partition) {
@@ -318,6 +317,7 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 	enoughReplicas := others >= minISR
 	enoughRacks := !p.InISR(id) || s.spans(&p, s.others(p.ISR))
 	inELR := slices.Contains(p.ELR, id)
+	replaceable := placement.Replaceable(&p, id)
 	barred := p.Directory(id) == kafka.DirLost || p.Incomplete(id)
 	return Membership{
 		Leader:           p.Leader,
@@ -329,9 +329,9 @@ func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 		Whole:            whole,
 		LeaderIncomplete: p.Incomplete(p.Leader),
 		OthersMeetMinISR: follows && enoughReplicas && enoughRacks && !inELR,
-		OutOfSync:        s.replaceable(&p) && !inELR,
-		Eligible:         s.replaceable(&p) && inELR,
-		Unelectable:      s.replaceable(&p) && (!inELR || barred),
+		OutOfSync:        replaceable && !inELR,
+		Eligible:         replaceable && inELR,
+		Unelectable:      replaceable && (!inELR || barred),
 	}
 }
 
@@ -359,9 +359,7 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	if err != nil {
 		return found, err
 	}
-	s.mu.Lock()
-	delete(s.broken, p)
-	s.mu.Unlock()
+	s.dirs.ForgetBroken(p)
 	s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(p.Partition, state) })
 	return found, nil
 }

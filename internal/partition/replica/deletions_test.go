@@ -496,7 +496,7 @@ func TestFailedLogWithSavedTailMovesAway(t *testing.T) {
 	m.must(err)
 	r.Fail(r.Log().FailCopy(logfile.CorruptAt(r.Log().Path(), -1, "damaged")))
 	m.set.removeReplica(r)
-	if want := []string{"/a/t-0-stray"}; !slices.Equal(m.names(), want) || m.set.currentLog(r.partition) != nil {
+	if want := []string{"/a/t-0-stray"}; !slices.Equal(m.names(), want) || m.set.dirs.Log(r.partition) != nil {
 		t.Errorf("directories %q, want %q and no open log", m.names(), want)
 	}
 }

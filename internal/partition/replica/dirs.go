@@ -2,141 +2,39 @@ package replica
 
 import (
 	"errors"
-	"fmt"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // Dir is a log directory of a Set.
-type Dir struct {
-	*storage.Dir
-	ID   kafka.DirectoryID
-	Name string // absolute path, as used in requests
-
-	triedAt time.Time // see takesChanges; guarded by Set.changing
-}
-
-func (d *Dir) online() bool { return d.Err() == nil }
-
-// dirList is immutable. Revive replaces it.
-type dirList struct {
-	open []*Dir
-	lost []string // could not be opened
-}
+type Dir = placement.Dir
 
 // Dirs returns the log directories that could be opened, including those that have failed since.
 // The caller must not modify the slice.
-func (s *Set) Dirs() []*Dir { return s.dirs.Load().open }
+func (s *Set) Dirs() []*Dir { return s.dirs.All() }
 
-// dirOf returns the directory containing a log. The caller must hold Set.changing.
-func (s *Set) dirOf(l *storage.Log) *Dir {
-	i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return d.Dir == l.Dir() })
-	return s.Dirs()[i]
-}
-
-// offlineDirs returns the names of the directories that have failed, at startup or later.
-func (s *Set) offlineDirs() []string {
-	names := slices.Clone(s.dirs.Load().lost)
-	for _, d := range s.Dirs() {
-		if !d.online() {
-			names = append(names, d.Name)
-		}
+// served returns the logs of all replicas. The caller must hold Set.changing.
+func (s *Set) served() placement.Served {
+	logs := make(placement.Served)
+	for _, r := range s.All() {
+		logs[r.partition] = r.Log()
 	}
-	return names
+	return logs
 }
 
 // MayHaveLostUnreported reports whether a directory is offline while the metadata doesn't know the
 // directory of some replica. That replica may be in the offline one, and the next process would
 // create an empty log for it. So the controller must not take this shutdown for a clean one.
 func (s *Set) MayHaveLostUnreported() bool {
-	return len(s.offlineDirs()) > 0 && s.Image().HasUnreportedReplica(s.opts.ID)
+	return len(s.dirs.Offline()) > 0 && s.Image().HasUnreportedReplica(s.opts.ID)
 }
-
-// offlineDirError is the reason for not creating a replica whose log may be in an offline log
-// directory.
-type offlineDirError struct{ dirs string }
-
-func (e *offlineDirError) Error() string {
-	return "it may be in an offline log directory: " + e.dirs
-}
-
-// missingDirError is the reason for not creating a replica that the metadata places in a directory
-// missing from log.dirs.
-type missingDirError struct{ id kafka.DirectoryID }
-
-func (e *missingDirError) Error() string {
-	return fmt.Sprintf("log.dirs contains no directory with ID %v, which held it", e.id)
-}
-
-// lacks reports whether this node doesn't have the directory in which the metadata places a
-// replica.
-func (s *Set) lacks(id kafka.DirectoryID) bool {
-	return id != kafka.DirUnassigned && id != kafka.DirMigrating && !slices.ContainsFunc(s.Dirs(), func(d *Dir) bool { return d.ID == id })
-}
-
-// replaceable reports whether a replica whose log is missing can be copied from another broker,
-// making an empty log harmless.
-func (s *Set) replaceable(p *metadata.Partition) bool {
-	return p.Leader != kafka.NoBroker && p.Leader != s.opts.ID && !slices.Contains(p.ISR, s.opts.ID)
-}
-
-// places returns the directories in which a new replica of tp may be created, in order of
-// preference.
-//
-// If a replica belongs to a directory that isn't online, it must not be created elsewhere, because
-// all of its records may be there (KIP-858). The same applies if the directory is missing from
-// log.dirs, unless another broker has the records. Kafka creates an empty log in that case.
-func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, error) {
-	want := p.Directory(s.opts.ID)
-	named := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return !want.IsReserved() && d.ID == want && d.online() })
-	if off := s.offlineDirs(); named < 0 && len(off) > 0 && want != kafka.DirUnassigned {
-		return nil, &offlineDirError{strings.Join(off, ", ")}
-	}
-	if s.lacks(want) && !s.replaceable(p) && !p.Incomplete(s.opts.ID) {
-		return nil, &missingDirError{want}
-	}
-	if d := s.preferred[tp]; d != nil && d.online() {
-		return []*Dir{d}, nil
-	}
-	if named >= 0 {
-		return []*Dir{s.Dirs()[named]}, nil
-	}
-	var out []*Dir
-	for _, d := range s.Dirs() {
-		if d.online() {
-			out = append(out, d)
-		}
-	}
-	if len(out) > 1 {
-		out = slices.DeleteFunc(out, s.cordoned)
-		count := make(map[*Dir]int, len(out))
-		for _, d := range out {
-			count[d] = d.Count()
-			if d.Space().Full() || !s.takesChanges(d) {
-				count[d] += math.MaxInt32 // after all that are well
-			}
-		}
-		slices.SortStableFunc(out, func(a, b *Dir) int { return count[a] - count[b] })
-	}
-	if len(out) == 0 {
-		return nil, errors.New("no log directory accepts new replicas")
-	}
-	return out, nil
-}
-
-func (s *Set) cordoned(d *Dir) bool { return s.opts.Cordoned != nil && s.opts.Cordoned(d.Name) }
-
-// maxPreferred limits the number of directories remembered for partitions that don't exist here
-// yet. The value is a guess, far above what any tool requests.
-const maxPreferred = 100_000
 
 // AlterDir starts moving a partition's replica to the log directory at path. The replica remains
 // available during the move. AlterDir only creates the future log and calls Options.Moving, which
@@ -149,28 +47,16 @@ const maxPreferred = 100_000
 func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	if !storage.FutureNameFits(p) {
-		return kerr.InvalidTopicException.With("The topic name is too long.")
-	}
-	i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return d.Name == path })
-	switch {
-	case i < 0 && !slices.Contains(s.dirs.Load().lost, path):
-		return kerr.LogDirNotFound.With("Log dir %s is not found in the config.", path)
-	case i < 0 || !s.Dirs()[i].online():
-		return kerr.KafkaStorageError.With("Log directory %s is offline", path)
-	}
-	d := s.Dirs()[i]
-	if s.cordoned(d) {
-		return kerr.InvalidReplicaAssignment.With("Log directory %s is cordoned", path)
+	d, err := s.dirs.Target(p, path)
+	if err != nil {
+		return err
 	}
 	r, err := s.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		if errors.Is(err, kerr.KafkaStorageError) {
 			return kerr.KafkaStorageError.With("Partition %v is offline", p)
 		}
-		if len(s.preferred) < maxPreferred {
-			s.preferred[p] = d
-		}
+		s.dirs.Prefer(p, d)
 		if errors.Is(err, kerr.NotLeaderOrFollower) {
 			return kerr.ReplicaNotAvailable
 		}
@@ -191,12 +77,9 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	if r.Log().Dir() == d.Dir {
 		return nil
 	}
-	if off := s.offlineDirs(); len(off) > 0 {
-		return kerr.KafkaStorageError.With("Can not create log for %v because log directories %s are offline", p, strings.Join(off, ","))
-	}
-	future, err := d.CreateFuture(p, r.topicID, s.opts.Unique(), *r.Log().Config(), now)
+	future, err := s.dirs.CreateFuture(now, d, r.topicID, r.Log())
 	if err != nil {
-		return kerr.KafkaStorageError.With("%v", err)
+		return err
 	}
 	r.beginMove(future, d)
 	return nil
@@ -226,12 +109,12 @@ type LogInfo struct {
 // LogDirs describes all log directories, with the logs for which want returns true. The directories
 // that couldn't be opened come last.
 func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
-	dirs := s.dirs.Load()
-	out := make([]LogDir, 0, len(dirs.open)+len(dirs.lost))
-	for _, d := range dirs.open {
-		e := LogDir{Name: d.Name, Offline: !d.online()}
+	open, lost := s.dirs.AllAndLost()
+	out := make([]LogDir, 0, len(open)+len(lost))
+	for _, d := range open {
+		e := LogDir{Name: d.Name, Offline: !d.Online()}
 		if !e.Offline {
-			e.Cordoned = s.cordoned(d)
+			e.Cordoned = s.dirs.Cordoned(d)
 			e.Total, e.Usable, e.Err = d.Space().LastStat()
 			e.Space = d.Space().Usage()
 			for _, l := range d.Logs() {
@@ -251,7 +134,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		}
 		out = append(out, e)
 	}
-	for _, name := range dirs.lost {
+	for _, name := range lost {
 		out = append(out, LogDir{Name: name, Offline: true})
 	}
 	return out
@@ -281,18 +164,9 @@ func (s *Set) DirFailed(failed *storage.Dir, why error) {
 func (s *Set) SpaceFreed(now time.Time) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	defer s.noteReplaced()
-	var refused []kafka.TopicPartition
-	s.mu.RLock()
-	for tp, why := range s.absent { // any order: they are sorted below
-		if errors.Is(why, storage.ErrFull) {
-			refused = append(refused, tp)
-		}
-	}
-	s.mu.RUnlock()
-	slices.SortFunc(refused, kafka.TopicPartition.Compare)
+	defer s.dirs.NoteReplaced()
 	image := s.Image()
-	for _, tp := range refused {
+	for _, tp := range s.dirs.AwaitingSpace() {
 		if t := image.Topic(tp.Topic); t != nil && t.Has(tp.Partition) {
 			state, _ := t.Partition(tp.Partition)
 			s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(tp.Partition, state) })

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -70,14 +69,4 @@ func (r *Replica) uncleanAfter(log *storage.Log, offset kafka.Offset) bool {
 	p, _ := t.Partition(r.partition.Partition)
 	epoch, _ := log.EpochAt(offset)
 	return epoch < p.CleanSince
-}
-
-// deleteMoved deletes a log whose partition lives on elsewhere. It sets one with saved records
-// aside, because a move doesn't copy those. The caller must hold Set.changing.
-func (s *Set) deleteMoved(d *Dir, l *storage.Log) {
-	if d.online() && l.MayHaveSavedRecords() {
-		s.markStray("partition", d, l, fmt.Errorf("it has moved without its %s or %s files, so remove it when you have read them", storage.DivergedSuffix, logfile.AsideSuffix))
-		return
-	}
-	s.deleteDir(d, l)
 }

@@ -1,6 +1,7 @@
 // Package replica manages the partition replicas of this broker. A Replica combines the log of one
 // partition (package storage), the protocol state of its leader or follower (package replication),
-// and the requests waiting for it. A Set contains all replicas of this broker.
+// and the requests waiting for it. A Set contains all replicas of this broker. It asks package
+// placement which directory holds a log, and package candidacy what the controller must hear.
 //
 // Replica.mu is the only lock of a partition. It guards appends, the leader's state, the pending
 // acks and the list of long polls. An append holds it during its buffered write, but not during its

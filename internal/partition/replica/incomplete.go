@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/candidacy"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -63,7 +64,7 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	// The missing segments of a tiered log may be uploaded, and a standby's are on its primary. A
 	// repair fetches them or gives them up. A restore must not finish without them.
 	elsewhere := log.Tier().On() || s.pairing.Load().Role == pair.Standby || s.pairing.Load().Role == pair.Restoring
-	if log.EndOffset() > 0 && (!elsewhere || log.Health().MissingEnd() > 0) { // noteMissing has the others
+	if log.EndOffset() > 0 && (!elsewhere || log.Health().MissingEnd() > 0) { // NoteMissing has the others
 		s.opts.Note("the only replica lacks records, and goes on without them", r.partition,
 			errors.New("to get them back, stop the node and restore the files from a backup; a missing end can only be restored before the next write"))
 	}
@@ -140,7 +141,7 @@ func (s *Set) reviewIncomplete(now time.Time) {
 		}
 		s.stepIncomplete(now, r, p)
 		if s.ledger.AsksForElection(key, s.facts(p)) {
-			s.report().stored(key, s.dirOf(r.Log()))
+			s.report().stored(key, s.dirs.Of(r.Log()))
 		}
 		s.assign(r, p)
 	}
@@ -177,12 +178,12 @@ func (n *incompleteNotes) flush(note func(string, kafka.TopicPartition, error)) 
 		slices.SortFunc(n.found, kafka.TopicPartition.Compare)
 		note("replicas lack records, and won't lead while others may have them", n.found[0],
 			fmt.Errorf("the records of %s are copied once another replica leads. For records that were never synced, the wait ends after highwater.election.wait.ms. "+
-				"If a partition stays without a leader, highwater doctor names the way out", list(n.found)))
+				"If a partition stays without a leader, highwater doctor names the way out", placement.List(n.found)))
 	}
 	if len(n.ranked) > 0 {
 		slices.SortFunc(n.ranked, kafka.TopicPartition.Compare)
 		note("replicas that lack records no longer wait for a better copy, and may lead", n.ranked[0],
-			fmt.Errorf("a broker that returns with more records of %s saves them in %s files", list(n.ranked), storage.DivergedSuffix))
+			fmt.Errorf("a broker that returns with more records of %s saves them in %s files", placement.List(n.ranked), storage.DivergedSuffix))
 	}
 	*n = incompleteNotes{}
 }

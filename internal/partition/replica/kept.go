@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -32,7 +33,7 @@ func (s *Set) mustKeep(l *storage.Log) bool {
 // keep keeps a log if it must be kept, and reports whether it has dealt with the log. intact is
 // false if the log may have lost its end unnoticed.
 func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
-	if !d.online() || !s.mustKeep(l) {
+	if !d.Online() || !s.mustKeep(l) {
 		return false
 	}
 	s.releaseDue = true
@@ -46,10 +47,10 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 	}
 	yieldsToFullDisk := errors.Is(err, storage.ErrFull) && t.AtLeast != kept.ForGood
 	switch {
-	case yieldsToFullDisk || !d.online():
+	case yieldsToFullDisk || !d.Online():
 		return false
 	case err != nil:
-		s.markStray("partition", d, l, errDeleted)
+		s.dirs.MarkStray("partition", d, l, placement.ErrDeleted)
 	}
 	return true
 }
@@ -98,7 +99,7 @@ func (s *Set) copyOf(l storage.KeptLog) kept.Copy {
 func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoration, partitions iter.Seq2[int32, metadata.Partition]) {
 	for _, d := range s.Dirs() {
 		logs := d.Kept().Of(t.ID)
-		if logs == nil || !d.online() {
+		if logs == nil || !d.Online() {
 			continue
 		}
 		wanted := maps.Collect(partitions)
@@ -107,7 +108,7 @@ func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoratio
 			tp := kafka.TopicPartition{Topic: t.Name, Partition: l.Partition}
 			p, ok := wanted[l.Partition]
 			r, _ := s.LookupID(t.ID, l.Partition)
-			if ok && l.Usable() && r == nil && s.currentLog(tp) == nil && !s.isBroken(tp) && from.MayUse(s.copyOf(l), &p) {
+			if ok && l.Usable() && r == nil && s.dirs.Log(tp) == nil && !s.dirs.IsBroken(tp) && from.MayUse(s.copyOf(l), &p) {
 				use = append(use, l)
 				delete(wanted, l.Partition)
 			}
@@ -118,7 +119,7 @@ func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoratio
 		refused := d.Kept().Restore(use, t.Name, s.opts.Config(s.Image(), t.Name).Log, now)
 		for _, n := range slices.Sorted(maps.Keys(refused)) {
 			tp := kafka.TopicPartition{Topic: t.Name, Partition: n}
-			s.Broken(tp, refused[n])
+			s.dirs.MarkBroken(tp, refused[n])
 			s.opts.Note("kept log could not be opened", tp, refused[n])
 		}
 	}
@@ -126,11 +127,11 @@ func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoratio
 
 // lacksKept reports whether the source of a restored partition has no log, and notes that.
 func (s *Set) lacksKept(tp kafka.TopicPartition) bool {
-	if s.currentLog(tp) != nil {
-		s.setAbsent(tp, nil)
+	if s.dirs.Log(tp) != nil {
+		s.dirs.SetAbsent(tp, nil)
 		return false
 	}
-	if !s.setAbsent(tp, errNoKeptLog) {
+	if !s.dirs.SetAbsent(tp, errNoKeptLog) {
 		s.opts.Note("partition is offline", tp, errNoKeptLog)
 	}
 	return true
@@ -157,7 +158,7 @@ func (s *Set) releaseKept() {
 	for _, d := range s.Dirs() {
 		for _, id := range d.Kept().Topics() {
 			deletionsHeld := s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
-			if kept.Has(image, id) || !d.online() || deletionsHeld {
+			if kept.Has(image, id) || !d.Online() || deletionsHeld {
 				continue
 			}
 			for _, l := range d.Kept().Of(id) {
@@ -188,7 +189,7 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 		f.Layout, _ = t.Layout(image)
 		for _, d := range s.Dirs() {
 			for _, l := range d.Kept().Of(t.ID) {
-				if d.online() && l.Usable() {
+				if d.Online() && l.Usable() {
 					f.Copies = append(f.Copies, s.copyOf(l))
 				}
 			}

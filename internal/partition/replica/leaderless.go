@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -25,7 +24,7 @@ func (s *Set) endOf(tp kafka.TopicPartition) (end kafka.Offset, epochs []extensi
 	if r, _ := s.Lookup(tp.Topic, tp.Partition); r != nil && r.role.Load().offline == nil {
 		return r.Log().EndOffset(), lastEpochs(r.Log()), true
 	}
-	return kafka.NoOffset, nil, s.awaitsOldDisk(tp)
+	return kafka.NoOffset, nil, s.dirs.AwaitsOldDisk(tp)
 }
 
 func lastEpochs(log *storage.Log) (last []extension.EpochEnd) {
@@ -39,13 +38,6 @@ func lastEpochs(log *storage.Log) (last []extension.EpochEnd) {
 	return last
 }
 
-// awaitsOldDisk reports whether a replica has no log, because log.dirs no longer has its directory.
-func (s *Set) awaitsOldDisk(tp kafka.TopicPartition) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return errors.As(s.absent[tp], new(*missingDirError)) && len(s.offlineDirs()) == 0
-}
-
 // AcceptLoss prepares an operator's unclean election under Kafka's controllers. They elect no
 // replica that lacks records or its directory, so the broker reports this one as whole. AcceptLoss
 // returns false if nothing changes.
@@ -56,7 +48,7 @@ func (s *Set) AcceptLoss(now time.Time, tp kafka.TopicPartition, epoch kafka.Lea
 	if p == nil || p.LeaderEpoch != epoch || candidacy.AllControllersCompare(s.Image()) {
 		return false
 	}
-	if s.awaitsOldDisk(tp) {
+	if s.dirs.AwaitsOldDisk(tp) {
 		// The broker creates a log for a replica without a directory, once the metadata shows that.
 		s.report().unplaced(kafka.TopicIDPartition{TopicID: t.ID, Partition: tp.Partition})
 		return true

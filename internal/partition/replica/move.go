@@ -3,11 +3,9 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -93,7 +91,7 @@ func (s *Set) forgetMove(r *Replica) *move {
 	if m == nil {
 		return nil
 	}
-	if d := s.dirOf(r.Log()); m.asked && !d.ID.IsZero() && d.online() {
+	if d := s.dirs.Of(r.Log()); m.asked && !d.ID.IsZero() && d.Online() {
 		s.report().stored(r.key(), d)
 	}
 	return m
@@ -108,28 +106,13 @@ func (s *Set) endMove(r *Replica, failed bool) {
 	case failed:
 		m.dir.Drop(m.log)
 	default:
-		s.deleteDir(m.dir, m.log)
+		s.dirs.Delete(m.dir, m.log)
 	}
 }
 
 // abandonMove cancels a move because the log being copied is lost. The copy is kept on disk for the
 // next start.
 func (s *Set) abandonMove(r *Replica) { s.forgetMove(r) }
-
-// deleteDir renames a log's directory for deletion. The caller must hold Set.changing.
-func (s *Set) deleteDir(d *Dir, l *storage.Log) {
-	if !d.online() {
-		d.Drop(l) // it can't be renamed, so the next start will set it aside as stray
-		return
-	}
-	delay := l.Config().FileDeleteDelay
-	name, err := d.Delete(l, s.opts.Unique())
-	if err != nil {
-		s.opts.Note("directory could not be renamed for deletion", l.Partition(), err)
-		return
-	}
-	s.opts.Removed(d.Dir, name, delay)
-}
 
 // Move performs the next step of the replica's move. It copies up to limit bytes, or one batch if
 // that is larger. When everything has been copied, it exchanges the logs. buf is used for copying,
@@ -219,11 +202,11 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 	old.SetMoving(false)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()
-	from := s.dirOf(old)
-	s.deleteMoved(from, old)
+	from := s.dirs.Of(old)
+	s.dirs.DeleteMoved(from, old)
 	for _, d := range []*Dir{from, m.dir} {
 		err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
-		if err != nil && d.online() {
+		if err != nil && d.Online() {
 			s.opts.Note("checkpoints could not be written after a move between log directories", r.partition, err)
 		}
 	}
@@ -275,90 +258,21 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 	return MoveDone
 }
 
-// resumeMoves resumes the moves that the previous process left unfinished. If the current log
-// exists, copying continues. If it is gone, and the metadata places the replica in the future log's
-// directory, the future log becomes the current one.
-func (s *Set) resumeMoves(image *metadata.Image) {
-	found := make(map[kafka.TopicPartition]bool)
-	for _, d := range s.Dirs() {
-		for _, l := range d.Futures() {
-			tp := l.Partition()
-			why := s.strayBecause(image, l)
-			switch {
-			case why != nil:
-			case found[tp]:
-				why = errors.New("another directory also has a future replica")
-			case d.Log(tp) != nil:
-				why = errors.New("the current replica is in the same directory")
-			default:
-				found[tp] = true
-				s.mu.RLock()
-				broken := s.broken[tp]
-				s.mu.RUnlock()
-				if broken != nil || s.currentLog(tp) != nil {
-					continue
-				}
-				p, _ := image.Topic(tp.Topic).Partition(tp.Partition)
-				if !d.ID.IsZero() && p.Directory(s.opts.ID) == d.ID {
-					s.opts.Note("future replica replaces the current one, which is missing", tp, nil)
-					if err := l.TakeOver(nil); err != nil {
-						s.opts.Note("future replica could not be renamed", tp, err)
-					}
-					continue
-				}
-				if len(s.offlineDirs()) > 0 || s.lacks(p.Directory(s.opts.ID)) {
-					continue // the log that it was copied from may come back
-				}
-				why = errors.New("there is no current replica, and the metadata doesn't place it in this directory")
-			}
-			s.markStray("future replica", d, l, why)
-		}
-	}
-}
-
 // resumeMove resumes a move of the previous process for a replica just added to the set.
 // A copy can outlive its topic if the original was offline when the topic was deleted. Such a copy
 // is set aside.
 func (s *Set) resumeMove(r *Replica) {
 	for _, d := range s.Dirs() {
 		l := d.Future(r.partition)
-		if l == nil || !d.online() {
+		if l == nil || !d.Online() {
 			continue
 		}
-		if why := s.strayBecause(s.Image(), l); why != nil {
-			s.markStray("future replica", d, l, why)
+		if why := s.dirs.StrayBecause(s.Image(), l); why != nil {
+			s.dirs.MarkStray("future replica", d, l, why)
 		} else if d.Dir != r.Log().Dir() && r.movesTo() == nil {
 			_ = l.SetTopicID(r.topicID) // a power failure may have lost it; an error ends the move
 			l.SetConfig(*r.Log().Config())
 			r.beginMove(l, d)
 		}
 	}
-}
-
-// currentLog returns the open log of a partition from any online directory, or nil.
-func (s *Set) currentLog(p kafka.TopicPartition) *storage.Log {
-	for _, d := range s.Dirs() {
-		if l := d.Log(p); l != nil && d.online() {
-			return l
-		}
-	}
-	return nil
-}
-
-// strayBecause returns the reason why a log on disk doesn't belong to a replica of this broker, or
-// nil if it does.
-func (s *Set) strayBecause(image *metadata.Image, l *storage.Log) error {
-	tp := l.Partition()
-	t := image.Topic(tp.Topic)
-	switch {
-	case t == nil:
-		return errNoTopic
-	case !l.TopicID().IsZero() && l.TopicID() != t.ID:
-		return fmt.Errorf("the topic id is %v in the metadata, but %v in the directory", t.ID, l.TopicID())
-	}
-	p, ok := t.Partition(tp.Partition)
-	if !ok || !slices.Contains(p.Replicas, s.opts.ID) {
-		return errNoReplica
-	}
-	return nil
 }

@@ -25,7 +25,7 @@ func (s *Set) cancelMove(r *Replica) {
 	r.mu.Lock()
 	m := r.move
 	r.mu.Unlock()
-	if m == nil || !m.dir.online() {
+	if m == nil || !m.dir.Online() {
 		s.endMove(r, true)
 		return
 	}
@@ -56,14 +56,14 @@ func (s *Set) checkCancelled(r *Replica) {
 	next, done, err := logmove.CheckAgainstCopy(r.Log(), c.log, c.next)
 	switch {
 	case err != nil:
-		if c.dir.online() {
+		if c.dir.Online() {
 			err = errors.Join(err, c.log.Close())
 		}
 		c.dir.Drop(c.log)
 		s.opts.Note("future replica set aside as stray", r.partition,
 			fmt.Errorf("the move was cancelled, but its copy may have records that the original has lost: %w: it is now %s", err, c.log.Path()))
 	case done:
-		s.deleteDir(c.dir, c.log)
+		s.dirs.Delete(c.dir, c.log)
 	default:
 		c.next = next
 		return
@@ -80,7 +80,7 @@ func (s *Set) checkCancelled(r *Replica) {
 // Set.changing.
 func (s *Set) deleteCancelled(r *Replica) {
 	for _, c := range r.cancelled {
-		s.deleteDir(c.dir, c.log)
+		s.dirs.Delete(c.dir, c.log)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

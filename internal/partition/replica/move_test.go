@@ -466,9 +466,6 @@ func TestAlterDirRefused(t *testing.T) {
 		t.Errorf("t-1 was asked into /c and is made in %s", got)
 	}
 	m.controller()
-	if len(m.set.preferred) != 0 {
-		t.Errorf("still remembered: %v", m.set.preferred)
-	}
 	if p, _ := m.set.Image().Topic("t").Partition(1); p.Directory(self) != dirID("/c") {
 		t.Errorf("the controller thinks that t-1 lies in %v", p.Directory(self))
 	}
@@ -739,7 +736,7 @@ func TestLostDir(t *testing.T) {
 		m.notes = nil
 	}
 	offline := "partition is offline: t-0: it may be in an offline log directory: /a"
-	if n := len(m.set.absent); n > 1 {
+	if n := len(m.set.dirs.OfflinePartitions()); n > 1 {
 		offline += fmt.Sprintf(" (and %d more)", n-1)
 	}
 	told("the start", offline)

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/candidacy"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -52,7 +53,7 @@ func (s *Set) facts(p *metadata.Partition) candidacy.Facts {
 // change of the partition, with Set.changing held.
 func (s *Set) assign(r *Replica, p *metadata.Partition) {
 	key, log, facts := r.key(), r.Log(), s.facts(p)
-	state := candidacy.Log{Dir: s.dirOf(log).ID, ListedDirMissing: s.lacks(p.Directory(s.opts.ID))}
+	state := candidacy.Log{Dir: s.dirs.Of(log).ID, ListedDirMissing: s.dirs.Lacks(p.Directory(s.opts.ID))}
 	if s.ledger.Lacks(key) {
 		caughtUp := s.ledger.UpdateEnd(key, facts, log.Health().MissingEnd())
 		if caughtUp || !log.Incomplete() {
@@ -93,18 +94,16 @@ func (r *Replica) resign() {
 // handOverAbsent lets other replicas take over from one whose log couldn't be opened or created.
 func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition) {
 	tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
-	s.mu.RLock()
-	broken, why := s.broken[tp] != nil, s.absent[tp]
-	s.mu.RUnlock()
-	if errors.As(why, new(*offlineDirError)) || errors.As(why, new(*missingDirError)) {
+	broken, absent := s.dirs.WhyOffline(tp)
+	if placement.IsDirOffline(absent) || placement.IsDirMissing(absent) {
 		return // the controller knows about whole directories
 	}
-	if errors.Is(why, storage.ErrFull) {
+	if errors.Is(absent, storage.ErrFull) {
 		return // it bypasses a full directory, and this replica stays eligible
 	}
 	// A lost replica is only created as a copy of a leader. So one broker must keep trying.
 	blocksOthers := p.Leader == s.opts.ID && len(p.ISR) > 1
-	if broken || blocksOthers {
+	if broken != nil || blocksOthers {
 		s.reportLost(t, id, p)
 	}
 }

@@ -63,7 +63,7 @@ func (s *Set) newResumption(now time.Time, q tiered.Resume) (*resumption, error)
 	if r != nil {
 		return u, r.role.Load().offline
 	}
-	if s.awaitsOldDisk(u.tp) {
+	if s.dirs.AwaitsOldDisk(u.tp) {
 		return u, nil
 	}
 	return nil, err
@@ -157,7 +157,7 @@ func (u *resumption) replaceLog(prefix *storage.Prefix) error {
 
 func (u *resumption) createLog(prefix *storage.Prefix, c storage.Config) error {
 	anywhere := &metadata.Partition{Replicas: []kafka.BrokerID{u.opts.ID}, Directories: []kafka.DirectoryID{kafka.DirUnassigned}}
-	dirs, err := u.places(u.tp, anywhere)
+	dirs, err := u.dirs.Candidates(u.tp, anywhere)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (u *resumption) createLog(prefix *storage.Prefix, c storage.Config) error {
 	if err != nil {
 		return err
 	}
-	u.setAbsent(u.tp, nil)
+	u.dirs.SetAbsent(u.tp, nil)
 	return u.begin(log, prefix)
 }
 

@@ -115,7 +115,7 @@ func TestTwoFailedDirectories(t *testing.T) {
 	check(m.open())
 	for _, d := range m.dirs[1:] {
 		m.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
-		if d.Checkpoints().WriteHighWatermarks() == nil || d.online() {
+		if d.Checkpoints().WriteHighWatermarks() == nil || d.Online() {
 			t.Fatal("the directory has not failed")
 		}
 		m.fsys.SetFault(nil)

@@ -1,22 +1,21 @@
 package replica
 
 import (
-	"errors"
+	"cmp"
 	"iter"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/candidacy"
+	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -113,10 +112,10 @@ type Options struct {
 // Set contains all replicas of this broker. A lookup holds a read lock for a few nanoseconds.
 type Set struct {
 	opts          Options
+	dirs          *placement.Dirs
 	image         atomic.Pointer[metadata.Image]
 	racks         atomic.Pointer[kafka.RackRule] // of image
 	pairing       atomic.Pointer[pairing]
-	dirs          atomic.Pointer[dirList]
 	lostBrokers   atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
 	silentBrokers atomic.Pointer[[]kafka.BrokerID] // likewise
 
@@ -125,11 +124,9 @@ type Set struct {
 
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
-	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced and the other fields up to mu.
+	// directories may be created while it is held. It is acquired before mu. It guards the
+	// fields up to mu, and is held for the calls that change dirs.
 	changing   sync.Mutex
-	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
-	replaced   []kafka.TopicPartition        // for noteReplaced
 	ledger     candidacy.Ledger
 	leaderless candidacy.Leaderless
 	incomplete incompleteNotes
@@ -141,12 +138,6 @@ type Set struct {
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
 	byName map[string]*topic
 	byID   map[kafka.TopicID]*topic
-	// broken contains the partitions whose files exist but failed their check. They are neither
-	// served nor recreated.
-	broken map[kafka.TopicPartition]error
-	// absent contains the partitions that should be here but couldn't be created or that may be in
-	// an offline directory. The value is the reason.
-	absent map[kafka.TopicPartition]error
 	// removedCounts is the sum of the counters of the topics that are no longer here.
 	removedCounts Counts
 
@@ -162,9 +153,11 @@ type topic struct {
 
 // NewSet returns an empty set.
 func NewSet(o Options) *Set {
-	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
-		preferred: make(map[kafka.TopicPartition]*Dir)}
-	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
+	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic)}
+	s.dirs = placement.New(placement.Options{
+		ID: o.ID, Open: o.Dirs, Lost: o.LostDirs,
+		Cordoned: o.Cordoned, TakesChanges: s.takesChanges, Removed: o.Removed, Note: o.Note, Unique: o.Unique,
+	})
 	s.pairing.Store(new(pairing))
 	s.setImage(metadata.Empty())
 	return s
@@ -183,20 +176,12 @@ func (s *Set) broker(id kafka.BrokerID) (replication.Broker, bool) {
 }
 
 // Broken records that a partition's files failed their check.
-func (s *Set) Broken(p kafka.TopicPartition, err error) {
-	s.mu.Lock()
-	s.broken[p] = err
-	s.mu.Unlock()
-}
+func (s *Set) Broken(p kafka.TopicPartition, err error) { s.dirs.MarkBroken(p, err) }
 
-func (s *Set) brokenErr(p kafka.TopicPartition) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	err := s.broken[p]
-	if err == nil {
-		err = s.absent[p]
-	}
-	if err != nil {
+// offlineErr returns the error for clients if a partition has no log in service, or nil.
+func (s *Set) offlineErr(p kafka.TopicPartition) error {
+	broken, absent := s.dirs.WhyOffline(p)
+	if err := cmp.Or(broken, absent); err != nil {
 		return kerr.KafkaStorageError.With("Partition %v is offline: %v", p, err)
 	}
 	return nil
@@ -213,7 +198,7 @@ func (s *Set) Lookup(name string, partition int32) (*Replica, error) {
 		return r, nil
 	}
 	if t := s.Image().Topic(name); t != nil && t.Has(partition) {
-		if err := s.brokenErr(kafka.TopicPartition{Topic: name, Partition: partition}); err != nil {
+		if err := s.offlineErr(kafka.TopicPartition{Topic: name, Partition: partition}); err != nil {
 			return nil, err
 		}
 		return nil, kerr.NotLeaderOrFollower
@@ -234,7 +219,7 @@ func (s *Set) LookupID(id kafka.TopicID, partition int32) (*Replica, error) {
 	case t == nil:
 		return nil, kerr.UnknownTopicID
 	case t.Has(partition):
-		if err := s.brokenErr(kafka.TopicPartition{Topic: t.Name, Partition: partition}); err != nil {
+		if err := s.offlineErr(kafka.TopicPartition{Topic: t.Name, Partition: partition}); err != nil {
 			return nil, err
 		}
 		return nil, kerr.NotLeaderOrFollower
@@ -283,7 +268,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.finishRemovals(func(m *removal) bool { return !m.mayOutlast(image, s.opts.ID) })
-	defer s.noteReplaced()
+	defer s.dirs.NoteReplaced()
 	defer s.applyRole(now, image)()
 	if s.setImage(image) {
 		defer s.applyRacks(now)
@@ -292,7 +277,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	s.releaseDue = s.releaseDue || mayReleaseKept(changes)
 	defer s.releaseKept()
 	s.removeRenamed(changes)
-	s.pruneAbsent(image, changes)
+	s.dirs.PruneAbsent(image, changes)
 	for c := range changes.Topics() {
 		if c.Deleted {
 			s.removeDeleted(c.ID, c.Name)
@@ -327,35 +312,23 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	defer s.releaseKept()
 	for _, d := range s.Dirs() {
 		s.keepFound(d)
-		for _, l := range d.Logs() {
-			if why := s.strayBecause(image, l); why != nil && !s.claimable(l) {
-				s.markStray("partition", d, l, why)
-			}
-		}
+		s.dirs.SetAsideStrays(image, d, s.claimable)
 	}
-	for _, tp := range s.brokenPartitions() {
-		if t := image.Topic(tp.Topic); t == nil {
-			s.markStrayBroken(tp, errNoTopic)
-		} else if !t.Has(tp.Partition) {
-			s.markStrayBroken(tp, errNoReplica)
-		} else if s.ofOtherTopic(tp, t.ID) {
-			s.markStrayBroken(tp, errOtherTopic)
-		}
-	}
-	s.resolveDuplicates(image)
+	s.dirs.SetAsideBroken(image)
+	s.dirs.ResolveDuplicates(image)
 	s.claim()
-	s.resumeMoves(image)
+	s.dirs.ResolveFutures(image)
 	s.starting = true
 	for t := range image.Topics() {
 		s.applyTopic(now, image, t, t.Partitions())
 	}
 	s.starting = false
-	s.noteOffline()
-	s.noteMissingDirs()
-	s.noteReplaced()
-	s.noteMissing()
+	served := s.served()
+	s.dirs.NoteAbsent()
+	s.dirs.NoteReplaced()
+	s.dirs.NoteMissing(image, served)
 	s.incomplete.flush(s.opts.Note)
-	s.noteRenamed(image)
+	s.dirs.NoteRenamed(image, served)
 	s.reportLogEnds()
 }
 
@@ -377,9 +350,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 				s.removeReplica(r)
 			}
 			tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
-			s.setAbsent(tp, nil)
+			s.dirs.SetAbsent(tp, nil)
 			if !s.awaitsReports(&p) { // see claim
-				s.markStrayBroken(tp, errNoReplica)
+				s.dirs.MarkStrayBroken(tp, placement.ErrNoReplica)
 			}
 			continue
 		}
@@ -441,23 +414,20 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 // there is no usable log.
 func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata.Partition, c *TopicConfig) *Replica {
 	tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
-	s.mu.RLock()
-	broken := s.broken[tp]
-	s.mu.RUnlock()
-	if broken != nil {
+	if s.dirs.IsBroken(tp) {
 		return nil // the files may be the only copy; they were already reported
 	}
-	log := s.currentLog(tp)
+	log := s.dirs.Log(tp)
 	if log == nil {
-		var err error
-		log, err = s.createLog(now, tp, t.ID, p, c)
-		known := s.setAbsent(tp, err)
-		var offline *offlineDirError
-		var missing *missingDirError
+		err := s.checkRecovering(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, p)
+		if err == nil {
+			log, err = s.dirs.Create(now, tp, t.ID, p, c.Log)
+		}
+		known := s.dirs.SetAbsent(tp, err)
 		switch {
 		case err == nil:
-		case s.starting && (errors.As(err, &offline) || errors.As(err, &missing)):
-			return nil // all of these are reported together by noteOffline and noteMissingDirs
+		case s.starting && (placement.IsDirOffline(err) || placement.IsDirMissing(err)):
+			return nil // all of these are reported together by NoteAbsent
 		default:
 			if !known {
 				s.opts.Note("log could not be created", tp, err)
@@ -491,70 +461,6 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	return r
 }
 
-// isAdded reports whether a reassignment has added this broker's replica, which can't lead yet. A
-// further reassignment takes it out of Adding, and then only its deleted log shows that it left.
-func (s *Set) isAdded(d *Dir, tp kafka.TopicPartition, p *metadata.Partition) bool {
-	added := slices.Contains(p.Adding, s.opts.ID) || d.Missing().WasDeleted(tp)
-	return added && !slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), s.opts.ID)
-}
-
-// createLog creates a log in the directory it belongs to. If there are multiple candidates, it
-// tries the next one after a failure.
-func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID, p *metadata.Partition, c *TopicConfig) (*storage.Log, error) {
-	if err := s.checkRecovering(kafka.TopicIDPartition{TopicID: id, Partition: tp.Partition}, p); err != nil {
-		return nil, err
-	}
-	dirs, err := s.places(tp, p)
-	for _, d := range dirs {
-		var log *storage.Log
-		if log, err = d.Create(tp, id, c.Log, now); err == nil {
-			delete(s.preferred, tp)
-			if had, incomplete := extension.IncompleteEnd(p.Directory(s.opts.ID)); incomplete {
-				_ = log.Health().MarkEndMissing(max(had, 1)) // an error takes the directory offline
-			} else if s.isAdded(d, tp, p) {
-				_ = log.Health().AcceptEnd() // a checkpoint may still list the replica that was moved away
-			}
-			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost && !p.Incomplete(s.opts.ID) {
-				s.replaced = append(s.replaced, tp)
-			}
-			return log, nil
-		}
-	}
-	return nil, err
-}
-
-// setAbsent records the reason why a partition has no log. A nil err removes the record. It reports
-// whether the same reason was already recorded.
-func (s *Set) setAbsent(p kafka.TopicPartition, err error) (known bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if before := s.absent[p]; before != nil && err != nil {
-		known = before.Error() == err.Error()
-	}
-	if err == nil {
-		delete(s.absent, p)
-	} else {
-		s.absent[p] = err
-	}
-	return known
-}
-
-// pruneAbsent forgets the absent partitions of deleted topics. It asks the image, because a new
-// topic may have the name.
-func (s *Set) pruneAbsent(image *metadata.Image, changes *metadata.Changes) {
-	for c := range changes.Topics() {
-		if c.Deleted || c.Former != "" {
-			s.mu.Lock()
-			maps.DeleteFunc(s.absent, func(tp kafka.TopicPartition, _ error) bool {
-				t := image.Topic(tp.Topic)
-				return t == nil || !t.Has(tp.Partition)
-			})
-			s.mu.Unlock()
-			return
-		}
-	}
-}
-
 func (s *Set) enter(t *metadata.Topic, r *Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -581,9 +487,9 @@ func (s *Set) removeDeleted(id kafka.TopicID, name string) {
 	if t != nil {
 		s.removeTopic(t)
 	}
-	for _, tp := range s.brokenPartitions() {
+	for _, tp := range s.dirs.Broken() {
 		if tp.Topic == name {
-			s.markStrayBroken(tp, errDeleted)
+			s.dirs.MarkStrayBroken(tp, placement.ErrDeleted)
 		}
 	}
 }
@@ -595,22 +501,22 @@ func (s *Set) removeTopic(t *topic) {
 	delete(s.byID, t.id)
 	s.mu.Unlock()
 	for i, r := range t.partitions {
-		if r != nil && s.postponeRemoval(r, kerr.UnknownTopicOrPartition, s.deleteDir) {
+		if r != nil && s.postponeRemoval(r, kerr.UnknownTopicOrPartition, s.dirs.Delete) {
 			t.partitions[i] = nil
 		}
 	}
 	s.syncToKeep(t)
 	for _, r := range t.partitions {
 		if r != nil {
-			s.deleteLog(r, kerr.UnknownTopicOrPartition, s.deleteDir)
+			s.deleteLog(r, kerr.UnknownTopicOrPartition, s.dirs.Delete)
 		}
 	}
 }
 
 func (s *Set) removeReplica(r *Replica) {
 	s.leave(r)
-	if !s.postponeRemoval(r, kerr.NotLeaderOrFollower, s.deleteMoved) {
-		s.deleteLog(r, kerr.NotLeaderOrFollower, s.deleteMoved)
+	if !s.postponeRemoval(r, kerr.NotLeaderOrFollower, s.dirs.DeleteMoved) {
+		s.deleteLog(r, kerr.NotLeaderOrFollower, s.dirs.DeleteMoved)
 	}
 }
 
@@ -635,7 +541,7 @@ func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) 
 	s.ledger.Forget(r.key())
 	s.endMove(r, false)
 	s.deleteCancelled(r)
-	if d := s.dirOf(r.Log()); !s.keep(d, r.Log(), intact) {
+	if d := s.dirs.Of(r.Log()); !s.keep(d, r.Log(), intact) {
 		remove(d, r.Log())
 	}
 }
@@ -645,7 +551,7 @@ func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) 
 func (s *Set) Review(now time.Time) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	s.finishRemovals(func(m *removal) bool { return !m.dir.holdsUpRemovals() })
+	s.finishRemovals(func(m *removal) bool { return !holdsUpRemovals(m.dir) })
 	s.reviewIncomplete(now)
 	s.reportLogEnds()
 }

@@ -107,7 +107,7 @@ func TestRefusedReplicaIsForgottenWithItsTopic(t *testing.T) {
 	fill(t, w.fsys, w.led())
 	w.apply(topicRecord(2, "b"), partitionRecord(2, 0, self), partitionRecord(2, 1, self), topicRecord(3, "c"), partitionRecord(3, 0, self))
 	w.apply(&schema.RemoveTopicRecord{TopicID: w.set.Image().Topic("b").ID})
-	if len(w.set.absent) != 1 || w.set.absent[kafka.TopicPartition{Topic: "c"}] == nil {
-		t.Errorf("absent: %v", w.set.absent)
+	if got := w.set.dirs.OfflinePartitions(); len(got) != 1 || got[0] != (kafka.TopicPartition{Topic: "c"}) {
+		t.Errorf("offline: %v", got)
 	}
 }

@@ -191,7 +191,7 @@ func (s *Set) touch(d *Dir) {
 
 // answers reports whether try returns in time. If not, it counts as abandoned until it does.
 func (s *Set) answers(d *Dir, try func()) bool {
-	if s.opts.Detach == nil || s.opts.Now().Sub(d.triedAt) < tryEvery {
+	if s.opts.Detach == nil || s.opts.Now().Sub(d.TriedAt) < tryEvery {
 		return true
 	}
 	waits := d.Waits()
@@ -205,7 +205,7 @@ func (s *Set) answers(d *Dir, try func()) bool {
 		}
 	})
 	answered := decided.Swap(true)
-	d.triedAt = s.opts.Now()
+	d.TriedAt = s.opts.Now()
 	if !answered {
 		waits.Abandoned.Add(1)
 	}
@@ -308,11 +308,11 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 	}
 	log, image := r.Log(), s.Image()
 	m := &removal{
-		dir: s.dirOf(log), log: log, remove: remove,
+		dir: s.dirs.Of(log), log: log, remove: remove,
 		mustKeep: s.mustKeep(log), intact: !s.ledger.Doubts(r.key()), offset: image.Provenance().Offset,
 	}
 	m.entry, _ = kept.Get(image, r.topicID)
-	if !m.dir.online() || !m.mayOutlast(image, s.opts.ID) {
+	if !m.dir.Online() || !m.mayOutlast(image, s.opts.ID) {
 		return false
 	}
 	m.stop = sync.OnceFunc(func() { r.stop(why) })
@@ -330,7 +330,7 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 
 // holdsUpRemovals reports whether calls to the directory are known to hang. In a full one, they may
 // be waiting for the very space that a removal frees.
-func (d *Dir) holdsUpRemovals() bool {
+func holdsUpRemovals(d *Dir) bool {
 	hangs := d.Waits().Abandoned.Load() > 0 || d.Waits().AppendsStalled.Load()
 	return hangs && !d.Space().Full()
 }
@@ -340,7 +340,7 @@ func (s *Set) takesRemovals(d *Dir) bool {
 	if d.Space().Full() {
 		return true
 	}
-	return !d.holdsUpRemovals() && s.answers(d, func() {
+	return !holdsUpRemovals(d) && s.answers(d, func() {
 		s.touch(d)
 		_ = d.FS().SyncDir(d.Path()) // the removal meets the error again
 	})

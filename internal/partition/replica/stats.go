@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -165,7 +164,6 @@ func (s *Set) stats(wait bool) *Stats {
 	n := 0
 	s.mu.RLock()
 	stats.Total = s.removedCounts
-	failed := slices.AppendSeq(slices.Collect(maps.Keys(s.broken)), maps.Keys(s.absent))
 	for _, t := range s.byName {
 		topic := TopicStats{Name: t.name}
 		t.counters.addTo(&topic.Counts)
@@ -176,7 +174,7 @@ func (s *Set) stats(wait bool) *Stats {
 	s.mu.RUnlock()
 
 	offline := map[kafka.TopicPartition]bool{}
-	for _, tp := range failed {
+	for _, tp := range s.dirs.OfflinePartitions() {
 		if t := s.Image().Topic(tp.Topic); t != nil {
 			if p, ok := t.Partition(tp.Partition); ok && p.HasReplica(s.opts.ID) {
 				offline[tp] = true

@@ -528,7 +528,7 @@ func TestMutants(t *testing.T) {
 	add("DropTombstone", "a corrupt range isn't dropped beside its records", sourceCase("the manual's example"), "repair/plan.go", `lost && loss.within(q.d.Skip)`, `lost`)
 	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!tookLong ||`, `!tookLong || true ||`)
 	add("StartAfterCompacted", "a cleaner's gap moves no log start", sourceCase("the oldest file is compacted elsewhere"), "repair/loss.go", `q.compaction && q.d.First`, `false && q.d.First`)
-	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `s.replaceable(&p) && (!inELR || barred)`, `!inELR || barred`)
+	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= minISR`, `others+9 >= minISR`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)

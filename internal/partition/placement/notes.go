@@ -1,4 +1,4 @@
-package replica
+package placement
 
 import (
 	"cmp"
@@ -11,89 +11,19 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // This file handles differences between the metadata and the log directories found at startup. Each
 // of them is reported in a single line, which also contains advice for the operator.
 
-// markStray sets a log aside by renaming it to …-stray and reports its new location.
-func (s *Set) markStray(what string, d *Dir, l *storage.Log, why error) {
-	name, err := d.MarkStray(l, s.opts.Unique())
-	if err != nil {
-		s.opts.Note(what+" could not be set aside", l.Partition(), fmt.Errorf("%w: %w", why, err))
-		return
-	}
-	s.opts.Note(what+" set aside as stray", l.Partition(), fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
+// NoteAbsent reports the partitions whose directory is offline or missing.
+func (s *Dirs) NoteAbsent() {
+	s.noteOffline()
+	s.noteMissingDirs()
 }
-
-// brokenPartitions returns the partitions whose files failed their check, in order.
-func (s *Set) brokenPartitions() []kafka.TopicPartition {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.SortedFunc(maps.Keys(s.broken), kafka.TopicPartition.Compare)
-}
-
-// markStrayBroken sets aside the files of a partition that no longer belongs to this broker, if
-// they failed their check. Otherwise they would keep a later replica with the same name offline.
-func (s *Set) markStrayBroken(tp kafka.TopicPartition, why error) {
-	s.mu.Lock()
-	_, broken := s.broken[tp]
-	delete(s.broken, tp)
-	s.mu.Unlock()
-	if !broken {
-		return
-	}
-	for _, d := range s.Dirs() {
-		if !d.online() {
-			continue
-		}
-		if l := d.Log(tp); l != nil { // a sound duplicate of the damaged log
-			s.markStray("partition", d, l, why)
-			continue
-		}
-		s.markStrayOffline(d, tp, why)
-	}
-}
-
-// markStrayOffline sets aside the files of a partition whose log isn't open, if d has any.
-func (s *Set) markStrayOffline(d *Dir, tp kafka.TopicPartition, why error) {
-	name, err := d.MarkStrayOffline(tp, s.opts.Unique())
-	switch {
-	case err != nil:
-		s.opts.Note("partition could not be set aside", tp, err)
-	case name != "":
-		s.opts.Note("partition set aside as stray", tp, fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
-	}
-}
-
-// ofOtherTopic reports whether every directory of a damaged partition names a topic other than id.
-// A directory without a readable ID may hold the only copy of the current topic.
-func (s *Set) ofOtherTopic(tp kafka.TopicPartition, id kafka.TopicID) bool {
-	found := false
-	for _, d := range s.Dirs() {
-		if !d.online() {
-			continue
-		}
-		has, exists := d.OfflineTopicID(tp)
-		if exists && (has.IsZero() || has == id) {
-			return false
-		}
-		found = found || exists
-	}
-	return found
-}
-
-// Reasons for setting a log aside.
-var (
-	errNoTopic    = errors.New("the metadata has no such topic")
-	errNoReplica  = errors.New("the metadata has no such replica on this broker")
-	errOtherTopic = errors.New("the topic has another id in the metadata")
-	errDeleted    = errors.New("its topic was deleted while it was offline")
-)
 
 // noteOffline reports the partitions that may be in offline log directories.
-func (s *Set) noteOffline() {
+func (s *Dirs) noteOffline() {
 	var partitions []kafka.TopicPartition
 	var why *offlineDirError
 	s.mu.RLock()
@@ -113,7 +43,7 @@ const maxNamed = 10
 
 // noteMissingDirs reports partitions waiting for a log directory missing from log.dirs, in one line
 // per directory.
-func (s *Set) noteMissingDirs() {
+func (s *Dirs) noteMissingDirs() {
 	waiting := make(map[kafka.DirectoryID][]kafka.TopicPartition)
 	s.mu.RLock()
 	for tp, err := range s.absent {
@@ -129,23 +59,23 @@ func (s *Set) noteMissingDirs() {
 		s.opts.Note("partitions are offline because a log directory is missing", partitions[0], fmt.Errorf("log.dirs contains no directory with ID %v, which held %s. "+
 			"Is it missing from log.dirs, or not mounted? If its disk is permanently lost, each partition is copied here once another broker leads it. "+
 			"If one stays without a leader, start all brokers that have its records, keep the controllers running, and run kafka-leader-election.sh --election-type unclean. "+
-			"If no running replica has a log, that election starts the partition here without its records", id, list(partitions)))
+			"If no running replica has a log, that election starts the partition here without its records", id, List(partitions)))
 	}
 }
 
-// noteReplaced reports the logs that were created because their log directory is missing.
-func (s *Set) noteReplaced() {
+// NoteReplaced reports the logs that were created because their log directory is missing.
+func (s *Dirs) NoteReplaced() {
 	if len(s.replaced) == 0 {
 		return
 	}
 	slices.SortFunc(s.replaced, kafka.TopicPartition.Compare)
 	s.opts.Note("copying partitions from their leaders again, because their log directory is missing", s.replaced[0],
-		fmt.Errorf("no directory in log.dirs is the one that held %s. If you didn't remove or replace it, check log.dirs and the mounts", list(s.replaced)))
+		fmt.Errorf("no directory in log.dirs is the one that held %s. If you didn't remove or replace it, check log.dirs and the mounts", List(s.replaced)))
 	s.replaced = nil
 }
 
-// list joins the names of partitions for use in a sentence: "a-0, a-1 and b-0".
-func list(partitions []kafka.TopicPartition) string {
+// List joins the names of partitions for use in a sentence: "a-0, a-1 and b-0".
+func List(partitions []kafka.TopicPartition) string {
 	var names []string
 	for _, tp := range partitions[:min(len(partitions), maxNamed)] {
 		names = append(names, tp.String())
@@ -160,17 +90,17 @@ func list(partitions []kafka.TopicPartition) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// noteMissing reports the partitions that were recreated empty because their directory is missing.
-func (s *Set) noteMissing() {
-	for _, d := range s.Dirs() {
+// NoteMissing reports the partitions that were recreated empty because their directory is missing.
+func (s *Dirs) NoteMissing(image *metadata.Image, served Served) {
+	for _, d := range s.All() {
 		missing := d.Missing().Take()
-		if !d.online() {
+		if !d.Online() {
 			continue
 		}
 		for tp := range missing {
-			if r, err := s.Lookup(tp.Topic, tp.Partition); err != nil || r.Log().EndOffset() > 0 {
+			if l := served[tp]; l == nil || l.EndOffset() > 0 {
 				delete(missing, tp) // deleted in the meantime, or the log was moved manually
-			} else if p, _ := r.state(); s.isAdded(d, tp, &p) {
+			} else if p, _ := image.Topic(tp.Topic).Partition(tp.Partition); s.isAdded(d, tp, &p) {
 				delete(missing, tp)
 			}
 		}
@@ -183,11 +113,11 @@ func (s *Set) noteMissing() {
 	}
 }
 
-// noteRenamed reports partitions without a leader because the metadata places them in a directory
+// NoteRenamed reports partitions without a leader because the metadata places them in a directory
 // that this node doesn't have, while their logs are here. Either their log directory got a new id,
 // or the logs were moved to another one manually.
-func (s *Set) noteRenamed(image *metadata.Image) {
-	if len(s.offlineDirs()) > 0 {
+func (s *Dirs) NoteRenamed(image *metadata.Image, served Served) {
+	if len(s.Offline()) > 0 {
 		return // the metadata may refer to one of the offline directories
 	}
 	type change struct {
@@ -195,18 +125,18 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		was kafka.DirectoryID
 	}
 	changed := map[change][]kafka.TopicPartition{}
-	for _, r := range s.All() {
-		t := image.Topic(r.partition.Topic)
+	for tp, l := range served { // any order: they are sorted below
+		t := image.Topic(tp.Topic)
 		if t == nil {
 			continue
 		}
-		p, ok := t.Partition(r.partition.Partition)
-		d, was := s.dirOf(r.Log()), p.Directory(s.opts.ID)
+		p, ok := t.Partition(tp.Partition)
+		d, was := s.Of(l), p.Directory(s.opts.ID)
 		switch {
 		case !ok, was == kafka.DirLost, p.Incomplete(s.opts.ID): // the replica had failed, and is being reported again
-		case s.lacks(was) && p.Leader == kafka.NoBroker:
+		case s.Lacks(was) && p.Leader == kafka.NoBroker:
 			c := change{d, was}
-			changed[c] = append(changed[c], r.partition)
+			changed[c] = append(changed[c], tp)
 		}
 	}
 	for _, c := range slices.SortedFunc(maps.Keys(changed), func(a, b change) int {
@@ -215,7 +145,7 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		partitions := changed[c]
 		slices.SortFunc(partitions, kafka.TopicPartition.Compare)
 		s.opts.Note("partitions have no leader: their log directory has another id", partitions[0], fmt.Errorf("the metadata places %s in directory %v, but the id in %s/meta.properties is %v. The broker reports the new id, and the partitions can then be elected",
-			list(partitions), c.was, c.in.Path(), c.in.ID))
+			List(partitions), c.was, c.in.Path(), c.in.ID))
 	}
 }
 

@@ -1,4 +1,4 @@
-package replica
+package placement
 
 import (
 	"errors"
@@ -23,17 +23,17 @@ type copyOf struct {
 	log *storage.Log
 }
 
-// resolveDuplicates finds partitions with more than one log. If one log contains all records of the
+// ResolveDuplicates finds partitions with more than one log. If one log contains all records of the
 // others, it is kept. The others are deleted if the metadata places the replica in that log's
 // directory. Otherwise, or if they have saved or older records, they are set aside as stray. If no
 // log contains all records intact, all of them are kept and the partition is offline.
-func (s *Set) resolveDuplicates(image *metadata.Image) {
-	if len(s.Dirs()) < 2 {
+func (s *Dirs) ResolveDuplicates(image *metadata.Image) {
+	if len(s.All()) < 2 {
 		return
 	}
 	first := make(map[kafka.TopicPartition]copyOf)
 	var twice []kafka.TopicPartition
-	for _, d := range s.Dirs() {
+	for _, d := range s.All() {
 		for _, l := range d.Logs() {
 			tp := l.Partition()
 			if _, found := first[tp]; found {
@@ -45,7 +45,7 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 	}
 	for _, tp := range twice {
 		var copies []copyOf
-		for _, d := range s.Dirs() {
+		for _, d := range s.All() {
 			if l := d.Log(tp); l != nil {
 				copies = append(copies, copyOf{d, l})
 			}
@@ -58,7 +58,7 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 }
 
 // keepOne keeps the log that has all records of the other copies, if there is one.
-func (s *Set) keepOne(image *metadata.Image, tp kafka.TopicPartition, copies []copyOf) {
+func (s *Dirs) keepOne(image *metadata.Image, tp kafka.TopicPartition, copies []copyOf) {
 	var directory kafka.DirectoryID
 	if t := image.Topic(tp.Topic); t != nil {
 		if p, ok := t.Partition(tp.Partition); ok {
@@ -83,20 +83,20 @@ func (s *Set) keepOne(image *metadata.Image, tp kafka.TopicPartition, copies []c
 
 // retireDuplicate deletes c or sets it aside. assigned is set if the metadata places the replica in
 // the directory of keep.
-func (s *Set) retireDuplicate(c copyOf, keep *storage.Log, assigned bool) {
+func (s *Dirs) retireDuplicate(c copyOf, keep *storage.Log, assigned bool) {
 	why := fmt.Errorf("%s has all records of %s", keep.Path(), c.log.Path())
 	// They were deleted on purpose, or the log that stays has lost its first segments.
 	hasOlderRecords := c.log.LocalStartOffset() < min(keep.LocalStartOffset(), c.log.EndOffset())
 	switch {
 	case c.log.MayHaveSavedRecords():
-		s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
+		s.MarkStray("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
 	case hasOlderRecords:
-		s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.LocalStartOffset()))
+		s.MarkStray("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.LocalStartOffset()))
 	case assigned:
 		s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", c.log.Partition(), why)
-		s.deleteDir(c.dir, c.log)
+		s.Delete(c.dir, c.log)
 	default:
-		s.markStray("partition", c.dir, c.log, why)
+		s.MarkStray("partition", c.dir, c.log, why)
 	}
 }
 
@@ -130,7 +130,7 @@ func complete(copies []copyOf, directory kafka.DirectoryID) (copyOf, error) {
 }
 
 // withhold takes a partition offline and leaves all of its logs unchanged.
-func (s *Set) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
+func (s *Dirs) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
 	a, b := copies[0].log.Path(), copies[1].log.Path()
 	err := fmt.Errorf("%s and %s are both logs of this partition, and %w. Both were kept. %s", a, b, why, adviseOn(copies))
 	s.opts.Note("partition is offline, because two log directories have a log of it", tp, err)
@@ -139,7 +139,7 @@ func (s *Set) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
 			s.opts.Note("log could not be closed", tp, err)
 		}
 	}
-	s.Broken(tp, err)
+	s.MarkBroken(tp, err)
 }
 
 // adviseOn says which logs are damaged, and which one the operator should move.
