@@ -41,18 +41,21 @@ type Route struct {
 }
 
 // NewTable returns the table for one kind of listener. Only APIs with a route are served and
-// advertised, in the versions that Kafka 4.4 serves. unstable adds the latest unstable versions
-// (unstable.api.versions.enable). NewTable panics if Kafka does not serve an API on this kind of
-// listener, or if a key has two routes, because that is a programming error.
+// advertised, in the versions that Kafka 4.4 serves and that are implemented. unstable adds the
+// latest unstable versions (unstable.api.versions.enable). NewTable panics if Kafka does not serve
+// an API on this kind of listener, or if a key has two routes, because that is a programming error.
 func NewTable(kind Listener, unstable bool, routes ...Route) *rpc.Table {
 	t := new(rpc.Table)
 	for _, r := range routes {
 		a := schema.LookupAPI(r.Key)
+		newest, listed := implemented[kmsg.Key(r.Key)]
 		switch {
 		case a == nil || !kind.serves(a):
 			panic(fmt.Sprintf("API %d is not served by a %s's listener", r.Key, kind))
 		case r.Handle == nil:
 			panic(fmt.Sprintf("API %s has no handler", a.Name))
+		case !listed:
+			panic(fmt.Sprintf("API %s has no row in versions.go", a.Name))
 		case t.APIs[r.Key] != nil:
 			panic(fmt.Sprintf("API %s has two handlers", a.Name))
 		}
@@ -65,7 +68,7 @@ func NewTable(kind Listener, unstable bool, routes ...Route) *rpc.Table {
 			oldest = a.Min // only the quorum fetches there
 		}
 		t.APIs[r.Key] = &rpc.API{
-			Key: a.Key, Name: a.Name, Min: a.Min, Max: highest, Advertised: a.Advertised, Flexible: a.Flexible,
+			Key: a.Key, Name: a.Name, Min: a.Min, Max: min(highest, newest), Advertised: a.Advertised, Flexible: a.Flexible,
 			Oldest: oldest, Current: a.Min, Urgent: slices.Contains(urgent, kmsg.Key(r.Key)), Handle: r.Handle,
 		}
 	}
