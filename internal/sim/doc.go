@@ -24,7 +24,8 @@
 // node for each purpose. Requests are handled by the real handlers of package api. About half of
 // the servers don't read the next request until they have responded to the previous one, like
 // Kafka's. Packets arrive late, connections break, hang or are refused, and the nodes' clocks are
-// off by up to an hour. The other faults are in faults.go, disk.go, logdir.go and files.go.
+// off by up to an hour. The other faults are in faults.go, outages.go, disk.go, logdir.go and
+// files.go.
 //
 // A run first draws its configuration at random: sizes, versions, and the kind and frequency of
 // faults. Then the faults begin. After a while, the network heals and the cluster must make
