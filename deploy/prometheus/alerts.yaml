@@ -191,6 +191,16 @@ groups:
           action: "Run highwater lag, which names the cause and the remedy."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
 
+      - alert: HighwaterGroupKeepsRebalancing
+        # It also finds an application that fails before its first commit, and so has no lag.
+        expr: max by (job, consumergroup) (max_over_time(highwater_group_lag_cause{cause="rebalancing"}[5m]))
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The members of group {{ $labels.consumergroup }} keep joining and leaving."
+          action: "Run highwater lag, which names the member and its reason."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
+
       - alert: HighwaterUnreadRecordsExpiring
         # Less than a day is left, and the record has waited for a third of its life. A short retention alone raises nothing.
         expr: >-

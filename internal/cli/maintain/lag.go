@@ -83,7 +83,11 @@ func (m *maintenance) printLag(r *lag.Report, detailed bool) {
 				if p.Reader != nil {
 					reader = quoteIfOdd(p.Reader.ID) + "\t" + quoteIfOdd(p.Reader.Host)
 				}
-				partitions = append(partitions, fmt.Sprintf("%s-%d\t%d\t%s\t%s\t%s", t.Name, p.Partition, p.Offset, lagColumns(p.Amount), p.Cause, reader))
+				offset := "-"
+				if p.Offset >= 0 {
+					offset = fmt.Sprint(p.Offset)
+				}
+				partitions = append(partitions, fmt.Sprintf("%s-%d\t%s\t%s\t%s\t%s", t.Name, p.Partition, offset, lagColumns(p.Amount), p.Cause, reader))
 			}
 		}
 	}

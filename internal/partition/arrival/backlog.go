@@ -28,11 +28,13 @@ type Backlog struct {
 	Released bool `json:",omitzero"`
 }
 
-// Transaction is an open transaction, which has been the log's oldest for Age.
+// Transaction is an open transaction, which has been the log's oldest for Age. With AtLeast, it
+// had begun before this replica saw it.
 type Transaction struct {
 	Producer kafka.ProducerID
 	First    kafka.Offset
 	Age      time.Duration
+	AtLeast  bool `json:",omitzero"`
 }
 
 // Backlog describes the records from an offset on. The log has those from start up to end, and
@@ -48,7 +50,7 @@ func (h *History) Backlog(now time.Time, offset, start, localStart, end kafka.Of
 	b.Released = h.released != 0 && h.released.age(now) < 30*time.Second
 	// Where transactions overlap, dataEnd is not exact. One offset is then allowed for a marker.
 	if t := h.oldest; t.open && min(t.dataEnd, t.first-1) <= offset && offset <= t.first {
-		b.Transaction = &Transaction{t.producer, t.first, t.since.age(now)}
+		b.Transaction = &Transaction{t.producer, t.first, t.since.age(now), t.first < max(h.openedEnd, h.copiedEnd)}
 	}
 	i := h.find(offset)
 	if i < len(h.spans) {

@@ -52,6 +52,21 @@ func TestBacklog(t *testing.T) {
 	f(15, Backlog{Unexamined: true})
 }
 
+func TestAgeOfATransactionThatBeganUnseen(t *testing.T) {
+	f := func(first, copiedEnd int64, atLeast bool) {
+		t.Helper()
+		h := Opened(at(0), 10)
+		h.CopiedLate(copiedEnd)
+		h.SetOldestTransaction(at(0), 7, first)
+		if x := h.Backlog(at(5), first, 0, 0, 30).Transaction; x == nil || x.AtLeast != atLeast {
+			t.Errorf("%+v", x)
+		}
+	}
+	f(9, 0, true)
+	f(10, 0, false)
+	f(10, 11, true)
+}
+
 func TestOnlyDeletedDataCounts(t *testing.T) {
 	var h History
 	h.Arrived(at(0), 5)

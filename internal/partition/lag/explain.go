@@ -33,14 +33,14 @@ func (t *trial) explain(g *Group, p *Position) string {
 		if p.TransactionalID != "" {
 			name = fmt.Sprintf("Transaction %q of producer %d", p.TransactionalID, x.Producer)
 		}
-		return fmt.Sprintf("%s has blocked %v at offset %d for %s; make its application commit or abort it, or see highwater transactions.", name, p.TopicPartition, x.First, text(x.Age))
+		return fmt.Sprintf("%s has blocked %v at offset %d for %s; make its application commit or abort it, or see highwater transactions.", name, p.TopicPartition, x.First, ageText(x.Age, x.AtLeast))
 	case Stuck:
 		slow := "needs that long for one poll (then lower max.poll.records)"
 		if t.Type == "share" {
 			slow = "needs longer for one poll than share.record.lock.duration.ms"
 		}
 		return fmt.Sprintf("The group has stood at offset %d of %v for %s while records wait; see in the log of %v whether it hangs, fails on a record, doesn't commit, or %s.",
-			p.Offset, p.TopicPartition, text(min(p.age(), p.Progress.Standing)), t.readerName(p), slow)
+			p.Offset, p.TopicPartition, ageText(min(p.age(), p.Progress.Standing), p.Log.AtLeast && p.age() < p.Progress.Standing), t.readerName(p), slow)
 	case Throttled:
 		return fmt.Sprintf("A quota pauses the fetches of %v from %s; raise its consumer_byte_rate or request_percentage with highwater configs.", t.readerName(p), p.Topic)
 	case Offline:
@@ -94,11 +94,7 @@ func (t *trial) explainRebalances() string {
 }
 
 func (t *trial) explainSlow(g *Group, p *Position) string {
-	age := text(p.age())
-	if p.Log.AtLeast {
-		age = "at least " + age
-	}
-	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), age, p.TopicPartition)
+	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), ageText(p.age(), p.Log.AtLeast), p.TopicPartition)
 	read, written, known := t.rates()
 	if known {
 		evidence += fmt.Sprintf(", and the late partitions get %.1f records a second while %.1f are read", written, read)
@@ -108,7 +104,7 @@ func (t *trial) explainSlow(g *Group, p *Position) string {
 		return evidence + "; the trend isn't known yet, so add consumers or make them faster only if this lasts."
 	case g.Trend == Shrinking:
 		return fmt.Sprintf("%s; at this rate it catches up in %s.", evidence, FormatSeconds(int64(float32(g.Records)/(read-written))))
-	case t.Members >= len(t.Positions) && t.Type != "share":
+	case t.Members >= len(t.Positions)+len(t.Uncommitted) && t.Type != "share":
 		return evidence + "; make the consumers faster, because there is no partition left for another one."
 	}
 	return evidence + "; add consumers, or make them faster."
@@ -122,10 +118,12 @@ func (t *trial) explainUnknown(p *Position) string {
 		return fmt.Sprintf("The group has no commit in %v and no members, so records may wait there; start its consumers, or delete the group if nobody needs it.", u.TopicPartition)
 	case p == nil && t.Hidden:
 		return "The group has no commits that you may see, so its position is not known."
+	case p == nil && t.Members == 0:
+		return fmt.Sprintf("The group has no commits and no members, so its position is not known%s; start its consumers, or delete the group if nobody needs it.", t.lastDeparture())
 	case p == nil:
 		return "The group has not committed yet, so its position is not known."
 	case p.Log == nil:
-		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater consumer-groups --describe.", p.TopicPartition, p.Unanswered)
+		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater %s --describe.", p.TopicPartition, p.Unanswered, t.tool())
 	case p.Log.Unexamined:
 		return fmt.Sprintf("The leader of %v has restarted, and what follows offset %d is not known yet; ask again in a moment.", p.TopicPartition, p.Offset)
 	case p.doubtfulRemotely():
@@ -133,6 +131,8 @@ func (t *trial) explainUnknown(p *Position) string {
 			max(p.Offset, p.Log.Start), p.Offset+p.Log.Doubtful-1, p.TopicPartition)
 	case p.Offset > p.Log.End:
 		return fmt.Sprintf("The commit %d is beyond the end of %v at %d; if that lasts, reset the group's offset, or it may skip new records.", p.Offset, p.TopicPartition, p.Log.End)
+	case p.atOlderTransaction():
+		return fmt.Sprintf("The leader of %v is new or has restarted, and doesn't know how long a transaction has been open at offset %d; ask again in a minute.", p.TopicPartition, p.Log.Transaction.First)
 	case p.Log.AtLeast && !t.stands(p) && !t.trails(p):
 		return fmt.Sprintf("The leader of %v is new or has restarted, and doesn't know how long offset %d has waited; ask again in a minute.", p.TopicPartition, p.Offset)
 	case p.Progress.Rewound && !t.stands(p):
@@ -143,6 +143,14 @@ func (t *trial) explainUnknown(p *Position) string {
 		return fmt.Sprintf("No member has %v at the moment; ask again in a minute, and then check the group's assignor.", p.TopicPartition)
 	}
 	return fmt.Sprintf("The consumer or the coordinator has just started, so the progress in %v is not known yet; ask again in a minute.", p.TopicPartition)
+}
+
+// tool returns the tool for the group's type.
+func (t *trial) tool() string {
+	if t.Type == "share" || t.Type == "streams" {
+		return t.Type + "-groups"
+	}
+	return "consumer-groups"
 }
 
 func (t *trial) explainLoss(missed int64) string {
@@ -164,6 +172,13 @@ func (t *trial) explainLoss(missed int64) string {
 }
 
 func text(d time.Duration) string { return FormatSeconds(seconds(d)) }
+
+func ageText(age time.Duration, atLeast bool) string {
+	if atLeast {
+		return "at least " + text(age)
+	}
+	return text(age)
+}
 
 // FormatSeconds returns a time with its two largest units, up to hours.
 func FormatSeconds(n int64) string {

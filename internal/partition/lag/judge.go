@@ -25,6 +25,7 @@ package lag
 // where the group has no valid commit.
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -69,28 +70,22 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 		if worst == nil || graver > 0 || graver == 0 && p.age() > worst.age() {
 			worst, g.Cause = p, cause
 		}
-		amount := p.amount(cause, f.uncertain(now, p))
-		if len(g.Topics) == 0 || g.Topics[len(g.Topics)-1].Name != p.Topic {
-			g.Topics = append(g.Topics, Topic{Name: p.Topic})
-		}
-		topic := &g.Topics[len(g.Topics)-1]
-		topic.add(amount)
-		g.add(amount)
-		if detailed {
-			x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(t.now, p)}
-			if p.Log != nil {
-				x.End = p.Log.End
-			}
-			topic.Partitions = append(topic.Partitions, x)
+		t.add(&g, p, p.amount(cause, f.uncertain(now, p)), cause, detailed)
+	}
+	for i := range f.Uncommitted {
+		if p := &f.Uncommitted[i]; p.mayHaveRecords() {
+			t.add(&g, p, unknownAmount, Unknown, detailed)
 		}
 	}
-	if worst == nil && (f.Members > 0 || f.Hidden) {
-		g.Cause, g.Partial, g.AtLeast = Unknown, true, true
+	if worst == nil {
+		g.add(unknownAmount)
 	}
-	if g.Cause == None && f.firstUncommitted() != nil {
+	lacksCommit := worst == nil || f.firstUncommitted() != nil
+	if g.Cause == None && lacksCommit {
 		g.Cause, worst = Unknown, nil
 	}
-	if (g.Cause == None || g.Cause == Unknown) && (t.flaps() || t.Rebalance >= usualPatience) {
+	unsettled := t.flaps() || t.Rebalance >= usualPatience || lacksCommit && t.cyclesWithoutCommit()
+	if (g.Cause == None || g.Cause == Unknown) && unsettled {
 		g.Cause = Rebalancing
 	}
 	g.Trend = t.trend(g.Cause)
@@ -98,11 +93,33 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	return g
 }
 
+var unknownAmount = Amount{AtLeast: true, Partial: true}
+
+// add adds a partition's lag to the sums. It keeps the topics and their partitions sorted.
+func (t *trial) add(g *Group, p *Position, amount Amount, cause Cause, detailed bool) {
+	i, listed := slices.BinarySearchFunc(g.Topics, p.Topic, func(x Topic, name string) int { return cmp.Compare(x.Name, name) })
+	if !listed {
+		g.Topics = slices.Insert(g.Topics, i, Topic{Name: p.Topic})
+	}
+	topic := &g.Topics[i]
+	topic.add(amount)
+	g.add(amount)
+	if !detailed {
+		return
+	}
+	x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(t.now, p)}
+	if p.Log != nil {
+		x.End = p.Log.End
+	}
+	i, _ = slices.BinarySearchFunc(topic.Partitions, p.Partition, func(x Partition, n int32) int { return cmp.Compare(x.Partition, n) })
+	topic.Partitions = slices.Insert(topic.Partitions, i, x)
+}
+
 // WithoutCoordinator returns the verdict on a group whose partition of __consumer_offsets is
 // offline.
 func WithoutCoordinator(name string) Group {
 	return Group{
-		Name: name, Amount: Amount{AtLeast: true, Partial: true}, Trend: UnknownTrend, Cause: Offline,
+		Name: name, Amount: unknownAmount, Trend: UnknownTrend, Cause: Offline,
 		Explanation: "The group's coordinator is offline; highwater doctor says how to bring it back.",
 	}
 }
@@ -154,7 +171,7 @@ func (p *Position) noCause() Cause {
 	switch {
 	case p.Log.Unexamined && p.Log.Damaged:
 		return Offline
-	case p.Log.Unexamined || p.Log.AtLeast || p.doubtfulRemotely() || p.Offset > p.Log.End:
+	case p.Log.Unexamined || p.Log.AtLeast || p.doubtfulRemotely() || p.atOlderTransaction() || p.Offset > p.Log.End:
 		return Unknown
 	}
 	return None
@@ -185,12 +202,14 @@ func (f *Facts) knownReader(now time.Time, p *Position) *Client {
 // firstUncommitted returns a partition without a commit that may have records, or nil.
 func (f *Facts) firstUncommitted() *Position {
 	for i := range f.Uncommitted {
-		if p := &f.Uncommitted[i]; p.Log == nil || p.Log.Start < p.Log.End {
+		if p := &f.Uncommitted[i]; p.mayHaveRecords() {
 			return p
 		}
 	}
 	return nil
 }
+
+func (p *Position) mayHaveRecords() bool { return p.Log == nil || p.Log.Start < p.Log.End }
 
 func (t *trial) abandoned(p *Position) bool { return !t.hasConsumer(t.now, p) }
 
@@ -241,6 +260,12 @@ func (t *trial) flaps() bool {
 // slowCycles holds three rounds of a member that exceeds the default max.poll.interval.ms.
 const slowCycles = 20 * time.Minute
 
+// cyclesWithoutCommit finds the members that keep failing before their first commit, however slowly.
+func (t *trial) cyclesWithoutCommit() bool {
+	left := returns(t.recent(slowCycles))
+	return len(left) >= 3 && t.Commits[0].Before(left[len(left)-3].At)
+}
+
 // unsettled reports whether rebalances explain a late partition.
 func (t *trial) unsettled(p *Position) bool {
 	rounds, last := 0, time.Time{}
@@ -279,6 +304,11 @@ func (p *Position) doubtfulRemotely() bool {
 	return l != nil && !l.Unread && !l.Unexamined && l.Doubtful > 0 && p.Offset+l.Doubtful > l.Start
 }
 
+// atOlderTransaction reports whether the next record belongs to a transaction of unknown age.
+func (p *Position) atOlderTransaction() bool {
+	return p.Log.Transaction != nil && p.Log.Transaction.AtLeast
+}
+
 func (p *Position) unread() bool { return p.Log != nil && p.Log.Unread }
 
 func (p *Position) age() time.Duration {
@@ -297,13 +327,14 @@ func (p *Position) amount(cause Cause, uncertain int64) Amount {
 		}
 		return a
 	}
-	if !p.unread() && cause != Transaction {
+	blocked := cause == Transaction || p.atOlderTransaction()
+	if !p.unread() && !blocked {
 		return a
 	}
 	a.Records = max(l.End-max(p.Offset+p.Finished, l.Start), 0)
 	a.Seconds, a.AtLeast, a.Partial = seconds(p.age()), l.AtLeast, l.ExpiryUnknown
-	if cause == Transaction {
-		a.Seconds = max(a.Seconds, seconds(l.Transaction.Age))
+	if blocked {
+		a.Seconds, a.AtLeast = max(a.Seconds, seconds(l.Transaction.Age)), a.AtLeast || l.Transaction.AtLeast
 	}
 	if l.Expires != nil {
 		a.ExpiresIn = new(seconds(*l.Expires))

@@ -120,9 +120,39 @@ func TestJudge(t *testing.T) {
 	f(50*s, 50*s, Stuck, "max.poll.records", uncommitted(0))
 	f(50*s, 50*s, Stuck, "share.record.lock.duration.ms", func(f *Facts, _ *Position) { f.Type = "share" })
 	f(50*s, 50*s, Stuck, "log of the partition's consumer", empty, outsider, func(_ *Facts, p *Position) { p.Fetches, p.OtherOutsider = true, true })
+	noCommits := func(f *Facts, _ *Position) { f.Positions = nil }
+	f(0, 0, Unknown, "no commits and no members", empty, noCommits)
+	f(0, 0, Rebalancing, "3 times", empty, noCommits, cycles(300*s, true))
+	f(0, 0, Unknown, "not committed yet", noCommits, cycles(300*s, false))
+	f(0, 0, Unknown, "no commit in t-1", uncommitted(0), cycles(300*s, true), func(f *Facts, _ *Position) { f.Commits = Rhythm{now} })
+	f(90*s, s, Slow, "add consumers, or", uncommitted(0))
+	f(0, 0, Unknown, "try highwater share-groups", func(f *Facts, p *Position) { f.Type, p.Log = "share", nil })
+	restarted := func(_ *Facts, p *Position) { p.Log.Transaction.AtLeast = true }
+	f(0, time.Hour, Unknown, "how long a transaction", open(15*s), restarted)
+	f(0, time.Hour, Transaction, "for at least 45s", open(45*s), restarted)
+	f(50*s, time.Hour, Stuck, "for at least 50s", func(_ *Facts, p *Position) { p.Log.AtLeast = true })
 	f(s, s, NoMembers, `left 3s ago with the reason "poll timeout"`, empty, func(f *Facts, _ *Position) {
 		f.Events = []Event{{At: now.Add(-3 * s), Kind: Left, Reason: "poll timeout"}}
 	})
+}
+
+func TestSumsLeaveOutNoPartitionInSilence(t *testing.T) {
+	in, p := facts(90*s, s)
+	p.Partition = 1
+	for _, topic := range []string{"t", "other"} {
+		in.Uncommitted = append(in.Uncommitted, Position{TopicPartition: kafka.TopicPartition{Topic: topic}, Offset: kafka.NoOffset, Log: p.Log})
+	}
+	g := Judge(now, in, true)
+	var got []string
+	for _, topic := range g.Topics {
+		for _, x := range topic.Partitions {
+			got = append(got, fmt.Sprintln(topic.Name, topic.Partial, x.Partition, x.Offset, x.Cause))
+		}
+	}
+	want := "other true 0 -1 unknown\nt true 0 -1 unknown\nt true 1 10 slow\n"
+	if !g.Partial || g.Records != 90 || g.Cause != Slow || strings.Join(got, "") != want {
+		t.Errorf("%+v", g)
+	}
 }
 
 func TestExpires(t *testing.T) {

@@ -72,8 +72,8 @@ type Topic struct {
 // Partition is a group's lag in one partition.
 type Partition struct {
 	Partition int32        `json:"partition"`
-	Offset    kafka.Offset `json:"offset"`
-	End       kafka.Offset `json:"end"` // -1 if unknown
+	Offset    kafka.Offset `json:"offset"` // -1 without a commit
+	End       kafka.Offset `json:"end"`    // -1 if unknown
 	Amount
 	Cause  Cause   `json:"cause"`
 	Reader *Client `json:"reader,omitempty"`

@@ -30,6 +30,7 @@ tests:
       - {series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="kafka",instance="a"}', values: 0x20 1x3 0x70}
       - {series: 'kafka_consumergroup_lag_sum{job="kafka",instance="a",consumergroup="readers",topic="orders"}', values: 5000x30 90000x3 5000x60}
       - {series: 'highwater_group_uncertain_offsets{job="kafka",instance="a",consumergroup="readers",topic="orders"}', values: 0x90}
+      - {series: 'highwater_group_lag_cause{job="kafka",instance="a",consumergroup="readers",cause="rebalancing"}', values: _x20 1x19 stale}
       - {series: 'highwater_group_retention_left_seconds{job="kafka",instance="a",consumergroup="readers",topic="orders"}', values: 3600x90}
       - {series: 'highwater_damaged_ranges{job="kafka",instance="a"}', values: 0x20 1x9 0x70}
       - {series: 'highwater_admission_saturated_seconds_total{job="kafka",instance="a",resource="disk_writes",directory="/data"}', values: 0+30x90}
@@ -78,6 +79,15 @@ tests:
       - expr: *fired
         eval_time: 90m
         exp_samples: [{labels: '{alertname="HighwaterPartitionsOffline",job="kafka"}', value: 1}]
+
+  - name: an application keeps failing before its first commit
+    interval: 1m
+    input_series:
+      - {series: 'highwater_group_lag_cause{job="kafka",instance="a",consumergroup="readers",cause="rebalancing"}', values: _x20 1x20 stale _ 1x50}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="HighwaterGroupKeepsRebalancing",job="kafka",consumergroup="readers"}', value: 1}]
 
   - name: too few replicas are in sync
     interval: 1m
