@@ -44,7 +44,7 @@ func restoreMutants(caughtBy mutantAdder) {
 	f("sync", "a restore ends with synced logs", broker, "log.Flush(l.End)", "nil")
 	f("compare", "and only if they have the point's offsets", decisions, "len(unfinished) > 0", "false")
 	f("hold", "old records don't expire", decisions, "d.setFlag(img, describe.ClusterDefaults, holdKey, true)", "")
-	f("gap", "an only replica ends before a gap in its unsynced records", "partition/replica/incomplete.go", "Role != pair.Restoring", "Role != pair.Unknown")
+	f("gap", "an only replica ends before a gap in its unsynced records", "partition/replica/recovery.go", "Role != pair.Restoring", "Role != pair.Unknown")
 
 	f = caughtBy(restoreWithLostSegment)
 	f("given-up", "no records are given up during a restore", "node/standbyagent/repair.go", " || k.state.Role == pair.Restoring", "")

@@ -231,7 +231,7 @@ func TestStalledMove(t *testing.T)     { sweep(t, 2, stalledMove) }
 var rackMutants = []smallMutant{
 	{"CommitInOneRack", "the high watermark waits for the racks", mutant.Edit{"partition/replication/leader.go", `l.lacksRack = !l.spans(p.ISR)`, ``}, lostSite},
 	{"ForgetOtherSite", "the last member in a needed rack stays eligible", mutant.Edit{"cluster/controller/change.go", `&& b.racks.Met(b.replicas, b.adding, b.isr) {`, `{`}, lostSite},
-	{"KeepOldRackRule", "leaders follow the setting", mutant.Edit{"partition/replica/set.go", `defer s.applyRacks(now)`, ``}, lostSite},
+	{"KeepOldRackRule", "leaders follow the setting", mutant.Edit{"partition/replica/apply.go", `defer s.applyRacks(now)`, ``}, lostSite},
 	{"DropLastOfRack", "a leader keeps a silent follower whose rack it needs", mutant.Edit{"partition/replication/leader.go", `&& l.spans(keep)`, ``}, lostSite},
 	{"RemoveLastOfRack", "the controller keeps an absent broker whose rack is needed", mutant.Edit{"cluster/controller/absent.go", `|| !c.spans(p, sure)`, ``}, lostSite},
 	{"LowerKeepsELR", "a lower setting clears the ELR", mutant.Edit{"cluster/controller/racks.go", `next.Min < c.racks.Min {`, `false {`}, racked(nil)},

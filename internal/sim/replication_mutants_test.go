@@ -63,7 +63,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 
 	// Followers (KIP-101, KIP-279, KIP-320).
 	{"KeepOldLeaderEpoch", "a follower takes over each new leader epoch, even of the same leader", []mutant.Edit{
-		{"partition/replica/set.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
+		{"partition/replica/apply.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
 	}, churning},
 	{"FetcherKeepsEpoch", "a fetcher starts over with a partition whose leader has a new epoch", []mutant.Edit{
 		{"partition/fetchloop/copier.go", `follows := ok &&`, `if p.request > 0 { at.LeaderEpoch = p.asked.LeaderEpoch }; follows := ok &&`},
@@ -106,7 +106,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"cluster/controller/change.go", `b.isr, b.replicas, b.removing, b.adding = isr,`, `b.isr, b.replicas, b.removing, b.adding = b.isr,`},
 	}, churning},
 	{"KeepMovedLog", "a broker deletes the log of a replica that has moved away", []mutant.Edit{
-		{"partition/replica/set.go", `s.removeReplica(r)`, ``},
+		{"partition/replica/apply.go", `s.removeReplica(r)`, ``},
 	}, churning},
 
 	// The start of the log, and its readers.

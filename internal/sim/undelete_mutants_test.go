@@ -8,7 +8,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 		control  = "cluster/controller/kept.go"
 		logs     = "partition/storage/kept.go"
 		replicas = "partition/replica/kept.go"
-		set      = "partition/replica/set.go"
+		set      = "partition/replica/apply.go"
 		offsets  = "coordinator/group/offsets_kept.go"
 	)
 	f := caughtBy(onKeptTopic((*undeletion).rounds))

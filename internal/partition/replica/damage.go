@@ -6,15 +6,11 @@ package replica
 import (
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -91,14 +87,6 @@ func (r *Replica) noteRead(log *storage.Log, reader Reader, offset kafka.Offset)
 	default:
 		log.Health().NoteRefetch(last, second, third)
 	}
-}
-
-// state returns the partition in the newest metadata.
-func (r *Replica) state() (metadata.Partition, bool) {
-	if t := r.set.Image().TopicByID(r.topicID); t != nil {
-		return t.Partition(r.partition.Partition)
-	}
-	return metadata.Partition{}, false
 }
 
 // Lags reports whether the replica is a follower that isn't known to have caught up.
@@ -182,186 +170,6 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 	}
 	r.resign()
 	return true
-}
-
-// failures has the replicas that damage has taken offline. Its lock stands alone.
-type failures struct {
-	mu       sync.Mutex
-	replicas []*Replica
-}
-
-func (f *failures) add(r *Replica, why error) {
-	if errors.As(why, new(*logfile.CorruptError)) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.replicas = append(f.replicas, r)
-	}
-}
-
-func (f *failures) take() (all []*Replica) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	all, f.replicas = f.replicas, nil
-	return all
-}
-
-// RefuseFailed treats the logs of replicas that damage has taken offline as if the start had
-// refused them. They can then be reopened.
-func (s *Set) RefuseFailed() {
-	for _, r := range s.failures.take() {
-		s.refuse(r)
-	}
-}
-
-func (s *Set) refuse(r *Replica) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	l, why := r.Log(), r.role.Load().offline
-	if r.Stopped() || l.Dir().Err() != nil {
-		return
-	}
-	_ = l.Flush(l.EndOffset()) // unless the log has failed
-	// Recovery may truncate what isn't synced, and no new broker epoch would tell the controller.
-	p, _ := r.state()
-	safe := len(p.Replicas) <= 1 || l.RecoveryPoint() >= l.EndOffset()
-	switch m := s.Membership(r.partition); {
-	case m.OutOfSync:
-		safe = r.fenceFetches(&p)
-	case m.Eligible && safe && l.Health().AwaitsRepair(): // a copy may take its place
-		safe = r.fenceFetches(&p)
-	}
-	if !safe {
-		s.failures.add(r, why)
-		return
-	}
-	s.dirs.MarkBroken(r.partition, why)
-	s.retire(r)
-	l.Dir().RepairQueue().Refuse(l, why)
-}
-
-// Reopenable reports whether the log that d has refused is this broker's only one of a replica. It
-// also returns the log's configuration.
-func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config, bool) {
-	broken := s.dirs.IsBroken(p)
-	image := s.Image()
-	t := image.Topic(p.Topic)
-	if !broken || t == nil || !t.Has(p.Partition) {
-		return storage.Config{}, false
-	}
-	state, _ := t.Partition(p.Partition)
-	elsewhere := slices.ContainsFunc(s.Dirs(), func(o *Dir) bool {
-		_, exists := o.OfflineTopicID(p)
-		return exists != (o.Dir == d)
-	})
-	return s.opts.Config(image, p.Topic).Log, state.HasReplica(s.opts.ID) && !elsewhere
-}
-
-// Retired reports whether an operator has given up another broker's replica, by unregistering that
-// broker. In a migration or a recovered quorum it may never have registered, so a reassignment
-// must be removing it too.
-func (s *Set) Retired(image *metadata.Image, id kafka.BrokerID, p *metadata.Partition) bool {
-	if image.Broker(id) != nil {
-		return false
-	}
-	deletionsHeld := s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
-	recovered := s.awaitsReports(p) || deletionsHeld
-	mayBeUnknown := recovered || image.ZkMigration().Running()
-	return !mayBeUnknown || slices.Contains(p.Removing, id)
-}
-
-// Membership says how much a partition needs this broker's replica.
-type Membership struct {
-	Leader     kafka.BrokerID
-	ISR        []kafka.BrokerID
-	CleanSince kafka.LeaderEpoch // of the last unclean election
-	Position   int               // of this broker among the replicas
-	Follows    bool              // another broker leads
-	// AwaitsFollowers is set if it leads, and the ISR has no other member, or too few to commit.
-	AwaitsFollowers bool
-	// Whole has the other replicas that are online, and not known to lack records.
-	Whole []kafka.BrokerID
-	// LeaderIncomplete is set if the leader was elected although it lacks records.
-	LeaderIncomplete bool
-	// OthersMeetMinISR is set if another broker leads, and the others in the ISR meet
-	// min.insync.replicas. If this one is a member, they must also be in enough racks. It is never
-	// set while this one is in the ELR.
-	OthersMeetMinISR bool
-	// OutOfSync is set if another broker leads, and this one is outside the ISR and the ELR.
-	OutOfSync bool
-	// Eligible is set if another broker leads, and this one is in the ELR.
-	Eligible bool
-	// Unelectable is set if it is OutOfSync, or Eligible but reported as lost or incomplete.
-	// Kafka's controller keeps such a replica in the ELR, and doesn't elect it.
-	Unelectable bool
-}
-
-// Membership returns what the newest metadata says about a replica, which need not be online.
-func (s *Set) Membership(tp kafka.TopicPartition) Membership {
-	image, id := s.Image(), s.opts.ID
-	t := image.Topic(tp.Topic)
-	if t == nil || !t.Has(tp.Partition) {
-		return Membership{Leader: kafka.NoBroker}
-	}
-	p, _ := t.Partition(tp.Partition)
-	others := len(p.ISR)
-	if p.InISR(id) {
-		others--
-	}
-	whole := slices.DeleteFunc(slices.Clone(p.Replicas), func(other kafka.BrokerID) bool {
-		b := image.Broker(other)
-		return other == id || b == nil || b.Fenced || !b.HasDirectory(p.Directory(other))
-	})
-	follows := p.Leader != kafka.NoBroker && p.Leader != id
-	minISR := min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas))
-	commits := len(p.ISR) >= minISR && s.spans(&p, p.ISR)
-	enoughReplicas := others >= minISR
-	enoughRacks := !p.InISR(id) || s.spans(&p, s.others(p.ISR))
-	inELR := slices.Contains(p.ELR, id)
-	replaceable := placement.Replaceable(&p, id)
-	barred := p.Directory(id) == kafka.DirLost || p.Incomplete(id)
-	return Membership{
-		Leader:           p.Leader,
-		ISR:              p.ISR,
-		CleanSince:       p.CleanSince,
-		Position:         slices.Index(p.Replicas, id),
-		Follows:          follows,
-		AwaitsFollowers:  p.Leader == id && (others == 0 || !commits),
-		Whole:            whole,
-		LeaderIncomplete: p.Incomplete(p.Leader),
-		OthersMeetMinISR: follows && enoughReplicas && enoughRacks && !inELR,
-		OutOfSync:        replaceable && !inELR,
-		Eligible:         replaceable && inELR,
-		Unelectable:      replaceable && (!inELR || barred),
-	}
-}
-
-// Reopen calls before, and then takes the log that d has refused into service. It returns
-// storage.ErrChanged instead if the log is no longer that of a replica of the topic with this id.
-func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, before func() error) (storage.Recovery, error) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	image := s.Image()
-	config, ok := s.Reopenable(d, p)
-	if !ok || image.Topic(p.Topic).ID != id {
-		return storage.Recovery{}, storage.ErrChanged
-	}
-	t := image.Topic(p.Topic)
-	state, _ := t.Partition(p.Partition)
-	// A log that has lost its end must not be elected. After a restart, the controller knows that.
-	electable := len(state.Replicas) > 1 && !s.Membership(p).Unelectable
-	if short, _ := d.EndsEarly(logfile.PartitionDir{Name: p.String(), Partition: p}); short && electable {
-		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits until the other replicas can do without it; or restart this node")
-	}
-	if err := before(); err != nil {
-		return storage.Recovery{}, err
-	}
-	_, found, err := d.RepairQueue().Reopen(p, config, now)
-	if err != nil {
-		return found, err
-	}
-	s.dirs.ForgetBroken(p)
-	s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(p.Partition, state) })
-	return found, nil
 }
 
 // NextAborts answers repair.Replicas.NextAborts.

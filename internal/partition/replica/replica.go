@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -105,6 +106,14 @@ func (r *Replica) key() kafka.TopicIDPartition {
 // Log returns the partition's log, for reading. Only the Replica may append to it or truncate it.
 // After a move to another log directory, Log returns a different log with the same content.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
+
+// state returns the partition in the newest metadata.
+func (r *Replica) state() (metadata.Partition, bool) {
+	if t := r.set.Image().TopicByID(r.topicID); t != nil {
+		return t.Partition(r.partition.Partition)
+	}
+	return metadata.Partition{}, false
+}
 
 // ErrProducersHidden is the answer of a log that awaits a repair. An empty list would tell the
 // controller that no transaction lacks its marker.

@@ -514,7 +514,7 @@ func TestMutants(t *testing.T) {
 	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
 	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.scanRemoved(v)`, ``)
 	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.Health().noteRemoved(err)`, ``)
-	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
+	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/reopen.go", `short && electable {`, `short && electable && false {`)
 	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
@@ -528,8 +528,8 @@ func TestMutants(t *testing.T) {
 	add("DropTombstone", "a corrupt range isn't dropped beside its records", sourceCase("the manual's example"), "repair/plan.go", `lost && loss.within(q.d.Skip)`, `lost`)
 	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!tookLong ||`, `!tookLong || true ||`)
 	add("StartAfterCompacted", "a cleaner's gap moves no log start", sourceCase("the oldest file is compacted elsewhere"), "repair/loss.go", `q.compaction && q.d.First`, `false && q.d.First`)
-	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
-	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= minISR`, `others+9 >= minISR`)
+	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
+	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
 	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
