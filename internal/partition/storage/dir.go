@@ -547,7 +547,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 	}
 	synced := d.checkpoints.RecoveryPoint(p)
 	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
-	if err == nil && l.topicID.IsZero() {
+	if err == nil && l.TopicID().IsZero() {
 		err = l.SetTopicID(id)
 	}
 	if err != nil {
@@ -583,7 +583,7 @@ func (d *Dir) makeDir(l *Log, id kafka.TopicID) error {
 	if err != nil {
 		return d.fail(fmt.Errorf("create log %s: %w", l.path, err))
 	}
-	l.topicID = id
+	l.topicID.Store(&id)
 	return nil
 }
 

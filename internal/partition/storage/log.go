@@ -21,6 +21,8 @@ type Log struct {
 	files *Files
 
 	config atomic.Pointer[Config]
+	// topicID is nil or zero without partition.metadata.
+	topicID atomic.Pointer[kafka.TopicID]
 	// view is the list of segments, which is never empty and ends with the active segment. The list
 	// is immutable; changes replace it.
 	view atomic.Pointer[view]
@@ -93,7 +95,6 @@ type Log struct {
 	// append holds it during its buffered write, but it is never held during a sync, except when a
 	// log is opened, truncated or closed.
 	mu         sync.Mutex
-	topicID    kafka.TopicID
 	producers  *producer.State
 	suspension producerSuspension
 	verifying  producer.Verifications
@@ -126,11 +127,13 @@ func (l *Log) Path() string {
 	return l.path
 }
 
-// TopicID returns the topic id in partition.metadata, or the zero id if the file doesn't exist.
+// TopicID returns the topic id in partition.metadata, or the zero id if the file doesn't exist. It
+// takes no lock, because metadata asks for it while an append hangs.
 func (l *Log) TopicID() kafka.TopicID {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.topicID
+	if id := l.topicID.Load(); id != nil {
+		return *id
+	}
+	return kafka.TopicID{}
 }
 
 // SetTopicID writes partition.metadata if it doesn't exist because the log predates topic ids. If
@@ -142,15 +145,15 @@ func (l *Log) SetTopicID(id kafka.TopicID) error {
 	switch {
 	case l.closed != nil:
 		return l.closed
-	case l.topicID == id:
+	case l.TopicID() == id:
 		return nil
-	case !l.topicID.IsZero():
-		return fmt.Errorf("log of %v has topic id %v, not %v", l.partition, l.topicID, id)
+	case !l.TopicID().IsZero():
+		return fmt.Errorf("log of %v has topic id %v, not %v", l.partition, l.TopicID(), id)
 	}
 	if err := vfs.WriteFileAtomic(l.fs, l.path, logfile.PartitionMetadataFile, logfile.EncodePartitionMetadata(id)); err != nil {
 		return l.fail(fmt.Errorf("write %s of %v: %w", logfile.PartitionMetadataFile, l.partition, err))
 	}
-	l.topicID = id
+	l.topicID.Store(&id)
 	return nil
 }
 

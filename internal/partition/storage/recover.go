@@ -351,18 +351,20 @@ func (l *opening) loadSmallFiles(names []string) error {
 			return fmt.Errorf("read %s: %w", name, err)
 		}
 		b = bytes.TrimRight(b, "\x00")
-		if l.topicID, err = logfile.DecodePartitionMetadata(b); err != nil {
+		id, err := logfile.DecodePartitionMetadata(b)
+		if err != nil {
 			if !logfile.BeginsPartitionMetadata(b) {
 				return logfile.Corrupt(name, err)
 			}
 			// A power failure before the first Flush can leave the file empty or truncated. The
 			// owner has the topic id from the metadata.
 			l.found.note("partition.metadata is damaged; taking the topic id from the metadata log", "error", logfile.CorruptAt(name, -1, "%v", err))
-			l.topicID = kafka.TopicID{}
+			id = kafka.TopicID{}
 			if err := l.fs.Remove(name); err != nil {
 				return fmt.Errorf("remove %s: %w", name, err)
 			}
 		}
+		l.topicID.Store(&id)
 	}
 	if _, found := slices.BinarySearch(names, logfile.EpochsFile); !found {
 		return l.rebuildEpochs(math.MaxInt64)
