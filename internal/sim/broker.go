@@ -72,9 +72,11 @@ type broker struct {
 	disks        []byte // the same for directories
 	logEnds      []byte // and for the logs without a leader
 	waiting      uint64 // calls that wait for the slow disk
+	heldUp       uint64 // handlers that wait for a call that hangs
 	// ticks says when decider, lifecycle and watch are due next; zero if nothing is planned.
 	ticks [3]time.Time
 
+	guards
 	dirs     []*replica.Dir
 	found    logdirs.Start
 	offline  *replica.Dir // the one of dirs that has failed, or nil
@@ -148,6 +150,9 @@ func newBroker(n *raftNode) (*broker, error) {
 	b.register()
 	if n.reserve() > 0 {
 		b.soon(b.checkSpace)
+	}
+	if n.c.data.cfg.Guarded {
+		b.guardDirs()
 	}
 	if n.canVote {
 		b.control()
@@ -310,7 +315,7 @@ func (b *broker) commit(batch raftloop.Batch) {
 	}
 	if !b.applying {
 		b.applying = true
-		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond+b.stall()+b.n.diskDelay(), b.apply)
+		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond+b.stall()+b.n.writeDelay(b.dir().Name), b.apply)
 	}
 }
 

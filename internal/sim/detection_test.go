@@ -31,6 +31,7 @@ func TestDetection(t *testing.T) {
 	f("Firewall", (*trial).firewall)
 	f("SlowDisk", (*trial).slowDisk)
 	f("BusyDisk", (*trial).busyDisk)
+	f("LoadedDiskHangs", (*trial).loadedDiskHangs)
 	f("StuckClients", (*trial).stuckClients)
 	f("AllClientsStuck", (*trial).allClientsStuck)
 	f("SlowDiskNeeded", (*trial).slowDiskNeeded)

@@ -8,7 +8,8 @@
 // nodes. TestScenarios runs fixed sequences of faults in a quorum, TestDetection single failures in
 // a calm cluster, and TestSalvage the recovery from a lost quorum. TestLostFiles removes and cuts
 // segments, compacts, and revives directories. TestLostMetadata takes parts of a metadata log.
-// TestRestoredNodes restores all nodes from copies of different ages.
+// TestRestoredNodes restores all nodes from copies of different ages. TestHangs lets calls hang in
+// one of two directories.
 //
 // TestFloor cuts the power of all nodes, and compares the elections with Kafka's. TestTornSectors
 // and TestTornVoters let it destroy the sector in which a sync has ended.

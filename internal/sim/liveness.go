@@ -74,11 +74,14 @@ func (w *watching) tick() error {
 	b, now := w.b, w.b.n.clock()
 	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples(), Clients: b.clients()})
 	r := w.machine.Ready()
-	b.dir().Waits().Impaired.Store(w.machine.Impaired(b.dir().Name))
-	b.dir().Waits().HasBetterPeer.Store(w.machine.HasBetterPeer(b.dir().Name))
+	for _, d := range b.judgedDirs() {
+		d.Waits().Impaired.Store(w.machine.Impaired(d.Name))
+		d.Waits().HasBetterPeer.Store(w.machine.HasBetterPeer(d.Name))
+	}
 	for _, v := range r.Verdicts {
 		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
 		b.n.c.Stats[v.Kind.String()]++
+		b.checkVerdict(v)
 	}
 	for _, id := range r.Ping {
 		w.ping(id)
@@ -151,6 +154,7 @@ type slowness struct {
 	hadFault bool
 	// saturated makes the disk move many bytes. With inHandlers, the work waits before the disk.
 	saturated, inHandlers bool
+	hang                  hang // the last one
 }
 
 // slowDown delays each call of a node's disk for some time. No call lasts beyond that time.
@@ -193,29 +197,11 @@ func (b *broker) afterDisk(f func()) bool {
 	return true
 }
 
-// samples returns the state of the broker's one directory.
-func (b *broker) samples() []liveness.Sample {
-	if b.replicas == nil {
-		return nil
-	}
-	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true}
-	s.Full, s.Writes.Waiting = b.dir().Space().Full(), b.waiting
-	_, s.Writes.Ended = b.dir().Waits().Count()
-	b.n.slow.hadFault = b.n.slow.hadFault || s.Full
-	if b.n.slow.saturated {
-		s.Bytes = uint64(b.n.c.w.Now.UnixMicro()) * 100 // 100 MB/s
-		s.Written = s.Bytes
-	}
-	if b.n.slow.inHandlers {
-		s.Writes.Waiting = 0
-	}
-	return []liveness.Sample{s}
-}
-
 // clients returns the requests that are stuck in their handlers.
 func (b *broker) clients() (c liveness.Clients) {
+	c.Writes.Waiting = b.heldUp
 	if b.n.slow.inHandlers {
-		c.Writes.Waiting = b.waiting
+		c.Writes.Waiting += b.waiting
 	}
 	return c
 }
@@ -224,8 +210,8 @@ func (b *broker) clients() (c liveness.Clients) {
 func (w *watching) probe(name string) {
 	b := w.b
 	b.n.c.Stats["probes"]++
-	b.later(b.n.diskDelay(), func() {
-		b.later(b.n.diskDelay()+time.Millisecond, func() {
+	b.later(b.n.writeDelay(name), func() {
+		b.later(b.n.writeDelay(name)+time.Millisecond, func() {
 			w.machine.Probed(b.n.clock(), name, b.dir().Space().Probe() == nil)
 		})
 	})

@@ -601,10 +601,12 @@ const (
 	diskReplaced DiskFate = "replaced" // empty
 )
 
+func (c *DataConfig) twoDirs() bool { return c.Files.Disk != "" || c.Guarded }
+
 // openDirs locks the broker's log directories.
 func (b *broker) openDirs() error {
 	n, paths := b.n, []string{"logs"}
-	if n.c.data.cfg.Files.Disk != "" {
+	if n.c.data.cfg.twoDirs() {
 		paths = append(paths, "logs2")
 	}
 	for _, path := range paths {
@@ -629,7 +631,7 @@ func (b *broker) openDir(path string) (*storage.Dir, error) {
 
 // dirID returns the ID of a log directory. One of several is formatted at its first use.
 func (n *raftNode) dirID(path string) (kafka.DirectoryID, error) {
-	if n.c.data.cfg.Files.Disk == "" {
+	if !n.c.data.cfg.twoDirs() {
 		return n.dir, nil
 	}
 	m, err := logfile.ReadMeta(n.disk, path)

@@ -41,7 +41,7 @@ func TestMutants(t *testing.T) {
 	for _, m := range replicationMutants {
 		add(m.name, m.rule, m.edits, operated(m.runs))
 	}
-	for _, m := range slices.Concat(livenessMutants, rotMutants) {
+	for _, m := range slices.Concat(livenessMutants, dirHealthMutants, rotMutants) {
 		add(m.name, m.rule, m.edits, m.runs)
 	}
 	for _, m := range salvageMutants {

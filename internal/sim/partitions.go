@@ -83,6 +83,8 @@ type DataConfig struct {
 	Assignment [][]int32
 	// Scripted is set in a rig. Its voters are no brokers, and no transaction is verified.
 	Scripted bool
+	// Guarded gives each broker two directories, and the guards against one that hangs.
+	Guarded bool
 	// Properties has further keys for the files of all nodes.
 	Properties map[string]string
 

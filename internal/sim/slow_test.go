@@ -152,6 +152,18 @@ func (s *trial) busyDisk() {
 	s.within(bypassTime, "the move", s.withoutA)
 }
 
+// loadedDiskHangs ends no write of clients, while its device goes on writing for others.
+func (s *trial) loadedDiskHangs() {
+	s.data.cfg.Silences = defaultSilence
+	s.begin()
+	s.keepWriting(s.a, twoCopies)
+	s.a.slow.saturated = true
+	s.a.slowDown(time.Hour, time.Minute)
+	s.sleep(9 * time.Second)
+	s.must(s.Stats["disk_busy"] == 1 && s.Stats["disk_slow"] == 0, "L6", "load is taken for a fault")
+	s.within(time.Second+bypassTime, "the move", s.withoutA)
+}
+
 // stuckClients get nothing from a broker that answers pings.
 func (s *trial) stuckClients() {
 	s.data.cfg.Silences = defaultSilence
