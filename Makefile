@@ -52,8 +52,14 @@ docs: ## docs/config.md, from the tables in internal/config
 setup: ## installs what the tiers need; the only target that installs packages
 	.ci/run setup
 
-test: ## go test ./...; needs only Go
-	go test ./...
+# Most of a first run is compilation, and inlining is a third of that. Tests that count allocations
+# need it in the packages of "inlined". GOFLAGS also reaches the tests that run the compiler.
+ours := github.com/highwater/highwater/internal
+inlined := std github.com/klauspost/compress/... $(ours)/coordinator/... $(ours)/kafka $(ours)/metadata
+quick := -vet=off '-gcflags=all=-dwarf=false -l' $(inlined:%=-gcflags=%=-dwarf=false)
+
+test: ## the tests of go test ./..., compiled more quickly; needs only Go
+	GOGC=400 GOFLAGS="$$(go env GOFLAGS) $(quick)" go test $(or $(ARGS),./...)
 
 check: ## test, the linters and the race detector
 	APT=no .ci/run check
