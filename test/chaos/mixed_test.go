@@ -3,8 +3,10 @@
 package chaos
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -95,6 +97,7 @@ func TestMixedBrokers(t *testing.T) {
 	m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: peer.Kafka, roles: broker}, member{software: peer.Highwater, roles: broker})
 	l := m.load(gentle)
 	m.works(l, 3, "at first")
+	m.namesKafkasBrokers("lag", "clients")
 	for _, n := range m.Nodes[1:] {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
@@ -106,6 +109,20 @@ func TestMixedBrokers(t *testing.T) {
 	}
 	m.works(l, 3, "at the end")
 	m.finish(l)
+}
+
+// namesKafkasBrokers runs tools that only Highwater's brokers can answer.
+func (m *mixture) namesKafkasBrokers(tools ...string) {
+	for _, tool := range tools {
+		c := peer.Tool(peer.Highwater, tool, "--bootstrap-server", m.Nodes[0].Addr())
+		out, _ := c.CombinedOutput()
+		for _, n := range m.Nodes {
+			named := regexp.MustCompile(fmt.Sprintf(`(?i)broker %d\b.*runs Kafka`, n.ID())).Match(out)
+			if named != (n.Software() == peer.Kafka) || c.ProcessState.ExitCode() != 1 {
+				m.t.Errorf("%s about broker %d: %v\n%s", tool, n.ID(), c.ProcessState, out)
+			}
+		}
+	}
 }
 
 // TestMixedVoters adds a controller to a quorum of the other kind's controllers, under load. The

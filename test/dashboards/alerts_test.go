@@ -139,7 +139,8 @@ func TestAlerts(t *testing.T) {
 	p.awaitData(scale("kafka_consumergroup_lag_sum offset 11m")) // the rule for the lag has its history
 	p.awaitCalm()
 
-	t.Log("four faults at once")
+	t.Log("five faults at once")
+	c.failBeforeCommit(ctx, "crashing", "orders")
 	c.commit(cl, "stopped", "orders", 0)
 	must(t, transactional.BeginTransaction())
 	must(t, produce(ctx, transactional, "orders", 1))
@@ -157,6 +158,7 @@ func TestAlerts(t *testing.T) {
 	must(t, os.Remove(filepath.Join(disk, "ballast")))
 	p.awaitAlert("HighwaterTransactionStuck", "A transaction on 127.0.0.1")
 	p.awaitAlert("HighwaterConsumerLagGrowing", "Group stopped keeps falling behind in orders")
+	p.awaitAlert("HighwaterGroupKeepsRebalancing", "group crashing keep")
 	p.awaitData(fmt.Sprintf(`highwater_ready{instance=%q} == 1`, c.http[2]))
 	p.awaitAlert("HighwaterBrokerLagging", "Broker 3 of kafka is out of sync in 1 partitions")
 	c.awaitInputs() // only now, because some series need a group that stays behind
@@ -166,4 +168,13 @@ func TestAlerts(t *testing.T) {
 	must(t, c.Nodes[2].Kill())
 	p.awaitAlert("HighwaterQuorumLost", "kafka has no active controller")
 	p.awaitAlert("HighwaterNodeDown", c.http[1])
+}
+
+// failBeforeCommit lets three members in turn join a group, read, and leave without a commit.
+func (c *cluster) failBeforeCommit(ctx context.Context, group, topic string) {
+	for range 3 {
+		member := c.client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+		must(c.t, member.PollFetches(ctx).Err())
+		must(c.t, member.LeaveGroupContext(ctx))
+	}
 }
