@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"time"
 )
 
@@ -22,9 +21,12 @@ type Retry struct {
 	moved time.Time
 }
 
+// Context is the part of a context.Context that says whether the command was stopped.
+type Context interface{ Err() error }
+
 // Do repeats attempt until it succeeds or fails for good, or until there was no progress for the
 // time of patience.
-func (r *Retry) Do(ctx context.Context, patience time.Duration, attempt func() error) error {
+func (r *Retry) Do(ctx Context, patience time.Duration, attempt func() error) error {
 	r.NoteProgress()
 	for ctx.Err() == nil {
 		err := attempt()
