@@ -145,8 +145,15 @@ func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
 // which it became leader, which doesn't change when the controller confirms the leader in a newer
 // epoch.
 func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
-	ro := r.role.Load()
-	return ro.leads && ro.mode == open && r.deposed.Load() == nil, ro.since
+	ro, deposed := r.roleAndDeposed()
+	return ro.leads && ro.mode == open && !deposed, ro.since
+}
+
+// roleAndDeposed reads in the opposite order to that in which followLocked writes. Otherwise a
+// deposed leader could be seen with its old role, but without the mark.
+func (r *Replica) roleAndDeposed() (_ *role, deposed bool) {
+	deposed = r.deposed.Load() != nil
+	return r.role.Load(), deposed
 }
 
 // RenewedEpoch returns the current leader epoch if the partition has kept its leader since an older
@@ -185,11 +192,11 @@ func (ro *role) checkEpoch(asked kafka.LeaderEpoch) error {
 // serving returns the current role, or an error if the replica can't serve a request. asked is the
 // leader epoch expected by the request, or -1. With leaderOnly, only a leader can serve it.
 func (r *Replica) serving(asked kafka.LeaderEpoch, leaderOnly bool) (*role, error) {
-	ro := r.role.Load()
+	ro, deposed := r.roleAndDeposed()
 	if ro.offline != nil {
 		return ro, r.offlineErr(ro.offline)
 	}
-	if r.deposed.Load() != nil {
+	if deposed {
 		return ro, kerr.NotLeaderOrFollower
 	}
 	if err := ro.checkEpoch(asked); err != nil {

@@ -281,7 +281,7 @@ func (s *stallRun) elect(x *stallTopic) {
 	done := s.passing(x, func() {
 		s.apply(change(x.number, 0, func(c *schema.PartitionChangeRecord) { c.Leader = x.leader }))
 	})
-	leads := x.deposed.Load() == nil && x.role.Load().leads // in this order, because it may be resigning
+	leads, _ := x.LeadsSince()
 	switch {
 	case leads && x.leader != self:
 		s.t.Fatalf("%v was replaced, but goes on", x.partition)
