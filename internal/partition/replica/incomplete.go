@@ -110,11 +110,13 @@ func (s *Set) reviewIncomplete(now time.Time) {
 			s.ledger.ForgetLack(key)
 			continue
 		}
-		s.stepIncomplete(now, r, p)
-		if s.ledger.AsksForElection(key, s.facts(p)) {
-			s.report().stored(key, s.dirs.Of(r.Log()))
-		}
-		s.assign(r, p)
+		r.ifNotStalled(func() {
+			s.stepIncomplete(now, r, p)
+			if s.ledger.AsksForElection(key, s.facts(p)) {
+				s.report().stored(key, s.dirs.Of(r.Log()))
+			}
+			s.assign(r, p)
+		})
 	}
 }
 

@@ -57,8 +57,9 @@ func (s *Set) AcceptLoss(now time.Time, tp kafka.TopicPartition, epoch kafka.Lea
 	if r == nil || !s.ledger.Lacks(r.key()) || r.role.Load().offline != nil {
 		return false
 	}
-	s.stepIncomplete(now, r, p)
-	s.ledger.EndWait(r.key())
-	s.assign(r, p)
-	return true
+	return r.ifNotStalled(func() {
+		s.stepIncomplete(now, r, p)
+		s.ledger.EndWait(r.key())
+		s.assign(r, p)
+	})
 }

@@ -53,6 +53,7 @@ const (
 	metadataWork
 	livenessWork
 	tickWork
+	droppedWork
 )
 
 func newStall() *stall {
@@ -82,6 +83,9 @@ func (r *Replica) unlessStalled(kind work, now, later func()) bool {
 
 // nowOrAfterStall is unlessStalled for work that is the same at any time.
 func (r *Replica) nowOrAfterStall(kind work, f func()) { r.unlessStalled(kind, f, f) }
+
+// ifNotStalled is unlessStalled for work that its caller repeats anyway.
+func (r *Replica) ifNotStalled(f func()) bool { return r.unlessStalled(droppedWork, f, func() {}) }
 
 // lockUnlessStalled acquires the replica's lock, or returns false.
 func (r *Replica) lockUnlessStalled() bool {

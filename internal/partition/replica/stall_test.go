@@ -58,6 +58,23 @@ func TestStalledReplicaHoldsUpNoFollower(t *testing.T) {
 	}
 }
 
+// The review holds Set.changing, so all metadata would wait with it.
+func TestStalledIncompleteReplicaHoldsUpNoReview(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.set.ledger.BeginLack(r.key(), 0)
+	thaw := w.freeze(r)
+	w.set.Review(t0)
+	if len(w.set.ledger.Lacking()) != 1 {
+		t.Error("the review has looked at the log, whose lock the append holds")
+	}
+	thaw()
+	w.set.Review(t0)
+	if lacking := w.set.ledger.Lacking(); len(lacking) != 0 {
+		t.Errorf("after the stall, %v still counts as incomplete", lacking)
+	}
+}
+
 func TestStalledReplicaHoldsUpNoMetadata(t *testing.T) {
 	w := newWorld(t)
 	stalled := w.led(2)
