@@ -2,6 +2,7 @@ package clientconf
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"strconv"
@@ -49,6 +50,7 @@ type Config struct {
 	kind   Kind
 	values map[string]string
 	given  map[string]bool // properties set explicitly
+	log    *slog.Logger    // may be nil
 }
 
 // New validates the properties and adds the defaults. Its error is a *config.Error with Kafka's

@@ -27,6 +27,9 @@ func (c *Config) Login(log *slog.Logger) (Login, error) {
 	return NewLogin(c.Protocol(), c.SASL(log))
 }
 
+// LogTo sets the log for the logins of the clients that are built from c afterwards.
+func (c *Config) LogTo(log *slog.Logger) { c.log = log }
+
 // Protocol returns security.protocol in upper case.
 func (c *Config) Protocol() string { return strings.ToUpper(c.Get("security.protocol")) }
 
@@ -77,6 +80,9 @@ func (c *certificates) current() *tlsconf.Settings {
 		return c.last
 	}
 	renewed, err := tlsconf.Load(c.get)
+	if err == nil {
+		err = c.last.CheckReread(renewed)
+	}
 	if err == nil {
 		c.last = renewed
 	} else if !c.failing && c.log != nil {

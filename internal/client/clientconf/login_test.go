@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
@@ -49,6 +50,28 @@ func TestLoginFollowsRotation(t *testing.T) {
 
 		if _, err := c.Login(nil); err == nil {
 			t.Error("a new login needs no key store")
+		}
+	})
+}
+
+// Without its file, Java's option stands for the system's authorities. A rotation must not do that.
+func TestLoginKeepsJavasTrustStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := tlstest.Authority(t, "ca").File
+		t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore="+file)
+		login, err := NewLogin("SSL", saslconf.Properties{Get: func(string) string { return "" }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		first := login.TLS()
+		for i, spoil := range []func() error{func() error { return os.Truncate(file, 0) }, func() error { return os.Remove(file) }} {
+			if err := spoil(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(rereadTime)
+			if !login.TLS().SameStores(first) {
+				t.Errorf("step %d has changed the trusted authorities", i)
+			}
 		}
 	})
 }

@@ -47,6 +47,7 @@ func settings(kind clientconf.Kind, c mirror.Client, role string) (*clientconf.C
 
 // connect creates a client for the cluster with an alias.
 func (f *flow) connect(alias string, conf *clientconf.Config, more ...kgo.Opt) (*cluster, error) {
+	conf.LogTo(f.log.With("cluster", alias))
 	options := conf.Options
 	if conf.Kind() == clientconf.Consumer {
 		options = func([]string) ([]kgo.Opt, error) { return conf.ConsumerOptions() }

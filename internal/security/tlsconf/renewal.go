@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,15 @@ import (
 func (s *Settings) CheckRenewal(next *Settings, now time.Time) error {
 	if err := next.CheckDates(now); err != nil && !s.sameKeys(next) {
 		return fmt.Errorf("%w; use a certificate that is valid now, or correct the clock", err)
+	}
+	return nil
+}
+
+// CheckReread returns an error if next has lost the trust store that s has. Load takes that for no
+// error if Java's option names the store, but its file may only be in the middle of a rotation.
+func (s *Settings) CheckReread(next *Settings) error {
+	if len(s.anchors) > 0 && len(next.anchors) == 0 {
+		return fmt.Errorf("%s: %w", s.trustStore, cmp.Or(next.unreadable, fs.ErrNotExist))
 	}
 	return nil
 }
