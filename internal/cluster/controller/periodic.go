@@ -101,7 +101,7 @@ func (c *Controller) Tick(now time.Time) Result {
 		p.fence = now // check for the next broker immediately
 		records := c.endSession(b)
 		c.announcer.noteExpiry(now, b.ID, records)
-		return Result{Records: records}
+		return Result{Records: records, Notices: []Notice{{"a broker's session has timed out", []any{"broker", b.ID, "timeout", c.opt.SessionTimeout}}}}
 	case due(p.noOp):
 		p.noOp = after(now, c.opt.MaxIdleInterval)
 		return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}

@@ -32,6 +32,8 @@ type Decider struct {
 	tasks     []*task
 	suspects  liveness.Suspects // may arrive before the news that this node leads
 	deciding  bool              // the Controller is handling a request, or has panicked while it did
+
+	refusalLogged time.Time // the last line about a refused change of an ISR
 }
 
 // NewDecider returns a Decider for a node that is not the leader yet.
@@ -227,6 +229,9 @@ func (d *Decider) decide(r request, now time.Time) error {
 		r.done(nil, kerr.UnsupportedVersion)
 		return nil
 	}
+	if resp, ok := res.Response.(*kmsg.AlterPartitionResponse); ok {
+		d.logRefusedISR(now, r.req, resp)
+	}
 	return d.respond(r, res, now)
 }
 
@@ -296,10 +301,12 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 			d.giveUp(err)
 			return false, nil
 		}
+		isrs := isrLines(d.active.Image(), records[:n])
 		if err := d.active.Apply(last-kafka.Offset(n)+1, records[:n], now); err != nil {
 			return false, err
 		}
 		d.logChanges(records[:n])
+		d.logISRs(isrs)
 		records = records[n:]
 	}
 	if res.Appended != nil {

@@ -3,6 +3,7 @@ package controllerloop
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -105,6 +106,11 @@ func (l *metadataLog) image(t *testing.T) *metadata.Image {
 
 func start(t *testing.T, log Log, edit ...func(*controller.Options)) *Loop {
 	t.Helper()
+	return startLogging(t, log, nil, edit...)
+}
+
+func startLogging(t *testing.T, log Log, logger *slog.Logger, edit ...func(*controller.Options)) *Loop {
+	t.Helper()
 	b, err := config.NewBroker(config.NewProperties(map[string]string{"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/x",
 		"listeners": "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093", "controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@127.0.0.1:9093"}))
 	if err != nil {
@@ -116,7 +122,7 @@ func start(t *testing.T, log Log, edit ...func(*controller.Options)) *Loop {
 	for _, e := range edit {
 		e(&o)
 	}
-	l := New(Options{Controller: o, Log: log, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	l := New(Options{Controller: o, Log: log, Logger: logger, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	l.Start()
 	t.Cleanup(l.Close)
 	return l

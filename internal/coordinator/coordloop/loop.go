@@ -449,6 +449,7 @@ func (s *shardLoop[S]) finish(events []event[S]) {
 	answer(events, kerr.NotCoordinator)
 	answer(inbox, kerr.NotCoordinator)
 	s.runner.End(kerr.NotCoordinator)
+	s.runner.log.Info("unloaded coordinator")
 }
 
 // answer responds to all requests in events with err and clears events.

@@ -19,6 +19,9 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 			return coordinator.Result{Records: moves, Write: coordinator.Split{}}
 		}
 		tombstones := s.expired(now)
+		if len(tombstones) > 0 {
+			s.opts.Note("removing expired offsets and groups", "tombstones", len(tombstones))
+		}
 		s.watchExpiry(now, tombstones)
 		return coordinator.Result{Records: tombstones, Write: coordinator.Split{}}
 	})
@@ -111,6 +114,9 @@ func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Res
 				}
 			}
 		}
+	}
+	if len(out) > 0 {
+		s.opts.Note("removing the offsets of deleted topics", "offsets", len(out), "topics", short(topicList(sortedKeys(names))))
 	}
 	return coordinator.Result{Records: out, Write: coordinator.Split{}}
 }

@@ -282,9 +282,14 @@ func TestDeletedTopic(t *testing.T) {
 	d = metadata.NewDelta(image)
 	metadatatest.Replay(t, d, &schema.RemoveTopicRecord{TopicID: metadatatest.TopicID(1)}, &schema.RemoveTopicRecord{TopicID: metadatatest.TopicID(2)})
 	image, changes = d.Apply()
+	var logged string
+	w.Shard.opts.Note = func(msg string, args ...any) { logged += fmt.Sprint(msg, args) }
 	w.SetImage(image, changes)
 	if got := w.Shard.offsets.groups["g"]; len(got) != 1 || got[0].name != "u" {
 		t.Errorf("left: %+v", got)
+	}
+	if logged != "removing the offsets of deleted topics[offsets 1 topics t,u]" {
+		t.Errorf("logged %q", logged)
 	}
 }
 

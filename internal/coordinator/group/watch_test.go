@@ -132,3 +132,15 @@ func TestOutsiderIsNamedForItsOwnCommits(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+func TestRemovedOffsetsAreLogged(t *testing.T) {
+	w := newClassicWorld(t)
+	w.withTopicT()
+	var log strings.Builder
+	w.Shard.opts.Note = func(msg string, args ...any) { fmt.Fprintln(&log, msg, args) }
+	w.commit("g", "", nil, -1, 9, 42)
+	w.Wait(8 * 24 * time.Hour)
+	if got := log.String(); strings.Count(got, "removing expired offsets and groups [tombstones 2]") != 1 {
+		t.Error(got)
+	}
+}
