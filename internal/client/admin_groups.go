@@ -168,7 +168,7 @@ func (a *Admin) DescribeConsumerGroup(id string) (*GroupDescription, error) {
 			return nil, CodeError(g.ErrorCode, g.ErrorMessage)
 		}
 	}
-	return a.describeClassicGroup(id)
+	return a.DescribeClassicGroup(id)
 }
 
 func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *GroupDescription {
@@ -198,7 +198,8 @@ func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *
 	return d
 }
 
-func (a *Admin) describeClassicGroup(id string) (*GroupDescription, error) {
+// DescribeClassicGroup is DescribeConsumerGroup for a group that is known to be classic.
+func (a *Admin) DescribeClassicGroup(id string) (*GroupDescription, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{id}
 	r, node, err := a.GroupCoordinator("describeConsumerGroups", id, req, func(r kmsg.Response) int16 {
