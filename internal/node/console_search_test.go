@@ -10,10 +10,22 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// search returns the offsets of the matches, and where a search that has met a limit goes on.
-func (u *consoleUser) search(query string) (offsets []int64, next int64) {
+// searchResult is a page of a search, or the sum of its pages.
+type searchResult struct {
+	Messages []struct {
+		Offset int64
+		Value  struct{ Text string }
+		Fate   string
+	}
+	Offset int64 // where a search that has met a limit goes on
+	Ended  bool
+}
+
+func (u *consoleUser) searchPages(query string) (all searchResult) {
 	u.t.Helper()
 	resp := u.send("/console/api/watch/search?topic=t&"+query, "")
 	defer resp.Body.Close()
@@ -22,25 +34,29 @@ func (u *consoleUser) search(query string) (offsets []int64, next int64) {
 	for lines.Scan() {
 		var event struct {
 			Error string
-			Data  struct {
-				Messages []struct{ Offset int64 }
-				Offset   int64
-				Ended    bool
-			}
+			Data  searchResult
 		}
 		_ = json.Unmarshal([]byte(strings.TrimPrefix(lines.Text(), "data: ")), &event) // some lines are empty
-		for _, m := range event.Data.Messages {
-			offsets = append(offsets, m.Offset)
-		}
+		all.Messages, all.Offset = append(all.Messages, event.Data.Messages...), event.Data.Offset
 		if event.Data.Ended {
-			return offsets, event.Data.Offset
+			return all
 		}
 		if event.Error != "" {
 			break
 		}
 	}
 	u.t.Fatalf("%s: %s %s", query, resp.Status, lines.Text())
-	return nil, 0
+	return all
+}
+
+// search returns the offsets of the matches, and where the search goes on.
+func (u *consoleUser) search(query string) (offsets []int64, next int64) {
+	u.t.Helper()
+	found := u.searchPages(query)
+	for _, m := range found.Messages {
+		offsets = append(offsets, m.Offset)
+	}
+	return offsets, found.Offset
 }
 
 func TestConsoleSearch(t *testing.T) {
@@ -84,4 +100,69 @@ func TestConsoleSearch(t *testing.T) {
 	}
 	u.expect("watch/search?topic=t&by=text", "", "400 give a text")
 	u.expect(searchRecords+"&from=2&until=1", "", "400 the range of time ends")
+}
+
+func TestConsoleSearchLabelsTransactions(t *testing.T) {
+	t.Parallel()
+	n := start(t, format(t, withHTTP, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1"))
+	defer stop(t, n)
+	plain := client(t, n)
+	createOn(t, plain, 1)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	write := func(cl *kgo.Client, value string) {
+		t.Helper()
+		must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(value)}).FirstErr())
+	}
+	begin := func(cl *kgo.Client, value string) {
+		t.Helper()
+		must(cl.BeginTransaction())
+		write(cl, value)
+	}
+	end := func(cl *kgo.Client, how kgo.TransactionEndTry) {
+		t.Helper()
+		must(cl.EndTransaction(t.Context(), how))
+	}
+	// f waits, because a marker is written after its transaction has ended.
+	f := func(query, want string) {
+		t.Helper()
+		wait.Equal(t, want, func() string {
+			var fates []string
+			for _, m := range newConsoleUser(t, n).searchPages("by=text&text=order" + query).Messages {
+				fates = append(fates, fmt.Sprint(strings.TrimPrefix(m.Value.Text, "order "), ":", m.Fate))
+			}
+			return strings.Join(fates, " ")
+		})
+	}
+	uncompressed := kgo.ProducerBatchCompression(kgo.NoCompression())
+	a := client(t, n, kgo.TransactionalID("a"), kgo.TransactionTimeout(15*time.Minute), uncompressed)
+	b := client(t, n, kgo.TransactionalID("b"), kgo.TransactionTimeout(15*time.Minute), uncompressed)
+	moreThanAFetch := strings.Repeat("x", 200<<10)
+
+	begin(a, "order 1")
+	write(a, moreThanAFetch)
+	write(a, "order 2")
+	end(a, kgo.TryAbort)
+	begin(a, "order 3")
+	end(a, kgo.TryCommit)
+	f("", "1:aborted 2:aborted 3:")
+	f("&partition=0&offset=2", "2:aborted 3:")
+
+	begin(b, "order 4")
+	write(plain, "order 5")
+	begin(a, "order 6")
+	end(a, kgo.TryAbort)
+	begin(a, "order 7")
+	write(a, moreThanAFetch)
+	end(a, kgo.TryAbort)
+	begin(a, "order 8")
+	f("", "1:aborted 2:aborted 3: 4:open 5:held 6:aborted 7:unknown 8:open")
+
+	end(b, kgo.TryCommit)
+	end(a, kgo.TryCommit)
+	f("", "1:aborted 2:aborted 3: 4: 5: 6:aborted 7:aborted 8:")
 }

@@ -58,6 +58,8 @@ export interface Watched<T> {
   error?: string;
   /** The cluster's role, if it is in a pair. */
   role?: string;
+  /** Why the cluster takes no changes in that role. */
+  refusal?: string;
 }
 
 async function readEvents<T>(path: string, signal: AbortSignal, onEvent: (event: Watched<T>) => void) {

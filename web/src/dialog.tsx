@@ -57,6 +57,16 @@ export function Dialog({ title, action, onClose, children }: DialogProps) {
   );
 }
 
+/** Shows the dialog of a change, unless the cluster would refuse it because of its role. */
+export function OnPrimary({ watched, onClose, children }: { watched: Watched<unknown>; onClose: () => void; children: Children }) {
+  if (!watched.refusal) return <>{children}</>;
+  return (
+    <Dialog title="Not in this cluster" onClose={onClose}>
+      <p class="notice warn">{watched.refusal}</p>
+    </Dialog>
+  );
+}
+
 export function Field({ label, hint, children }: { label: string; hint?: string; children: Children }) {
   return (
     // biome-ignore lint/a11y/noLabelWithoutControl: the children are the control

@@ -93,7 +93,11 @@ function Frame({ session }: { session: Session }) {
     }
     last.current = place;
     const nav = document.querySelector("nav");
-    nav?.scrollTo((nav.querySelector<HTMLElement>("[aria-current]")?.offsetLeft ?? 0) - 100, 0);
+    if (!nav) return;
+    // It is called now, and whenever the window's width changes.
+    const observer = new ResizeObserver(() => nav.scrollTo((nav.querySelector<HTMLElement>("[aria-current]")?.offsetLeft ?? 0) - 100, 0));
+    observer.observe(nav);
+    return () => observer.disconnect();
   }, [place]);
   return (
     <div class="frame">

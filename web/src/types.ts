@@ -168,6 +168,8 @@ export interface Payload {
   cut: boolean;
 }
 
+export type Fate = "aborted" | "open" | "held" | "unknown";
+
 export interface Message {
   partition: number;
   offset: number;
@@ -181,6 +183,7 @@ export interface Message {
   codec: string;
   producer: number;
   transactional: boolean;
+  fate: "" | Fate;
 }
 
 export interface Found {
@@ -219,6 +222,13 @@ export interface GroupVerdict extends Amount {
   loss?: string;
 }
 
+export interface Lagging {
+  groups: GroupVerdict[];
+  total: number;
+  alsoMissed: string[];
+  partial: boolean;
+}
+
 export interface Position {
   verdict?: Amount & { cause: Cause };
   topic: string;
@@ -238,6 +248,7 @@ export interface Group {
   topics: string[];
   lag: number | null;
   positions: Position[];
+  positionsError?: string;
 }
 
 export interface Member {
@@ -249,7 +260,9 @@ export interface Member {
 
 export interface Groups {
   groups: Group[];
+  missing: string[];
   members: Member[];
+  membersError: string;
   notes: string[];
   at: number;
 }

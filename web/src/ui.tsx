@@ -3,6 +3,7 @@
 import type { ComponentChildren as Children } from "preact";
 import { useEffect } from "preact/hooks";
 import { useSession, type Watched } from "./api";
+import { many } from "./format";
 import { setParameter } from "./router";
 import type { Problem, State } from "./types";
 
@@ -139,6 +140,31 @@ export function Notes({ notes }: { notes: string[] }) {
         ))}
     </>
   );
+}
+
+/** Says in one notice why a list may lack some of its rows. */
+export function Gaps({ what, reasons }: { what: string; reasons: string[] }) {
+  if (reasons.length === 0) return null;
+  return (
+    <div class="notice warn">
+      <strong>{what} may be missing.</strong>
+      <ul>
+        {reasons.slice(0, 5).map((reason) => (
+          <li key={reason}>{reason}</li>
+        ))}
+        {reasons.length > 5 && <li>and {reasons.length - 5} more</li>}
+      </ul>
+    </div>
+  );
+}
+
+/** The text of a list without rows. If a part could not be read, the list is not known to be empty. */
+export const emptyOrUnknown = (gaps: string[], empty: string) => (gaps.length > 0 ? "Unknown, because the answer is incomplete." : empty);
+
+/** The title of a list that may lack rows. */
+export function counted(gaps: string[], n: number, what: string): string {
+  if (gaps.length === 0) return many(n, what);
+  return n > 0 ? `At least ${many(n, what)}` : `An unknown number of ${what}s`;
 }
 
 export function Meter({ share, label, tone = "info" }: { share: number; label: string; tone?: Tone }) {

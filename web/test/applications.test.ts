@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import type { Page } from "playwright-core";
-import { cleanUp, type Dev, file, hostile, inspect, open, press, see, startDev } from "./harness";
+import type { Locator, Page } from "playwright-core";
+import type { Client } from "../src/types";
+import { cleanUp, type Dev, file, hostile, inspect, lacks, open, press, see, startDev } from "./harness";
 
 let dev: Dev;
 let page: Page;
@@ -57,6 +58,43 @@ test("a topic names its writers and readers, also before its deletion", async ()
   await inspect(page, "delete");
 });
 
+test("a long client id leaves room for the numbers, and a short one is not indented", async (t) => {
+  for (const id of ["a", "long-".repeat(20)])
+    await dev.tool("console-producer --topic orders --command-property", [`client.id=${id}`], { input: `${"A".repeat(100)}\n` });
+  await page.goto(`${dev.url}clients`);
+  await see(page, "long-long");
+  const box = async (target: Locator) => (await target.boundingBox()) ?? assert.fail("not shown");
+  await t.test("short", async () => {
+    const left = async (id: string) => (await box(page.getByText(id, { exact: true }))).x;
+    assert.equal(await left("a"), await left("shipper"));
+  });
+  await page.setViewportSize({ width: 390, height: 900 });
+  await t.test("long", async () => {
+    const { x, width } = await box(page.getByRole("columnheader", { name: "Sends" }));
+    assert.ok(x + width <= 390, `the first number ends at ${x + width}`);
+  });
+  await t.test("the navigation follows the window's width", async () => {
+    await page.waitForFunction(() => (document.querySelector("nav [aria-current]")?.getBoundingClientRect().right ?? 0) <= innerWidth);
+  });
+  await inspect(page, "clients-long");
+});
+
+test("the console causes no errors in a healthy cluster", async () => {
+  await dev.tool("console-consumer --topic orders --from-beginning --max-messages 1 --group old --command-property group.protocol=classic");
+  const topicPages = ["", "/messages", "/search?by=text&text=A", "/clients", "/settings"].map((tab) => `topics/orders${tab}`);
+  const others = ["", "changes", "brokers", "groups", "groups?id=old", "groups?id=shipping", "transactions", "mirrors", "security"];
+  for (const address of [...topicPages, ...others]) {
+    await page.goto(dev.url + address);
+    await page.locator("main .card").first().waitFor();
+  }
+  const { output } = await dev.tool("clients --json");
+  const own = (JSON.parse(output).clients as Client[]).filter((c) => c.clientId === "highwater-console");
+  assert.deepEqual(
+    own.map((c) => c.lastError?.name),
+    [undefined],
+  );
+});
+
 test("why is this group behind?", async () => {
   await dev.tool("console-consumer --topic imports --from-beginning --max-messages 1", ["--group", hostile]);
   await page.goto(dev.url);
@@ -83,4 +121,15 @@ test("a broker that is down is named", async () => {
   await page.goto(`${dev.url}groups?id=shipping`);
   await see(page, /^Offline$/);
   await inspect(page, "group-offline");
+});
+
+test("without a quorum, a list that failed is not empty", async () => {
+  process.kill(dev.pids[1] ?? assert.fail("no node"), "SIGKILL");
+  for (const address of ["transactions", "topics/imports/clients", "topics/imports/messages", "groups?id=missing", "groups?q=missing"]) {
+    await page.goto(dev.url + address);
+    await page.locator("main .notice").first().waitFor();
+    await lacks(page, /There (is|are) no|Nobody that|No records yet|No group matches|\b0 (groups|transactional)/);
+  }
+  assert.equal(await page.locator("main .notice").count(), 1);
+  await inspect(page, "groups-unknown");
 });

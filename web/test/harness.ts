@@ -106,6 +106,11 @@ export async function open(url: string): Promise<Page> {
 
 export const see = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 
+/** Checks that the page, as it is now, doesn't say this. */
+export async function lacks(page: Page, text: RegExp) {
+  assert.doesNotMatch(await page.locator("main").innerText(), text);
+}
+
 export const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).first().click();
 
 /** Checks a page light and dark, and narrow and wide. */

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { cleanUp, file, inspect, open, path, run, see, tabTo, withPorts } from "./harness";
+import { cleanUp, file, inspect, lacks, open, path, run, see, tabTo, withPorts } from "./harness";
 
 after(cleanUp);
 
 const jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-test("a user logs in, and sees what the ACLs allow", async () => {
+test("a user logs in, and sees what the ACLs allow", async (t) => {
   const port = await withPorts(async (port) => {
     const settings = file(
       "server.properties",
@@ -22,6 +22,9 @@ sasl.enabled.mechanisms=PLAIN
 listener.name.users.plain.sasl.jaas.config=${jaas} user_reader="secret";
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=1
+group.initial.rebalance.delay.ms=0
 log.dirs=${path(`data-${port}`)}
 highwater.http.listener=http://:${port + 3}
 `,
@@ -50,13 +53,36 @@ highwater.http.listener=http://:${port + 3}
   assert.equal(await page.getByText(/private|Create a topic/).count(), 0);
   await page.goto(`${url}topics/public`);
   await see(page, "don't allow you to write this topic");
-  assert.equal(await page.getByText("0 B").count(), 0); // the size is unknown
+  assert.equal(await page.locator(".stats, table").getByText("0 B").count(), 0); // the size is unknown; a chart may have that rate
   await page.goto(`${url}topics/public/messages`);
   await see(page, "a record in public");
   await page.goto(`${url}topics/listed/messages`);
   await see(page, "The user needs Read on it");
   await page.goto(`${url}brokers`);
   await see(page, "Rack north");
+
+  await run(["console-consumer", ...admin, "--topic", "private", "--group", "payroll", "--from-beginning", "--max-messages", "1"]);
+  const allow = (...what: string[]) =>
+    run(["acls", ...admin, "--add", "--allow-principal", "User:reader", "--operation", "Describe", ...what]);
+  await t.test("a group that the user may only list", async () => {
+    await allow("--cluster");
+    await page.goto(`${url}groups?id=payroll`);
+    await see(page, "on broker 1");
+    await lacks(page, /Members\s+0|has no members|has committed no offsets/);
+    await see(page, "The members are unknown: the user needs Describe on the group");
+    await see(page, "The offsets are unknown: the user needs Describe on the group");
+    await inspect(page, "group-denied");
+  });
+  await t.test("a group whose topics are hidden", async () => {
+    await allow("--group", "payroll");
+    await see(page, "The group has no members.");
+    await lacks(page, /has committed no offsets\./);
+  });
+  await t.test("settings that are hidden", async () => {
+    await page.goto(`${url}topics/public/settings`);
+    await see(page, /authoriz/i);
+    await lacks(page, /No setting matches/);
+  });
   await tabTo(page, "Log out");
   await see(page, "Log in as you would with a Kafka client.");
 });

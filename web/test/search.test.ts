@@ -1,6 +1,7 @@
+import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import type { Page } from "playwright-core";
-import { cleanUp, type Dev, hostile, inspect, open, press, see, startDev } from "./harness";
+import { cleanUp, type Dev, hostile, inspect, lacks, open, press, see, startDev, stop } from "./harness";
 
 let dev: Dev;
 let page: Page;
@@ -56,5 +57,32 @@ test("a search can be cancelled", async () => {
 test("a search names a missing topic", async () => {
   await page.goto(`${dev.url}topics/missing/search?by=text&text=4711`);
   await see(page, "Topic missing:");
+  await lacks(page, /Search on|None so far/);
   await inspect(page, "search-broken");
+});
+
+test("records of open and aborted transactions are labelled", async () => {
+  await dev.tool("topics --create --topic payments --partitions 1");
+  const words = "producer-perf-test --topic payments --record-size 100 --throughput 5 --reporting-interval 200 --transactional-id till";
+  const endless = "--num-records 100000 --transaction-duration-ms 600000 --command-property transaction.timeout.ms=900000";
+  const { child } = await dev.tool(`${words} ${endless}`, [], { until: /records sent/ });
+  await page.goto(`${dev.url}topics/payments/messages`);
+  await page
+    .getByRole("button", { name: /^Show offset/ })
+    .first()
+    .waitFor();
+  await stop(child, "SIGKILL");
+  const firstMatch = async () => {
+    await page.goto(`${dev.url}topics/payments/search?by=text&text=A`);
+    return page.locator("tbody tr").first().innerText();
+  };
+  assert.match(await firstMatch(), /Open transaction/);
+  await dev.tool(`${words} --num-records 1`); // aborts the transaction of its predecessor
+  assert.match(await firstMatch(), /Aborted/);
+  await inspect(page, "search-aborted");
+  await page
+    .getByRole("button", { name: /^Show offset/ })
+    .first()
+    .click();
+  await page.getByRole("dialog").getByText("never get this record").waitFor();
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { cleanUp, file, hostile, inspect, open, path, press, run, see, startDev, stop, withPorts } from "./harness";
+import { cleanUp, file, hostile, inspect, lacks, open, path, press, run, see, startDev, stop, withPorts } from "./harness";
 
 after(cleanUp);
 
@@ -15,6 +15,7 @@ listeners=PLAINTEXT://127.0.0.1:${port},CONTROLLER://127.0.0.1:${port + 1}
 controller.quorum.voters=2@127.0.0.1:${port + 1}
 log.dirs=${path(`west-${port}`)}
 highwater.http.listener=http://:${port + 2}
+highwater.console.access=write
 highwater.console.cluster.name=west ${hostile}
 `,
     );
@@ -24,7 +25,7 @@ highwater.console.cluster.name=west ${hostile}
   });
 }
 
-test("is it safe to promote?", async () => {
+test("is it safe to promote?", async (t) => {
   const east = await startDev(1, "east");
   const west = await startWest();
   await east.tool("console-producer --topic orders", [], { input: "a\n" });
@@ -40,14 +41,48 @@ test("is it safe to promote?", async () => {
   await see(page, "No, it is not safe.");
   await press(page, "Close");
 
+  for (const [address, button] of [
+    ["topics", "Create a topic"],
+    ["topics/orders", "Delete"],
+    ["topics/orders", "Set min.insync.replicas"],
+    ["topics/orders/messages", "Write a record"],
+  ] as const) {
+    await t.test(`a standby refuses at once: ${button}`, async () => {
+      await page.goto(west.url + address);
+      await see(page, "· standby");
+      await press(page, button);
+      assert.match(await page.getByRole("dialog").innerText(), /This cluster is not the primary/);
+      assert.deepEqual(await page.getByRole("dialog").getByRole("button").allInnerTexts(), ["Close"]);
+    });
+  }
+  await inspect(page, "standby-refusal");
+  await t.test("its server refuses too, but it may move its own replicas", async () => {
+    const call = async (name: string, data: object) =>
+      (await page.request.post(`${west.url}console/api/${name}`, { data, headers: { "Highwater-Console": "none" } })).text();
+    for (const action of ["create-topic", "delete-topic", "produce", "min-isr", "set-setting", "reset-offsets"])
+      assert.match(await call("do", { action, topic: "orders", setting: "retention.ms" }), /^This cluster is not the primary/, action);
+    assert.match(await call("do", { action: "reassign", topic: "orders", replicas: [2] }), /^\{\}/);
+  });
+  await t.test("a standby doesn't know the primary's groups and clients", async () => {
+    for (const address of ["groups", "groups?id=g", "transactions", "topics/orders/clients"]) {
+      await page.goto(west.url + address);
+      await see(page, "· standby");
+      await lacks(page, /There (is|are) no|Nobody/);
+    }
+  });
+
   await stop(east.child, "SIGKILL");
   await page.goto(west.url);
   await see(page, "The primary doesn't answer, and this standby serves no clients.");
   await page.getByRole("link", { name: "the standby's page" }).click();
-  await see(page, "A promotion would lose at least 0 records");
+  await see(page, /^A promotion/);
   await inspect(page, "standby-broken");
   await press(page, "Is it safe to promote?");
   await see(page, "Yes, if you are sure that the other cluster is down.");
+  await t.test("the page and the plan are easy to read", async () => {
+    await lacks(page, /at least 0|\d{4} ms|connect to/);
+    await see(page, "A promotion may lose all that the source took in the last");
+  });
   await inspect(page, "standby-plan");
   await press(page, "Close");
 

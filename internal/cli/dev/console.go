@@ -30,7 +30,9 @@ func serveDevConsole(c *config.Broker, seeds func() []string, metrics []string, 
 		Site: console.New(console.Options{
 			Name: "highwater dev", Write: !set || access == "write", Hosts: c.HighwaterConsoleHosts(), Lab: lab, Log: log,
 			Cluster: cmp.Or(c.HighwaterConsoleClusterName(), "dev at "+slices.Min(seeds())),
-			Target:  func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
+			Target: func() (*console.Target, error) {
+				return &console.Target{Listener: "PLAINTEXT", Seeds: seeds(), NoAuthorizer: c.AuthorizerClassName() == ""}, nil
+			},
 		}),
 	}
 	s, err := observe.Listen(o)

@@ -40,8 +40,8 @@ func stoppedGroup(l *layout, id string) (*groupRow, map[kafka.TopicPartition]int
 	if g.State != "Empty" {
 		return nil, nil, refuse(http.StatusConflict, "the group has members; stop its consumers first")
 	}
-	if g.incomplete {
-		return nil, nil, errors.New("some offsets of the group could not be read; try again")
+	if g.PositionsError != "" {
+		return nil, nil, fmt.Errorf("some offsets of the group could not be read: %s", g.PositionsError)
 	}
 	for _, p := range g.Positions {
 		offsets[p.key()] = p.Offset

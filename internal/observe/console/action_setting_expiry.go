@@ -83,7 +83,7 @@ func planExpiry(l *layout, before, after topicSettings) *expiry {
 	if unknown != nil {
 		notes = append(notes, "Any records of these partitions may be deleted too, because their offsets or sizes are unknown: "+clusterview.FirstFew(unknown))
 	}
-	if slices.ContainsFunc(groups, func(g *groupRow) bool { return g.incomplete }) {
+	if slices.ContainsFunc(groups, func(g *groupRow) bool { return g.PositionsError != "" }) {
 		notes = append(notes, "The offsets of some groups could not be read.")
 	}
 	e.Groups, e.Notes = list(unreadGroups(groups, expiring)), notes

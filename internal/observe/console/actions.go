@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/security/audit"
 )
@@ -49,6 +50,8 @@ type action struct {
 	do    func(*connection, *step) error
 	// plan says what a step does, if highwater safe has no question for it.
 	plan func(*connection, *step) (any, error)
+	// local means that a standby takes the change too, because it doesn't copy what is changed.
+	local bool
 }
 
 var actions = map[string]action{
@@ -56,13 +59,27 @@ var actions = map[string]action{
 	"drain": {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.Drain(c, s.Node) }},
 	"reassign": {judge: func(c *safety.Cluster, s *step) safety.Verdict {
 		return safety.Reassign(c, []safety.Move{{Partition: s.partition(), Replicas: s.Replicas}})
-	}, do: reassign},
+	}, do: reassign, local: true},
 	"min-isr":       {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.SetMinISR(c, s.MinISR, s.Topic) }, do: setMinISR},
 	"create-topic":  {do: createTopic},
 	"delete-topic":  {do: func(k *connection, s *step) error { return k.Admin.DeleteTopics([]string{s.Topic}) }},
 	"produce":       {do: produce},
 	"reset-offsets": {plan: planReset, do: resetOffsets},
 	"set-setting":   {plan: planSetting, do: setSetting},
+}
+
+// refusalOf says why a cluster takes only local changes, or returns "". Its controller would refuse
+// the others with an error that a client repeats until its timeout.
+func refusalOf(role pair.Role) string {
+	switch {
+	case role.Serves():
+		return ""
+	case role == pair.Restoring:
+		return "This cluster takes no changes until its restore is finished."
+	case role == pair.Standby:
+		return "This cluster is not the primary. Make the change on the primary, and this standby copies it."
+	}
+	return "This cluster is not the primary. See highwater standby status."
 }
 
 func (s *step) partition() kafka.TopicPartition {
@@ -94,6 +111,8 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return struct{}{}, c.opts.Lab.Do(ctx, s.Lab, int(s.Node))
 	case change && a.do == nil || !change && a.judge == nil && a.plan == nil:
 		return nil, refuse(http.StatusBadRequest, "unknown action %.40q", s.Action)
+	case a.do != nil && !a.local && !v.target.role.Serves():
+		return nil, refuse(http.StatusConflict, "%s", refusalOf(v.target.role))
 	}
 	k, err := v.connect(ctx)
 	if err != nil {

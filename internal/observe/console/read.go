@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,13 +23,16 @@ const (
 	maxBatchBytes  = 64 << 20
 )
 
+// The isolation levels of Fetch.
+const readUncommitted, readCommitted = 0, 1
+
 // span is the offsets of a partition that remain to be read.
 type span struct{ next, end int64 }
 
 // read fetches once from each leader, and advances the spans. It removes those that are done. take
 // gets each record, which is only valid during the call, and returns false to end a span before
 // that record. The notes name what could not be read.
-func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.TopicPartition, record.Batch, *record.Record) bool) (notes []string, err error) {
+func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.TopicPartition, record.Batch, *record.Record, fate) bool) (notes []string, err error) {
 	if l.limited != "" {
 		return nil, refuse(http.StatusForbidden, "%s", l.limited)
 	}
@@ -46,18 +50,7 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 			return nil, nil
 		}
 		rand.Shuffle(len(led), func(i, j int) { led[i], led[j] = led[j], led[i] }) // the first ones fill the response
-		req := kmsg.NewPtrFetchRequest()
-		req.ReplicaID, req.MaxBytes, req.SessionEpoch = asConsumer, fetchBytes, -1
-		for _, key := range led {
-			p := kmsg.NewFetchRequestTopicPartition()
-			p.Partition, p.FetchOffset, p.PartitionMaxBytes = key.Partition, spans[key].next, partitionBytes
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: key.Topic, Partitions: []kmsg.FetchRequestTopicPartition{p}})
-		}
-		resp, err := ask[*kmsg.FetchResponse](l.connection, link, client.AtMost{Request: req, Version: 12}) // the last one with names
-		if err != nil {
-			return nil, err
-		}
-		return resp.Topics, codeError(resp.ErrorCode, nil)
+		return l.fetchAll(link, led, spans)
 	})
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -68,7 +61,8 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 			} else if s == nil || l.Admin.Context.Err() != nil {
 				continue
 			} else if failed == nil {
-				failed = s.advance(p.RecordBatches, func(b record.Batch, r *record.Record) bool { return take(key, b, r) })
+				fates := fatesOf(&p)
+				failed = s.advance(p.RecordBatches, func(b record.Batch, r *record.Record) bool { return take(key, b, r, fates[b.BaseOffset()]) })
 			}
 			if failed != nil {
 				notes = append(notes, fmt.Sprintf("%s: %v", key, failed))
@@ -79,6 +73,58 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 		}
 	}
 	return notes, nil
+}
+
+// fetchAll reads as a consumer with read_committed, because only then the broker names the aborted
+// transactions. It asks again for the partitions in which such a consumer has to wait.
+func (l *layout) fetchAll(link *kgo.Broker, keys []kafka.TopicPartition, spans map[kafka.TopicPartition]*span) ([]kmsg.FetchResponseTopic, error) {
+	stable, err := l.fetch(link, keys, spans, readCommitted)
+	if err != nil {
+		return nil, err
+	}
+	waits := func(key kafka.TopicPartition, p kmsg.FetchResponseTopicPartition) bool {
+		return spans[key] != nil && p.ErrorCode == 0 && spans[key].next >= p.LastStableOffset
+	}
+	waiting := removePartitions(stable, waits)
+	if len(waiting) == 0 {
+		return stable, nil
+	}
+	unstable, err := l.fetch(link, waiting, spans, readUncommitted)
+	// If a transaction has ended in between, the next call learns whether it was aborted.
+	removePartitions(unstable, func(key kafka.TopicPartition, p kmsg.FetchResponseTopicPartition) bool {
+		return p.ErrorCode == 0 && !waits(key, p)
+	})
+	return append(stable, unstable...), err
+}
+
+func (l *layout) fetch(link *kgo.Broker, keys []kafka.TopicPartition, spans map[kafka.TopicPartition]*span, isolation int8) ([]kmsg.FetchResponseTopic, error) {
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = asConsumer, fetchBytes, -1, isolation
+	for _, key := range keys {
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = key.Partition, spans[key].next, partitionBytes
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: key.Topic, Partitions: []kmsg.FetchRequestTopicPartition{p}})
+	}
+	resp, err := ask[*kmsg.FetchResponse](l.connection, link, client.AtMost{Request: req, Version: 12}) // the last one with names
+	if err != nil {
+		return nil, err
+	}
+	return resp.Topics, codeError(resp.ErrorCode, nil)
+}
+
+// removePartitions returns the partitions that it has removed from a response.
+func removePartitions(topics []kmsg.FetchResponseTopic, unwanted func(kafka.TopicPartition, kmsg.FetchResponseTopicPartition) bool) (removed []kafka.TopicPartition) {
+	for i, t := range topics {
+		topics[i].Partitions = slices.DeleteFunc(t.Partitions, func(p kmsg.FetchResponseTopicPartition) bool {
+			key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			if !unwanted(key, p) {
+				return false
+			}
+			removed = append(removed, key)
+			return true
+		})
+	}
+	return removed
 }
 
 // advance goes through the batches of a response. It skips one that it can't read, and returns why.

@@ -26,6 +26,9 @@ import (
 type Target struct {
 	Listener string
 	Seeds    []string
+	// NoAuthorizer is set if the brokers' config is at hand, and names none. A question about ACLs
+	// would then only count as an error of the console.
+	NoAuthorizer bool
 
 	protocol    string
 	mechanisms  []string // those that the console can use
@@ -74,6 +77,7 @@ func TargetOf(c *config.Broker, image *metadata.Image, bound func(listener strin
 	for _, t := range candidates {
 		t.acls, t.betweenBrokers = image.ACLs(), t.Listener == c.InterBrokerListener
 		t.role = pair.Of(image).Role
+		t.NoAuthorizer = brokers[0] == self && c.AuthorizerClassName() == ""
 		t.addBrokers(brokers, self, bound)
 	}
 	t := best(candidates)

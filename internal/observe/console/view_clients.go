@@ -45,6 +45,9 @@ func clientsView(query url.Values) (view, error) {
 		}
 		found := slices.DeleteFunc(all.Clients, unwanted)
 		page := clientsPage{Clients: list(found[:min(len(found), mostClients)]), Total: len(found), Notes: []string{}, Young: []string{}}
+		if !k.target.role.Serves() {
+			page.Notes = append(page.Notes, "This cluster serves no applications, and doesn't know the clients of a primary.")
+		}
 		for _, b := range all.Brokers {
 			if b.Error != "" || b.Full {
 				page.Notes = append(page.Notes, b.Gap())

@@ -119,9 +119,9 @@ func clusterView(query url.Values) (view, error) {
 		d := diagnose(k, x)
 		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Pair != nil {
-			page.Pair = strings.TrimSpace(x.Pair.Summary() + " " + x.Pair.ToolWarning())
+			page.Pair = strings.TrimSpace(reword(x.Pair.Summary()) + " " + x.Pair.ToolWarning())
 			page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
-			found := x.Pair.Findings()
+			found := rewordAll(x.Pair.Findings())
 			if x.Pair.Restore.Point != "" {
 				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
 			} else if len(found) > 0 {

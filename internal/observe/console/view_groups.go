@@ -14,14 +14,18 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 type groupsPage struct {
 	Groups  []*groupRow `json:"groups"`
-	Members []memberRow `json:"members"` // of the one group that was asked for
-	Notes   []string    `json:"notes"`
-	At      int64       `json:"at"`
+	Missing []string    `json:"missing"` // why Groups may lack some
+	// Members are those of the one group that was asked for, unless MembersError says why not.
+	Members      []memberRow `json:"members"`
+	MembersError string      `json:"membersError"`
+	Notes        []string    `json:"notes"`
+	At           int64       `json:"at"`
 }
 
 type groupRow struct {
@@ -35,8 +39,8 @@ type groupRow struct {
 	Positions   []positionRow `json:"positions"` // only if one group was asked for
 	Verdict     *lag.Group    `json:"verdict,omitempty"`
 
-	attention  bool // it lags, or has missed records
-	incomplete bool // a position could not be read
+	// PositionsError says why some or all positions could not be read.
+	PositionsError string `json:"positionsError,omitempty"`
 }
 
 type positionRow struct {
@@ -67,21 +71,23 @@ func groupsView(query url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		page := &groupsPage{Members: []memberRow{}}
+		page := &groupsPage{Members: []memberRow{}, Notes: []string{}}
 		one := query.Has("id")
-		verdicts, notes := readVerdicts(k, lag.Query{Groups: query["id"], Partitions: one})
-		page.Groups, page.Notes = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
+		judged, gaps := readVerdicts(k, lag.Query{Groups: query["id"], Partitions: one})
+		verdicts := byName(judged)
+		page.Groups, page.Missing = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
 			groups, err := listGroups(k, id, link, func(name string) bool { return !one || name == query.Get("id") })
 			if err != nil {
 				return groups, err
 			}
 			hasSum := func(g *groupRow) bool { return !one && verdicts[g.ID] != nil && !verdicts[g.ID].Partial }
-			return groups, readPositions(k, link, slices.DeleteFunc(slices.Clone(groups), hasSum))
+			readPositions(k, link, slices.DeleteFunc(slices.Clone(groups), hasSum))
+			return groups, nil
 		})
-		page.Notes = append(page.Notes, notes...)
+		page.addGaps(gaps, one)
 		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
 		positions := addLag(l, page.Groups)
-		addVerdicts(page.Groups, verdicts)
+		addVerdicts(page.Groups, judged)
 		if !one {
 			for _, g := range page.Groups {
 				g.Positions = []positionRow{}
@@ -90,7 +96,7 @@ func groupsView(query url.Values) (view, error) {
 			page.At = time.Now().UnixMilli()
 			if len(page.Groups) > 0 {
 				if page.Members, err = members(l, page.Groups[0]); err != nil {
-					page.Notes = append(page.Notes, fmt.Sprintf("The members are unknown: %v", err))
+					page.MembersError = whyUnknown(err)
 				}
 			}
 		}
@@ -98,13 +104,36 @@ func groupsView(query url.Values) (view, error) {
 	}, nil
 }
 
+// addGaps takes the reasons why verdicts are missing. They also cover the groups that no broker
+// lists, such as those of a standby.
+func (page *groupsPage) addGaps(gaps []string, one bool) {
+	switch {
+	case one && len(page.Groups) > 0:
+		page.Missing = []string{}
+	case len(page.Missing) > 0: // the gaps would name the same brokers again
+		return
+	case len(page.Groups) == 0:
+		page.Missing = list(gaps)
+		return
+	}
+	if len(gaps) > 0 {
+		page.Notes = []string{"Some causes may be unknown. " + strings.Join(gaps, " ")}
+	}
+}
+
+// whyUnknown describes the failure of a question about a group.
+func whyUnknown(err error) string {
+	if client.JavaCode(err) == kerr.GroupAuthorizationFailed.Code {
+		return "the user needs Describe on the group"
+	}
+	return strings.TrimSuffix(err.Error(), ".")
+}
+
 // groupsWithPositions asks all coordinators. The notes name those that didn't answer.
 func groupsWithPositions(l *layout, wanted func(name string) bool) (_ []*groupRow, notes []string) {
 	return askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
 		groups, err := listGroups(l.connection, id, link, wanted)
-		if err == nil {
-			err = readPositions(l.connection, link, groups)
-		}
+		readPositions(l.connection, link, groups)
 		return groups, err
 	})
 }
@@ -124,7 +153,15 @@ func listGroups(k *connection, id int32, link *kgo.Broker, wanted func(string) b
 }
 
 // readPositions asks a coordinator for the committed offsets of its groups.
-func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
+func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) {
+	if err := askPositions(k, link, groups); err != nil {
+		for _, g := range groups {
+			g.PositionsError = whyUnknown(err)
+		}
+	}
+}
+
+func askPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 	offsets, shares, byID := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
 	for _, g := range groups {
 		byID[g.ID] = g
@@ -136,7 +173,7 @@ func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 	}
 	add := func(id string, code int16, p positionRow) {
 		if g := byID[id]; g != nil && code != 0 {
-			g.incomplete = true
+			g.PositionsError = whyUnknown(codeError(code, nil))
 		} else if g != nil && p.Offset >= 0 {
 			g.Positions = append(g.Positions, p)
 		}
@@ -191,7 +228,7 @@ func addLag(l *layout, groups []*groupRow) (positions int) {
 		slices.SortFunc(g.Positions, func(a, b positionRow) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
-		sum, complete := int64(0), len(g.Positions) > 0 && !g.incomplete
+		sum, complete := int64(0), len(g.Positions) > 0 && g.PositionsError == ""
 		for i := range g.Positions {
 			p := &g.Positions[i]
 			p.End = known(ends, p.key())
@@ -258,7 +295,11 @@ func members(l *layout, g *groupRow) (rows []memberRow, err error) {
 		}
 		return rows, codeError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 	}
-	d, err := k.Admin.DescribeConsumerGroup(g.ID)
+	describe := k.Admin.DescribeConsumerGroup
+	if g.Type == "classic" { // the broker would count the other question as an error of the console
+		describe = k.Admin.DescribeClassicGroup
+	}
+	d, err := describe(g.ID)
 	if err != nil {
 		return rows, err
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
@@ -15,31 +16,38 @@ const mostLagging = 3
 
 func needsAttention(g *lag.Group) bool { return g.Lags() || g.Missed > 0 }
 
-// readVerdicts returns the words of highwater lag, by group.
-func readVerdicts(k *connection, q lag.Query) (verdicts map[string]*lag.Group, notes []string) {
+// readVerdicts returns the groups of highwater lag in its order, and why some may be missing.
+func readVerdicts(k *connection, q lag.Query) (judged []lag.Group, gaps []string) {
 	report, err := k.Lag(q)
 	if err != nil {
-		return nil, []string{fmt.Sprintf("The causes are unknown: %v", err)}
+		return nil, []string{fmt.Sprintf("The question about the lag has failed: %v", err)}
 	}
-	verdicts = map[string]*lag.Group{}
-	for i, g := range report.Groups {
-		verdicts[g.Name] = &report.Groups[i]
-	}
-	for _, why := range report.Incomplete {
-		notes = append(notes, "Some causes may be unknown. "+why)
-	}
-	return verdicts, notes
+	return report.Groups, report.Incomplete
 }
 
-// addVerdicts also moves the groups that need attention to the front. The groups of a broker that
-// runs Kafka have no verdict, and keep the plain difference of their offsets.
-func addVerdicts(groups []*groupRow, verdicts map[string]*lag.Group) {
+func byName(judged []lag.Group) map[string]*lag.Group {
+	verdicts := map[string]*lag.Group{}
+	for i, g := range judged {
+		verdicts[g.Name] = &judged[i]
+	}
+	return verdicts
+}
+
+// addVerdicts also puts the groups into the verdicts' order. The groups of a broker that runs Kafka
+// have no verdict. They come last, and keep the plain difference of their offsets.
+func addVerdicts(groups []*groupRow, judged []lag.Group) {
+	rank := map[string]int{}
+	for i, v := range judged {
+		rank[v.Name] = i
+	}
 	for _, g := range groups {
-		if v := verdicts[g.ID]; v != nil {
-			g.adopt(v)
+		if i, exists := rank[g.ID]; exists {
+			g.adopt(&judged[i])
 		}
 	}
-	slices.SortStableFunc(groups, func(a, b *groupRow) int { return first(a.attention, b.attention) })
+	slices.SortStableFunc(groups, func(a, b *groupRow) int {
+		return cmp.Or(first(a.Verdict != nil, b.Verdict != nil), cmp.Compare(rank[a.ID], rank[b.ID]))
+	})
 }
 
 // adopt takes a verdict's figures, in which markers and deleted records don't count as lag.
@@ -64,13 +72,16 @@ func (g *groupRow) adopt(v *lag.Group) {
 		g.Lag = &v.Records
 	}
 	v.Topics = nil // the rows have them
-	g.Verdict, g.attention = v, needsAttention(v)
+	g.Verdict = v
 }
 
-// laggingPage has the worst of the groups that need attention.
+// laggingPage has the first of the groups that need attention, in the order of highwater lag.
 type laggingPage struct {
 	Groups []lag.Group `json:"groups"`
 	Total  int         `json:"total"`
+	// AlsoMissed names the other groups that have missed records.
+	AlsoMissed []string `json:"alsoMissed"`
+	Partial    bool     `json:"partial"` // groups may be missing
 }
 
 func laggingView(url.Values) (view, error) {
@@ -79,9 +90,22 @@ func laggingView(url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		groups := slices.DeleteFunc(report.Groups, func(g lag.Group) bool { return !needsAttention(&g) })
-		// Abandoned groups are the latest of all, and would hide those that have just broken.
-		slices.SortStableFunc(groups, func(a, b lag.Group) int { return first(a.Cause != lag.NoMembers, b.Cause != lag.NoMembers) })
-		return laggingPage{groups[:min(len(groups), mostLagging)], len(groups)}, pauseFor(len(report.Groups)), nil
+		return laggingOf(report), pauseFor(len(report.Groups)), nil
 	}, nil
+}
+
+func laggingOf(report *lag.Report) laggingPage {
+	page := laggingPage{Groups: []lag.Group{}, AlsoMissed: []string{}, Partial: len(report.Incomplete) > 0}
+	for _, g := range report.Groups {
+		if !needsAttention(&g) {
+			continue
+		}
+		page.Total++
+		if len(page.Groups) < mostLagging {
+			page.Groups = append(page.Groups, g)
+		} else if g.Missed > 0 {
+			page.AlsoMissed = append(page.AlsoMissed, g.Name)
+		}
+	}
+	return page
 }

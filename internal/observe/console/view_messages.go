@@ -51,6 +51,7 @@ type messageRow struct {
 	Codec         string      `json:"codec"`
 	Producer      int64       `json:"producer"`
 	Transactional bool        `json:"transactional"`
+	Fate          fate        `json:"fate"`
 }
 
 type headerRow struct {
@@ -81,9 +82,9 @@ func newPayload(b []byte, most int) *payload {
 	return &payload{Text: hex.EncodeToString(b[:n]), Binary: true, Size: len(b), Cut: n < len(b)}
 }
 
-func newMessage(partition int32, b record.Batch, r *record.Record) messageRow {
+func newMessage(partition int32, b record.Batch, r *record.Record, f fate) messageRow {
 	m := messageRow{Partition: partition, Offset: int64(r.Offset), Time: r.Timestamp, Key: newPayload(r.Key, keyBytes), Value: newPayload(r.Value, valueBytes),
-		Headers: []headerRow{}, Epoch: int32(b.PartitionLeaderEpoch()), Codec: b.Codec().String(), Producer: int64(b.ProducerID()), Transactional: b.Transactional()}
+		Headers: []headerRow{}, Epoch: int32(b.PartitionLeaderEpoch()), Codec: b.Codec().String(), Producer: int64(b.ProducerID()), Transactional: b.Transactional(), Fate: f}
 	if b.Control() {
 		kind, _ := record.ParseControlKey(r.Key)
 		m.Marker = kind.String()
@@ -149,11 +150,11 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 		before[key] = *s
 	}
 	for ; rounds > 0; rounds-- {
-		notes, err := l.read(spans, func(key kafka.TopicPartition, batch record.Batch, r *record.Record) bool {
+		notes, err := l.read(spans, func(key kafka.TopicPartition, batch record.Batch, r *record.Record, f fate) bool {
 			if len(found[key.Partition]) == each {
 				return false
 			}
-			found[key.Partition] = append(found[key.Partition], newMessage(key.Partition, batch, r))
+			found[key.Partition] = append(found[key.Partition], newMessage(key.Partition, batch, r, f))
 			return true
 		})
 		if err != nil {
@@ -166,6 +167,7 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 	}
 	if !b.live() {
 		page.Messages, page.Next = firstPage(found, before, all)
+		l.markOpen(b.topic, page.Messages)
 		return page, time.Minute, nil
 	}
 	for key, s := range all {
@@ -173,6 +175,7 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 	}
 	merged := merge(found, func(int32) bool { return false })
 	page.Messages, page.Skipped = merged[max(len(merged)-pageRecords, 0):], page.Skipped || len(merged) > pageRecords
+	l.markOpen(b.topic, page.Messages)
 	return page, time.Second + duration.Of(len(merged), 10*time.Millisecond), nil
 }
 

@@ -96,7 +96,7 @@ func (m *mirrors) catchUp(l *layout, keys []kafka.TopicPartition) []string {
 	}
 	all := []string{}
 	for round := 0; round < fetchRounds && len(spans) > 0 && len(all) == 0; round++ {
-		notes, err := l.read(spans, func(key kafka.TopicPartition, b record.Batch, r *record.Record) bool {
+		notes, err := l.read(spans, func(key kafka.TopicPartition, b record.Batch, r *record.Record, _ fate) bool {
 			m.read[key] = int64(r.Offset) + 1
 			if !b.Control() {
 				m.note(key.Topic, r)

@@ -154,21 +154,22 @@ func (s *search) begin(k *connection, page *searchPage) error {
 func (s *search) step(page *searchPage) error {
 	p, began := &s.left[0], time.Now()
 	var bytes int64
-	reached := p.span
-	notes, err := s.layout.read(map[kafka.TopicPartition]*span{p.key: &reached}, func(_ kafka.TopicPartition, b record.Batch, r *record.Record) bool {
+	reached, earlier := p.span, len(page.Messages)
+	notes, err := s.layout.read(map[kafka.TopicPartition]*span{p.key: &reached}, func(_ kafka.TopicPartition, b record.Batch, r *record.Record, f fate) bool {
 		if s.found >= searchMatches {
 			return false
 		}
 		bytes += int64(r.Size)
 		if !b.Control() && s.inRange(r.Timestamp) && s.matches(r) {
 			s.found++
-			page.Messages = append(page.Messages, newMessage(p.key.Partition, b, r))
+			page.Messages = append(page.Messages, newMessage(p.key.Partition, b, r, f))
 		}
 		return true
 	})
 	if err != nil {
 		return err
 	}
+	s.layout.markOpen(s.topic, page.Messages[earlier:])
 	s.bytes += bytes
 	page.Notes = append(page.Notes, notes...)
 	pause := s.pace.charge(began, time.Now(), bytes)

@@ -28,6 +28,8 @@ type table struct {
 	Note string     `json:"note"`
 }
 
+var withoutAuthorizer = table{[][]string{}, "The brokers have no authorizer, so every user may do everything. Set authorizer.class.name to use ACLs."}
+
 func securityView(url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
 		var failed error
@@ -39,7 +41,7 @@ func securityView(url.Values) (view, error) {
 			}
 			rows, err := rowsOf(resp)
 			if client.JavaCode(err) == kerr.SecurityDisabled.Code {
-				return table{list(rows), "The brokers have no authorizer, so every user may do everything. Set authorizer.class.name to use ACLs."}
+				return withoutAuthorizer
 			} else if err != nil {
 				return table{list(rows), clusterview.NeedsACL(operation, err).Error()}
 			}
@@ -49,9 +51,12 @@ func securityView(url.Values) (view, error) {
 		anyACL := &kmsg.DescribeACLsRequest{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
 		page := securityPage{
-			ACLs:   read("Describe", anyACL, aclRows),
+			ACLs:   withoutAuthorizer,
 			Users:  read("Describe", kmsg.NewPtrDescribeUserSCRAMCredentialsRequest(), userRows),
 			Quotas: read("DescribeConfigs", kmsg.NewPtrDescribeClientQuotasRequest(), quotaRows),
+		}
+		if !k.target.NoAuthorizer {
+			page.ACLs = read("Describe", anyACL, aclRows)
 		}
 		return page, pauseFor(len(page.ACLs.Rows) + len(page.Users.Rows) + len(page.Quotas.Rows)), failed
 	}, nil

@@ -43,7 +43,7 @@ func describePair(s *standby.Status, address string, secured bool) *standbyPage 
 	}
 	switch {
 	case s.Role == pair.Standby:
-		page.Loss = s.Loss()
+		page.Loss = reword(s.Loss())
 		if s.PeerRole == pair.Primary {
 			offer(standby.Switch, "While both clusters run, swap their roles without a loss")
 		}
@@ -93,6 +93,6 @@ func promotionView(url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		return promotionPage{list(a.Plan.Steps), list(a.Plan.Notes), list(a.Plan.Obstacles), list(a.Plan.Risks)}, streamTime, nil
+		return promotionPage{list(a.Plan.Steps), rewordAll(a.Plan.Notes), rewordAll(a.Plan.Obstacles), rewordAll(a.Plan.Risks)}, streamTime, nil
 	}, nil
 }

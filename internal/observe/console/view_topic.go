@@ -42,8 +42,13 @@ type partitionDetail struct {
 func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage {
 	name, l := rows[0].Topic, d.layout(k)
 	var keys []kafka.TopicPartition
+	hosted := map[int32][]kafka.TopicPartition{} // a broker answers for any other one with an error
 	for _, row := range rows {
-		keys = append(keys, kafka.TopicPartition{Topic: row.Topic, Partition: row.Partition})
+		key := kafka.TopicPartition{Topic: row.Topic, Partition: row.Partition}
+		keys = append(keys, key)
+		for _, id := range row.Replicas {
+			hosted[int32(id)] = append(hosted[int32(id)], key)
+		}
 	}
 	type replica struct {
 		kafka.TopicPartition
@@ -54,7 +59,7 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 		offset int64
 	}
 	answers, _ := askAll(l, func(id int32, link *kgo.Broker) (found []logEnd, _ error) {
-		for key, offset := range k.Offsets(link, keys, client.DebuggingReplica, latest) {
+		for key, offset := range k.Offsets(link, hosted[id], client.DebuggingReplica, latest) {
 			found = append(found, logEnd{replica{key, id}, offset})
 		}
 		return found, nil
@@ -107,6 +112,9 @@ func deniedOperations(k *connection, name string) []string {
 
 // matchingACLs returns nil if the user may not see them.
 func matchingACLs(k *connection, name string) [][]string {
+	if k.target.NoAuthorizer {
+		return nil
+	}
 	r, err := k.Admin.Any("describeAcls", &kmsg.DescribeACLsRequest{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: &name,
 		ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny})
 	if err != nil {

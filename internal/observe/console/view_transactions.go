@@ -13,7 +13,7 @@ import (
 
 type transactionsPage struct {
 	Transactions []transactionRow `json:"transactions"`
-	Notes        []string         `json:"notes"`
+	Missing      []string         `json:"missing"` // why some may be missing
 }
 
 type transactionRow struct {
@@ -34,7 +34,7 @@ func transactionsView(url.Values) (view, error) {
 			return nil, 0, err
 		}
 		page := &transactionsPage{}
-		page.Transactions, page.Notes = askAll(l, func(id int32, link *kgo.Broker) ([]transactionRow, error) { return transactionsOf(k, id, link) })
+		page.Transactions, page.Missing = askAll(l, func(id int32, link *kgo.Broker) ([]transactionRow, error) { return transactionsOf(k, id, link) })
 		slices.SortFunc(page.Transactions, func(a, b transactionRow) int { return cmp.Or(cmp.Compare(b.Open, a.Open), cmp.Compare(a.ID, b.ID)) })
 		return page, pauseFor(len(page.Transactions)), nil
 	}, nil

@@ -48,6 +48,8 @@ type event struct {
 	Data  any       `json:"data,omitempty"`
 	Error string    `json:"error,omitempty"`
 	Role  pair.Role `json:"role,omitempty"`
+	// Refusal lets a dialog say at once that the cluster takes no changes.
+	Refusal string `json:"refusal,omitempty"`
 }
 
 // watch repeats a view as server-sent events. It leaves out those that have not changed.
@@ -86,7 +88,7 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 			} else if err != nil {
 				e, pause = event{Error: err.Error()}, pauseFor(0)
 			}
-			e.Role = k.target.role
+			e.Role, e.Refusal = k.target.role, refusalOf(k.target.role)
 			body, _ := json.Marshal(e) // the views have only plain values
 			if sum := sha256.Sum256(body); sum != last {
 				last, message = sum, fmt.Appendf(nil, "data: %s\n\n", body)

@@ -100,7 +100,7 @@ export function GroupCharts({ group }: { group: string }) {
       parameters={{ group }}
       charts={charts}
       marks={(c) => c.kind !== "group" || c.name === group}
-      empty="No history of this group: it is new, it isn't among those furthest behind, or your ACLs hide one of its topics."
+      empty="No history of this group: it is new, it isn't among those furthest behind, or your ACLs hide it or one of its topics."
     />
   );
 }

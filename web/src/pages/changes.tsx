@@ -3,7 +3,7 @@ import { useWatch } from "../api";
 import { duration, many, moment } from "../format";
 import { authorOf, type Change, detailsOf, isHarmful, sentenceOf, type Timeline, timeOf } from "../history/changes";
 import { setParameter } from "../router";
-import { Card, matches, Notes, Page, Search, Switch } from "../ui";
+import { Card, emptyOrUnknown, matches, Notes, Page, Search, Switch } from "../ui";
 
 const pageSize = 100;
 
@@ -35,6 +35,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
   useEffect(() => {
     list.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "center" });
   }, [from, to]);
+  const gaps = t.sources.filter((s) => s.error).map((s) => `What only node ${s.node} knows is missing: ${s.error}.`);
   const filters = (
     <div class="buttons">
       {before > 0 && (
@@ -48,7 +49,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
   );
   return (
     <>
-      <Notes notes={t.sources.map((s) => (s.error ? `What only node ${s.node} knows is missing: ${s.error}.` : ""))} />
+      <Notes notes={gaps} />
       <p class="muted">
         {t.since && `Known since ${second(Date.parse(t.since))}. Before that, changes or their users may be missing. `}
         The nodes keep this list in memory. The lasting record is their log, under the logger <code>highwater.changes</code>. An entry names
@@ -56,7 +57,9 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
       </p>
       <Card title={many(found.length, "change") + (before ? ` before ${second(before)}` : "")} aside={filters}>
         {found.length === 0 && (
-          <p class="empty">{t.events.length > 0 ? "No change matches." : "Nothing has changed, or your ACLs hide it."}</p>
+          <p class="empty">
+            {t.events.length > 0 ? "No change matches." : emptyOrUnknown(gaps, "Nothing has changed, or your ACLs hide it.")}
+          </p>
         )}
         <ol class="changes" ref={list}>
           {shown.map((c, i) => (

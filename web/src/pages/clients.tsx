@@ -5,7 +5,7 @@ import { count, duration, firstFew, many, size } from "../format";
 import { go, groupAddress, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Client, Clients, Use } from "../types";
-import { Badge, Card, Notes, Page } from "../ui";
+import { Badge, Card, counted, emptyOrUnknown, Notes, Page } from "../ui";
 import { Tabs } from "./topic";
 
 const rate = (bytes: number | null | undefined) => `${size(Math.round(bytes ?? 0))}/s`;
@@ -25,7 +25,7 @@ function ClientTable({ label, rows, columns, empty }: { label: string; rows: Cli
   const name: Column<Client> = {
     title: "Client",
     cell: (c) => (
-      <button type="button" class="link" onClick={() => setOpen(c)}>
+      <button type="button" class="link name" onClick={() => setOpen(c)}>
         <bdi>{nameOf(c)}</bdi>
       </button>
     ),
@@ -135,8 +135,13 @@ export function ClientList({ query }: { query: URLSearchParams }) {
       {(page) => (
         <>
           <Notes notes={page.notes} />
-          <Card title={many(page.total, "client") + (query.get("broker") ? ` of broker ${query.get("broker")}` : "")}>
-            <ClientTable label="Table of clients" rows={page.clients} columns={trafficColumns} empty="No client matches." />
+          <Card title={counted(page.notes, page.total, "client") + (query.get("broker") ? ` of broker ${query.get("broker")}` : "")}>
+            <ClientTable
+              label="Table of clients"
+              rows={page.clients}
+              columns={trafficColumns}
+              empty={emptyOrUnknown(page.notes, "No client matches.")}
+            />
           </Card>
           <Coverage page={page} />
         </>
@@ -165,7 +170,7 @@ export function TopicClients({ name }: { name: string }) {
                   numberColumn("Rate", (c) => c[use]?.[0]?.bytesPerSecond, rate),
                   numberColumn("Last", (c) => c[use]?.[0]?.agoMs, ago),
                 ]}
-                empty="Nobody that the brokers remember."
+                empty={emptyOrUnknown(page.notes, "Nobody that the brokers remember.")}
               />
             </Card>
           ))}
@@ -191,7 +196,7 @@ export function TopicUsers({ users: { data: page, error } }: { users: Watched<Cl
   return (
     <>
       <Notes notes={[writers && `Still written by ${writers}.`, readers && `Still read by ${readers}.`, ...page.notes]} />
-      {page.total === 0 && <p>No client is known to use it. A nightly job would not show.</p>}
+      {page.total === 0 && page.notes.length === 0 && <p>No client is known to use it. A nightly job would not show.</p>}
       <Coverage page={page} />
     </>
   );

@@ -1,7 +1,7 @@
 import { usePoll } from "../api";
-import { duration, many } from "../format";
+import { duration, firstFew, many } from "../format";
 import { groupAddress } from "../router";
-import type { Amount, Cause, GroupVerdict } from "../types";
+import type { Amount, Cause, GroupVerdict, Lagging } from "../types";
 import { Badge, Card, type Tone } from "../ui";
 
 const causes: Record<Cause, [Tone, string]> = {
@@ -43,12 +43,27 @@ export function Explanation({ verdict: v }: { verdict: GroupVerdict }) {
   );
 }
 
-/** Shows nothing while all groups keep up. */
+const day = 86400;
+
+/** Says what retention has deleted, or soon will. */
+function lossOf({ loss, expiresInSeconds: left }: GroupVerdict): string | undefined {
+  if (loss || left === undefined || left >= day) return loss;
+  return `Retention may delete its unread records ${left > 0 ? `in ${seconds(left)}` : "at any moment"}.`;
+}
+
+/** Shows nothing while all groups are known to keep up. */
 export function LaggingGroups() {
-  const { data, error } = usePoll<{ groups: GroupVerdict[]; total: number }>("lagging", {}, () => 10_000);
-  if (error || !data?.total) return null;
+  const { data, error } = usePoll<Lagging>("lagging", {}, () => 10_000);
+  if (error || (data?.partial && data.total === 0)) {
+    return (
+      <p class="muted">
+        It is unknown whether all <a href="groups">groups</a> keep up.
+      </p>
+    );
+  }
+  if (!data?.total) return null;
   return (
-    <Card title={`${many(data.total, "group")} behind`} aside={<a href="groups">All groups</a>}>
+    <Card title={`${data.partial ? "At least " : ""}${many(data.total, "group")} behind`} aside={<a href="groups">All groups</a>}>
       <div class="prose">
         {data.groups.map((g) => (
           <p key={g.group}>
@@ -56,9 +71,14 @@ export function LaggingGroups() {
             <a href={groupAddress(g.group)}>
               <bdi>{g.group || "(no name)"}</bdi>
             </a>
-            : {g.loss ?? g.explanation}
+            : <strong>{lossOf(g)}</strong> {g.explanation}
           </p>
         ))}
+        {data.alsoMissed.length > 0 && (
+          <p>
+            <Badge tone="bad">Missed records</Badge> <bdi>{firstFew(data.alsoMissed)}</bdi>
+          </p>
+        )}
       </div>
     </Card>
   );

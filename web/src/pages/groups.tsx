@@ -1,11 +1,12 @@
 import { useState } from "preact/hooks";
 import { useSession, useWatch } from "../api";
-import { count, firstFew, many } from "../format";
+import { OnPrimary } from "../dialog";
+import { count, firstFew } from "../format";
 import { GroupCharts } from "../history/charts";
 import { groupAddress, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Group, Groups, Member, Position } from "../types";
-import { Badge, Card, matches, Notes, Page, Search, Stat } from "../ui";
+import { Badge, Card, counted, emptyOrUnknown, Gaps, matches, Notes, Page, Search, Stat } from "../ui";
 import { behind, CauseBadge, Explanation, seconds } from "./group_lag";
 import { ResetOffsets } from "./group_reset";
 
@@ -44,13 +45,14 @@ export function GroupList({ query }: { query: URLSearchParams }) {
         const rows = page.groups.filter((g) => matches(query, g.id, ...g.topics));
         return (
           <>
+            <Gaps what="Groups" reasons={page.missing} />
             <Notes notes={page.notes} />
-            <Card title={many(rows.length, "group")} aside={<Search label="Find a group or a topic" query={query} />}>
+            <Card title={counted(page.missing, rows.length, "group")} aside={<Search label="Find a group or a topic" query={query} />}>
               <Table
                 label="Table of groups"
                 rows={rows}
                 columns={columns}
-                empty={query.has("q") ? "No group matches." : "There are no groups that you may see."}
+                empty={emptyOrUnknown(page.missing, query.has("q") ? "No group matches." : "There are no groups that you may see.")}
               />
             </Card>
           </>
@@ -64,6 +66,7 @@ export function GroupPage({ id }: { id: string }) {
   const watched = useWatch<Groups>("groups", { id });
   const topics = watched.data?.groups[0]?.topics ?? [];
   const [resetting, setResetting] = useState(false);
+  const close = () => setResetting(false);
   const actions = useSession().write && topics.length > 0 && (
     <button type="button" onClick={() => setResetting(true)}>
       Reset the offsets
@@ -74,11 +77,18 @@ export function GroupPage({ id }: { id: string }) {
       {(page) => (
         <>
           <Notes notes={page.notes} />
-          {resetting && <ResetOffsets group={id} topics={topics} onClose={() => setResetting(false)} />}
+          <Gaps what="Groups" reasons={page.missing} />
+          {resetting && (
+            <OnPrimary watched={watched} onClose={close}>
+              <ResetOffsets group={id} topics={topics} onClose={close} />
+            </OnPrimary>
+          )}
           {page.groups[0] ? (
             <Details group={page.groups[0]} page={page} />
           ) : (
-            <p class="empty">There is no such group, or your ACLs hide it.</p>
+            <p class="empty">
+              {page.missing.length > 0 ? "It is unknown whether this group exists." : "There is no such group, or your ACLs hide it."}
+            </p>
           )}
         </>
       )}
@@ -95,7 +105,7 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
         <Stat label="Lag" value={count(g.lag)} detail={`offsets, trend ${g.verdict?.trend ?? "unknown"}`} />
         <Stat label="Behind" value={behind(g.verdict)} detail={<CauseBadge verdict={g.verdict} />} />
         <Stat label="Expires in" value={seconds(g.verdict?.expiresInSeconds)} detail="its oldest unread record" />
-        <Stat label="Members" value={count(page.members.length)} detail={<GroupState state={g.state} />} />
+        <Stat label="Members" value={page.membersError ? "–" : count(page.members.length)} detail={<GroupState state={g.state} />} />
         <Stat
           label="Type"
           value={g.type}
@@ -104,10 +114,13 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
       </div>
       <GroupCharts group={g.id} />
       <Card title="Partitions">
+        {g.positionsError && g.positions.length > 0 && <Notes notes={[`Some offsets are unknown: ${g.positionsError}.`]} />}
         <Table<Position>
           label="Table of partitions"
           rows={g.positions}
-          empty="The group has committed no offsets."
+          empty={
+            g.positionsError ? `The offsets are unknown: ${g.positionsError}.` : "The group has no offsets in topics that you may see."
+          }
           columns={[
             { title: "Topic", cell: (p) => <a href={topicAddress(p.topic)}>{p.topic}</a>, order: (p) => p.topic, width: 30 },
             numberColumn("Partition", (p) => p.partition, String),
@@ -127,7 +140,7 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
         <Table<Member>
           label="Table of members"
           rows={page.members}
-          empty="The group has no members."
+          empty={page.membersError ? `The members are unknown: ${page.membersError}.` : "The group has no members."}
           columns={[
             textColumn("Client", (m) => m.clientId, 24),
             textColumn("Host", (m) => m.host),

@@ -1,11 +1,11 @@
 import { useEffect, useState } from "preact/hooks";
 import { post, useSession, useWatch } from "../api";
-import { Dialog, Field } from "../dialog";
+import { Dialog, Field, OnPrimary } from "../dialog";
 import { count, localTime, moment, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, Table } from "../table";
-import type { Message, Messages, Payload } from "../types";
-import { Badge, Card, Notes, Page } from "../ui";
+import type { Fate, Message, Messages, Payload } from "../types";
+import { Badge, Card, emptyOrUnknown, Notes, Page, type Tone } from "../ui";
 import { Tabs } from "./topic";
 
 const mostLive = 100;
@@ -30,15 +30,35 @@ function Preview({ payload }: { payload: Payload | null }) {
   );
 }
 
+const fates: Record<Fate, [tone: Tone, label: string, meaning: string]> = {
+  aborted: ["bad", "Aborted", "Its transaction was aborted. Consumers with read_committed never get this record."],
+  open: ["warn", "Open transaction", "Its transaction is still open. Consumers with read_committed get this record only after a commit."],
+  held: ["info", "Held back", "Consumers with read_committed get this record when an older transaction has ended."],
+  unknown: [
+    "warn",
+    "Outcome unknown",
+    "Consumers with read_committed don't get this record while an older transaction is open. Its own transaction may have been aborted.",
+  ],
+};
+
+function FateBadge({ fate }: { fate: Fate }) {
+  const [tone, label] = fates[fate];
+  return <Badge tone={tone}>{label}</Badge>;
+}
+
 export const recordColumns = (show: (m: Message) => void): Column<Message>[] => [
   { title: "Partition", number: true, cell: (m) => m.partition },
   {
     title: "Offset",
+    width: 30, // also for a label
     number: true,
     cell: (m) => (
-      <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => show(m)}>
-        {m.offset}
-      </button>
+      <>
+        {m.fate && <FateBadge fate={m.fate} />}{" "}
+        <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => show(m)}>
+          {m.offset}
+        </button>
+      </>
     ),
   },
   { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
@@ -61,6 +81,7 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
   const [open, setOpen] = useState<Message | "write">();
   const watched = useWatch<Messages>("messages", parameters, paused && live);
   const tail = useTail(watched.data);
+  const close = () => setOpen(undefined);
   const { write } = useSession();
   const address = (more: Record<string, string>) => {
     setPaused(false);
@@ -111,17 +132,19 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
                 label="Table of records"
                 rows={live ? tail : page.messages}
                 columns={recordColumns(setOpen)}
-                empty={live ? "No records yet. New ones appear here." : "There are no records from there on."}
+                empty={emptyOrUnknown(page.notes, live ? "No records yet. New ones appear here." : "There are no records from there on.")}
               />
-              {page.messages.some((m) => m.transactional) && (
-                <p class="legend muted">Records of open and aborted transactions are shown too.</p>
-              )}
+              {live && tail.some((m) => m.fate) && <p class="legend muted">A label says what was known when its record appeared here.</p>}
             </Card>
           </>
         )}
       </Page>
-      {open === "write" && <WriteRecord topic={name} onClose={() => setOpen(undefined)} />}
-      {typeof open === "object" && <Details message={open} onClose={() => setOpen(undefined)} />}
+      {open === "write" && (
+        <OnPrimary watched={watched} onClose={close}>
+          <WriteRecord topic={name} onClose={close} />
+        </OnPrimary>
+      )}
+      {typeof open === "object" && <Details message={open} onClose={close} />}
     </>
   );
 }
@@ -211,6 +234,7 @@ export function Details({ message: m, onClose }: { message: Message; onClose: ()
         {m.producer >= 0 && ` · producer ${m.producer}`}
         {m.transactional && " · in a transaction"}
       </p>
+      {m.fate && <p class={`notice ${fates[m.fate][0]}`}>{fates[m.fate][2]}</p>}
       <Whole label="Key" payload={m.key} />
       <Whole label="Value" payload={m.value} />
       {[...m.headers.entries()].map(([i, h]) => (

@@ -2,7 +2,7 @@ import { useWatch } from "../api";
 import { count, moment } from "../format";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Flow, SavedPosition } from "../types";
-import { Badge, Card, Notes, Page } from "../ui";
+import { Badge, Card, emptyOrUnknown, Notes, Page } from "../ui";
 
 const columns: Column<SavedPosition>[] = [
   textColumn("Topic on the source", (p) => p.topic, 32),
@@ -45,7 +45,7 @@ export function Mirrors() {
                 label={`Table of the positions from ${f.source}`}
                 rows={f.partitions}
                 columns={columns}
-                empty="No position was saved lately."
+                empty={emptyOrUnknown(notes, "No position was saved lately.")}
               />
             </Card>
           ))}

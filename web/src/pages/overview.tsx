@@ -38,7 +38,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
         </p>
       )}
       <Notes notes={[c.note]} />
-      <LaggingGroups />
+      {c.standby?.role !== "standby" && <LaggingGroups />}
       <div class="stats">
         <Stat
           href="brokers"

@@ -128,13 +128,15 @@ function Results({ parameters }: { parameters: Record<string, string> }) {
   const [open, setOpen] = useState<Message>();
   const messages = found?.messages ?? [];
   const finished = found?.left === 0;
+  const failure = error && (
+    <p class="notice bad" role="alert">
+      {error}
+    </p>
+  );
+  if (failure && !found) return failure; // there is no place from which to search on
   return (
     <>
-      {error && (
-        <p class="notice bad" role="alert">
-          {error}
-        </p>
-      )}
+      {failure}
       <Notes notes={found?.notes ?? []} />
       <Card
         title={found ? `${many(messages.length, "record")} found` : "Records"}
@@ -154,9 +156,9 @@ function Results({ parameters }: { parameters: Record<string, string> }) {
           label="Table of records"
           rows={messages}
           columns={recordColumns(setOpen)}
-          empty={finished ? "None was found." : "None so far."}
+          empty={finished ? (found.notes.length > 0 ? "None in the records that were searched." : "None was found.") : "None so far."}
         />
-        {messages.some((m) => m.transactional) && <p class="legend muted">Records of open and aborted transactions are shown too.</p>}
+        {messages.some((m) => m.fate) && <p class="legend muted">Consumers with read_committed have not seen the records with a label.</p>}
         {parameters.until && !parameters.unordered && (
           <p class="legend muted">The search of a partition ends at its first record that is two minutes newer than the range.</p>
         )}

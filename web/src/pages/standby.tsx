@@ -39,7 +39,11 @@ function Figures({ standby: s }: { standby: Standby }) {
       {s.role === "standby" && (
         <>
           <Stat label="Behind" value={duration(s.lag)} detail="since the copy was complete" />
-          <Stat label="Records not copied" value={count(s.behind)} detail="at least" />
+          <Stat
+            label="Records not copied"
+            value={s.behind > 0 ? count(s.behind) : "None known"}
+            detail={s.behind > 0 ? "at least" : "the primary may have newer ones"}
+          />
         </>
       )}
     </div>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { change, useSession, useWatch } from "../api";
-import { Dialog, Field, type Judgement, Safety, useJudgement } from "../dialog";
+import { Dialog, Field, type Judgement, OnPrimary, Safety, useJudgement } from "../dialog";
 import { count, duration, firstFew, many, size, sum } from "../format";
 import { TopicCharts } from "../history/charts";
 import { go, topicAddress } from "../router";
@@ -37,6 +37,7 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
   const [setting, setSetting] = useState<Config>();
   const edit = (k: Config) => (k.name === "min.insync.replicas" ? setOpen("min-isr") : setSetting(k));
   const close = () => setOpen(undefined);
+  const closeSetting = () => setSetting(undefined);
   const { write } = useSession();
   const actions = write && topic && (
     <>
@@ -61,16 +62,26 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
           )
         }
       </Page>
-      {topic && open === "min-isr" && <SetMinISR topic={topic} onClose={close} />}
-      {topic && open === "delete" && (
-        <DeleteTopic
-          topic={topic}
-          tiered={!!watched.data?.partitions.some((p) => p.tier)}
-          keeps={watched.data?.keepsDeleted ?? 0}
-          onClose={close}
-        />
+      {topic && open === "min-isr" && (
+        <OnPrimary watched={watched} onClose={close}>
+          <SetMinISR topic={topic} onClose={close} />
+        </OnPrimary>
       )}
-      {setting && <EditSetting topic={name} config={setting} onClose={() => setSetting(undefined)} />}
+      {topic && open === "delete" && (
+        <OnPrimary watched={watched} onClose={close}>
+          <DeleteTopic
+            topic={topic}
+            tiered={!!watched.data?.partitions.some((p) => p.tier)}
+            keeps={watched.data?.keepsDeleted ?? 0}
+            onClose={close}
+          />
+        </OnPrimary>
+      )}
+      {setting && (
+        <OnPrimary watched={watched} onClose={closeSetting}>
+          <EditSetting topic={name} config={setting} onClose={closeSetting} />
+        </OnPrimary>
+      )}
       {typeof open === "object" && <Reassign partition={open} onClose={close} />}
     </>
   );
@@ -177,7 +188,7 @@ function Settings({ cluster: c, query, edit }: { cluster: Cluster; query: URLSea
       <Table<Config>
         label="Table of settings"
         rows={c.topic?.configs.filter((k) => matches(query, k.name)) ?? []}
-        empty="No setting matches."
+        empty={c.topic?.note ? "The settings are unknown." : "No setting matches."}
         columns={[
           textColumn("Key", (k) => k.name),
           textColumn("Value", (k) => k.value),

@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { change, useSession, useWatch } from "../api";
-import { Dialog, Field } from "../dialog";
+import { Dialog, Field, OnPrimary } from "../dialog";
 import { count, many, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table } from "../table";
@@ -34,11 +34,13 @@ const topicColumns: Column<Topic>[] = [
 export function Topics({ query }: { query: URLSearchParams }) {
   const [creating, setCreating] = useState(false);
   const { write } = useSession();
+  const watched = useWatch<Cluster>("cluster");
+  const close = () => setCreating(false);
   return (
     <>
       <Page
         title="Topics"
-        watched={useWatch<Cluster>("cluster")}
+        watched={watched}
         actions={
           write && (
             <button type="button" class="primary" onClick={() => setCreating(true)}>
@@ -73,7 +75,11 @@ export function Topics({ query }: { query: URLSearchParams }) {
           );
         }}
       </Page>
-      {creating && <CreateTopic onClose={() => setCreating(false)} />}
+      {creating && (
+        <OnPrimary watched={watched} onClose={close}>
+          <CreateTopic onClose={close} />
+        </OnPrimary>
+      )}
     </>
   );
 }

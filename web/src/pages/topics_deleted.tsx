@@ -2,7 +2,7 @@ import { useWatch } from "../api";
 import { count, many, moment, size } from "../format";
 import { type Column, numberColumn, Table } from "../table";
 import type { DeletedTopic } from "../types";
-import { Badge, Card, Notes } from "../ui";
+import { Badge, Card, Gaps, Notes } from "../ui";
 
 const columns: Column<DeletedTopic>[] = [
   { title: "Topic", cell: (t) => t.name, order: (t) => t.name, width: 24 },
@@ -19,8 +19,8 @@ const columns: Column<DeletedTopic>[] = [
 ];
 
 export function DeletedTopics() {
-  const { data } = useWatch<{ topics: DeletedTopic[]; notes: string[] }>("deleted");
-  if (!data?.topics.length) return null;
+  const { data, error } = useWatch<{ topics: DeletedTopic[]; notes: string[] }>("deleted");
+  if (!data?.topics.length) return <Gaps what="Deleted topics" reasons={error ? [error] : (data?.notes ?? [])} />;
   return (
     <Card title={many(data.topics.length, "deleted topic")} aside={<code>highwater undelete --topic NAME</code>}>
       <Notes notes={data.notes} />

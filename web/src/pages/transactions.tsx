@@ -2,7 +2,7 @@ import { useWatch } from "../api";
 import { duration, firstFew, many } from "../format";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Transaction } from "../types";
-import { Answer, Badge, Card, matches, Notes, Page, Search } from "../ui";
+import { Answer, Badge, Card, counted, emptyOrUnknown, Gaps, matches, Page, Search } from "../ui";
 
 const longOpen = 60e3; // the default of transaction.timeout.ms
 
@@ -26,14 +26,14 @@ export function Transactions({ query }: { query: URLSearchParams }) {
     <Page
       title="Transactions"
       about="Consumers with read_committed wait behind the oldest open transaction of a partition."
-      watched={useWatch<{ transactions: Transaction[]; notes: string[] }>("transactions")}
+      watched={useWatch<{ transactions: Transaction[]; missing: string[] }>("transactions")}
     >
-      {({ transactions, notes }) => {
+      {({ transactions, missing }) => {
         const rows = transactions.filter((t) => matches(query, t.id, ...t.partitions));
         const old = transactions.filter((t) => t.open > longOpen);
         return (
           <>
-            <Notes notes={notes} />
+            <Gaps what="Transactions" reasons={missing} />
             {old.length > 0 && (
               <Answer
                 problem={{
@@ -47,12 +47,15 @@ export function Transactions({ query }: { query: URLSearchParams }) {
                 }}
               />
             )}
-            <Card title={many(rows.length, "transactional id")} aside={<Search label="Find an id or a partition" query={query} />}>
+            <Card
+              title={counted(missing, rows.length, "transactional id")}
+              aside={<Search label="Find an id or a partition" query={query} />}
+            >
               <Table
                 label="Table of transactions"
                 rows={rows}
                 columns={columns}
-                empty={query.has("q") ? "No transaction matches." : "There are no transactions that you may see."}
+                empty={emptyOrUnknown(missing, query.has("q") ? "No transaction matches." : "There are no transactions that you may see.")}
               />
             </Card>
           </>
