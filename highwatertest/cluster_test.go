@@ -20,20 +20,14 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func connect(t *testing.T, c *Cluster, options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Brokers()...), kgo.MetadataMinAge(10*time.Millisecond))...)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -45,8 +39,8 @@ func write(t *testing.T, c *Cluster, value int) {
 	defer cancel()
 	client := connect(t, c, kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
 	defer client.Close()
-	must(t, client.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, value)}).FirstErr())
-	for next := 0; next <= value; must(t, ctx.Err()) {
+	must.Succeed(t, client.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, value)}).FirstErr())
+	for next := 0; next <= value; must.Succeed(t, ctx.Err()) {
 		for r := range client.PollFetches(ctx).RecordsAll() {
 			if string(r.Value) != strconv.Itoa(next) {
 				t.Fatalf("record %d is %s", next, r.Value)
@@ -59,7 +53,7 @@ func write(t *testing.T, c *Cluster, value int) {
 // partition returns the newest state of t-0.
 func partition(t *testing.T, c *Cluster) metadata.Partition {
 	nodes, err := c.serving()
-	must(t, err)
+	must.Succeed(t, err)
 	p, _ := newest(nodes).Topic("t").Partition(0)
 	return p
 }
@@ -130,7 +124,7 @@ func TestCut(t *testing.T) {
 	c.Cut(old)
 	next := c.Leader("t", 0)
 	n, err := c.members[old-1].serving()
-	must(t, err)
+	must.Succeed(t, err)
 	if p, _ := n.Image().Topic("t").Partition(0); next == old || int(p.Leader) != old {
 		t.Errorf("node %d leads, and node %d has heard of %+v", next, old, p)
 	}
@@ -146,9 +140,9 @@ func TestOptions(t *testing.T) {
 	c := Start(t, Nodes(2), Property("broker.rack", "a"), NodeProperty(2, "broker.rack", "b"), Topic("t", 4, Replicas(1), Config("retention.ms", "1234")))
 	admin := kadm.NewClient(connect(t, c))
 	m, err := admin.Metadata(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	configs, err := admin.DescribeTopicConfigs(t.Context(), "t")
-	must(t, err)
+	must.Succeed(t, err)
 	retention := configs[0].Configs[slices.IndexFunc(configs[0].Configs, func(c kadm.Config) bool { return c.Key == "retention.ms" })]
 	partitions := m.Topics["t"].Partitions
 	if got := fmt.Sprintln(*m.Brokers[0].Rack, *m.Brokers[1].Rack, len(partitions), partitions.NumReplicas(), *retention.Value); got != "a b 4 1 1234\n" {
@@ -161,7 +155,7 @@ func TestRefuseOldClients(t *testing.T) {
 	f := func(want int16, options ...Option) {
 		t.Helper()
 		all, err := kadm.NewClient(connect(t, Start(t, options...))).ApiVersions(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		const fetch = 1
 		if got, ok := all.Sorted()[0].KeyMinVersion(fetch); !ok || got != want {
 			t.Errorf("Fetch begins at version %d, want %d", got, want)
@@ -175,9 +169,9 @@ func TestGroupAndTransaction(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Topic("t", 1))
 	producer := connect(t, c, kgo.TransactionalID("x"))
-	must(t, producer.BeginTransaction())
-	must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	must.Succeed(t, producer.BeginTransaction())
+	must.Succeed(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	must.Succeed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
 	consumer := connect(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if fetches := consumer.PollFetches(t.Context()); fetches.NumRecords() != 1 {
 		t.Error(fetches.NumRecords(), fetches.Err())
@@ -211,8 +205,8 @@ func TestMistakes(t *testing.T) {
 	if id := c.Leader("t", 0); id != 0 {
 		t.Errorf("node %d leads", id)
 	}
-	must(t, c.Close())
-	must(t, c.Close())
+	must.Succeed(t, c.Close())
+	must.Succeed(t, c.Close())
 	want := []string{"no node 0", "no node 2", `no partition 0 of the topic "t"`, "closed"}
 	if c.Restart(1) == nil || !slices.EqualFunc(test.errors, want, strings.Contains) {
 		t.Errorf("%q, want %q", test.errors, want)
@@ -242,14 +236,14 @@ func TestLeaderWaitsBesideOtherMethods(t *testing.T) {
 func TestCloseReportsAFailedStart(t *testing.T) {
 	t.Parallel()
 	c, err := New(Nodes(2))
-	must(t, err)
-	must(t, errors.Join(c.Kill(1), c.Kill(2)))
+	must.Succeed(t, err)
+	must.Succeed(t, errors.Join(c.Kill(1), c.Kill(2)))
 	thief, err := net.Listen("tcp", c.Brokers()[0])
-	must(t, err)
+	must.Succeed(t, err)
 	defer thief.Close()
 	_ = c.Restart(1) // without a majority it may return before the failure
 	<-c.members[0].run.started
-	must(t, c.Kill(1))
+	must.Succeed(t, c.Kill(1))
 	if err := c.Close(); err == nil || !strings.Contains(err.Error(), "node 1") {
 		t.Error(err)
 	}
@@ -262,7 +256,7 @@ func TestLeaksNothing(t *testing.T) {
 	t.Setenv("TMPDIR", temp)
 	count := func(dir string) int {
 		entries, err := os.ReadDir(dir)
-		must(t, err)
+		must.Succeed(t, err)
 		return len(entries)
 	}
 	t.Run("first", func(t *testing.T) { Start(t) }) // the runtime opens its poller

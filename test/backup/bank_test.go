@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -83,7 +84,7 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 	}
 	transfers, debits, credits := s.values("transfers"), s.ledger("debits"), s.ledger("credits")
 	t.Logf("the point has %d transfers, %d debits and %d credits", len(transfers), len(debits.transfers), len(credits.transfers))
-	must(t, errors.Join(debits.booksOnly(transfers), credits.booksOnly(debits.transfers)))
+	must.Succeed(t, errors.Join(debits.booksOnly(transfers), credits.booksOnly(debits.transfers)))
 	if len(credits.transfers) < point.credits {
 		t.Fatalf("%d credits were committed before it", point.credits)
 	}
@@ -101,7 +102,7 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 		}
 		return nil
 	})
-	must(t, errors.Join(debits.booksOnly(transfers), credits.booksOnly(transfers)))
+	must.Succeed(t, errors.Join(debits.booksOnly(transfers), credits.booksOnly(transfers)))
 	if debits.total+credits.total != 0 {
 		t.Errorf("the total has changed by %d", debits.total+credits.total)
 	}
@@ -111,7 +112,7 @@ func (s *site) startBank() *process {
 	// Streams deletes what it has read from a repartition topic. A point must have the rest.
 	bank, err := peer.Java("../standby/clients/Bank.java", "bootstrap.servers="+s.servers(), "state.dir="+s.t.TempDir(),
 		"repartition.purge.interval.ms=100", "transaction.timeout.ms=60000")
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	return launch(s.t, bank)
 }
 
@@ -153,7 +154,7 @@ func (s *site) ledger(topic string) ledger {
 	for _, r := range s.committed(topic) {
 		account, fields := string(r.Key), strings.Fields(string(r.Value))
 		amount, err := strconv.Atoi(fields[3])
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		if topic == "debits" {
 			amount = -amount
 		}

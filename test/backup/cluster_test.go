@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -23,13 +24,13 @@ func startShop(t *testing.T) *site {
 	s := startSite(t, 1, peer.Options{})
 	s.create("orders", 1)
 	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"), kgo.TransactionTimeout(wait.Patience))
-	must(t, c.BeginTransaction())
-	must(t, c.ProduceSync(s.patient(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c"), kgo.StringRecord("d")).FirstErr())
-	must(t, c.EndTransaction(s.patient(), kgo.TryCommit))
+	must.Succeed(t, c.BeginTransaction())
+	must.Succeed(t, c.ProduceSync(s.patient(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c"), kgo.StringRecord("d")).FirstErr())
+	must.Succeed(t, c.EndTransaction(s.patient(), kgo.TryCommit))
 	s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
 	s.await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
-	must(t, c.BeginTransaction())
-	must(t, c.ProduceSync(s.patient(), kgo.StringRecord("open")).FirstErr())
+	must.Succeed(t, c.BeginTransaction())
+	must.Succeed(t, c.ProduceSync(s.patient(), kgo.StringRecord("open")).FirstErr())
 	return s
 }
 
@@ -39,9 +40,9 @@ func (s *site) continueShop() {
 	s.expect("orders", "b", "c", "d")
 	s.run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
 	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"))
-	must(s.t, c.BeginTransaction())
-	must(s.t, c.ProduceSync(s.patient(), kgo.StringRecord("e")).FirstErr())
-	must(s.t, c.EndTransaction(s.patient(), kgo.TryCommit))
+	must.Succeed(s.t, c.BeginTransaction())
+	must.Succeed(s.t, c.ProduceSync(s.patient(), kgo.StringRecord("e")).FirstErr())
+	must.Succeed(s.t, c.EndTransaction(s.patient(), kgo.TryCommit))
 	wait.Until(s.t, "the commit", func() bool { return len(s.values("orders")) > 3 })
 	s.expect("orders", "b", "c", "d", "e")
 }
@@ -95,9 +96,9 @@ func TestPointIsLostDuringRestore(t *testing.T) {
 	for _, name := range filesBelow(t, dir) {
 		if strings.Contains(strings.TrimPrefix(name, dir), "pack") {
 			content, err := os.ReadFile(name)
-			must(t, err)
+			must.Succeed(t, err)
 			content[len(content)/2]++
-			must(t, os.WriteFile(name, content, 0o600))
+			must.Succeed(t, os.WriteFile(name, content, 0o600))
 			packs = append(packs, filepath.Base(name))
 		}
 	}
@@ -137,17 +138,17 @@ func TestRestoreWithoutLostTopic(t *testing.T) {
 		s.expect("clicks", "a")
 	}
 	content, err := os.ReadFile(pack)
-	must(t, err)
+	must.Succeed(t, err)
 	content[len(content)/2]++
-	must(t, os.WriteFile(pack, content, 0o600))
+	must.Succeed(t, os.WriteFile(pack, content, 0o600))
 	run(t, "backup verify --verbose"+store, 1, "objects:\n  clicks\n")
 	followAdvice("serves no clients")
-	must(t, os.Remove(pack))
+	must.Succeed(t, os.Remove(pack))
 	followAdvice("Nothing was changed")
 }
 
 func filesBelow(t *testing.T, dir string) (names []string) {
-	must(t, filepath.WalkDir(dir, func(name string, e os.DirEntry, err error) error {
+	must.Succeed(t, filepath.WalkDir(dir, func(name string, e os.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {
 			names = append(names, name)
 		}
@@ -217,9 +218,9 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 
 	s.Stop()
 	catalogue, err := filepath.Glob(filepath.Join(s.Nodes[0].Data(), "__remote_log_metadata-*"))
-	must(t, err)
+	must.Succeed(t, err)
 	for _, dir := range catalogue {
-		must(t, os.RemoveAll(dir))
+		must.Succeed(t, os.RemoveAll(dir))
 	}
 	s.Start()
 	s.await(rebuild, 0, "write these entries", "belongs to another cluster")

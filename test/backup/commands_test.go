@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -25,9 +26,9 @@ type process struct {
 func launch(t *testing.T, c *exec.Cmd) *process {
 	p := &process{t: t, log: file(t), done: make(chan struct{}), cmd: c}
 	out, err := os.Create(p.log)
-	must(t, err)
+	must.Succeed(t, err)
 	c.Stdout, c.Stderr = out, out
-	must(t, errors.Join(c.Start(), out.Close()))
+	must.Succeed(t, errors.Join(c.Start(), out.Close()))
 	go func() {
 		_ = c.Wait() // a signal usually ends it
 		close(p.done)
@@ -43,7 +44,7 @@ func launch(t *testing.T, c *exec.Cmd) *process {
 
 func (p *process) output() string {
 	out, err := os.ReadFile(p.log)
-	must(p.t, err)
+	must.Succeed(p.t, err)
 	return string(out)
 }
 
@@ -72,14 +73,14 @@ func pointsOf(t *testing.T, store string) (ids []string) {
 func follow(t *testing.T, output string) {
 	t.Helper()
 	binary, err := peer.Binary()
-	must(t, err)
+	must.Succeed(t, err)
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	args, ok := strings.CutPrefix(lines[len(lines)-1], "  highwater ")
 	if !ok {
 		t.Fatalf("this ends with no command:\n%s", output)
 	}
 	_, err = check(exec.Command("sh", "-c", `"$0" `+args, binary), 0)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // restoredFrom returns a new node that has a point of a store. Its restore must print the texts.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -25,15 +26,15 @@ func TestRunReplacesBadObjects(t *testing.T) {
 	s.produce("orders", 0, "a", "b")
 	s.run("backup run --once"+store, 0)
 	s.run("backup run --once --topics order"+store, 2, "no point is stored")
-	must(t, os.Remove(onlyPack()))
+	must.Succeed(t, os.Remove(onlyPack()))
 	s.run("backup run --once"+store, 0, "an object is missing")
 	run(t, "backup verify"+store, 0, "2 records")
 
 	damaged := onlyPack()
 	b, err := os.ReadFile(damaged)
-	must(t, err)
+	must.Succeed(t, err)
 	b[len(b)/2] ^= 1
-	must(t, os.WriteFile(damaged, b, 0o600))
+	must.Succeed(t, os.WriteFile(damaged, b, 0o600))
 	run(t, "backup verify"+store, 1, filepath.Base(damaged), "--full")
 	s.run("backup run --once --full"+store, 0)
 	run(t, "backup expire --keep 1ms"+store, 0)

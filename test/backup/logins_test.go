@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -25,13 +26,13 @@ type guarded struct {
 
 func startGuarded(t *testing.T, o peer.Options, users ...string) *guarded {
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	g := &guarded{newSite(t, 1, o), fmt.Sprint("127.0.0.1:", ports[0])}
 	n := g.Nodes[0]
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,LOGIN://%s", n.Addr(), g.address)
 	old, err := os.ReadFile(n.Config())
-	must(t, err)
-	must(t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join([]string{
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join([]string{
 		listeners + ",CONTROLLER://" + n.Controller(), "advertised." + listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256", "listener.name.login.scram-sha-256." + scramModule + ";",
@@ -116,7 +117,7 @@ func TestReadersOfRestoredTopic(t *testing.T) {
 }
 
 func appearsIn(t *testing.T, dir, text string) (found bool) {
-	must(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+	must.Succeed(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}

@@ -19,16 +19,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func onlyInCampaign(t *testing.T) {
 	if testing.Short() {
@@ -68,7 +62,7 @@ func newStore(t *testing.T) string { return " --store file://" + t.TempDir() }
 
 func file(t *testing.T, lines ...string) string {
 	name := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(name, []byte(strings.Join(lines, "\n")), 0o600))
+	must.Succeed(t, os.WriteFile(name, []byte(strings.Join(lines, "\n")), 0o600))
 	return name
 }
 
@@ -91,7 +85,7 @@ func check(c *exec.Cmd, status int, texts ...string) (string, error) {
 func run(t *testing.T, command string, status int, texts ...string) string {
 	t.Helper()
 	out, err := check(tool(command), status, texts...)
-	must(t, err)
+	must.Succeed(t, err)
 	return out
 }
 
@@ -115,7 +109,7 @@ func (s *site) client(o ...kgo.Opt) *kgo.Client {
 		kgo.SeedBrokers(s.Addrs()...), kgo.MetadataMinAge(100 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 	}, o...)...)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	s.t.Cleanup(c.Close)
 	return c
 }
@@ -140,7 +134,7 @@ func (s *site) produce(topic string, partition int32, values ...string) {
 	c := s.client()
 	defer c.Close()
 	for _, v := range values {
-		must(s.t, c.ProduceSync(s.patient(), &kgo.Record{Topic: topic, Partition: partition, Key: []byte(v), Value: []byte(v)}).FirstErr())
+		must.Succeed(s.t, c.ProduceSync(s.patient(), &kgo.Record{Topic: topic, Partition: partition, Key: []byte(v), Value: []byte(v)}).FirstErr())
 	}
 }
 
@@ -191,7 +185,7 @@ func (s *site) committed(topic string) (records []*kgo.Record) {
 	defer c.Close()
 	for ctx := s.patient(); len(ends) > 0; {
 		f := c.PollFetches(ctx)
-		must(s.t, f.Err())
+		must.Succeed(s.t, f.Err())
 		f.EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {
 				records = append(records, r)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 	"github.com/highwater/highwater/test/peer"
@@ -28,7 +29,7 @@ func (s *site) roll(topic string) {
 	for range 2 {
 		r := &kgo.Record{Topic: topic, Key: []byte("filler"), Value: make([]byte, 600_000)}
 		_, _ = rand.Read(r.Value) // never fails
-		must(s.t, c.ProduceSync(s.patient(), r).FirstErr())
+		must.Succeed(s.t, c.ProduceSync(s.patient(), r).FirstErr())
 	}
 }
 
@@ -78,7 +79,7 @@ func TestCompactedSource(t *testing.T) {
 		s.create("state", 1, "min.cleanable.dirty.ratio=0", smallSegments)
 		s.produce("state", 0, "gone", "kept", "kept")
 		s.run("backup run --once --strict"+store, 0)
-		must(t, s.client().ProduceSync(s.patient(), &kgo.Record{Topic: "state", Key: []byte("gone")}).FirstErr())
+		must.Succeed(t, s.client().ProduceSync(s.patient(), &kgo.Record{Topic: "state", Key: []byte("gone")}).FirstErr())
 		wait.Until(t, "the tombstone's removal", func() bool {
 			s.roll("state")
 			return !slices.ContainsFunc(s.committed("state"), func(r *kgo.Record) bool { return string(r.Key) == "gone" })

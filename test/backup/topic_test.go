@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -35,7 +36,7 @@ func (s *site) expectContent(topic string, want []string) {
 // writeVariety writes to three partitions, and leaves a transaction open.
 func (s *site) writeVariety(topic string) {
 	ctx := s.patient()
-	must(s.t, s.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(time.Second)).ProduceSync(ctx,
+	must.Succeed(s.t, s.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(time.Second)).ProduceSync(ctx,
 		kgo.StringRecord("first"),
 		&kgo.Record{Key: []byte("null value"), Timestamp: time.UnixMilli(1000)},
 		&kgo.Record{Key: []byte{}, Value: []byte{}, Timestamp: time.Now().Add(50 * time.Minute)},
@@ -43,10 +44,10 @@ func (s *site) writeVariety(topic string) {
 	).FirstErr())
 	c := s.client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
 	for _, fate := range []string{"committed", "aborted", "committed", "open"} {
-		must(s.t, c.BeginTransaction())
-		must(s.t, c.ProduceSync(ctx, &kgo.Record{Value: []byte(fate)}, &kgo.Record{Partition: 1, Value: []byte(fate)}).FirstErr())
+		must.Succeed(s.t, c.BeginTransaction())
+		must.Succeed(s.t, c.ProduceSync(ctx, &kgo.Record{Value: []byte(fate)}, &kgo.Record{Partition: 1, Value: []byte(fate)}).FirstErr())
 		if fate != "open" {
-			must(s.t, c.EndTransaction(ctx, fate == "committed"))
+			must.Succeed(s.t, c.EndTransaction(ctx, fate == "committed"))
 		}
 	}
 }
@@ -122,11 +123,11 @@ func TestTopicWithTrouble(t *testing.T) {
 	s.expect("a.b", s.values("a-b")...)
 
 	packs, err := filepath.Glob(dir + "/packs/*/*/*")
-	must(t, err)
+	must.Succeed(t, err)
 	b, err := os.ReadFile(packs[0])
-	must(t, err)
+	must.Succeed(t, err)
 	b[len(b)/2]++
-	must(t, os.WriteFile(packs[0], b, 0o600))
+	must.Succeed(t, os.WriteFile(packs[0], b, 0o600))
 	s.run(restore+" --as damaged", 2, filepath.Base(packs[0]))
 	s.run("topics --create --topic damaged", 0)
 }

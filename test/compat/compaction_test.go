@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
 	rec "github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -127,36 +128,29 @@ func newHistory(t *testing.T, seed uint64) *history {
 		h.slots, h.plain = 3+h.rng.IntN(20), true
 	}
 	h.config = c
-	must(t, h.disk.MkdirAll("d"))
+	must.Succeed(t, h.disk.MkdirAll("d"))
 	return h
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (h *history) theirs() string { return filepath.Join(h.home, "t-0") }
 
 func (h *history) start() {
 	d, err := storage.OpenDir("d", storage.Options{FS: h.disk, Files: storage.NewFiles(h.disk, 10), ProducerExpiration: 24 * time.Hour})
-	must(h.t, err)
-	must(h.t, d.Begin())
+	must.Succeed(h.t, err)
+	must.Succeed(h.t, d.Begin())
 	h.dir = d
 	dirs, err := d.Partitions()
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	if len(dirs) == 0 {
 		h.log, err = d.Create(h.tp, kafka.TopicID{7}, h.config, h.now)
 	} else {
 		h.log, _, err = d.Open(dirs[0], h.config, h.now)
 	}
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	h.log.SetHighWatermark(h.log.EndOffset())
 }
 
-func (h *history) stop() { must(h.t, h.dir.Close(1)) }
+func (h *history) stop() { must.Succeed(h.t, h.dir.Close(1)) }
 
 // grow appends to the log, closes it, and creates the copy for Kafka. It returns the arguments for
 // Compact.java.
@@ -180,18 +174,18 @@ func (h *history) grow(round int) string {
 	}
 	if start := h.log.LogStartOffset(); round > 0 && h.rng.IntN(4) == 0 && limit > start {
 		_, err := h.log.AdvanceStartOffset(start + h.rng.Int64N(limit-start))
-		must(h.t, err)
+		must.Succeed(h.t, err)
 	}
 	h.stop()
 	theirs := h.theirs()
-	must(h.t, os.RemoveAll(theirs))
-	must(h.t, os.MkdirAll(theirs, 0o755))
+	must.Succeed(h.t, os.RemoveAll(theirs))
+	must.Succeed(h.t, os.MkdirAll(theirs, 0o755))
 	for name, f := range h.ours() {
 		// Both cleaners must observe the same modification times.
 		when := h.now.Add(-time.Duration(h.rng.IntN(1200)) * time.Second)
-		must(h.t, h.disk.SetModTime("d/t-0/"+name, when))
-		must(h.t, os.WriteFile(filepath.Join(theirs, name), f.content, 0o644))
-		must(h.t, os.Chtimes(filepath.Join(theirs, name), when, when))
+		must.Succeed(h.t, h.disk.SetModTime("d/t-0/"+name, when))
+		must.Succeed(h.t, os.WriteFile(filepath.Join(theirs, name), f.content, 0o644))
+		must.Succeed(h.t, os.Chtimes(filepath.Join(theirs, name), when, when))
 	}
 	c := h.config
 	policy := "compact"
@@ -200,7 +194,7 @@ func (h *history) grow(round int) string {
 	}
 	properties := fmt.Sprintf("internal.segment.bytes=%d\nindex.interval.bytes=%d\nsegment.index.bytes=%d\nsegment.ms=%d\ncleanup.policy=%s\ndelete.retention.ms=%d\nmin.compaction.lag.ms=%d\nretention.ms=-1\n",
 		c.SegmentBytes, c.IndexIntervalBytes, c.SegmentIndexBytes, c.SegmentAge.Milliseconds(), policy, c.DeleteRetention.Milliseconds(), c.MinCompactionLag.Milliseconds())
-	must(h.t, os.WriteFile(theirs+".properties", []byte(properties), 0o644))
+	must.Succeed(h.t, os.WriteFile(theirs+".properties", []byte(properties), 0o644))
 	return fmt.Sprintf("%s %d %d %d %d", theirs, h.now.UnixMilli(), h.cleaned, h.log.LogStartOffset(), h.slots*24)
 }
 
@@ -270,7 +264,7 @@ func (h *history) batch(id kafka.ProducerID) rec.Batch {
 		b.Append(h.now.UnixMilli()-int64(h.rng.IntN(100_000)), h.key(), h.valueBytes(), headers...)
 	}
 	out, err := b.Build()
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	return out
 }
 
@@ -279,10 +273,10 @@ func (h *history) append1(b rec.Batch, origin rec.Origin) {
 	// Allow records without a key, to represent records from before the topic was compacted.
 	o.Compacted = false
 	v, err := rec.Validate(b, &o)
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	defer v.Release()
 	_, err = h.log.AppendAsLeader(v, storage.LeaderAppend{Now: h.now, LeaderEpoch: h.epoch, Origin: origin})
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	h.log.SetHighWatermark(h.log.EndOffset())
 }
 
@@ -304,16 +298,16 @@ func (h *history) appendLegacy() {
 	}
 	if c != codec.None {
 		packed, err := codec.Compress(nil, c, codec.DefaultLevel, set)
-		must(h.t, err)
+		must.Succeed(h.t, err)
 		set = h.message(magic, base+int64(n)-1, byte(c), nil, packed)
 	}
 	o := h.config.Validation(h.tp, rec.Replica, h.now)
 	o.LeaderEpoch = math.MaxInt32
 	v, err := rec.Validate(set, &o)
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	defer v.Release()
 	_, err = h.log.AppendAsFollower(v, h.now)
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	h.log.SetHighWatermark(h.log.EndOffset())
 }
 
@@ -397,16 +391,16 @@ func (h *history) kafkas() map[string]content {
 
 func (h *history) files(list func() ([]fs.DirEntry, error), read func(name string) ([]byte, error)) map[string]content {
 	entries, err := list()
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	out := map[string]content{}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".deleted") {
 			continue
 		}
 		b, err := read(e.Name())
-		must(h.t, err)
+		must.Succeed(h.t, err)
 		i, err := e.Info()
-		must(h.t, err)
+		must.Succeed(h.t, err)
 		out[e.Name()] = content{b, i.ModTime()}
 	}
 	return out

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
@@ -50,19 +51,19 @@ func run(t *testing.T, cmd *exec.Cmd) string {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%v: %w: %s", cmd.Args, err, exit.Stderr)
 	}
-	must(t, err)
+	must.Succeed(t, err)
 	return string(out)
 }
 
 // expressions returns those of the dashboard's panels and variables, as Grafana would send them.
 func expressions(t *testing.T) (all []string) {
 	text, err := os.ReadFile(tree.Path("deploy/grafana/highwater.json"))
-	must(t, err)
+	must.Succeed(t, err)
 	var dashboard struct {
 		Panels     []struct{ Targets []struct{ Expr string } }
 		Templating struct{ List []struct{ Query string } }
 	}
-	must(t, json.Unmarshal(text, &dashboard))
+	must.Succeed(t, json.Unmarshal(text, &dashboard))
 	variables := strings.NewReplacer("$job", "kafka", "$instance", ".*", "$topic", ".*", "$__rate_interval", "1m")
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
@@ -115,9 +116,9 @@ func TestAlerts(t *testing.T) {
 	c.create(cl, "throttled", []int32{1, 2, 3}, "leader.replication.throttled.replicas=*")
 	startLoad(c)
 	transactional := c.client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
-	must(t, transactional.BeginTransaction())
-	must(t, produce(ctx, transactional, "orders", 1))
-	must(t, transactional.EndTransaction(ctx, kgo.TryCommit))
+	must.Succeed(t, transactional.BeginTransaction())
+	must.Succeed(t, produce(ctx, transactional, "orders", 1))
+	must.Succeed(t, transactional.EndTransaction(ctx, kgo.TryCommit))
 	if topics, err := kadm.NewClient(cl).ListTopics(ctx, "missing"); err != nil || topics["missing"].Err == nil { // for the panel of errors
 		t.Fatal(topics, err)
 	}
@@ -142,20 +143,20 @@ func TestAlerts(t *testing.T) {
 	t.Log("five faults at once")
 	c.failBeforeCommit(ctx, "crashing", "orders")
 	c.commit(cl, "stopped", "orders", 0)
-	must(t, transactional.BeginTransaction())
-	must(t, produce(ctx, transactional, "orders", 1))
-	must(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, diskBytes/100*91), 0o644))
+	must.Succeed(t, transactional.BeginTransaction())
+	must.Succeed(t, produce(ctx, transactional, "orders", 1))
+	must.Succeed(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, diskBytes/100*91), 0o644))
 	// Broker 3 returns, but only gets one of these batches in each window of the quota.
 	run(t, peer.Tool(peer.Highwater, "configs", "--bootstrap-server", c.Nodes[0].Addr(), "--alter", "--entity-type", "brokers", "--entity-name", "1",
 		"--add-config", "leader.replication.throttled.rate=1"))
 	c.Stop(c.Nodes[2])
 	for range 100 {
-		must(t, produce(ctx, cl, "throttled", 1))
+		must.Succeed(t, produce(ctx, cl, "throttled", 1))
 	}
 	_, err := c.Nodes[2].Start()
-	must(t, err)
+	must.Succeed(t, err)
 	p.awaitAlert("HighwaterDiskAlmostFull", "on "+c.http[0]+" has only")
-	must(t, os.Remove(filepath.Join(disk, "ballast")))
+	must.Succeed(t, os.Remove(filepath.Join(disk, "ballast")))
 	p.awaitAlert("HighwaterTransactionStuck", "A transaction on 127.0.0.1")
 	p.awaitAlert("HighwaterConsumerLagGrowing", "Group stopped keeps falling behind in orders")
 	p.awaitAlert("HighwaterGroupKeepsRebalancing", "group crashing keep")
@@ -164,8 +165,8 @@ func TestAlerts(t *testing.T) {
 	c.awaitInputs() // only now, because some series need a group that stays behind
 
 	t.Log("two of three controllers are gone")
-	must(t, c.Nodes[1].Kill())
-	must(t, c.Nodes[2].Kill())
+	must.Succeed(t, c.Nodes[1].Kill())
+	must.Succeed(t, c.Nodes[2].Kill())
 	p.awaitAlert("HighwaterQuorumLost", "kafka has no active controller")
 	p.awaitAlert("HighwaterNodeDown", c.http[1])
 }
@@ -174,7 +175,7 @@ func TestAlerts(t *testing.T) {
 func (c *cluster) failBeforeCommit(ctx context.Context, group, topic string) {
 	for range 3 {
 		member := c.client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
-		must(c.t, member.PollFetches(ctx).Err())
-		must(c.t, member.LeaveGroupContext(ctx))
+		must.Succeed(c.t, member.PollFetches(ctx).Err())
+		must.Succeed(c.t, member.LeaveGroupContext(ctx))
 	}
 }

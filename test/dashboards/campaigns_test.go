@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
@@ -59,7 +60,7 @@ func (c *cluster) counters() map[string]float64 {
 		for line := range strings.Lines(run(c.t, peer.Tool(peer.Highwater, "jmx", args...))) {
 			name, text, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			value, err := strconv.ParseFloat(text, 64)
-			must(c.t, err)
+			must.Succeed(c.t, err)
 			// Java's gzip and Go's write different bytes.
 			if name != "time" && !strings.Contains(name, "__cluster_metadata") && !strings.Contains(name, "Size,topic=zipped") {
 				sums[name] += value
@@ -85,9 +86,9 @@ func measure(t *testing.T, software peer.Software, agent string) map[string]floa
 		return cmp.Or(err, topics["single"].Err)
 	})
 	for i := range int64(1000) {
-		must(t, produce(ctx, cl, "copied", 1))
-		must(t, produce(ctx, cl, "single", 1))
-		must(t, produce(ctx, cl, "zipped", 1))
+		must.Succeed(t, produce(ctx, cl, "copied", 1))
+		must.Succeed(t, produce(ctx, cl, "single", 1))
+		must.Succeed(t, produce(ctx, cl, "zipped", 1))
 		if produce(ctx, plain, "small", 1) == nil {
 			t.Fatal("a batch above max.message.bytes was accepted")
 		}
@@ -100,13 +101,13 @@ func measure(t *testing.T, software peer.Software, agent string) map[string]floa
 		}
 		c.commit(cl, "g", "single", i)
 		if i%5 == 0 {
-			must(t, transactional.BeginTransaction())
-			must(t, produce(ctx, transactional, "copied", 1))
-			must(t, transactional.EndTransaction(ctx, i%10 == 0))
+			must.Succeed(t, transactional.BeginTransaction())
+			must.Succeed(t, produce(ctx, transactional, "copied", 1))
+			must.Succeed(t, transactional.EndTransaction(ctx, i%10 == 0))
 		}
 	}
 	<-time.After(2 * time.Second) // for the last markers
-	defer func() { must(t, errors.Join(c.Nodes[0].Kill(), c.Nodes[1].Kill())) }()
+	defer func() { must.Succeed(t, errors.Join(c.Nodes[0].Kill(), c.Nodes[1].Kill())) }()
 	return c.counters()
 }
 
@@ -168,7 +169,7 @@ func TestScrapeTime(t *testing.T) {
 	for i := range *partitions / 100 {
 		name := fmt.Sprintf("orders.region-%03d", i)
 		_, err := admin.CreateTopic(t.Context(), 100, 1, nil, name)
-		must(t, err)
+		must.Succeed(t, err)
 		for p := range int32(100) {
 			offsets.AddOffset(name, p, 0, -1)
 		}
@@ -176,13 +177,13 @@ func TestScrapeTime(t *testing.T) {
 	client := http.Client{Transport: &http.Transport{DisableCompression: true}}
 	get := func(path, encoding string, to io.Writer) int64 {
 		req, err := http.NewRequest(http.MethodGet, "http://"+c.http[0]+path, nil)
-		must(t, err)
+		must.Succeed(t, err)
 		req.Header.Set("Accept-Encoding", encoding)
 		resp, err := client.Do(req)
-		must(t, err)
+		must.Succeed(t, err)
 		defer resp.Body.Close()
 		size, err := io.Copy(to, resp.Body)
-		must(t, err)
+		must.Succeed(t, err)
 		return size
 	}
 	value := func(name string) float64 {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -32,9 +33,9 @@ func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
 	t.Helper()
 	o.Properties = append(o.Properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
 	formatted, err := peer.CreateCluster(n, o)
-	must(t, err)
+	must.Succeed(t, err)
 	ports, err := freeport.Find(n)
-	must(t, err)
+	must.Succeed(t, err)
 	c := &cluster{t: t}
 	var nodes []peer.Node
 	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
@@ -45,8 +46,8 @@ func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
 			e.Env = []string{fmt.Sprintf("KAFKA_OPTS=-javaagent:%s=host=127.0.0.1,port=%d,discoveryEnabled=false", agent, ports[i])}
 		}
 		properties, err := os.ReadFile(f.Config())
-		must(t, err)
-		must(t, os.WriteFile(f.Config(), fmt.Appendf(properties, "\nhighwater.http.listener=http://%s\n", c.http[i]), 0o644))
+		must.Succeed(t, err)
+		must.Succeed(t, os.WriteFile(f.Config(), fmt.Appendf(properties, "\nhighwater.http.listener=http://%s\n", c.http[i]), 0o644))
 		nodes = append(nodes, peer.Open(t, e))
 	}
 	c.Cluster = peer.Adopt(t, nodes...)
@@ -61,7 +62,7 @@ func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.WithContext(c.t.Context()), // or Close would wait for brokers that the test has killed
 	}, options...)...)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -95,11 +96,4 @@ func (c *cluster) commit(cl *kgo.Client, group, topic string, offset int64) {
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, offset, -1)
 	wait.For(c.t, "a commit of "+group, func() error { return kadm.NewClient(cl).CommitAllOffsets(c.t.Context(), group, offsets) })
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -45,7 +46,7 @@ func TestLossIsLogged(t *testing.T) {
 	for id := int32(1); id <= 3; id++ {
 		topic := fmt.Sprint("t", id)
 		c.create(cl, topic, []int32{id})
-		must(t, produce(t.Context(), cl, topic, 10))
+		must.Succeed(t, produce(t.Context(), cl, topic, 10))
 		c.commit(cl, "archiver"+topic, topic, 2)
 		var start kadm.Offsets
 		start.AddOffset(topic, 0, 7, -1)
@@ -111,12 +112,12 @@ func (c *lagCampaign) startConsumers() {
 		c.configure("groups", name, "--add-config", "share.isolation.level=read_committed,share.auto.offset.reset=earliest")
 	}
 	java, err := peer.Java("consumers/Consumers.java", append([]string{c.brokers()}, c.named("java.")...)...)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	python, err := peer.Python()
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	for _, cmd := range []*exec.Cmd{java, exec.Command(python, append([]string{"consumers/consumers.py", c.brokers()}, c.named("librdkafka.")...)...)} {
 		cmd.Stderr = os.Stderr
-		must(c.t, cmd.Start())
+		must.Succeed(c.t, cmd.Start())
 		c.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	}
 	for _, name := range c.named("franz.") {
@@ -225,7 +226,7 @@ func TestLagCauses(t *testing.T) {
 		c.configure("clients", name, "--add-config", "consumer_byte_rate=500")
 	}
 	forgotten := c.client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
-	must(t, c.transact(forgotten, c.named(".transaction")))
+	must.Succeed(t, c.transact(forgotten, c.named(".transaction")))
 	broken.Store(true)
 	began, left := time.Now(), slices.Clone(c.names)
 	var all map[string]verdict
@@ -246,7 +247,7 @@ func TestLagCauses(t *testing.T) {
 	}
 
 	t.Log("the remedies that need no change of the application")
-	must(t, forgotten.EndTransaction(t.Context(), kgo.TryAbort))
+	must.Succeed(t, forgotten.EndTransaction(t.Context(), kgo.TryAbort))
 	for _, name := range c.named(".throttled") {
 		c.configure("clients", name, "--delete-config", "consumer_byte_rate")
 	}
@@ -263,8 +264,8 @@ func TestHealthyGroups(t *testing.T) {
 	}
 	transactional := c.client(kgo.TransactionalID("healthy"))
 	for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} { // the quiet topics end like this
-		must(t, c.transact(transactional, c.names))
-		must(t, transactional.EndTransaction(t.Context(), end))
+		must.Succeed(t, c.transact(transactional, c.names))
+		must.Succeed(t, transactional.EndTransaction(t.Context(), end))
 	}
 	c.running.Go(func() {
 		for i := 0; c.pause(time.Second); i++ {

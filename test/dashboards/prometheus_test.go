@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
@@ -49,20 +50,20 @@ func startPrometheusWith(t *testing.T, targets []string, edit func(string) strin
 	t.Helper()
 	dir := t.TempDir()
 	rules, err := os.ReadFile(tree.Path("deploy/prometheus/alerts.yaml"))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(edit(string(rules))), 0o644))
-	must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(edit(string(rules))), 0o644))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `
 global: {scrape_interval: 500ms, evaluation_interval: 500ms}
 rule_files: [alerts.yaml]
 scrape_configs: [{job_name: kafka, static_configs: [{targets: ["%s"]}]}]
 `, strings.Join(targets, `", "`)), 0o644))
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	p := &prometheus{t, fmt.Sprint("127.0.0.1:", ports[0])}
 	var output strings.Builder
 	cmd := exec.CommandContext(t.Context(), "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+p.address)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &output, &output
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		err := cmd.Wait()
 		if t.Failed() {

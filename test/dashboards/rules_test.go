@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -37,9 +38,9 @@ type exported struct {
 
 func startExported(t *testing.T, software peer.Software, jar, javaOptions string) *exported {
 	nodes, err := peer.CreateCluster(1, peer.Options{Software: software, Home: t.TempDir(), Properties: []string{"offsets.topic.num.partitions=1", "num.network.threads=1"}})
-	must(t, err)
+	must.Succeed(t, err)
 	ports, err := freeport.Find(2)
-	must(t, err)
+	must.Succeed(t, err)
 	n := nodes[0]
 	e := &exported{&cluster{t: t}, filepath.Join(n.Home(), "rules.yml"), fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1])}
 	e.use("rules: []")
@@ -51,11 +52,11 @@ func startExported(t *testing.T, software peer.Software, jar, javaOptions string
 	return e
 }
 
-func (e *exported) use(rules string) { must(e.t, os.WriteFile(e.file, []byte(rules), 0o644)) }
+func (e *exported) use(rules string) { must.Succeed(e.t, os.WriteFile(e.file, []byte(rules), 0o644)) }
 
 func (e *exported) get(url string) []byte {
 	resp, err := http.Get("http://" + url)
-	must(e.t, err)
+	must.Succeed(e.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -67,11 +68,11 @@ func (e *exported) get(url string) []byte {
 // eachAgent runs a test for each version of the agent, with the rule files by name.
 func eachAgent(t *testing.T, test func(t *testing.T, jar string, files map[string]string)) {
 	entries, err := os.ReadDir(*ruleDir)
-	must(t, err)
+	must.Succeed(t, err)
 	files := map[string]string{}
 	for _, entry := range entries {
 		text, err := os.ReadFile(filepath.Join(*ruleDir, entry.Name()))
-		must(t, err)
+		must.Succeed(t, err)
 		files[entry.Name()] = string(text) + "\nstartDelaySeconds: 0\n"
 	}
 	for _, version := range []string{"0.20.0", "1.0.1"} {
@@ -113,7 +114,7 @@ func (e *exported) attributes() set {
 	var list struct {
 		Value map[string]map[string]struct{ Attr map[string]any }
 	}
-	must(e.t, json.Unmarshal(e.get(e.jolokia+"/jolokia/list?canonicalNaming=true"), &list))
+	must.Succeed(e.t, json.Unmarshal(e.get(e.jolokia+"/jolokia/list?canonicalNaming=true"), &list))
 	all := set{}
 	for domain, beans := range list.Value {
 		for properties, bean := range beans {
@@ -130,11 +131,11 @@ func (e *exported) load() {
 	ctx, cl := e.t.Context(), e.client()
 	_, err := kadm.NewClient(cl).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
 		Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1e9}, {Key: "consumer_byte_rate", Value: 1e9}}}})
-	must(e.t, err)
+	must.Succeed(e.t, err)
 	for _, topic := range []string{"plain", "Orders.eu-1"} {
 		e.create(cl, topic, []int32{1})
-		must(e.t, produce(ctx, cl, topic, 10))
-		must(e.t, e.client(kgo.ConsumeTopics(topic)).PollFetches(ctx).Err())
+		must.Succeed(e.t, produce(ctx, cl, topic, 10))
+		must.Succeed(e.t, e.client(kgo.ConsumeTopics(topic)).PollFetches(ctx).Err())
 		e.commit(cl, "g", topic, 1)
 	}
 }
@@ -148,7 +149,7 @@ func excludeUnshared(ours, kafka *exported) string {
 	}
 	ours.t.Logf("Highwater has %d attributes, Kafka %d, and both %d", len(a), len(b), len(a)-len(without(a, b)))
 	text, err := json.Marshal(excluded)
-	must(ours.t, err)
+	must.Succeed(ours.t, err)
 	return "excludeObjectNameAttributes: " + string(text) + "\n"
 }
 
@@ -192,10 +193,10 @@ func TestRuleFiles(t *testing.T) {
 // cpu returns the CPU time of the node's process.
 func (e *exported) cpu() time.Duration {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", e.Nodes[0].PID()))
-	must(e.t, err)
+	must.Succeed(e.t, err)
 	var user, system time.Duration
 	_, err = fmt.Sscan(strings.Join(strings.Fields(string(stat))[13:15], " "), &user, &system)
-	must(e.t, err)
+	must.Succeed(e.t, err)
 	return (user + system) * 10 * time.Millisecond
 }
 
@@ -203,11 +204,11 @@ func (e *exported) cpu() time.Duration {
 // Every partition gets a record before each scrape, so that its values change.
 func scrapeTimes(t *testing.T, software peer.Software, jar string, files map[string]string) map[string][2]time.Duration {
 	e := startExported(t, software, jar, "-XX:TieredStopAtLevel=4")
-	defer func() { must(t, e.Nodes[0].Kill()) }()
+	defer func() { must.Succeed(t, e.Nodes[0].Kill()) }()
 	cl, medians := e.client(kgo.DisableIdempotentWrite(), kgo.ProducerLinger(50*time.Millisecond)), map[string][2]time.Duration{}
 	for i := range *partitions / 100 {
 		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 100, 1, nil, fmt.Sprint("orders.region-", i))
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	write := func() error {
 		var records []*kgo.Record

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -35,13 +36,6 @@ type cluster struct {
 	ports []int // of the HTTP listeners
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func start(t *testing.T, nodes int, properties ...string) *cluster {
 	c := configure(t, nodes, properties...)
 	c.start()
@@ -52,11 +46,11 @@ func configure(t *testing.T, nodes int, properties ...string) *cluster {
 	c := &cluster{t: t, Cluster: peer.NewCluster(t, nodes, peer.Options{Software: peer.Highwater, Properties: properties})}
 	var err error
 	c.ports, err = freeport.Find(nodes)
-	must(t, err)
+	must.Succeed(t, err)
 	for i, n := range c.Nodes {
 		text, err := os.ReadFile(n.Config())
-		must(t, err)
-		must(t, os.WriteFile(n.Config(), fmt.Appendf(text, "highwater.http.listener=http://127.0.0.1:%d\n", c.ports[i]), 0o644))
+		must.Succeed(t, err)
+		must.Succeed(t, os.WriteFile(n.Config(), fmt.Appendf(text, "highwater.http.listener=http://127.0.0.1:%d\n", c.ports[i]), 0o644))
 	}
 	return c
 }
@@ -66,7 +60,7 @@ func (c *cluster) start() {
 	c.Settle()
 	var err error
 	c.admin, err = c.client(kgo.WithContext(c.t.Context()))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	c.t.Cleanup(c.admin.Close)
 }
 
@@ -93,7 +87,7 @@ func (c *cluster) create(topics ...kmsg.CreateTopicsRequestTopic) error {
 func (c *cluster) get(n peer.Node, path string) []byte {
 	c.t.Helper()
 	resp, err := (&http.Client{Timeout: wait.Patience}).Get(fmt.Sprintf("http://127.0.0.1:%d%s", c.ports[n.ID()-1], path))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -116,7 +110,7 @@ func (c *cluster) scrape(n peer.Node) (_ figures, series float64) {
 		if name, value, _ := strings.Cut(line, " "); !strings.Contains(name, "{") {
 			var err error
 			metrics[name], err = strconv.ParseFloat(strings.TrimSpace(value), 64)
-			must(c.t, err)
+			must.Succeed(c.t, err)
 		}
 	}
 	return metrics, series
@@ -125,10 +119,10 @@ func (c *cluster) scrape(n peer.Node) (_ figures, series float64) {
 // usage returns a node's CPU seconds and resident megabytes. A scrape would change both.
 func (c *cluster) usage(n peer.Node) (cpu, memory float64) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	field := func(number int) float64 { // as in proc(5)
 		v, err := strconv.ParseFloat(strings.Fields(string(stat))[number-1], 64)
-		must(c.t, err)
+		must.Succeed(c.t, err)
 		return v
 	}
 	return (field(14) + field(15)) / 100, field(24) * float64(os.Getpagesize()) / 1e6
@@ -142,9 +136,9 @@ func (c *cluster) saveProfiles(name string) {
 		Goroutines string
 		Heap       []byte
 	}
-	must(c.t, json.Unmarshal(c.get(c.Nodes[0], "/profiles"), &p))
-	must(c.t, os.MkdirAll(*profiles, 0o755))
+	must.Succeed(c.t, json.Unmarshal(c.get(c.Nodes[0], "/profiles"), &p))
+	must.Succeed(c.t, os.MkdirAll(*profiles, 0o755))
 	for suffix, content := range map[string][]byte{".heap": p.Heap, ".goroutines": []byte(p.Goroutines), ".metrics": c.get(c.Nodes[0], "/metrics")} {
-		must(c.t, os.WriteFile(filepath.Join(*profiles, name+suffix), content, 0o644))
+		must.Succeed(c.t, os.WriteFile(filepath.Join(*profiles, name+suffix), content, 0o644))
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -30,15 +31,15 @@ type secured struct {
 // startSecured starts a node with so much memory for requests, and the topic "large".
 func startSecured(t *testing.T, protocol string, memory int) *secured {
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	ca := tlstest.Authority(t, "authority")
 	c := &secured{cluster: configure(t, 1), protocol: protocol, address: fmt.Sprint("127.0.0.1:", ports[0]), roots: x509.NewCertPool()}
 	c.roots.AddCert(ca.Cert)
 	n := c.Nodes[0]
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,CLIENT://%s", n.Addr(), c.address)
 	text, err := os.ReadFile(n.Config())
-	must(t, err)
-	must(t, os.WriteFile(n.Config(), append(text, strings.Join([]string{
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(n.Config(), append(text, strings.Join([]string{
 		listeners + ",CONTROLLER://" + n.Controller(), "advertised." + listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:" + protocol,
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + ca.Issue(t, "node").File, "sasl.enabled.mechanisms=PLAIN",
@@ -46,7 +47,7 @@ func startSecured(t *testing.T, protocol string, memory int) *secured {
 		fmt.Sprint("queued.max.request.bytes=", memory), fmt.Sprint("socket.request.max.bytes=", min(memory, 100<<20)), "",
 	}, "\n")...), 0o644))
 	c.start()
-	must(t, c.create(peer.NewTopic("large", 1, 1)))
+	must.Succeed(t, c.create(peer.NewTopic("large", 1, 1)))
 	return c
 }
 
@@ -55,18 +56,18 @@ func (c *secured) dial() net.Conn {
 	t := c.t
 	t.Helper()
 	conn, err := net.Dial("tcp", c.address)
-	must(t, err)
+	must.Succeed(t, err)
 	tcp := conn
 	t.Cleanup(func() { tcp.Close() })
 	if strings.HasSuffix(c.protocol, "SSL") {
 		conn = tls.Client(conn, &tls.Config{RootCAs: c.roots, ServerName: "127.0.0.1"})
 	}
-	must(t, call(conn, &kmsg.ApiVersionsRequest{}, &kmsg.ApiVersionsResponse{}))
+	must.Succeed(t, call(conn, &kmsg.ApiVersionsRequest{}, &kmsg.ApiVersionsResponse{}))
 	if strings.HasPrefix(c.protocol, "SASL") {
 		var login kmsg.SASLAuthenticateResponse
-		must(t, call(conn, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, &kmsg.SASLHandshakeResponse{}))
-		must(t, call(conn, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00app\x00p")}, &login))
-		must(t, kerr.ErrorForCode(login.ErrorCode))
+		must.Succeed(t, call(conn, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, &kmsg.SASLHandshakeResponse{}))
+		must.Succeed(t, call(conn, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00app\x00p")}, &login))
+		must.Succeed(t, kerr.ErrorForCode(login.ErrorCode))
 	}
 	return conn
 }
@@ -96,7 +97,7 @@ func TestStalledClients(t *testing.T) {
 	conns := make([]net.Conn, stalled+2)
 	for i := range conns {
 		conns[i] = c.dial()
-		must(t, produce(conns[i], large()))
+		must.Succeed(t, produce(conns[i], large()))
 	}
 	if out := doctor(); strings.Contains(out, "memory") || metric("waits_total") > 0 {
 		t.Errorf("idle clients have caused waits:\n%s", out)
@@ -104,10 +105,10 @@ func TestStalledClients(t *testing.T) {
 	request := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ProduceRequest{Version: 8, Topics: []kmsg.ProduceRequestTopic{large()}}, 1)
 	for _, conn := range conns[1:] {
 		_, err := conn.Write(request[:len(request)-1])
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	wait.Until(t, "one of them waits", func() bool { return metric("waits_total") > 0 })
-	must(t, produce(conns[0], large()))
+	must.Succeed(t, produce(conns[0], large()))
 	if out := doctor(); !strings.Contains(out, "has closed stalled connections") {
 		t.Errorf("doctor says:\n%s", out)
 	}

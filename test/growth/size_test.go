@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -100,7 +101,7 @@ func (c *cluster) createMany(partitions int, replicas int16) {
 		topics = append(topics, peer.NewTopic(fmt.Sprint("t", i), perTopic, replicas))
 	}
 	for some := range slices.Chunk(topics, 10) {
-		must(c.t, c.create(some...))
+		must.Succeed(c.t, c.create(some...))
 		c.Settle()
 	}
 }
@@ -224,7 +225,7 @@ func testConnections(t *testing.T, protocol string) {
 	compare(t, *connections, func(t *testing.T, size int) figures {
 		c := startSecured(t, protocol, size*largeShare/4)
 		node, count := c.Nodes[0], size/10
-		must(t, c.create(peer.NewTopic("t", int32(count), 1)))
+		must.Succeed(t, c.create(peer.NewTopic("t", int32(count), 1)))
 		c.writeAll(count+1, 1)
 		conns, begun := make([]net.Conn, size), time.Now()
 		for i := range conns {
@@ -232,7 +233,7 @@ func testConnections(t *testing.T, protocol string) {
 		}
 		f := figures{"connect, s": time.Since(begun).Seconds()}
 		for _, conn := range conns {
-			must(t, produce(conn, large()))
+			must.Succeed(t, produce(conn, large()))
 		}
 		before, _ := c.usage(node)
 		<-time.After(*watch)

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -140,10 +141,10 @@ func quantile(values []float64, q float64) float64 {
 
 func (s *soak) prepare() {
 	for name, configs := range steadyTopics {
-		must(s.t, s.create(peer.NewTopic(name, steadyPartitions, 3, configs...)))
+		must.Succeed(s.t, s.create(peer.NewTopic(name, steadyPartitions, 3, configs...)))
 	}
-	must(s.t, s.create(peer.NewTopic("quiet", 1, 3, "retention.ms=-1")))
-	must(s.t, s.admin.ProduceSync(s.t.Context(), &kgo.Record{Topic: "quiet"}).FirstErr())
+	must.Succeed(s.t, s.create(peer.NewTopic("quiet", 1, 3, "retention.ms=-1")))
+	must.Succeed(s.t, s.admin.ProduceSync(s.t.Context(), &kgo.Record{Topic: "quiet"}).FirstErr())
 	// With a default quota, a node measures each client id.
 	s.configure("producer_byte_rate=100000000,consumer_byte_rate=100000000", "--client-defaults")
 	// The catalogue of tiered storage keeps all its segments, so it must not roll like the others.
@@ -173,7 +174,7 @@ func (s *soak) sample() figures {
 		dirs = append(dirs, n.Data())
 	}
 	for _, dir := range dirs {
-		must(s.t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		must.Succeed(s.t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 			// Files vanish meanwhile. The catalogue of tiered storage grows for ever, as in Kafka.
 			if err == nil && !strings.Contains(path, "__remote_log_metadata") {
 				f["files"]++

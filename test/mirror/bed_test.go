@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -100,7 +101,7 @@ func bedOf(a, b *cluster, m mode, lines ...string) *bed {
 func (b *bed) file(more ...string) string {
 	b.t.Helper()
 	path := filepath.Join(b.t.TempDir(), "mm2.properties")
-	must(b.t, os.WriteFile(path, []byte(strings.Join(slices.Concat(b.lines, more), "\n")+"\n"), 0o600))
+	must.Succeed(b.t, os.WriteFile(path, []byte(strings.Join(slices.Concat(b.lines, more), "\n")+"\n"), 0o600))
 	return path
 }
 
@@ -114,7 +115,7 @@ func (b *bed) startMirror(more ...string) peer.Node {
 func (b *bed) run(software peer.Software, args ...string) peer.Node {
 	b.t.Helper()
 	command := peer.Tool(software, "mirror-maker", args...)
-	must(b.t, command.Err)
+	must.Succeed(b.t, command.Err)
 	process := peer.Open(b.t, peer.Existing{Software: software, Home: b.t.TempDir(), Command: command.Args})
 	peer.ClusterOf(b.t, process).Start()
 	m := &mirrorProcess{Node: process}
@@ -140,19 +141,12 @@ func (m *mirrorProcess) Kill() error { m.ended = m.PID() != 0; return m.Node.Kil
 
 func pause(d time.Duration) { <-time.After(d) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func last(s string, n int) string { return s[max(len(s)-n, 0):] }
 
 func freeAddr(t *testing.T) string {
 	t.Helper()
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	return fmt.Sprint("127.0.0.1:", ports[0])
 }
 

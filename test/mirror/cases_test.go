@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -45,7 +46,7 @@ func TestCheckpointsNeverGoBack(t *testing.T) {
 		for range 3 {
 			l.awaitCheckpoint(readers)
 		}
-		must(t, mirror.Kill())
+		must.Succeed(t, mirror.Kill())
 		mirror = b.startMirror()
 		l.awaitProgress()
 	}
@@ -140,14 +141,14 @@ func TestHoles(t *testing.T) {
 		b.a.createTopic("markers", 1)
 		b.a.createTopic("compacted", 1, "segment.ms=60000")
 		producer, err := b.a.newClient(kgo.TransactionalID("markers"))
-		must(t, err)
+		must.Succeed(t, err)
 		defer producer.Close()
 		var txn, table []*kgo.Record
 		keys, old := map[int]bool{}, time.Now().Add(-time.Hour)
 		for i := range records {
 			txn = append(txn, &kgo.Record{Topic: "markers", Value: fmt.Append(nil, i)})
 			if len(txn) == batch {
-				must(t, transact(t.Context(), producer, kgo.TryCommit, txn...))
+				must.Succeed(t, transact(t.Context(), producer, kgo.TryCommit, txn...))
 				txn = nil
 			}
 			key := rng.IntN(records / 3)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -41,7 +42,7 @@ func newCluster(t *testing.T, alias string, software peer.Software, size int, pr
 	c := &cluster{Cluster: peer.NewCluster(t, size, peer.Options{Software: software, ClusterID: clusterIDs[alias], Properties: properties}), t: t, alias: alias}
 	var err error
 	c.client, err = c.newClient()
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(c.client.Close)
 	c.admin = kadm.NewClient(c.client)
 	return c
@@ -76,15 +77,15 @@ func (c *cluster) alterTopic(name, config string) {
 		change.Op, change.Value = kadm.SetConfig, &value
 	}
 	a, err := c.admin.AlterTopicConfigs(c.t.Context(), []kadm.AlterConfig{change}, name)
-	must(c.t, err)
-	must(c.t, a[0].Err)
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, a[0].Err)
 	c.Settle()
 }
 
 func (c *cluster) growTopic(name string, partitions int) {
 	c.t.Helper()
 	a, err := c.admin.UpdatePartitions(c.t.Context(), partitions, name)
-	must(c.t, errors.Join(err, a.Error()))
+	must.Succeed(c.t, errors.Join(err, a.Error()))
 	c.Settle()
 }
 
@@ -101,7 +102,7 @@ func (c *cluster) produce(topic string, n int, prefix string) {
 
 func (c *cluster) write(records ...*kgo.Record) {
 	c.t.Helper()
-	must(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
+	must.Succeed(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
 }
 
 // transact writes records in one transaction.
@@ -139,14 +140,14 @@ func (c *cluster) createACLs(acls ...string) {
 		var a kmsg.CreateACLsRequestCreation
 		var resource, pattern, operation, permission string
 		_, err := fmt.Sscanf(acl, aclFormat, &resource, &a.ResourceName, &pattern, &a.Principal, &a.Host, &operation, &permission)
-		must(c.t, errors.Join(err, a.ResourceType.UnmarshalText([]byte(resource)), a.Operation.UnmarshalText([]byte(operation)),
+		must.Succeed(c.t, errors.Join(err, a.ResourceType.UnmarshalText([]byte(resource)), a.Operation.UnmarshalText([]byte(operation)),
 			a.ResourcePatternType.UnmarshalText([]byte(strings.TrimSuffix(pattern, ":"))), a.PermissionType.UnmarshalText([]byte(permission))))
 		q.Creations = append(q.Creations, a)
 	}
 	a, err := q.RequestWith(c.t.Context(), c.client)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	for _, r := range a.Results {
-		must(c.t, kerr.ErrorForCode(r.ErrorCode))
+		must.Succeed(c.t, kerr.ErrorForCode(r.ErrorCode))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -39,9 +40,9 @@ func interchange(t *testing.T, m mode, replacements int) {
 		}
 		pause(time.Duration(rng.Int64N(int64(time.Second))))
 		if turn%4 < 2 {
-			must(t, mirror.Kill())
+			must.Succeed(t, mirror.Kill())
 		} else {
-			must(t, mirror.Stop())
+			must.Succeed(t, mirror.Stop())
 		}
 		b.b.awaitMembers(workers, 0)
 	}
@@ -56,7 +57,7 @@ func TestKafkaClusters(t *testing.T) {
 	l, finish := b.loaded()
 	mirror := b.startMirror()
 	l.awaitProgress()
-	must(t, mirror.Kill())
+	must.Succeed(t, mirror.Kill())
 	b.startMirror()
 	b.a.alterTopic(orders, "retention.ms=7200000")
 	l.awaitProgress()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -36,7 +37,7 @@ func TestKills(t *testing.T) {
 		// once, so that the next kill hits a mirror that is still recovering.
 		kill := func(kind string, victim peer.Node) {
 			pause(time.Duration(rng.Int64N(int64(time.Second))))
-			must(t, victim.Kill())
+			must.Succeed(t, victim.Kill())
 			if rng.IntN(2) == 0 {
 				took[kind] = append(took[kind], l.awaitProgress())
 			}
@@ -88,9 +89,9 @@ func TestSharing(t *testing.T) {
 			mirrors = append(mirrors, b.startMirror("highwater.http.listener="+listeners[i]))
 		}
 		awaitShares(b, l, listeners)
-		must(t, mirrors[0].Kill())
+		must.Succeed(t, mirrors[0].Kill())
 		awaitShares(b, l, listeners[1:])
-		must(t, mirrors[1].Stop())
+		must.Succeed(t, mirrors[1].Stop())
 		awaitShares(b, l, listeners[2:])
 		finish()
 	})
@@ -141,9 +142,9 @@ func recordCounts(t *testing.T, listener string) (counts [partitions]float64) {
 	})
 	for _, m := range recordCount.FindAllStringSubmatch(string(metrics), -1) {
 		p, err := strconv.Atoi(partitionLabel.FindStringSubmatch(m[1])[1])
-		must(t, err)
+		must.Succeed(t, err)
 		counts[p], err = strconv.ParseFloat(m[2], 64)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	return counts
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -33,20 +34,20 @@ func TestMemory(t *testing.T) {
 		mirror := b.startMirror()
 		b.a.produce(orders, 100, "before")
 		l.awaitCopy()
-		must(t, b.b.Nodes[0].Kill())
+		must.Succeed(t, b.b.Nodes[0].Kill())
 
 		value := make([]byte, 16<<10)
 		rand.NewChaCha8([32]byte{}).Read(value[:len(value)/10])
 		for half, codec := range []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression()} {
 			producer, err := b.a.newClient(kgo.ProducerBatchCompression(codec))
-			must(t, err)
+			must.Succeed(t, err)
 			defer producer.Close()
 			for mib := range *backlog / 2 {
 				var records []*kgo.Record
 				for i := range 1 << 20 / len(value) {
 					records = append(records, &kgo.Record{Topic: orders, Key: fmt.Append(nil, half, mib, i), Value: value})
 				}
-				must(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+				must.Succeed(t, producer.ProduceSync(t.Context(), records...).FirstErr())
 			}
 		}
 		wait.For(t, "the mirror to stop reading", func() error {
@@ -73,9 +74,9 @@ func TestMemory(t *testing.T) {
 func procValue(t *testing.T, n peer.Node, file, label string) (value int64) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", n.PID(), file))
-	must(t, err)
+	must.Succeed(t, err)
 	_, rest, _ := strings.Cut(string(text), label)
 	_, err = fmt.Sscan(rest, &value)
-	must(t, err)
+	must.Succeed(t, err)
 	return value
 }

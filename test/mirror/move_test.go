@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -161,7 +162,7 @@ func (a *application) consume(stay int, c *cluster, topics []*side) (stop func()
 	}
 	client, err := c.newClient(slices.Concat(a.options, []kgo.Opt{kgo.ConsumerGroup(a.group), kgo.ConsumeTopics(names...), kgo.DisableAutoCommit(),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(200 * time.Millisecond)})...)
-	must(t, err)
+	must.Succeed(t, err)
 	leave := sync.OnceFunc(client.Close)
 	t.Cleanup(leave)
 	twice := 0

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -38,7 +39,7 @@ func (l *link) checkpoints(group string) (out []translation) {
 	l.t.Helper()
 	for _, r := range l.copy.cluster.mustRecords(l.source.cluster.alias + ".checkpoints.internal") {
 		c, err := parseCheckpoint(r)
-		must(l.t, err)
+		must.Succeed(l.t, err)
 		if c.group == group && c.topic == l.copy.topic {
 			out = append(out, c)
 		}
@@ -73,7 +74,7 @@ func (s *side) commits(group string) (out []commit) {
 			continue
 		}
 		var value kmsg.OffsetCommitValue
-		must(s.cluster.t, value.ReadFrom(r.Value))
+		must.Succeed(s.cluster.t, value.ReadFrom(r.Value))
 		out = append(out, commit{key.Partition, value.Offset, time.UnixMilli(value.CommitTimestamp)})
 	}
 	return out

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -48,7 +49,7 @@ func TestScenario(t *testing.T) {
 			wait.For(t, "clusters like the recorded ones", func() error {
 				return errors.Join(compareCluster(b.a, dir), compareCluster(b.b, dir), compareInternal(b.a, dir), compareInternal(b.b, dir))
 			})
-			must(t, mirror.Stop())
+			must.Succeed(t, mirror.Stop())
 			compareData(b.b, dir)
 		})
 	}
@@ -75,10 +76,10 @@ func playScenario(b *bed, prefix string) peer.Node {
 			records = append(records, &kgo.Record{Topic: "txns", Key: fmt.Append(nil, txn.id, "-", i), Value: fmt.Append(nil, txn.end, " ", i)})
 		}
 		producer, err := a.newClient(kgo.TransactionalID(txn.id))
-		must(t, err)
+		must.Succeed(t, err)
 		err = transact(t.Context(), producer, txn.end == "commit", records...)
 		producer.Close()
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	a.mustCommit("group-1", "orders", 31, 19)
 	a.mustCommit("group-2", "table", 30)
@@ -114,7 +115,7 @@ func playScenario(b *bed, prefix string) peer.Node {
 	a.createACLs("TOPIC orders LITERAL: User:erik from * DESCRIBE ALLOW")
 	_, err := a.admin.DeleteACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).
 		Allow("User:carol").AllowHosts().Operations(kadm.OpAll))
-	must(t, err)
+	must.Succeed(t, err)
 	a.growTopic("empty", 4)
 	a.createTopic("late", 1)
 	a.write(oddRecords("late")...)
@@ -124,7 +125,7 @@ func playScenario(b *bed, prefix string) peer.Node {
 	b.b.awaitTopic(prefix+"empty", topicShape{Partitions: 4})
 	b.b.awaitTopic(prefix+"orders", topicShape{3, map[string]string{"retention.ms": "7200000"}})
 
-	must(t, mirror.Kill())
+	must.Succeed(t, mirror.Kill())
 	a.produce("orders", 33, "d")
 	mirror = b.startMirror()
 	for _, topic := range slices.Sorted(maps.Keys(links)) {
@@ -221,7 +222,7 @@ func recorded(t *testing.T, name string) (out []*kgo.Record) {
 	for _, l := range fixture.Lines[line](t, name) {
 		key, keyErr := hex.DecodeString(l.KeyHex)
 		value, valueErr := hex.DecodeString(l.ValueHex)
-		must(t, errors.Join(keyErr, valueErr))
+		must.Succeed(t, errors.Join(keyErr, valueErr))
 		r := &kgo.Record{Topic: l.Topic, Partition: l.Partition, Key: key, Value: value}
 		for k, v := range l.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: k, Value: []byte(v)})
@@ -247,7 +248,7 @@ func compareData(c *cluster, dir string) {
 		return out
 	}
 	for topic, want := range byTopic(recorded(c.t, dir+"data-B.jsonl.gz")) {
-		must(c.t, differ("records of "+topic, want, byTopic(c.mustRecords(topic))[topic]))
+		must.Succeed(c.t, differ("records of "+topic, want, byTopic(c.mustRecords(topic))[topic]))
 	}
 }
 

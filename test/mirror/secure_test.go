@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -58,7 +59,7 @@ func TestSecureClusters(t *testing.T) {
 	l, finish := b.loaded()
 	mirror := b.startMirror()
 	l.awaitProgress()
-	must(t, mirror.Stop())
+	must.Succeed(t, mirror.Stop())
 	mirror = b.startMirror()
 	l.awaitProgress()
 	finish()
@@ -70,7 +71,7 @@ func TestSecureClusters(t *testing.T) {
 	if len(target.mustRecords("heartbeats")) == 0 {
 		t.Error("the target has no heartbeats")
 	}
-	must(t, mirror.Stop())
+	must.Succeed(t, mirror.Stop())
 	if out := mirror.Output(); strings.Contains(out, "AUTHORIZATION_FAILED") || strings.Contains(out, "mirror-secret") {
 		t.Error("the mirror has logged a refusal, or its password")
 	}
@@ -85,8 +86,8 @@ func (c *cluster) addListener(protocol string, properties ...string) string {
 	properties = append(properties, listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:"+protocol)
 	old, err := os.ReadFile(n.Config())
-	must(c.t, err)
-	must(c.t, os.WriteFile(n.Config(), append(old, strings.Join(properties, "\n")+"\n"...), 0o600))
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, os.WriteFile(n.Config(), append(old, strings.Join(properties, "\n")+"\n"...), 0o600))
 	return addr
 }
 

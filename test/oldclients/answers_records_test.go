@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -49,7 +50,7 @@ func (c *conversation) writeBatch(client *kgo.Client, topic string) {
 		client.Produce(c.t.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: fmt.Append(nil, "value ", i), Timestamp: time.UnixMilli(created + i),
 			Headers: []kgo.RecordHeader{{Key: "h", Value: make([]byte, 200)}}}, nil)
 	}
-	must(c.t, client.Flush(c.t.Context()))
+	must.Succeed(c.t, client.Flush(c.t.Context()))
 }
 
 func (c *conversation) producer(codec kgo.CompressionCodecType, opts ...kgo.Opt) *kgo.Client {
@@ -92,7 +93,7 @@ func produceMistakes(c *conversation) {
 	c.ask("format 1", produce(3, topic, three))
 	stored := c.ask("the stored batches", fetch(4, 0, plenty, topic)).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches
 	var first kmsg.RecordBatch
-	must(c.t, first.ReadFrom(stored))
+	must.Succeed(c.t, first.ReadFrom(stored))
 	f("format 2", first.AppendTo(nil))
 
 	c.ask("an unknown topic", produce(2, "unknown", three))
@@ -127,9 +128,9 @@ func fetchFormats(c *conversation) {
 
 	topic, client := c.topic("transactions"), c.producer(kgo.CodecNone, kgo.TransactionalID("txn"), kgo.TransactionTimeout(wait.Patience))
 	for _, outcome := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
-		must(c.t, client.BeginTransaction())
+		must.Succeed(c.t, client.BeginTransaction())
 		c.writeBatch(client, topic)
-		must(c.t, client.EndTransaction(c.t.Context(), outcome))
+		must.Succeed(c.t, client.EndTransaction(c.t.Context(), outcome))
 	}
 	c.call(fetch(4, 5, plenty, topic)) // waits for the last marker
 	c.ask("an aborted and a committed transaction", fetch(3, 0, plenty, topic))
@@ -180,7 +181,7 @@ func listOffsets(c *conversation) {
 	}
 	f("three segments")
 	_, err := c.admin.DeleteRecords(c.t.Context(), kadm.OffsetsList{{Topic: topic, At: 1}}.Offsets())
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	f("first record deleted")
 	c.ask("an unknown topic", listOffset("unknown", -1, 1))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 var record = flag.Bool("record", false, "with -kafka, write its answers to testdata")
@@ -76,7 +77,7 @@ func TestVersions(t *testing.T) {
 	for _, row := range recorded(t, "versions", table) {
 		var key, first, last int16
 		_, err := fmt.Sscan(row, &key, &first, &last)
-		must(t, err)
+		must.Succeed(t, err)
 		for v := first; v <= last; v++ {
 			name := nameOf(key, v)
 			if !slices.Contains(offered, name) {
@@ -94,9 +95,9 @@ func TestVersions(t *testing.T) {
 func recorded(t *testing.T, name string, fresh []string) []string {
 	file := "testdata/" + name + ".txt"
 	if *record && *useKafka && fresh != nil {
-		must(t, os.WriteFile(file, []byte(strings.Join(fresh, "\n")+"\n"), 0o644))
+		must.Succeed(t, os.WriteFile(file, []byte(strings.Join(fresh, "\n")+"\n"), 0o644))
 	}
 	text, err := os.ReadFile(file)
-	must(t, err)
+	must.Succeed(t, err)
 	return strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -49,14 +50,14 @@ func start(t *testing.T, software peer.Software, nodes int, properties ...string
 			"listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_app=secret;"),
 	})}
 	ports, err := freeport.Find(nodes)
-	must(t, err)
+	must.Succeed(t, err)
 	for i, n := range c.Nodes {
 		c.logins = append(c.logins, fmt.Sprint("127.0.0.1:", ports[i]))
 		text, err := os.ReadFile(n.Config())
-		must(t, err)
+		must.Succeed(t, err)
 		listeners := fmt.Sprintf("PLAINTEXT://%s,LOGIN://%s", n.Addr(), c.logins[i])
 		text = fmt.Appendf(text, "advertised.listeners=%s\nlisteners=%[1]s,CONTROLLER://%s\n", listeners, n.Controller())
-		must(t, os.WriteFile(n.Config(), text, 0o644))
+		must.Succeed(t, os.WriteFile(n.Config(), text, 0o644))
 	}
 	c.Start()
 	c.Settle()
@@ -66,7 +67,7 @@ func start(t *testing.T, software peer.Software, nodes int, properties ...string
 
 func (c *cluster) client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -82,11 +83,4 @@ func (c *cluster) create(t *testing.T, topic string, partitions int32, configs m
 		ends, err := c.admin.ListEndOffsets(t.Context(), topic)
 		return errors.Join(err, ends.Error())
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -49,9 +50,9 @@ func (c *conversation) call(req kmsg.Request) kmsg.Response {
 		addr = c.logins[0]
 	}
 	conn, err := net.Dial("tcp", addr)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer conn.Close()
-	must(c.t, conn.SetDeadline(time.Now().Add(wait.Patience)))
+	must.Succeed(c.t, conn.SetDeadline(time.Now().Add(wait.Patience)))
 	frames := kmsg.NewRequestFormatter(kmsg.FormatterClientID("old"))
 	if c.login != "" {
 		c.exchange(conn, frames.AppendRequest(nil, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, 1))
@@ -62,7 +63,7 @@ func (c *conversation) call(req kmsg.Request) kmsg.Response {
 		return nil
 	}
 	resp := req.ResponseKind()
-	must(c.t, resp.ReadFrom(body[4:]))
+	must.Succeed(c.t, resp.ReadFrom(body[4:]))
 	if extra := len(body) - 4 - len(resp.AppendTo(nil)); extra != 0 {
 		c.t.Errorf("the response to %s has %d bytes too many", nameOf(req.Key(), req.GetVersion()), extra)
 	}
@@ -79,10 +80,10 @@ func (c *conversation) exchange(conn net.Conn, frame []byte) []byte {
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil
 	}
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	body := make([]byte, size)
 	_, err = io.ReadFull(conn, body)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	return body
 }
 

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -28,7 +29,7 @@ var installed = sync.OnceValues(func() (string, error) {
 
 func (c *cluster) command(t *testing.T, library string) *exec.Cmd {
 	dir, err := installed()
-	must(t, err)
+	must.Succeed(t, err)
 	brokers := strings.Join(c.Addrs(), ",")
 	switch library {
 	case "sarama":
@@ -41,7 +42,7 @@ func (c *cluster) command(t *testing.T, library string) *exec.Cmd {
 		return exec.Command("node", dir+"/member.js", brokers, library)
 	case "java":
 		cmd, err := peer.JavaOf("0.10.2.2/client", "clients/Member.java", brokers, library)
-		must(t, err)
+		must.Succeed(t, err)
 		return cmd
 	default:
 		return exec.Command("clients/kcat", strings.Join(c.logins, ","), library)
@@ -60,15 +61,15 @@ func startMember(t *testing.T, cmd *exec.Cmd) *member {
 	dir := t.TempDir()
 	create := func(name string) *os.File {
 		f, err := os.Create(filepath.Join(dir, name))
-		must(t, err)
-		t.Cleanup(func() { must(t, f.Close()) })
+		must.Succeed(t, err)
+		t.Cleanup(func() { must.Succeed(t, f.Close()) })
 		return f
 	}
 	output, complaints := create("output"), create("complaints")
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = output, complaints, &syscall.SysProcAttr{Setpgid: true}
 	input, err := cmd.StdinPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, cmd.Start())
 	m := &member{t, input, output.Name(), make(chan struct{})}
 	go func() {
 		defer close(m.exited)
@@ -99,12 +100,12 @@ func (m *member) running() bool {
 // values returns the values that the member has read so far.
 func (m *member) values() []string {
 	text, err := os.ReadFile(m.output)
-	must(m.t, err)
+	must.Succeed(m.t, err)
 	lines := strings.Split(string(text), "\n")
 	return lines[:len(lines)-1]
 }
 
 func (m *member) leave() {
-	must(m.t, m.input.Close())
+	must.Succeed(m.t, m.input.Close())
 	wait.Until(m.t, "the exit of a member", func() bool { return !m.running() })
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // created is the timestamp of the first record in each batch.
@@ -58,7 +60,7 @@ func wrap(t *testing.T, magic int8, codec kgo.CompressionCodecType, set []byte) 
 		return set
 	}
 	compressor, err := kgo.DefaultCompressor(codecs[codec])
-	must(t, err)
+	must.Succeed(t, err)
 	value, _ := compressor.Compress(new(bytes.Buffer), set)
 	return message{offset: 2, magic: magic, codec: codec, value: value}.appendTo(nil)
 }
@@ -89,10 +91,10 @@ func showRecords(t *testing.T, b []byte) string {
 func showMessage(t *testing.T, b []byte, magic byte) string {
 	var m kmsg.MessageV1
 	if magic == 1 {
-		must(t, m.ReadFrom(b))
+		must.Succeed(t, m.ReadFrom(b))
 	} else {
 		var old kmsg.MessageV0
-		must(t, old.ReadFrom(b))
+		must.Succeed(t, old.ReadFrom(b))
 		m = kmsg.MessageV1{Offset: old.Offset, CRC: old.CRC, Attributes: old.Attributes, Timestamp: -1, Key: old.Key, Value: old.Value}
 	}
 	if uint32(m.CRC) != crc32.ChecksumIEEE(b[16:]) {
@@ -110,11 +112,11 @@ func showMessage(t *testing.T, b []byte, magic byte) string {
 
 func showBatch(t *testing.T, b []byte) string {
 	var batch kmsg.RecordBatch
-	must(t, batch.ReadFrom(b))
+	must.Succeed(t, batch.ReadFrom(b))
 	text := fmt.Sprintf("(%d v2 a%d %s", batch.FirstOffset, batch.Attributes, showTime(batch.MaxTimestamp))
 	for rest := decompress(t, batch.Records, kgo.CompressionCodecType(batch.Attributes&7)); len(rest) > 0; {
 		var r kmsg.Record
-		must(t, r.ReadFrom(rest))
+		must.Succeed(t, r.ReadFrom(rest))
 		rest = rest[len(r.AppendTo(nil)):]
 		text += fmt.Sprintf(" (%d %s %s=%s)", r.OffsetDelta, showTime(batch.FirstTimestamp+r.TimestampDelta64), showBytes(r.Key), showBytes(r.Value))
 	}
@@ -123,7 +125,7 @@ func showBatch(t *testing.T, b []byte) string {
 
 func decompress(t *testing.T, b []byte, codec kgo.CompressionCodecType) []byte {
 	plain, err := kgo.DefaultDecompressor().Decompress(b, codec)
-	must(t, err)
+	must.Succeed(t, err)
 	return plain
 }
 

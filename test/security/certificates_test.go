@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -31,10 +32,10 @@ func TestClientCertificates(t *testing.T) {
 	}
 	for _, software := range []peer.Software{peer.Kafka, peer.Highwater} {
 		ports, err := freeport.Find(3)
-		must(t, err)
+		must.Succeed(t, err)
 		e, address := peer.Existing{Software: software, ID: 1, Home: t.TempDir(), Broker: ports[0], Controller: ports[1]}, fmt.Sprint("127.0.0.1:", ports[2])
 		node := peer.Open(t, e)
-		must(t, os.Rename(file(t,
+		must.Succeed(t, os.Rename(file(t,
 			"process.roles=broker,controller", "node.id=1", "log.dirs="+e.Home+"/data", fmt.Sprint("controller.quorum.voters=1@127.0.0.1:", ports[1]),
 			fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d,SSL://%s", ports[0], ports[1], address),
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL", "controller.listener.names=CONTROLLER",
@@ -42,7 +43,7 @@ func TestClientCertificates(t *testing.T) {
 			"ssl.truststore.type=PEM", "ssl.truststore.location="+file(t, trusted...), "connection.failed.authentication.delay.ms=0"), node.Config()))
 		run(t, peer.Tool(peer.Highwater, "storage", "format", "-t", peer.DefaultClusterID, "-c", node.Config()))
 		_, err = node.Start()
-		must(t, err)
+		must.Succeed(t, err)
 		wait.Until(t, "the listener", func() bool { return askWith(address, cases[0].Chain) == nil })
 		for _, c := range cases {
 			if c.Host != "" {
@@ -56,7 +57,7 @@ func TestClientCertificates(t *testing.T) {
 				t.Errorf("%s: %s: got %v, want accepted=%t", software, c.Name, err, want)
 			}
 		}
-		must(t, node.Kill())
+		must.Succeed(t, node.Kill())
 	}
 }
 
@@ -90,19 +91,19 @@ func TestServerCertificates(t *testing.T) {
 	}
 	t.Setenv("JAVA_TOOL_OPTIONS", "-Djdk.net.hosts.file="+file(t, hosts...))
 	java, err := peer.StartTools()
-	must(t, err)
+	must.Succeed(t, err)
 	defer java.Close()
 	for _, c := range cases {
 		if c.Host == "" {
 			continue
 		}
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		must.Succeed(t, err)
 		accepted := make(chan bool)
 		go func() { accepted <- offer(l, c.Chain) }()
 		config := file(t, "security.protocol=SSL", "ssl.truststore.type=PEM", "ssl.truststore.location="+file(t, c.Trusted))
 		r := java.Must(t, "topics", "", "--list", "--command-config", config, "--bootstrap-server", fmt.Sprint(c.Host, ":", l.Addr().(*net.TCPAddr).Port))
-		must(t, l.Close())
+		must.Succeed(t, l.Close())
 		if got := <-accepted; got != c.KafkaAccepts || !strings.Contains(r.Stdout+r.Stderr, "SSL handshake failed") {
 			t.Errorf("%s: accepted=%t, want %t: %+v", c.Name, got, c.KafkaAccepts, r)
 		}
@@ -138,11 +139,11 @@ func TestSkippedAuthorities(t *testing.T) {
 		return file(t, v.ca.CertPEM, (*tlstest.Pair)(nil).Issue(t, "", tlstest.IsAuthority, tlstest.Subject("CN(printable)="+name)).CertPEM)
 	}
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	config := v.Home + "/server.properties"
 	text, err := os.ReadFile(config)
-	must(t, err)
-	must(t, os.Rename(file(t, string(text), "listener.name.secure.ssl.truststore.location="+store("of_listener"),
+	must.Succeed(t, err)
+	must.Succeed(t, os.Rename(file(t, string(text), "listener.name.secure.ssl.truststore.location="+store("of_listener"),
 		fmt.Sprint("highwater.http.listener=https://127.0.0.1:", ports[0]), "listener.name.http.ssl.truststore.location="+store("of_http"),
 		"listener.name.secure.sasl.enabled.mechanisms=SCRAM-SHA-256,OAUTHBEARER",
 		"listener.name.secure.oauthbearer.sasl.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -25,17 +26,17 @@ func TestFewDescriptors(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(n.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond))
-	must(t, err)
+	must.Succeed(t, err)
 	defer client.Close()
 	_, err = kadm.NewClient(client).CreateTopic(ctx, more, 1, nil, "wide")
-	must(t, err)
+	must.Succeed(t, err)
 	produce := func(partitions int32) {
 		t.Helper()
 		var records []*kgo.Record
 		for p := range partitions {
 			records = append(records, &kgo.Record{Topic: "wide", Partition: p})
 		}
-		must(t, client.ProduceSync(ctx, records...).FirstErr())
+		must.Succeed(t, client.ProduceSync(ctx, records...).FirstErr())
 	}
 	produce(more)
 
@@ -43,13 +44,13 @@ func TestFewDescriptors(t *testing.T) {
 	client.AddConsumeTopics("wide")
 	for left := more; left > 0; {
 		fetches := client.PollFetches(ctx)
-		must(t, fetches.Err())
+		must.Succeed(t, fetches.Err())
 		left -= fetches.NumRecords()
 	}
 
 	for range more {
 		c, err := net.Dial("tcp", n.Addr())
-		must(t, err)
+		must.Succeed(t, err)
 		defer c.Close()
 	}
 	wait.Until(t, "the warning", func() bool { return strings.Contains(n.Output(), "raise the limit of open files") })

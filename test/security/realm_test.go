@@ -21,22 +21,16 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // file writes lines to a new file and returns its path.
 func file(t *testing.T, lines ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	must.Succeed(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	return path
 }
 
@@ -53,7 +47,7 @@ func run(t *testing.T, c *exec.Cmd) string {
 // the principals alice and kafka/localhost.
 func startKDC(t *testing.T) (keytab string) {
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	dir, addr := t.TempDir(), fmt.Sprint("127.0.0.1:", ports[0])
 	t.Setenv("KRB5_CONFIG", file(t, "[libdefaults]", "default_realm = TEST", "udp_preference_limit = 1", "rdns = false", "dns_canonicalize_hostname = false",
 		`qualify_shortname = ""`, "dns_lookup_kdc = false", "[realms]", "TEST = {", "kdc = "+addr, "}"))
@@ -68,7 +62,7 @@ func startKDC(t *testing.T) (keytab string) {
 	}
 	kdc := exec.CommandContext(t.Context(), "krb5kdc", "-n")
 	kdc.Cancel = func() error { return kdc.Process.Signal(syscall.SIGTERM) }
-	must(t, kdc.Start())
+	must.Succeed(t, kdc.Start())
 	t.Cleanup(func() { _ = kdc.Wait() })
 	wait.Until(t, "the KDC", func() bool {
 		c, err := net.Dial("tcp", addr)
@@ -83,10 +77,10 @@ func startKDC(t *testing.T) (keytab string) {
 // "late" have expired.
 func startProvider(t *testing.T) string {
 	private, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	must.Succeed(t, err)
 	key := jose.JSONWebKey{Key: private, KeyID: "1"}
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: key}, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}})

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -43,13 +44,13 @@ func startCluster(t *testing.T) *cluster {
 	c.common = []string{"ssl.keystore.type=PEM", "ssl.truststore.type=PEM", "ssl.truststore.location=" + file(t, c.ca.CertPEM),
 		"sasl.kerberos.service.name=kafka", "sasl.oauthbearer.token.endpoint.url=" + c.provider + "/token"}
 	ports, err := freeport.Find(6)
-	must(t, err)
+	must.Succeed(t, err)
 	var nodes []peer.Node
 	for i, software := range []peer.Software{peer.Highwater, peer.Kafka} {
 		own, home := ports[3*i:], t.TempDir()
 		c.addrs[i] = fmt.Sprint("localhost:", own[2])
 		const secure = "listener.name.secure."
-		must(t, os.Rename(file(t, append([]string{
+		must.Succeed(t, os.Rename(file(t, append([]string{
 			"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "log.dirs=" + filepath.Join(home, "data"),
 			fmt.Sprintf("controller.quorum.voters=1@127.0.0.1:%d,2@127.0.0.1:%d", ports[1], ports[4]), "controller.quorum.fetch.timeout.ms=20000",
 			fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d,SECURE://%s", own[0], own[1], c.addrs[i]),
@@ -81,7 +82,7 @@ func (c *cluster) client(t *testing.T, mechanism string, lines ...string) string
 func TestSecuredCluster(t *testing.T) {
 	c := startCluster(t)
 	java, err := peer.StartTools()
-	must(t, err)
+	must.Succeed(t, err)
 	defer java.Close()
 	const alice = `username="alice" password="alice-secret";`
 	plain := c.client(t, "PLAIN", plainModule+alice)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -24,7 +25,7 @@ func (v *vault) client(user string, opts ...kgo.Opt) *kgo.Client {
 	roots.AddCert(v.ca.Cert)
 	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(v.addr), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}),
 		kgo.SASL(scram.Auth{User: user, Pass: user + "-secret"}.AsSha256Mechanism()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond))...)
-	must(v.T, err)
+	must.Succeed(v.T, err)
 	v.Cleanup(c.Close)
 	return c
 }
@@ -35,8 +36,8 @@ func TestSecuredShareGroup(t *testing.T) {
 	v := newVault(t)
 	config := filepath.Join(v.Home, "server.properties")
 	text, err := os.ReadFile(config)
-	must(t, err)
-	must(t, os.Rename(file(t, string(text), "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
+	must.Succeed(t, err)
+	must.Succeed(t, os.Rename(file(t, string(text), "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 		"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1", "share.coordinator.state.topic.num.partitions=1",
 		"group.share.min.heartbeat.interval.ms=200", "group.share.heartbeat.interval.ms=200"), config))
 	n := v.start(peer.Highwater)
@@ -55,7 +56,7 @@ func TestSecuredShareGroup(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	admin := v.client("admin", kgo.ConsumeTopics("dlq.jobs"))
-	must(t, admin.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Value: []byte("bad")}).FirstErr())
+	must.Succeed(t, admin.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Value: []byte("bad")}).FirstErr())
 
 	next := func(c *kgo.Client) *kgo.Record {
 		for {
@@ -63,12 +64,12 @@ func TestSecuredShareGroup(t *testing.T) {
 			if records := fetches.Records(); len(records) > 0 {
 				return records[0]
 			}
-			must(t, ctx.Err())
+			must.Succeed(t, ctx.Err())
 		}
 	}
 	member := v.client("alice", kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
 	next(member).Ack(kgo.AckReject)
-	must(t, member.FlushAcks(ctx))
+	must.Succeed(t, member.FlushAcks(ctx))
 	if letter := next(admin); string(letter.Value) != "bad" {
 		t.Errorf("the dead letter is %q", letter.Value)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -32,7 +33,7 @@ type exposed struct {
 
 func startExposed(t *testing.T) *exposed {
 	ports, err := freeport.Find(2)
-	must(t, err)
+	must.Succeed(t, err)
 	ca := tlstest.Authority(t, "authority")
 	n := &exposed{
 		Node: peer.New(t, peer.Options{Software: peer.Highwater, Home: t.TempDir()}),
@@ -41,25 +42,25 @@ func startExposed(t *testing.T) *exposed {
 			"ssl.truststore.type=PEM", "ssl.truststore.location="+file(t, ca.CertPEM)),
 	}
 	text, err := os.ReadFile(n.Config())
-	must(t, err)
+	must.Succeed(t, err)
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,SASL://%s,SECURE://%s", n.Addr(), n.sasl, n.secure)
-	must(t, os.Rename(file(t, string(text), "advertised."+listeners, listeners+",CONTROLLER://"+n.Controller(),
+	must.Succeed(t, os.Rename(file(t, string(text), "advertised."+listeners, listeners+",CONTROLLER://"+n.Controller(),
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SECURE:SASL_SSL",
 		"ssl.keystore.type=PEM", "ssl.keystore.location="+ca.Issue(t, "broker").File, "sasl.enabled.mechanisms=PLAIN", "socket.listen.backlog.size=4096",
 		"listener.name.sasl.plain."+plainModule+`user_alice="secret";`, "listener.name.secure.plain."+plainModule+`user_alice="secret";`), n.Config()))
 	_, err = n.Start()
-	must(t, err)
+	must.Succeed(t, err)
 	return n
 }
 
 // peakMB returns the most memory that the node has used.
 func (n *exposed) peakMB(t *testing.T) int {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
-	must(t, err)
+	must.Succeed(t, err)
 	_, rest, _ := bytes.Cut(status, []byte("VmHWM:"))
 	var kb int
 	_, err = fmt.Sscan(string(rest), &kb)
-	must(t, err)
+	must.Succeed(t, err)
 	return kb >> 10
 }
 
@@ -69,10 +70,10 @@ func (n *exposed) crowd(t *testing.T, addr string, sent []byte) []net.Conn {
 	conns := make([]net.Conn, *strangers)
 	for i := range conns {
 		c, err := net.Dial("tcp", addr)
-		must(t, err)
+		must.Succeed(t, err)
 		t.Cleanup(func() { c.Close() })
-		must(t, c.(*net.TCPConn).SetLinger(0)) // leave no port in TIME_WAIT
-		must(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
+		must.Succeed(t, c.(*net.TCPConn).SetLinger(0)) // leave no port in TIME_WAIT
+		must.Succeed(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
 		conns[i] = c
 	}
 	for _, c := range conns {
@@ -99,7 +100,7 @@ func clientHello(t *testing.T) []byte {
 	go tls.Client(near, &tls.Config{ServerName: "broker"}).Handshake() // ends when far is closed
 	hello := make([]byte, 16<<10)
 	n, err := far.Read(hello)
-	must(t, err)
+	must.Succeed(t, err)
 	return hello[:n]
 }
 

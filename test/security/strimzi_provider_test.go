@@ -25,6 +25,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // issuer is an identity provider for Strimzi's library.
@@ -39,11 +40,11 @@ type issuer struct {
 
 func startIssuer(t *testing.T) *issuer {
 	r, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	must.Succeed(t, err)
 	e, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	must.Succeed(t, err)
 	forged, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	must.Succeed(t, err)
 	ed := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	i := &issuer{T: t, private: map[string]any{"RS256": r, "PS384": r, "ES256": e, "EdDSA": ed, "HS256": r.N.Bytes()}}
 	i.public.Keys = []jose.JSONWebKey{
@@ -51,7 +52,7 @@ func startIssuer(t *testing.T) *issuer {
 		{Key: forged.Public(), KeyID: "other", Use: "sig"}, {Key: r.Public(), KeyID: "enc", Use: "enc"}, {Key: r.Public(), KeyID: "nouse"},
 	}
 	ca, tokenFile := tlstest.Authority(t, "provider"), t.TempDir()+"/token"
-	must(t, os.WriteFile(tokenFile, []byte("broker"), 0o600))
+	must.Succeed(t, os.WriteFile(tokenFile, []byte("broker"), 0o600))
 	misnamed := ca.Issue(t, "other", func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"other"} })
 	i.places = strings.NewReplacer("{HTTP}", i.listen(nil), "{HTTPS}", i.listen(ca.Issue(t, "provider's server")), "{MISNAMED}", i.listen(misnamed),
 		"{CA}", file(t, strings.TrimSpace(ca.CertPEM)), "{OTHER_CA}", file(t, strings.TrimSpace(tlstest.Authority(t, "other").CertPEM)), "{TOKEN_FILE}", tokenFile)
@@ -67,7 +68,7 @@ func (i *issuer) listen(pair *tlstest.Pair) (url string) {
 		return s.URL
 	}
 	cert, err := tls.LoadX509KeyPair(pair.File, pair.File)
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 	s.StartTLS()
 	return s.URL
@@ -78,22 +79,22 @@ func (i *issuer) listen(pair *tlstest.Pair) (url string) {
 func (i *issuer) token(changes string) string {
 	var claims map[string]json.RawMessage
 	for _, members := range []string{`"alg":"RS256","kid":"rsa","active":true,"iss":"i","sub":"s","name":"n","aud":"kafka","typ":"Bearer","exp":9999999999`, changes} {
-		must(i.T, json.Unmarshal([]byte("{"+members+"}"), &claims))
+		must.Succeed(i.T, json.Unmarshal([]byte("{"+members+"}"), &claims))
 	}
 	maps.DeleteFunc(claims, func(_ string, value json.RawMessage) bool { return string(value) == `"-"` })
 	payload, err := json.Marshal(claims)
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	alg, kid := strings.Trim(string(claims["alg"]), `"`), strings.Trim(string(claims["kid"]), `"`)
 	if alg == "none" {
 		encode := base64.RawURLEncoding.EncodeToString
 		return encode([]byte(`{"alg":"none","kid":"rsa"}`)) + "." + encode(payload) + "."
 	}
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(alg), Key: jose.JSONWebKey{Key: i.private[alg], KeyID: kid}}, nil)
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	signed, err := signer.Sign(payload)
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	token, err := signed.CompactSerialize()
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	return token
 }
 

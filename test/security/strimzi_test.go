@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -31,12 +32,12 @@ func TestStrimziOAuth(t *testing.T) {
 	f := func(path string, cases []oauthCase, env ...string) {
 		if *recordOAuth {
 			jars, err := exec.Command("../peer/install", "4.4.0/oauth").Output()
-			must(t, err)
+			must.Succeed(t, err)
 			verdicts := i.verdicts(peer.Kafka, cases, append(env, "KAFKA_CLASSPATH="+strings.TrimSpace(string(jars))+"/*"))
-			must(t, os.WriteFile(path, []byte(strings.Join(verdicts, "\n")+"\n"), 0o644))
+			must.Succeed(t, os.WriteFile(path, []byte(strings.Join(verdicts, "\n")+"\n"), 0o644))
 		}
 		recorded, err := os.ReadFile(path)
-		must(t, err)
+		must.Succeed(t, err)
 		got, want := i.verdicts(peer.Highwater, cases, env), strings.Split(strings.TrimSpace(string(recorded)), "\n")
 		if len(got) != len(want) {
 			t.Fatalf("%s has other cases; run make oauth", path)
@@ -63,7 +64,7 @@ func (i *issuer) verdicts(software peer.Software, cases []oauthCase, env []strin
 	var ports []int
 	for len(ports) < len(cases)+2 {
 		more, err := freeport.Find(32) // it limits the ports of one call
-		must(i.T, err)
+		must.Succeed(i.T, err)
 		ports = append(ports, more...)
 	}
 	e := peer.Existing{Software: software, ID: 1, Home: i.TempDir(), Broker: ports[0], Controller: ports[1], Env: env}
@@ -78,10 +79,10 @@ func (i *issuer) verdicts(software peer.Software, cases []oauthCase, env []strin
 		}
 	}
 	node := peer.Open(i.T, e)
-	must(i.T, os.Rename(file(i.T, append(properties, listeners, protocols)...), node.Config()))
+	must.Succeed(i.T, os.Rename(file(i.T, append(properties, listeners, protocols)...), node.Config()))
 	run(i.T, peer.Tool(peer.Highwater, "storage", "format", "-t", peer.DefaultClusterID, "-c", node.Config()))
 	_, err := node.Start()
-	must(i.T, err)
+	must.Succeed(i.T, err)
 	signed := map[string]string{}
 	tokens := strings.NewReplacer("{TOKEN}", i.token(""), "{EXPIRED}", i.token(`"exp":1`), "/", "\x00")
 	for n, c := range cases {
@@ -98,7 +99,7 @@ func (i *issuer) verdicts(software peer.Software, cases []oauthCase, env []strin
 			lines = append(lines, "\t"+login+"\t"+logIn(i.T, address(n), c.mechanism(), message))
 		}
 	}
-	must(i.T, node.Kill())
+	must.Succeed(i.T, node.Kill())
 	return lines
 }
 
@@ -131,17 +132,17 @@ func (c oauthCase) properties(id int) []string {
 // logIn returns the quoted principal of a login, or "refused".
 func logIn(t *testing.T, address, mechanism, message string) string {
 	conn, err := net.Dial("tcp", address)
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
-	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	must.Succeed(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	ask := func(req kmsg.Request) kmsg.Response {
 		req.SetVersion(1)
 		_, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 		var size int32
-		must(t, errors.Join(err, binary.Read(conn, binary.BigEndian, &size)))
+		must.Succeed(t, errors.Join(err, binary.Read(conn, binary.BigEndian, &size)))
 		frame, resp := make([]byte, size), req.ResponseKind()
 		_, err = io.ReadFull(conn, frame)
-		must(t, errors.Join(err, resp.ReadFrom(frame[4:])))
+		must.Succeed(t, errors.Join(err, resp.ReadFrom(frame[4:])))
 		return resp
 	}
 	ask(&kmsg.SASLHandshakeRequest{Mechanism: mechanism})

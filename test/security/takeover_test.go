@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
@@ -29,10 +30,10 @@ type vault struct {
 
 func newVault(t *testing.T) *vault {
 	ports, err := freeport.Find(3)
-	must(t, err)
+	must.Succeed(t, err)
 	v := &vault{t, peer.Existing{ID: 1, Home: t.TempDir(), Broker: ports[0], Controller: ports[1]}, tlstest.Authority(t, "authority"), fmt.Sprint("127.0.0.1:", ports[2])}
 	config := filepath.Join(v.Home, "server.properties")
-	must(t, os.Rename(file(t,
+	must.Succeed(t, os.Rename(file(t,
 		"process.roles=broker,controller", "node.id=1", "log.dirs="+filepath.Join(v.Home, "data"), fmt.Sprint("controller.quorum.voters=1@127.0.0.1:", ports[1]),
 		fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d,SECURE://%s", ports[0], ports[1], v.addr),
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL,SECURE:SASL_SSL", "controller.listener.names=CONTROLLER",
@@ -49,7 +50,7 @@ func (v *vault) start(software peer.Software) peer.Node {
 	v.Software = software
 	n := peer.Open(v.T, v.Existing)
 	_, err := n.Start()
-	must(v.T, err)
+	must.Succeed(v.T, err)
 	return n
 }
 
@@ -108,7 +109,7 @@ func TestTakeOver(t *testing.T) {
 		for _, check := range checks {
 			check()
 		}
-		must(t, n.Stop())
+		must.Succeed(t, n.Stop())
 	}
 }
 
@@ -146,7 +147,7 @@ func TestNoSecrets(t *testing.T) {
 		"the users":      v.admin("configs", "--describe", "--entity-type", "users"),
 		"config check":   run(t, peer.Tool(peer.Highwater, "config", "check", n.Config())),
 	}
-	must(t, syscall.Kill(n.PID(), syscall.SIGABRT)) // prints all stacks, as a panic does
+	must.Succeed(t, syscall.Kill(n.PID(), syscall.SIGABRT)) // prints all stacks, as a panic does
 	<-n.Exited()
 	texts["the log"] = n.Output()
 	if !strings.Contains(texts["the log"], "goroutine ") {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -44,7 +45,7 @@ func newSecured(t *testing.T, ca *tlstest.Pair, protocol string, onlyWest ...str
 	s.east.addLink(protocol, s.addrs[1], s.addrs[1], node...)
 
 	certificate, err := tls.LoadX509KeyPair(app.File, app.File)
-	must(t, err)
+	must.Succeed(t, err)
 	conf := &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: x509.NewCertPool()}
 	conf.RootCAs.AddCert(ca.Cert)
 	s.franz = []kgo.Opt{kgo.SeedBrokers(s.addrs...), kgo.DialTLSConfig(conf), kgo.DefaultProduceTopic("orders")}
@@ -65,12 +66,12 @@ func TestSecureSwitch(t *testing.T) {
 	s.east.create("orders", partitions)
 	s.west.await("standby follow --yes --source "+s.addrs[1], 0)
 	c := s.east.client(s.franz...)
-	must(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("before")).FirstErr())
+	must.Succeed(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("before")).FirstErr())
 	s.west.catchUp()
 	s.west.run("standby switch --yes", 0, "is the primary")
-	must(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("after")).FirstErr())
+	must.Succeed(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("after")).FirstErr())
 	s.east.catchUp()
-	must(t, compare(s.west.committed("orders"), []string{"before", "after"}).exactlyOnce())
+	must.Succeed(t, compare(s.west.committed("orders"), []string{"before", "after"}).exactlyOnce())
 }
 
 // TestFaultyStandby checks that new clients of both clusters reach the primary, although the
@@ -89,7 +90,7 @@ func TestFaultyStandby(t *testing.T) {
 			s.west.await("standby follow --yes --source "+s.east.servers(), 0)
 
 			java, err := peer.Java("clients/Newcomers.java", file(t, append(s.properties, "bootstrap.servers="+strings.Join(s.addrs, ","))...))
-			must(t, err)
+			must.Succeed(t, err)
 			if out, err := java.CombinedOutput(); err != nil {
 				t.Errorf("Java: %v\n%.600s", err, out)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -36,12 +37,12 @@ func TestBankWithOldTransactions(t *testing.T) {
 func TestMissedSwitch(t *testing.T) {
 	onlyInCampaign(t)
 	r, java, _ := startBank(t)
-	must(t, java.Signal(syscall.SIGSTOP))
+	must.Succeed(t, java.Signal(syscall.SIGSTOP))
 	r.switchOver()
 	for _, l := range r.links[r.primary] {
 		l.down.Store(true)
 	}
-	must(t, java.Signal(syscall.SIGCONT))
+	must.Succeed(t, java.Signal(syscall.SIGCONT))
 	r.awaitProgress() // these records may be from before the switch
 	r.awaitProgress()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -73,7 +74,7 @@ func TestCommands(t *testing.T) {
 	}
 	b.run("doctor", 0, "is the standby", "client.id=highwater-local")
 	resp, err := http.Get("http://" + web + "/metrics")
-	must(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	if text, _ := io.ReadAll(resp.Body); !bytes.Contains(text, []byte(`highwater_standby_role{role="standby"} 1`)) {
 		t.Error("the metrics lack the role")

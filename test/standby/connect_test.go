@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -83,7 +84,7 @@ func (w worker) start() (kill func()) {
 		properties = append(properties, store+".storage.topic=connect-"+store, store+".storage.replication.factor=2")
 	}
 	c, err := peer.Java("clients/Worker.java", file(w.t, properties...))
-	must(w.t, err)
+	must.Succeed(w.t, err)
 	c.Args[slices.Index(c.Args, "-cp")+1] += ":" + manifests(w.t)
 	return w.launch(c, nil)
 }
@@ -92,9 +93,9 @@ func (w worker) start() (kill func()) {
 func manifests(t *testing.T) string {
 	dir := t.TempDir()
 	services := filepath.Join(dir, "META-INF", "services")
-	must(t, os.MkdirAll(services, 0o755))
+	must.Succeed(t, os.MkdirAll(services, 0o755))
 	for kind, class := range map[string]string{"source.SourceConnector": "Worker$Counter", "sink.SinkConnector": "Worker$Printer"} {
-		must(t, os.WriteFile(filepath.Join(services, "org.apache.kafka.connect."+kind), []byte(class), 0o644))
+		must.Succeed(t, os.WriteFile(filepath.Join(services, "org.apache.kafka.connect."+kind), []byte(class), 0o644))
 	}
 	return dir
 }
@@ -104,7 +105,7 @@ func (w worker) await(method, path, body, text string) {
 	w.t.Helper()
 	wait.For(w.t, path, func() error {
 		req, err := http.NewRequestWithContext(w.primary.patient(), method, w.url+"/connectors/"+path, strings.NewReader(body))
-		must(w.t, err)
+		must.Succeed(w.t, err)
 		req.Header.Set("Content-Type", "application/json")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {

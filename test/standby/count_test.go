@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -24,7 +25,7 @@ func (s *site) committed(topic string) (values []string) {
 	}
 	ctx, ends := s.patient(), map[int32]int64{}
 	resp, err := req.RequestWith(ctx, c)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	for _, p := range resp.Topics[0].Partitions {
 		if p.ErrorCode != 0 {
 			s.t.Fatalf("ListOffsets of %s: error %d", topic, p.ErrorCode)
@@ -34,7 +35,7 @@ func (s *site) committed(topic string) (values []string) {
 	}
 	for len(ends) > 0 {
 		f := c.PollFetches(ctx)
-		must(s.t, f.Err())
+		must.Succeed(s.t, f.Err())
 		f.EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {
 				values = append(values, string(r.Value))

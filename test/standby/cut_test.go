@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -25,11 +26,11 @@ func stuckPair(t *testing.T, source peer.Options) *site {
 	a.await("topics --create --if-not-exists --topic audit --replica-assignment 3", 0)
 	producer := a.client(kgo.TransactionalID("shop"))
 	commit := func(value string, topics ...string) {
-		must(t, producer.BeginTransaction())
+		must.Succeed(t, producer.BeginTransaction())
 		for _, topic := range topics {
-			must(t, producer.ProduceSync(a.patient(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+			must.Succeed(t, producer.ProduceSync(a.patient(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
 		}
-		must(t, producer.EndTransaction(a.patient(), kgo.TryCommit))
+		must.Succeed(t, producer.EndTransaction(a.patient(), kgo.TryCommit))
 	}
 	const commitOffset = "consumer-groups --group billing --topic orders --reset-offsets --execute --to-offset "
 	commit("first", "orders", "audit")

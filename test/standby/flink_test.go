@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -80,7 +81,7 @@ func runFlink(t *testing.T, release string) {
 // completeCheckpoints returns those of one job, the oldest first.
 func completeCheckpoints(t *testing.T, dir string) []string {
 	names, err := filepath.Glob(filepath.Join(dir, "*", "chk-*", "_metadata"))
-	must(t, err)
+	must.Succeed(t, err)
 	slices.SortStableFunc(names, func(a, b string) int { return len(a) - len(b) })
 	return names
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -26,7 +27,7 @@ func (s *site) toKafka() *site {
 	n := s.Nodes[0]
 	s.Stop(n)
 	// Kafka has no plug-in for tiered storage here.
-	must(s.t, os.WriteFile(n.Config(), append(s.files("../server.properties"), "remote.log.storage.system.enable=false\n"...), 0o600))
+	must.Succeed(s.t, os.WriteFile(n.Config(), append(s.files("../server.properties"), "remote.log.storage.system.enable=false\n"...), 0o600))
 	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
 	k := &site{peer.Adopt(s.t, peer.Open(s.t, peer.Existing{Software: peer.Kafka, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})), s.t}
 	start(k)
@@ -59,7 +60,7 @@ func copyKafka(t *testing.T, version string, hidden bool) {
 	a.produce("orders", "one", "two")
 	a.await("consumer-groups --group g --topic orders --reset-offsets --to-offset 1 --execute", 0)
 	open := a.client(kgo.TransactionalID("t"), kgo.DefaultProduceTopic("orders"), kgo.TransactionTimeout(10*time.Minute))
-	must(t, cmp.Or(open.BeginTransaction(), open.ProduceSync(a.patient(), kgo.StringRecord("open")).FirstErr()))
+	must.Succeed(t, cmp.Or(open.BeginTransaction(), open.ProduceSync(a.patient(), kgo.StringRecord("open")).FirstErr()))
 	b.await("standby follow --yes --source "+link, 0, notes...) // a new JVM's first handshake is slow
 	a.run("configs --alter --topic orders --add-config retention.ms=12345678", 0)
 	a.run("configs --alter --user alice --add-config producer_byte_rate=4321", 0)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -25,7 +26,7 @@ func far(t *testing.T, to string) string { return proxy(t, to, delay) }
 // connection.
 func proxy(t *testing.T, to string, forward func(from, to net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {
 		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
@@ -121,6 +122,6 @@ func (s *site) writeSteadily() (latencies []time.Duration) {
 			}
 		})
 	}
-	must(s.t, c.Flush(s.patient()))
+	must.Succeed(s.t, c.Flush(s.patient()))
 	return latencies
 }

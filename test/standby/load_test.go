@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -116,12 +117,12 @@ func startLoad(a, b *site, impatient bool) *load {
 }
 
 func (l *load) launch(c *exec.Cmd, err error) (kill func()) {
-	must(l.t, err)
+	must.Succeed(l.t, err)
 	out, err := c.StdoutPipe()
-	must(l.t, err)
+	must.Succeed(l.t, err)
 	var log bytes.Buffer
 	c.Stderr = &log
-	must(l.t, c.Start())
+	must.Succeed(l.t, c.Start())
 	kill = func() { _, _ = c.Process.Kill(), c.Wait() }
 	l.t.Cleanup(func() {
 		kill()

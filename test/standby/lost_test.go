@@ -8,13 +8,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 func (s *site) loseLog(partition string) {
 	s.Stop(s.Nodes...)
-	must(s.t, os.RemoveAll(filepath.Join(s.Nodes[0].Data(), partition)))
+	must.Succeed(s.t, os.RemoveAll(filepath.Join(s.Nodes[0].Data(), partition)))
 	start(s)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
@@ -93,8 +94,8 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 		broker.awaitOldFetch("closed", kerr.UnsupportedVersion)
 
 		create, created := peer.CreateTopics(peer.NewTopic(fmt.Sprint("new", i), 1, 1)), new(kmsg.CreateTopicsResponse) // version 0
-		must(t, probe.Call(broker.Addrs()[0], create, created))
-		must(t, kerr.ForCode(created.Topics[0].ErrorCode))
+		must.Succeed(t, probe.Call(broker.Addrs()[0], create, created))
+		must.Succeed(t, kerr.ForCode(created.Topics[0].ErrorCode))
 	}
 	broker.run("configs --alter --topic closed --add-config message.downconversion.enable=true", 1, "Unknown topic config")
 	// Kafka 4 has dropped the key from its view, so it finds nothing to delete.
@@ -105,12 +106,12 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 	broker.run("topics --create --topic mirrored --config "+noConversion, 1, "Unknown topic config")
 
 	first.Stop()
-	must(t, os.WriteFile(n.Config(), append(first.files("../server.properties"), "metadata.log.max.snapshot.interval.ms=100\n"...), 0o600))
+	must.Succeed(t, os.WriteFile(n.Config(), append(first.files("../server.properties"), "metadata.log.max.snapshot.interval.ms=100\n"...), 0o600))
 	first.Start()
 	broker.await("configs --alter --topic closed --add-config retention.ms=987654321", 0)
 	wait.Until(t, "Kafka has written a snapshot with the topic's configs", func() bool {
 		names, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint"))
-		must(t, err)
+		must.Succeed(t, err)
 		if len(names) == 0 {
 			return false
 		}
@@ -129,9 +130,9 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 // addBroker starts a broker of Highwater for a cluster of one node. It returns that broker alone.
 func (s *site) addBroker(id int) *site {
 	ports, err := freeport.Find(1)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	n := peer.Open(s.t, peer.Existing{Software: peer.Highwater, ID: id, Home: s.t.TempDir(), Broker: ports[0]})
-	must(s.t, os.WriteFile(n.Config(), fmt.Appendf(s.files("../server.properties"),
+	must.Succeed(s.t, os.WriteFile(n.Config(), fmt.Appendf(s.files("../server.properties"),
 		"process.roles=broker\nnode.id=%d\nlog.dirs=%s\nlisteners=PLAINTEXT://%s\nadvertised.listeners=PLAINTEXT://%[3]s\n", id, n.Data(), n.Addr()), 0o600))
 	if out, err := peer.Tool(peer.Highwater, "storage", "format", "-t", "eastAAAAAAAAAAAAAAAAAA", "-c", n.Config()).CombinedOutput(); err != nil {
 		s.t.Fatalf("%v: %s", err, out)

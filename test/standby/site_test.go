@@ -18,17 +18,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // site is one cluster of a pair.
 type site struct {
@@ -76,7 +70,7 @@ func (s *site) check(command string, status int, texts []string) (string, error)
 func (s *site) run(command string, status int, texts ...string) string {
 	s.t.Helper()
 	out, err := s.check(command, status, texts)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	return out
 }
 
@@ -107,7 +101,7 @@ func (s *site) catchUp() {
 
 func (s *site) client(o ...kgo.Opt) *kgo.Client {
 	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.Addrs()...), kgo.MetadataMinAge(100 * time.Millisecond)}, o...)...)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	s.t.Cleanup(c.Close)
 	return c
 }
@@ -128,7 +122,7 @@ func (s *site) produce(topic string, values ...string) {
 	c := s.client(kgo.DefaultProduceTopic(topic), kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer c.Close()
 	for _, v := range values {
-		must(s.t, c.ProduceSync(s.patient(), kgo.StringRecord(v)).FirstErr())
+		must.Succeed(s.t, c.ProduceSync(s.patient(), kgo.StringRecord(v)).FirstErr())
 	}
 }
 
@@ -139,11 +133,11 @@ func (s *site) read(topic string, partitions int32) map[string]int {
 	defer c.Close()
 	ctx, mark, values := s.patient(), fmt.Sprint("end", time.Now().UnixNano()), map[string]int{}
 	for n := range partitions {
-		must(s.t, c.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: n, Value: []byte(mark)}).FirstErr())
+		must.Succeed(s.t, c.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: n, Value: []byte(mark)}).FirstErr())
 	}
 	for values[mark] < int(partitions) {
 		f := c.PollFetches(ctx)
-		must(s.t, f.Err())
+		must.Succeed(s.t, f.Err())
 		f.EachRecord(func(r *kgo.Record) { values[string(r.Value)]++ })
 	}
 	maps.DeleteFunc(values, func(v string, _ int) bool { return strings.HasPrefix(v, "end") })
@@ -154,10 +148,10 @@ func (s *site) read(topic string, partitions int32) map[string]int {
 func (s *site) files(pattern string) (all []byte) {
 	for _, n := range s.Nodes {
 		names, err := filepath.Glob(filepath.Join(n.Data(), pattern))
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		for _, name := range names {
 			b, err := os.ReadFile(name)
-			must(s.t, err)
+			must.Succeed(s.t, err)
 			all = append(all, b...)
 		}
 	}
@@ -166,13 +160,13 @@ func (s *site) files(pattern string) (all []byte) {
 
 func freeAddr(t *testing.T) string {
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	return fmt.Sprint("127.0.0.1:", ports[0])
 }
 
 func file(t *testing.T, lines ...string) string {
 	name := filepath.Join(t.TempDir(), "client.properties")
-	must(t, os.WriteFile(name, []byte(strings.Join(lines, "\n")), 0o600))
+	must.Succeed(t, os.WriteFile(name, []byte(strings.Join(lines, "\n")), 0o600))
 	return name
 }
 
@@ -192,8 +186,8 @@ func (s *site) addLinkTo(n peer.Node, protocol, listens, advertised string) {
 // configure appends properties to a node's file.
 func (s *site) configure(n peer.Node, properties ...string) {
 	old, err := os.ReadFile(n.Config())
-	must(s.t, err)
-	must(s.t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join(properties, "\n")), 0o600))
+	must.Succeed(s.t, err)
+	must.Succeed(s.t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join(properties, "\n")), 0o600))
 }
 
 // alternate returns the addresses of both clusters, as clients should list them.

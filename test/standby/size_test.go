@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -35,7 +36,7 @@ func TestLargeSwitch(t *testing.T) {
 			for n := range int32(perTopic) {
 				records = append(records, &kgo.Record{Topic: fmt.Sprint("t", i), Partition: n})
 			}
-			must(t, c.ProduceSync(a.patient(), records...).FirstErr())
+			must.Succeed(t, c.ProduceSync(a.patient(), records...).FirstErr())
 			for _, r := range records {
 				if r.Offset != offset {
 					t.Fatalf("%s-%d goes on at offset %d, want %d", r.Topic, r.Partition, r.Offset, offset)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -36,9 +37,9 @@ func newPair(t *testing.T, formatArgs ...string) (a, b *site) {
 func watchWrites(a, b *site) func() time.Duration {
 	c := a.client(kgo.SeedBrokers(append(a.Addrs(), b.Addrs()...)...))
 	meta, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("probe")}}}).RequestWith(a.patient(), c)
-	must(a.t, err)
+	must.Succeed(a.t, err)
 	var batch kmsg.RecordBatch
-	must(a.t, batch.ReadFrom(a.files("probe-0/*.log")))
+	must.Succeed(a.t, batch.ReadFrom(a.files("probe-0/*.log")))
 	var running sync.WaitGroup
 	var longest time.Duration
 	var stop atomic.Bool
@@ -74,7 +75,7 @@ func TestSwitches(t *testing.T) {
 	a, b := newPair(t)
 	a.create("probe", 1)
 	l := startLoad(a, b, false)
-	must(t, a.client(kgo.DisableIdempotentWrite()).ProduceSync(a.patient(), &kgo.Record{Topic: "probe"}).FirstErr())
+	must.Succeed(t, a.client(kgo.DisableIdempotentWrite()).ProduceSync(a.patient(), &kgo.Record{Topic: "probe"}).FirstErr())
 	var pauses []time.Duration
 	for i := range *switches {
 		b.catchUp()

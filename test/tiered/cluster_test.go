@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
@@ -35,13 +36,6 @@ const (
 	perSegment  = 10 // records in the smallest segment.bytes
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // newCluster formats nodes, and doesn't start them.
 func newCluster(t *testing.T, n int, o peer.Options) *cluster {
 	o.Software, o.Home = peer.Highwater, t.TempDir()
@@ -49,7 +43,7 @@ func newCluster(t *testing.T, n int, o peer.Options) *cluster {
 	var err error
 	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(recordBytes+1000), kgo.DisableClientMetrics(), kgo.WithContext(t.Context()))
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(c.client.Close)
 	return c
 }
@@ -65,9 +59,9 @@ func keyPair(t *testing.T) []string {
 // setMode says how a node uploads after its next start.
 func (c *cluster) setMode(n peer.Node, compress, encrypt bool) {
 	old, err := os.ReadFile(n.Config())
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	rest, _, _ := bytes.Cut(old, []byte("rsm.config.compression.enabled"))
-	must(c.t, os.WriteFile(n.Config(), fmt.Appendf(rest, "rsm.config.compression.enabled=%t\nrsm.config.encryption.enabled=%t\n", compress, encrypt), 0o644))
+	must.Succeed(c.t, os.WriteFile(n.Config(), fmt.Appendf(rest, "rsm.config.compression.enabled=%t\nrsm.config.encryption.enabled=%t\n", compress, encrypt), 0o644))
 }
 
 func (c *cluster) create(name string, segmentBytes int, replicas ...int32) {
@@ -90,8 +84,8 @@ func (c *cluster) alter(topic string, changes ...string) {
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
 	resp, err := req.RequestWith(c.t.Context(), c.client)
-	must(c.t, err)
-	must(c.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
 // addReplica begins a reassignment.
@@ -99,9 +93,9 @@ func (c *cluster) addReplica(topic string, replicas ...int32) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}}}}
 	resp, err := req.RequestWith(c.t.Context(), c.client)
-	must(c.t, err)
-	must(c.t, kerr.ErrorForCode(resp.ErrorCode))
-	must(c.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, kerr.ErrorForCode(resp.ErrorCode))
+	must.Succeed(c.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 }
 
 func value(offset int64) []byte {
@@ -119,7 +113,7 @@ func (c *cluster) write(topic string, count int) (first int64) {
 	for first = c.ends[topic]; len(records) < count; c.ends[topic]++ {
 		records = append(records, &kgo.Record{Topic: topic, Value: value(c.ends[topic])})
 	}
-	must(c.t, c.client.ProduceSync(ctx, records...).FirstErr())
+	must.Succeed(c.t, c.client.ProduceSync(ctx, records...).FirstErr())
 	return first
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -21,7 +22,7 @@ import (
 // newMixedCluster formats nodes that Kafka can run too, with a directory as their store.
 func newMixedCluster(t *testing.T, n int) *cluster {
 	plugin, err := peer.AivenPlugin()
-	must(t, err)
+	must.Succeed(t, err)
 	return newCluster(t, n, peer.Options{FormatArgs: []string{"--release-version", "4.3"}, Properties: slices.Concat(peer.TieredInDir(t.TempDir(), n), keyPair(t),
 		[]string{plugin, "rsm.config.chunk.size=300000", "rsm.config.key.prefix=a/", "rsm.config.custom.metadata.fields.include=REMOTE_SIZE,OBJECT_PREFIX,OBJECT_KEY"})})
 }

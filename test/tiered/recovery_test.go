@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -24,15 +25,15 @@ import (
 func (c *cluster) transact(topic string, count int, end kgo.TransactionEndTry) (offsets []int64) {
 	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.TransactionalID("writer"), kgo.TransactionTimeout(wait.Patience),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer p.Close()
-	must(c.t, p.BeginTransaction())
+	must.Succeed(c.t, p.BeginTransaction())
 	for range count {
 		r := &kgo.Record{Topic: topic, Value: value(c.ends[topic])}
-		must(c.t, p.ProduceSync(c.t.Context(), r).FirstErr())
+		must.Succeed(c.t, p.ProduceSync(c.t.Context(), r).FirstErr())
 		offsets, c.ends[topic] = append(offsets, r.Offset), r.Offset+1
 	}
-	must(c.t, p.EndTransaction(c.t.Context(), end))
+	must.Succeed(c.t, p.EndTransaction(c.t.Context(), end))
 	c.ends[topic]++
 	return offsets
 }
@@ -41,7 +42,7 @@ func (c *cluster) transact(topic string, count int, end kgo.TransactionEndTry) (
 func (c *cluster) consume(topic string, level kgo.IsolationLevel, want ...[]int64) {
 	c.t.Helper()
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer consumer.Close()
 	ctx, cancel := context.WithTimeout(c.t.Context(), wait.Patience)
 	defer cancel()
@@ -52,7 +53,7 @@ func (c *cluster) consume(topic string, level kgo.IsolationLevel, want ...[]int6
 			}
 			left = left[1:]
 		}
-		must(c.t, ctx.Err())
+		must.Succeed(c.t, ctx.Err())
 	}
 }
 
@@ -66,7 +67,7 @@ func (c *cluster) remove(pattern string) {
 	for _, n := range c.Nodes {
 		names, _ := filepath.Glob(filepath.Join(n.Data(), pattern))
 		for _, name := range names {
-			must(c.t, os.RemoveAll(name))
+			must.Succeed(c.t, os.RemoveAll(name))
 		}
 	}
 }
@@ -102,12 +103,12 @@ func TestRebuiltCatalog(t *testing.T) {
 
 func (c *cluster) writeForkMark(s *tiered.Segment, catalogPartitions int32) {
 	value, err := tiered.Encode(new(tiered.ForkRecord(s, tiered.Fork{State: tiered.ForkKept})))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer p.Close()
 	mark := &kgo.Record{Topic: "__remote_log_metadata", Partition: tiered.CatalogPartition(s.Partition, catalogPartitions), Value: value}
-	must(c.t, p.ProduceSync(c.t.Context(), mark).FirstErr())
+	must.Succeed(c.t, p.ProduceSync(c.t.Context(), mark).FirstErr())
 }
 
 // TestResumedPartition replaces the only log directory of each of three brokers.
@@ -161,11 +162,11 @@ func (c *cluster) replaceLogDirs() {
 	}
 	for _, n := range c.Nodes {
 		old, err := os.ReadFile(n.Config())
-		must(c.t, err)
-		must(c.t, os.WriteFile(n.Config(), fmt.Appendf(old, "\nmetadata.log.dir=%s\nlog.dirs=%[1]s-new\n", n.Data()), 0o644))
+		must.Succeed(c.t, err)
+		must.Succeed(c.t, os.WriteFile(n.Config(), fmt.Appendf(old, "\nmetadata.log.dir=%s\nlog.dirs=%[1]s-new\n", n.Data()), 0o644))
 		meta, err := os.ReadFile(n.Data() + "/meta.properties")
-		must(c.t, err)
-		must(c.t, os.Mkdir(n.Data()+"-new", 0o755))
-		must(c.t, os.WriteFile(n.Data()+"-new/meta.properties", regexp.MustCompile(`directory.id=.*`).ReplaceAll(meta, nil), 0o644))
+		must.Succeed(c.t, err)
+		must.Succeed(c.t, os.Mkdir(n.Data()+"-new", 0o755))
+		must.Succeed(c.t, os.WriteFile(n.Data()+"-new/meta.properties", regexp.MustCompile(`directory.id=.*`).ReplaceAll(meta, nil), 0o644))
 	}
 }

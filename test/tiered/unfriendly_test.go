@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 	"github.com/highwater/highwater/test/manual"
@@ -25,11 +26,11 @@ func guidePolicy(t *testing.T) string {
 func TestUnfriendlyStore(t *testing.T) {
 	store := objstoretest.StartS3(objstoretest.S3Options{PrivateAuthority: true, Versioned: true, Completion: time.Second})
 	t.Cleanup(store.Close)
-	must(t, store.SetPolicy(guidePolicy(t)))
+	must.Succeed(t, store.SetPolicy(guidePolicy(t)))
 	store.SetLatency(50*time.Millisecond, 200*time.Millisecond)
 	store.SetFaults(objstoretest.EveryNth(4))
 	authority := t.TempDir() + "/authority.pem"
-	must(t, os.WriteFile(authority, store.Authority(), 0o644))
+	must.Succeed(t, os.WriteFile(authority, store.Authority(), 0o644))
 	t.Setenv("SSL_CERT_FILE", authority)
 
 	c := newCluster(t, 3, peer.Options{Properties: slices.Concat(peer.TieredInS3(3), store.Properties(), keyPair(t),

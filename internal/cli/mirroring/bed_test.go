@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
@@ -41,7 +42,7 @@ type side struct {
 func newSide(t *testing.T, settings ...string) *side {
 	n := clitest.Start(t, append(settings, "auto.create.topics.enable=false", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...)
 	c, err := kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(c.Close)
 	return &side{n, c, kadm.NewClient(c)}
 }
@@ -52,7 +53,7 @@ func newBed(t *testing.T, lines ...string) *bed { return newBedWith(t, nil, line
 func newBedWith(t *testing.T, settings []string, lines ...string) *bed {
 	t.Parallel()
 	ports, err := freeport.Find(1)
-	must(t, err)
+	must.Succeed(t, err)
 	b := &bed{t: t, a: newSide(t), b: newSide(t, settings...), http: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
 	text := fmt.Sprintf("clusters=A,B\nA.bootstrap.servers=%s\nB.bootstrap.servers=%s\nA->B.enabled=true\nhighwater.http.listener=%s\n", b.a.Addr, b.b.Addr, b.http)
 	text += "emit.heartbeats.enabled=false\nemit.checkpoints.interval.seconds=1\nrefresh.topics.interval.seconds=1\nB.offset.flush.interval.ms=50\n"
@@ -62,13 +63,6 @@ func newBedWith(t *testing.T, settings []string, lines ...string) *bed {
 	}
 	b.file = tooltest.WriteIn(t, t.TempDir(), "mm2.properties", text+strings.Join(lines, "\n"))
 	return b
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (b *bed) Write(p []byte) (int, error) {
@@ -157,7 +151,7 @@ var serial atomic.Int64
 // put writes a record to the partition that its key selects.
 func (s *side) put(topic, key, value string) {
 	s.T.Helper()
-	must(s.T, s.client.ProduceSync(s.T.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}).FirstErr())
+	must.Succeed(s.T, s.client.ProduceSync(s.T.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}).FirstErr())
 }
 
 func (s *side) produce(topic string, n, size int) {
@@ -167,7 +161,7 @@ func (s *side) produce(topic string, n, size int) {
 	for range n {
 		records = append(records, &kgo.Record{Topic: topic, Value: make([]byte, size), Headers: []kgo.RecordHeader{{Key: fmt.Sprint(serial.Add(1))}}})
 	}
-	must(s.T, s.client.ProduceSync(s.T.Context(), records...).FirstErr())
+	must.Succeed(s.T, s.client.ProduceSync(s.T.Context(), records...).FirstErr())
 }
 
 func at(topic string, offset int64) kadm.Offsets {
@@ -176,13 +170,13 @@ func at(topic string, offset int64) kadm.Offsets {
 
 func (s *side) commit(topic string, offset int64) {
 	s.T.Helper()
-	must(s.T, s.admin.CommitAllOffsets(s.T.Context(), "g", at(topic, offset)))
+	must.Succeed(s.T, s.admin.CommitAllOffsets(s.T.Context(), "g", at(topic, offset)))
 }
 
 func (s *side) committed(topic string) int64 {
 	s.T.Helper()
 	offsets, err := s.admin.FetchOffsets(s.T.Context(), "g")
-	must(s.T, err)
+	must.Succeed(s.T, err)
 	o, _ := offsets.Lookup(topic, 0)
 	return o.At
 }
@@ -190,12 +184,12 @@ func (s *side) committed(topic string) int64 {
 func (s *side) deleteBefore(topic string, offset int64) {
 	s.T.Helper()
 	_, err := s.admin.DeleteRecords(s.T.Context(), at(topic, offset))
-	must(s.T, err)
+	must.Succeed(s.T, err)
 }
 
 func (s *side) deleteTopic(topic string) {
 	s.T.Helper()
 	_, err := s.admin.DeleteTopic(s.T.Context(), topic)
-	must(s.T, err)
+	must.Succeed(s.T, err)
 	s.Settle()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/testkit/alerttest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -73,7 +74,7 @@ func TestRefusedRecordWaits(t *testing.T) {
 	b.await(b.logged, "partition=big-0 offset=50", "raise max.message.bytes")
 	b.awaitEnd("A.big", 50)
 	_, err := b.b.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("9000")}}, "A.big")
-	must(t, err)
+	must.Succeed(t, err)
 	b.awaitEnd("A.big", 56)
 }
 
@@ -180,7 +181,7 @@ func TestWithoutReadOnTheCopy(t *testing.T) {
 	stop()
 	_, err := b.b.admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("A.t").ResourcePatternType(kadm.ACLPatternLiteral).
 		Allow("User:ANONYMOUS").Operations(kadm.OpWrite, kadm.OpAlter, kadm.OpAlterConfigs))
-	must(t, err)
+	must.Succeed(t, err)
 	b.b.Settle()
 	b.b.put("mm2-offsets.A.internal", `["MirrorSourceConnector",{"cluster":"A","partition":0,"topic":"t"}]`, `{"offset":9}`)
 	b.a.produce("t", 2, 1)

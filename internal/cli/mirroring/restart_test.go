@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // TestRestartNeedsFewFetches guards the start of a session. With a round trip for each partition,
@@ -21,7 +23,7 @@ func TestRestartNeedsFewFetches(t *testing.T) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { proxy.Close() })
 	b := newBedWith(t, []string{"advertised.listeners=PLAINTEXT://" + proxy.Addr().String()}, "emit.checkpoints.enabled=false")
 	var fetches atomic.Int64
@@ -31,12 +33,12 @@ func TestRestartNeedsFewFetches(t *testing.T) {
 		}
 	})
 	_, err = b.a.admin.CreateTopic(t.Context(), partitions, 1, nil, "wide")
-	must(t, err)
+	must.Succeed(t, err)
 	var records []*kgo.Record
 	for i := range 10 * partitions {
 		records = append(records, &kgo.Record{Topic: "wide", Key: fmt.Append(nil, i)})
 	}
-	must(t, b.a.client.ProduceSync(t.Context(), records...).FirstErr())
+	must.Succeed(t, b.a.client.ProduceSync(t.Context(), records...).FirstErr())
 	b.a.put("wide", "needs the second pass", strings.Repeat("v", 100<<10))
 	b.a.put("wide", "needs its own fetch", strings.Repeat("v", 500<<10))
 	stop := b.copied()

@@ -2,6 +2,8 @@ package mirroring
 
 import (
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 const (
@@ -91,7 +93,7 @@ func TestSwitchWithoutCommit(t *testing.T) {
 	b.b.Create("A.u")
 	b.b.commit("A.u", 5)
 	_, err := b.a.admin.CreatePartitions(t.Context(), 1, "t")
-	must(t, err)
+	must.Succeed(t, err)
 	b.a.Settle()
 	b.expect(forth, "g has no offset in u-0 on A, but keeps offset 5 of A.u-0 on B", "exit 0")
 	b.a.client.PurgeTopicsFromClient("t")

@@ -13,35 +13,29 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // TestSameSource has one node for both clusters. Each copy has the records a, b and c, and a source
 // with other ones stands for a restored one.
 func TestSameSource(t *testing.T) {
 	node, ctx := highwatertest.Start(t), t.Context()
 	file, err := config.ParseProperties(fmt.Appendf(nil, "clusters=A,B\nA.bootstrap.servers=%s\nB.bootstrap.servers=%[1]s,%[1]s\nA->B.enabled=true", node.Brokers()[0]))
-	must(t, err)
+	must.Succeed(t, err)
 	conf, report := mirror.Load("mm2.properties", file, Checker{})
 	if conf == nil {
 		t.Fatal(report.Findings)
 	}
 	flow, err := newFlow(conf.Flow("A", "B"), slog.New(slog.DiscardHandler))
-	must(t, err)
+	must.Succeed(t, err)
 	defer flow.close()
 	now := time.Now()
 	create := func(topic, values string) (last mirror.Entry) {
 		_, err := kadm.NewClient(flow.target.Client).CreateTopic(ctx, 1, 1, nil, topic)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, v := range []byte(values) {
 			r := &kgo.Record{Topic: topic, Value: []byte{v}, Timestamp: now}
-			must(t, flow.writer.ProduceSync(ctx, r).FirstErr())
+			must.Succeed(t, flow.writer.ProduceSync(ctx, r).FirstErr())
 			last = entryOf(r)
 		}
 		return last
@@ -52,10 +46,10 @@ func TestSameSource(t *testing.T) {
 		create(topic, values)
 		last := create("A."+topic, "abc")
 		source, target, err := flow.lookAtBoth(ctx, []kafka.TopicPartition{tp}).of(tp)
-		must(t, err)
+		must.Succeed(t, err)
 		target.Stable, target.End = 0, 0 // as it was before the copy began
 		cursor, err := flow.Resume(mirror.Start{Saved: mirror.NoPosition, Source: source, Target: target, Writes: new(mirror.Writes)})
-		must(t, err)
+		must.Succeed(t, err)
 		for offset := range kafka.Offset(3) {
 			cursor.Copied(offset, offset, source.Epoch, -1)
 		}
@@ -65,8 +59,8 @@ func TestSameSource(t *testing.T) {
 		p := &partition{TopicPartition: tp, Cursor: cursor}
 		s := &session{copier: newCopier(flow, nil), partitions: map[kafka.TopicPartition]*partition{tp: p}}
 		s.consumer, err = flow.connect("A", flow.reader.conf)
-		must(t, err)
-		must(t, s.consumer.Ping(ctx))
+		must.Succeed(t, err)
+		must.Succeed(t, s.consumer.Ping(ctx))
 		if !s.sameSource(ctx, []*chunk{{partition: p}}) {
 			t.Errorf("%s: the source is checked although no connection has ended", topic)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // get returns the status and the body, or the error.
@@ -34,7 +35,7 @@ func TestAnswers(t *testing.T) {
 		a := &Agent{Broker: broker}
 		defer a.Close()
 		address, err := a.Listen("127.0.0.1:0", nil)
-		must(t, err)
+		must.Succeed(t, err)
 		if p != nil {
 			a.Following(func() monitor.Progress { return *p })
 		}
@@ -57,10 +58,10 @@ func TestIdleConnectionsKeepNoProbeOut(t *testing.T) {
 	a := &Agent{}
 	defer a.Close()
 	address, err := a.Listen("127.0.0.1:0", nil)
-	must(t, err)
+	must.Succeed(t, err)
 	for range 2 * maxConnections {
 		idle, err := net.Dial("tcp", address)
-		must(t, err)
+		must.Succeed(t, err)
 		defer idle.Close()
 	}
 	if got := get("http://"+address+"/v1/ready/", nil); !strings.HasPrefix(got, "503") {
@@ -80,7 +81,7 @@ func TestWhoMayAsk(t *testing.T) {
 		t.Helper()
 		p := Pod{Dir: t.TempDir(), Name: "c-0", Cluster: "c", Data: func(_, _, name string) (map[string]string, error) { return secrets[name], nil }}
 		if file != "" {
-			must(t, os.WriteFile(p.Dir+"/agent.config", []byte(file), 0o600))
+			must.Succeed(t, os.WriteFile(p.Dir+"/agent.config", []byte(file), 0o600))
 		}
 		secure, err := p.AgentTLS()
 		if (err != nil) != (want == "") {
@@ -91,7 +92,7 @@ func TestWhoMayAsk(t *testing.T) {
 		a := &Agent{Broker: true}
 		defer a.Close()
 		address, err := a.Listen("127.0.0.1:0", secure)
-		must(t, err)
+		must.Succeed(t, err)
 		var got []string
 		try := func(name, scheme string, pair tls.Certificate) {
 			c := &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
@@ -104,7 +105,7 @@ func TestWhoMayAsk(t *testing.T) {
 		for _, issuer := range []*tlstest.Pair{ca, old, root} {
 			file := issuer.Issue(t, "operator").File
 			pair, err := tls.LoadX509KeyPair(file, file)
-			must(t, err)
+			must.Succeed(t, err)
 			try(issuer.Cert.Subject.CommonName, "https://", pair)
 		}
 		if strings.Join(got, " ") != want {
@@ -123,7 +124,7 @@ func TestWhoMayAsk(t *testing.T) {
 
 func TestLogLevels(t *testing.T) {
 	p := Pod{Dir: t.TempDir()}
-	must(t, os.WriteFile(p.Dir+"/log4j2.properties", []byte("rootLogger.level = WARN\nlogger.a.name = kafka.log\nlogger.a.level = DEBUG\nlogger.b.level = OFF"), 0o600))
+	must.Succeed(t, os.WriteFile(p.Dir+"/log4j2.properties", []byte("rootLogger.level = WARN\nlogger.a.name = kafka.log\nlogger.a.level = DEBUG\nlogger.b.level = OFF"), 0o600))
 	if got := fmt.Sprint(p.LogLevels()); got != "map[kafka.log:DEBUG root:WARN] <nil>" {
 		t.Error(got)
 	}

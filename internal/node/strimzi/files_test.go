@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // checkOwnerAs runs CheckOwner on a thread with another user. The thread ends with its goroutine.
@@ -27,13 +29,13 @@ func checkOwnerAs(user uintptr, dir string) error {
 
 func TestCheckOwner(t *testing.T) {
 	t.Chdir(t.TempDir())
-	must(t, errors.Join(os.Chmod(".", 0o755), os.MkdirAll("volume/log", 0o755)))
+	must.Succeed(t, errors.Join(os.Chmod(".", 0o755), os.MkdirAll("volume/log", 0o755)))
 	if runtime.GOOS != "linux" || os.Getuid() != 0 || os.Chown("volume/log", 1001, 0) != nil {
 		t.Skip("only root on Linux can act as two users")
 	}
 	f := func(owner int, mode os.FileMode, user uintptr, dir, want string) {
 		t.Helper()
-		must(t, errors.Join(os.Chown("volume", owner, 0), os.Chmod("volume", mode)))
+		must.Succeed(t, errors.Join(os.Chown("volume", owner, 0), os.Chmod("volume", mode)))
 		if got := fmt.Sprint(checkOwnerAs(user, dir)); !strings.HasSuffix(got, want) {
 			t.Errorf("user %d in %s, on a volume of %d with mode %o: got %s, want %s", user, dir, owner, mode, got, want)
 		}

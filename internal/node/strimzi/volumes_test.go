@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/metalog"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -22,13 +23,6 @@ const (
 	segment   = logName + "/00000000000000000000.log"
 	points    = "/" + logfile.RecoveryPointsFile
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func put(disk vfs.FS, name, text string) error {
 	dir := path.Dir(name)
@@ -42,7 +36,7 @@ func usedDisk(t *testing.T) *vfs.Mem {
 		{"a/meta.properties", "a"}, {"a" + segment, "records"}, {"a" + logName + "/quorum-state", "vote"}, {"a" + points, "0\n2\n__cluster_metadata 0 7\nt 0 5\n"},
 		{"b/meta.properties", "b"}, {"b/bootstrap.checkpoint", "an older Kafka writes it everywhere"}, {"b" + points, "0\n1\nt 1 6\n"},
 	} {
-		must(t, put(disk, f[0], f[1]))
+		must.Succeed(t, put(disk, f[0], f[1]))
 	}
 	return disk
 }
@@ -70,7 +64,7 @@ func prepare(v Volumes) error {
 
 func synced(t *testing.T, v Volumes) kafka.Offset {
 	point, err := v.recoveryPoint(v.MetadataDir, func(old kafka.Offset) kafka.Offset { return old })
-	must(t, err)
+	must.Succeed(t, err)
 	return point
 }
 
@@ -82,12 +76,12 @@ func afterEachCrash(t *testing.T, fresh func(*testing.T) *vfs.Mem, dirs, metadat
 		err := prepare(volumes(disk, dirs, metadata))
 		done = !errors.Is(err, vfs.ErrPowerFailure)
 		if done {
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		for seed := range uint64(4) {
 			for next := range strings.FieldsSeq(dirs) {
 				v := volumes(disk.Crash(rand.New(rand.NewPCG(seed, 0))), dirs, next)
-				must(t, prepare(v))
+				must.Succeed(t, prepare(v))
 				check(v)
 				if t.Failed() {
 					t.Fatalf("after %d steps towards %s, seed %d, and a start with %s", steps, metadata, seed, next)
@@ -99,7 +93,7 @@ func afterEachCrash(t *testing.T, fresh func(*testing.T) *vfs.Mem, dirs, metadat
 
 func TestMovedLogKeepsItsRecordsAndVote(t *testing.T) {
 	want, err := digests(usedDisk(t), "a"+logName)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, to := range []string{"a", "b", "new"} {
 		afterEachCrash(t, usedDisk, "a b new", to, func(v Volumes) {
 			for _, dir := range v.Dirs {
@@ -148,7 +142,10 @@ func TestLogStaysAfterARefusal(t *testing.T) {
 			t.Errorf("got %v, want %s; the log: %v", err, want, gone)
 		}
 	}
-	f("they differ", func(disk *vfs.Mem, v Volumes) error { must(t, put(disk, "b"+segment, "others")); return prepare(v) })
+	f("they differ", func(disk *vfs.Mem, v Volumes) error {
+		must.Succeed(t, put(disk, "b"+segment, "others"))
+		return prepare(v)
+	})
 	f("space", func(disk *vfs.Mem, v Volumes) error { disk.SetCapacity(1); return prepare(v) })
 	f("locked", func(disk *vfs.Mem, v Volumes) error { disk.Lock("a/.lock"); return prepare(v) })
 	f("foreign", func(_ *vfs.Mem, v Volumes) error { return v.Prepare(func() error { return errors.New("foreign") }) })

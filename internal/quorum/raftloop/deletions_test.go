@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -468,9 +469,9 @@ func TestNewSnapshotDamaged(t *testing.T) {
 		name = s.snapshot(n)
 	}
 	data, err := n.disk.ReadFile(name, 1<<20)
-	must(t, err)
+	must.Succeed(t, err)
 	data[len(data)/2] ^= 1
-	must(t, vfs.WriteFileAtomic(n.disk, ".", name, data))
+	must.Succeed(t, vfs.WriteFileAtomic(n.disk, ".", name, data))
 	s.run(2 * time.Minute)
 	if len(n.r.snapshots) != 2 || n.r.log.StartOffset() != 0 {
 		t.Errorf("snapshots %v, and the log begins at %d", n.r.snapshots, n.r.log.StartOffset())

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -44,13 +45,6 @@ type siteNode struct {
 
 func newSite(t *testing.T, voters int, seed uint64) *site {
 	return &site{t: t, now: time.UnixMilli(1_000_000), rand: rand.New(rand.NewPCG(seed, 1)), voters: voters}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func staticVoters(n int) (set raft.VoterSet) {
@@ -81,7 +75,7 @@ func (s *site) start(ids ...int) {
 			Lost:    func() bool { return id == s.lost },
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(n.disk, dir) },
 		}, s.now, func(m raft.Send) { s.queue = append(s.queue, func() { s.pass(n, r, m) }) })
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		*n = siteNode{disk: n.disk, r: r}
 		take := func(b Batch) {
 			for _, v := range b.Records {
@@ -103,7 +97,7 @@ func (s *site) start(ids ...int) {
 func (s *site) kill(ids ...int) {
 	for _, id := range ids {
 		if n := &s.nodes[id]; n.r != nil {
-			must(s.t, n.r.Close())
+			must.Succeed(s.t, n.r.Close())
 			n.r, n.active = nil, false
 		}
 	}
@@ -126,7 +120,7 @@ func (s *site) do(n *siteNode, r *Replica, f func() error) {
 		return errors.Join(f(), r.Deliver(s.now))
 	}()
 	if n.err != nil {
-		must(s.t, r.Close())
+		must.Succeed(s.t, r.Close())
 		n.r, n.active = nil, false
 	}
 }
@@ -186,9 +180,9 @@ func (s *site) create(topics int) [][]byte {
 			rec = &schema.RegisterBrokerRecord{BrokerID: 9, IncarnationID: random(), Fenced: true}
 		}
 		value, err := schema.AppendFrame(nil, rec, 0)
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		_, err = l.r.Propose(s.now, l.r.Status().Epoch, [][]byte{value})
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		s.run(50 * time.Millisecond)
 	}
 	return l.seen
@@ -198,8 +192,8 @@ func (s *site) create(topics int) [][]byte {
 func (s *site) snapshot(n *siteNode) string {
 	id := kafka.OffsetAndEpoch{Offset: n.r.delivered, Epoch: n.r.Status().Epoch}
 	w, err := n.r.CreateSnapshot(id, s.now)
-	must(s.t, err)
-	must(s.t, errors.Join(w.Append(n.seen...), w.Freeze(), n.r.SnapshotCreated(s.now, id)))
+	must.Succeed(s.t, err)
+	must.Succeed(s.t, errors.Join(w.Append(n.seen...), w.Freeze(), n.r.SnapshotCreated(s.now, id)))
 	return n.r.dir + "/" + SnapshotName(id)
 }
 
@@ -344,7 +338,7 @@ func TestOtherHistory(t *testing.T) {
 			content := func() string {
 				var size int64
 				entries, err := n.disk.List("data/__cluster_metadata-0")
-				must(t, err)
+				must.Succeed(t, err)
 				for _, e := range entries {
 					if info, err := n.disk.Stat("data/__cluster_metadata-0/" + e.Name()); err == nil && e.Name() != QuorumStateFile {
 						size += info.Size()

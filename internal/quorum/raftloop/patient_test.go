@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -51,13 +52,13 @@ func TestNoDescriptors(t *testing.T) {
 			NodeID: 1, FS: fsys, MetadataLogDir: "data", Controller: true, QuorumVoters: staticVoters(1), Rand: rand.New(rand.NewPCG(1, 2)),
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(fsys.FS, dir) },
 		}, time.Now())
-		must(t, err)
+		must.Succeed(t, err)
 		defer l.Close()
 		l.Start(Callbacks{})
 		fsys.scarce.Store(true)
 		w, err := l.CreateSnapshot(kafka.OffsetAndEpoch{Offset: 1, Epoch: 1}, time.Now())
-		must(t, err)
-		must(t, w.Freeze())
+		must.Succeed(t, err)
+		must.Succeed(t, w.Freeze())
 		l.Resign(1)
 		select {
 		case err := <-l.Failed():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 // TestVoterWithWrongAddress restarts a voter with a port at which nobody listens, with those of the
@@ -21,14 +22,14 @@ func TestVoterWithWrongAddress(t *testing.T) {
 		s.run(5 * time.Second)
 		if dynamic {
 			_, err := l.r.UpgradeKRaftVersion(s.now, l.r.Status().Epoch, 1)
-			must(t, err)
+			must.Succeed(t, err)
 			s.run(time.Second)
 		}
 		unreached := func() (text string) {
 			req := kmsg.NewPtrDescribeQuorumRequest()
 			req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 			extension.UnreachedVoters.SetIf(&req.Topics[0].Partitions[0].UnknownTags, true)
-			must(t, l.r.Handle(s.now, "C", req, func(m kmsg.Response) {
+			must.Succeed(t, l.r.Handle(s.now, "C", req, func(m kmsg.Response) {
 				text = string(extension.UnreachedVoters.Get(&m.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0].UnknownTags))
 			}))
 			return text

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -366,7 +367,7 @@ func TestSnapshotAfterClockStep(t *testing.T) {
 	for i, after := range []time.Duration{365 * 24 * time.Hour, 0, time.Hour} {
 		at := kafka.Offset(i)
 		b, err := build(nil, &raft.Append{BaseOffset: at, LastOffset: at, Epoch: 1, Timestamp: l.now.Add(after), Records: make([][]byte, 1)})
-		must(t, err)
+		must.Succeed(t, err)
 		l.answer(at, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = b, at+1 })
 	}
 	l.deliver()
@@ -378,26 +379,26 @@ func TestSnapshotAfterClockStep(t *testing.T) {
 // On a slow disk, the controller proposes a no-op record during each sync.
 func TestOnlyVoterDeliversBetweenSyncs(t *testing.T) {
 	fsys := vfs.NewMem()
-	must(t, fsys.MkdirAll("data"))
+	must.Succeed(t, fsys.MkdirAll("data"))
 	n, err := startMetadata(fsys, 1)
-	must(t, err)
+	must.Succeed(t, err)
 	const records = 5
 	proposed := 0
 	propose := func() {
 		proposed++
 		if proposed <= records {
 			_, err := n.r.Propose(n.now, n.r.Status().Epoch, [][]byte{{1}})
-			must(t, err)
+			must.Succeed(t, err)
 		}
 	}
 	n.r.log = flushedLog{n.r.log, propose}
 	propose()
 	for step := 1; step <= records; step++ {
-		must(t, n.r.Step(n.now, raft.Tick{}))
-		must(t, n.deliver())
+		must.Succeed(t, n.r.Step(n.now, raft.Tick{}))
+		must.Succeed(t, n.deliver())
 		if due := !n.r.Deadline().After(n.now); len(n.seen) != step || due != (step < records) {
 			t.Fatalf("after step %d, %d records are delivered; the next step is due: %t", step, len(n.seen), due)
 		}
 	}
-	must(t, n.stop())
+	must.Succeed(t, n.stop())
 }

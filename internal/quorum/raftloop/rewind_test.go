@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -17,10 +18,10 @@ import (
 func (s *site) idle() {
 	l := s.leader()
 	value, err := schema.AppendFrame(nil, &schema.NoOpRecord{}, 0)
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	for range 20 {
 		_, err = l.r.Propose(s.now, l.r.Status().Epoch, [][]byte{value})
-		must(s.t, err)
+		must.Succeed(s.t, err)
 		s.run(500 * time.Millisecond)
 	}
 }
@@ -30,10 +31,10 @@ func (s *site) copyDisk(id int) *vfs.Mem {
 	const dir = "data/__cluster_metadata-0"
 	from, to := s.nodes[id].disk, vfs.NewMem()
 	entries, err := from.List(dir)
-	must(s.t, errors.Join(err, to.MkdirAll(dir)))
+	must.Succeed(s.t, errors.Join(err, to.MkdirAll(dir)))
 	for _, e := range entries {
 		data, err := from.ReadFile(dir+"/"+e.Name(), 1<<20)
-		must(s.t, errors.Join(err, vfs.WriteFileAtomic(to, dir, e.Name(), data)))
+		must.Succeed(s.t, errors.Join(err, vfs.WriteFileAtomic(to, dir, e.Name(), data)))
 	}
 	return to
 }
@@ -93,12 +94,12 @@ func TestRestoredFromOlderCopies(t *testing.T) {
 // The first segment begins below the only snapshot. No start could use a log that ends there.
 func TestRewindBelowOldestSnapshot(t *testing.T) {
 	fsys := vfs.NewMem()
-	must(t, fsys.MkdirAll("data"))
+	must.Succeed(t, fsys.MkdirAll("data"))
 	n, err := startMetadata(fsys, 1)
-	must(t, err)
-	must(t, errors.Join(n.propose(0, 10), n.snapshot(), n.propose(10, 22), n.snapshot(), n.propose(22, 30)))
+	must.Succeed(t, err)
+	must.Succeed(t, errors.Join(n.propose(0, 10), n.snapshot(), n.propose(10, 22), n.snapshot(), n.propose(22, 30)))
 	n.now = n.now.Add(time.Hour)
-	must(t, n.r.Step(n.now, raft.Tick{}))
+	must.Succeed(t, n.r.Step(n.now, raft.Tick{}))
 	oldest := n.r.snapshots[0].id.Offset
 	f := func(to kafka.Offset, wantRefused bool, wantRecords int) {
 		t.Helper()
@@ -106,12 +107,12 @@ func TestRewindBelowOldestSnapshot(t *testing.T) {
 			t.Fatalf("rewind to %d: %v", to, err)
 		}
 		n, err = startMetadata(fsys, 1)
-		must(t, err)
+		must.Succeed(t, err)
 		if len(n.seen) != wantRecords {
 			t.Errorf("rewind to %d: the records are %q", to, n.seen)
 		}
 	}
 	f(oldest-1, true, 30)
 	f(oldest, false, 22)
-	must(t, n.stop())
+	must.Succeed(t, n.stop())
 }

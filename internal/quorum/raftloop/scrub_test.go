@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -18,7 +19,7 @@ func TestSnapshotCheckErrors(t *testing.T) {
 		t.Helper()
 		fsys := deletion{voters: 1, prepare: func(n *metadataNode) error { return errors.Join(n.propose(0, 5), n.snapshot()) }}.prepared(t)
 		n, err := startMetadata(fsys, 1)
-		must(t, err)
+		must.Succeed(t, err)
 		met := false
 		fsys.SetFault(func(op vfs.Op) error {
 			if op.Kind == kind && strings.HasSuffix(op.Name, checkpointSuffix) {
@@ -28,12 +29,12 @@ func TestSnapshotCheckErrors(t *testing.T) {
 			return nil
 		})
 		if fault == nil {
-			must(t, fsys.FlipBit(n.r.dir+"/"+SnapshotName(n.r.snapshots[0].id), 8*70))
+			must.Succeed(t, fsys.FlipBit(n.r.dir+"/"+SnapshotName(n.r.snapshots[0].id), 8*70))
 		}
 		n.r.opt.ScrubInterval, n.r.cleanAt = time.Second, n.now.Add(time.Hour)
 		for range 6 {
 			n.now = n.now.Add(time.Second)
-			must(t, n.r.Step(n.now, raft.Tick{}))
+			must.Succeed(t, n.r.Step(n.now, raft.Tick{}))
 		}
 		if got := n.r.damaged > 0 || n.r.scrubbing.needed > 0; got != want || !met {
 			t.Errorf("%v: read %v, damage %v", fault, met, got)

@@ -6,14 +6,9 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/highwater/highwater/internal/testkit/must"
+)
 
 // unknown checks that a call failed without claiming that its object is missing.
 func unknown(t *testing.T, err error, want string) {
@@ -32,8 +27,8 @@ func checkContract(t *testing.T, b Bucket) {
 	}
 	for _, size := range []int{0, 7, 8, 16, 17} {
 		for _, content := range []io.Reader{Bytes([]byte(text[:size])), iotest.OneByteReader(strings.NewReader(text[:size]))} {
-			must(t, b.Delete(ctx, key))
-			must(t, b.Put(ctx, key, content))
+			must.Succeed(t, b.Delete(ctx, key))
+			must.Succeed(t, b.Put(ctx, key, content))
 			if got, err := b.ReadAll(ctx, key, int64(size)); err != nil || string(got) != text[:size] {
 				t.Errorf("%d bytes from a %T: got %q, %v", size, content, got, err)
 			}
@@ -43,13 +38,13 @@ func checkContract(t *testing.T, b Bucket) {
 	_, err := b.ReadAll(ctx, key, 16)
 	unknown(t, err, "more than 16 bytes")
 	unknown(t, b.Put(ctx, "a half", io.MultiReader(strings.NewReader(text), iotest.ErrReader(io.ErrUnexpectedEOF))), "EOF")
-	must(t, b.Put(ctx, "other", Bytes(nil)))
+	must.Succeed(t, b.Put(ctx, "other", Bytes(nil)))
 	var listed []Object
-	must(t, b.List(ctx, "a ", func(o Object) { listed = append(listed, o) }))
+	must.Succeed(t, b.List(ctx, "a ", func(o Object) { listed = append(listed, o) }))
 	if len(listed) != 1 || listed[0].Key != key || listed[0].Size != 17 {
 		t.Errorf("listed %v", listed)
 	}
-	must(t, errors.Join(b.Delete(ctx, key), b.Delete(ctx, "other")))
+	must.Succeed(t, errors.Join(b.Delete(ctx, key), b.Delete(ctx, "other")))
 	if err := b.Read(ctx, key, 0, make([]byte, 1)); !errors.Is(err, ErrMissing) {
 		t.Errorf("after the deletion: %v", err)
 	}

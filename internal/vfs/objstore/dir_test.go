@@ -3,11 +3,13 @@ package objstore
 import (
 	"os"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 func newRoot(t *testing.T) string {
 	root := t.TempDir()
-	must(t, os.Mkdir(root+"/"+marker, 0o777))
+	must.Succeed(t, os.Mkdir(root+"/"+marker, 0o777))
 	return root
 }
 
@@ -23,7 +25,7 @@ func TestDir(t *testing.T) {
 func TestUnmountedDirIsNotMissingObjects(t *testing.T) {
 	root, ctx := newRoot(t), t.Context()
 	d := NewDir(root)
-	must(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
+	must.Succeed(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
 	f := func(want string) {
 		t.Helper()
 		unknown(t, d.Put(ctx, "a/c", Bytes(nil)), want)
@@ -33,17 +35,17 @@ func TestUnmountedDirIsNotMissingObjects(t *testing.T) {
 		unknown(t, NewDir(root).Delete(ctx, "a/b"), want)
 		unknown(t, NewDir(root).List(ctx, "", nil), want)
 	}
-	must(t, os.RemoveAll(root))
+	must.Succeed(t, os.RemoveAll(root))
 	f("not available")
-	must(t, os.Mkdir(root, 0o777))
+	must.Succeed(t, os.Mkdir(root, 0o777))
 	f("mount its file system")
 }
 
 func TestDeleteKeepsLinkedDirectories(t *testing.T) {
 	root, ctx := t.TempDir(), t.Context()
-	must(t, os.Symlink(t.TempDir(), root+"/a"))
+	must.Succeed(t, os.Symlink(t.TempDir(), root+"/a"))
 	d := NewDir(root)
-	must(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
-	must(t, d.Delete(ctx, "a/c"))
-	must(t, d.Read(ctx, "a/b", 0, make([]byte, 1)))
+	must.Succeed(t, d.Put(ctx, "a/b", Bytes([]byte("x"))))
+	must.Succeed(t, d.Delete(ctx, "a/c"))
+	must.Succeed(t, d.Read(ctx, "a/b", 0, make([]byte, 1)))
 }

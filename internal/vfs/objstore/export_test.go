@@ -8,7 +8,6 @@ import (
 // For the tests with package objstoretest, which imports this one.
 var (
 	CheckContract = checkContract
-	Must          = must
 	Unknown       = unknown
 	Refuse        = refuse
 )

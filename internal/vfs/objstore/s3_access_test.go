@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
 )
@@ -44,15 +45,15 @@ func TestAuthoritiesApplyToSTS(t *testing.T) {
 	m.Write("token", "token")
 	m.Set("WEB_IDENTITY_TOKEN_FILE=$HOME/token ENDPOINT_URL_STS=" + sts.URL)
 	endpoint, err := url.Parse(sts.URL)
-	must(t, err)
+	must.Succeed(t, err)
 	retrieve := func(authorities ...*x509.Certificate) error {
 		c := awsconf.NewChain("test", awsconf.WebIdentity)
 		s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: endpoint, PartSize: 5 << 20, Credentials: c, Authorities: authorities})
-		must(t, err)
+		must.Succeed(t, err)
 		_, err = AccessOf(t.Context(), s)
 		return err
 	}
-	must(t, retrieve(sts.Certificate()))
+	must.Succeed(t, retrieve(sts.Certificate()))
 	if err := retrieve(); err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("without the authority: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
 	"github.com/highwater/highwater/internal/vfs/timeout"
@@ -44,7 +45,7 @@ type witness struct {
 
 func newWitness(t *testing.T, endpoint *url.URL, c Credentials) *witness {
 	s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: endpoint, PathStyle: new(true), PartSize: 8, Credentials: c, CallTimeout: time.Minute})
-	must(t, err)
+	must.Succeed(t, err)
 	w := &witness{S3: s, t: t}
 	s.SetHosts(nil)
 	s.transport.RegisterProtocol("http", roundTripper(func(r *http.Request) (*http.Response, error) {
@@ -122,7 +123,7 @@ func TestKeyIsKeptUntilItExpires(t *testing.T) {
 		w.expect(50*time.Minute, "c@own")
 		w.expect(time.Hour, "wait for AWS credentials")
 		w.expect(time.Hour, "wait for AWS credentials")
-		must(t, w.Close())
+		must.Succeed(t, w.Close())
 		if calls := source.offer(""); calls != 1 {
 			t.Errorf("the hanging service got %d calls", calls)
 		}
@@ -152,6 +153,6 @@ func TestWaitForKeyTimesOut(t *testing.T) {
 		if err := w.Delete(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a timeout", err)
 		}
-		must(t, w.Close())
+		must.Succeed(t, w.Close())
 	})
 }

@@ -12,18 +12,19 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
 
-var must, unknown = objstore.Must, objstore.Unknown
+var unknown = objstore.Unknown
 
 func start(t *testing.T, opt objstoretest.S3Options) (*objstoretest.S3, *objstore.S3) {
 	opt.MinPartSize = 8
 	server := objstoretest.StartS3(opt)
 	t.Cleanup(server.Close)
 	client, err := objstore.NewS3(server.ClientOptions())
-	must(t, err)
+	must.Succeed(t, err)
 	return server, client
 }
 
@@ -45,10 +46,10 @@ func inUnfriendlyBuckets(t *testing.T, test func(*testing.T, *objstoretest.S3, *
 func TestS3(t *testing.T) {
 	inUnfriendlyBuckets(t, func(t *testing.T, server *objstoretest.S3, client *objstore.S3) {
 		for range 4 { // more than a page
-			must(t, client.LeaveUpload(t.Context(), "other"))
+			must.Succeed(t, client.LeaveUpload(t.Context(), "other"))
 		}
 		objstore.CheckContract(t, client)
-		must(t, client.Delete(t.Context(), "a half"))
+		must.Succeed(t, client.Delete(t.Context(), "a half"))
 		if left := server.Contents(); len(left.Keys)+left.UnfinishedUploads > 0 {
 			t.Errorf("the bucket still has %+v", left)
 		}
@@ -58,10 +59,10 @@ func TestS3(t *testing.T) {
 func TestS3ListsEachObjectOnce(t *testing.T) {
 	inUnfriendlyBuckets(t, func(t *testing.T, server *objstoretest.S3, client *objstore.S3) {
 		for n := 9; n <= 20; n++ {
-			must(t, client.Put(t.Context(), fmt.Sprintf("a/%02d", n), objstore.Bytes(nil)))
+			must.Succeed(t, client.Put(t.Context(), fmt.Sprintf("a/%02d", n), objstore.Bytes(nil)))
 		}
 		var got []string
-		must(t, client.List(t.Context(), "a/1", func(o objstore.Object) { got = append(got, o.Key) }))
+		must.Succeed(t, client.List(t.Context(), "a/1", func(o objstore.Object) { got = append(got, o.Key) }))
 		slices.Sort(got)
 		if !slices.Equal(got, server.Contents().Keys[1:11]) {
 			t.Errorf("listed %q", got)
@@ -84,7 +85,7 @@ func TestProbeMakesEveryCall(t *testing.T) {
 
 func TestOlderObjectIsNoProofOfCompletion(t *testing.T) {
 	server, client := start(t, objstoretest.S3Options{})
-	must(t, client.Put(t.Context(), "a", twoParts()))
+	must.Succeed(t, client.Put(t.Context(), "a", twoParts()))
 	server.SetFaults(func(c objstoretest.Call) objstoretest.S3Fault {
 		if c.Operation == objstoretest.CompleteMultipartUpload {
 			_ = client.AbortAll(t.Context(), c.Key) // otherwise Put succeeds
@@ -97,7 +98,7 @@ func TestOlderObjectIsNoProofOfCompletion(t *testing.T) {
 func TestBrokenConnectionIsNoShortObject(t *testing.T) {
 	t.Parallel()
 	server, client := start(t, objstoretest.S3Options{})
-	must(t, client.Put(t.Context(), "a", twoParts()))
+	must.Succeed(t, client.Put(t.Context(), "a", twoParts()))
 	f := func(position int64, wantShort bool) {
 		t.Helper()
 		if err := client.Read(t.Context(), "a", position, make([]byte, 4)); err == nil || errors.Is(err, io.ErrUnexpectedEOF) != wantShort {
@@ -116,7 +117,7 @@ func TestPartsThatStayAreReportedOnce(t *testing.T) {
 		server.Deny(denied)
 		var got []string
 		client.OnPartsLeft(func(permission string, _ error) { got = append(got, permission) })
-		must(t, errors.Join(client.LeaveUpload(t.Context(), "a"), client.Delete(t.Context(), "a"), client.Delete(t.Context(), "a")))
+		must.Succeed(t, errors.Join(client.LeaveUpload(t.Context(), "a"), client.Delete(t.Context(), "a"), client.Delete(t.Context(), "a")))
 		if !slices.Equal(got, strings.Fields(denied)) {
 			t.Errorf("without %q: reported %q", denied, got)
 		}
@@ -137,7 +138,7 @@ func byName(t *testing.T, server *objstoretest.S3, plain, withBucket http.Handle
 	opt := server.ClientOptions()
 	opt.Endpoint.Host = "store.test"
 	client, err := objstore.NewS3(opt)
-	must(t, err)
+	must.Succeed(t, err)
 	client.SetHosts(hosts)
 	return client
 }
@@ -151,7 +152,7 @@ func TestS3FindsTheStyle(t *testing.T) {
 
 	server, _ = start(t, objstoretest.S3Options{HostStyleOnly: true})
 	server.Deny("s3:ListBucket") // so the server never answers NoSuchKey
-	must(t, byName(t, server, server.ServeHTTP, server.ServeHTTP).Put(t.Context(), "a", twoParts()))
+	must.Succeed(t, byName(t, server, server.ServeHTTP, server.ServeHTTP).Put(t.Context(), "a", twoParts()))
 }
 
 // The server ignores host names, and the key begins with the name of a bucket.
@@ -168,7 +169,7 @@ func TestOneRefusalDoesNotMoveObjects(t *testing.T) {
 	}
 	client := byName(t, server, pathOnly, pathOnly)
 	unknown(t, client.Put(t.Context(), "bucket/a", twoParts()), "AccessDenied")
-	must(t, client.Put(t.Context(), "bucket/a", twoParts()))
+	must.Succeed(t, client.Put(t.Context(), "bucket/a", twoParts()))
 	if got := server.Contents().Keys; !slices.Equal(got, []string{"bucket/a"}) {
 		t.Errorf("the bucket has %q", got)
 	}

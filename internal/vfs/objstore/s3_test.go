@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 )
 
 func refuse(w http.ResponseWriter, status int, code string) {
@@ -25,7 +27,7 @@ func connect(t *testing.T, opt S3Options, h http.HandlerFunc) *S3 {
 	opt.Endpoint, _ = url.Parse(server.URL)
 	opt.Credentials = Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)
 	s, err := NewS3(opt)
-	must(t, err)
+	must.Succeed(t, err)
 	return s
 }
 
@@ -66,7 +68,7 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 func withoutNetwork(t *testing.T, server roundTripper) *S3 {
 	s, err := NewS3(S3Options{Bucket: "bucket", Region: "test", Endpoint: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, PartSize: 8,
 		Credentials: Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
-	must(t, err)
+	must.Succeed(t, err)
 	s.transport.RegisterProtocol("http", server)
 	return s
 }
@@ -134,10 +136,10 @@ func TestBucketIsInTheHostNameOnlyWhereThatWorks(t *testing.T) {
 		t.Helper()
 		s, err := NewS3(S3Options{Bucket: bucket, Region: "test", Endpoint: &url.URL{Scheme: scheme, Host: host}, PathStyle: new(false), PartSize: 8,
 			Credentials: Reloaded("a test", func() (AccessKey, error) { return AccessKey{ID: "id", Secret: "secret"}, nil }, time.Hour)})
-		must(t, err)
-		must(t, s.keys.await(t.Context()))
+		must.Succeed(t, err)
+		must.Succeed(t, s.keys.await(t.Context()))
 		u, err := s.client.Load().PresignedGetObject(t.Context(), bucket, "a", time.Hour, nil) // sends nothing
-		must(t, err)
+		must.Succeed(t, err)
 		if got := u.Host + u.Path; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -161,7 +163,7 @@ func TestCRCFallsBackToMD5(t *testing.T) {
 			}
 		})
 		for range 2 {
-			must(t, s.Put(t.Context(), "a", Bytes([]byte("x"))))
+			must.Succeed(t, s.Put(t.Context(), "a", Bytes([]byte("x"))))
 		}
 		if got := withMD5.Load(); got != wantMD5 {
 			t.Errorf("%d requests have MD5, want %d", got, wantMD5)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/timeout"
 )
 
@@ -74,7 +75,7 @@ func TestStreamsOfAllSizesArriveWhole(t *testing.T) {
 		})
 		s.opt.PartSize = partSize
 		want := bytes.Repeat([]byte("1234567"), size/7+1)[:size]
-		must(t, s.Put(t.Context(), "a", bytes.NewBuffer(want)))
+		must.Succeed(t, s.Put(t.Context(), "a", bytes.NewBuffer(want)))
 		if !bytes.Equal(got, want) || len(s.buffers) > 0 {
 			t.Errorf("of %d bytes, %d have arrived, and %d buffers are still taken", size, len(got), len(s.buffers))
 		}

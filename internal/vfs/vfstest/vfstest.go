@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -29,13 +30,6 @@ func Run(t *testing.T, fresh func(t *testing.T) vfs.FS) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func want(t *testing.T, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
@@ -46,9 +40,9 @@ func want(t *testing.T, got, want error) {
 func create(t *testing.T, fsys vfs.FS, name, content string) vfs.File {
 	t.Helper()
 	f, err := fsys.Create(name)
-	must(t, err)
+	must.Succeed(t, err)
 	n, err := f.WriteAt([]byte(content), 0)
-	must(t, err)
+	must.Succeed(t, err)
 	if n != len(content) {
 		t.Fatalf("wrote %d of %d", n, len(content))
 	}
@@ -58,14 +52,14 @@ func create(t *testing.T, fsys vfs.FS, name, content string) vfs.File {
 func content(t *testing.T, fsys vfs.FS, name string) string {
 	t.Helper()
 	b, err := fsys.ReadFile(name, 1<<20)
-	must(t, err)
+	must.Succeed(t, err)
 	return string(b)
 }
 
 func list(t *testing.T, fsys vfs.FS, dir string) string {
 	t.Helper()
 	entries, err := fsys.List(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	var out []string
 	for _, e := range entries {
 		s := e.Name()
@@ -80,32 +74,32 @@ func list(t *testing.T, fsys vfs.FS, dir string) string {
 func files(t *testing.T, fsys vfs.FS) {
 	f := create(t, fsys, "a", "hello")
 	_, err := f.WriteAt([]byte("XY"), 7)
-	must(t, err)
+	must.Succeed(t, err)
 	if got := content(t, fsys, "a"); got != "hello\x00\x00XY" {
 		t.Fatalf("%q", got)
 	}
-	must(t, f.Sync())
+	must.Succeed(t, f.Sync())
 	if size, err := f.Size(); err != nil || size != 9 {
 		t.Fatal(size, err)
 	}
-	must(t, f.Close())
+	must.Succeed(t, f.Close())
 	f, err = fsys.Open("a", vfs.ReadWrite)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = f.WriteAt([]byte("J"), 0)
-	must(t, err)
-	must(t, f.Close())
+	must.Succeed(t, err)
+	must.Succeed(t, f.Close())
 	r, err := fsys.Open("a", vfs.ReadOnly)
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := r.WriteAt([]byte("no"), 0); err == nil {
 		t.Fatal("a file opened for reading was written")
 	}
 	buf := make([]byte, 5)
 	_, err = r.ReadAt(buf, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	if string(buf) != "Jello" {
 		t.Fatalf("%q", buf)
 	}
-	must(t, r.Close())
+	must.Succeed(t, r.Close())
 	if _, err := r.ReadAt(buf, 0); err == nil {
 		t.Fatal("a closed file was read")
 	}
@@ -132,46 +126,46 @@ func readAtEnd(t *testing.T, fsys vfs.FS) {
 func sizes(t *testing.T, fsys vfs.FS) {
 	f := create(t, fsys, "a", "12345")
 	defer f.Close()
-	must(t, f.Truncate(2))
-	must(t, f.Truncate(4))
+	must.Succeed(t, f.Truncate(2))
+	must.Succeed(t, f.Truncate(4))
 	if got := content(t, fsys, "a"); got != "12\x00\x00" {
 		t.Fatalf("%q", got)
 	}
-	must(t, f.Allocate(3))
+	must.Succeed(t, f.Allocate(3))
 	if size, _ := f.Size(); size != 4 {
 		t.Fatal("Allocate made the file shorter")
 	}
-	must(t, f.Allocate(8192))
+	must.Succeed(t, f.Allocate(8192))
 	if got := content(t, fsys, "a"); got != "12"+strings.Repeat("\x00", 8190) {
 		t.Fatalf("%d bytes", len(got))
 	}
 }
 
 func names(t *testing.T, fsys vfs.FS) {
-	must(t, create(t, fsys, "b", "bee").Close())
-	must(t, create(t, fsys, "a", "ay").Close())
-	must(t, fsys.MkdirAll("d/e"))
-	must(t, create(t, fsys, "d/e/f", "ef").Close())
+	must.Succeed(t, create(t, fsys, "b", "bee").Close())
+	must.Succeed(t, create(t, fsys, "a", "ay").Close())
+	must.Succeed(t, fsys.MkdirAll("d/e"))
+	must.Succeed(t, create(t, fsys, "d/e/f", "ef").Close())
 	if got := list(t, fsys, "."); got != "a b d/" {
 		t.Fatal(got)
 	}
-	must(t, fsys.Rename("a", "b"))
+	must.Succeed(t, fsys.Rename("a", "b"))
 	if got := list(t, fsys, ""); got != "b d/" || content(t, fsys, "b") != "ay" {
 		t.Fatal(got)
 	}
-	must(t, fsys.Rename("d", "c"))
+	must.Succeed(t, fsys.Rename("d", "c"))
 	if got := content(t, fsys, "c/e/f"); got != "ef" {
 		t.Fatal(got)
 	}
-	must(t, fsys.Rename("c/e/f", "g"))
-	must(t, fsys.Remove("c/e"))
-	must(t, fsys.SyncDir("c"))
-	must(t, fsys.SyncDir("."))
+	must.Succeed(t, fsys.Rename("c/e/f", "g"))
+	must.Succeed(t, fsys.Remove("c/e"))
+	must.Succeed(t, fsys.SyncDir("c"))
+	must.Succeed(t, fsys.SyncDir("."))
 	if got := list(t, fsys, "."); got != "b c/ g" {
 		t.Fatal(got)
 	}
 	st, err := fsys.Stat("g")
-	must(t, err)
+	must.Succeed(t, err)
 	if st.Name() != "g" || st.Size() != 2 || st.IsDir() {
 		t.Fatal(st)
 	}
@@ -181,30 +175,30 @@ func names(t *testing.T, fsys vfs.FS) {
 }
 
 func directories(t *testing.T, fsys vfs.FS) {
-	must(t, fsys.MkdirAll("a/b/c"))
-	must(t, fsys.MkdirAll("a/b/c"))
-	must(t, fsys.Mkdir("a/b/d"))
+	must.Succeed(t, fsys.MkdirAll("a/b/c"))
+	must.Succeed(t, fsys.MkdirAll("a/b/c"))
+	must.Succeed(t, fsys.Mkdir("a/b/d"))
 	want(t, fsys.Mkdir("a/b/d"), fs.ErrExist)
 	want(t, fsys.Mkdir("no/d"), fs.ErrNotExist)
-	must(t, create(t, fsys, "a/b/x", "1").Close())
+	must.Succeed(t, create(t, fsys, "a/b/x", "1").Close())
 	want(t, fsys.Remove("a"), syscall.ENOTEMPTY)
-	must(t, fsys.MkdirAll("empty"))
-	must(t, fsys.Rename("empty", "a/b/c")) // over an empty directory
-	must(t, fsys.MkdirAll("full/x"))
+	must.Succeed(t, fsys.MkdirAll("empty"))
+	must.Succeed(t, fsys.Rename("empty", "a/b/c")) // over an empty directory
+	must.Succeed(t, fsys.MkdirAll("full/x"))
 	want(t, fsys.Rename("full", "a"), syscall.ENOTEMPTY)
-	must(t, fsys.RemoveAll("a"))
-	must(t, fsys.RemoveAll("a"))
+	must.Succeed(t, fsys.RemoveAll("a"))
+	must.Succeed(t, fsys.RemoveAll("a"))
 	if got := list(t, fsys, "."); got != "full/" {
 		t.Fatal(got)
 	}
-	must(t, create(t, fsys, "file", "1").Close())
+	must.Succeed(t, create(t, fsys, "file", "1").Close())
 	want(t, fsys.MkdirAll("file/sub"), syscall.ENOTDIR)
 	want(t, fsys.Rename("full", "file"), syscall.ENOTDIR)
 }
 
 func wrongUse(t *testing.T, fsys vfs.FS) {
-	must(t, create(t, fsys, "a", "1").Close())
-	must(t, fsys.MkdirAll("d"))
+	must.Succeed(t, create(t, fsys, "a", "1").Close())
+	must.Succeed(t, fsys.MkdirAll("d"))
 	_, err := fsys.Create("a")
 	want(t, err, fs.ErrExist)
 	_, err = fsys.Create("d")
@@ -228,13 +222,13 @@ func wrongUse(t *testing.T, fsys vfs.FS) {
 }
 
 func wholeFiles(t *testing.T, fsys vfs.FS) {
-	must(t, create(t, fsys, "a", "12345").Close())
+	must.Succeed(t, create(t, fsys, "a", "12345").Close())
 	if b, err := fsys.ReadFile("a", 5); err != nil || string(b) != "12345" {
 		t.Fatal(b, err)
 	}
 	_, err := fsys.ReadFile("a", 4)
 	want(t, err, vfs.ErrTooLarge)
-	must(t, create(t, fsys, "b", "").Close())
+	must.Succeed(t, create(t, fsys, "b", "").Close())
 	if b, err := fsys.ReadFile("b", 0); err != nil || len(b) != 0 {
 		t.Fatal(b, err)
 	}
@@ -242,15 +236,15 @@ func wholeFiles(t *testing.T, fsys vfs.FS) {
 
 func outlives(t *testing.T, fsys vfs.FS) {
 	f := create(t, fsys, "a", "12345")
-	must(t, fsys.Remove("a"))
-	must(t, create(t, fsys, "a", "new").Close())
+	must.Succeed(t, fsys.Remove("a"))
+	must.Succeed(t, create(t, fsys, "a", "new").Close())
 	buf := make([]byte, 5)
 	_, err := f.ReadAt(buf, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	if !bytes.Equal(buf, []byte("12345")) {
 		t.Fatalf("%q", buf)
 	}
-	must(t, f.Close())
+	must.Succeed(t, f.Close())
 	if got := content(t, fsys, "a"); got != "new" {
 		t.Fatal(got)
 	}
@@ -258,18 +252,18 @@ func outlives(t *testing.T, fsys vfs.FS) {
 
 func locking(t *testing.T, fsys vfs.FS) {
 	l, err := fsys.Lock(".lock")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = fsys.Lock(".lock")
 	want(t, err, vfs.ErrLocked)
 	_, err = fsys.Lock("./.lock")
 	want(t, err, vfs.ErrLocked)
 	other, err := fsys.Lock("other")
-	must(t, err)
-	must(t, l.Unlock())
+	must.Succeed(t, err)
+	must.Succeed(t, l.Unlock())
 	l, err = fsys.Lock(".lock")
-	must(t, err)
-	must(t, l.Unlock())
-	must(t, other.Unlock())
+	must.Succeed(t, err)
+	must.Succeed(t, l.Unlock())
+	must.Succeed(t, other.Unlock())
 	if got := list(t, fsys, "."); got != ".lock other" {
 		t.Fatal(got)
 	}
@@ -285,22 +279,22 @@ func space(t *testing.T, fsys vfs.FS) {
 }
 
 func atomicWrite(t *testing.T, fsys vfs.FS) {
-	must(t, fsys.MkdirAll("d"))
-	must(t, create(t, fsys, "d/x.tmp", "left behind by a crash").Close())
-	must(t, vfs.WriteFileAtomic(fsys, "d", "x", []byte("one")))
-	must(t, vfs.WriteFileAtomic(fsys, "d", "x", []byte("two")))
+	must.Succeed(t, fsys.MkdirAll("d"))
+	must.Succeed(t, create(t, fsys, "d/x.tmp", "left behind by a crash").Close())
+	must.Succeed(t, vfs.WriteFileAtomic(fsys, "d", "x", []byte("one")))
+	must.Succeed(t, vfs.WriteFileAtomic(fsys, "d", "x", []byte("two")))
 	if got := list(t, fsys, "d"); got != "x" || content(t, fsys, "d/x") != "two" {
 		t.Fatal(got)
 	}
 }
 
 func times(t *testing.T, fsys vfs.FS) {
-	must(t, create(t, fsys, "a", "x").Close())
+	must.Succeed(t, create(t, fsys, "a", "x").Close())
 	when := time.UnixMilli(1_600_000_000_123)
-	must(t, fsys.SetModTime("a", when))
-	must(t, fsys.Rename("a", "b"))
+	must.Succeed(t, fsys.SetModTime("a", when))
+	must.Succeed(t, fsys.Rename("a", "b"))
 	st, err := fsys.Stat("b")
-	must(t, err)
+	must.Succeed(t, err)
 	if !st.ModTime().Equal(when) {
 		t.Fatalf("modified %v, want %v", st.ModTime(), when)
 	}
@@ -308,24 +302,24 @@ func times(t *testing.T, fsys vfs.FS) {
 }
 
 func syncAll(t *testing.T, fsys vfs.FS) {
-	must(t, fsys.MkdirAll("d/e"))
+	must.Succeed(t, fsys.MkdirAll("d/e"))
 	s, err := fsys.OpenSyncer("d")
 	if errors.Is(err, errors.ErrUnsupported) {
 		return
 	}
-	must(t, err)
+	must.Succeed(t, err)
 	open := create(t, fsys, "d/e/open", "1")
-	must(t, create(t, fsys, "d/closed", "2").Close())
+	must.Succeed(t, create(t, fsys, "d/closed", "2").Close())
 	if err := s.SyncAll(); !errors.Is(err, errors.ErrUnsupported) {
-		must(t, err)
+		must.Succeed(t, err)
 	}
-	must(t, open.Close())
-	must(t, vfs.BeginAtomic(fsys, "d/whole", []byte("3")))
-	must(t, vfs.FinishAtomic(fsys, "d/whole"))
+	must.Succeed(t, open.Close())
+	must.Succeed(t, vfs.BeginAtomic(fsys, "d/whole", []byte("3")))
+	must.Succeed(t, vfs.FinishAtomic(fsys, "d/whole"))
 	if got := content(t, fsys, "d/e/open") + content(t, fsys, "d/closed") + content(t, fsys, "d/whole"); got != "123" {
 		t.Fatalf("content %q", got)
 	}
-	must(t, s.Close())
+	must.Succeed(t, s.Close())
 	if err := s.SyncAll(); err == nil {
 		t.Fatal("a closed one syncs")
 	}

@@ -9,17 +9,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // Requests to a broker that doesn't answer each have a connection, and end with the context.
 func TestWaitingRequests(t *testing.T) {
 	broker, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
+	must.Succeed(t, err)
 	defer broker.Close()
-	must(t, broker.SetDeadline(time.Now().Add(wait.Patience)))
+	must.Succeed(t, broker.SetDeadline(time.Now().Add(wait.Patience)))
 	login, err := NewLogin(map[string]string{"socket.connection.setup.timeout.ms": "3600000"}, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	n, results := NewNetwork(ctx, login, ""), make(chan error)
 	defer n.Close()
@@ -29,7 +30,7 @@ func TestWaitingRequests(t *testing.T) {
 			results <- err
 		}()
 		conn, err := broker.Accept()
-		must(t, err)
+		must.Succeed(t, err)
 		defer conn.Close()
 	}
 	stop()

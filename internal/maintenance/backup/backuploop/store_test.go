@@ -8,16 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func fails(t *testing.T, err error, want string) {
 	t.Helper()
@@ -63,11 +57,11 @@ func TestBadLocations(t *testing.T) {
 // The server demands a checksum, as a bucket with object lock does.
 func TestObjectTakesOneRequest(t *testing.T) {
 	server, authority := startS3(t), filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(authority, server.Authority(), 0o600))
+	must.Succeed(t, os.WriteFile(authority, server.Authority(), 0o600))
 	s, err := NewStore("S3://bucket//a/b/", S3Options{CAFile: authority})
-	must(t, err)
+	must.Succeed(t, err)
 	defer s.Close()
-	must(t, s.Bucket.Put(t.Context(), s.Prefix+"c", objstore.Bytes(make([]byte, 17<<20))))
+	must.Succeed(t, s.Bucket.Put(t.Context(), s.Prefix+"c", objstore.Bytes(make([]byte, 17<<20))))
 	if !maps.Equal(server.Calls(), map[objstoretest.Operation]int{objstoretest.PutObject: 1}) || server.Contents().Keys[0] != "a/b/c" {
 		t.Errorf("%v, %v", server.Calls(), server.Contents())
 	}
@@ -76,12 +70,12 @@ func TestObjectTakesOneRequest(t *testing.T) {
 func TestDirectory(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "new", "my store")
 	s, err := NewStore("file://"+strings.ReplaceAll(root, " ", "%20"), S3Options{})
-	must(t, err)
+	must.Succeed(t, err)
 	put := func() error { return s.Bucket.Put(t.Context(), "a/b", objstore.Bytes([]byte("x"))) }
 	fails(t, s.CheckExists(), "doesn't exist")
-	must(t, s.Create())
-	must(t, put())
-	must(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+	must.Succeed(t, s.Create())
+	must.Succeed(t, put())
+	must.Succeed(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && info.Mode()&0o077 != 0 {
 			t.Errorf("%s has mode %v", path, info.Mode())
 		}
@@ -89,16 +83,16 @@ func TestDirectory(t *testing.T) {
 	}))
 
 	// The file system vanishes. Below it there is nothing, a mount point, or another store.
-	must(t, os.Rename(root, root+".away"))
+	must.Succeed(t, os.Rename(root, root+".away"))
 	fails(t, put(), "has vanished")
-	must(t, os.Mkdir(root, 0o700))
+	must.Succeed(t, os.Mkdir(root, 0o700))
 	fails(t, put(), "has vanished")
 	fails(t, s.CheckExists(), "is empty")
-	must(t, objstore.NewPrivateDir(root).Create())
+	must.Succeed(t, objstore.NewPrivateDir(root).Create())
 	fails(t, put(), "has vanished")
 	fails(t, s.Bucket.List(t.Context(), "", nil), "has vanished")
 
-	must(t, os.RemoveAll(root))
-	must(t, os.Rename(root+".away", root))
-	must(t, put())
+	must.Succeed(t, os.RemoveAll(root))
+	must.Succeed(t, os.Rename(root+".away", root))
+	must.Succeed(t, put())
 }

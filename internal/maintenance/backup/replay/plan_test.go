@@ -22,15 +22,9 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // fixture has a stored log, and a node to restore it into. It is the network too.
 type fixture struct {
@@ -47,7 +41,7 @@ type fixture struct {
 func newFixture(t *testing.T, configs ...string) *fixture {
 	t.Parallel()
 	login, err := backuploop.NewLogin(nil, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	n := backuploop.NewNetwork(t.Context(), login, "")
 	t.Cleanup(n.Close)
 	f := &fixture{t: t, cluster: highwatertest.Start(t), network: n}
@@ -90,7 +84,7 @@ func (f *fixture) write(producer kafka.ProducerID, values ...string) {
 		builder.Append(1000, nil, []byte(v))
 	}
 	b, err := builder.Build()
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	f.batches, f.log.End = append(f.batches, b), b.NextOffset()
 }
 
@@ -103,8 +97,8 @@ func (f *fixture) plan() *Plan {
 	f.t.Helper()
 	ctx := f.t.Context()
 	p, err := NewPlan(ctx, Options{Network: f, Runtime: backuploop.NewRuntime(ctx), Bootstrap: f.cluster.Brokers(), Point: &f.point, Topic: "old", As: "new"})
-	must(f.t, err)
-	must(f.t, p.Scan(ctx, f, func(int64) {}))
+	must.Succeed(f.t, err)
+	must.Succeed(f.t, p.Scan(ctx, f, func(int64) {}))
 	return p
 }
 
@@ -116,13 +110,13 @@ func (f *fixture) expect(want ...string) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), wait.Patience)
 	defer cancel()
 	c, err := kgo.NewClient(kgo.SeedBrokers(f.cluster.Brokers()...), kgo.ConsumeTopics("new"), kgo.FetchMaxWait(100*time.Millisecond))
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	defer c.Close()
-	must(f.t, c.ProduceSync(ctx, &kgo.Record{Topic: "new", Value: []byte("end")}).FirstErr())
+	must.Succeed(f.t, c.ProduceSync(ctx, &kgo.Record{Topic: "new", Value: []byte("end")}).FirstErr())
 	var got []string
 	for !slices.Contains(got, "end") {
 		fetches := c.PollFetches(ctx)
-		must(f.t, fetches.Err())
+		must.Succeed(f.t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if !slices.Equal(got[:len(got)-1], want) {
@@ -146,7 +140,7 @@ func TestOnlyCommittedRecords(t *testing.T) {
 	f.end(2, record.Abort)
 	f.write(2, "open")
 	p := f.plan()
-	must(t, f.run(p))
+	must.Succeed(t, f.run(p))
 	f.expect("a", "b", "c")
 	if p.Records != 3 || p.Aborted != 5 {
 		t.Errorf("the plan has %d records, and %d aborted ones", p.Records, p.Aborted)
@@ -168,7 +162,7 @@ func TestLostResponses(t *testing.T) {
 		lost++
 		return errors.Join(errors.New("lost"), f.cluster.Restart(1))
 	}
-	must(t, f.run(f.plan()))
+	must.Succeed(t, f.run(f.plan()))
 	f.expect(values...)
 }
 
@@ -212,8 +206,8 @@ func TestConfigs(t *testing.T) {
 	}
 	f.write(0, "no key", large.String())
 	p := f.plan()
-	must(t, f.run(p))
-	must(t, p.Finish(t.Context()))
+	must.Succeed(t, f.run(p))
+	must.Succeed(t, p.Finish(t.Context()))
 	f.expect("no key", large.String())
 	want := map[string]string{
 		"cleanup.policy": "compact", "max.message.bytes": "200", "min.insync.replicas": "1", "message.timestamp.before.max.ms": "3600000", "retention.ms": "5",

@@ -18,15 +18,9 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func equal[T any](t *testing.T, got, want T) {
 	t.Helper()
@@ -41,7 +35,7 @@ func login(t *testing.T, c *highwatertest.Cluster, user string) Source {
 	l, err := backuploop.NewLogin(map[string]string{
 		"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": fmt.Sprintf(`%s username=%q password="hush";`, plain, user),
 	}, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	n := backuploop.NewNetwork(t.Context(), l, "")
 	t.Cleanup(func() { n.Close(); l.Close() })
 	return Source{n, []describe.Broker{{ID: 1, Address: c.Brokers()[0]}}}
@@ -63,8 +57,8 @@ func startSource(t *testing.T) (*highwatertest.Cluster, []describe.Topic) {
 		resp := describe.Call[*kmsg.IncrementalAlterConfigsResponse](r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kind, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 		}}})
-		must(t, r.Err)
-		must(t, kerr.ForCode(resp.Resources[0].ErrorCode))
+		must.Succeed(t, r.Err)
+		must.Succeed(t, kerr.ForCode(resp.Resources[0].ErrorCode))
 	}
 	acl := func(user string, permission kmsg.ACLPermissionType, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType) {
 		describe.Call[kmsg.Response](r, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
@@ -138,7 +132,7 @@ func TestSource(t *testing.T) {
 	read := func(t *testing.T, user string, withSecrets bool, want ...backup.Lack) *backup.Settings {
 		t.Helper()
 		s, lacks, err := login(t, c, user).Read(topics, withSecrets)
-		must(t, err)
+		must.Succeed(t, err)
 		equal(t, lacks, want)
 		equal(t, Policies(s)["state"], state)
 		return s
@@ -177,7 +171,7 @@ func TestSource(t *testing.T) {
 		f := func(user string, topics []describe.Topic, want []backup.GroupOffset, wantLacks ...backup.Lack) {
 			t.Helper()
 			got, lacks, err := login(t, c, user).Offsets(topics)
-			must(t, err)
+			must.Succeed(t, err)
 			equal(t, got, want)
 			equal(t, lacks, wantLacks)
 		}
@@ -189,7 +183,7 @@ func TestSource(t *testing.T) {
 	t.Run("offline coordinator", func(t *testing.T) {
 		root := login(t, c, "root")
 		_, lacks, err := Source{leaderless{root.Network}, root.Brokers}.Offsets(topics)
-		must(t, err)
+		must.Succeed(t, err)
 		equal(t, lacks, []backup.Lack{{Kind: backup.Behind, Text: noCoordinator, Names: []string{"__consumer_offsets-0"}}})
 	})
 	t.Run("each lost request is an error", func(t *testing.T) {
