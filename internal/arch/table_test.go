@@ -230,7 +230,7 @@ var packages = []row{
 	{"highwatertest", tool, "internal/node internal/node/format internal/transport/cut internal/transport/freeport"},
 	{"packaging", tool, "internal/cli/tool"},
 	// Black-box tests only access the node from outside.
-	{"test/peer", tool, "internal/transport/freeport internal/testkit/tree internal/testkit/probe"},
+	{"test/peer", tool, "internal/transport/freeport internal/testkit/must internal/testkit/tree internal/testkit/probe"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/oldclients", tool, "test/peer internal/schema internal/transport/freeport"},

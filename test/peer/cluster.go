@@ -3,11 +3,16 @@ package peer
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/probe"
 )
 
@@ -16,6 +21,8 @@ import (
 // arguments, they act on the whole cluster.
 type Cluster struct {
 	Nodes []Node
+	// ClientOptions apply to each client that the cluster creates, also inside its methods.
+	ClientOptions []kgo.Opt
 
 	t           testing.TB // the test that a failure ends
 	owner       testing.TB // the test whose end kills the nodes
@@ -110,6 +117,19 @@ func (c *Cluster) Addrs() (addrs []string) {
 		addrs = append(addrs, n.Addr())
 	}
 	return addrs
+}
+
+// Servers returns Addrs as a value of bootstrap.servers.
+func (c *Cluster) Servers() string { return strings.Join(c.Addrs(), ",") }
+
+// Configure appends "key=value" lines to a node's server.properties, for its next start. The last
+// line for a key wins.
+func (c *Cluster) Configure(n Node, properties ...string) {
+	c.t.Helper()
+	old, err := os.ReadFile(n.Config())
+	must.Succeed(c.t, err)
+	lines := append([]string{strings.TrimSuffix(string(old), "\n")}, properties...)
+	must.Succeed(c.t, os.WriteFile(n.Config(), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 }
 
 // Each calls do for each node, and waits for all calls.

@@ -64,8 +64,7 @@ func TestOpen(t *testing.T) {
 // createThrough creates a topic whose only replica is on the node that gets the request.
 func createThrough(t *testing.T, n Node, name string) {
 	t.Helper()
-	topic := NewTopic(name, -1, -1)
-	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(n.ID())}}}
+	topic := NewTopicOn(name, []int32{int32(n.ID())})
 	wait.For(t, "the creation of "+name, func() error {
 		req, resp := CreateTopics(topic), &kmsg.CreateTopicsResponse{}
 		req.Version = 4

@@ -9,6 +9,10 @@
 // into the user's cache directory. The scripts kafka and cluster provide the same functions on the
 // command line.
 //
+// A Cluster is also the client of a test. Client returns one of franz-go, with the options that the
+// suite has put into ClientOptions. Create, Produce and Committed create, write and read a topic.
+// Run and Await check the exit status and output of one of Highwater's tools.
+//
 // Start reading at Node in peer.go. The package's goroutines only wait for processes, and end with
 // them.
 package peer
