@@ -63,13 +63,13 @@ func backUpBank(t *testing.T, store string, o peer.Options) (points []bankPoint)
 	for _, topic := range []string{"transfers", "debits", "credits"} {
 		s.create(topic, 3)
 	}
-	defer launch(t, tool("backup run --interval 500ms --bootstrap-server "+s.servers()+store)).end(os.Kill)
+	defer launch(t, s.Command("backup run --interval 500ms"+store)).end(os.Kill)
 	defer s.startBank().end(os.Kill)
 	defer s.feedTransfers("old")()
 	credits := 0
 	for range *bankPoints {
 		before := credits
-		wait.Until(t, "more credits", func() bool { credits = len(s.values("credits")); return credits > before })
+		wait.Until(t, "more credits", func() bool { credits = len(s.Values("credits")); return credits > before })
 		next := len(pointsOf(t, store)) + 1 // the one before it may have begun already
 		wait.Until(t, "two more points", func() bool { return len(pointsOf(t, store)) > next })
 		points = append(points, bankPoint{pointsOf(t, store)[next], credits})
@@ -79,10 +79,10 @@ func backUpBank(t *testing.T, store string, o peer.Options) (points []bankPoint)
 
 func restoreBank(t *testing.T, store string, point bankPoint) {
 	s := startSite(t, 1, peer.Options{Properties: quickGroups})
-	if out := s.run("backup restore --yes --point "+point.id+store, 0); strings.Contains(out, "torn") || strings.Contains(out, "behind") {
+	if out := s.Run("backup restore --yes --point "+point.id+store, 0); strings.Contains(out, "torn") || strings.Contains(out, "behind") {
 		t.Error(out)
 	}
-	transfers, debits, credits := s.values("transfers"), s.ledger("debits"), s.ledger("credits")
+	transfers, debits, credits := s.Values("transfers"), s.ledger("debits"), s.ledger("credits")
 	t.Logf("the point has %d transfers, %d debits and %d credits", len(transfers), len(debits.transfers), len(credits.transfers))
 	must.Succeed(t, errors.Join(debits.booksOnly(transfers), credits.booksOnly(debits.transfers)))
 	if len(credits.transfers) < point.credits {
@@ -90,7 +90,7 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 	}
 
 	s.feedTransfers("new")()
-	transfers = s.values("transfers")
+	transfers = s.Values("transfers")
 	bank := s.startBank()
 	wait.For(t, "all transfers", func() error {
 		if out := bank.output(); strings.Contains(out, " fatal ") || strings.Contains(out, `Exception in thread "main"`) {
@@ -110,7 +110,7 @@ func restoreBank(t *testing.T, store string, point bankPoint) {
 
 func (s *site) startBank() *process {
 	// Streams deletes what it has read from a repartition topic. A point must have the rest.
-	bank, err := peer.Java("../standby/clients/Bank.java", "bootstrap.servers="+s.servers(), "state.dir="+s.t.TempDir(),
+	bank, err := peer.Java("../standby/clients/Bank.java", "bootstrap.servers="+s.Servers(), "state.dir="+s.t.TempDir(),
 		"repartition.purge.interval.ms=100", "transaction.timeout.ms=60000")
 	must.Succeed(s.t, err)
 	return launch(s.t, bank)
@@ -119,7 +119,7 @@ func (s *site) startBank() *process {
 // feedTransfers writes 100 transfers a second until stop, at least one for each pair of accounts.
 func (s *site) feedTransfers(series string) (stop func()) {
 	const payers, payees = 7, 5
-	c := s.client(kgo.DefaultProduceTopic("transfers"))
+	c := s.Client(kgo.DefaultProduceTopic("transfers"))
 	var feeding sync.WaitGroup
 	var stopped atomic.Bool
 	feeding.Go(func() {
@@ -129,7 +129,7 @@ func (s *site) feedTransfers(series string) (stop func()) {
 			from := fmt.Sprint("payer", n%payers)
 			r := kgo.KeyStringRecord(from, fmt.Sprintf("%s%d %s payee%d %d", series, n, from, n%payees, 1+n%97))
 			r.Partition = int32(n % payers % 3)
-			if err := c.ProduceSync(s.patient(), r).FirstErr(); err != nil {
+			if err := c.ProduceSync(s.Patient(), r).FirstErr(); err != nil {
 				s.t.Error(err)
 				return
 			}
@@ -151,7 +151,7 @@ type ledger struct {
 // ledger checks that each balance follows from the one before.
 func (s *site) ledger(topic string) ledger {
 	l, balances := ledger{topic: topic}, map[string]int{}
-	for _, r := range s.committed(topic) {
+	for _, r := range s.Committed(topic) {
 		account, fields := string(r.Key), strings.Fields(string(r.Value))
 		amount, err := strconv.Atoi(fields[3])
 		must.Succeed(s.t, err)

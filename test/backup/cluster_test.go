@@ -23,14 +23,14 @@ import (
 func startShop(t *testing.T) *site {
 	s := startSite(t, 1, peer.Options{})
 	s.create("orders", 1)
-	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"), kgo.TransactionTimeout(wait.Patience))
+	c := s.Client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"), kgo.TransactionTimeout(wait.Patience))
 	must.Succeed(t, c.BeginTransaction())
-	must.Succeed(t, c.ProduceSync(s.patient(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c"), kgo.StringRecord("d")).FirstErr())
-	must.Succeed(t, c.EndTransaction(s.patient(), kgo.TryCommit))
-	s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
-	s.await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
+	must.Succeed(t, c.ProduceSync(s.Patient(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c"), kgo.StringRecord("d")).FirstErr())
+	must.Succeed(t, c.EndTransaction(s.Patient(), kgo.TryCommit))
+	s.Run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
+	s.Await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
 	must.Succeed(t, c.BeginTransaction())
-	must.Succeed(t, c.ProduceSync(s.patient(), kgo.StringRecord("open")).FirstErr())
+	must.Succeed(t, c.ProduceSync(s.Patient(), kgo.StringRecord("open")).FirstErr())
 	return s
 }
 
@@ -38,51 +38,51 @@ func startShop(t *testing.T) *site {
 func (s *site) continueShop() {
 	s.t.Helper()
 	s.expect("orders", "b", "c", "d")
-	s.run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
-	c := s.client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"))
+	s.Run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
+	c := s.Client(kgo.DefaultProduceTopic("orders"), kgo.TransactionalID("shop"))
 	must.Succeed(s.t, c.BeginTransaction())
-	must.Succeed(s.t, c.ProduceSync(s.patient(), kgo.StringRecord("e")).FirstErr())
-	must.Succeed(s.t, c.EndTransaction(s.patient(), kgo.TryCommit))
-	wait.Until(s.t, "the commit", func() bool { return len(s.values("orders")) > 3 })
+	must.Succeed(s.t, c.ProduceSync(s.Patient(), kgo.StringRecord("e")).FirstErr())
+	must.Succeed(s.t, c.EndTransaction(s.Patient(), kgo.TryCommit))
+	wait.Until(s.t, "the commit", func() bool { return len(s.Values("orders")) > 3 })
 	s.expect("orders", "b", "c", "d", "e")
 }
 
 // beginRestore kills a restore once the cluster has the topic orders.
 func (s *site) beginRestore(store string) {
-	p := launch(s.t, tool("backup restore --yes --throttle 1 --bootstrap-server "+s.servers()+store))
-	s.await("topics --list --command-config "+file(s.t, "client.id=highwater-local"), 0, "orders")
+	p := launch(s.t, s.Command("backup restore --yes --throttle 1"+store))
+	s.Await("topics --list --command-config "+file(s.t, "client.id=highwater-local"), 0, "orders")
 	p.end(os.Kill)
 }
 
 func TestInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	source, store := startShop(t), newStore(t)
-	source.run("backup run --once"+store, 0)
+	source.Run("backup run --once"+store, 0)
 	restore := "backup restore --yes" + store
-	source.run(restore, 1, "needs an empty cluster")
+	source.Run(restore, 1, "needs an empty cluster")
 
 	s := startSite(t, 3, peer.Options{Properties: []string{"log.cleanup.policy=compact", "default.replication.factor=3"}})
-	s.await(restore+" --dry-run", 0, "3 brokers", "log.cleanup.policy=delete", "Nothing was changed")
+	s.Await(restore+" --dry-run", 0, "3 brokers", "log.cleanup.policy=delete", "Nothing was changed")
 	s.beginRestore(store)
 	s.Kill()
 	s.Start()
-	s.await("standby status", 1, "is being restored", "repeat it")
-	s.await("doctor", 1, "is being restored")
-	for _, verb := range []string{"promote", "detach", "follow --source " + source.servers()} {
-		s.await("standby "+verb+" --yes --force", 1, "is being restored")
+	s.Await("standby status", 1, "is being restored", "repeat it")
+	s.Await("doctor", 1, "is being restored")
+	for _, verb := range []string{"promote", "detach", "follow --source " + source.Servers()} {
+		s.Await("standby "+verb+" --yes --force", 1, "is being restored")
 	}
 
-	source.produce("orders", 0, "later")
-	source.run("backup run --once"+store, 0)
-	s.await(restore+" --point "+pointsOf(t, store)[1], 1, "with --point "+pointsOf(t, store)[0], "format them again")
-	out := s.run(restore, 0, "continues that one", "The restore is done")
+	source.Produce("orders", 0, "later")
+	source.Run("backup run --once"+store, 0)
+	s.Await(restore+" --point "+pointsOf(t, store)[1], 1, "with --point "+pointsOf(t, store)[0], "format them again")
+	out := s.Run(restore, 0, "continues that one", "The restore is done")
 	t.Log(out)
 	s.continueShop()
-	s.run(restore, 1, "That restore has finished", "was not restored")
-	s.run(restore+" --point "+pointsOf(t, store)[0], 0, "That restore is done", "hold.deletions")
+	s.Run(restore, 1, "That restore has finished", "was not restored")
+	s.Run(restore+" --point "+pointsOf(t, store)[0], 0, "That restore is done", "hold.deletions")
 	follow(t, out)
-	s.await("doctor", 0)
-	if out := s.run("standby status", 0); out != "This cluster is not part of a pair.\n" {
+	s.Await("doctor", 0)
+	if out := s.Run("standby status", 0); out != "This cluster is not part of a pair.\n" {
 		t.Errorf("standby status prints:\n%s", out)
 	}
 }
@@ -91,7 +91,7 @@ func TestPointIsLostDuringRestore(t *testing.T) {
 	t.Parallel()
 	source, s, dir := startShop(t), startSite(t, 1, peer.Options{}), t.TempDir()
 	store := " --store file://" + dir
-	source.run("backup run --once"+store, 0)
+	source.Run("backup run --once"+store, 0)
 	var packs []string
 	for _, name := range filesBelow(t, dir) {
 		if strings.Contains(strings.TrimPrefix(name, dir), "pack") {
@@ -102,46 +102,46 @@ func TestPointIsLostDuringRestore(t *testing.T) {
 			packs = append(packs, filepath.Base(name))
 		}
 	}
-	s.run("backup restore --yes"+store, 2, packs[0], "damaged", "an internal topic is affected", "format them again")
+	s.Run("backup restore --yes"+store, 2, packs[0], "damaged", "an internal topic is affected", "format them again")
 
 	other := newStore(t)
-	source.run("backup run --once"+other, 0)
-	s.run("backup restore --yes"+other, 1, "has expired or is in another store", "format them again")
+	source.Run("backup run --once"+other, 0)
+	s.Run("backup restore --yes"+other, 1, "has expired or is in another store", "format them again")
 }
 
 func TestRestoreWithoutLostTopic(t *testing.T) {
 	t.Parallel()
 	source, dir := startSite(t, 1, peer.Options{}), t.TempDir()
 	store := " --store file://" + dir
-	source.run("configs --alter --entity-type brokers --entity-default --add-config highwater.protected.topics=.*,highwater.deleted.topics.retention.ms=-1", 0)
+	source.Run("configs --alter --entity-type brokers --entity-default --add-config highwater.protected.topics=.*,highwater.deleted.topics.retention.ms=-1", 0)
 	source.create("clicks", 1)
-	source.produce("clicks", 0, "lost")
-	source.run("backup run --once"+store, 0)
+	source.Produce("clicks", 0, "lost")
+	source.Run("backup run --once"+store, 0)
 	pack := filesBelow(t, dir+"/packs")[0]
 	source.create("orders", 1)
-	source.produce("orders", 0, "a")
-	source.run("backup run --once"+store, 0)
+	source.Produce("orders", 0, "a")
+	source.Run("backup run --once"+store, 0)
 
 	const exclude = " --exclude-topics clicks"
 	restore, point := "backup restore --yes"+store, " --point "+pointsOf(t, store)[1]
 	followAdvice := func(state string) {
 		s := startSite(t, 1, peer.Options{})
-		s.run(restore, 2, state, point, exclude, "backup verify")
-		s.run(restore+exclude+",__consumer_offsets", 2, "internal topics can't be excluded")
-		s.run(restore+point+exclude, 0, "removed:\n  clicks\n")
+		s.Run(restore, 2, state, point, exclude, "backup verify")
+		s.Run(restore+exclude+",__consumer_offsets", 2, "internal topics can't be excluded")
+		s.Run(restore+point+exclude, 0, "removed:\n  clicks\n")
 		s.expect("orders", "a")
-		s.run("topics --delete --topic orders", 1, "is protected")
-		if out := s.run("topics --list", 0) + s.run("undelete --list", 0); strings.Contains(out, "clicks") {
+		s.Run("topics --delete --topic orders", 1, "is protected")
+		if out := s.Run("topics --list", 0) + s.Run("undelete --list", 0); strings.Contains(out, "clicks") {
 			t.Errorf("the excluded topic has stayed:\n%s", out)
 		}
-		s.run("backup restore --yes --topic orders --as clicks"+store, 0)
+		s.Run("backup restore --yes --topic orders --as clicks"+store, 0)
 		s.expect("clicks", "a")
 	}
 	content, err := os.ReadFile(pack)
 	must.Succeed(t, err)
 	content[len(content)/2]++
 	must.Succeed(t, os.WriteFile(pack, content, 0o600))
-	run(t, "backup verify --verbose"+store, 1, "objects:\n  clicks\n")
+	peer.Run(t, "backup verify --verbose"+store, 1, "objects:\n  clicks\n")
 	followAdvice("serves no clients")
 	must.Succeed(t, os.Remove(pack))
 	followAdvice("Nothing was changed")
@@ -161,25 +161,25 @@ func TestRestoreKeepsTopicsClosed(t *testing.T) {
 	t.Parallel()
 	source, store := startGuarded(t, peer.Options{}), newStore(t)
 	source.create("orders", 1)
-	source.produce("orders", 0, "a")
+	source.Produce("orders", 0, "a")
 	source.addACL("--allow-principal User:ann --operation Read --topic orders")
 	source.addACL("--deny-principal User:bob --operation All --cluster")
-	source.run("configs --alter --user operator --add-config request_percentage=0.001", 0)
-	source.run("backup run --once"+store, 0)
+	source.Run("configs --alter --user operator --add-config request_percentage=0.001", 0)
+	source.Run("backup run --once"+store, 0)
 	restore := "backup restore --yes" + store
 
 	open := startSite(t, 1, peer.Options{})
-	open.run(restore, 1, "Everybody could read all topics", "--allow-wider-access")
-	open.run(restore+" --allow-wider-access", 0)
+	open.Run(restore, 1, "Everybody could read all topics", "--allow-wider-access")
+	open.Run(restore+" --allow-wider-access", 0)
 
 	s := startGuarded(t, peer.Options{}, "operator", "bob")
 	s.Settle()
-	run(t, restore+s.as("operator"), 2, "needs ALTER")
+	peer.Run(t, restore+s.as("operator"), 2, "needs ALTER")
 	s.addACL("--allow-principal User:operator --allow-principal User:bob --operation Alter --cluster")
-	run(t, restore+s.as("bob"), 1, "would lock out", "User:bob")
-	run(t, restore+s.as("operator"), 0, "--command-config")
-	s.run("acls --list", 0, "User:ann", "User:operator")
-	s.run("configs --describe --user operator", 0, "request_percentage")
+	peer.Run(t, restore+s.as("bob"), 1, "would lock out", "User:bob")
+	peer.Run(t, restore+s.as("operator"), 0, "--command-config")
+	s.Run("acls --list", 0, "User:ann", "User:operator")
+	s.Run("configs --describe --user operator", 0, "request_percentage")
 }
 
 // The restored cluster gets the original's bucket and prefix, and its topic has the same id.
@@ -197,24 +197,24 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 	source.create("events", 1, "remote.storage.enable=true", "local.retention.bytes=1", smallSegments)
 	source.roll("events")
 	awaitUpload(source)
-	source.run("backup run --once"+store, 0)
+	source.Run("backup run --once"+store, 0)
 	source.Kill()
 	originals := filesBelow(t, bucket)
 
 	s := startGuarded(t, o, "ann")
-	follow(t, s.run("backup restore --yes"+store, 0, "become local ones"))
-	s.run("configs --alter --topic events --add-config remote.storage.enable=true", 0)
+	follow(t, s.Run("backup restore --yes"+store, 0, "become local ones"))
+	s.Run("configs --alter --topic events --add-config remote.storage.enable=true", 0)
 	awaitUpload(s.site)
 	rebuild := "tiered rebuild --yes --config " + s.Nodes[0].Config()
-	s.run(rebuild, 0, "belongs to another cluster", "no entry to write", "--own-prefix")
-	if out, _ := tool(rebuild + " --own-prefix --dry-run --bootstrap-server " + s.servers()).CombinedOutput(); !strings.Contains(string(out), "The bucket has") || strings.Contains(string(out), "another cluster") {
+	s.Run(rebuild, 0, "belongs to another cluster", "no entry to write", "--own-prefix")
+	if out, _ := s.Command(rebuild + " --own-prefix --dry-run").CombinedOutput(); !strings.Contains(string(out), "The bucket has") || strings.Contains(string(out), "another cluster") {
 		t.Errorf("with --own-prefix: %s", out)
 	}
 	s.addACL("--allow-principal User:ann --operation All --topic *")
-	run(t, rebuild+s.as("ann"), 2, "whether the cluster was restored")
+	peer.Run(t, rebuild+s.as("ann"), 2, "whether the cluster was restored")
 	diverged := "tiered diverged --config " + s.Nodes[0].Config() + s.as("ann")
-	run(t, diverged, 0, "lacks Describe on the cluster")
-	run(t, diverged+" --release --yes", 2, "whether the cluster was restored")
+	peer.Run(t, diverged, 0, "lacks Describe on the cluster")
+	peer.Run(t, diverged+" --release --yes", 2, "whether the cluster was restored")
 
 	s.Stop()
 	catalogue, err := filepath.Glob(filepath.Join(s.Nodes[0].Data(), "__remote_log_metadata-*"))
@@ -223,8 +223,8 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 		must.Succeed(t, os.RemoveAll(dir))
 	}
 	s.Start()
-	s.await(rebuild, 0, "write these entries", "belongs to another cluster")
-	s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"events","partition":0,"offset":-1}]}`), 0)
+	s.Await(rebuild, 0, "write these entries", "belongs to another cluster")
+	s.Run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"events","partition":0,"offset":-1}]}`), 0)
 	wait.For(t, "only the original's objects", func() error {
 		if left, _ := filepath.Glob(filepath.Join(bucket, "*", "*", "*")); !slices.Equal(left, originals) {
 			return fmt.Errorf("the bucket has %q, want %q", left, originals)
@@ -236,22 +236,22 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 func TestKafkaTakesRestoredClusterOver(t *testing.T) {
 	onlyInCampaign(t)
 	source, store := startShop(t), newStore(t)
-	source.run("backup run --once"+store, 0)
+	source.Run("backup run --once"+store, 0)
 	s := restoredFrom(t, store)
 	s.Stop()
 	n, port := s.Nodes[0], func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
 	s.Start(s.Open(peer.Existing{Software: peer.Kafka, Version: "4.4.0", ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())}))
 	s.continueShop()
-	s.run("backup restore --yes"+store, 2, "doesn't run a release of Highwater that can restore")
+	s.Run("backup restore --yes"+store, 2, "doesn't run a release of Highwater that can restore")
 }
 
 func TestRestoreIntoSmallerCluster(t *testing.T) {
 	onlyInCampaign(t)
 	source, store := startSite(t, 3, peer.Options{}), newStore(t)
 	source.create("orders", 1, "min.insync.replicas=3")
-	source.produce("orders", 0, "a")
-	source.run("backup run --once"+store, 0)
+	source.Produce("orders", 0, "a")
+	source.Run("backup run --once"+store, 0)
 	s := restoredFrom(t, store, "fewer replicas")
-	s.produce("orders", 0, "b")
+	s.Produce("orders", 0, "b")
 	s.expect("orders", "a", "b")
 }

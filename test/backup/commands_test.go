@@ -60,7 +60,7 @@ func pointsOf(t *testing.T, store string) (ids []string) {
 	t.Helper()
 	var list struct{ Points []struct{ ID string } }
 	wait.For(t, "a point", func() error {
-		out, err := check(tool("backup list --all --json"+store), 0)
+		out, err := peer.Check(peer.Command("backup list --all --json"+store), 0)
 		return errors.Join(err, json.Unmarshal([]byte(out), &list))
 	})
 	for _, p := range list.Points {
@@ -79,7 +79,7 @@ func follow(t *testing.T, output string) {
 	if !ok {
 		t.Fatalf("this ends with no command:\n%s", output)
 	}
-	_, err = check(exec.Command("sh", "-c", `"$0" `+args, binary), 0)
+	_, err = peer.Check(exec.Command("sh", "-c", `"$0" `+args, binary), 0)
 	must.Succeed(t, err)
 }
 
@@ -87,7 +87,7 @@ func follow(t *testing.T, output string) {
 func restoredFrom(t *testing.T, store string, texts ...string) *site {
 	t.Helper()
 	s := startSite(t, 1, peer.Options{})
-	s.run("backup restore --yes"+store, 0, texts...)
+	s.Run("backup restore --yes"+store, 0, texts...)
 	return s
 }
 

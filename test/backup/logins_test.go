@@ -30,17 +30,14 @@ func startGuarded(t *testing.T, o peer.Options, users ...string) *guarded {
 	g := &guarded{newSite(t, 1, o), fmt.Sprint("127.0.0.1:", ports[0])}
 	n := g.Nodes[0]
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,LOGIN://%s", n.Addr(), g.address)
-	old, err := os.ReadFile(n.Config())
-	must.Succeed(t, err)
-	must.Succeed(t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join([]string{
-		listeners + ",CONTROLLER://" + n.Controller(), "advertised." + listeners,
+	g.Configure(n,
+		listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
-		"sasl.enabled.mechanisms=SCRAM-SHA-256", "listener.name.login.scram-sha-256." + scramModule + ";",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-	}, "\n")), 0o600))
+		"sasl.enabled.mechanisms=SCRAM-SHA-256", "listener.name.login.scram-sha-256."+scramModule+";",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 	g.Start()
 	for _, user := range users {
-		g.run("configs --alter --add-config SCRAM-SHA-256=[password=secret] --user "+user, 0)
+		g.Run("configs --alter --add-config SCRAM-SHA-256=[password=secret] --user "+user, 0)
 	}
 	return g
 }
@@ -53,7 +50,7 @@ func (g *guarded) as(user string) string {
 
 func (g *guarded) addACL(options string) {
 	g.t.Helper()
-	g.run("acls --add --force "+options, 0)
+	g.Run("acls --add --force "+options, 0)
 	g.Settle()
 }
 
@@ -63,29 +60,29 @@ func TestLimitedLogin(t *testing.T) {
 		s, store := startGuarded(t, o, "backup"), newStore(t)
 		for _, topic := range []string{"orders", "payroll", "hidden"} {
 			s.create(topic, 1)
-			s.produce(topic, 0, "a", "b", "c")
+			s.Produce(topic, 0, "a", "b", "c")
 		}
 		s.create("payments", 3)
 		s.writeVariety("payments")
-		s.await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
+		s.Await("consumer-groups --reset-offsets --group billing --topic orders --to-offset 2 --execute", 0, "NEW-OFFSET")
 		s.addACL("--allow-principal User:backup --operation Read --topic orders")
-		run(t, "backup run --once"+store+s.as("backup"), 0, "torn", "ACLs are missing", "may not describe every topic", "configs of these topics")
-		s.run("backup restore --yes --topic orders --as orders2 --allow-wider-access"+store, 0, "lacks the original's configs")
+		peer.Run(t, "backup run --once"+store+s.as("backup"), 0, "torn", "ACLs are missing", "may not describe every topic", "configs of these topics")
+		s.Run("backup restore --yes --topic orders --as orders2 --allow-wider-access"+store, 0, "lacks the original's configs")
 		s.expect("orders2", "a", "b", "c")
 
-		s.run("configs --alter --user ann --add-config producer_byte_rate=12345", 0)
-		s.run("configs --alter --entity-type client-metrics --entity-name all --add-config interval.ms=5000", 0)
+		s.Run("configs --alter --user ann --add-config producer_byte_rate=12345", 0)
+		s.Run("configs --alter --entity-type client-metrics --entity-name all --add-config interval.ms=5000", 0)
 		s.addACL("--allow-principal User:backup --operation Describe --operation DescribeConfigs --topic * --group * --cluster")
 		s.addACL("--deny-principal User:backup --operation All --topic hidden")
-		run(t, "backup run --once"+store+s.as("backup"), 0, "torn", " payroll", " hidden\n")
+		peer.Run(t, "backup run --once"+store+s.as("backup"), 0, "torn", " payroll", " hidden\n")
 
 		restored := startGuarded(t, peer.Options{})
-		restored.run("backup restore --yes"+store, 0, "SCRAM user backup")
+		restored.Run("backup restore --yes"+store, 0, "SCRAM user backup")
 		restored.expect("orders", "a", "b", "c")
-		restored.run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
-		restored.run("acls --list --topic hidden", 0, "DENY")
-		restored.run("configs --describe --user ann", 0, "12345")
-		restored.run("configs --describe --entity-type client-metrics --entity-name all", 0, "interval.ms=5000")
+		restored.Run("console-consumer --group billing --topic orders --max-messages 1 --timeout-ms 180000", 0, "c\n")
+		restored.Run("acls --list --topic hidden", 0, "DENY")
+		restored.Run("configs --describe --user ann", 0, "12345")
+		restored.Run("configs --describe --entity-type client-metrics --entity-name all", 0, "interval.ms=5000")
 	})
 }
 
@@ -93,26 +90,26 @@ func TestReadersOfRestoredTopic(t *testing.T) {
 	eachSoftware(t, func(t *testing.T, o peer.Options) {
 		s, store := startGuarded(t, o, "ann"), newStore(t)
 		s.create("hr.pay", 1)
-		s.produce("hr.pay", 0, "a")
+		s.Produce("hr.pay", 0, "a")
 		s.addACL("--allow-principal User:ann --operation Read --operation Write --operation Create --topic hr. --resource-pattern-type prefixed")
 		s.addACL("--allow-principal User:bob --operation Read --topic public. --resource-pattern-type prefixed")
-		s.run("backup run --once --strict"+store, 0)
+		s.Run("backup run --once --strict"+store, 0)
 
 		restore := "backup restore --yes --topic hr.pay" + store + " --as "
-		s.run(restore+"hr.copy", 0)
-		s.run(restore+"public.copy", 1, "User:bob could read it")
-		s.run(restore+"public.copy --allow-wider-access", 0, "User:bob could read it")
-		startSite(t, 1, peer.Options{}).run(restore+"hr.pay", 1, "no authorizer")
+		s.Run(restore+"hr.copy", 0)
+		s.Run(restore+"public.copy", 1, "User:bob could read it")
+		s.Run(restore+"public.copy --allow-wider-access", 0, "User:bob could read it")
+		startSite(t, 1, peer.Options{}).Run(restore+"hr.pay", 1, "no authorizer")
 
-		run(t, restore+"other"+s.as("ann"), 2, "needs Create")
-		run(t, restore+"hr.own"+s.as("ann"), 1, "lacks Describe on the cluster")
-		out := run(t, restore+"hr.own --allow-wider-access"+s.as("ann"), 0, "still has the configs")
+		peer.Run(t, restore+"other"+s.as("ann"), 2, "needs Create")
+		peer.Run(t, restore+"hr.own"+s.as("ann"), 1, "lacks Describe on the cluster")
+		out := peer.Run(t, restore+"hr.own --allow-wider-access"+s.as("ann"), 0, "still has the configs")
 		s.addACL("--allow-principal User:ann --operation AlterConfigs --topic hr.own")
 		follow(t, out)
 		s.expect("hr.own", "a")
 
 		s.addACL("--deny-principal User:ann --operation Read --topic hr.pay")
-		s.run(restore+"hr.later", 1, "User:ann could read it")
+		s.Run(restore+"hr.later", 1, "User:ann could read it")
 	})
 }
 
@@ -134,21 +131,21 @@ func TestOnlyEncryptedStoreHasUsers(t *testing.T) {
 	plain, sealed := " --store file://"+plainDir, " --store file://"+sealedDir
 	key := " --encryption-key-file " + file(t, strings.Repeat("a1", 32))
 	s.create("orders", 1, "compression.type=uncompressed")
-	s.produce("orders", 0, "confidential")
+	s.Produce("orders", 0, "confidential")
 	s.addACL("--allow-principal User:ann --operation Read --topic orders")
-	s.run("backup run --once --strict"+plain, 0)
-	s.run("backup run --once --strict"+sealed+key, 0)
+	s.Run("backup run --once --strict"+plain, 0)
+	s.Run("backup run --once --strict"+sealed+key, 0)
 	if !appearsIn(t, plainDir, "confidential") || appearsIn(t, sealedDir, "confidential") {
 		t.Error("the record should show in the plain store, and only there")
 	}
-	run(t, "backup verify"+sealed, 2, "--encryption-key-file")
-	run(t, "backup verify --encryption-key-file "+file(t, strings.Repeat("b2", 32))+sealed, 2, "--encryption-key-file")
-	s.run("backup run --once"+sealed, 2, "--encryption-key-file")
+	peer.Run(t, "backup verify"+sealed, 2, "--encryption-key-file")
+	peer.Run(t, "backup verify --encryption-key-file "+file(t, strings.Repeat("b2", 32))+sealed, 2, "--encryption-key-file")
+	s.Run("backup run --once"+sealed, 2, "--encryption-key-file")
 
 	with, without := startGuarded(t, peer.Options{}), startGuarded(t, peer.Options{})
-	with.run("backup restore --yes"+sealed+key, 0)
+	with.Run("backup restore --yes"+sealed+key, 0)
 	with.expect("orders", "confidential")
-	run(t, "topics --list"+with.as("ann"), 0, "orders")
-	without.run("backup restore --yes"+plain, 0, "SCRAM user ann")
-	run(t, "topics --list"+without.as("ann"), 1, "Authentication failed")
+	peer.Run(t, "topics --list"+with.as("ann"), 0, "orders")
+	without.Run("backup restore --yes"+plain, 0, "SCRAM user ann")
+	peer.Run(t, "topics --list"+without.as("ann"), 1, "Authentication failed")
 }

@@ -20,7 +20,7 @@ import (
 
 // content returns all that a restored topic must keep of its records.
 func (s *site) content(topic string) (lines []string) {
-	for _, r := range s.committed(topic) {
+	for _, r := range s.Committed(topic) {
 		lines = append(lines, fmt.Sprintf("%d %d %#v %#v %#v\n", r.Partition, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers))
 	}
 	return lines
@@ -35,14 +35,14 @@ func (s *site) expectContent(topic string, want []string) {
 
 // writeVariety writes to three partitions, and leaves a transaction open.
 func (s *site) writeVariety(topic string) {
-	ctx := s.patient()
-	must.Succeed(s.t, s.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(time.Second)).ProduceSync(ctx,
+	ctx := s.Patient()
+	must.Succeed(s.t, s.Client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(time.Second)).ProduceSync(ctx,
 		kgo.StringRecord("first"),
 		&kgo.Record{Key: []byte("null value"), Timestamp: time.UnixMilli(1000)},
 		&kgo.Record{Key: []byte{}, Value: []byte{}, Timestamp: time.Now().Add(50 * time.Minute)},
 		&kgo.Record{Partition: 2, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}, {Key: "h"}}},
 	).FirstErr())
-	c := s.client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
+	c := s.Client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
 	for _, fate := range []string{"committed", "aborted", "committed", "open"} {
 		must.Succeed(s.t, c.BeginTransaction())
 		must.Succeed(s.t, c.ProduceSync(ctx, &kgo.Record{Value: []byte(fate)}, &kgo.Record{Partition: 1, Value: []byte(fate)}).FirstErr())
@@ -58,36 +58,36 @@ func TestTopic(t *testing.T) {
 		s.create("orders", 4, "retention.ms=86400000")
 		s.create("stamped", 1, "message.timestamp.type=LogAppendTime", "cleanup.policy=compact,delete", "min.compaction.lag.ms=60000")
 		s.writeVariety("orders")
-		s.produce("stamped", 0, "a", "b")
-		s.run("configs --alter --topic orders --add-config message.timestamp.before.max.ms=1,message.timestamp.after.max.ms=1", 0)
-		s.run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
+		s.Produce("stamped", 0, "a", "b")
+		s.Run("configs --alter --topic orders --add-config message.timestamp.before.max.ms=1,message.timestamp.after.max.ms=1", 0)
+		s.Run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}`), 0)
 		s.Settle()
 		configsOf := func(topic string) string {
 			s.Settle()
-			_, list, _ := strings.Cut(s.run("configs --describe --topic "+topic, 0), "\n")
+			_, list, _ := strings.Cut(s.Run("configs --describe --topic "+topic, 0), "\n")
 			return list
 		}
 		orders, configs := s.content("orders"), configsOf("orders")
-		s.run("backup run --once --strict"+store, 0)
+		s.Run("backup run --once --strict"+store, 0)
 
 		restore := "backup restore --yes" + store + " --topic "
-		s.run(restore+"orders", 1, "has a topic orders", "keep it")
-		s.run(restore+"__transaction_state --as state", 1, "internal topic")
-		s.run(restore+"odrers", 1, "no other point")
-		s.run(restore+"stamped --as copy --replication-factor 2", 2, "INVALID_REPLICATION_FACTOR")
-		s.run(restore+"stamped --as copy --dry-run", 0, "2 committed records")
-		follow(t, s.run(restore+"stamped --as copy", 0))
+		s.Run(restore+"orders", 1, "has a topic orders", "keep it")
+		s.Run(restore+"__transaction_state --as state", 1, "internal topic")
+		s.Run(restore+"odrers", 1, "no other point")
+		s.Run(restore+"stamped --as copy --replication-factor 2", 2, "INVALID_REPLICATION_FACTOR")
+		s.Run(restore+"stamped --as copy --dry-run", 0, "2 committed records")
+		follow(t, s.Run(restore+"stamped --as copy", 0))
 		s.expectContent("copy", s.content("stamped"))
-		s.run(restore+"stamped --as copy", 1, "Applications may have written")
+		s.Run(restore+"stamped --as copy", 1, "Applications may have written")
 
-		s.run("topics --delete --topic orders", 0)
+		s.Run("topics --delete --topic orders", 0)
 		s.Settle()
-		s.run("backup run --once"+store, 0)
+		s.Run("backup run --once"+store, 0)
 		point := " --point " + pointsOf(t, store)[0]
-		s.run(restore+"orders", 1, point)
-		out := s.run(restore+"orders"+point, 0, "4 partitions", "Restored 7 records")
+		s.Run(restore+"orders", 1, point)
+		out := s.Run(restore+"orders"+point, 0, "4 partitions", "Restored 7 records")
 		s.expectContent("orders", orders)
-		s.await("configs --describe --topic orders", 0, " retention.ms=-1", " message.timestamp.before.max.ms=1 ")
+		s.Await("configs --describe --topic orders", 0, " retention.ms=-1", " message.timestamp.before.max.ms=1 ")
 		follow(t, out)
 		if got, want := configsOf("orders")+configsOf("copy"), configs+configsOf("stamped"); got != want {
 			t.Errorf("the configs are\n%s\nwant\n%s", got, want)
@@ -102,12 +102,12 @@ func TestTopicWithTrouble(t *testing.T) {
 	s, dir := startSite(t, 3, peer.Options{}), t.TempDir()
 	store := " --store file://" + dir
 	s.create("a-b", 3, "max.message.bytes=2000")
-	s.run("producer-perf-test --topic a-b --num-records 3000 --record-size 100 --throughput -1 --command-property batch.size=1000", 0)
-	s.run("backup run --once"+store, 0)
+	s.Run("producer-perf-test --topic a-b --num-records 3000 --record-size 100 --throughput -1 --command-property batch.size=1000", 0)
+	s.Run("backup run --once"+store, 0)
 	restore := "backup restore --yes --topic a-b" + store
 	begin := func(rate string) *process {
-		p := launch(t, tool(restore+" --as a.b --throttle "+rate+" --bootstrap-server "+s.servers()))
-		wait.Until(t, "the first records", func() bool { return slices.Max(s.offsets("a.b", latest)) > 0 })
+		p := launch(t, s.Command(restore+" --as a.b --throttle "+rate))
+		wait.Until(t, "the first records", func() bool { return slices.Max(s.StableOffsets("a.b")) > 0 })
 		return p
 	}
 	follow(t, begin("1").end(os.Interrupt))
@@ -120,7 +120,7 @@ func TestTopicWithTrouble(t *testing.T) {
 		t.Fatal(p.cmd.ProcessState)
 	}
 	s.Start(s.Nodes[0])
-	s.expect("a.b", s.values("a-b")...)
+	s.expect("a.b", s.Values("a-b")...)
 
 	packs, err := filepath.Glob(dir + "/packs/*/*/*")
 	must.Succeed(t, err)
@@ -128,6 +128,6 @@ func TestTopicWithTrouble(t *testing.T) {
 	must.Succeed(t, err)
 	b[len(b)/2]++
 	must.Succeed(t, os.WriteFile(packs[0], b, 0o600))
-	s.run(restore+" --as damaged", 2, filepath.Base(packs[0]))
-	s.run("topics --create --topic damaged", 0)
+	s.Run(restore+" --as damaged", 2, filepath.Base(packs[0]))
+	s.Run("topics --create --topic damaged", 0)
 }

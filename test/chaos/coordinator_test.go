@@ -56,7 +56,7 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	servers := strings.Join(c.Addrs(), ",")
+	servers := c.Servers()
 	run := func(args ...string) []string { return append([]string{binary}, args...) }
 	if out, err := command(t.Context(), run("topics", "--bootstrap-server", servers, "--create", "--topic", "elsewhere", "--replica-assignment", fmt.Sprint(c.Nodes[0].ID()))).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -41,10 +41,7 @@ func newKeyed(t *testing.T, properties ...string) *keyed {
 		"min.insync.replicas=2", "transaction.state.log.num.partitions=1", "log.flush.offset.checkpoint.interval.ms=1000", "log.initial.task.delay.ms=500",
 		"log.cleaner.backoff.ms=200", "log.retention.check.interval.ms=500", "highwater.scrub.bytes.per.second=1000000000")...)}
 	client := func(more ...kgo.Opt) *kgo.Client {
-		c, err := kgo.NewClient(append(more, kgo.SeedBrokers(k.Addrs()...), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(100*time.Millisecond))...)
-		k.must(err)
-		t.Cleanup(c.Close)
-		return c
+		return k.Client(append(more, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(100*time.Millisecond))...)
 	}
 	k.topics, k.plain, k.txn = nil, client(), client(kgo.TransactionalID("files"))
 	k.admin = kadm.NewClient(k.plain)

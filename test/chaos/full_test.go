@@ -36,10 +36,7 @@ func TestFullDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	connect := func(opts ...kgo.Opt) *kgo.Client {
-		cl, err := kgo.NewClient(append(append(impatient(), kgo.SeedBrokers(n.Addr()), kgo.ProducerBatchCompression(kgo.NoCompression())), opts...)...)
-		c.must(err)
-		t.Cleanup(cl.Close)
-		return cl
+		return c.Client(append(append(impatient(), kgo.ProducerBatchCompression(kgo.NoCompression())), opts...)...)
 	}
 	admin := kadm.NewClient(connect())
 	value := make([]byte, 200_000)
@@ -146,9 +143,8 @@ func TestAllDisksFull(t *testing.T) {
 	c.await(3)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.Addrs()...), kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute),
+	cl := c.Client(append(impatient(), kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute),
 		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
-	c.must(err)
 	defer cl.Close()
 	c.must(cl.BeginTransaction())
 	c.must(cl.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr())

@@ -13,10 +13,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -196,17 +194,12 @@ func newHintingCluster(t *testing.T, setup hintedSetup) (*cluster, clientAccess)
 		Software: peer.Highwater, Places: places(setup.nodes), FormatArgs: []string{"--add-scram", "SCRAM-SHA-256=[name=shop,password=secret]"},
 		Properties: append([]string{"min.insync.replicas=2"}, withHints...),
 	})}
-	configure := func(n peer.Node, lines ...string) {
-		old, err := os.ReadFile(n.Config())
-		c.must(err)
-		c.must(os.WriteFile(n.Config(), append(old, strings.Join(lines, "\n")+"\n"...), 0o644))
-	}
 	for _, n := range c.Nodes {
 		if setup.racks {
-			configure(n, fmt.Sprint("broker.rack=rack", n.ID()))
+			c.Configure(n, fmt.Sprint("broker.rack=rack", n.ID()))
 		}
 		if setup.hintsOff {
-			configure(n, "highwater.failover.client.hints.enable=false")
+			c.Configure(n, "highwater.failover.client.hints.enable=false")
 		}
 	}
 	if !setup.secure {
@@ -226,7 +219,7 @@ func newHintingCluster(t *testing.T, setup hintedSetup) (*cluster, clientAccess)
 		host := places(setup.nodes)[i].Host
 		cert := ca.Issue(t, host, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.ParseIP(host)} })
 		listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,CLIENT://%s:9094", n.Addr(), host)
-		configure(n,
+		c.Configure(n,
 			listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:SASL_SSL",
 			"ssl.keystore.location="+cert.File, "sasl.enabled.mechanisms=SCRAM-SHA-256",

@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -42,7 +41,7 @@ func (s *scene) startBackup() *backupRun {
 	out, err := os.Create(b.log)
 	s.must(err)
 	defer out.Close()
-	b.cmd = peer.Tool(peer.Highwater, "backup", "run", b.store, "--interval=5s", "--bootstrap-server", strings.Join(s.Addrs(), ","))
+	b.cmd = peer.Tool(peer.Highwater, "backup", "run", b.store, "--interval=5s", "--bootstrap-server", s.Servers())
 	b.cmd.Stdout, b.cmd.Stderr = out, out
 	s.must(b.cmd.Start())
 	s.t.Cleanup(func() {
@@ -153,8 +152,7 @@ func (r *region) committedRecords(topics []string) map[history.Partition][]*kgo.
 		return errors.Join(err, listed.Error())
 	})
 	maps.DeleteFunc(ends, func(_ history.Partition, end int64) bool { return end == 0 })
-	cl, err := kgo.NewClient(kgo.SeedBrokers(r.Addrs()...), kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
-	r.must(err)
+	cl := r.Client(kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	defer cl.Close()
 	records := map[history.Partition][]*kgo.Record{}
 	for len(ends) > 0 {

@@ -74,9 +74,7 @@ type region struct {
 }
 
 func newRegion(c *cluster) *region {
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.Addrs()...), kgo.ClientID(localClient))...)
-	c.must(err)
-	c.t.Cleanup(cl.Close)
+	cl := c.Client(append(impatient(), kgo.ClientID(localClient))...)
 	return &region{c, kadm.NewClient(cl), cl}
 }
 

@@ -66,14 +66,13 @@ func startRegions(t *testing.T, places []peer.Place, properties []string) (regio
 		}
 		c := &cluster{Cluster: peer.NewCluster(t, regionSize, o), t: t}
 		for i, n := range c.Nodes {
-			text, err := os.ReadFile(n.Config())
-			c.must(errors.Join(err, os.WriteFile(n.Config(), fmt.Appendf(text, "broker.rack=rack-%d\n", i%2), 0o644)))
+			c.Configure(n, fmt.Sprint("broker.rack=rack-", i%2))
 		}
 		c.Start()
 		c.Settle()
 		c.awaitTool("configs --alter --entity-type brokers --entity-default --add-config highwater.min.insync.racks=2,highwater.replace.lost.brokers.after.ms=3000", 0)
 		if regions != nil {
-			c.awaitTool("standby follow --yes --source "+strings.Join(regions[0].Addrs(), ","), 0)
+			c.awaitTool("standby follow --yes --source "+regions[0].Servers(), 0)
 		}
 		regions = append(regions, newRegion(c))
 	}

@@ -218,11 +218,7 @@ func lostQuorum(t *testing.T, rng *rand.Rand) (out recovery) {
 		}
 	}
 
-	own, err := os.ReadFile(left.Config())
-	if err != nil {
-		t.Fatal(err)
-	}
-	write(t, left.Config(), fmt.Sprintf("%s\ncontroller.quorum.voters=%d@%s\n", own, left.ID(), left.Controller()))
+	c.Configure(left, fmt.Sprintf("controller.quorum.voters=%d@%s", left.ID(), left.Controller()))
 	begin := time.Now()
 	said, err := peer.Tool(peer.Highwater, "quorum-recover", "--yes", "--controller", left.Config(), left.Data()).CombinedOutput()
 	if err != nil {

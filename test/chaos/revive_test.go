@@ -48,9 +48,8 @@ func revive(t *testing.T, first member) {
 	l := m.load(gentle)
 	// Each directory of each broker gets a partition without another replica.
 	createReplicated(t, m.Nodes[0].Addr(), "single", 6, 1)
-	client, err := kgo.NewClient(kgo.SeedBrokers(m.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond),
+	client := m.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(time.Minute))
-	m.must(err)
 	defer client.Close()
 	writeSingles := func(offset int64) {
 		for p := range int32(6) {

@@ -186,13 +186,11 @@ func TestLostRecords(t *testing.T) {
 	c := newCluster(t, "highwater.scrub.interval.ms=0", "highwater.http.listener=http://127.0.0.1:0")
 	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)
 	c.await(3)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	client := c.Client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ConsumeTopics(), kgo.FetchMaxWait(100*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond))
-	c.must(err)
 	defer client.Close()
 	padding := strings.Repeat(" ", 40_000) // the leader would serve a small record from memory
-	unfinished, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic(topic), kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
-	c.must(err)
+	unfinished := c.Client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 	defer unfinished.Close()
 	c.must(unfinished.BeginTransaction())
 	c.must(unfinished.ProduceSync(t.Context(), kgo.StringRecord("record 0")).FirstErr())
@@ -259,8 +257,7 @@ func (c *cluster) loseEnd() {
 	createReplicated(c.t, c.Nodes[0].Addr(), topic, 1, 3)
 	c.await(3)
 	c.Stop(c.Nodes[2])
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[0].Addr()), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	c.must(err)
+	client := c.Client(kgo.SeedBrokers(c.Nodes[0].Addr()), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer client.Close()
 	for _, value := range []string{"first", "last" + strings.Repeat(" ", 40_000)} {
 		c.must(client.ProduceSync(c.t.Context(), kgo.StringRecord(value)).FirstErr())

@@ -4,7 +4,6 @@ package chaos
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -27,11 +26,7 @@ func TestSecureRunningCluster(t *testing.T) {
 	roll := func(change func(i int) []string) {
 		t.Helper()
 		for i, n := range c.Nodes {
-			old, err := os.ReadFile(n.Config())
-			if err != nil {
-				t.Fatal(err)
-			}
-			write(t, n.Config(), string(old)+strings.Join(change(i), "\n")+"\n")
+			c.Configure(n, change(i)...)
 			if err := n.Stop(); err != nil {
 				t.Fatal(err)
 			}

@@ -46,17 +46,11 @@ func newWorkers(t *testing.T, configs string) *workers {
 		}
 	}
 	c.await(3)
-	return &workers{cluster: c, ctx: ctx}
-}
-
-func (w *workers) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.Addrs()...), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.FetchMaxWait(50*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
-	if err != nil {
-		w.t.Fatal(err)
+	c.ClientOptions = []kgo.Opt{
+		kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(50 * time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	}
-	w.t.Cleanup(cl.Close)
-	return cl
+	return &workers{cluster: c, ctx: ctx}
 }
 
 // produce writes the next n numbers, to one partition after another.
@@ -65,7 +59,7 @@ func (w *workers) produce(n int) {
 	for ; len(records) < n; w.produced++ {
 		records = append(records, &kgo.Record{Topic: topic, Partition: int32(w.produced % 3), Key: []byte("k"), Value: []byte(strconv.Itoa(w.produced))})
 	}
-	if err := w.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(w.ctx, records...).FirstErr(); err != nil {
+	if err := w.Client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(w.ctx, records...).FirstErr(); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -89,7 +83,7 @@ func TestShareGroupKill(t *testing.T) {
 		w.produce(600)
 		earlier := maps.Clone(confirmed)
 		var failed atomic.Bool
-		member := w.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics(topic), kgo.ShareMaxRecords(20), kgo.ShareMaxRecordsStrict(),
+		member := w.Client(kgo.ShareGroup("workers"), kgo.ConsumeTopics(topic), kgo.ShareMaxRecords(20), kgo.ShareMaxRecordsStrict(),
 			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { failed.CompareAndSwap(false, !results.Ok()) }))
 		for len(accepted) < w.produced {
 			records, batch := w.poll(member), map[string]bool{}
@@ -124,7 +118,7 @@ func TestShareGroupKill(t *testing.T) {
 	if len(confirmed) < w.produced/2 {
 		t.Errorf("only %d of %d acknowledgements were confirmed", len(confirmed), w.produced)
 	}
-	admin := kadm.NewClient(w.client())
+	admin := kadm.NewClient(w.Client())
 	wait.Until(t, "the state to be pruned", func() (pruned bool) {
 		starts, err := admin.ListStartOffsets(w.ctx, "__share_group_state")
 		if w.ctx.Err() != nil {
@@ -140,7 +134,7 @@ func TestDeadLetterQueue(t *testing.T) {
 	t.Parallel()
 	w := newWorkers(t, "share.delivery.count.limit=2,errors.deadletterqueue.topic.name=dlq.w,errors.deadletterqueue.copy.record.enable=true")
 	w.produce(3)
-	member := w.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics(topic))
+	member := w.Client(kgo.ShareGroup("workers"), kgo.ConsumeTopics(topic))
 	for deliveries := 0; deliveries < 4; {
 		for _, x := range w.poll(member) {
 			x.Ack([]kgo.AckStatus{kgo.AckAccept, kgo.AckReject, kgo.AckRelease}[x.Partition])
@@ -156,7 +150,7 @@ func TestDeadLetterQueue(t *testing.T) {
 		"1": fmt.Sprintf(format, 1, "Offset rejected by client."),
 		"2": fmt.Sprintf(format, 2, "Offset delivery count exceeded the threshold."),
 	}, map[string]string{}
-	for reader := w.client(kgo.ConsumeTopics("dlq.w"), kgo.MetadataMaxAge(200*time.Millisecond)); len(got) < len(want); {
+	for reader := w.Client(kgo.ConsumeTopics("dlq.w"), kgo.MetadataMaxAge(200*time.Millisecond)); len(got) < len(want); {
 		for _, x := range w.poll(reader) {
 			got[string(x.Value)] = fmt.Sprintf("%s %s", x.Key, x.Headers)
 		}

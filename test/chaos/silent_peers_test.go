@@ -63,11 +63,9 @@ func newTransactor(t *testing.T, coordinators, replicas []int32) *transactor {
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	t.Cleanup(cancel)
 	// The producer never gives up a write, which would hide that its leader waits.
-	client, err := kgo.NewClient(kgo.WithContext(ctx), kgo.SeedBrokers(m.Nodes[1].Addr()), kgo.TransactionalID("x"),
+	client := m.Client(kgo.WithContext(ctx), kgo.SeedBrokers(m.Nodes[1].Addr()), kgo.TransactionalID("x"),
 		kgo.TransactionTimeout(10*time.Minute), kgo.ProduceRequestTimeout(time.Hour), kgo.RetryTimeout(time.Hour),
 		kgo.RequestTimeoutOverhead(2*time.Second), kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(time.Second))
-	m.must(err)
-	t.Cleanup(client.Close)
 	return &transactor{m, ctx, client}
 }
 

@@ -31,12 +31,6 @@ func TestUncleanElection(t *testing.T) {
 	}
 	m := newMixture(t, false, ours, ours, winner, ours, member{software: peer.Highwater, roles: controller})
 	old, stable := m.members[0], m.members[3]
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	tool := func(name string, args ...string) (stdout, stderr string) {
 		t.Helper()
 		var out, errs strings.Builder
@@ -64,12 +58,9 @@ func TestUncleanElection(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	client := func(options ...kgo.Opt) *kgo.Client {
-		c, err := kgo.NewClient(append(options, kgo.SeedBrokers(stable.Addr()), kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(50*time.Millisecond))...)
-		must(err)
-		t.Cleanup(c.Close)
-		return c
+		return m.Client(append(options, kgo.SeedBrokers(stable.Addr()), kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(50*time.Millisecond))...)
 	}
-	send := func(c *kgo.Client, value string) { must(c.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr()) }
+	send := func(c *kgo.Client, value string) { m.must(c.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr()) }
 	read := func(want ...string) {
 		t.Helper()
 		c := client(kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -84,20 +75,20 @@ func TestUncleanElection(t *testing.T) {
 	}
 	plain, transactional := client(), client(kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute))
 	send(plain, "everywhere")
-	must(m.members[1].Kill())
+	m.must(m.members[1].Kill())
 	m.await(2)
-	must(transactional.BeginTransaction())
+	m.must(transactional.BeginTransaction())
 	send(transactional, "unmarked")
 	send(plain, "kept")
-	must(m.members[2].Kill())
+	m.must(m.members[2].Kill())
 	m.await(1)
-	must(transactional.EndTransaction(ctx, kgo.TryCommit))
+	m.must(transactional.EndTransaction(ctx, kgo.TryCommit))
 	wait.Until(m.t, "the marker", func() bool {
 		a, err := call(stable.Addr(), &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"x"}}, 0)
 		return err == nil && a.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State == "CompleteCommit"
 	})
 	send(plain, "lost")
-	must(old.Kill())
+	m.must(old.Kill())
 	m.Start(m.members[1:3]...)
 	wait.Until(m.t, "two candidates and no leader", func() bool {
 		return !slices.ContainsFunc(m.Live(), func(n peer.Node) bool {
@@ -116,7 +107,7 @@ func TestUncleanElection(t *testing.T) {
 
 	m.Start(old)
 	m.await(3)
-	must(old.Stop())
+	m.must(old.Stop())
 	contains(old.Output(), "lacks offsets 3 to 4")
 	const name = "00000000000000000003.to-4.epoch-1.diverged"
 	out, _ = tool("fsck", old.Data())

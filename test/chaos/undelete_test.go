@@ -109,12 +109,9 @@ func newUndeletion(t *testing.T) *undeletion {
 }
 
 func (u *undeletion) client(more ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(more, kgo.SeedBrokers(u.Addrs()[:2]...), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1),
+	return u.Client(append(more, kgo.SeedBrokers(u.Addrs()[:2]...), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }), kgo.RequestRetries(300),
 		kgo.FetchMaxWait(100*time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	u.must(err)
-	u.t.Cleanup(c.Close)
-	return c
 }
 
 func (u *undeletion) acknowledged(r *kgo.Record, err error) {

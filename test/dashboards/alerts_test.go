@@ -83,8 +83,8 @@ func expressions(t *testing.T) (all []string) {
 
 // startLoad writes to the topic orders and reads it in a group, until the test ends.
 func startLoad(c *cluster) {
-	producer := c.client()
-	consumer := c.client(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("orders"), kgo.AutoCommitInterval(100*time.Millisecond))
+	producer := c.Client()
+	consumer := c.Client(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("orders"), kgo.AutoCommitInterval(100*time.Millisecond))
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
 	ctx := c.t.Context()
@@ -109,13 +109,13 @@ func TestAlerts(t *testing.T) {
 	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: disk, Properties: append(peer.TieredInDir(t.TempDir(), 3),
 		"replica.fetch.max.bytes=1", "group.initial.rebalance.delay.ms=0", "highwater.log.dir.reserve.bytes=1048576",
 	)}, "")
-	p, cl := startPrometheus(t, c.http), c.client()
+	p, cl := startPrometheus(t, c.http), c.Client()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
 	c.create(cl, "orders", []int32{1, 2}, "remote.storage.enable=true")
 	c.create(cl, "throttled", []int32{1, 2, 3}, "leader.replication.throttled.replicas=*")
 	startLoad(c)
-	transactional := c.client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
+	transactional := c.Client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
 	must.Succeed(t, transactional.BeginTransaction())
 	must.Succeed(t, produce(ctx, transactional, "orders", 1))
 	must.Succeed(t, transactional.EndTransaction(ctx, kgo.TryCommit))
@@ -174,7 +174,7 @@ func TestAlerts(t *testing.T) {
 // failBeforeCommit lets three members in turn join a group, read, and leave without a commit.
 func (c *cluster) failBeforeCommit(ctx context.Context, group, topic string) {
 	for range 3 {
-		member := c.client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+		member := c.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
 		must.Succeed(c.t, member.PollFetches(ctx).Err())
 		must.Succeed(c.t, member.LeaveGroupContext(ctx))
 	}

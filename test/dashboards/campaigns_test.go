@@ -73,12 +73,12 @@ func (c *cluster) counters() map[string]float64 {
 // measure returns the counters of two nodes after a fixed load.
 func measure(t *testing.T, software peer.Software, agent string) map[string]float64 {
 	c := startCluster(t, 2, peer.Options{Software: software, Home: t.TempDir()}, agent)
-	ctx, cl := t.Context(), c.client()
+	ctx, cl := t.Context(), c.Client()
 	c.create(cl, "copied", []int32{1, 2})
 	c.create(cl, "single", []int32{2})
 	c.create(cl, "zipped", []int32{1}, "compression.type=gzip")
 	c.create(cl, "small", []int32{1}, "max.message.bytes=150")
-	transactional, plain := c.client(kgo.TransactionalID("t")), c.client(kgo.DisableIdempotentWrite())
+	transactional, plain := c.Client(kgo.TransactionalID("t")), c.Client(kgo.DisableIdempotentWrite())
 	var id kadm.TopicID
 	wait.For(t, "the topic's ID", func() error {
 		topics, err := kadm.NewClient(cl).ListTopics(ctx, "single")
@@ -164,7 +164,7 @@ func TestScrapeTime(t *testing.T) {
 		return
 	}
 	c := startCluster(t, 1, peer.Options{Software: peer.Highwater, Home: t.TempDir()}, "")
-	admin := kadm.NewClient(c.client())
+	admin := kadm.NewClient(c.Client())
 	var offsets kadm.Offsets
 	for i := range *partitions / 100 {
 		name := fmt.Sprintf("orders.region-%03d", i)

@@ -6,14 +6,11 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
@@ -45,40 +42,30 @@ func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
 		if o.Software == peer.Kafka {
 			e.Env = []string{fmt.Sprintf("KAFKA_OPTS=-javaagent:%s=host=127.0.0.1,port=%d,discoveryEnabled=false", agent, ports[i])}
 		}
-		properties, err := os.ReadFile(f.Config())
-		must.Succeed(t, err)
-		must.Succeed(t, os.WriteFile(f.Config(), fmt.Appendf(properties, "\nhighwater.http.listener=http://%s\n", c.http[i]), 0o644))
 		nodes = append(nodes, peer.Open(t, e))
 	}
-	c.Cluster = peer.Adopt(t, nodes...)
+	c.adopt(nodes...)
+	for i, n := range c.Nodes {
+		c.Configure(n, "highwater.http.listener=http://"+c.http[i])
+	}
 	c.Start()
 	return c
 }
 
-func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
-	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{
+// adopt makes these the nodes of the cluster.
+func (c *cluster) adopt(nodes ...peer.Node) {
+	c.Cluster = peer.Adopt(c.t, nodes...)
+	c.ClientOptions = []kgo.Opt{
 		kgo.SeedBrokers(c.Nodes[0].Addr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.WithContext(c.t.Context()), // or Close would wait for brokers that the test has killed
-	}, options...)...)
-	must.Succeed(c.t, err)
-	c.t.Cleanup(cl.Close)
-	return cl
+	}
 }
 
 // create creates a topic with one partition on these brokers.
 func (c *cluster) create(cl *kgo.Client, name string, replicas []int32, configs ...string) {
 	c.t.Helper()
-	topic := peer.NewTopic(name, -1, -1, configs...)
-	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	wait.For(c.t, "the creation of "+name, func() error {
-		resp, err := peer.CreateTopics(topic).RequestWith(c.t.Context(), cl)
-		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
-			return err
-		}
-		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-	})
+	must.Succeed(c.t, peer.EnsureTopics(c.t.Context(), cl, peer.NewTopicOn(name, replicas, configs...)))
 }
 
 // produce writes a batch of records with 100 bytes each.

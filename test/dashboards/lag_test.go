@@ -42,7 +42,7 @@ func TestLagAlerts(t *testing.T) {
 func TestLossIsLogged(t *testing.T) {
 	// The console's history would ask about the lag, and so find the loss too.
 	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: t.TempDir(), Properties: []string{"highwater.console.access=none"}}, "")
-	cl := c.client()
+	cl := c.Client()
 	for id := int32(1); id <= 3; id++ {
 		topic := fmt.Sprint("t", id)
 		c.create(cl, topic, []int32{id})
@@ -91,10 +91,8 @@ func (c *lagCampaign) named(part string) []string {
 	return slices.DeleteFunc(slices.Clone(c.names), func(name string) bool { return !strings.Contains(name, part) })
 }
 
-func (c *lagCampaign) brokers() string { return strings.Join(c.Addrs(), ",") }
-
 func (c *lagCampaign) configure(entity, name string, change ...string) {
-	run(c.t, peer.Tool(peer.Highwater, "configs", append([]string{"--bootstrap-server", c.brokers(), "--alter", "--entity-type", entity, "--entity-name", name}, change...)...))
+	run(c.t, peer.Tool(peer.Highwater, "configs", append([]string{"--bootstrap-server", c.Servers(), "--alter", "--entity-type", entity, "--entity-name", name}, change...)...))
 }
 
 // pause returns false when the test has ended.
@@ -111,11 +109,11 @@ func (c *lagCampaign) startConsumers() {
 	for _, name := range c.named(".share.") {
 		c.configure("groups", name, "--add-config", "share.isolation.level=read_committed,share.auto.offset.reset=earliest")
 	}
-	java, err := peer.Java("consumers/Consumers.java", append([]string{c.brokers()}, c.named("java.")...)...)
+	java, err := peer.Java("consumers/Consumers.java", append([]string{c.Servers()}, c.named("java.")...)...)
 	must.Succeed(c.t, err)
 	python, err := peer.Python()
 	must.Succeed(c.t, err)
-	for _, cmd := range []*exec.Cmd{java, exec.Command(python, append([]string{"consumers/consumers.py", c.brokers()}, c.named("librdkafka.")...)...)} {
+	for _, cmd := range []*exec.Cmd{java, exec.Command(python, append([]string{"consumers/consumers.py", c.Servers()}, c.named("librdkafka.")...)...)} {
 		cmd.Stderr = os.Stderr
 		must.Succeed(c.t, cmd.Start())
 		c.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
@@ -159,7 +157,7 @@ type verdict struct {
 
 func (c *lagCampaign) verdicts() map[string]verdict {
 	// While a broker restarts, the tool may fail, or leave groups out. The callers ask again.
-	out, _ := peer.Tool(peer.Highwater, "lag", "--bootstrap-server", c.brokers(), "--json").Output()
+	out, _ := peer.Tool(peer.Highwater, "lag", "--bootstrap-server", c.Servers(), "--json").Output()
 	var report struct{ Groups []verdict }
 	_ = json.Unmarshal(out, &report)
 	all := map[string]verdict{}
@@ -197,7 +195,7 @@ func TestLagCauses(t *testing.T) {
 	c := startLagCampaign(t, "none", "no-members", "rebalancing", "transaction", "stuck", "throttled", "offline", "slow")
 	// Without a membership there is no rebalance, and a hung consumer is like one that ended.
 	c.names = slices.DeleteFunc(c.names, func(name string) bool { return name == "java.assign.rebalancing" || name == "java.assign.stuck" })
-	cl := c.client()
+	cl := c.Client()
 	for _, name := range c.names {
 		replicas := []int32{1, 2}
 		if caseOf(name) == "offline" {
@@ -225,7 +223,7 @@ func TestLagCauses(t *testing.T) {
 	for _, name := range c.named(".throttled") {
 		c.configure("clients", name, "--add-config", "consumer_byte_rate=500")
 	}
-	forgotten := c.client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
+	forgotten := c.Client(kgo.TransactionalID("forgotten"), kgo.TransactionTimeout(15*time.Minute))
 	must.Succeed(t, c.transact(forgotten, c.named(".transaction")))
 	broken.Store(true)
 	began, left := time.Now(), slices.Clone(c.names)
@@ -257,12 +255,12 @@ func TestLagCauses(t *testing.T) {
 
 func TestHealthyGroups(t *testing.T) {
 	c := startLagCampaign(t, "transactions", "compacted", "old", "quiet", "quiet-expiring")
-	cl := c.client()
+	cl := c.Client()
 	for i, name := range c.names {
 		configs := map[string][]string{"compacted": {"cleanup.policy=compact", "segment.ms=5000", "min.cleanable.dirty.ratio=0.01"}}[caseOf(name)]
 		c.create(cl, name, []int32{1, 2, 3, 1, 2}[i%3:i%3+3], configs...)
 	}
-	transactional := c.client(kgo.TransactionalID("healthy"))
+	transactional := c.Client(kgo.TransactionalID("healthy"))
 	for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} { // the quiet topics end like this
 		must.Succeed(t, c.transact(transactional, c.names))
 		must.Succeed(t, transactional.EndTransaction(t.Context(), end))

@@ -45,7 +45,7 @@ func startExported(t *testing.T, software peer.Software, jar, javaOptions string
 	e := &exported{&cluster{t: t}, filepath.Join(n.Home(), "rules.yml"), fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1])}
 	e.use("rules: []")
 	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
-	e.Cluster = peer.Adopt(t, peer.Open(t, peer.Existing{Software: software, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller()),
+	e.adopt(peer.Open(t, peer.Existing{Software: software, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller()),
 		Env: []string{"KAFKA_HEAP_OPTS=-Xms2G -Xmx2G", fmt.Sprintf("KAFKA_OPTS=%s -javaagent:%s=%s:%s -javaagent:%s=host=127.0.0.1,port=%d,discoveryEnabled=false",
 			javaOptions, jar, e.metrics, e.file, installAgent(t, "jolokia"), ports[1])}}))
 	e.Start()
@@ -128,14 +128,14 @@ func (e *exported) attributes() set {
 
 // load makes the node register the MBeans of topics, groups and quotas.
 func (e *exported) load() {
-	ctx, cl := e.t.Context(), e.client()
+	ctx, cl := e.t.Context(), e.Client()
 	_, err := kadm.NewClient(cl).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
 		Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1e9}, {Key: "consumer_byte_rate", Value: 1e9}}}})
 	must.Succeed(e.t, err)
 	for _, topic := range []string{"plain", "Orders.eu-1"} {
 		e.create(cl, topic, []int32{1})
 		must.Succeed(e.t, produce(ctx, cl, topic, 10))
-		must.Succeed(e.t, e.client(kgo.ConsumeTopics(topic)).PollFetches(ctx).Err())
+		must.Succeed(e.t, e.Client(kgo.ConsumeTopics(topic)).PollFetches(ctx).Err())
 		e.commit(cl, "g", topic, 1)
 	}
 }
@@ -205,7 +205,7 @@ func (e *exported) cpu() time.Duration {
 func scrapeTimes(t *testing.T, software peer.Software, jar string, files map[string]string) map[string][2]time.Duration {
 	e := startExported(t, software, jar, "-XX:TieredStopAtLevel=4")
 	defer func() { must.Succeed(t, e.Nodes[0].Kill()) }()
-	cl, medians := e.client(kgo.DisableIdempotentWrite(), kgo.ProducerLinger(50*time.Millisecond)), map[string][2]time.Duration{}
+	cl, medians := e.Client(kgo.DisableIdempotentWrite(), kgo.ProducerLinger(50*time.Millisecond)), map[string][2]time.Duration{}
 	for i := range *partitions / 100 {
 		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 100, 1, nil, fmt.Sprint("orders.region-", i))
 		must.Succeed(t, err)

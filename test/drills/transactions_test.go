@@ -52,11 +52,8 @@ func lostCommitMarkers(c *cluster) {
 
 // transactional returns a producer that uses only these versions of the requests.
 func (c *cluster) transactional(id string, versions *kversion.Versions) *kgo.Client {
-	producer, err := kgo.NewClient(kgo.SeedBrokers(c.bootstrap()), kgo.TransactionalID(id), kgo.MaxVersions(versions),
+	return c.nodes.Client(kgo.SeedBrokers(c.bootstrap()), kgo.TransactionalID(id), kgo.MaxVersions(versions),
 		kgo.DisableClientMetrics(), kgo.RetryTimeout(wait.Patience))
-	c.must(err)
-	c.t.Cleanup(producer.Close)
-	return producer
 }
 
 // transfer commits one record to each partition.

@@ -55,20 +55,11 @@ func newTrial(t *testing.T, nodes int, s settings) *trial {
 	r.config, err = s.parse()
 	r.must("parse the properties", err)
 	r.cluster = peer.NewCluster(t, nodes, peer.Options{Software: peer.Highwater, Properties: s.lines(), Places: []peer.Place{limited, limited}})
+	r.cluster.ClientOptions = []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })}
 	r.cluster.Start()
-	var cancel context.CancelFunc
-	r.ctx, cancel = context.WithTimeout(t.Context(), wait.Patience)
-	t.Cleanup(cancel)
-	r.client = r.newClient()
+	r.ctx = r.cluster.Patient()
+	r.client = r.cluster.Client()
 	return r
-}
-
-func (r *trial) newClient(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(r.cluster.Addrs()...), kgo.MetadataMinAge(10*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
-	r.must("create a client", err)
-	r.t.Cleanup(c.Close)
-	return c
 }
 
 func (r *trial) run(lacking need) {
@@ -91,7 +82,7 @@ func (r *trial) run(lacking need) {
 		r.stop()
 		return
 	}
-	open := r.newClient(kgo.TransactionalID("x"), kgo.TransactionTimeout(r.config.TransactionMaxTimeout()))
+	open := r.cluster.Client(kgo.TransactionalID("x"), kgo.TransactionTimeout(r.config.TransactionMaxTimeout()))
 	r.must("begin a transaction", open.BeginTransaction())
 	r.produce(open, "4")
 	r.join()
@@ -189,7 +180,7 @@ func (r *trial) produce(c *kgo.Client, value string) {
 func (r *trial) expectRecords(want []string) {
 	r.t.Helper()
 	topics := r.topicNames()
-	c := r.newClient(kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
+	c := r.cluster.Client(kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
 	defer c.Close()
 	got := map[string][]string{}
 	for _, topic := range topics {

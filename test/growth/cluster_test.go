@@ -4,7 +4,6 @@ package growth
 
 import (
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -16,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,13 +42,14 @@ func start(t *testing.T, nodes int, properties ...string) *cluster {
 
 func configure(t *testing.T, nodes int, properties ...string) *cluster {
 	c := &cluster{t: t, Cluster: peer.NewCluster(t, nodes, peer.Options{Software: peer.Highwater, Properties: properties})}
+	c.ClientOptions = []kgo.Opt{
+		kgo.MetadataMinAge(200 * time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}
 	var err error
 	c.ports, err = freeport.Find(nodes)
 	must.Succeed(t, err)
 	for i, n := range c.Nodes {
-		text, err := os.ReadFile(n.Config())
-		must.Succeed(t, err)
-		must.Succeed(t, os.WriteFile(n.Config(), fmt.Appendf(text, "highwater.http.listener=http://127.0.0.1:%d\n", c.ports[i]), 0o644))
+		c.Configure(n, fmt.Sprint("highwater.http.listener=http://127.0.0.1:", c.ports[i]))
 	}
 	return c
 }
@@ -58,30 +57,11 @@ func configure(t *testing.T, nodes int, properties ...string) *cluster {
 func (c *cluster) start() {
 	c.Start()
 	c.Settle()
-	var err error
-	c.admin, err = c.client(kgo.WithContext(c.t.Context()))
-	must.Succeed(c.t, err)
-	c.t.Cleanup(c.admin.Close)
-}
-
-func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(200*time.Millisecond), kgo.UnknownTopicRetries(-1),
-		kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	c.admin = c.Client(kgo.WithContext(c.t.Context()))
 }
 
 func (c *cluster) create(topics ...kmsg.CreateTopicsRequestTopic) error {
-	return wait.Poll(func() error {
-		resp, err := peer.CreateTopics(topics...).RequestWith(c.t.Context(), c.admin)
-		if err != nil {
-			return err
-		}
-		for _, t := range resp.Topics {
-			if t.ErrorCode != kerr.TopicAlreadyExists.Code {
-				err = errors.Join(err, kerr.ErrorForCode(t.ErrorCode))
-			}
-		}
-		return err
-	})
+	return peer.EnsureTopics(c.t.Context(), c.admin, topics...)
 }
 
 func (c *cluster) get(n peer.Node, path string) []byte {

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 
@@ -37,15 +36,12 @@ func startSecured(t *testing.T, protocol string, memory int) *secured {
 	c.roots.AddCert(ca.Cert)
 	n := c.Nodes[0]
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,CLIENT://%s", n.Addr(), c.address)
-	text, err := os.ReadFile(n.Config())
-	must.Succeed(t, err)
-	must.Succeed(t, os.WriteFile(n.Config(), append(text, strings.Join([]string{
-		listeners + ",CONTROLLER://" + n.Controller(), "advertised." + listeners,
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:" + protocol,
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + ca.Issue(t, "node").File, "sasl.enabled.mechanisms=PLAIN",
+	c.Configure(n,
+		listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:"+protocol,
+		"ssl.keystore.type=PEM", "ssl.keystore.location="+ca.Issue(t, "node").File, "sasl.enabled.mechanisms=PLAIN",
 		`listener.name.client.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_app="p";`,
-		fmt.Sprint("queued.max.request.bytes=", memory), fmt.Sprint("socket.request.max.bytes=", min(memory, 100<<20)), "",
-	}, "\n")...), 0o644))
+		fmt.Sprint("queued.max.request.bytes=", memory), fmt.Sprint("socket.request.max.bytes=", min(memory, 100<<20)))
 	c.start()
 	must.Succeed(t, c.create(peer.NewTopic("large", 1, 1)))
 	return c

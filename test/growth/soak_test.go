@@ -202,7 +202,7 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 
 // write numbers the records of each partition of the steady topics.
 func (s *soak) write(ctx context.Context) {
-	cl, err := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := s.NewClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		s.t.Error(err)
 		return
@@ -229,7 +229,7 @@ func (s *soak) write(ctx context.Context) {
 
 // consume verifies that each numbered record arrives once, and in order.
 func (s *soak) consume(ctx context.Context) {
-	cl, err := s.client(kgo.ConsumeTopics("plain", "tiered"), kgo.FetchMaxWait(500*time.Millisecond))
+	cl, err := s.NewClient(kgo.ConsumeTopics("plain", "tiered"), kgo.FetchMaxWait(500*time.Millisecond))
 	if err != nil {
 		s.t.Error(err)
 		return

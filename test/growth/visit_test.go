@@ -48,7 +48,7 @@ func (c *cluster) visit(number int) error {
 	default:
 		opts = append(opts, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name, "quiet"), kgo.DisableAutoCommit())
 	}
-	cl, err := c.client(opts...)
+	cl, err := c.NewClient(opts...)
 	if err != nil {
 		return err
 	}

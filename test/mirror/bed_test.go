@@ -83,7 +83,7 @@ func bedOf(a, b *cluster, m mode, lines ...string) *bed {
 	a.t.Helper()
 	peer.ClusterOf(a.t, slices.Concat(a.Nodes, b.Nodes)...).Start()
 	file := []string{
-		"clusters=A,B", "A.bootstrap.servers=" + strings.Join(a.Addrs(), ","), "B.bootstrap.servers=" + strings.Join(b.Addrs(), ","),
+		"clusters=A,B", "A.bootstrap.servers=" + a.Servers(), "B.bootstrap.servers=" + b.Servers(),
 		"A->B.enabled=true", "sync.group.offsets.enabled=true", fmt.Sprint("offset.lag.max=", lagMax),
 	}
 	for _, prefix := range []string{"", "offset-syncs.topic.", "checkpoints.topic.", "heartbeats.topic.", "config.storage.", "offset.storage.", "status.storage."} {

@@ -140,7 +140,7 @@ func TestHoles(t *testing.T) {
 		b := bedOf(newCluster(t, "A", peer.Highwater, 1, backoff), newCluster(t, "B", peer.Highwater, 1), m)
 		b.a.createTopic("markers", 1)
 		b.a.createTopic("compacted", 1, "segment.ms=60000")
-		producer, err := b.a.newClient(kgo.TransactionalID("markers"))
+		producer, err := b.a.NewClient(kgo.TransactionalID("markers"))
 		must.Succeed(t, err)
 		defer producer.Close()
 		var txn, table []*kgo.Record

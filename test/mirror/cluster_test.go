@@ -40,20 +40,14 @@ func newCluster(t *testing.T, alias string, software peer.Software, size int, pr
 		"group.min.session.timeout.ms=1000", fmt.Sprint("min.insync.replicas=", min(size, 2)),
 	}, properties...)
 	c := &cluster{Cluster: peer.NewCluster(t, size, peer.Options{Software: software, ClusterID: clusterIDs[alias], Properties: properties}), t: t, alias: alias}
-	var err error
-	c.client, err = c.newClient()
-	must.Succeed(t, err)
-	t.Cleanup(c.client.Close)
+	// Clients notice changes of the cluster quickly.
+	c.ClientOptions = []kgo.Opt{
+		kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
+	}
+	c.client = c.Client()
 	c.admin = kadm.NewClient(c.client)
 	return c
-}
-
-// newClient returns a client that notices changes of the cluster quickly.
-func (c *cluster) newClient(more ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.Addrs()...), kgo.UnknownTopicRetries(1000), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
-	}, more...)...)
 }
 
 func (c *cluster) createTopic(name string, partitions int32, configs ...string) {

@@ -61,7 +61,7 @@ func (c *cluster) load() (stop func()) {
 		return repeat(c.t, 50*time.Millisecond, func() {
 			if client == nil {
 				var err error
-				if client, err = c.newClient(options...); err != nil {
+				if client, err = c.NewClient(options...); err != nil {
 					c.t.Error(err)
 					return
 				}

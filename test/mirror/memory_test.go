@@ -39,7 +39,7 @@ func TestMemory(t *testing.T) {
 		value := make([]byte, 16<<10)
 		rand.NewChaCha8([32]byte{}).Read(value[:len(value)/10])
 		for half, codec := range []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression()} {
-			producer, err := b.a.newClient(kgo.ProducerBatchCompression(codec))
+			producer, err := b.a.NewClient(kgo.ProducerBatchCompression(codec))
 			must.Succeed(t, err)
 			defer producer.Close()
 			for mib := range *backlog / 2 {

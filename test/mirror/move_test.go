@@ -160,7 +160,7 @@ func (a *application) consume(stay int, c *cluster, topics []*side) (stop func()
 		s.now() // waits until the topic exists
 		names = append(names, s.topic)
 	}
-	client, err := c.newClient(slices.Concat(a.options, []kgo.Opt{kgo.ConsumerGroup(a.group), kgo.ConsumeTopics(names...), kgo.DisableAutoCommit(),
+	client, err := c.NewClient(slices.Concat(a.options, []kgo.Opt{kgo.ConsumerGroup(a.group), kgo.ConsumeTopics(names...), kgo.DisableAutoCommit(),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(200 * time.Millisecond)})...)
 	must.Succeed(t, err)
 	leave := sync.OnceFunc(client.Close)

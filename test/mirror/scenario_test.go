@@ -75,7 +75,7 @@ func playScenario(b *bed, prefix string) peer.Node {
 		for i := range txn.n {
 			records = append(records, &kgo.Record{Topic: "txns", Key: fmt.Append(nil, txn.id, "-", i), Value: fmt.Append(nil, txn.end, " ", i)})
 		}
-		producer, err := a.newClient(kgo.TransactionalID(txn.id))
+		producer, err := a.NewClient(kgo.TransactionalID(txn.id))
 		must.Succeed(t, err)
 		err = transact(t.Context(), producer, txn.end == "commit", records...)
 		producer.Close()

@@ -4,7 +4,6 @@ package mirror
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -48,11 +47,7 @@ func TestSecureClusters(t *testing.T) {
 		"A.ssl.truststore.type=PEM", "A.ssl.truststore.location="+ca.File,
 		"B.bootstrap.servers="+targetAddr, "B.security.protocol=SASL_PLAINTEXT", "B.sasl.mechanism=SCRAM-SHA-256",
 		"B."+scram+` username="mirror" password="mirror-secret";`)
-	out, err := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", target.Addrs()[0], "--alter", "--entity-type", "users",
-		"--entity-name", "mirror", "--add-config", "SCRAM-SHA-256=[password=mirror-secret]").CombinedOutput()
-	if err != nil {
-		t.Fatalf("configs: %v\n%s", err, out)
-	}
+	target.Run("configs --alter --entity-type users --entity-name mirror --add-config SCRAM-SHA-256=[password=mirror-secret]", 0)
 	source.grant("User:CN=mirror", sourceGrants)
 	target.grant("User:mirror", targetGrants)
 
@@ -85,9 +80,7 @@ func (c *cluster) addListener(protocol string, properties ...string) string {
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,SECURE://%s", n.Addr(), addr)
 	properties = append(properties, listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:"+protocol)
-	old, err := os.ReadFile(n.Config())
-	must.Succeed(c.t, err)
-	must.Succeed(c.t, os.WriteFile(n.Config(), append(old, strings.Join(properties, "\n")+"\n"...), 0o600))
+	c.Configure(n, properties...)
 	return addr
 }
 

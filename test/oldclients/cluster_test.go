@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -53,11 +52,8 @@ func start(t *testing.T, software peer.Software, nodes int, properties ...string
 	must.Succeed(t, err)
 	for i, n := range c.Nodes {
 		c.logins = append(c.logins, fmt.Sprint("127.0.0.1:", ports[i]))
-		text, err := os.ReadFile(n.Config())
-		must.Succeed(t, err)
 		listeners := fmt.Sprintf("PLAINTEXT://%s,LOGIN://%s", n.Addr(), c.logins[i])
-		text = fmt.Appendf(text, "advertised.listeners=%s\nlisteners=%[1]s,CONTROLLER://%s\n", listeners, n.Controller())
-		must.Succeed(t, os.WriteFile(n.Config(), text, 0o644))
+		c.Configure(n, "advertised.listeners="+listeners, "listeners="+listeners+",CONTROLLER://"+n.Controller())
 	}
 	c.Start()
 	c.Settle()

@@ -30,7 +30,7 @@ var installed = sync.OnceValues(func() (string, error) {
 func (c *cluster) command(t *testing.T, library string) *exec.Cmd {
 	dir, err := installed()
 	must.Succeed(t, err)
-	brokers := strings.Join(c.Addrs(), ",")
+	brokers := c.Servers()
 	switch library {
 	case "sarama":
 		return exec.Command(dir+"/sarama", brokers, library)

@@ -60,18 +60,18 @@ func TestSecureSwitch(t *testing.T) {
 	t.Parallel()
 	s := newSecured(t, tlstest.Authority(t, "authority"), "SASL_SSL")
 	for _, x := range []*site{s.east, s.west} {
-		x.configure(x.Nodes[0], "highwater.standby.client.config="+file(t, s.properties...))
+		x.Configure(x.Nodes[0], "highwater.standby.client.config="+file(t, s.properties...))
 	}
 	start(s.east, s.west)
-	s.east.create("orders", partitions)
-	s.west.await("standby follow --yes --source "+s.addrs[1], 0)
-	c := s.east.client(s.franz...)
-	must.Succeed(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("before")).FirstErr())
+	s.east.Create("orders", partitions)
+	s.west.Await("standby follow --yes --source "+s.addrs[1], 0)
+	c := s.east.Client(s.franz...)
+	must.Succeed(t, c.ProduceSync(s.east.Patient(), kgo.StringRecord("before")).FirstErr())
 	s.west.catchUp()
-	s.west.run("standby switch --yes", 0, "is the primary")
-	must.Succeed(t, c.ProduceSync(s.east.patient(), kgo.StringRecord("after")).FirstErr())
+	s.west.Run("standby switch --yes", 0, "is the primary")
+	must.Succeed(t, c.ProduceSync(s.east.Patient(), kgo.StringRecord("after")).FirstErr())
 	s.east.catchUp()
-	must.Succeed(t, compare(s.west.committed("orders"), []string{"before", "after"}).exactlyOnce())
+	must.Succeed(t, compare(s.west.Values("orders"), []string{"before", "after"}).exactlyOnce())
 }
 
 // TestFaultyStandby checks that new clients of both clusters reach the primary, although the
@@ -84,17 +84,17 @@ func TestFaultyStandby(t *testing.T) {
 			s := newSecured(t, ca, protocol, onlyWest...)
 			start(s.east, s.west)
 			if name == "password" {
-				s.west.run("configs --alter --user app --add-config SCRAM-SHA-256=[password=old]", 0)
+				s.west.Run("configs --alter --user app --add-config SCRAM-SHA-256=[password=old]", 0)
 			}
-			s.east.create("orders", 1)
-			s.west.await("standby follow --yes --source "+s.east.servers(), 0)
+			s.east.Create("orders", 1)
+			s.west.Await("standby follow --yes --source "+s.east.Servers(), 0)
 
 			java, err := peer.Java("clients/Newcomers.java", file(t, append(s.properties, "bootstrap.servers="+strings.Join(s.addrs, ","))...))
 			must.Succeed(t, err)
 			if out, err := java.CombinedOutput(); err != nil {
 				t.Errorf("Java: %v\n%.600s", err, out)
 			}
-			if err := s.east.client(s.franz...).ProduceSync(s.east.patient(), kgo.StringRecord("franz")).FirstErr(); err != nil {
+			if err := s.east.Client(s.franz...).ProduceSync(s.east.Patient(), kgo.StringRecord("franz")).FirstErr(); err != nil {
 				t.Errorf("franz-go: %v", err)
 			}
 			out, _ := peer.Tool(peer.Highwater, "standby", "status", "--bootstrap-server", s.addrs[0], "--command-config", file(t, s.properties...)).CombinedOutput()
@@ -118,21 +118,21 @@ func TestPagesForClients(t *testing.T) {
 	t.Parallel()
 	o := peer.Options{Properties: []string{authorizer, "super.users=User:ANONYMOUS"}}
 	east, west := newSite(t, 0, 1, o), newSite(t, 1, 1, o)
-	west.configure(west.Nodes[0], "allow.everyone.if.no.acl.found=true")
+	west.Configure(west.Nodes[0], "allow.everyone.if.no.acl.found=true")
 	start(east, west)
 	sh := manual.NewShell(t)
-	sh.Map("east:9092", east.servers())
-	sh.Map("west:9092", west.servers())
+	sh.Map("east:9092", east.Servers())
+	sh.Map("west:9092", west.Servers())
 	page := sh.Open(t, "docs/operations/standby-access.md")
 	page.Await("--dry-run", manual.Status(1), manual.Shows("allow.everyone"))
 	west.Stop(west.Nodes...)
-	west.configure(west.Nodes[0], "allow.everyone.if.no.acl.found=false")
+	west.Configure(west.Nodes[0], "allow.everyone.if.no.acl.found=false")
 	start(west)
 	page.Await("--dry-run")
 	page.Done()
 
-	east.create("orders", 1)
-	west.await("standby follow --yes --source "+east.servers(), 0)
+	east.Create("orders", 1)
+	west.Await("standby follow --yes --source "+east.Servers(), 0)
 	page = sh.Open(t, "docs/operations/standby-applications.md")
 	page.Await("--describe")
 	page.Done()

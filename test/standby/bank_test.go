@@ -54,9 +54,9 @@ func startBank(t *testing.T, formatArgs ...string) (r *regions, java *os.Process
 		"group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500",
 	}})
 	for _, topic := range []string{"transfers", "debits", "credits"} {
-		r.primary.create(topic, partitions)
+		r.primary.Create(topic, partitions)
 	}
-	r.primary.run("configs --alter --group audit --add-config share.auto.offset.reset=earliest", 0)
+	r.primary.Run("configs --alter --group audit --add-config share.auto.offset.reset=earliest", 0)
 	r.awaited = []string{"audit"}
 	r.watch("credits")
 	// Streams deletes what it has read from a repartition topic. A promotion must bring that back.
@@ -83,7 +83,7 @@ func runBank(t *testing.T, rounds int, formatArgs ...string) {
 	}
 	stop()
 
-	transfers := r.primary.committed("transfers")
+	transfers := r.primary.Values("transfers")
 	debited := r.checkLedger("debits", transfers, 1, -1)
 	credited := r.checkLedger("credits", transfers, 2, +1)
 	if debited+credited != 0 {
@@ -99,7 +99,7 @@ func (r *regions) checkLedger(topic string, transfers []string, accountField, si
 	wait.For(r.t, topic, func() error {
 		var booked []string
 		balances = map[string]int{}
-		for _, entry := range r.primary.committed(topic) {
+		for _, entry := range r.primary.Values(topic) {
 			fields := strings.Fields(entry)
 			amount, _ := strconv.Atoi(fields[3]) // a wrong one is no transfer
 			account := fields[accountField]

@@ -24,7 +24,7 @@ import (
 func TestConnect(t *testing.T) {
 	onlyInCampaign(t)
 	r := newRegions(t, peer.Options{})
-	r.primary.create("numbers", partitions)
+	r.primary.Create("numbers", partitions)
 	r.awaited = []string{"sink"}
 	w := worker{r, "http://" + freeAddr(t)}
 	kill := w.start()
@@ -34,7 +34,7 @@ func TestConnect(t *testing.T) {
 
 	r.switchOver()
 	r.awaitProgress()
-	if n := r.awaitAll("sink", r.primary.committed("numbers")); n > 0 {
+	if n := r.awaitAll("sink", r.primary.Values("numbers")); n > 0 {
 		t.Errorf("the switch has repeated %d records for the sink", n)
 	}
 
@@ -43,13 +43,13 @@ func TestConnect(t *testing.T) {
 	kill()
 	r.promote()
 	w.start()
-	before := len(r.primary.committed("numbers"))
-	wait.Until(t, "the source", func() bool { return len(r.primary.committed("numbers")) > before+10 })
+	before := len(r.primary.Values("numbers"))
+	wait.Until(t, "the source", func() bool { return len(r.primary.Values("numbers")) > before+10 })
 	w.await("PUT", "source/pause", "", "")
 	w.await("GET", "source/status", "", `"id":0,"state":"PAUSED"`)
 	var want []string
 	wait.For(t, "all numbers", func() error {
-		got := r.primary.committed("numbers")
+		got := r.primary.Values("numbers")
 		for len(want) < len(got) {
 			want = append(want, strconv.Itoa(len(want)+1))
 		}
@@ -64,7 +64,7 @@ func TestConnect(t *testing.T) {
 	r.promote()
 	r.awaitProgress()
 	stop()
-	r.awaitAll("sink", r.primary.committed("numbers"))
+	r.awaitAll("sink", r.primary.Values("numbers"))
 }
 
 type worker struct {
@@ -104,7 +104,7 @@ func manifests(t *testing.T) string {
 func (w worker) await(method, path, body, text string) {
 	w.t.Helper()
 	wait.For(w.t, path, func() error {
-		req, err := http.NewRequestWithContext(w.primary.patient(), method, w.url+"/connectors/"+path, strings.NewReader(body))
+		req, err := http.NewRequestWithContext(w.primary.Patient(), method, w.url+"/connectors/"+path, strings.NewReader(body))
 		must.Succeed(w.t, err)
 		req.Header.Set("Content-Type", "application/json")
 		resp, err := http.DefaultClient.Do(req)

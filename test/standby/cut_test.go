@@ -22,32 +22,32 @@ func stuckPair(t *testing.T, source peer.Options) *site {
 	source.Properties = []string{"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"}
 	a, b := newSite(t, 0, 3, source), newSite(t, 1, 1, peer.Options{})
 	start(a, b)
-	a.await("topics --create --if-not-exists --topic orders --replica-assignment 1", 0)
-	a.await("topics --create --if-not-exists --topic audit --replica-assignment 3", 0)
-	producer := a.client(kgo.TransactionalID("shop"))
+	a.Await("topics --create --if-not-exists --topic orders --replica-assignment 1", 0)
+	a.Await("topics --create --if-not-exists --topic audit --replica-assignment 3", 0)
+	producer := a.Client(kgo.TransactionalID("shop"))
 	commit := func(value string, topics ...string) {
 		must.Succeed(t, producer.BeginTransaction())
 		for _, topic := range topics {
-			must.Succeed(t, producer.ProduceSync(a.patient(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+			must.Succeed(t, producer.ProduceSync(a.Patient(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
 		}
-		must.Succeed(t, producer.EndTransaction(a.patient(), kgo.TryCommit))
+		must.Succeed(t, producer.EndTransaction(a.Patient(), kgo.TryCommit))
 	}
 	const commitOffset = "consumer-groups --group billing --topic orders --reset-offsets --execute --to-offset "
 	commit("first", "orders", "audit")
-	a.await(commitOffset+"1", 0, "NEW-OFFSET")
-	b.await("standby follow --yes --source "+a.servers(), 0)
+	a.Await(commitOffset+"1", 0, "NEW-OFFSET")
+	b.Await("standby follow --yes --source "+a.Servers(), 0)
 	b.catchUp()
 	b.Stop(b.Nodes...)
 
 	commit("second", "orders", "audit")
 	commit("third", "orders")
-	a.produce("orders", "plain")
-	a.await(commitOffset+"2", 0, "NEW-OFFSET")
+	a.Produce("orders", 0, "plain")
+	a.Await(commitOffset+"2", 0, "NEW-OFFSET")
 	a.Stop(a.Nodes[2])
 	start(b)
-	b.await("standby promote --dry-run --force", 0, "(2 known). The copy of audit-0")
-	b.await("get-offsets --topic orders --command-config "+file(t, "client.id=highwater-local"), 0, "orders:0:7")
-	b.await("standby promote --dry-run --force --leave-out audit", 0, "(0 known)")
+	b.Await("standby promote --dry-run --force", 0, "(2 known). The copy of audit-0")
+	b.Await("get-offsets --topic orders --command-config "+file(t, "client.id=highwater-local"), 0, "orders:0:7")
+	b.Await("standby promote --dry-run --force --leave-out audit", 0, "(0 known)")
 	a.Kill(a.Nodes[:2]...)
 	return b
 }
@@ -59,8 +59,8 @@ func (s *site) expectCut() {
 			s.t.Errorf("%s has %q, want %q", topic, got, want)
 		}
 	}
-	s.await("consumer-groups --describe --group billing", 0, "orders")
-	if out := s.run("consumer-groups --describe --group billing", 0); !regexp.MustCompile(`orders +0 +1 `).MatchString(out) {
+	s.Await("consumer-groups --describe --group billing", 0, "orders")
+	if out := s.Run("consumer-groups --describe --group billing", 0); !regexp.MustCompile(`orders +0 +1 `).MatchString(out) {
 		s.t.Errorf("the group has not gone back to offset 1:\n%s", out)
 	}
 }
@@ -69,7 +69,7 @@ func TestCut(t *testing.T) {
 	t.Parallel()
 	b := stuckPair(t, peer.Options{})
 	sh := manual.NewShell(t)
-	sh.Map("west:9092", b.servers())
+	sh.Map("west:9092", b.Servers())
 	sh.Map("/var/lib/highwater/data", b.Nodes[0].Data())
 	page := sh.Open(t, "docs/operations/standby-cut.md")
 	anyEpoch, anyHolder := manual.Vary(`(epoch|cut)-\d+`), manual.Vary(`( The copy of \S+ holds that time back\.)?$`)
@@ -78,7 +78,7 @@ func TestCut(t *testing.T) {
 	page.Once("--yes", anyEpoch)
 	page.Done()
 	b.expectCut()
-	b.run("recover-records --print --topic orders "+b.Nodes[0].Data(), 0, "second", "third")
+	b.Run("recover-records --print --topic orders "+b.Nodes[0].Data(), 0, "second", "third")
 }
 
 // TestCutOfKafka also lets Kafka read the rewritten logs.
@@ -89,7 +89,7 @@ func TestCutOfKafka(t *testing.T) {
 	for version := range strings.SplitSeq(*kafkas, ",") {
 		t.Run(version, func(t *testing.T) {
 			b := stuckPair(t, peer.Options{Software: peer.Kafka, Version: version})
-			b.run("standby promote --yes", 0, "(2 known)")
+			b.Run("standby promote --yes", 0, "(2 known)")
 			b.toKafka().expectCut()
 		})
 	}

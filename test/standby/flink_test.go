@@ -27,8 +27,8 @@ func TestFlink(t *testing.T) {
 
 func runFlink(t *testing.T, release string) {
 	r, checkpoints := newRegions(t, peer.Options{}), t.TempDir()
-	r.primary.create("in", partitions)
-	r.primary.create("out", partitions)
+	r.primary.Create("in", partitions)
+	r.primary.Create("out", partitions)
 	r.watch("out")
 	kill := r.launch(peer.JavaWithOnly(release, "clients/Copy.java", r.servers(), checkpoints))
 	stop := r.feed("in", func(n int) *kgo.Record { return kgo.KeyStringRecord(strconv.Itoa(n), strconv.Itoa(n)) })
@@ -36,7 +36,7 @@ func runFlink(t *testing.T, release string) {
 
 	r.switchOver()
 	r.awaitProgress()
-	if n := r.awaitAll("out", r.primary.committed("in")); n > 0 {
+	if n := r.awaitAll("out", r.primary.Values("in")); n > 0 {
 		t.Errorf("the switch has repeated %d records", n)
 	}
 
@@ -66,10 +66,10 @@ func runFlink(t *testing.T, release string) {
 	r.launch(peer.JavaWithOnly(release, "clients/Copy.java", r.servers(), t.TempDir(), beforeCut))
 	r.awaitProgress()
 	stop()
-	input := r.primary.committed("in")
+	input := r.primary.Values("in")
 	var d difference
 	wait.For(t, "the output", func() error {
-		d = compare(r.primary.committed("out"), input)
+		d = compare(r.primary.Values("out"), input)
 		return d.atLeastOnce()
 	})
 	if d.unknown != nil {

@@ -79,13 +79,13 @@ func TestLag(t *testing.T) {
 		s.addLink("PLAINTEXT", addr, link)
 	}
 	start(a, b)
-	a.create("bulk", 6)
-	a.create("sample", 1)
-	b.run("standby follow --yes --source "+link, 0)
+	a.Create("bulk", 6)
+	a.Create("sample", 1)
+	b.Run("standby follow --yes --source "+link, 0)
 	var with, without, lags []time.Duration
 	for range 3 {
 		b.catchUp()
-		reader := b.client(kgo.ClientID("highwater-local"), kgo.ConsumeTopics("sample"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		reader := b.Client(kgo.ClientID("highwater-local"), kgo.ConsumeTopics("sample"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 		var reading sync.WaitGroup
 		reading.Go(func() {
 			for f := reader.PollFetches(t.Context()); f.Err() == nil; f = reader.PollFetches(t.Context()) {
@@ -104,7 +104,7 @@ func TestLag(t *testing.T) {
 }
 
 func (s *site) writeSteadily() (latencies []time.Duration) {
-	c := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(5*time.Millisecond))
+	c := s.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(5*time.Millisecond))
 	defer c.Close()
 	value, began, tick := make([]byte, 10_000), time.Now(), time.Tick(time.Millisecond)
 	for n := int64(0); n < measure.Milliseconds(); n++ {
@@ -122,6 +122,6 @@ func (s *site) writeSteadily() (latencies []time.Duration) {
 			}
 		})
 	}
-	must.Succeed(s.t, c.Flush(s.patient()))
+	must.Succeed(s.t, c.Flush(s.Patient()))
 	return latencies
 }

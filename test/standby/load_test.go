@@ -79,7 +79,7 @@ func startLoad(a, b *site, impatient bool) *load {
 	l := newLoad(t)
 	l.awaited = slices.Concat(producers, consumers)
 	for _, name := range producers {
-		a.create(name, partitions)
+		a.Create(name, partitions)
 	}
 	seeds := alternate(a, b)
 	servers := "bootstrap.servers=" + strings.Join(seeds, ",")
@@ -100,7 +100,7 @@ func startLoad(a, b *site, impatient bool) *load {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	run := func(name string, job func(string, *kgo.Client), o ...kgo.Opt) {
-		c := a.client(slices.Concat(franz, o, []kgo.Opt{kgo.DefaultProduceTopic(name), kgo.WithContext(t.Context())})...)
+		c := a.Client(slices.Concat(franz, o, []kgo.Opt{kgo.DefaultProduceTopic(name), kgo.WithContext(t.Context())})...)
 		running.Go(func() {
 			for t.Context().Err() == nil {
 				job(name, c)

@@ -25,18 +25,18 @@ func TestLostLogs(t *testing.T) {
 	a, b := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
 	start(a, b)
 	for _, topic := range []string{"first", "second"} {
-		a.create(topic, 1)
-		a.produce(topic, "<1>", "<2>", "<3>")
+		a.Create(topic, 1)
+		a.Produce(topic, 0, "<1>", "<2>", "<3>")
 	}
-	b.await("standby follow --yes --source "+a.servers(), 0)
+	b.Await("standby follow --yes --source "+a.Servers(), 0)
 	b.catchUp()
 
 	a.loseLog("first-0")
-	b.await("standby status", 1, "The source has lost records", "first-0, offsets 0 to 2")
+	b.Await("standby status", 1, "The source has lost records", "first-0, offsets 0 to 2")
 	if !bytes.Contains(b.files("first-0/*.diverged"), []byte("<1>")) {
 		t.Error("the standby has not saved the records")
 	}
-	a.produce("first", "<4>", "<5>", "<6>")
+	a.Produce("first", 0, "<4>", "<5>", "<6>")
 	wait.For(t, "the new records", func() error {
 		if !bytes.Contains(b.files("first-0/*.log"), []byte("<6>")) {
 			return os.ErrNotExist
@@ -46,6 +46,6 @@ func TestLostLogs(t *testing.T) {
 
 	a.Kill(a.Nodes...)
 	b.loseLog("second-0")
-	b.await("standby promote --yes", 1, "had copied before: second-0.")
-	b.await("standby promote --yes --force", 0, "Known loss: 3 records", "any age")
+	b.Await("standby promote --yes", 1, "had copied before: second-0.")
+	b.Await("standby promote --yes --force", 0, "Known loss: 3 records", "any age")
 }

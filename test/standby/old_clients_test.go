@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,23 +45,23 @@ func TestOldClientsOfCopies(t *testing.T) {
 	t.Parallel()
 	east, west, restored := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
 	start(east, west, restored)
-	east.create("open", 1)
-	east.await("topics --create --if-not-exists --topic closed --config "+noConversion, 0)
-	east.produce("open", "x")
-	east.produce("closed", "x")
+	east.Create("open", 1)
+	east.Await("topics --create --if-not-exists --topic closed --config "+noConversion, 0)
+	east.Produce("open", 0, "x")
+	east.Produce("closed", 0, "x")
 
 	store := " --store file://" + t.TempDir()
-	east.backup("run --once" + store)
-	restored.backup("restore --yes" + store)
-	restored.backup("restore --yes --topic closed --as copy" + store)
+	east.Run("backup run --once"+store, 0)
+	restored.Run("backup restore --yes"+store, 0)
+	restored.Run("backup restore --yes --topic closed --as copy"+store, 0)
 	restored.awaitOldFetch("open", nil)
 	restored.awaitOldFetch("closed", kerr.UnsupportedVersion)
 	restored.awaitOldFetch("copy", kerr.UnsupportedVersion)
 
-	west.await("standby follow --yes --source "+east.servers(), 0)
+	west.Await("standby follow --yes --source "+east.Servers(), 0)
 	west.catchUp()
 	west.awaitOldFetch("open", kerr.NotLeaderOrFollower)
-	west.run("standby switch --yes", 0)
+	west.Run("standby switch --yes", 0)
 	west.awaitOldFetch("open", nil)
 	west.awaitOldFetch("closed", kerr.UnsupportedVersion)
 	east.awaitOldFetch("open", kerr.NotLeaderOrFollower)
@@ -75,8 +74,8 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 	first := newSite(t, 0, 1, peer.Options{Software: peer.Kafka, Version: "3.9.2"})
 	start(first)
 	broker := first.addBroker(2)
-	broker.await("topics --create --if-not-exists --topic closed --replica-assignment 2 --config "+noConversion, 0)
-	broker.produce("closed", "x")
+	broker.Await("topics --create --if-not-exists --topic closed --replica-assignment 2 --config "+noConversion, 0)
+	broker.Produce("closed", 0, "x")
 
 	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
 	n := first.Nodes[0]
@@ -89,26 +88,26 @@ func TestOldClientsWithOtherControllers(t *testing.T) {
 		e.ID, e.Home, e.Broker, e.Controller = n.ID(), n.Home(), port(n.Addr()), port(n.Controller())
 		first.Start(first.Open(e))
 		change := fmt.Sprint("retention.ms=12345678", i)
-		broker.await("configs --alter --topic closed --add-config "+change, 0)
-		broker.await("configs --describe --topic closed", 0, change, noConversion)
+		broker.Await("configs --alter --topic closed --add-config "+change, 0)
+		broker.Await("configs --describe --topic closed", 0, change, noConversion)
 		broker.awaitOldFetch("closed", kerr.UnsupportedVersion)
 
 		create, created := peer.CreateTopics(peer.NewTopic(fmt.Sprint("new", i), 1, 1)), new(kmsg.CreateTopicsResponse) // version 0
 		must.Succeed(t, probe.Call(broker.Addrs()[0], create, created))
 		must.Succeed(t, kerr.ForCode(created.Topics[0].ErrorCode))
 	}
-	broker.run("configs --alter --topic closed --add-config message.downconversion.enable=true", 1, "Unknown topic config")
+	broker.Run("configs --alter --topic closed --add-config message.downconversion.enable=true", 1, "Unknown topic config")
 	// Kafka 4 has dropped the key from its view, so it finds nothing to delete.
-	broker.run("configs --alter --topic closed --delete-config message.downconversion.enable", 0)
-	broker.run("configs --alter --entity-type brokers --entity-default --add-config log."+noConversion, 0)
-	broker.await("configs --describe --topic closed", 0, "DYNAMIC_TOPIC_CONFIG:"+noConversion, "DYNAMIC_DEFAULT_BROKER_CONFIG:log."+noConversion)
+	broker.Run("configs --alter --topic closed --delete-config message.downconversion.enable", 0)
+	broker.Run("configs --alter --entity-type brokers --entity-default --add-config log."+noConversion, 0)
+	broker.Await("configs --describe --topic closed", 0, "DYNAMIC_TOPIC_CONFIG:"+noConversion, "DYNAMIC_DEFAULT_BROKER_CONFIG:log."+noConversion)
 	// MirrorMaker creates topics with the configs of their source.
-	broker.run("topics --create --topic mirrored --config "+noConversion, 1, "Unknown topic config")
+	broker.Run("topics --create --topic mirrored --config "+noConversion, 1, "Unknown topic config")
 
 	first.Stop()
-	must.Succeed(t, os.WriteFile(n.Config(), append(first.files("../server.properties"), "metadata.log.max.snapshot.interval.ms=100\n"...), 0o600))
+	first.Configure(n, "metadata.log.max.snapshot.interval.ms=100")
 	first.Start()
-	broker.await("configs --alter --topic closed --add-config retention.ms=987654321", 0)
+	broker.Await("configs --alter --topic closed --add-config retention.ms=987654321", 0)
 	wait.Until(t, "Kafka has written a snapshot with the topic's configs", func() bool {
 		names, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint"))
 		must.Succeed(t, err)
@@ -137,14 +136,7 @@ func (s *site) addBroker(id int) *site {
 	if out, err := peer.Tool(peer.Highwater, "storage", "format", "-t", "eastAAAAAAAAAAAAAAAAAA", "-c", n.Config()).CombinedOutput(); err != nil {
 		s.t.Fatalf("%v: %s", err, out)
 	}
-	broker := &site{peer.Adopt(s.t, n), s.t}
+	broker := siteOf(s.t, peer.Adopt(s.t, n))
 	start(broker)
 	return broker
-}
-
-func (s *site) backup(command string) {
-	s.t.Helper()
-	if out, err := peer.Tool(peer.Highwater, "backup", strings.Fields(command+" --bootstrap-server "+s.servers())...).CombinedOutput(); err != nil {
-		s.t.Fatalf("backup %s: %v\n%s", command, err, out)
-	}
 }

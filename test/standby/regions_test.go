@@ -36,7 +36,7 @@ func newRegions(t *testing.T, o peer.Options) *regions {
 		}
 	}
 	start(r.primary, r.standby)
-	r.standby.await("standby follow --yes --source "+r.links[r.primary][0].addr, 0, "is the standby")
+	r.standby.Await("standby follow --yes --source "+r.links[r.primary][0].addr, 0, "is the standby")
 	return r
 }
 
@@ -44,7 +44,7 @@ func (r *regions) servers() string { return strings.Join(alternate(r.primary, r.
 
 func (r *regions) switchOver() {
 	r.standby.catchUp()
-	r.standby.run("standby switch --yes", 0, "is the primary")
+	r.standby.Run("standby switch --yes", 0, "is the primary")
 	r.primary, r.standby = r.standby, r.primary
 }
 
@@ -64,7 +64,7 @@ func (r *regions) losePrimary(progress func()) {
 }
 
 func (r *regions) promote() {
-	r.standby.await("standby promote --yes", 0, "is the primary")
+	r.standby.Await("standby promote --yes", 0, "is the primary")
 	r.primary, r.standby = r.standby, r.primary
 }
 
@@ -72,12 +72,12 @@ func (r *regions) progress() { r.awaitProgress() }
 
 func (r *regions) rejoin() {
 	start(r.standby)
-	r.standby.await("standby rejoin --yes", 0, "is the standby")
+	r.standby.Await("standby rejoin --yes", 0, "is the standby")
 }
 
 // repeat calls job with a client of both clusters, until its result is called or the test ends.
 func (r *regions) repeat(job func(*kgo.Client), o ...kgo.Opt) (stop func()) {
-	c := r.primary.client(append(o, kgo.SeedBrokers(alternate(r.primary, r.standby)...), kgo.WithContext(r.t.Context()),
+	c := r.primary.Client(append(o, kgo.SeedBrokers(alternate(r.primary, r.standby)...), kgo.WithContext(r.t.Context()),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))...)
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var running sync.WaitGroup

@@ -4,7 +4,6 @@ package standby
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -38,7 +37,12 @@ func newSite(t *testing.T, which, nodes int, o peer.Options) *site {
 	if testing.Short() {
 		o.Properties = append(slices.Clone(o.Properties), fewPartitions...)
 	}
-	return &site{peer.NewCluster(t, nodes, o), t}
+	return siteOf(t, peer.NewCluster(t, nodes, o))
+}
+
+func siteOf(t *testing.T, c *peer.Cluster) *site {
+	c.ClientOptions = []kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)}
+	return &site{c, t}
 }
 
 func start(sites ...*site) {
@@ -49,47 +53,15 @@ func start(sites ...*site) {
 	sites[0].Start(nodes...)
 }
 
-func (s *site) servers() string { return strings.Join(s.Addrs(), ",") }
-
-func (s *site) try(command string) (string, int) {
-	words := strings.Fields(command)
-	c := peer.Tool(peer.Highwater, words[0], slices.Concat([]string{"--bootstrap-server", s.servers()}, words[1:])...)
-	out, _ := c.CombinedOutput()
-	return string(out), c.ProcessState.ExitCode()
-}
-
-func (s *site) check(command string, status int, texts []string) (string, error) {
-	out, got := s.try(command)
-	if got != status || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) }) {
-		return out, fmt.Errorf("%s: exit status %d, want %d and %q:\n%s", command, got, status, texts, out)
-	}
-	return out, nil
-}
-
-// run runs a tool, which must end with a status and print some texts.
-func (s *site) run(command string, status int, texts ...string) string {
-	s.t.Helper()
-	out, err := s.check(command, status, texts)
-	must.Succeed(s.t, err)
-	return out
-}
-
-// await repeats run until it passes.
-func (s *site) await(command string, status int, texts ...string) {
-	s.t.Helper()
-	wait.For(s.t, command, func() error { _, err := s.check(command, status, texts); return err })
-}
-
 var lagText = regexp.MustCompile(`and (\d+) ms behind`)
 
 // catchUp waits until a standby has no problems, and everything that its source has now.
-// options are for the command.
 func (s *site) catchUp() {
 	s.t.Helper()
 	began := time.Now()
 	wait.For(s.t, "a complete copy", func() error {
 		asked := time.Since(began)
-		out, err := s.check("standby status", 0, []string{"ms behind", "took in the last"})
+		out, err := peer.Check(s.Command("standby status"), 0, "ms behind", "took in the last")
 		if err == nil {
 			if lag, _ := time.ParseDuration(lagText.FindStringSubmatch(out)[1] + "ms"); lag > asked {
 				err = errors.New(out)
@@ -99,39 +71,12 @@ func (s *site) catchUp() {
 	})
 }
 
-func (s *site) client(o ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.Addrs()...), kgo.MetadataMinAge(100 * time.Millisecond)}, o...)...)
-	must.Succeed(s.t, err)
-	s.t.Cleanup(c.Close)
-	return c
-}
-
-func (s *site) patient() context.Context {
-	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Patience)
-	s.t.Cleanup(cancel)
-	return ctx
-}
-
-func (s *site) create(topic string, partitions int) {
-	s.t.Helper()
-	s.await(fmt.Sprintf("topics --create --if-not-exists --topic %s --partitions %d --replication-factor %d", topic, partitions, len(s.Nodes)), 0)
-}
-
-func (s *site) produce(topic string, values ...string) {
-	s.t.Helper()
-	c := s.client(kgo.DefaultProduceTopic(topic), kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	defer c.Close()
-	for _, v := range values {
-		must.Succeed(s.t, c.ProduceSync(s.patient(), kgo.StringRecord(v)).FirstErr())
-	}
-}
-
 // read counts the committed values of a topic. It writes an end mark to each partition first.
 func (s *site) read(topic string, partitions int32) map[string]int {
 	s.t.Helper()
-	c := s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))
+	c := s.Client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))
 	defer c.Close()
-	ctx, mark, values := s.patient(), fmt.Sprint("end", time.Now().UnixNano()), map[string]int{}
+	ctx, mark, values := s.Patient(), fmt.Sprint("end", time.Now().UnixNano()), map[string]int{}
 	for n := range partitions {
 		must.Succeed(s.t, c.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: n, Value: []byte(mark)}).FirstErr())
 	}
@@ -173,21 +118,14 @@ func file(t *testing.T, lines ...string) string {
 // addLink gives the only node a listener for the other cluster.
 func (s *site) addLink(protocol, listens, advertised string, properties ...string) {
 	s.addLinkTo(s.Nodes[0], protocol, listens, advertised)
-	s.configure(s.Nodes[0], properties...)
+	s.Configure(s.Nodes[0], properties...)
 }
 
 func (s *site) addLinkTo(n peer.Node, protocol, listens, advertised string) {
-	s.configure(n,
+	s.Configure(n,
 		fmt.Sprintf("listeners=PLAINTEXT://%s,LINK://%s,CONTROLLER://%s", n.Addr(), listens, n.Controller()),
 		fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,LINK://%s", n.Addr(), advertised),
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LINK:"+protocol)
-}
-
-// configure appends properties to a node's file.
-func (s *site) configure(n peer.Node, properties ...string) {
-	old, err := os.ReadFile(n.Config())
-	must.Succeed(s.t, err)
-	must.Succeed(s.t, os.WriteFile(n.Config(), fmt.Appendln(old, strings.Join(properties, "\n")), 0o600))
 }
 
 // alternate returns the addresses of both clusters, as clients should list them.

@@ -24,19 +24,19 @@ func TestLargeSwitch(t *testing.T) {
 	const perTopic = 1000
 	a, b := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
 	start(a, b)
-	b.await("standby follow --yes --source "+a.servers(), 0)
+	b.Await("standby follow --yes --source "+a.Servers(), 0)
 	for i := range *size / perTopic {
-		a.create(fmt.Sprint("t", i), perTopic)
+		a.Create(fmt.Sprint("t", i), perTopic)
 	}
 	writeAll := func(offset int64) {
-		c := a.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
+		c := a.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
 		defer c.Close()
 		for i := range *size / perTopic {
 			var records []*kgo.Record
 			for n := range int32(perTopic) {
 				records = append(records, &kgo.Record{Topic: fmt.Sprint("t", i), Partition: n})
 			}
-			must.Succeed(t, c.ProduceSync(a.patient(), records...).FirstErr())
+			must.Succeed(t, c.ProduceSync(a.Patient(), records...).FirstErr())
 			for _, r := range records {
 				if r.Offset != offset {
 					t.Fatalf("%s-%d goes on at offset %d, want %d", r.Topic, r.Partition, r.Offset, offset)
@@ -48,7 +48,7 @@ func TestLargeSwitch(t *testing.T) {
 	for i := range int64(2) {
 		b.catchUp()
 		began := time.Now()
-		b.run("standby switch --yes", 0, "is the primary")
+		b.Run("standby switch --yes", 0, "is the primary")
 		t.Logf("the command took %v", time.Since(began).Round(time.Millisecond))
 		a, b = b, a
 		writeAll(i + 1)

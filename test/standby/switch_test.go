@@ -28,15 +28,15 @@ func newPair(t *testing.T, formatArgs ...string) (a, b *site) {
 	o := peer.Options{FormatArgs: formatArgs, Properties: []string{"min.insync.replicas=2"}}
 	a, b = newSite(t, 0, 3, o), newSite(t, 1, 3, o)
 	start(a, b)
-	b.await("standby follow --yes --source "+a.servers(), 0, "is the standby")
+	b.Await("standby follow --yes --source "+a.Servers(), 0, "is the standby")
 	return a, b
 }
 
 // watchWrites writes to each broker directly. Its result stops that, and returns the longest time
 // in which none of them has accepted a record.
 func watchWrites(a, b *site) func() time.Duration {
-	c := a.client(kgo.SeedBrokers(append(a.Addrs(), b.Addrs()...)...))
-	meta, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("probe")}}}).RequestWith(a.patient(), c)
+	c := a.Client(kgo.SeedBrokers(append(a.Addrs(), b.Addrs()...)...))
+	meta, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("probe")}}}).RequestWith(a.Patient(), c)
 	must.Succeed(a.t, err)
 	var batch kmsg.RecordBatch
 	must.Succeed(a.t, batch.ReadFrom(a.files("probe-0/*.log")))
@@ -73,14 +73,14 @@ func watchWrites(a, b *site) func() time.Duration {
 func TestSwitches(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.create("probe", 1)
+	a.Create("probe", 1)
 	l := startLoad(a, b, false)
-	must.Succeed(t, a.client(kgo.DisableIdempotentWrite()).ProduceSync(a.patient(), &kgo.Record{Topic: "probe"}).FirstErr())
+	must.Succeed(t, a.Client(kgo.DisableIdempotentWrite()).ProduceSync(a.Patient(), &kgo.Record{Topic: "probe"}).FirstErr())
 	var pauses []time.Duration
 	for i := range *switches {
 		b.catchUp()
 		pause := watchWrites(a, b)
-		b.run("standby switch --yes", 0, "is the primary")
+		b.Run("standby switch --yes", 0, "is the primary")
 		took := l.awaitProgress()
 		a, b, pauses = b, a, append(pauses, pause())
 		t.Logf("switch %d: writes were refused for %v; the last clients went on after %s", i+1, pauses[i].Round(time.Millisecond), took)
@@ -125,14 +125,14 @@ func runPromotions(t *testing.T, promotions int, formatArgs ...string) {
 			a.Kill(a.Nodes...)
 		}
 		b.Thaw(b.Nodes...)
-		b.await("standby promote --yes", 0, "Known loss", "lower bound")
+		b.Await("standby promote --yes", 0, "Known loss", "lower bound")
 		t.Logf("promotion %d, dark %v: the last clients went on after %s", i+1, dark, l.awaitProgress())
 		if dark {
 			a.Thaw(a.Nodes...)
 		} else {
 			start(a)
 		}
-		a.await("standby rejoin --yes", 0, "is the standby", "Saved before a truncation")
+		a.Await("standby rejoin --yes", 0, "is the standby", "Saved before a truncation")
 		a, b = b, a
 	}
 	l.verify(a, func(producer, value string) bool {

@@ -17,7 +17,7 @@ func TestUpgrade(t *testing.T) {
 	o := peer.Options{Binary: installed.Path, Properties: slices.Concat(fewPartitions, []string{"min.insync.replicas=2"})}
 	east, west := newSite(t, 0, 3, o), newSite(t, 1, 3, o)
 	start(east, west)
-	west.await("standby follow --yes --source "+east.servers(), 0, "is the standby")
+	west.Await("standby follow --yes --source "+east.Servers(), 0, "is the standby")
 	l := startLoad(east, west, false)
 
 	primary, standby, everyClient := east, west, l.awaited
@@ -26,7 +26,7 @@ func TestUpgrade(t *testing.T) {
 		for range 2 {
 			standby.restartInTurn(l)
 			standby.catchUp()
-			standby.run("standby switch --yes", 0, "is the primary")
+			standby.Run("standby switch --yes", 0, "is the primary")
 			primary, standby, l.awaited = standby, primary, everyClient
 			l.awaitProgress()
 		}
@@ -54,7 +54,7 @@ func (s *site) restartInTurn(l *load) {
 	for _, n := range s.Nodes {
 		s.Stop(n)
 		s.Start(n)
-		s.await("doctor", 0)
+		s.Await("doctor", 0)
 		l.awaitProgress()
 	}
 }

@@ -4,7 +4,6 @@ package tiered
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -40,11 +39,8 @@ const (
 func newCluster(t *testing.T, n int, o peer.Options) *cluster {
 	o.Software, o.Home = peer.Highwater, t.TempDir()
 	c := &cluster{Cluster: peer.NewCluster(t, n, o), t: t, ends: map[string]int64{}}
-	var err error
-	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
+	c.client = c.Client(kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(recordBytes+1000), kgo.DisableClientMetrics(), kgo.WithContext(t.Context()))
-	must.Succeed(t, err)
-	t.Cleanup(c.client.Close)
 	return c
 }
 
@@ -65,15 +61,9 @@ func (c *cluster) setMode(n peer.Node, compress, encrypt bool) {
 }
 
 func (c *cluster) create(name string, segmentBytes int, replicas ...int32) {
-	topic := peer.NewTopic(name, -1, -1, "remote.storage.enable=true", fmt.Sprint("local.retention.bytes=", segmentBytes/2), fmt.Sprint("segment.bytes=", segmentBytes))
-	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	wait.For(c.t, "the creation of "+name, func() error {
-		resp, err := peer.CreateTopics(topic).RequestWith(c.t.Context(), c.client)
-		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
-			return err
-		}
-		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-	})
+	c.t.Helper()
+	topic := peer.NewTopicOn(name, replicas, "remote.storage.enable=true", fmt.Sprint("local.retention.bytes=", segmentBytes/2), fmt.Sprint("segment.bytes=", segmentBytes))
+	must.Succeed(c.t, peer.EnsureTopics(c.t.Context(), c.client, topic))
 }
 
 func (c *cluster) alter(topic string, changes ...string) {
@@ -107,13 +97,11 @@ func value(offset int64) []byte {
 // write appends records, and returns the offset of the first.
 func (c *cluster) write(topic string, count int) (first int64) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), wait.Patience)
-	defer cancel()
 	var records []*kgo.Record
 	for first = c.ends[topic]; len(records) < count; c.ends[topic]++ {
 		records = append(records, &kgo.Record{Topic: topic, Value: value(c.ends[topic])})
 	}
-	must.Succeed(c.t, c.client.ProduceSync(ctx, records...).FirstErr())
+	must.Succeed(c.t, c.client.ProduceSync(c.Patient(), records...).FirstErr())
 	return first
 }
 

@@ -4,8 +4,6 @@ package tiered
 
 import (
 	"bytes"
-	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -23,9 +21,8 @@ import (
 
 // transact writes a transaction, and returns the offsets of its records.
 func (c *cluster) transact(topic string, count int, end kgo.TransactionEndTry) (offsets []int64) {
-	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.TransactionalID("writer"), kgo.TransactionTimeout(wait.Patience),
+	p := c.Client(kgo.TransactionalID("writer"), kgo.TransactionTimeout(wait.Patience),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))
-	must.Succeed(c.t, err)
 	defer p.Close()
 	must.Succeed(c.t, p.BeginTransaction())
 	for range count {
@@ -41,11 +38,9 @@ func (c *cluster) transact(topic string, count int, end kgo.TransactionEndTry) (
 // consume checks that a consumer from the start gets these offsets first, with their records.
 func (c *cluster) consume(topic string, level kgo.IsolationLevel, want ...[]int64) {
 	c.t.Helper()
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level))
-	must.Succeed(c.t, err)
+	consumer := c.Client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level))
 	defer consumer.Close()
-	ctx, cancel := context.WithTimeout(c.t.Context(), wait.Patience)
-	defer cancel()
+	ctx := c.Patient()
 	for left := slices.Concat(want...); len(left) > 0; {
 		for _, r := range consumer.PollRecords(ctx, len(left)).Records() {
 			if r.Offset != left[0] || !bytes.Equal(r.Value, value(r.Offset)) {
@@ -59,7 +54,7 @@ func (c *cluster) consume(topic string, level kgo.IsolationLevel, want ...[]int6
 
 func (c *cluster) awaitTiered(want string, args ...string) {
 	c.t.Helper()
-	c.awaitOutput(want, "tiered", append(args, "--yes", "--config", c.Nodes[0].Config(), "--bootstrap-server", strings.Join(c.Addrs(), ","))...)
+	c.awaitOutput(want, "tiered", append(args, "--yes", "--config", c.Nodes[0].Config(), "--bootstrap-server", c.Servers())...)
 }
 
 // remove removes files from the log directories of all nodes.
@@ -104,8 +99,7 @@ func TestRebuiltCatalog(t *testing.T) {
 func (c *cluster) writeForkMark(s *tiered.Segment, catalogPartitions int32) {
 	value, err := tiered.Encode(new(tiered.ForkRecord(s, tiered.Fork{State: tiered.ForkKept})))
 	must.Succeed(c.t, err)
-	p, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
-	must.Succeed(c.t, err)
+	p := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
 	defer p.Close()
 	mark := &kgo.Record{Topic: "__remote_log_metadata", Partition: tiered.CatalogPartition(s.Partition, catalogPartitions), Value: value}
 	must.Succeed(c.t, p.ProduceSync(c.t.Context(), mark).FirstErr())
@@ -161,9 +155,7 @@ func (c *cluster) replaceLogDirs() {
 		c.remove(pattern)
 	}
 	for _, n := range c.Nodes {
-		old, err := os.ReadFile(n.Config())
-		must.Succeed(c.t, err)
-		must.Succeed(c.t, os.WriteFile(n.Config(), fmt.Appendf(old, "\nmetadata.log.dir=%s\nlog.dirs=%[1]s-new\n", n.Data()), 0o644))
+		c.Configure(n, "metadata.log.dir="+n.Data(), "log.dirs="+n.Data()+"-new")
 		meta, err := os.ReadFile(n.Data() + "/meta.properties")
 		must.Succeed(c.t, err)
 		must.Succeed(c.t, os.Mkdir(n.Data()+"-new", 0o755))

@@ -17,7 +17,7 @@ func TestUpgrade(t *testing.T) {
 	c.Start()
 	tool := func(want, command string) {
 		t.Helper()
-		words := strings.Fields(command + " --bootstrap-server " + strings.Join(c.Addrs(), ","))
+		words := strings.Fields(command + " --bootstrap-server " + c.Servers())
 		c.awaitOutput(want, words[0], words[1:]...)
 	}
 	tool("Completed", "configs --alter --entity-type brokers --entity-default --add-config highwater.deleted.topics.retention.ms=86400000")
