@@ -260,7 +260,7 @@ func (t *trial) flaps() bool {
 // slowCycles holds three rounds of a member that exceeds the default max.poll.interval.ms.
 const slowCycles = 20 * time.Minute
 
-// cyclesWithoutCommit finds the members that keep failing before their first commit, however slowly.
+// cyclesWithoutCommit finds members that keep failing before their first commit, even slowly.
 func (t *trial) cyclesWithoutCommit() bool {
 	left := returns(t.recent(slowCycles))
 	return len(left) >= 3 && t.Commits[0].Before(left[len(left)-3].At)

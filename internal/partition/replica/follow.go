@@ -287,4 +287,3 @@ func (r *Replica) changeLog(epoch kafka.LeaderEpoch, change func(*storage.Log) e
 		return err
 	})
 }
-

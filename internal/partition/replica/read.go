@@ -337,4 +337,3 @@ func (r *Replica) visibleEnd(log *storage.Log, reader Reader) kafka.Offset {
 	}
 	return r.highWatermark.Load()
 }
-

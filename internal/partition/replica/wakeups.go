@@ -23,4 +23,3 @@ func (w *Wakeups) Deliver() {
 	clear(w.syncs)
 	w.watches, w.syncs = w.watches[:0], w.syncs[:0]
 }
-
