@@ -112,6 +112,16 @@ func TestNoRestorationAsInternalTopic(t *testing.T) {
 	}
 }
 
+// A coordinator may have been down for all that time, with a commit under way.
+func TestAgeEndsNoTransaction(t *testing.T) {
+	k, entry := withKeptTopic(t)
+	k.now = k.now.Add(2 * k.c.opt.Config.TransactionMaxTimeout())
+	k.do(kept.Command{Deletion: entry.Deletion(), Name: "t", Sources: []kept.Source{{Broker: 1}}}.Request())
+	if got, ok := kept.Get(k.c.Image(), entry.ID); !ok || !got.Restoring || got.Untracked {
+		t.Errorf("after a late restoration, the entry is %+v", got)
+	}
+}
+
 // A broker without tiered storage doesn't start with such a replica, and a standby can't copy it.
 func TestRestorationOfTieredTopic(t *testing.T) {
 	f := func(role pair.Role, want string) {
