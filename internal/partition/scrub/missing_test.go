@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"errors"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -205,6 +206,21 @@ func TestMissingSegmentMayBeUploaded(t *testing.T) {
 		n.steps(4)
 		if n.log().LogStartOffset() != 2 {
 			w.failf("the log starts at %d", n.log().LogStartOffset())
+		}
+	})
+}
+
+// The records of a missing first segment may never have been committed.
+func TestMissingFirstSegmentCommitsNothing(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b | c d | e", "", "", "")
+		gone := n.segments()[0]
+		n.whileStopped(func() {
+			w.must(n.disk.Remove(gone))
+			w.must(n.disk.Remove(path.Dir(logPath) + "/" + logfile.HighWatermarksFile))
+		})
+		if l := n.log(); len(l.Health().MissingSegments()) != 1 || l.HighWatermark() != 0 {
+			w.failf("the high watermark is %d, and the damage %+v", l.HighWatermark(), l.Damage())
 		}
 	})
 }

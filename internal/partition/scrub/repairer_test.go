@@ -169,21 +169,26 @@ func TestUncommitted(t *testing.T) {
 	})
 }
 
-// Followers that stand at a lone leader's damage never learn a newer high watermark.
-func TestLoneLeaderTakesUncommitted(t *testing.T) {
-	w := newWorld(t, 3, false)
-	w.run(func() {
-		w.write(20)
-		w.setISR(1)
-		n := w.nodes[0]
-		n.flip(n.batches()[10], 40, 0)
-		for _, o := range w.nodes[1:] {
-			o.log().SetHighWatermark(w.history[10].BaseOffset())
-		}
-		w.settle()
-		n.wantFindings()
-		n.verify()
-	})
+// Followers that stand at their leader's damage never learn a newer high watermark, even if they
+// are in the ISR.
+func TestLeaderTakesUncommitted(t *testing.T) {
+	f := func(isr ...int32) {
+		w := newWorld(t, 3, false)
+		w.run(func() {
+			w.write(20)
+			w.setISR(isr...)
+			n := w.nodes[0]
+			n.flip(n.batches()[10], 40, 0)
+			for _, o := range w.nodes[1:] {
+				o.log().SetHighWatermark(w.history[10].BaseOffset())
+			}
+			w.settle()
+			n.wantFindings()
+			n.verify()
+		})
+	}
+	f(1)
+	f(1, 2, 3)
 }
 
 // TestDoubts repairs without the scrubber.
