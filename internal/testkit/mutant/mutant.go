@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -16,6 +17,8 @@ type Mutant struct {
 	Name  string
 	Rule  string // for human readers
 	Edits []Edit
+	// Seed is a pinned seed, which must detect the mutant. If it is 0, Test searches for one.
+	Seed uint64
 }
 
 // Edit consists of the path of a file below internal, a piece of its text, and the replacement. The
@@ -38,7 +41,7 @@ const variable = "HIGHWATER_MUTANT"
 // takes minutes. Unless -mutants is set, it only checks that the edits still fit the code.
 func Test(t *testing.T, mutants []Mutant, run func(name string, seed uint64) error) {
 	if name := os.Getenv(variable); name != "" {
-		try(t, name, run)
+		try(t, mutants[slices.IndexFunc(mutants, func(m Mutant) bool { return m.Name == name })], run)
 		return
 	}
 	if *seeds == 0 {
@@ -65,17 +68,25 @@ func Test(t *testing.T, mutants []Mutant, run func(name string, seed uint64) err
 }
 
 // try searches for a seed that detects this process's mutant.
-func try(t *testing.T, name string, run func(name string, seed uint64) error) {
-	for seed := uint64(1); seed <= uint64(*seeds); seed++ {
-		err := run(name, seed)
+func try(t *testing.T, m Mutant, run func(name string, seed uint64) error) {
+	first, last := uint64(1), uint64(*seeds)
+	if m.Seed != 0 {
+		first, last = m.Seed, m.Seed
+	}
+	for seed := first; seed <= last; seed++ {
+		err := run(m.Name, seed)
 		if err == nil {
 			continue
 		}
 		fmt.Printf("noticed by seed %d: %v\n", seed, err)
 		t.Setenv(variable, "")
-		if err := run(name, seed); err != nil {
+		if err := run(m.Name, seed); err != nil {
 			t.Errorf("but the seed also fails without the mutant: %v", err)
 		}
+		return
+	}
+	if m.Seed != 0 {
+		t.Errorf("the pinned seed %d did not notice, so it no longer meets its situation", m.Seed)
 		return
 	}
 	t.Errorf("%d seeds did not notice", *seeds)
