@@ -259,17 +259,30 @@ func truncationModel(t testing.TB, seed uint64) error {
 	})
 }
 
-// TestRareTruncations has seeds that the default number doesn't reach.
+// rareTruncations are seeds of truncationModel that the default number doesn't reach. Each proves
+// in TestMutants that it still meets its situation.
+var rareTruncations = []mutant.Mutant{
+	{Seed: 120, Name: "ReplayBeyondEnd", Rule: "a start restores no producer from a batch whose offset lies beyond the log's end", Edits: []mutant.Edit{
+		{"partition/segment/read.go", `if ok && (h.LastOffset() < next ||`, `if false && (h.LastOffset() < next ||`},
+	}},
+	{Seed: 630, Name: "ReplayChangedProducer", Rule: "a start restores no producer from a batch with a changed producer id", Edits: []mutant.Edit{
+		{"partition/segment/read.go", `h.Control() || !ps.Get(h.ProducerID()).Expects(h)`, `h.Control()`},
+	}},
+	{Seed: 1644, Name: "TrustCleanEnd", Rule: "a clean start without a snapshot notices a raised offset in the last batch", Edits: []mutant.Edit{
+		{"partition/storage/recover.go", `if end > named && end != l.recoveryPoint &&`, `if false &&`},
+	}},
+	{Seed: 13056, Name: "ReplayZeros", Rule: "zeros don't make a marker look like an old message", Edits: []mutant.Edit{
+		{"partition/segment/read.go", ` && h.Magic() >= 2 { // zeros`, ` { // zeros`},
+	}},
+	{Seed: 497, Name: "TruncateAtDamagedStart", Rule: "a truncation at the damaged first batch of a segment waits for the check", Edits: []mutant.Edit{
+		{"partition/storage/truncate_damaged.go", `if offset < s.Base ||`, `if offset <= s.Base ||`},
+	}},
+}
+
 func TestRareTruncations(t *testing.T) {
-	for seed, what := range map[uint64]string{
-		120:   "a start restores the producers from a batch whose offset lies beyond the log's end",
-		630:   "a start restores the producers from a batch with a changed producer id",
-		1644:  "a clean start finds a raised offset in the last batch, and no snapshot",
-		13056: "zeros make a marker look like an old message",
-		497:   "the cut is at the damaged first batch of a segment",
-	} {
-		if err := truncationModel(t, seed); err != nil {
-			t.Errorf("%s: %v", what, err)
+	for _, m := range rareTruncations {
+		if err := truncationModel(t, m.Seed); err != nil {
+			t.Errorf("seed %d, for the rule that %s: %v", m.Seed, m.Rule, err)
 		}
 	}
 }
@@ -535,5 +548,8 @@ func TestMutants(t *testing.T) {
 	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
 	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `space.Full() ||`, ``)
 	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `b.Last < k.backlog &&`, `false &&`)
+	for _, m := range rareTruncations {
+		all, runs[m.Name] = append(all, m), truncationModel
+	}
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }
