@@ -332,7 +332,9 @@ func (d *partitions) newestCopies(n *raftNode, tp kafka.TopicPartition, count in
 func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
 	id := l.Partition().Partition
 	reported := slices.ContainsFunc(l.Damage(), func(r segment.Damage) bool { return r.First <= d.end(id) && d.end(id) < r.End })
-	if reported || d.onlyInRemovedFile(l) || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
+	unnoticed := !reported && d.onlyInRemovedFile(l)
+	d.c.countIf(unnoticed, onlyInOpenFile)
+	if reported || unnoticed || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
 		d.c.w.Abandon("the only copy of uncommitted records is damaged")
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))
@@ -458,6 +460,7 @@ func (l findingsLog) Warn(msg string, args ...any) {
 	}
 	for _, a := range args {
 		if tp, ok := a.(kafka.TopicPartition); ok {
+			l.b.countWarning(msg, tp)
 			l.b.finding(tp, "logs: %s %v", msg, args)
 		}
 	}

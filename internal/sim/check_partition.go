@@ -218,6 +218,7 @@ func (k *partitionCheck) look(b *broker) {
 			k.checkSlowReader(b, r, p.highWatermark)
 		}
 		k.checkOffsets(b, r)
+		b.noteStart(r.Log())
 		leads, epoch := r.Leads()
 		if leads {
 			k.checkShrink(b, r, p)
@@ -251,6 +252,7 @@ func (k *partitionCheck) look(b *broker) {
 		} else if newest && p.leads != epoch {
 			p.leads = epoch
 			k.c.Stats["partition leaders"]++
+			b.countElection(r.Log())
 			k.c.w.Log("n%d leads %v in epoch %d, log end %d, hw %d, ISR %v", b.n.id, r.Partition(), epoch, r.Log().EndOffset(), hw, state.ISR)
 			if end < k.end(id) {
 				k.c.w.Fail("D3", "node %d leads %v in epoch %d, its log ends at %d, committed are %d", b.n.id, r.Partition(), epoch, end, k.end(id))

@@ -111,6 +111,7 @@ func (k *votersCheck) added(n *raftNode, s *raft.Status, key raft.ReplicaKey) {
 		return // it has lost its disk since it caught up
 	}
 	if e, ok := entryAt(k.c.commit.lost[key], s.EpochStart); m.forgot && ok && e.epoch == s.Epoch {
+		k.c.Stats[newVoterLostLog]++
 		return // it had caught up before it lost its log
 	}
 	if m.log == nil {

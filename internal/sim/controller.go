@@ -76,6 +76,9 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 		if err := c.decider.Tick(n.clock()); err != nil {
 			return err
 		}
+		if q, ok := req.(*kmsg.ElectLeadersRequest); ok {
+			c.countPreferred(q)
+		}
 		c.request = req
 		defer func() { c.request = nil }()
 		return c.decider.Decide(n.clock(), req, x, deadline, done)

@@ -28,10 +28,15 @@ func (c *RaftCluster) diskError(r *rand.Rand) {
 	// Nearly all operations are on the last segment. Half of the time, wait for a rarer one.
 	counting := r.IntN(2) == 0
 	n := c.victim(r)
-	n.disk.SetFault(vfs.FailNth(1+r.IntN(20), errDisk, func(op vfs.Op) bool {
+	fail := vfs.FailNth(1+r.IntN(20), errDisk, func(op vfs.Op) bool {
 		counting = counting || op.Kind == vfs.OpRename || op.Kind == vfs.OpTruncate
 		return counting && !c.calm && !c.inspecting && !n.rotten
-	}))
+	})
+	n.disk.SetFault(func(op vfs.Op) error {
+		err := fail(op)
+		c.countIf(err != nil && op.Kind == vfs.OpStat && op.Name == "data/"+raftloop.BootstrapFile && len(n.durable) == 0, bootstrapUnread)
+		return err
+	})
 }
 
 // failPowerAfter cuts the power in the middle of a step, after some more changes of the logs.

@@ -39,5 +39,8 @@
 // Mutants test the simulator itself. Each mutant is a copy of the code with one rule removed, which
 // at least one seed must detect (mutants_test.go).
 //
+// A seed that stands for a rare situation is pinned with a counter or a mutant, which proves that
+// it still gets there (pinned_test.go, situations.go).
+//
 // Start reading at world.go. Then read raft.go for a quorum, and broker.go for the rest of a node.
 package sim

@@ -178,7 +178,9 @@ func (f *fetcher) written() {
 func (f *fetcher) answered(body []byte, version int16, err error) {
 	if err == nil {
 		f.failures = 0
-		err = f.copier.Answered(f.b.n.clock(), decodeFetch(body, version), f.ask)
+		resp := decodeFetch(body, version)
+		f.countResponse(resp)
+		err = f.copier.Answered(f.b.n.clock(), resp, f.ask)
 	}
 	if err != nil {
 		f.b.n.c.w.Log("n%d cannot fetch from n%d: %v", f.b.n.id, f.leader, err)

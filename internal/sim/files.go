@@ -226,6 +226,7 @@ func (d *partitions) strike(r *rand.Rand, n *raftNode, l *storage.Log, f FileFau
 	}
 	d.c.w.Log("n%d: FILE FAULT %v: %d of %d bytes remain of %s", n.id, f, size, len(s.data), s.name)
 	d.c.Stats["files lost"]++
+	n.countLoss(l, s, f)
 	n.noteHarm(s, fileLost)
 	d.c.inspect(func() error {
 		switch {

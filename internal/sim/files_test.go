@@ -132,10 +132,6 @@ func TestLostFiles(t *testing.T) {
 	sweep(t, 30, losing(*kindsFlag, nil), reach...)
 }
 
-func TestRareFiles(t *testing.T) {
-	checkSeed(t, losing("", nil), 1798701619) // a follower stands in the leader's missing segment
-}
-
 // A batch that is appended to a file that was cut while it was open isn't lost.
 func TestBatchBehindHole(t *testing.T) {
 	cut := recordtest.Batch(t, record.DefaultBatchOptions(0), 1000, "cut")

@@ -108,6 +108,7 @@ func (w *watching) tick() error {
 		b.judging = true
 		b.replicas.ApplyLiveness(now, f.Silent, f.Lost)
 		b.judging = false
+		b.countUnreached(f)
 		b.replicas.HandOverUnreached(now, f.NotFetching, f.Since)
 	}
 	if r.Suspects == nil {

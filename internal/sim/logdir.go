@@ -348,6 +348,7 @@ func (d *partitions) rot(r *rand.Rand) {
 		return
 	}
 	d.c.Stats["segments rotted"]++
+	d.c.countIf(n.copiesAgain(l.Partition()), rotDuringCopy)
 	n.noteHarm(s.file, batchRotted)
 	d.rotBelow[rotPlace{n.id, id}] = max(d.rotBelow[rotPlace{n.id, id}], s.end)
 	d.damage(r, n, l, s)

@@ -50,6 +50,10 @@ func TestMutants(t *testing.T) {
 	for _, m := range slices.Concat(lossMutants(), floorMutants, tornMutants, lostMarkerMutants, rackMutants) {
 		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
 	}
+	for _, p := range mutantSeeds() {
+		all = append(all, mutant.Mutant{Name: p.name, Rule: p.rule, Edits: []mutant.Edit{p.edit}, Seed: p.seed})
+		runs[p.name] = p.run
+	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
 		{"partition/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`},
 	}, compacted)

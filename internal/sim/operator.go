@@ -55,7 +55,7 @@ func (d *partitions) moveSecondLog(n *raftNode, id int32) bool {
 	if _, err := n.broker.replicas.Lookup(topicName, id); err == nil || !strings.Contains(err.Error(), "are both logs of this partition") {
 		return false
 	}
-	d.c.Stats["second logs moved away"]++
+	d.c.Stats[secondLogMoved]++
 	n.beforeStart = func() {
 		name, older := "/"+ownPartition(id).String(), bothDirs[0]
 		one, other := d.segmentsOf(n, bothDirs[0]+name), d.segmentsOf(n, bothDirs[1]+name)

@@ -190,6 +190,7 @@ type partitions struct {
 	watchMarkers func(*kmsg.WriteTxnMarkersRequest)
 	decay
 	filesCheck
+	sightings
 	keepers map[int32]*raftNode        // see files.go
 	cleaner func() *compaction.Cleaner // shared by all brokers
 
@@ -234,7 +235,7 @@ func ownPartition(id int32) kafka.TopicPartition {
 // NewDataCluster returns a quorum of nodes that are also brokers.
 func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
-	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
+	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), sightings: newSightings(), keepers: map[int32]*raftNode{}}
 	c.data.controllerConfig = sync.OnceValue(func() *config.Broker { return propertiesWith(data.Properties) })
 	c.data.cleaner = sync.OnceValue(newCleaner)
 	c.data.rotBelow = map[rotPlace]kafka.Offset{}

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -25,6 +26,7 @@ var (
 	budgetFlag    = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
 	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
 	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail, one line each")
+	findFlag      = flag.String("find", "", "list the seeds that raise this counter")
 )
 
 // simulation runs a cluster in w. The error is the first violation.
@@ -53,12 +55,6 @@ func TestRaft(t *testing.T) {
 		"elections with mixed versions", "rolling upgrades finished", "bits flipped", "flipped bits found", "backups restored", "disk errors",
 		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks", "clocks set forward", "clocks set back")
 }
-
-// A leader of five voters gets one fetch before a long pause, and one after it.
-func TestFetchesAroundPause(t *testing.T) { checkSeed(t, quorum(nil), 1798703048) }
-
-// A node loses its log while its last answer is on the way to the leader, which then adds it.
-func TestNewVoterLosesLog(t *testing.T) { checkSeed(t, quorum(nil), 1798715403) }
 
 // sweep runs seeds in parallel: as many of the usual number as package effort says, or -seeds. It
 // runs every fiftieth seed twice to check that both runs are equal. A run that reaches nothing
@@ -89,14 +85,14 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 					return
 				}
 				w, c := checkSeed(t, run, *firstFlag+i)
+				stats := statsOf(w, c)
+				if stats[*findFlag] > 0 {
+					fmt.Printf("%s: seed %d meets it, with %d events and the excuse %q\n", t.Name(), w.Seed, w.Events, excuseOf(w, c))
+				}
 				mu.Lock()
 				ran++
 				events += w.Events
-				if why := excuseOf(w, c); why != "" {
-					sum["excused"]++
-					sum["excused: "+why]++
-				}
-				for k, v := range c.Stats {
+				for k, v := range stats {
 					sum[k] += v
 				}
 				mu.Unlock()
@@ -130,6 +126,15 @@ func excuseOf(w *World, c *RaftCluster) string {
 		return "it has healed only with an operator"
 	}
 	return w.excuse
+}
+
+// statsOf returns the Stats of a run, together with its excuse.
+func statsOf(w *World, c *RaftCluster) map[string]int {
+	stats := maps.Clone(c.Stats)
+	if why := excuseOf(w, c); why != "" {
+		stats["excused"], stats["excused: "+why] = 1, 1
+	}
+	return stats
 }
 
 // checkSeed runs one seed. If it fails, the report shows the last events of the shrunk run.

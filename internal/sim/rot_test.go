@@ -44,12 +44,6 @@ func TestFullDisksAndRot(t *testing.T) {
 	sweep(t, 10, crowded, "full directories resumed", "directories resumed after refusals", "writes waited for space")
 }
 
-func TestRareDamage(t *testing.T) {
-	checkSeed(t, crowded, 1798702844) // a base offset flips beyond the recovery point, before zeros
-
-	checkSeed(t, quorum(scrubbing), 1798703850) // a first start gets EIO for the bootstrap checkpoint
-}
-
 // TestMetadataRot flips bits in the metadata log while its scrub replaces what it finds.
 func TestMetadataRot(t *testing.T) {
 	sweep(t, 10, quorum(scrubbing), "bits flipped", "snapshots for repairs")

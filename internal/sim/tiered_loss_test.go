@@ -17,23 +17,20 @@ import (
 // TestTieredLoss adds a store that loses objects to the faults of TestTiered, and always has
 // unclean elections. One run in five then plays one of lossEndings.
 func TestTieredLoss(t *testing.T) {
-	sweep(t, 40, playTiered(OperationsConfig{}, (*tiering).stormWithLoss), "objects lost", "lost records given up", "diverged segments kept",
+	sweep(t, 40, tieredLoss, "objects lost", "lost records given up", "diverged segments kept",
 		"uploaded segment again, because the store has lost its records")
 }
 
-func TestRareTieredLoss(t *testing.T) {
-	run := playTiered(OperationsConfig{}, (*tiering).stormWithLoss)
-	checkSeed(t, run, 53)     // a search meets a missing segment that reads have passed by
-	checkSeed(t, run, 314)    // a new replica needs a segment that only another follower has
-	checkSeed(t, run, 101728) // the last upload is from a former leader with a later log start
-	checkSeed(t, run, 200495) // only a doomed segment has the records of a missing one
-	checkSeed(t, run, 203170) // a follower that lags and has lost its indexes uploads records again
-}
+var tieredLoss = playTiered(OperationsConfig{}, (*tiering).stormWithLoss)
 
 func TestTieredLossEndings(t *testing.T) {
 	for _, ending := range lossEndings {
 		checkSeed(t, tieredEnding(ending), 1)
 	}
+}
+
+func TestUploadWithLaterStart(t *testing.T) {
+	checkSeed(t, tieredEnding((*tiering).uploadWithLaterStart), 1)
 }
 
 var lossEndings = []func(*tiering){
@@ -279,6 +276,33 @@ func (m *tiering) keepDiverged() {
 	m.until("the end of the released segments (T8)", func() bool { return m.stored(lost[0]) == nil })
 }
 
+// uploadWithLaterStart lets a leader upload after a DeleteRecords that its successor never learns
+// of. The epochs of that upload begin too late for a follower that lags, which must catch up.
+func (m *tiering) uploadWithLaterStart() {
+	m.uploadAndKeep()
+	old, behind := m.leader(), m.follower()
+	next := m.brokers[slices.IndexFunc(m.brokers, func(n *raftNode) bool { return n != old && n != behind })]
+	m.cutOff(behind, true)
+	m.expel(behind)
+	m.set("local.retention.bytes", 0)
+	m.awaitDropped(m.producePlain(12).EndOffset(), old, next)
+	m.tier.storeDown, m.tier.slowDeletions = true, true
+	first := old.tiered().Log().EndOffset()
+	end := m.producePlain(12).EndOffset()
+	m.until("the commit", func() bool { return next.tiered().HighWatermark() == end })
+	m.cutOff(next, true)
+	m.sleep(time.Second) // for its last fetch
+	m.deleteRecords(old, first)
+	m.tier.storeDown = false
+	m.awaitDropped(end, old)
+	m.impose(next)
+	m.cutOff(next, false)
+	m.awaitDropped(end, next)
+	m.set("local.retention.bytes", -1) // or it would drop its first records, and need no epochs
+	m.cutOff(behind, false)
+	m.awaitFullISR()
+}
+
 // loseEntries takes one segment out of the catalogue.
 func (m *tiering) loseEntries() {
 	batches := m.uploadAndKeep()
@@ -344,6 +368,9 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f = caughtBy(tieredEnding((*tiering).keepDiverged))
 	f("fork", "records that an election has lost outlast retention", retention, " && !s.Kept()", "")
 	f("receipt", "a replica reports the loss of its remote records", "partition/replica/diverged.go", "if uploaded {", "if false {")
+
+	f = caughtBy(tieredEnding((*tiering).uploadWithLaterStart))
+	f("later-start", "a follower skips past a former leader's upload", "partition/remote/prefix.go", "h.Epochs[0].Start > start", "false")
 
 	f = caughtBy(tieredEnding((*tiering).loseEntries))
 	f("search", "a search doesn't cross a gap", "partition/remote/search.go", "len(gaps) > 0", "false")

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -199,9 +200,18 @@ func (k storeClient) Read(_ context.Context, s *tiered.Segment, position int64, 
 func (k storeClient) Part(_ context.Context, s *tiered.Segment, p tiered.Part) ([]byte, error) {
 	o, err := k.get(s)
 	if err != nil {
+		searching := p == tiered.TimeIndex
+		k.c.countIf(searching && errors.Is(err, tiered.ErrMissing) && k.hasOtherUpload(s), searchMeetsLoss)
 		return nil, err
 	}
 	return o.parts[p], nil
+}
+
+// hasOtherUpload reports whether the store has the last record of a segment in another one.
+func (t *remoteTier) hasOtherUpload(s *tiered.Segment) bool {
+	return slices.ContainsFunc(t.listed.List(s.Partition).Segments, func(o *tiered.Segment) bool {
+		return o.ID != s.ID && o.State == tiered.CopyFinished && t.objects[o.ID] != nil && o.Start <= s.Last && s.Last <= o.Last
+	})
 }
 
 func (k storeClient) Verify(_ context.Context, s *tiered.Segment) error {

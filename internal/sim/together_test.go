@@ -81,39 +81,6 @@ func TestTogether(t *testing.T) {
 	sweep(t, 14, together, reach...)
 }
 
-func TestRareTogether(t *testing.T) {
-	checkSeed(t, together, 1799400011) // a replica on a new disk joins the ISR just as its leader stops
-	run := togetherInFull("undelete", "tiering", "standby")
-	checkSeed(t, run, 1798700433) // an eligible replica truncates into a missing segment
-	checkSeed(t, run, 1798701996) // the last leader restarts while its copy is compared
-
-	checkSeed(t, togetherInFull(), 82) // two followers copy the partition again at the same time
-
-	checkSeed(t, together, 1799100020) // a segment rots while its log is copied again
-	checkSeed(t, together, 1799100224) // a missing first segment has uncommitted records
-	checkSeed(t, together, 1799200239) // a coordinator can't write while it loads
-	checkSeed(t, together, 1799100283) // the last leader loses its directory, on a full disk
-	checkSeed(t, together, 1799900824) // a paused replica on a new disk goes from the ISR to the ELR
-	checkSeed(t, together, 1799503368) // a commit is still under way long after its topic's deletion
-	checkSeed(t, together, 1799906174) // a topic is deleted and restored during a standby's first copy
-	checkSeed(t, together, 1800000055) // a batch moves onto the offsets of a corrupt one
-	checkSeed(t, together, 1800002076) // a leader epoch begins within a gap of a standby
-	checkSeed(t, together, 1800102462) // a segment with a marker is lost right after a corrupt batch
-	checkSeed(t, together, 1800105243) // a segment with a moved batch is patched at another place
-	checkSeed(t, together, 1800107751) // an abort marker moves within a gap
-	checkSeed(t, together, 1800312908) // a batch moves, and the rest of its file is lost
-	checkSeed(t, together, 1800314072) // a directory returns with an older log of a compacted partition
-	checkSeed(t, together, 1800330413) // the removals of six expired members exceed a segment
-	checkSeed(t, together, 1800345473) // a preferred election comes while the last leader is compared
-	checkSeed(t, together, 1800604058) // a replica that can't append is elected twice
-	checkSeed(t, together, 1800700672) // the indexes of a damaged segment are removed while it is in use
-	checkSeed(t, together, 1800804980) // a directory returns with a moved batch that it knew of
-	checkSeed(t, together, 1801000807) // an unsynced leader epoch begins in a lost segment that is uploaded
-	checkSeed(t, together, 1808406852) // every replica in sync loses the file with uncommitted records
-	checkSeed(t, together, 1808407208) // a new controller gets a heartbeat that a newer one has overtaken
-	checkSeed(t, together, 1808407853) // a longer copy crashes while it is compared with the last leader's
-}
-
 func refused(pair string) bool { return slices.Contains(refusedPairs, pair) }
 
 func pairsOf(features []feature) (pairs []string) {

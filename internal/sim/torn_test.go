@@ -31,9 +31,6 @@ func TestTornSectors(t *testing.T) {
 		"tears in "+kafka.ConsumerOffsetsTopic, "tears in "+kafka.TransactionStateTopic)
 }
 
-// With this seed, two replicas are torn where a leader epoch begins, and the third returns last.
-func TestTornEpochStart(t *testing.T) { checkSeed(t, runTears, 1064) }
-
 // tearing is one schedule. Node 1 is the controller, and the others have the replicas.
 type tearing struct {
 	*disaster

@@ -1,0 +1,159 @@
+package sim
+
+// A pinned seed stands for a situation that the usual seeds seldom reach. Any change of the
+// simulator or the product can move its run away from there, and it would still pass. So each seed
+// comes with a proof: a counter that its run must raise, or a mutant that it must catch.
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// countedSeed is a pinned seed whose proof is a counter.
+type countedSeed struct {
+	run   simulation
+	seed  uint64
+	meets string // one of the Stats; see situations.go
+	// excuse is why the run is held to less than all invariants. Any other excuse is an error,
+	// because it may end the run before the situation has had its effect.
+	excuse string
+}
+
+func countedSeeds() []countedSeed {
+	return []countedSeed{
+		{run: quorum(nil), seed: 1798715403, meets: newVoterLostLog},
+		{run: quorum(scrubbing), seed: 1798703850, meets: bootstrapUnread},
+
+		{run: operated(nil), seed: 953, meets: outOfRangeInFlight},
+		{run: operated(nil), seed: 902, meets: tailUncheckable},
+		{run: operated(nil), seed: 181, meets: deletedRecordsBack},
+		{run: operated(nil), seed: 1798701475, meets: unreachedNeeded},
+
+		{run: tieredLoss, seed: 229, meets: searchMeetsLoss},
+
+		{run: together, seed: 1344, meets: unwritableAgain},
+		{run: together, seed: 265, meets: preferredTooEarly},
+		{run: together, seed: 1799100020, meets: rotDuringCopy},
+		{run: together, seed: 82, meets: copiesAtOnce},
+		{run: together, seed: 6999, meets: indexesRemoved},
+		{run: together, seed: 1808406852, meets: onlyInOpenFile, excuse: "the only copy of uncommitted records is damaged"},
+		{run: together, seed: 1800314072, meets: secondLogMoved, excuse: "it has healed only with an operator"},
+	}
+}
+
+// mutantSeed is a pinned seed whose proof is a mutant. That suits a situation which only the code
+// under test can recognize.
+type mutantSeed struct {
+	run        simulation
+	seed       uint64
+	name, rule string
+	edit       mutant.Edit
+}
+
+func mutantSeeds() []mutantSeed {
+	return []mutantSeed{
+		{quorum(nil), 1798703048, "FetchesAroundPause", "a fetch before a long pause and one after it are no majority",
+			mutant.Edit{"quorum/raft/leader.go", `!now.Before(l.checkQuorumAt); expired {`, `false; expired {`}},
+		{crowded, 1798702844, "JumpOverRecoveryPoint", "a base offset that flips beyond the recovery point, before zeros, is no unsynced tail",
+			mutant.Edit{"partition/storage/recover.go", `if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset &&`, `if false &&`}},
+		{runTears, 1064, "TornEpochStart", "a leader asks again where an epoch begins, because the first answer may come from a torn replica",
+			mutant.Edit{"partition/scrub/attempt.go", `a.log.EpochAt(d.First); !readable`, `a.log.EpochAt(d.End - 1); !readable`}},
+
+		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",
+			mutant.Edit{"partition/remote/stats.go", `&tiered.View{Spans: k.Spans}`, `k.View`}},
+		{tieredLoss, 203170, "tiered-lagging-upload", "a follower that lags and has lost its indexes checks all outcomes before it uploads again",
+			mutant.Edit{"partition/storage/tier_read.go", `max(t.log.LastStableOffset(inherited), min(end, inherited))`, `t.log.LastStableOffset(inherited)`}},
+		{together, 1801000807, "tiered-missed-epoch", "an unsynced leader epoch that begins in a lost segment is taken from its upload",
+			mutant.Edit{"partition/remote/round.go", `if missed == nil {`, `if true {`}},
+
+		{togetherInFull("undelete", "tiering", "standby"), 1798701996, "LastLeaderNotAsked", "a last leader that restarts during the comparison is asked again",
+			mutant.Edit{"cluster/controller/unclean.go", "b.next.Add(key, c.candidates(live))\n\t} else if", "return false\n\t} else if"}},
+		{together, 1808407853, "SilenceIsNo", "a longer copy that crashes while it is compared with the last leader's has not answered",
+			mutant.Edit{"cluster/unclean/query.go", `return c.compared == awaited &&`, `return false &&`}},
+		{together, 1808407208, "OvertakenReport", "a new controller refuses a heartbeat that a newer one has overtaken",
+			mutant.Edit{"cluster/liveness/machine.go", `l.report.missed = nil`, `l.report = report{}`}},
+		{together, 1799100283, "NoRoomToMarkLoss", "a last leader that loses its directory marks that even on a full disk",
+			mutant.Edit{"partition/storage/space.go", `d.missing.end(l.partition) > 0`, `false`}},
+
+		{together, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
+			mutant.Edit{"partition/storage/scan.go", `return v.compacted && (!v.sealed ||`, `return false && (!v.sealed ||`}},
+		{together, 1800102462, "PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch",
+			mutant.Edit{"partition/storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`}},
+		{together, 1800105243, "PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place",
+			mutant.Edit{"partition/restore/patch.go", `&& m.keepListedDigest() {`, `&& false {`}},
+		{together, 1800804980, "ReviveUnchecked", "a directory that returns doesn't serve a moved batch that it knew of",
+			mutant.Edit{"node/logdirs/revival.go", `d.RepairQueue().CheckKnownDamage()`, ``}},
+		{together, 23, "standby-epoch-in-gap", "a standby's gap in which a leader epoch begins is no loss",
+			mutant.Edit{"partition/scrub/gaps.go", `(known && epoch != b.Epoch)`, `(false && known && epoch != b.Epoch)`}},
+		{together, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
+			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},
+	}
+}
+
+// TestPinnedSeeds checks the counters. TestMutants checks the mutants.
+func TestPinnedSeeds(t *testing.T) {
+	for _, p := range countedSeeds() {
+		t.Run(fmt.Sprint(p.seed), func(t *testing.T) {
+			stats, excuse := runPinned(t, p.run, p.seed)
+			if stats[p.meets] == 0 {
+				t.Errorf("seed %d no longer meets its situation; find another with -find=%q", p.seed, p.meets)
+			}
+			if excuse != p.excuse {
+				t.Errorf("seed %d has the excuse %q, want %q", p.seed, excuse, p.excuse)
+			}
+		})
+	}
+	for _, p := range mutantSeeds() {
+		t.Run(p.name, func(t *testing.T) { runPinned(t, p.run, p.seed) })
+	}
+}
+
+// runPinned returns the Stats of a run, and its excuse. With -seed, it only traces that seed.
+func runPinned(t *testing.T, run simulation, seed uint64) (map[string]int, string) {
+	if *seedFlag == seed {
+		traceSeed(t, run)
+	}
+	if *seedFlag != 0 {
+		t.SkipNow()
+	}
+	w, c := checkSeed(t, run, seed)
+	return statsOf(w, c), excuseOf(w, c)
+}
+
+// TestNoSeedWithoutProof refuses a seed outside the tables above. Scripts use seed 1.
+func TestNoSeedWithoutProof(t *testing.T) {
+	names, _ := filepath.Glob("*_test.go") // the pattern is valid
+	files := token.NewFileSet()
+	for _, name := range names {
+		f, err := parser.ParseFile(files, name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := range ast.Preorder(f) {
+			if seed := literalSeed(n); seed != nil && seed.Value != "1" {
+				t.Errorf("%v: seed %s needs a counter or a mutant; add it to a table in pinned_test.go", files.Position(seed.Pos()), seed.Value)
+			}
+		}
+	}
+}
+
+// literalSeed returns the number with which a call begins a run, or nil.
+func literalSeed(n ast.Node) *ast.BasicLit {
+	call, ok := n.(*ast.CallExpr)
+	if !ok {
+		return nil
+	}
+	f, ok := call.Fun.(*ast.Ident)
+	if !ok || !slices.Contains([]string{"NewWorld", "checkSeed", "runPinned"}, f.Name) {
+		return nil
+	}
+	seed, _ := call.Args[len(call.Args)-1].(*ast.BasicLit)
+	return seed
+}
