@@ -210,6 +210,9 @@ func (k *check) released(t *term) {
 	}
 }
 
+// lateWriteReported is the name in Stats of a rare situation, for which a seed is pinned.
+const lateWriteReported = "the way back keeps and reports what a broker has created after the claim"
+
 // spared returns the subjects that a broker has created after the claim, and that the controller
 // reports instead of deleting them on a guess. It adds those written after its last read.
 func (k *check) spared(t *term) map[string]bool {
@@ -219,6 +222,9 @@ func (k *check) spared(t *term) map[string]bool {
 	})
 	for f := range factsOf(t.image) { // in any order
 		delete(subjects, f.subject)
+	}
+	if len(subjects) > 0 {
+		k.c.Stats[lateWriteReported]++
 	}
 	maps.Copy(subjects, t.unread)
 	return subjects

@@ -20,6 +20,7 @@ var (
 	firstFlag     = flag.Uint64("first", 1, "first seed")
 	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
 	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail")
+	findFlag      = flag.String("find", "", "list the seeds that raise this counter")
 )
 
 const usualSeeds = 50
@@ -54,6 +55,9 @@ func TestMigration(t *testing.T) {
 			})
 			t.Errorf("%v\nagain: go test ./internal/sim/zksim -run TestMigration -seed=%d -faults=%s", err, seed, strings.Join(append(needed, "none"), ","))
 		}
+		if c.Stats[*findFlag] > 0 {
+			fmt.Printf("seed %d meets it\n", seed)
+		}
 		for what, n := range c.Stats {
 			sum[what] += n
 		}
@@ -78,15 +82,18 @@ func TestMigration(t *testing.T) {
 	}
 }
 
-func TestRareSeeds(t *testing.T) {
-	for seed, what := range map[uint64]string{
-		1798700072: "a deposed controller claims after the way back",
-		1798700822: "a broker creates an ACL just before the way back",
-	} {
-		if _, err := run(seed, nil, nil); err != nil {
-			t.Errorf("%s: %v", what, err)
+// TestPinnedSeeds runs the seeds of rare situations. Each must raise its counter.
+func TestPinnedSeeds(t *testing.T) {
+	f := func(seed uint64, situation string) {
+		t.Helper()
+		c, err := run(seed, nil, nil)
+		if err != nil {
+			t.Errorf("seed %d, in which %s: %v", seed, situation, err)
+		} else if c.Stats[situation] == 0 {
+			t.Errorf("seed %d no longer meets its situation; find another with -find=%q", seed, situation)
 		}
 	}
+	f(2814, lateWriteReported)
 }
 
 func TestSeedRepeatsRun(t *testing.T) {
