@@ -20,7 +20,7 @@ import (
 func TestFloorWithTransactions(t *testing.T) {
 	sweep(t, 200, runLostMarkers, "transaction.version 1", "transaction.version 2", "coordinators that lose power",
 		"commits written again", "aborts written again", "commits of old clients left open", "commits of new clients left open",
-		"producers that go on", "late followers")
+		"producers that go on", "late followers", "commits and aborts in one epoch")
 }
 
 // lostMarkers is one schedule. Node 1 is the controller and the coordinator, and has the partition
@@ -76,9 +76,15 @@ func runLostMarkers(w *World) (*RaftCluster, error) {
 		m.work(m.rand.IntN(25))
 		m.send(m.clients[0], stricken)
 		m.syncReplicas()
-		if m.followerDelay > 0 {
-			m.finish(m.clients[0], m.rand.IntN(2) == 0) // its coordinator keeps the proof
-		} else {
+		switch c := m.clients[0]; {
+		case m.followerDelay > 0:
+			m.finish(c, m.rand.IntN(2) == 0) // its coordinator keeps the proof
+		case !c.modern && w.Rand("shared epoch").IntN(4) == 0:
+			m.Stats["commits and aborts in one epoch"]++
+			m.finish(c, true)
+			m.send(c, stricken)
+			m.restart(c) // this abort raises the epoch, but says nothing about the commit
+		default:
 			m.work(1 + m.rand.IntN(8))
 		}
 		epoch := m.state().LeaderEpoch
