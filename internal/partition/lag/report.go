@@ -110,7 +110,8 @@ func (g *Group) Lags() bool {
 	return g.Cause != None && (g.Cause != Unknown || g.Seconds >= seconds(usualPatience) || g.Uncertain > 0)
 }
 
-// Sort puts the groups that lag first: those whose records expire within a day, then the latest.
+// Sort puts the groups that lag first. Those whose records expire within a day lead. Those without
+// members come last among them, because an old cluster has many that nobody needs.
 func (r *Report) Sort() {
 	timeLeft := func(g *Group) int64 {
 		const day = 24 * 3600
@@ -119,14 +120,19 @@ func (r *Report) Sort() {
 		}
 		return day
 	}
-	weight := func(g *Group) int64 {
-		if g.Lags() || g.Missed > 0 {
-			return g.Seconds
+	rank := func(g *Group) (rank int, behind int64) {
+		switch {
+		case !g.Lags() && g.Missed == 0:
+			return 2, 0
+		case g.Cause == NoMembers && g.Missed == 0:
+			return 1, g.Seconds
 		}
-		return -1
+		return 0, g.Seconds
 	}
 	slices.SortFunc(r.Groups, func(a, b Group) int {
-		return cmp.Or(cmp.Compare(timeLeft(&a), timeLeft(&b)), cmp.Compare(weight(&b), weight(&a)), cmp.Compare(a.Name, b.Name))
+		rankA, behindA := rank(&a)
+		rankB, behindB := rank(&b)
+		return cmp.Or(cmp.Compare(timeLeft(&a), timeLeft(&b)), cmp.Compare(rankA, rankB), cmp.Compare(behindB, behindA), cmp.Compare(a.Name, b.Name))
 	})
 }
 
