@@ -76,6 +76,9 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	if r.Log().Dir() == d.Dir {
 		return nil
 	}
+	if !s.takesMoves(d) { // tools repeat the request after this error
+		return kerr.ReplicaNotAvailable.With("The log directory %s doesn't answer", d.Name)
+	}
 	future, err := s.dirs.CreateFuture(now, d, r.topicID, r.Log())
 	if err != nil {
 		return err

@@ -189,6 +189,11 @@ func (s *Set) takesChanges(d *Dir) bool {
 	return !d.Waits().Troubled() && s.answers(d, func() { s.touch(d) })
 }
 
+// takesMoves is like takesChanges, but accepts a slow directory, because an operator has chosen it.
+func (s *Set) takesMoves(d *Dir) bool {
+	return !holdsUpRemovals(d) && s.answers(d, func() { s.touch(d) })
+}
+
 func (s *Set) touch(d *Dir) {
 	_ = d.FS().SetModTime(d.Path(), s.opts.Now()) // an error is an answer too
 }

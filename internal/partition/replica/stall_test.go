@@ -144,6 +144,27 @@ func TestStalledReplicaHoldsUpNoISRChange(t *testing.T) {
 	}
 }
 
+// The future log would be created under Set.changing, so all metadata would wait for the disk.
+func TestNoMoveBeginsIntoAFrozenDirectory(t *testing.T) {
+	m := newMover(t)
+	if err := m.open(); err != nil {
+		t.Fatal(err)
+	}
+	var hanging func()
+	m.set.opts.Now = func() time.Time { return t0.Add(time.Hour) }
+	m.set.opts.Detach = func(_ time.Duration, f func()) { hanging = f }
+	move := func() error { return m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t"}, "/b") }
+	for range 2 {
+		if err := move(); !errors.Is(err, kerr.ReplicaNotAvailable) {
+			t.Fatalf("while the directory hangs: %v", err)
+		}
+	}
+	hanging()
+	if err := move(); err != nil {
+		t.Errorf("after the thaw: %v", err)
+	}
+}
+
 func TestNewReplicasAvoidAnIdleFrozenDirectory(t *testing.T) {
 	m := newMover(t)
 	if err := m.open(); err != nil {
