@@ -46,7 +46,7 @@ func isrLines(before *metadata.Image, records []controller.Record) (lines []isrL
 			i := slices.IndexFunc(lines, func(l isrLine) bool { return l.message == message && l.broker == broker })
 			if i < 0 {
 				first := kafka.TopicPartition{Topic: topic.Name, Partition: change.PartitionID}
-				i, lines = len(lines), append(lines, isrLine{message, broker, 0, []any{"first", first, "leader", old.Leader, "oldIsr", old.ISR, "isr", change.ISR}})
+				i, lines = len(lines), append(lines, isrLine{message, broker, 0, []any{"first", first, "oldLeader", old.Leader, "oldIsr", old.ISR, "isr", change.ISR}})
 			}
 			lines[i].partitions++
 		}

@@ -32,8 +32,8 @@ func TestISRLines(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s %d %d %v", l.message, l.broker, l.partitions, l.first))
 	}
 	want := []string{
-		"replicas have left the ISR 3 2 [first t-0 leader 1 oldIsr [1 2 3] isr [1 2]]",
-		"replicas have joined the ISR 1 1 [first t-1 leader 2 oldIsr [2 3] isr [2 1]]",
+		"replicas have left the ISR 3 2 [first t-0 oldLeader 1 oldIsr [1 2 3] isr [1 2]]",
+		"replicas have joined the ISR 1 1 [first t-1 oldLeader 2 oldIsr [2 3] isr [2 1]]",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
