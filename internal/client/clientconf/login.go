@@ -20,6 +20,8 @@ type Login struct {
 	TLS func() *tlsconf.Settings
 	// SASL is nil without SASL.
 	SASL sasl.Mechanism
+
+	stores *certificates // nil without TLS
 }
 
 // Login reads the files that the properties name. log gets later failures, and may be nil.
@@ -45,12 +47,22 @@ func NewLogin(protocol string, p saslconf.Properties) (l Login, err error) {
 		if c.last, err = tlsconf.Load(p.Get); err != nil {
 			return Login{}, err
 		}
-		l.TLS = c.current
+		l.TLS, l.stores = c.current, c
 	}
 	if config.UsesSASL(protocol) {
 		l.SASL, err = p.Client()
 	}
 	return l, err
+}
+
+// Reread reads the stores without waiting for a new connection. It returns why the last good
+// certificates are still in use, or nil.
+func (l Login) Reread() error {
+	if l.stores == nil {
+		return nil
+	}
+	_, err := l.stores.read()
+	return err
 }
 
 // Close ends the renewal of tokens and tickets.
@@ -68,16 +80,21 @@ type certificates struct {
 	mu      sync.Mutex
 	last    *tlsconf.Settings // the last that could be read
 	readAt  time.Time
-	failing bool // since the last warning
+	failure error // of the reading at that time
 }
 
-// current keeps the last certificates while the stores are unreadable, because a file may be in
-// the middle of its rotation.
 func (c *certificates) current() *tlsconf.Settings {
+	settings, _ := c.read() // it has logged the error
+	return settings
+}
+
+// read keeps the last certificates while the stores are unreadable, because a file may be in the
+// middle of its rotation.
+func (c *certificates) read() (*tlsconf.Settings, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.readAt) < rereadTime {
-		return c.last
+		return c.last, c.failure
 	}
 	renewed, err := tlsconf.Load(c.get)
 	if err == nil {
@@ -85,9 +102,9 @@ func (c *certificates) current() *tlsconf.Settings {
 	}
 	if err == nil {
 		c.last = renewed
-	} else if !c.failing && c.log != nil {
+	} else if c.failure == nil && c.log != nil {
 		c.log.Warn("could not read a client's certificates again; keeping the previous ones", "error", err)
 	}
-	c.readAt, c.failing = time.Now(), err != nil
-	return c.last
+	c.readAt, c.failure = time.Now(), err
+	return c.last, err
 }

@@ -56,6 +56,8 @@ type Options struct {
 	Now     func() time.Time
 	NewID   func() kafka.UUID
 	Log     Logger
+	// StoreError returns why the link still uses its previous certificates. It may be nil.
+	StoreError func() error
 }
 
 // Agent is safe for concurrent use, but each job may only run once at a time.

@@ -165,6 +165,9 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	}
 	problem("reach the peer", k.unreached)
 	problem("take the next step", k.failure)
+	if a.o.StoreError != nil { // the link still works, but wouldn't after a restart
+		problem("read the link's certificates, and keeps the previous ones until it restarts", a.o.StoreError())
+	}
 	if tails {
 		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
 		for _, r := range a.o.Replicas().All() {

@@ -31,7 +31,7 @@ const (
 const (
 	connectTimeout = 3 * time.Second
 	fetchTimeout   = 30 * time.Second
-	// reloadInterval is how often the client properties are read.
+	// reloadInterval is how often the client properties and their certificates are read.
 	reloadInterval = 5 * time.Second
 )
 
@@ -40,11 +40,12 @@ type links struct {
 	o   *Options
 	ctx context.Context
 
-	mu      sync.Mutex
-	loaded  time.Time
-	file    []byte // that clients were made from
-	clients []*peer.Client
-	login   clientconf.Login // of clients
+	mu         sync.Mutex
+	loaded     time.Time
+	file       []byte // that clients were made from
+	clients    []*peer.Client
+	login      clientconf.Login // of clients
+	unreadable error            // why login has its previous certificates
 }
 
 func (l *links) client(purpose int) (*peer.Client, error) {
@@ -65,6 +66,7 @@ func (l *links) loadLocked() error {
 		return err
 	}
 	if l.clients != nil && bytes.Equal(c.text, l.file) {
+		l.unreadable = l.login.Reread()
 		return nil
 	}
 	login, err := c.Login(l.o.Log)
@@ -72,7 +74,7 @@ func (l *links) loadLocked() error {
 		return err
 	}
 	l.close()
-	l.file, l.clients, l.login = c.text, nil, login
+	l.file, l.clients, l.login, l.unreadable = c.text, nil, login, nil
 	security := peer.Security{Listener: l.o.ClientConfig, TLS: login.TLS, SASL: login.SASL}
 	for range purposes {
 		l.clients = append(l.clients, peer.New(peer.Config{
@@ -81,6 +83,13 @@ func (l *links) loadLocked() error {
 		}, l.o.Log))
 	}
 	return nil
+}
+
+// storeError implements standbyagent.Options.StoreError.
+func (l *links) storeError() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.unreadable
 }
 
 func (l *links) close() {

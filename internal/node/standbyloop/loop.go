@@ -19,7 +19,7 @@ import (
 
 // Options configures a Loop.
 type Options struct {
-	Agent        standbyagent.Options // without Network, Now and Log
+	Agent        standbyagent.Options // without Network, StoreError, Now and Log
 	Log          *slog.Logger
 	ClientConfig string // highwater.standby.client.config
 	FS           vfs.FS
@@ -64,6 +64,7 @@ func New(o Options) *Loop {
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.links.o, l.links.ctx = &l.o, l.ctx
 	o.Agent.Network, o.Agent.Now, o.Agent.Log = &l.links, time.Now, o.Log
+	o.Agent.StoreError = l.links.storeError
 	l.Agent = standbyagent.New(o.Agent)
 	return l
 }
