@@ -346,7 +346,7 @@ func (d *Driver) standDown(now time.Time) {
 	switch m := d.control.Migration; {
 	case !d.halted:
 		d.halt()
-	case d.holdsClaim() || d.claimedLate() || m.Rollback && !d.control.Controller.KRaft():
+	case d.holdsClaim() || d.claimedLate() || d.mayEndInheritedClaim() || m.Rollback && !d.control.Controller.KRaft():
 		d.release()
 	case d.outdated != "":
 		d.pause(now, append(d.inKRaftMode(stranded), waitFor(Outdated, kafka.NoBroker, "ZooKeeper has changes that the metadata log lacks: %s. "+
@@ -360,8 +360,23 @@ func (d *Driver) standDown(now time.Time) {
 // copy. It can't make one, and its claim keeps the brokers from electing a controller.
 // Older releases make such claims; see claimForCopy.
 func (d *Driver) claimedLate() bool {
+	return d.predecessorHoldsClaim() && !d.control.Migration.Copied()
+}
+
+// mayEndInheritedClaim reports whether a controller that stands down ends its predecessor's claim.
+// Nobody else would, and the brokers can't elect a controller while it stays.
+//
+// The claim must have been taken from a broker, or the operator must have asked for the way back.
+// Otherwise this log may just be an old copy. No broker may serve in KRaft mode, because
+// ZooKeeper's controller would give its partitions a second leader.
+func (d *Driver) mayEndInheritedClaim() bool {
+	goesBack := d.control.Interrupted() || d.control.Migration.Rollback
+	return d.predecessorHoldsClaim() && goesBack && len(d.inKRaftMode(stranded)) == 0
+}
+
+func (d *Driver) predecessorHoldsClaim() bool {
 	c := d.control.Controller
-	return c.KRaft() && c.KRaftEpoch < d.epoch && slices.Contains(d.opt.Voters(), c.ID) && !d.control.Migration.Copied()
+	return c.KRaft() && c.KRaftEpoch < d.epoch && slices.Contains(d.opt.Voters(), c.ID)
 }
 
 const stranded = "The controllers have lost their claim in ZooKeeper, so no leader can change. Restart it in ZooKeeper mode. " +

@@ -568,6 +568,61 @@ func TestLateClaimAfterTheWayBack(t *testing.T) {
 	}
 }
 
+// outdatedUnderClaim lets a broker change the tree, and the controller id take the cluster from it.
+// An election follows before that controller has read the tree again.
+func (b *bed) outdatedUnderClaim(id kafka.BrokerID) {
+	b.brokerTakesOver()
+	b.set("/brokers/topics/orders/partitions/0/state", `{"leader":2,"leader_epoch":99,"isr":[2]}`)
+	b.must(b.zk.Commit(b.control().Claim(b.now, id, b.epoch)))
+	b.elect()
+}
+
+func TestOutdatedSuccessorEndsTheClaim(t *testing.T) {
+	f := func(id kafka.BrokerID, requested, stays bool) {
+		t.Helper()
+		b := migrated(t)
+		b.outdatedUnderClaim(id)
+		if requested {
+			b.must(b.zk.Commit(b.control().RequestRollback()))
+		}
+		b.expect(migration.RolledBack, "outdated -1 leader epoch 99")
+		if b.has("/controller") != stays || b.has("/migration") != stays {
+			t.Errorf("after a claim of %d, requested %t: %+v", id, requested, b.control())
+		}
+	}
+	f(3001, false, false)
+	f(3001, true, false)
+	f(4001, false, true) // of another quorum
+	f(4001, true, true)
+}
+
+// ZooKeeper's controller would give the partitions of such a broker a second leader.
+func TestOutdatedSuccessorWaitsForBrokersInKRaftMode(t *testing.T) {
+	f := func(leaveKRaftMode func(*bed)) {
+		t.Helper()
+		b := migrated(t)
+		b.register(3, func(q *kmsg.BrokerRegistrationRequest) { q.IsMigratingZkBroker = false })
+		b.outdatedUnderClaim(3001)
+		b.must(b.zk.Commit(b.control().RequestRollback()))
+		b.expect(migration.RolledBack, "broker-mode 3 KRaft mode", "outdated -1 ")
+		b.expectClaim(true)
+		leaveKRaftMode(b)
+		b.expect(migration.RolledBack, "outdated -1 ")
+		b.expectClaim(false)
+	}
+	f(func(b *bed) { b.heartbeat(3, true) })
+	f(func(b *bed) { b.start(3) })
+}
+
+// The log may be an old copy, which doesn't know the brokers that are in KRaft mode by now.
+func TestShortLogEndsNoClaimUnasked(t *testing.T) {
+	b := migrated(t)
+	b.set("/migration", `{"kraft_metadata_offset":9999,"kraft_metadata_epoch":1}`)
+	b.elect()
+	b.expect(migration.RolledBack, "outdated -1 offset 9999")
+	b.expectClaim(true)
+}
+
 func TestDeposedControllerDoesNotClaim(t *testing.T) {
 	b := newBed(t)
 	b.start(1, 2, 3)
