@@ -38,9 +38,9 @@ type peer struct {
 	// names topics without their ids. So it must be answered before a new topic of the same name is
 	// announced, and must never be sent afterwards.
 	held *metadata.Image
-	// unrepeatable has the partitions whose state in held the broker must not get again. It is
-	// valid while sent is nil.
-	unrepeatable []kafka.TopicIDPartition
+	// unrepeatable has the states that the broker may have, and must not get again. It is valid
+	// while sent is nil.
+	unrepeatable []state
 
 	round    []kmsg.Request
 	inFlight *Request
@@ -50,6 +50,12 @@ type peer struct {
 	// These last until a round is complete.
 	backoff     time.Duration
 	keepsStrays bool // the broker fails a full LeaderAndIsr
+}
+
+// state names one state of a partition.
+type state struct {
+	id    kafka.TopicIDPartition
+	epoch kafka.PartitionEpoch
 }
 
 // Request is a request for a broker. Its version is set.
@@ -76,6 +82,11 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
 			p.startOver(id)
 			p.err, p.keepsStrays = nil, false
+			// Before a new claim, a broker may have been the controller. It may have sent a state
+			// that the log has reached too, but that this Sender has never sent.
+			if epoch != s.epoch {
+				p.unrepeatable = unrepeatableIn(image, id)
+			}
 			if b.Epoch != p.brokerEpoch { // the new process refuses a request for the old one
 				p.inFlight, p.retry, p.backoff = nil, time.Time{}, 0
 			}
@@ -129,11 +140,11 @@ func onlyOnce[ID ~int32](to, leader ID, isr, replicas []ID) bool {
 	return to == leader && len(isr) != len(replicas)
 }
 
-func unrepeatableIn(image *metadata.Image, to kafka.BrokerID) (out []kafka.TopicIDPartition) {
+func unrepeatableIn(image *metadata.Image, to kafka.BrokerID) (out []state) {
 	for t := range image.Topics() {
 		for n, p := range t.Partitions() {
 			if onlyOnce(to, p.Leader, p.ISR, p.Replicas) {
-				out = append(out, kafka.TopicIDPartition{TopicID: t.ID, Partition: n})
+				out = append(out, state{kafka.TopicIDPartition{TopicID: t.ID, Partition: n}, p.PartitionEpoch})
 			}
 		}
 	}
@@ -151,11 +162,10 @@ func (p *peer) repeats(image *metadata.Image) (out []kafka.TopicIDPartition) {
 	if p.sent != nil { // it gets only changes
 		return nil
 	}
-	for _, id := range p.unrepeatable {
-		if t := image.TopicByID(id.TopicID); t != nil {
-			old, _ := p.held.TopicByID(id.TopicID).Partition(id.Partition)
-			if now, _ := t.Partition(id.Partition); now.PartitionEpoch == old.PartitionEpoch {
-				out = append(out, id)
+	for _, old := range p.unrepeatable {
+		if t := image.TopicByID(old.id.TopicID); t != nil {
+			if now, _ := t.Partition(old.id.Partition); now.PartitionEpoch == old.epoch {
+				out = append(out, old.id)
 			}
 		}
 	}

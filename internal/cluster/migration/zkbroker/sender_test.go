@@ -198,6 +198,24 @@ func TestFailedStateIsNotRepeated(t *testing.T) {
 	b.expect("leaders 1 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
 }
 
+// Between two claims, ZooKeeper's controller may have sent the state that the log has reached too.
+func TestNewClaimRepeatsNoUnsentState(t *testing.T) {
+	b, alone := newBed(t), move(0, 1, 1, 2).(*schema.PartitionChangeRecord)
+	alone.ISR = []int32{1}
+	publishNextEpoch := func() {
+		metadatatest.Replay(b, b.log, alone)
+		image, _ := b.log.Apply()
+		b.Publish(image, 9)
+	}
+	publishNextEpoch()
+	if got := b.Repeats(b.image); len(got) != 1 {
+		t.Errorf("repeats %v", got)
+	}
+	b.expect()
+	publishNextEpoch()
+	b.expect("metadata 0 live [1 2 3] a-0>1 a-1>2", "leaders 2 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
+}
+
 func TestFullISRIsRepeated(t *testing.T) {
 	b := newBed(t)
 	b.publish(move(0, 1, 1, 2))
