@@ -70,14 +70,13 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	switch to := r.movesTo(); {
 	case to == d:
 		return nil
+	case r.Log().Dir() != d.Dir && !s.takesMoves(d): // tools repeat the request after this error
+		return kerr.ReplicaNotAvailable.With("The log directory %s doesn't answer", d.Name)
 	case to != nil:
 		s.cancelMove(r)
 	}
 	if r.Log().Dir() == d.Dir {
 		return nil
-	}
-	if !s.takesMoves(d) { // tools repeat the request after this error
-		return kerr.ReplicaNotAvailable.With("The log directory %s doesn't answer", d.Name)
 	}
 	future, err := s.dirs.CreateFuture(now, d, r.topicID, r.Log())
 	if err != nil {
