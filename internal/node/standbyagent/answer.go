@@ -113,7 +113,9 @@ func (a *Agent) OwnStatus() *standby.Status {
 		}
 		standby.MarkShrunk(k.image, v.Reports)
 	}
-	return standby.Describe(v)
+	s := standby.Describe(v)
+	s.Warnings = append(s.Warnings, a.storeProblems()...)
+	return s
 }
 
 func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Plan, pair.State, error) {

@@ -165,9 +165,7 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	}
 	problem("reach the peer", k.unreached)
 	problem("take the next step", k.failure)
-	if a.o.StoreError != nil { // the link still works, but wouldn't after a restart
-		problem("read the link's certificates, and keeps the previous ones until it restarts", a.o.StoreError())
-	}
+	out.Problems = append(out.Problems, a.storeProblems()...)
 	if tails {
 		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
 		for _, r := range a.o.Replicas().All() {
@@ -177,6 +175,17 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 		}
 	}
 	return out
+}
+
+// storeProblems has a sentence if the link still works, but wouldn't after a restart.
+func (a *Agent) storeProblems() []string {
+	if a.o.StoreError == nil {
+		return nil
+	}
+	if err := a.o.StoreError(); err != nil {
+		return []string{fmt.Sprintf("Broker %d can't read the link's certificates, and keeps the previous ones until it restarts: %v.", a.o.ID, err)}
+	}
+	return nil
 }
 
 // forkInLog returns where the epochs of a promotion begin, or nil. A deleted fork would seem to be

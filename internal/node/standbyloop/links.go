@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,13 +40,14 @@ const (
 type links struct {
 	o   *Options
 	ctx context.Context
+	// unreadable says why login has its previous certificates. Metrics read it, and must not wait.
+	unreadable atomic.Pointer[error]
 
-	mu         sync.Mutex
-	loaded     time.Time
-	file       []byte // that clients were made from
-	clients    []*peer.Client
-	login      clientconf.Login // of clients
-	unreadable error            // why login has its previous certificates
+	mu      sync.Mutex
+	loaded  time.Time
+	file    []byte // that clients were made from
+	clients []*peer.Client
+	login   clientconf.Login // of clients
 }
 
 func (l *links) client(purpose int) (*peer.Client, error) {
@@ -66,7 +68,7 @@ func (l *links) loadLocked() error {
 		return err
 	}
 	if l.clients != nil && bytes.Equal(c.text, l.file) {
-		l.unreadable = l.login.Reread()
+		l.unreadable.Store(new(l.login.Reread()))
 		return nil
 	}
 	login, err := c.Login(l.o.Log)
@@ -74,7 +76,8 @@ func (l *links) loadLocked() error {
 		return err
 	}
 	l.close()
-	l.file, l.clients, l.login, l.unreadable = c.text, nil, login, nil
+	l.file, l.clients, l.login = c.text, nil, login
+	l.unreadable.Store(nil)
 	security := peer.Security{Listener: l.o.ClientConfig, TLS: login.TLS, SASL: login.SASL}
 	for range purposes {
 		l.clients = append(l.clients, peer.New(peer.Config{
@@ -87,9 +90,10 @@ func (l *links) loadLocked() error {
 
 // storeError implements standbyagent.Options.StoreError.
 func (l *links) storeError() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.unreadable
+	if err := l.unreadable.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 func (l *links) close() {
