@@ -192,7 +192,7 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
 
       - alert: HighwaterGroupKeepsRebalancing
-        # It also finds an application that fails before its first commit, and so has no lag.
+        # It also finds an application that fails before its first commit, and so has no lag. Leave out jobs that never commit.
         expr: max by (job, consumergroup) (max_over_time(highwater_group_lag_cause{cause="rebalancing"}[5m]))
         for: 30m
         labels: {severity: warning}

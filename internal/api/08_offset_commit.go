@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
@@ -45,7 +46,9 @@ func (g *Groups) OffsetCommit(r *rpc.Request) *rpc.Pending {
 	var reset *offsetChanges
 	if req.Generation < 0 && fromAdminTool(r) {
 		reset = g.offsetChanges(r, timeline.ResetOffsets, req.Group)
-		outsider = group.Client{} // a tool that also reads the topic is not the group's consumer
+	}
+	if extension.IsLocalClient(r.ClientID) {
+		outsider = group.Client{} // our tools also read topics, but are no group's consumer
 	}
 	return g.ask(req.Group, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 		reset.readOld(s, call)

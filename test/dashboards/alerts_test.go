@@ -141,7 +141,8 @@ func TestAlerts(t *testing.T) {
 	p.awaitCalm()
 
 	t.Log("five faults at once")
-	c.failBeforeCommit(ctx, "crashing", "orders")
+	stopCrashing := c.failBeforeCommit("crashing", "orders")
+	defer stopCrashing()
 	c.commit(cl, "stopped", "orders", 0)
 	must.Succeed(t, transactional.BeginTransaction())
 	must.Succeed(t, produce(ctx, transactional, "orders", 1))
@@ -163,6 +164,7 @@ func TestAlerts(t *testing.T) {
 	p.awaitData(fmt.Sprintf(`highwater_ready{instance=%q} == 1`, c.http[2]))
 	p.awaitAlert("HighwaterBrokerLagging", "Broker 3 of kafka is out of sync in 1 partitions")
 	c.awaitInputs() // only now, because some series need a group that stays behind
+	stopCrashing()
 
 	t.Log("two of three controllers are gone")
 	must.Succeed(t, c.Nodes[1].Kill())
@@ -171,11 +173,28 @@ func TestAlerts(t *testing.T) {
 	p.awaitAlert("HighwaterNodeDown", c.http[1])
 }
 
-// failBeforeCommit lets three members in turn join a group, read, and leave without a commit.
-func (c *cluster) failBeforeCommit(ctx context.Context, group, topic string) {
-	for range 3 {
-		member := c.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
-		must.Succeed(c.t, member.PollFetches(ctx).Err())
-		must.Succeed(c.t, member.LeaveGroupContext(ctx))
+// failBeforeCommit lets one member after another join a group, read, and leave without a commit.
+// It goes on until stop is called, because a new coordinator doesn't know the earlier members.
+func (c *cluster) failBeforeCommit(group, topic string) (stop func()) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ctx.Err() == nil {
+			member, err := c.NewClient(kgo.WithContext(ctx), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+			if err != nil {
+				c.t.Error(err)
+				return
+			}
+			member.PollFetches(ctx)
+			select {
+			case <-time.After(time.Second): // a pause saves CPU
+			case <-ctx.Done():
+			}
+			member.Close()
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
 	}
 }

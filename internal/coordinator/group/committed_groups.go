@@ -47,7 +47,7 @@ func (s *Shard) setGroup(id string, g group) {
 	s.changeGroup(id)
 	if g == nil {
 		delete(s.groups, id)
-		delete(s.watches.byGroup, id)
+		s.watches.groupRemoved(id)
 	} else {
 		s.groups[id] = g
 	}

@@ -71,6 +71,17 @@ func (ws *watches) of(now time.Time, group string) *watch {
 	return w
 }
 
+// groupRemoved keeps only the events. A group without offsets expires whenever it is empty, so
+// they are the only sign of an application that keeps failing before its first commit.
+func (ws *watches) groupRemoved(group string) {
+	w := ws.byGroup[group]
+	if w == nil || len(w.events) == 0 {
+		delete(ws.byGroup, group)
+		return
+	}
+	*w = watch{changed: w.changed, events: w.events}
+}
+
 func (ws *watches) expire(now time.Time) {
 	maps.DeleteFunc(ws.byGroup, func(_ string, w *watch) bool { return now.Sub(w.changed) > watchTime })
 }

@@ -144,3 +144,26 @@ func TestRemovedOffsetsAreLogged(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// A group without offsets expires between two attempts of an application that keeps failing.
+func TestDeparturesOutlastAnExpiry(t *testing.T) {
+	w := newClassicWorld(t)
+	for attempt := range 3 {
+		if attempt > 0 {
+			w.Wait(9 * time.Minute)
+		}
+		for _, epoch := range []int32{0, -1} {
+			w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+				return s.ConsumerGroupHeartbeat(now, call, Client{}, nil, &kmsg.ConsumerGroupHeartbeatRequest{
+					Group: "g", MemberID: fmt.Sprint(attempt), MemberEpoch: epoch, SubscribedTopicNames: []string{"t"}, Topics: []reportedTopic{}})
+			})
+		}
+	}
+	if f := w.Shard.LagFacts(w.Now, func(string) bool { return true }, nil)[0]; len(f.Events) != 6 {
+		t.Errorf("%+v", f.Events)
+	}
+	w.Wait(watchTime + 20*time.Minute)
+	if n := len(w.Shard.watches.byGroup); n > 0 {
+		t.Errorf("%d watches are left", n)
+	}
+}

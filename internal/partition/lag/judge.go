@@ -80,11 +80,11 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	if worst == nil {
 		g.add(unknownAmount)
 	}
-	lacksCommit := worst == nil || f.firstUncommitted() != nil
-	if g.Cause == None && lacksCommit {
+	noCommits := worst == nil
+	if g.Cause == None && (noCommits || f.firstUncommitted() != nil) {
 		g.Cause, worst = Unknown, nil
 	}
-	unsettled := t.flaps() || t.Rebalance >= usualPatience || lacksCommit && t.cyclesWithoutCommit()
+	unsettled := t.flaps() || t.Rebalance >= usualPatience || noCommits && t.cyclesWithoutCommit()
 	if (g.Cause == None || g.Cause == Unknown) && unsettled {
 		g.Cause = Rebalancing
 	}

@@ -124,7 +124,7 @@ func TestJudge(t *testing.T) {
 	f(0, 0, Unknown, "no commits and no members", empty, noCommits)
 	f(0, 0, Rebalancing, "3 times", empty, noCommits, cycles(300*s, true))
 	f(0, 0, Unknown, "not committed yet", noCommits, cycles(300*s, false))
-	f(0, 0, Unknown, "no commit in t-1", uncommitted(0), cycles(300*s, true), func(f *Facts, _ *Position) { f.Commits = Rhythm{now} })
+	f(0, 0, Unknown, "no commit in t-1", uncommitted(0), cycles(300*s, true)) // a job that finds nothing new
 	f(90*s, s, Slow, "add consumers, or", uncommitted(0))
 	f(0, 0, Unknown, "try highwater share-groups", func(f *Facts, p *Position) { f.Type, p.Log = "share", nil })
 	restarted := func(_ *Facts, p *Position) { p.Log.Transaction.AtLeast = true }
