@@ -171,14 +171,16 @@ func (r *rollback) askForRelease(active *answer, control zktree.Control) error {
 		}
 	}
 	for {
-		control, err := r.readControl()
-		if err != nil || released(control) {
+		epochBefore := control.Epoch
+		var err error
+		if control, err = r.readControl(); err != nil || released(control) {
 			return err
 		}
 		pause := pollInterval
-		if !control.Migration.Rollback {
+		// A read is no snapshot. It may have the epoch of a new claim, and /controller from before.
+		if !control.Migration.Rollback && control.Epoch == epochBefore {
 			// The controller sets /migration after each change, so a conflict is normal.
-			if err := r.zk.Commit(r.Env.Context, control.RequestRollback()); errors.Is(err, znode.ErrConflict) {
+			if err := r.request(control); errors.Is(err, znode.ErrConflict) {
 				pause /= 50
 			} else if err != nil {
 				return err
@@ -193,6 +195,15 @@ func (r *rollback) askForRelease(active *answer, control zktree.Control) error {
 			return err
 		}
 	}
+}
+
+// request writes the request for the way back, unless a controller must first check its claim.
+func (r *rollback) request(control zktree.Control) error {
+	ops := control.RequestRollback()
+	if ops == nil {
+		return nil
+	}
+	return r.zk.Commit(r.Env.Context, ops)
 }
 
 // toMigrationMode returns the step back for brokers in KRaft mode.

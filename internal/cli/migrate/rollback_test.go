@@ -83,6 +83,32 @@ func TestRollbackWithControllers(t *testing.T) {
 		c.obey()
 		c.goesBack("rollback FILE") // without a second question
 	})
+	const claim = `{"brokerid":3001,"kraftControllerEpoch":99}`
+	unchecked := migration.Status{Step: migration.Syncing}
+	f("a claim that no controller has checked", unchecked, func(c *cluster) {
+		c.set("/controller", claim)
+		c.refuses(running, "have not handed the cluster over", "--controllers-stopped")
+		c.set("/migration", string(c.tree["/migration"].Data))
+		c.goesBack(running)
+	})
+	f("a claim that no controller can check", unchecked, func(c *cluster) {
+		c.set("/controller", claim)
+		c.refuses(running+" --force", "have not handed the cluster over")
+		clear(c.controllers)
+		c.goesBack(stopped)
+	})
+	f("a claim in the middle of a read", unchecked, func(c *cluster) {
+		c.set("/controller", `{"brokerid":1,"kraftControllerEpoch":-1}`)
+		c.afterRead = func() {
+			switch c.reads {
+			case 1:
+				c.set("/controller_epoch", "99")
+			case 2:
+				c.set("/controller", claim)
+			}
+		}
+		c.refuses(running, "have not handed the cluster over")
+	})
 	f("a broker that doesn't follow", dual, func(c *cluster) {
 		c.brokers[2].behind = 1 << 20
 		c.run(running, 1, "Broker 2: it has not heard from broker 1")

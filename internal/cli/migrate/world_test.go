@@ -113,7 +113,11 @@ func (c *cluster) append(records ...schema.Record) {
 
 // set changes a node as another client would.
 func (c *cluster) set(path, data string) {
-	c.tree[path] = znode.Node{Data: []byte(data), Version: c.tree[path].Version + 1}
+	var zxid int64
+	for _, node := range c.tree {
+		zxid = max(zxid, node.Changed)
+	}
+	c.tree[path] = znode.Node{Data: []byte(data), Version: c.tree[path].Version + 1, Changed: zxid + 1}
 }
 
 // lead starts all controllers, of which 3002 is the active one.

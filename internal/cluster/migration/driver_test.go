@@ -165,9 +165,8 @@ func (b *bed) do(job *migration.Job) (o migration.Outcome) {
 	return o
 }
 
-// expect lets the Driver work for a while. Each wait begins with the reason and the node of one of
-// its waits, and goes on with a part of its text.
-func (b *bed) expect(step migration.Step, waits ...string) {
+// work lets the Driver work for a while.
+func (b *bed) work() {
 	b.Helper()
 	for range 4 {
 		b.now = b.now.Add(5 * time.Second)
@@ -178,6 +177,13 @@ func (b *bed) expect(step migration.Step, waits ...string) {
 			}
 		}
 	}
+}
+
+// expect calls work, and checks the status. Each wait begins with the reason and the node of one of
+// the Driver's waits, and goes on with a part of its text.
+func (b *bed) expect(step migration.Step, waits ...string) {
+	b.Helper()
+	b.work()
 	s := b.driver.Status()
 	if s.Step != step || !slices.EqualFunc(s.Waiting, waits, func(w migration.Wait, want string) bool {
 		text, ok := strings.CutPrefix(want, fmt.Sprintf("%s %d ", w.Reason, w.Node))
@@ -529,6 +535,51 @@ func TestWayBackLeavesABrokerInCharge(t *testing.T) {
 	}
 }
 
+// A claim that was taken from a broker is newer than /migration, and so are that broker's changes.
+// The request for the way back must not hide them, whenever the tool has read the tree.
+func TestWayBackKeepsChangesBeforeAClaim(t *testing.T) {
+	f := func(path, data string) {
+		t.Helper()
+		for _, readAt := range []string{"dual write", "broker", "claim"} {
+			b, seen := migrated(t), map[string]*zktree.Control{}
+			seen["dual write"] = b.control()
+			b.brokerTakesOver()
+			b.set(path, data)
+			seen["broker"] = b.control()
+			b.must(b.zk.Commit(b.control().Claim(b.now, 3001, b.epoch)))
+			seen["claim"] = b.control()
+			b.elect()
+			if err := b.zk.Commit(seen[readAt].RequestRollback()); !errors.Is(err, znode.ErrConflict) {
+				b.must(err)
+			}
+			b.work()
+			if got := string(b.zk.Tree()[path].Data); got != data {
+				t.Errorf("read at %s: %s is %q", readAt, path, got)
+				continue
+			}
+			b.expect(migration.RolledBack, "outdated -1 "+path)
+			b.expectClaim(false)
+		}
+	}
+	f("/config/topics/orders", `{"config":{"retention.ms":"7"}}`)
+	f("/brokers/topics/new", `{"topic_id":"AAAAAAAAAAAAAAAAAAAAAg","partitions":{"0":[1]}}`)
+	f("/kafka-acl/Topic/new", `{"acls":[{"principal":"User:a","permissionType":"Deny","operation":"Read","host":"*"}]}`)
+}
+
+func TestWayBackAfterABrokerHasChangedNothing(t *testing.T) {
+	b := migrated(t)
+	b.brokerTakesOver()
+	b.must(b.zk.Commit(b.control().Claim(b.now, 3001, b.epoch)))
+	b.must(b.create("x"))
+	b.elect()
+	b.must(b.zk.Commit(b.control().RequestRollback()))
+	b.expect(migration.DualWrite)
+	b.must(b.zk.Commit(b.control().RequestRollback()))
+	b.expect(migration.RolledBack)
+	b.expectClaim(false)
+	b.equal()
+}
+
 // A broker can write the request just after the claim. ZooKeeper's next controller would obey it.
 func TestOldRequestDeletesNoNewTopic(t *testing.T) {
 	b := migrated(t)
@@ -577,13 +628,18 @@ func (b *bed) outdatedUnderClaim(id kafka.BrokerID) {
 	b.elect()
 }
 
+// requestRegardless asks for the way back as the tool of 0.5.0 does, whoever holds the claim.
+func (b *bed) requestRegardless() {
+	b.set("/migration", strings.Replace(string(b.zk.Tree()["/migration"].Data), "{", `{"highwater_rollback":true,`, 1))
+}
+
 func TestOutdatedSuccessorEndsTheClaim(t *testing.T) {
 	f := func(id kafka.BrokerID, requested, stays bool) {
 		t.Helper()
 		b := migrated(t)
 		b.outdatedUnderClaim(id)
 		if requested {
-			b.must(b.zk.Commit(b.control().RequestRollback()))
+			b.requestRegardless()
 		}
 		b.expect(migration.RolledBack, "outdated -1 leader epoch 99")
 		if b.has("/controller") != stays || b.has("/migration") != stays {
@@ -598,20 +654,24 @@ func TestOutdatedSuccessorEndsTheClaim(t *testing.T) {
 
 // ZooKeeper's controller would give the partitions of such a broker a second leader.
 func TestOutdatedSuccessorWaitsForBrokersInKRaftMode(t *testing.T) {
-	f := func(leaveKRaftMode func(*bed)) {
+	f := func(requested bool, leaveKRaftMode func(*bed)) {
 		t.Helper()
 		b := migrated(t)
 		b.register(3, func(q *kmsg.BrokerRegistrationRequest) { q.IsMigratingZkBroker = false })
 		b.outdatedUnderClaim(3001)
-		b.must(b.zk.Commit(b.control().RequestRollback()))
+		if requested {
+			b.requestRegardless()
+		}
 		b.expect(migration.RolledBack, "broker-mode 3 KRaft mode", "outdated -1 ")
 		b.expectClaim(true)
 		leaveKRaftMode(b)
 		b.expect(migration.RolledBack, "outdated -1 ")
 		b.expectClaim(false)
 	}
-	f(func(b *bed) { b.heartbeat(3, true) })
-	f(func(b *bed) { b.start(3) })
+	for _, requested := range []bool{false, true} {
+		f(requested, func(b *bed) { b.heartbeat(3, true) })
+		f(requested, func(b *bed) { b.start(3) })
+	}
 }
 
 // The log may be an old copy, which doesn't know the brokers that are in KRaft mode by now.

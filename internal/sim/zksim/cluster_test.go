@@ -94,6 +94,7 @@ func TestPinnedSeeds(t *testing.T) {
 		}
 	}
 	f(2814, lateWriteReported)
+	f(3118, requestWaits)
 }
 
 func TestSeedRepeatsRun(t *testing.T) {

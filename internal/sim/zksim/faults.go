@@ -166,3 +166,20 @@ func (f *faults) reach(at moment) {
 		})
 	}
 }
+
+// afterClaim may kill a controller that has just taken the cluster from a broker again, and let the
+// operator ask for the way back at once. Planned interruptions hardly ever meet this moment.
+func (f *faults) afterClaim(t *term) {
+	c, o := f.c, &f.c.operator
+	control := o.control()
+	inKRaftMode := slices.ContainsFunc(c.brokers, func(b *broker) bool { return b.mode == kraftMode || b.setting == kraftMode })
+	if f.over || o.back || o.final || inKRaftMode || !control.Interrupted() {
+		return
+	}
+	if c.w.Rand("claims").IntN(4) == 0 && c.w.Fault("claim") && o.goBack() {
+		f.last = c.w.Now
+		t.q.kill(t.voter, c.downtime())
+		o.enter("asks for the way back", o.requestRollback)
+		o.requestRollback()
+	}
+}

@@ -55,10 +55,12 @@ func TestMutants(t *testing.T) {
 		mutant.Edit{sender, `!repeatable(req, r.Broker)`, `false`})
 	add("RepeatResponse", "an ISR that can grow further comes with a new leader epoch",
 		mutant.Edit{seam, `len(r.ISR) < replicas`, `len(r.ISR) < 2`})
-	// Few seeds meet these situations. Both follow a deletion of /controller by hand.
+	// Few seeds meet these situations. All follow a deletion of /controller by hand.
 	all = append(all,
 		mutant.Mutant{Name: "KeepInheritedClaim", Rule: "a controller that stands down ends its predecessor's claim", Seed: 3922,
 			Edits: []mutant.Edit{{driver, ` || d.mayEndInheritedClaim()`, ``}}},
+		mutant.Mutant{Name: "RequestHidesChanges", Rule: "the way back is not requested until a controller has checked a claim that was taken from a broker", Seed: 3118,
+			Edits: []mutant.Edit{{control, `c.Controller.KRaft() && c.Interrupted()`, `false`}}},
 		mutant.Mutant{Name: "RepeatAfterBroker", Rule: "a new claim renews the states that ZooKeeper's controller may have sent", Seed: 3938,
 			Edits: []mutant.Edit{{sender, `p.unrepeatable = unrepeatableIn(image, id)`, ``}}})
 	defer debug.SetGCPercent(debug.SetGCPercent(400))

@@ -177,6 +177,9 @@ func (o *operator) control() zktree.Control {
 	return control
 }
 
+// requestWaits is the name in Stats of a rare situation, for which a seed is pinned.
+const requestWaits = "the request for the way back waits until a controller has checked the claim"
+
 func (o *operator) requestRollback() string {
 	z, status := o.c.zk, o.c.quorum.status()
 	switch control := o.control(); {
@@ -184,7 +187,11 @@ func (o *operator) requestRollback() string {
 	case status.Step == migration.RolledBack && !control.Migration.Exists && !control.Controller.KRaft():
 		return o.enter("restarts the brokers", o.leaveMigrationMode)
 	case control.Migration.Exists && !control.Migration.Rollback:
-		o.c.check.must(z.commit(nil, control.RequestRollback()...))
+		if ops := control.RequestRollback(); ops != nil {
+			o.c.check.must(z.commit(nil, ops...))
+		} else {
+			o.c.count(requestWaits)
+		}
 	}
 	return fmt.Sprintf("the way back: %+v", status)
 }

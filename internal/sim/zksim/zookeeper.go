@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/transport/znode"
 	"github.com/highwater/highwater/internal/transport/znode/znodetest"
 )
@@ -189,6 +190,9 @@ func (z *zooKeeper) write(t *term, ops []znode.Op, done func(error)) {
 			t.after(c.latency(), func() { done(errConnection) })
 		default:
 			err := z.commit(t, ops...)
+			if err == nil && momentOf(&migration.Job{Commit: ops}) == atClaim {
+				c.faults.afterClaim(t)
+			}
 			t.after(c.latency(), func() {
 				if !z.up() {
 					err = errConnection

@@ -161,9 +161,17 @@ func (c *Control) Record(offset kafka.Offset, epoch kafka.LeaderEpoch) []znode.O
 
 // RequestRollback asks the active controller to give the cluster back. It conflicts with that
 // controller's own writes, so the caller reads again and repeats it.
+//
+// The request sets /migration, which hides a broker's earlier changes from Mirror.Ahead. That is
+// harmless before a claim, because none follows the request. But a claim that was taken from a
+// broker must first be checked by a controller, which then sets /migration or ends the claim.
+// RequestRollback returns nil until then.
 func (c *Control) RequestRollback() []znode.Op {
+	if c.Controller.KRaft() && c.Interrupted() {
+		return nil
+	}
 	c.Migration.Rollback = true
-	return []znode.Op{c.Migration.write()}
+	return []znode.Op{c.fence(), c.Migration.write()}
 }
 
 // Release deletes /migration, and /controller unless a broker holds it. The brokers then elect a
