@@ -34,6 +34,7 @@ func TestChanges(t *testing.T) {
 	f(list, JSON[[]struct{ A, B int }](), `no golden value has ["[0].B"]`, "")
 
 	type value struct{ a, b, c byte }
+	_ = value{c: 1} // the codec forgets this field
 	plain := Codec[value]{
 		Encode:    func(v value) []byte { return []byte{v.a, v.b} },
 		Decode:    func(b []byte) (value, error) { return value{a: b[0], b: b[1]}, nil },

@@ -69,8 +69,10 @@ func (s shape) collect(all fields, path string, v reflect.Value) {
 			addressable.Set(value)
 			s.collect(all, fmt.Sprintf("%s[%v]", path, key), addressable)
 		}
-	case v.CanInt(), v.CanUint():
-		all[path] = fmt.Sprintf("%d", v)
+	case v.CanInt(): // not by a method String, which may change
+		all[path] = fmt.Sprint(v.Int())
+	case v.CanUint():
+		all[path] = fmt.Sprint(v.Uint())
 	default:
 		all[path] = fmt.Sprint(v)
 	}
