@@ -54,12 +54,13 @@ setup: ## installs what the tiers need; the only target that installs packages
 
 # Most of a first run is compilation, and inlining is a third of that. Tests that count allocations
 # need it in the packages of "inlined". GOFLAGS also reaches the tests that run the compiler.
+# Tests with nodes often wait, so each core gets two packages.
 ours := github.com/highwater/highwater/internal
 inlined := std github.com/klauspost/compress/... $(ours)/coordinator/... $(ours)/kafka $(ours)/metadata
 quick := -vet=off '-gcflags=all=-dwarf=false -l' $(inlined:%=-gcflags=%=-dwarf=false)
 
 test: ## the tests of go test ./..., compiled more quickly; needs only Go
-	GOGC=400 GOFLAGS="$$(go env GOFLAGS) $(quick)" go test $(or $(ARGS),./...)
+	GOGC=400 GOFLAGS="$$(go env GOFLAGS) $(quick)" go test -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(or $(ARGS),./...)
 
 check: ## test, the linters and the race detector
 	APT=no .ci/run check
