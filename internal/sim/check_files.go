@@ -147,7 +147,7 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 	has := make([]bool, len(want))
 	for i, r := range got {
 		if d.divergedInGap(id, r) {
-			d.c.w.Abandon("compaction has hidden where a former leader's log diverges")
+			d.c.w.Abandon(divergenceHidden)
 			return nil
 		}
 		if d.awaitsTruncation(id, l, r) {
@@ -191,15 +191,16 @@ func (d *partitions) checkHealed() {
 	v := d.awaitHealing()
 	for steps := 0; v != nil && v.Invariant == "R8" && steps < len(d.c.nodes) && d.callOperator(); steps++ {
 		d.c.operated = w.Now
+		w.excuse(healedByOperator)
 		v = d.awaitHealing()
 	}
 	if w.failed != nil || w.abandoned {
 		return
 	}
 	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
-		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
+		w.Abandon(lastLeaderLost)
 	} else if v != nil && v.Invariant == "R8" && d.lacksSource() {
-		w.Abandon("every replica in sync of a compacted log is damaged, and no other can catch up")
+		w.Abandon(noSource)
 	} else if v != nil {
 		w.Fail(v.Invariant, "%s", v.Text)
 	}
@@ -220,7 +221,7 @@ func (d *partitions) awaitHealing() *Violation {
 	}
 	for id := range int32(d.cfg.Partitions) {
 		if p, _ := d.partition(id); v == nil && d.lostTail(id, &p) {
-			w.Abandon("the only copy of uncommitted records is damaged")
+			w.Abandon(uncommittedLost)
 			return nil
 		}
 	}
@@ -335,7 +336,7 @@ func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
 	unnoticed := !reported && d.onlyInRemovedFile(l)
 	d.c.countIf(unnoticed, onlyInOpenFile)
 	if reported || unnoticed || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
-		d.c.w.Abandon("the only copy of uncommitted records is damaged")
+		d.c.w.Abandon(committedNowhere)
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))
 	}
@@ -404,9 +405,9 @@ func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
 		b.n.c.Stats["findings without power"]++
 	case b.n.c.data.mayBeFormerCleanersGap(tp, fmt.Sprint(args...)):
 		b.n.damaged[tp] = batchRotted // its repair must still end with a whole copy
-		b.n.c.w.excuse = "a standby has taken the gap of a former cleaner for a loss"
+		b.n.c.w.excuse(formerCleaner)
 	case b.gaps[tp]:
-		b.n.c.w.excuse = "an only replica has gone on after a gap in its unsynced records"
+		b.n.c.w.excuse(unsyncedGap)
 	default:
 		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
 	}

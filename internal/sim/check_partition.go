@@ -112,7 +112,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	}
 	if t := k.newest.Topic(topicName); t != nil {
 		if before == nil && k.c.data.undeleting && !kept.Has(old, t.ID) {
-			k.c.w.Abandon("a late request has created the deleted topic again")
+			k.c.w.Abandon(createdAgain)
 			return
 		}
 		for id, p := range t.Partitions() {
@@ -125,7 +125,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.w.Log("partition %d: leader %d of epoch %d, ISR %v, ELR %v, last known ELR %v", id, p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnownELR)
 			}
 			if k.cancelledLastCopy(&was, &p) {
-				k.c.w.Abandon("a cancelled reassignment has removed the last intact copy")
+				k.c.w.Abandon(lastCopyCancelled)
 			}
 			if m, ours := safeguard.MoveOf(old, t.ID, id, &was); ours && !p.HasReplica(m.From) {
 				k.c.Stats["replicas replaced"]++
@@ -153,7 +153,7 @@ func (k *partitionCheck) noteLastResorts(old *metadata.Image) {
 			dropped := k.droppedEnds[kafka.TopicPartition{Topic: t.Name, Partition: id}] && !was.Incomplete(failed)
 			awaited := was.Leader == kafka.NoBroker && len(was.ISR)+len(was.ELR) == 0 && slices.Contains(was.LastKnownELR, failed)
 			if dropped && awaited && k.c.stateOf(t.Name, id).Leader != kafka.NoBroker && slices.ContainsFunc(was.Replicas, absent) {
-				k.c.w.waiveLosses("a failed directory and a crash have left no eligible replica, and another copy was away")
+				k.c.w.waiveLosses(noEligibleCopy)
 			}
 		}
 	}

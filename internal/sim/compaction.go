@@ -164,7 +164,7 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 func (d *partitions) checkNewLeader(id int32) {
 	if d.lagsBelow(id, d.expired[id]) {
 		for _, invariant := range []string{"R3", "T1", "T2", "T3"} {
-			d.c.w.waived[invariant] = "the leader has changed while a replica copied expired tombstones"
+			d.c.w.waived[invariant] = tombstonesExpired
 		}
 	}
 }

@@ -422,7 +422,7 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 		})
 		moved := slices.ContainsFunc(starts, func(pos int) bool { return !bytes.Equal(changed[pos:pos+8], s.data[pos:pos+8]) })
 		if moved && unlisted && l.Compacted() && l.Damage() == nil {
-			d.c.w.Abandon("a batch has moved within a gap, before its segment had a digest")
+			d.c.w.Abandon(movedWithinGap)
 		}
 	}
 }
@@ -471,13 +471,13 @@ func (d *partitions) repaired() bool {
 	return true
 }
 
-func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
+func (d *partitions) needsOperator(id int32, p *metadata.Partition) Excuse {
 	for _, m := range p.Replicas {
 		b, tp := d.c.node(m).broker, ownPartition(id)
 
 		// A crash has undone DeleteRecords on the leader, but not on its followers.
 		if p.Leader == m && slices.ContainsFunc(b.replicas.Findings(tp), func(f repair.Finding) bool { return f.Lost && f.Last < d.started[id] }) {
-			return "deleted records were lost"
+			return deletedAndLost
 		}
 	}
 	return ""
@@ -697,7 +697,7 @@ func (d *partitions) failDir(r *rand.Rand) {
 		}
 		for _, l := range logs {
 			if d.hadLastCopy(n, l) {
-				d.c.w.waiveLosses("a failed disk and a lost file have taken both copies of a committed record")
+				d.c.w.waiveLosses(bothCopiesTaken)
 			}
 		}
 		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })

@@ -21,9 +21,9 @@ type countedSeed struct {
 	run   simulation
 	seed  uint64
 	meets string // one of the Stats; see situations.go
-	// excuse is why the run is held to less than all invariants. Any other excuse is an error,
+	// excuses say why the run is held to less than all invariants. Any other excuse is an error,
 	// because it may end the run before the situation has had its effect.
-	excuse string
+	excuses []Excuse
 }
 
 func countedSeeds() []countedSeed {
@@ -43,8 +43,8 @@ func countedSeeds() []countedSeed {
 		{run: together, seed: 1799100020, meets: rotDuringCopy},
 		{run: together, seed: 82, meets: copiesAtOnce},
 		{run: together, seed: 6999, meets: indexesRemoved},
-		{run: together, seed: 1808406852, meets: onlyInOpenFile, excuse: "the only copy of uncommitted records is damaged"},
-		{run: together, seed: 1800314072, meets: secondLogMoved, excuse: "it has healed only with an operator"},
+		{run: together, seed: 1808406852, meets: onlyInOpenFile, excuses: []Excuse{committedNowhere}},
+		{run: together, seed: 1800314072, meets: secondLogMoved, excuses: []Excuse{healedByOperator}},
 	}
 }
 
@@ -101,12 +101,12 @@ func mutantSeeds() []mutantSeed {
 func TestPinnedSeeds(t *testing.T) {
 	for _, p := range countedSeeds() {
 		t.Run(fmt.Sprint(p.seed), func(t *testing.T) {
-			stats, excuse := runPinned(t, p.run, p.seed)
+			stats, excuses := runPinned(t, p.run, p.seed)
 			if stats[p.meets] == 0 {
 				t.Errorf("seed %d no longer meets its situation; find another with -find=%q", p.seed, p.meets)
 			}
-			if excuse != p.excuse {
-				t.Errorf("seed %d has the excuse %q, want %q", p.seed, excuse, p.excuse)
+			if !slices.Equal(excuses, p.excuses) {
+				t.Errorf("seed %d has the excuses %q, want %q", p.seed, excuses, p.excuses)
 			}
 		})
 	}
@@ -115,8 +115,8 @@ func TestPinnedSeeds(t *testing.T) {
 	}
 }
 
-// runPinned returns the Stats of a run, and its excuse. With -seed, it only traces that seed.
-func runPinned(t *testing.T, run simulation, seed uint64) (map[string]int, string) {
+// runPinned returns the Stats of a run, and its excuses. With -seed, it only traces that seed.
+func runPinned(t *testing.T, run simulation, seed uint64) (map[string]int, []Excuse) {
 	if *seedFlag == seed {
 		traceSeed(t, run)
 	}
@@ -124,7 +124,7 @@ func runPinned(t *testing.T, run simulation, seed uint64) (map[string]int, strin
 		t.SkipNow()
 	}
 	w, c := checkSeed(t, run, seed)
-	return statsOf(w, c), excuseOf(w, c)
+	return c.Stats, w.excuses
 }
 
 // TestNoSeedWithoutProof refuses a seed outside the tables above. Scripts use seed 1.

@@ -5,10 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,7 +26,7 @@ var (
 	budgetFlag    = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
 	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
 	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail, one line each")
-	findFlag      = flag.String("find", "", "list the seeds that raise this counter")
+	findFlag      = flag.String("find", "", "list the seeds that raise this counter, or have this excuse")
 )
 
 // simulation runs a cluster in w. The error is the first violation.
@@ -74,9 +74,9 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 	var (
 		next atomic.Uint64
 		wg   sync.WaitGroup
-		mu   sync.Mutex // guards events, ran and sum
+		mu   sync.Mutex // guards events, ends and sum
 	)
-	events, ran, sum := 0, 0, make(map[string]int)
+	events, ends, sum := 0, newTally(), make(map[string]int)
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
 			for (*keepGoingFlag || !t.Failed()) && (*budgetFlag == 0 || time.Since(began) < *budgetFlag) {
@@ -85,14 +85,13 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 					return
 				}
 				w, c := checkSeed(t, run, *firstFlag+i)
-				stats := statsOf(w, c)
-				if stats[*findFlag] > 0 {
-					fmt.Printf("%s: seed %d meets it, with %d events and the excuse %q\n", t.Name(), w.Seed, w.Events, excuseOf(w, c))
+				if c.Stats[*findFlag] > 0 || slices.Contains(w.excuses, Excuse(*findFlag)) {
+					fmt.Printf("%s: seed %d meets it, with %d events and the excuses %q\n", t.Name(), w.Seed, w.Events, w.excuses)
 				}
 				mu.Lock()
-				ran++
+				ends.add(w)
 				events += w.Events
-				for k, v := range stats {
+				for k, v := range c.Stats {
 					sum[k] += v
 				}
 				mu.Unlock()
@@ -100,12 +99,12 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 		})
 	}
 	wg.Wait()
-	t.Logf("%d seeds of %d, %d events in %v: %v", ran, n, events, time.Since(began).Round(time.Millisecond), sum)
-	// A short sweep is too small a sample for a rate, so it may have two more.
-	if excused := sum["excused"]; excused > 2+ran*mostExcused/100 {
-		t.Errorf("the checks have excused %d of %d runs, which is more than %d %%", excused, ran, mostExcused)
+	t.Logf("%d seeds of %d, %d events in %v: %v", ends.runs, n, events, time.Since(began).Round(time.Millisecond), sum)
+	t.Log(ends)
+	for _, why := range ends.tooCommon() {
+		t.Errorf("%d runs are excused because %s; excuseTerms allows %d", ends.excuses[why], why, ends.allowed(why))
 	}
-	if t.Failed() || ran < usual {
+	if t.Failed() || ends.runs < usual {
 		return sum
 	}
 	for _, k := range reach {
@@ -114,27 +113,6 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 		}
 	}
 	return sum
-}
-
-// mostExcused is the percentage of a sweep's runs that may have an excuse. An excuse that became
-// common would hide faults.
-const mostExcused = 5
-
-// excuseOf returns why a run was held to less than all invariants, or "".
-func excuseOf(w *World, c *RaftCluster) string {
-	if !w.abandoned && !c.operated.IsZero() {
-		return "it has healed only with an operator"
-	}
-	return w.excuse
-}
-
-// statsOf returns the Stats of a run, together with its excuse.
-func statsOf(w *World, c *RaftCluster) map[string]int {
-	stats := maps.Clone(c.Stats)
-	if why := excuseOf(w, c); why != "" {
-		stats["excused"], stats["excused: "+why] = 1, 1
-	}
-	return stats
 }
 
 // checkSeed runs one seed. If it fails, the report shows the last events of the shrunk run.
@@ -180,7 +158,7 @@ func traceSeed(t *testing.T, run simulation) {
 		w.Only = strings.Split(*faultsFlag, ",")
 	}
 	c, err := run(w)
-	t.Logf("seed %d: %v\nconfig: %v\nstats: %v", w.Seed, w.Hash(), c, c.Stats)
+	t.Logf("seed %d: %v\nconfig: %v\nstats: %v\nexcuses: %q", w.Seed, w.Hash(), c, c.Stats, w.excuses)
 	if err != nil {
 		t.Fatal(err)
 	}

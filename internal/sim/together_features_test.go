@@ -83,7 +83,7 @@ func (g *rig) tryRestore(id kafka.TopicID) string {
 	found := kept.Merge(reports).Topics[0]
 	sources, _ := found.Plan()
 	if slices.ContainsFunc(sources, func(s kept.Source) bool { return !s.Complete }) {
-		g.Abandon("no copy of a deleted topic is known to be complete")
+		g.Abandon(noCompleteCopy)
 	}
 	for index, s := range sources {
 		if g.c.data.faulty(s.Broker, int32(index)) {

@@ -31,8 +31,8 @@ type World struct {
 	Events    int
 	failed    *Violation
 	abandoned bool
-	excuse    string            // why the run was abandoned, or held to less than all invariants
-	waived    map[string]string // why a violation of these invariants only abandons the run
+	excuses   []Excuse          // why the run was abandoned, or held to less than all invariants
+	waived    map[string]Excuse // why a violation of these invariants only abandons the run
 	running   *task             // nil outside of tasks
 	tasks     []func()          // each ends one
 	Trace     func(line string) // called with every logged event; see Log
@@ -75,7 +75,7 @@ const recentEvents = 200
 // NewWorld returns a world with a clock that starts at a fixed time. Everything else depends on the
 // seed.
 func NewWorld(seed uint64) *World {
-	return &World{Seed: seed, Now: start, waived: map[string]string{}, rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
+	return &World{Seed: seed, Now: start, waived: map[string]Excuse{}, rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
 }
 
 // Rand returns the stream of random numbers with the given name.
@@ -183,17 +183,11 @@ func (w *World) failWith(p any) {
 }
 
 // waiveLosses lets the run go on. It is abandoned if a committed record turns out to be lost.
-func (w *World) waiveLosses(why string) {
+func (w *World) waiveLosses(why Excuse) {
 	w.Log("losses are waived: %s", why)
 	for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3", "G1"} {
 		w.waived[invariant] = why
 	}
-}
-
-// Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
-func (w *World) Abandon(why string) {
-	w.Log("abandoned: %s", why)
-	w.abandoned, w.excuse = true, why
 }
 
 // Failed returns the first invariant violation or nil.

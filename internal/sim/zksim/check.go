@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/sim"
 	"github.com/highwater/highwater/internal/transport/znode"
 )
 
@@ -54,7 +55,7 @@ func (k *check) must(err error) {
 func (k *check) fail(invariant, format string, args ...any) {
 	if k.twoRules && !k.c.operator.done {
 		k.c.count("gap: " + invariant + " broken after /controller was deleted under brokers in KRaft mode")
-		k.c.w.Abandon(fmt.Sprintf(format, args...))
+		k.c.w.Abandon(sim.Excuse(fmt.Sprintf(format, args...)))
 		k.c.operator.done = true
 	}
 	k.c.w.Fail(invariant, format, args...)

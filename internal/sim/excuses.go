@@ -1,0 +1,89 @@
+package sim
+
+// Some faults go beyond what the invariants promise to survive. A run that meets them is excused
+// instead of failing. This file lists every reason, what it costs, and how common it may be.
+
+import "slices"
+
+// Excuse is why a run is held to less than all invariants.
+type Excuse string
+
+const (
+	bothCopiesTaken   Excuse = "a failed disk and a lost file have taken both copies of a committed record"
+	noEligibleCopy    Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
+	committedNowhere  Excuse = "the high watermark has passed records whose only copy is damaged"
+	tombstonesExpired Excuse = "the leader has changed while a replica copied expired tombstones"
+	divergenceHidden  Excuse = "compaction has hidden where a former leader's log diverges"
+	movedWithinGap    Excuse = "a batch has moved within a gap, before its segment had a digest"
+
+	uncommittedLost   Excuse = "the only copy of uncommitted records is damaged"
+	lastLeaderLost    Excuse = "the disk of the last leader was replaced, and no other replica is eligible"
+	noSource          Excuse = "every replica in sync of a compacted log is damaged, and no other can catch up"
+	deletedAndLost    Excuse = "deleted records were lost"
+	lastCopyCancelled Excuse = "a cancelled reassignment has removed the last intact copy"
+	createdAgain      Excuse = "a late request has created the deleted topic again"
+	noCompleteCopy    Excuse = "no copy of a deleted topic is known to be complete"
+
+	healedByOperator Excuse = "it has healed only with an operator"
+	formerCleaner    Excuse = "a standby has taken the gap of a former cleaner for a loss"
+	unsyncedGap      Excuse = "an only replica has gone on after a gap in its unsynced records"
+)
+
+// cost is what an excuse has cost a run. A higher one is worse.
+type cost int
+
+const (
+	noCost cost = iota
+	wentOn
+	endedEarly
+	recordsHarmed
+)
+
+func (c cost) String() string {
+	return [...]string{
+		noCost:        "passed without an excuse",
+		wentOn:        "were excused, but healed with all records",
+		endedEarly:    "were abandoned, with all records until then",
+		recordsHarmed: "lost, doubled, moved or brought back a record, with an excuse",
+	}[c]
+}
+
+// excuseTerms has the terms of each excuse. limit is how many of 10,000 runs may have it, because
+// an excuse that became common would hide faults. It is a few times the highest rate in any sweep.
+var excuseTerms = map[Excuse]struct {
+	cost  cost
+	limit int
+}{
+	bothCopiesTaken:   {recordsHarmed, 10},
+	noEligibleCopy:    {recordsHarmed, 10},
+	committedNowhere:  {recordsHarmed, 30},
+	tombstonesExpired: {recordsHarmed, 10},
+	divergenceHidden:  {recordsHarmed, 10},
+	movedWithinGap:    {recordsHarmed, 30},
+
+	uncommittedLost:   {endedEarly, 50},
+	lastLeaderLost:    {endedEarly, 50},
+	noSource:          {endedEarly, 20},
+	deletedAndLost:    {endedEarly, 50},
+	lastCopyCancelled: {endedEarly, 50},
+	createdAgain:      {endedEarly, 20},
+	noCompleteCopy:    {endedEarly, 20},
+
+	healedByOperator: {wentOn, 100},
+	formerCleaner:    {wentOn, 30},
+	unsyncedGap:      {wentOn, 100},
+}
+
+// excuse notes a reason, and lets the run go on.
+func (w *World) excuse(why Excuse) {
+	if !slices.Contains(w.excuses, why) {
+		w.Log("excused: %s", why)
+		w.excuses = append(w.excuses, why)
+	}
+}
+
+// Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
+func (w *World) Abandon(why Excuse) {
+	w.excuse(why)
+	w.abandoned = true
+}
