@@ -30,6 +30,7 @@ type filesCheck struct {
 	// Below cleaned, some replica has compacted the partition. Below expired, one may also have
 	// removed tombstones and markers.
 	cleaned, expired map[int32]kafka.Offset
+	givenUp          []offsetRange // by a repair, with a warning
 }
 
 func newFilesCheck() filesCheck {
@@ -114,16 +115,71 @@ func (d *partitions) divergedInGap(id int32, r ledgerRecord) bool {
 	return !isLive || at != r.offset
 }
 
+// isCommitted reports whether the ledger has this very record.
+func (d *partitions) isCommitted(id int32, r ledgerRecord) bool {
+	return r.offset >= 0 && r.offset < d.end(id) && r == d.records[id][r.offset]
+}
+
+// outlastsCleaners reports whether no cleaner may have removed a record so far.
+func (d *partitions) outlastsCleaners(id int32, r ledgerRecord, live map[string]kafka.Offset) bool {
+	at, ok := live[r.key]
+	return r.offset >= d.cleaned[id] || ok && at == r.offset
+}
+
+// violation describes what is wrong with a replica. at names the records, if it isn't empty.
+func (n *raftNode) violation(at offsetRange, invariant, format string, args ...any) *recordViolation {
+	text := fmt.Sprintf("partition %d on node %d ", at.partition.Partition, n.id) + fmt.Sprintf(format, args...)
+	return &recordViolation{Violation{invariant, text}, at}
+}
+
 // checkFiles returns nil if a replica is online, and its files have all committed records.
-func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
-	fail := func(invariant, format string, args ...any) *Violation {
-		return &Violation{invariant, fmt.Sprintf("partition %d on node %d ", id, n.id) + fmt.Sprintf(format, args...)}
-	}
-	l, want := n.logOf(id), d.records[id]
+func (d *partitions) checkFiles(n *raftNode, id int32) *recordViolation {
+	l, want, whole := n.logOf(id), d.records[id], ownRange(id, 0, 0)
 	if l == nil {
-		return fail("R8", "is offline")
+		return n.violation(whole, "R8", "is offline")
 	}
-	var got []ledgerRecord
+	got, v := d.storedRecords(n, l, d.end(id))
+	if v != nil {
+		return v
+	}
+	// A flipped offset or epoch passes the checksum, but is damage like any other.
+	findings := n.broker.replicas.Findings(l.Partition())
+	if slices.ContainsFunc(findings, func(f repair.Finding) bool { return !f.Missing }) {
+		return n.violation(whole, "R8", "still has damage")
+	}
+	for _, r := range got {
+		if d.divergedInGap(id, r) {
+			d.c.w.Abandon(divergenceHidden)
+			return nil
+		}
+		if d.awaitsTruncation(id, l, r) {
+			return n.violation(whole, "R8", "has no leader by which to truncate offset %d", r.offset)
+		}
+		if !d.isCommitted(id, r) {
+			break
+		}
+	}
+	if v := d.wrongRecord(n, id, got); v != nil {
+		return v
+	}
+	if len(findings) > 0 {
+		return n.violation(whole, "R8", "still lacks a segment")
+	}
+	has := make([]bool, len(want))
+	for _, r := range got {
+		has[r.offset] = true
+	}
+	live, _ := liveValues(want)
+	for _, r := range want {
+		if !has[r.offset] && d.outlastsCleaners(id, r, live) {
+			return n.violation(ownOffset(id, r.offset), "R8", "lacks the record at offset %d", r.offset)
+		}
+	}
+	return d.returnedRecord(n, id, want, got)
+}
+
+// storedRecords returns the records of a log's batches that begin below end, also the remote ones.
+func (d *partitions) storedRecords(n *raftNode, l *storage.Log, end kafka.Offset) (got []ledgerRecord, _ *recordViolation) {
 	for _, b := range d.remoteBatches(l, 0) {
 		got = appendRecords(got, b)
 	}
@@ -131,53 +187,40 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 		intact := 0
 		for at, b := range s.batches() {
 			intact = at + len(b)
-			if b.BaseOffset() < d.end(id) {
+			if b.BaseOffset() < end {
 				got = appendRecords(got, b)
 			}
 		}
 		if intact < len(s.data) {
-			return fail("R8", "has damage at byte %d of %s", intact, s.name)
+			return nil, n.violation(offsetRange{partition: l.Partition()}, "R8", "has damage at byte %d of %s", intact, s.name)
 		}
 	}
-	// A flipped offset or epoch passes the checksum, but is damage like any other.
-	findings := n.broker.replicas.Findings(l.Partition())
-	if slices.ContainsFunc(findings, func(f repair.Finding) bool { return !f.Missing }) {
-		return fail("R8", "still has damage")
-	}
-	has := make([]bool, len(want))
+	return got, nil
+}
+
+// wrongRecord returns nil if a replica's records are committed ones, in their order.
+func (d *partitions) wrongRecord(n *raftNode, id int32, got []ledgerRecord) *recordViolation {
 	for i, r := range got {
-		if d.divergedInGap(id, r) {
-			d.c.w.Abandon(divergenceHidden)
-			return nil
+		if !d.isCommitted(id, r) || i > 0 && r.offset <= got[i-1].offset {
+			return n.violation(ownOffset(id, r.offset), "D2", "has a wrong record at offset %d", r.offset)
 		}
-		if d.awaitsTruncation(id, l, r) {
-			return fail("R8", "has no leader by which to truncate offset %d", r.offset)
-		}
-		if r.offset < 0 || r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
-			return fail("D2", "has a wrong record at offset %d", r.offset)
-		}
-		has[r.offset] = true
 	}
-	if len(findings) > 0 {
-		return fail("R8", "still lacks a segment")
-	}
+	return nil
+}
+
+// returnedRecord returns nil if the records of a replica have the same outcomes as in want.
+func (d *partitions) returnedRecord(n *raftNode, id int32, want, got []ledgerRecord) *recordViolation {
 	wantLive, wantOpen := liveValues(want)
 	gotLive, gotOpen := liveValues(got)
-	for _, r := range want {
-		if at, ok := wantLive[r.key]; !has[r.offset] && (r.offset >= d.cleaned[id] || ok && at == r.offset) {
-			return fail("R8", "lacks the record at offset %d", r.offset)
-		}
-	}
 	for _, r := range got {
 		_, wanted := wantLive[r.key]
 		switch _, visible := gotLive[r.key]; {
 		case visible && !wanted:
-			return fail("R3", "shows the deleted or aborted record at offset %d", r.offset)
+			return n.violation(ownOffset(id, r.offset), "R3", "shows the deleted or aborted record at offset %d", r.offset)
 		case wanted && !visible || len(gotOpen[r.producer]) != len(wantOpen[r.producer]):
-			return fail("R3", "lacks a marker of the producer at offset %d", r.offset)
+			return n.violation(ownOffset(id, r.offset), "R3", "lacks a marker of the producer at offset %d", r.offset)
 		}
 	}
-
 	return nil
 }
 
@@ -194,6 +237,9 @@ func (d *partitions) checkHealed() {
 		w.excuse(healedByOperator)
 		v = d.awaitHealing()
 	}
+	if v != nil && v.Invariant == "R8" {
+		d.checkSafety() // a loss must not be reported as a slow repair
+	}
 	if w.failed != nil || w.abandoned {
 		return
 	}
@@ -202,13 +248,13 @@ func (d *partitions) checkHealed() {
 	} else if v != nil && v.Invariant == "R8" && d.lacksSource() {
 		w.Abandon(noSource)
 	} else if v != nil {
-		w.Fail(v.Invariant, "%s", v.Text)
+		w.failAt(v.at, v.Invariant, "%s", v.Text)
 	}
 	d.c.Stats["ranges repaired"] += int(d.stats.Repaired.Load())
 }
 
 // awaitHealing returns what is still wrong after repairTime, or nil if the run has ended.
-func (d *partitions) awaitHealing() *Violation {
+func (d *partitions) awaitHealing() *recordViolation {
 	w, v := d.c.w, d.unhealed()
 	for end := w.Now.Add(repairTime); v != nil && v.Invariant == "R8" && w.Now.Before(end); v = d.unhealed() {
 		if w.Run(w.Now.Add(10*time.Second)) != nil || w.abandoned {
@@ -261,14 +307,14 @@ func (d *partitions) atRest() bool {
 	return !slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool { return !n.serves() || slices.ContainsFunc(n.broker.all(), busy) })
 }
 
-func (d *partitions) unhealed() *Violation {
+func (d *partitions) unhealed() *recordViolation {
 	for id := range int32(d.cfg.Partitions) {
 		p, _ := d.partition(id)
 		for _, m := range p.Replicas {
 			n := d.c.node(m)
 			v := d.checkFiles(n, id)
 			if v == nil && !p.InISR(m) {
-				v = &Violation{"R8", fmt.Sprintf("partition %d on node %d is not in sync", id, m)}
+				v = n.violation(ownRange(id, 0, 0), "R8", "is not in sync")
 			}
 			if v == nil || v.Invariant == "R8" && d.lostTail(id, &p) {
 				continue
@@ -335,7 +381,8 @@ func (d *partitions) commitGap(l *storage.Log, to kafka.Offset) {
 	reported := slices.ContainsFunc(l.Damage(), func(r segment.Damage) bool { return r.First <= d.end(id) && d.end(id) < r.End })
 	unnoticed := !reported && d.onlyInRemovedFile(l)
 	d.c.countIf(unnoticed, onlyInOpenFile)
-	if reported || unnoticed || d.c.Stats["no replica has these missing records; readers skip them"] > 0 {
+	givenUp := slices.ContainsFunc(d.givenUp, func(r offsetRange) bool { return r.contains(ownOffset(id, d.end(id))) })
+	if reported || unnoticed || givenUp {
 		d.c.w.Abandon(committedNowhere)
 	} else {
 		d.c.w.Fail("D1", "partition %d is committed up to %d, but offset %d is missing", id, to, d.end(id))
@@ -462,7 +509,22 @@ func (l findingsLog) Warn(msg string, args ...any) {
 	for _, a := range args {
 		if tp, ok := a.(kafka.TopicPartition); ok {
 			l.b.countWarning(msg, tp)
+			l.b.n.c.data.noteGivenUp(tp, msg, args)
 			l.b.finding(tp, "logs: %s %v", msg, args)
+		}
+	}
+}
+
+// noteGivenUp remembers the offsets that a warning of the repair gives up, such as "3-5,9-9".
+func (d *partitions) noteGivenUp(tp kafka.TopicPartition, msg string, args []any) {
+	if msg != "no replica has these missing records; readers skip them" {
+		return
+	}
+	offsets := fmt.Sprint(args[slices.Index(args, any("offsets"))+1])
+	for text := range strings.SplitSeq(offsets, ",") {
+		var first, last kafka.Offset
+		if _, err := fmt.Sscanf(text, "%d-%d", &first, &last); err == nil {
+			d.givenUp = append(d.givenUp, offsetRange{tp, first, last + 1})
 		}
 	}
 }

@@ -25,12 +25,14 @@ import (
 //   - A fetch from an earlier process of a broker is refused (D4).
 //   - Once the faults end, all replicas become equal (D18).
 type partitionCheck struct {
-	droppedEnds map[kafka.TopicPartition]bool // by a failed directory; may be nil
+	droppedEnds map[kafka.TopicPartition]offsetRange  // by a failed directory
+	coordinated map[kafka.TopicPartition]kafka.Offset // the highest high watermark of a coordinator's log
 
 	c         *RaftCluster
 	delta     *metadata.Delta // all committed records of the metadata log
 	newest    *metadata.Image // the image of delta
 	committed map[int32][]written
+	ledger    map[int32][]record.Batch // the committed batches, if the run has transactions or a reader
 	replicas  map[*replica.Replica]*progress
 	// crashed contains the brokers that have crashed and may still be missing committed records.
 	crashed map[kafka.BrokerID]crashed
@@ -71,6 +73,7 @@ type crashed struct {
 func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
 		crashed: make(map[kafka.BrokerID]crashed), thin: make(map[int32]bool), registered: make(map[int32]*schema.RegisterBrokerRecord),
+		droppedEnds: map[kafka.TopicPartition]offsetRange{}, coordinated: map[kafka.TopicPartition]kafka.Offset{}, ledger: map[int32][]record.Batch{},
 		registeredAt: make(map[kafka.BrokerID]kafka.Offset), deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
 }
 
@@ -125,6 +128,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.w.Log("partition %d: leader %d of epoch %d, ISR %v, ELR %v, last known ELR %v", id, p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnownELR)
 			}
 			if k.cancelledLastCopy(&was, &p) {
+				k.c.w.waive(onlyCopyCancelled, k.c.data.lostRecords(id), "D1")
 				k.c.w.Abandon(lastCopyCancelled)
 			}
 			if m, ours := safeguard.MoveOf(old, t.ID, id, &was); ours && !p.HasReplica(m.From) {
@@ -150,10 +154,11 @@ func (k *partitionCheck) noteLastResorts(old *metadata.Image) {
 	}
 	for t := range old.Topics() {
 		for id, was := range t.Partitions() {
-			dropped := k.droppedEnds[kafka.TopicPartition{Topic: t.Name, Partition: id}] && !was.Incomplete(failed)
+			end := k.droppedEnds[kafka.TopicPartition{Topic: t.Name, Partition: id}]
+			dropped := !end.empty() && !was.Incomplete(failed)
 			awaited := was.Leader == kafka.NoBroker && len(was.ISR)+len(was.ELR) == 0 && slices.Contains(was.LastKnownELR, failed)
 			if dropped && awaited && k.c.stateOf(t.Name, id).Leader != kafka.NoBroker && slices.ContainsFunc(was.Replicas, absent) {
-				k.c.w.waiveLosses(noEligibleCopy)
+				k.c.w.waive(noEligibleCopy, end, lossInvariants...)
 			}
 		}
 	}
@@ -203,7 +208,13 @@ func (k *partitionCheck) look(b *broker) {
 		return
 	}
 	for _, r := range b.all() {
-		if r.Partition().Topic != topicName || b.offline != nil && r.Log().Dir() == b.offline.Dir {
+		if b.offline != nil && r.Log().Dir() == b.offline.Dir {
+			continue
+		}
+		if r.Partition().Topic != topicName {
+			if k.c.data.losesFiles() {
+				k.lookAtCoordinator(b, r)
+			}
 			continue
 		}
 		p := k.replicas[r]
@@ -255,7 +266,7 @@ func (k *partitionCheck) look(b *broker) {
 			b.countElection(r.Log())
 			k.c.w.Log("n%d leads %v in epoch %d, log end %d, hw %d, ISR %v", b.n.id, r.Partition(), epoch, r.Log().EndOffset(), hw, state.ISR)
 			if end < k.end(id) {
-				k.c.w.Fail("D3", "node %d leads %v in epoch %d, its log ends at %d, committed are %d", b.n.id, r.Partition(), epoch, end, k.end(id))
+				k.c.w.failAt(ownRange(id, end, k.end(id)), "D3", "node %d leads %v in epoch %d, its log ends at %d, committed are %d", b.n.id, r.Partition(), epoch, end, k.end(id))
 			}
 			k.c.data.checkNewLeader(id)
 		}
@@ -300,8 +311,10 @@ func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.O
 // commit adds the next batch to the committed ones.
 func (k *partitionCheck) commit(id int32, batch record.Batch) {
 	k.committed[id] = append(k.committed[id], writtenOf(batch))
-	if d := k.c.data; d.losesFiles() {
-		d.records[id] = appendRecords(d.records[id], batch)
+	d := k.c.data
+	d.records[id] = appendRecords(d.records[id], batch)
+	if d.txns != nil || d.recorder != nil {
+		k.ledger[id] = append(k.ledger[id], slices.Clone(batch))
 	}
 }
 
@@ -357,7 +370,7 @@ func (d *partitions) remoteBatches(l *storage.Log, from kafka.Offset) []record.B
 func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 	for _, m := range slices.Concat(state.ISR, state.ELR) {
 		if r := k.c.node(m).replicaOf(topicName, id); r != nil && r.Log().EndOffset() < k.end(id) && !k.barred(r, m, state) {
-			k.c.w.Fail("I2", "partition %d is committed up to %d, the log of node %d ends at %d, and it may be elected: ISR %v, ELR %v", id, k.end(id), m, r.Log().EndOffset(), state.ISR, state.ELR)
+			k.c.w.failAt(ownRange(id, r.Log().EndOffset(), k.end(id)), "I2", "partition %d is committed up to %d, the log of node %d ends at %d, and it may be elected: ISR %v, ELR %v", id, k.end(id), m, r.Log().EndOffset(), state.ISR, state.ELR)
 		}
 	}
 }
@@ -442,7 +455,7 @@ func (k *partitionCheck) converged(partitions int) {
 			kept := slices.DeleteFunc(slices.Clone(k.committed[id]), func(e written) bool { return e.last < start })
 			for i, e := range kept {
 				if i >= len(all) || writtenOf(all[i]) != e {
-					k.c.w.Fail("D1", "node %d lost record %d at offset %d of partition %d", m, e.id, e.base, id)
+					k.c.w.failAt(ownRange(id, e.base, e.last+1), "D1", "node %d lost record %d at offset %d of partition %d", m, e.id, e.base, id)
 					break
 				}
 			}

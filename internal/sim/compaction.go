@@ -163,8 +163,6 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 // return, or share the outcome of its producer's next transaction.
 func (d *partitions) checkNewLeader(id int32) {
 	if d.lagsBelow(id, d.expired[id]) {
-		for _, invariant := range []string{"R3", "T1", "T2", "T3"} {
-			d.c.w.waived[invariant] = tombstonesExpired
-		}
+		d.c.w.waive(tombstonesExpired, ownRange(id, 0, d.expired[id]), "R3", "T1", "T2", "T3")
 	}
 }

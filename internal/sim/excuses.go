@@ -11,6 +11,7 @@ type Excuse string
 const (
 	bothCopiesTaken   Excuse = "a failed disk and a lost file have taken both copies of a committed record"
 	noEligibleCopy    Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
+	onlyCopyCancelled Excuse = "a cancelled reassignment has removed the only copy of a committed record"
 	committedNowhere  Excuse = "the high watermark has passed records whose only copy is damaged"
 	tombstonesExpired Excuse = "the leader has changed while a replica copied expired tombstones"
 	divergenceHidden  Excuse = "compaction has hidden where a former leader's log diverges"
@@ -56,6 +57,7 @@ var excuseTerms = map[Excuse]struct {
 }{
 	bothCopiesTaken:   {recordsHarmed, 10},
 	noEligibleCopy:    {recordsHarmed, 10},
+	onlyCopyCancelled: {recordsHarmed, 10},
 	committedNowhere:  {recordsHarmed, 30},
 	tombstonesExpired: {recordsHarmed, 10},
 	divergenceHidden:  {recordsHarmed, 10},
@@ -83,6 +85,7 @@ func (w *World) excuse(why Excuse) {
 }
 
 // Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
+// It still gets the checks in check_safety.go.
 func (w *World) Abandon(why Excuse) {
 	w.excuse(why)
 	w.abandoned = true

@@ -152,12 +152,17 @@ func values(partition int32, b record.Batch, from kafka.Offset) (out []history.R
 // anomalies checks the history at the end of a run, after a final reader has read every leader's
 // log.
 func (d *partitions) anomalies() {
+	d.checkHistory(func(id int32) []fatedRecord { return fatesOf(d.leaderLog("H", topicName, id)) })
+}
+
+// checkHistory lets a final reader get the visible ones of each partition's records.
+func (d *partitions) checkHistory(recordsOf func(partition int32) []fatedRecord) {
 	if d.recorder == nil || d.c.w.Failed() != nil {
 		return
 	}
 	last := d.recorder.begin(history.Op{Client: d.recorder.client(), Kind: history.Poll})
 	for id := range int32(d.cfg.Partitions) {
-		for _, rec := range fatesOf(d.leaderLog("H", topicName, id)) {
+		for _, rec := range recordsOf(id) {
 			if rec.visible() {
 				last.Records = append(last.Records, history.Record{
 					Partition: history.Partition{Topic: topicName, Partition: id}, Offset: rec.offset, Value: int64(rec.id()),

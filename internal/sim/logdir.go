@@ -689,15 +689,13 @@ func (d *partitions) failDir(r *rand.Rand) {
 		d.c.w.Log("n%d: DIRECTORY FAULT", n.id)
 		b.offline, n.lostEnds = b.dir(), true
 		errs := []error{logdirs.Fail(b.replicas, b.offline.Dir, why, "data", b.dirsFailed), b.offline.Abandon()}
-		if d.droppedEnds == nil {
-			d.droppedEnds = map[kafka.TopicPartition]bool{}
-		}
 		for _, l := range logs {
 			errs = append(errs, d.dropUnsynced(n, l))
 		}
 		for _, l := range logs {
-			if d.hadLastCopy(n, l) {
-				d.c.w.waiveLosses(bothCopiesTaken)
+			if taken := d.lastCopies(n, l); !taken.empty() {
+				d.c.w.waive(bothCopiesTaken, taken, lossInvariants...)
+				d.checkKept(l.Partition().Partition)
 			}
 		}
 		b.later(upTo(r, 1+upTo(r, longestFault)), func() { b.spawn(func(t *task) { b.revive(r, t) }) })
@@ -705,13 +703,13 @@ func (d *partitions) failDir(r *rand.Rand) {
 	})
 }
 
-// hadLastCopy reports whether a log in a failed directory takes a committed record with it that
-// only a replica with lost files had copied too. A keeper outside the ISR doesn't protect those.
-func (d *partitions) hadLastCopy(n *raftNode, l *storage.Log) bool {
+// lastCopies returns the committed records that a log in a failed directory takes with it, because
+// only a replica with lost files had copied them too. A keeper outside the ISR doesn't protect those.
+func (d *partitions) lastCopies(n *raftNode, l *storage.Log) offsetRange {
 	tp := l.Partition()
 	keeper := d.keepers[tp.Partition]
 	if tp.Topic != topicName || keeper == nil {
-		return false
+		return offsetRange{}
 	}
 	next := max(d.copied[rotPlace{keeper.id, tp.Partition}], d.cleaned[tp.Partition], l.LocalStartOffset())
 	ends, lostFile := map[kafka.Offset]kafka.Offset{}, false // of the remaining batches, by base offset
@@ -729,7 +727,10 @@ func (d *partitions) hadLastCopy(n *raftNode, l *storage.Log) bool {
 	for ends[next] > next {
 		next = ends[next]
 	}
-	return lostFile && next < d.end(tp.Partition)
+	if !lostFile {
+		return offsetRange{}
+	}
+	return offsetRange{tp, next, d.end(tp.Partition)}
 }
 
 // dropUnsynced removes the batches above the recovery point from the newest segment.
@@ -741,7 +742,11 @@ func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
 		for at, batch := range s.batches() {
 			if batch.BaseOffset() >= l.RecoveryPoint() {
 				d.c.Stats["unsynced ends dropped"]++
-				d.droppedEnds[l.Partition()] = true
+				dropped := offsetRange{l.Partition(), batch.BaseOffset(), l.EndOffset()}
+				if earlier := d.droppedEnds[l.Partition()]; earlier.end > dropped.end { // not regained
+					dropped.first, dropped.end = min(dropped.first, earlier.first), earlier.end
+				}
+				d.droppedEnds[l.Partition()] = dropped
 				return truncateFile(n.disk, s.name, at)
 			}
 		}

@@ -293,10 +293,19 @@ func (c *RaftCluster) leader() *raftNode {
 
 // Run runs the cluster through its faults, heals it, and performs the final checks.
 func (c *RaftCluster) Run() error {
-	w := c.w
-	if c.data != nil {
-		defer c.w.endTasks()
+	if c.data == nil {
+		return c.run()
 	}
+	defer c.w.endTasks()
+	err := c.run()
+	if err == nil && c.w.abandoned && !c.data.copies { // an epilogue follows all checks
+		return c.w.checkAbandoned(c.data.checkSafety)
+	}
+	return err
+}
+
+func (c *RaftCluster) run() error {
+	w := c.w
 	for _, n := range c.nodes {
 		n.startAfter(upTo(w.Rand("start"), time.Second))
 	}

@@ -205,10 +205,10 @@ func (d *partitions) checkOutcomes(n *raftNode, id int32, got file, aborted []st
 				aborted = slices.DeleteFunc(aborted, begun)
 			}
 		case skips && outcome == record.Commit:
-			d.c.w.Fail("T1", "node %d hides the committed offset %d of partition %d: %v", n.id, b.BaseOffset(), id, aborted)
+			d.c.w.failAt(ownOffset(id, b.BaseOffset()), "T1", "node %d hides the committed offset %d of partition %d: %v", n.id, b.BaseOffset(), id, aborted)
 		// As in Kafka, a snapshot forgets that a marker isn't replicated yet. Its outcome is final.
 		case !skips && (outcome == record.Abort || d.txns.byID[writtenOf(b).id].outcome == txnAborted):
-			d.c.w.Fail("T2", "node %d shows offset %d of partition %d, whose transaction is aborted", n.id, b.BaseOffset(), id)
+			d.c.w.failAt(ownOffset(id, b.BaseOffset()), "T2", "node %d shows offset %d of partition %d, whose transaction is aborted", n.id, b.BaseOffset(), id)
 		case skips:
 			d.c.Stats["aborted records skipped"]++
 		}

@@ -489,23 +489,10 @@ func (k *txnCheck) whole(d *partitions) {
 	if d.c.w.Failed() != nil {
 		return
 	}
+	k.checkVisible(d, visible)
 	last := map[*txnProducer]int64{} // the highest committed offset
 	for _, t := range k.all {
-		seen := 0
-		for _, id := range t.records {
-			if visible[id] {
-				seen++
-			}
-		}
-		switch {
-		case t.outcome == txnCommitted && seen < len(t.records):
-			d.c.w.Fail("T1", "of a committed transaction of %s, %d of %d records are visible", t.producer, seen, len(t.records))
-		case t.outcome == txnUnknown && seen != 0 && seen != len(t.records):
-			d.c.w.Fail("T1", "of a transaction of %s, %d of %d records are visible", t.producer, seen, len(t.records))
-		case t.outcome == txnAborted && seen > 0:
-			d.c.w.Fail("T2", "of an aborted transaction of %s, %d of %d records are visible", t.producer, seen, len(t.records))
-		}
-		if seen > 0 && t.offset > 0 {
+		if t.offset > 0 && slices.ContainsFunc(t.records, func(id uint64) bool { return visible[id] }) {
 			last[t.by] = t.offset
 		}
 	}
@@ -516,15 +503,67 @@ func (k *txnCheck) whole(d *partitions) {
 	}
 }
 
+// soFar checks the committed records of a run that hasn't healed.
+func (k *txnCheck) soFar(d *partitions, fates map[int32][]fatedRecord) {
+	if k == nil {
+		return
+	}
+	visible := map[uint64]bool{}
+	for id := range int32(d.cfg.Partitions) {
+		k.checkEpochs(d, ownPartition(id), d.ledger[id])
+		for _, rec := range fates[id] {
+			if rec.fate == "commit" {
+				visible[rec.id()] = true
+			}
+		}
+	}
+	k.checkVisible(d, visible)
+}
+
+// checkVisible checks that each transaction is visible as a whole, or not at all.
+func (k *txnCheck) checkVisible(d *partitions, visible map[uint64]bool) {
+	for _, t := range k.all {
+		var seen, unseen []uint64
+		for _, id := range t.records {
+			if visible[id] {
+				seen = append(seen, id)
+			} else {
+				unseen = append(unseen, id)
+			}
+		}
+		fail := func(wrong []uint64, invariant, kind string) {
+			for _, id := range wrong {
+				d.c.w.failAt(d.placeOf(id), invariant, "of %s of %s, %d of %d records are visible", kind, t.producer, len(seen), len(t.records))
+			}
+		}
+		switch {
+		case t.outcome == txnCommitted:
+			fail(unseen, "T1", "a committed transaction")
+		case t.outcome == txnAborted:
+			fail(seen, "T2", "an aborted transaction")
+		case len(seen) > 0:
+			fail(unseen, "T1", "a transaction")
+		}
+	}
+}
+
 // scan reads a partition, adding the records committed to visible, unless that is nil.
 func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint64]bool) {
-	fail := func(invariant, format string, args ...any) {
-		d.c.w.Fail(invariant, "partition %d of %s: "+format, append([]any{id, topic}, args...)...)
-	}
 	if d.newest.Topic(topic) == nil {
 		return
 	}
-	log := d.leaderLog("T3", topic, id)
+	tp, log := kafka.TopicPartition{Topic: topic, Partition: id}, d.leaderLog("T3", topic, id)
+	k.checkEpochs(d, tp, log)
+	for _, rec := range fatesOf(log) {
+		if rec.fate == "open" {
+			d.c.w.failAt(offsetRange{tp, rec.offset, rec.offset + 1}, "T3", "%v: open transaction of producer %d", tp, rec.producer)
+		} else if rec.fate == "commit" && visible != nil {
+			visible[rec.id()] = true
+		}
+	}
+}
+
+func (k *txnCheck) checkEpochs(d *partitions, tp kafka.TopicPartition, log []record.Batch) {
 	type state struct {
 		epoch       kafka.ProducerEpoch
 		coordinator int32
@@ -544,15 +583,8 @@ func (k *txnCheck) scan(d *partitions, topic string, id int32, visible map[uint6
 			}
 		}
 		if now.epoch < before.epoch || now.coordinator < before.coordinator {
-			fail("T4", "at %d, producer %d has epoch %d after %d, and its coordinator %d after %d", batch.BaseOffset(), who, now.epoch, before.epoch, now.coordinator, before.coordinator)
+			d.c.w.Fail("T4", "%v: at %d, producer %d has epoch %d after %d, and its coordinator %d after %d", tp, batch.BaseOffset(), who, now.epoch, before.epoch, now.coordinator, before.coordinator)
 		}
 		states[who] = now
-	}
-	for _, rec := range fatesOf(log) {
-		if rec.fate == "open" {
-			fail("T3", "open transaction of producer %d", rec.producer)
-		} else if rec.fate == "commit" && visible != nil {
-			visible[rec.id()] = true
-		}
 	}
 }

@@ -31,11 +31,13 @@ type World struct {
 	Events    int
 	failed    *Violation
 	abandoned bool
-	excuses   []Excuse          // why the run was abandoned, or held to less than all invariants
-	waived    map[string]Excuse // why a violation of these invariants only abandons the run
-	running   *task             // nil outside of tasks
-	tasks     []func()          // each ends one
-	Trace     func(line string) // called with every logged event; see Log
+	excuses   []Excuse // why the run was abandoned, or held to less than all invariants
+	waivers   []waiver
+	// closing is set while an abandoned run gets its last checks, whose violations count.
+	closing bool
+	running *task             // nil outside of tasks
+	tasks   []func()          // each ends one
+	Trace   func(line string) // called with every logged event; see Log
 
 	// Faults contains the names of the faults so far. If Only is not nil, no other faults happen
 	// than the ones that it names.
@@ -75,7 +77,7 @@ const recentEvents = 200
 // NewWorld returns a world with a clock that starts at a fixed time. Everything else depends on the
 // seed.
 func NewWorld(seed uint64) *World {
-	return &World{Seed: seed, Now: start, waived: map[string]Excuse{}, rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
+	return &World{Seed: seed, Now: start, rands: make(map[string]*rand.Rand), hash: fnv.New64a()}
 }
 
 // Rand returns the stream of random numbers with the given name.
@@ -164,10 +166,7 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Fail reports an invariant violation. The first one ends the run, and any others are ignored.
 func (w *World) Fail(invariant, format string, args ...any) {
-	if why := w.waived[invariant]; why != "" {
-		w.Abandon(why)
-	}
-	if w.failed == nil && !w.abandoned {
+	if w.failed == nil && (!w.abandoned || w.closing) {
 		w.failed = &Violation{invariant, fmt.Sprintf(format, args...)}
 		w.Log("VIOLATION %s", w.failed)
 	}
@@ -182,12 +181,19 @@ func (w *World) failWith(p any) {
 	}
 }
 
-// waiveLosses lets the run go on. It is abandoned if a committed record turns out to be lost.
-func (w *World) waiveLosses(why Excuse) {
-	w.Log("losses are waived: %s", why)
-	for _, invariant := range []string{"R3", "R8", "D1", "D3", "I2", "S5", "T1", "T2", "T3", "G1"} {
-		w.waived[invariant] = why
-	}
+// checkAbandoned runs the last checks of an abandoned run, and returns the first violation.
+func (w *World) checkAbandoned(checks func()) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			w.failWith(p)
+		}
+		if w.failed != nil {
+			err = w.failed
+		}
+	}()
+	w.closing = true
+	checks()
+	return nil
 }
 
 // Failed returns the first invariant violation or nil.
