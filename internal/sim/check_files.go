@@ -329,8 +329,8 @@ func (d *partitions) unhealed() *recordViolation {
 	return nil
 }
 
-// commitFromFiles takes the place of partitionCheck.compare in a replica that has lost a file, and
-// that may be unreadable. It finds the newly committed batches on any disk, by their leader epochs.
+// commitFromFiles takes the place of partitionCheck.compare in a replica whose newest batches may
+// be unreadable. It finds the newly committed batches on any disk, by their leader epochs.
 func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 	id := l.Partition().Partition
 	for _, depth := range []int{1, math.MaxInt} {
@@ -340,7 +340,7 @@ func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
 			}
 			for _, s := range d.newestCopies(n, l.Partition(), depth) {
 				for b := range s.intactBatches() {
-					if b.BaseOffset() != d.end(id) || b.NextOffset() > to {
+					if _, flipped := d.flipped[batchStart(b)]; flipped || b.BaseOffset() != d.end(id) || b.NextOffset() > to {
 						continue
 					}
 					if epoch, end := l.EndOffsetForEpoch(b.PartitionLeaderEpoch()); epoch == b.PartitionLeaderEpoch() && b.NextOffset() <= end {
@@ -415,8 +415,9 @@ func (d *partitions) faulty(broker kafka.BrokerID, id int32) bool {
 type harm int
 
 const (
-	batchRotted harm = iota + 1
-	fileLost         // or truncated
+	batchRotted  harm = iota + 1
+	activeRotted      // new batches may follow the damage in its segment
+	fileLost          // or truncated
 )
 
 // noteHarm excuses the findings in a segment's log.

@@ -277,7 +277,7 @@ func (k *partitionCheck) look(b *broker) {
 // batch below its high watermark defines what is committed, and the others must match it.
 func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.Offset) {
 	id := r.Partition().Partition
-	if b.n.lostFile(r.Partition()) {
+	if b.n.damaged[r.Partition()] >= activeRotted {
 		k.c.data.commitFromFiles(r.Log(), to)
 		return
 	}

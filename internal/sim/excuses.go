@@ -17,6 +17,8 @@ const (
 	divergenceHidden  Excuse = "compaction has hidden where a former leader's log diverges"
 	movedWithinGap    Excuse = "a batch has moved within a gap, before its segment had a digest"
 
+	wrongOffsetRead Excuse = "a reader has got a flipped offset that nothing had found yet"
+
 	uncommittedLost   Excuse = "the only copy of uncommitted records is damaged"
 	lastLeaderLost    Excuse = "the disk of the last leader was replaced, and no other replica is eligible"
 	noSource          Excuse = "every replica in sync of a compacted log is damaged, and no other can catch up"
@@ -37,6 +39,7 @@ const (
 	noCost cost = iota
 	wentOn
 	endedEarly
+	misread
 	recordsHarmed
 )
 
@@ -45,6 +48,7 @@ func (c cost) String() string {
 		noCost:        "passed without an excuse",
 		wentOn:        "were excused, but healed with all records",
 		endedEarly:    "were abandoned, with all records until then",
+		misread:       "showed a reader a wrong offset, but kept all records",
 		recordsHarmed: "lost, doubled, moved or brought back a record, with an excuse",
 	}[c]
 }
@@ -62,6 +66,8 @@ var excuseTerms = map[Excuse]struct {
 	tombstonesExpired: {recordsHarmed, 10},
 	divergenceHidden:  {recordsHarmed, 10},
 	movedWithinGap:    {recordsHarmed, 30},
+
+	wrongOffsetRead: {misread, 1000},
 
 	uncommittedLost:   {endedEarly, 50},
 	lastLeaderLost:    {endedEarly, 50},

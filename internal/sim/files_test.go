@@ -83,6 +83,7 @@ func losing(only string, change func(*RaftConfig, *DataConfig)) simulation {
 		w.Log("kind %s", kind.name)
 		c, err := operated(func(c *RaftConfig, d *DataConfig) {
 			kind.configure(w.Rand("files"), c, d)
+			drawHardships(w, c, d)
 			if change != nil {
 				change(c, d)
 			}

@@ -255,10 +255,19 @@ type decay struct {
 	// rotBelow is the end of the last segment that was damaged in a replica. The checks of each
 	// step leave out what lies below it, and repaired looks at it in the end.
 	rotBelow map[rotPlace]kafka.Offset
-	stats    scrub.Stats
+	// flipped has the starts of the batches whose offset or epoch was changed, which no checksum
+	// shows. The value says whether the offset was.
+	flipped map[batchStart]bool
+	stats   scrub.Stats
 	// tearsSectors is set if a script damages the logs in power failures.
 	tearsSectors bool
 }
+
+// batchStart is a batch's header up to the end of its checksum.
+type batchStart [21]byte
+
+// The offset and the leader epoch end at these bytes of a batch.
+const offsetEnd, epochEnd = 8, 16
 
 type rotPlace struct {
 	broker    kafka.BrokerID
@@ -322,14 +331,19 @@ func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []s
 }
 
 // rot flips a bit or zeroes a block in a sealed segment, if another replica has a good copy of it.
-func (d *partitions) rot(r *rand.Rand) {
+func (d *partitions) rot(r *rand.Rand) { d.rotSegment(r, false) }
+
+// rotActive does the same to the committed batches of an active segment.
+func (d *partitions) rotActive(r *rand.Rand) { d.rotSegment(r, true) }
+
+func (d *partitions) rotSegment(r *rand.Rand, active bool) {
 	n, id := d.c.anyNode(r), int32(r.IntN(d.cfg.Partitions))
 	l := n.logOf(id)
 	if l == nil || d.c.w.Now.Before(n.paused) || d.hasKeepers() && !d.mayLose(n, id) {
 		return
 	}
 	d.c.inspect(func() error {
-		if r.IntN(3) == 0 { // recovery then reads the damaged segment
+		if !active && r.IntN(3) == 0 { // recovery then reads the damaged segment
 			if _, err := l.Seal(n.clock()); err != nil {
 				return n.broker.unlessRotten(l, err)
 			}
@@ -337,10 +351,14 @@ func (d *partitions) rot(r *rand.Rand) {
 		return errors.Join(n.broker.unlessRotten(l, l.Flush(l.EndOffset())), l.Dir().Checkpoints().WriteRecoveryPoints())
 	})
 	_, segments := d.stored(n, id)
-	if len(segments) < 2 {
-		return
+	var s storedSegment
+	h := batchRotted
+	switch {
+	case active && len(segments) > 0:
+		s, h = segments[len(segments)-1].below(min(l.HighWatermark(), l.RecoveryPoint())), activeRotted
+	case len(segments) > 1:
+		s = segments[max(len(segments)-2-r.IntN(2)*r.IntN(len(segments)), 0)]
 	}
-	s := segments[max(len(segments)-2-r.IntN(2)*r.IntN(len(segments)), 0)]
 	if len(s.data) <= record.HeaderSize || s.end > l.HighWatermark() {
 		return
 	}
@@ -349,12 +367,26 @@ func (d *partitions) rot(r *rand.Rand) {
 	}
 	d.c.Stats["segments rotted"]++
 	d.c.countIf(n.copiesAgain(l.Partition()), rotDuringCopy)
-	n.noteHarm(s.file, batchRotted)
+	d.c.countIf(active, "active segments rotted")
+	n.noteHarm(s.file, h)
 	d.rotBelow[rotPlace{n.id, id}] = max(d.rotBelow[rotPlace{n.id, id}], s.end)
 	d.damage(r, n, l, s)
 	if r.IntN(10) == 0 {
 		n.restart()
 	}
+}
+
+// below returns the beginning of a segment, up to an offset or to its first damage.
+func (s storedSegment) below(end kafka.Offset) storedSegment {
+	size := 0
+	for at, b := range s.batches() {
+		if b.NextOffset() > end {
+			break
+		}
+		size = at + len(b)
+	}
+	s.data, s.end = s.data[:size], end
+	return s
 }
 
 // holds reports whether a node has a good copy of a segment's offsets from start on, and can be
@@ -412,19 +444,36 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 		}
 		return errors.Join(errs...)
 	})
-	// A follower can't notice a wrong offset or epoch in what it copies. So here the check comes
-	// first.
-	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
-		unlisted := !n.listsDigest(l, s.base)
-		d.c.inspect(func() error {
-			_, err := l.Health().CheckSegment(s.base, n.clock(), func(int) error { return nil })
-			return errors.Join(err, l.Dir().RepairQueue().SaveScrub(nil))
-		})
-		moved := slices.ContainsFunc(starts, func(pos int) bool { return !bytes.Equal(changed[pos:pos+8], s.data[pos:pos+8]) })
-		if moved && unlisted && l.Compacted() && l.Damage() == nil {
-			d.c.w.Abandon(movedWithinGap)
+	for _, pos := range starts {
+		if was, is := s.data[pos:], changed[pos:]; !bytes.Equal(was[:epochEnd], is[:epochEnd]) {
+			d.flipped[batchStart(is)] = !bytes.Equal(was[:offsetEnd], is[:offsetEnd])
 		}
 	}
+	if gap := s.moveWithinGap(l.Partition(), changed); !gap.empty() && !n.listsDigest(l, s.base) {
+		d.c.w.waive(movedWithinGap, gap, "D2", "R3", "R8", "T1", "T2")
+	}
+}
+
+// moveWithinGap returns the offsets between the neighbors of a batch, if that has other offsets in
+// changed, and is still between them. Otherwise the range is empty.
+func (s storedSegment) moveWithinGap(tp kafka.TopicPartition, changed []byte) offsetRange {
+	was, is := slices.Collect(s.intactBatches()), slices.Collect(file{data: changed}.intactBatches())
+	if len(was) != len(is) {
+		return offsetRange{}
+	}
+	for i, b := range is {
+		gap := offsetRange{tp, s.base, s.end}
+		if i > 0 {
+			gap.first = was[i-1].NextOffset()
+		}
+		if i+1 < len(was) {
+			gap.end = was[i+1].BaseOffset()
+		}
+		if b.BaseOffset() != was[i].BaseOffset() && gap.contains(offsetRange{tp, b.BaseOffset(), b.NextOffset()}) {
+			return gap
+		}
+	}
+	return offsetRange{}
 }
 
 // listsDigest reports whether the list of segments has the digest of one. A segment that was active
@@ -502,6 +551,12 @@ func (b *broker) startChecker(d *replica.Dir) {
 		}
 	}
 	b.spawn(func(t *task) {
+		for b.n.c.data.cfg.Operations.LateScrub && !b.n.c.calm {
+			if t.sleep(time.Second) != nil {
+				return
+			}
+		}
+		b.n.c.countIf(b.n.c.data.cfg.Operations.LateScrub, "late scrubs")
 		for c := scrub.NewChecker(t.scrubOptions(), d.Dir); t.sleep(c.Step()) == nil; {
 		}
 	})

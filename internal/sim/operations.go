@@ -30,6 +30,10 @@ type OperationsConfig struct {
 	LogErrorEvery  time.Duration // a write or sync of a segment fails
 	// RotEvery damages a sealed segment, and runs the scrubber and the repair.
 	RotEvery time.Duration
+	// RotActiveEvery damages an active segment. It needs RotEvery.
+	RotActiveEvery time.Duration
+	// LateScrub keeps the scrub away until the faults are over, as a weekly one would be.
+	LateScrub bool
 	// FillEvery lets another program fill a disk for some seconds. It also gives all directories a
 	// reserve.
 	FillEvery time.Duration
@@ -106,6 +110,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
 	d.c.inject("slow", o.SlowEvery, end, d.slowDisks)
 	d.c.inject("rot", o.RotEvery, end, d.rot)
+	d.c.inject("rot-active", o.RotActiveEvery, end, d.rotActive)
 	d.c.inject("fill", o.FillEvery, end, d.fill)
 	files := &d.cfg.Files
 	if len(files.Faults) > 0 {

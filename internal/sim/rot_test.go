@@ -9,7 +9,12 @@ import (
 
 // rotted damages segments under the other faults. It leaves out those that destroy a copy, because
 // that may be the last good one, and the clients that would read damaged batches.
-var rotted = operated(rot)
+func rotted(w *World) (*RaftCluster, error) {
+	return operated(func(c *RaftConfig, d *DataConfig) {
+		rot(c, d)
+		drawHardships(w, c, d)
+	})(w)
+}
 
 func rot(c *RaftConfig, d *DataConfig) {
 	c.PowerCut, c.RestoreEvery = true, 0
@@ -24,7 +29,8 @@ func rot(c *RaftConfig, d *DataConfig) {
 // TestRot flips bits and zeroes blocks in segments. No committed record should be lost or changed,
 // and all replicas should end up whole.
 func TestRot(t *testing.T) {
-	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "ranges repaired", "damaged replicas handed over", "damaged logs opened")
+	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "active segments rotted", "late scrubs",
+		"ranges repaired", "damaged replicas handed over", "damaged logs opened")
 }
 
 // crowded fills disks under the other faults, in half of the runs together with damage.

@@ -68,6 +68,25 @@ var otherFeatures = []feature{
 	}, addStandby},
 }
 
+// hardships make the other faults worse. They are each in one run of two.
+var hardships = []feature{
+	{lateScrub, "late scrubs", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.LateScrub = true }, nil},
+	{activeRot, "active segments rotted", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
+		d.Operations.RotActiveEvery = 2 * d.Operations.RotEvery
+	}, nil},
+}
+
+const lateScrub, activeRot = "late scrub", "rot in active segments"
+
+// drawHardships is for the tests that don't draw features.
+func drawHardships(w *World, c *RaftConfig, d *DataConfig) {
+	for _, f := range hardships {
+		if r := w.Rand("feature " + f.name); r.IntN(2) == 0 {
+			f.configure(r, c, d)
+		}
+	}
+}
+
 // refusedPairs are refused by the product. If a seed draws both features, the first one stays.
 var refusedPairs = []string{"compaction + tiering", "tiering + standby"}
 
@@ -75,7 +94,7 @@ var refusedPairs = []string{"compaction + tiering", "tiering + standby"}
 // in the same run.
 func TestTogether(t *testing.T) {
 	reach := append(slices.DeleteFunc(pairsOf(mainFeatures), refused), "ranges repaired")
-	for _, f := range otherFeatures {
+	for _, f := range slices.Concat(otherFeatures, hardships) {
 		reach = append(reach, f.proof)
 	}
 	sweep(t, 14, together, reach...)
@@ -95,9 +114,23 @@ func pairsOf(features []feature) (pairs []string) {
 // together is brief in nine runs of ten. The tenth shows that a healed cluster stays calm.
 func together(w *World) (*RaftCluster, error) { return runTogether(w, w.Seed%10 != 0, nil) }
 
-// togetherInFull is for pinned seeds, which name the features that they must do without.
+// togetherMildly is for pinned seeds that must do without the hardships.
+func togetherMildly(w *World) (*RaftCluster, error) {
+	return runTogether(w, w.Seed%10 != 0, namesOf(hardships))
+}
+
+// togetherInFull is for pinned seeds, which name the other features that they must do without.
 func togetherInFull(without ...string) simulation {
-	return func(w *World) (*RaftCluster, error) { return runTogether(w, false, without) }
+	return func(w *World) (*RaftCluster, error) {
+		return runTogether(w, false, append(namesOf(hardships), without...))
+	}
+}
+
+func namesOf(features []feature) (names []string) {
+	for _, f := range features {
+		names = append(names, f.name)
+	}
+	return names
 }
 
 // runTogether has the mild faults and the checks of TestLostFiles.
@@ -109,11 +142,13 @@ func runTogether(w *World, brief bool, without []string) (*RaftCluster, error) {
 	cfg.Brief = brief
 	var drawn []feature
 	var names []string
-	for i, f := range slices.Concat(mainFeatures, otherFeatures) {
+	for i, f := range slices.Concat(mainFeatures, otherFeatures, hardships) {
 		r := w.Rand("feature " + f.name)
 		twelfths := 3
 		if i < len(mainFeatures) {
 			twelfths = 8
+		} else if i >= len(mainFeatures)+len(otherFeatures) {
+			twelfths = 6
 		}
 		possible := !slices.Contains(without, f.name) && !slices.ContainsFunc(names, func(other string) bool { return refused(other + " + " + f.name) })
 		if r.IntN(12) < twelfths && possible {
@@ -192,6 +227,12 @@ func (d *partitions) readCommitted() {
 }
 
 func (d *partitions) checkOutcomes(n *raftNode, id int32, got file, aborted []storage.AbortedTxn) {
+	for _, b := range got.batches() {
+		if d.flipped[batchStart(b)] {
+			d.c.w.excuse(wrongOffsetRead) // as in Kafka, a consumer gets the bytes of the file
+			return
+		}
+	}
 	for _, b := range got.batches() {
 		if !b.Transactional() || b.Count() == 0 {
 			continue
