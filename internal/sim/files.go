@@ -25,8 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// FilesConfig selects the faults of TestLostFiles. With it, records have keys, and only synced logs
-// lose power, because a keeper must lose nothing.
+// FilesConfig selects the faults of TestLostFiles. With it, records have keys.
 type FilesConfig struct {
 	Every  time.Duration // average time between faults; 0 turns everything off
 	Policy Policy
@@ -35,6 +34,9 @@ type FilesConfig struct {
 	Overlap bool
 	// Disk gives each broker two log directories. One of the last broker fails, and is revived.
 	Disk DiskFate
+	// LosesPower lets one broker at a time lose unsynced records; see power.go. Without it, only
+	// brokers with flush.messages=1 lose power.
+	LosesPower bool
 }
 
 // FileFault is a way to lose the records of a segment.
@@ -101,6 +103,9 @@ func (d *partitions) mayLose(n *raftNode, id int32) bool {
 	if keeper := d.keeper(id); d.c.calm || keeper == nil || keeper == n || !p.InISR(keeper.id) || slices.Contains(p.Removing, keeper.id) || !p.HasReplica(n.id) {
 		return false
 	}
+	if d.crashed[d.keeper(id).id].lossy {
+		return false
+	}
 	return d.cfg.Files.Overlap || !slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool {
 		o := d.c.node(m)
 		return d.faulty(m, id) && (o != n || n.up) && (!p.InISR(m) || d.checkFiles(o, id) != nil)
@@ -125,6 +130,9 @@ func (d *partitions) loseFile(r *rand.Rand) {
 			d.strike(r, n, l, f)
 		}
 	case brokerKilled:
+		if !d.mayKill(n) {
+			return
+		}
 		n.crashWith(true, true)
 		d.strike(r, n, l, f)
 		n.startAfter(upTo(r, 2*time.Second))

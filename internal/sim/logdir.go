@@ -726,6 +726,9 @@ func (d *partitions) failDir(r *rand.Rand) {
 	if b == nil || b.table == nil || b.offline != nil || len(b.dir().Logs()) == 0 || d.c.w.Now.Before(n.paused) || d.hasThinCopy(n.id) || d.undeleting {
 		return
 	}
+	if d.cfg.Files.LosesPower && d.awaitsLostTail() {
+		return
+	}
 	n.do(n.life, func() error {
 		logs := b.dir().Logs()
 		n.disk.SetFault(func(op vfs.Op) error {

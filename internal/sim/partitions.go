@@ -453,9 +453,16 @@ func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
 	if d.cfg.Operations.Synced {
 		return true, true
 	}
-	if d.losesFiles() {
+	if d.losesFiles() && !d.cfg.Files.LosesPower {
 		return false, true
 	}
+	lossy, ok = d.admitCrash(n, d.sparesUnsynced(n))
+	d.c.countIf(lossy && d.losesFiles(), "power failures without flush.messages")
+	return lossy, ok
+}
+
+// admitCrash counts the crashed brokers. Unless mayLose is set, this one keeps its unsynced data.
+func (d *partitions) admitCrash(n *raftNode, mayLose bool) (lossy, ok bool) {
 	others := 0
 	for id, o := range d.crashed {
 		if id != n.id {
@@ -471,7 +478,7 @@ func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
 			return false, false
 		}
 	} else {
-		lossy = true
+		lossy = mayLose
 	}
 	c := crashed{epoch: -1, lossy: lossy || d.crashed[n.id].lossy}
 	if c.lossy && others+1 >= d.cfg.MinISR {
@@ -495,14 +502,19 @@ func (d *partitionCheck) whole() {
 		if b := d.newest.Broker(n.id); !ok || b == nil || b.Epoch <= before.epoch {
 			continue
 		}
-		out := false
-		for t := range d.newest.Topics() {
-			for _, p := range t.Partitions() {
-				out = out || slices.Contains(p.Replicas, n.id) && !p.InISR(n.id)
-			}
-		}
-		if !out {
+		if d.inAllISRs(n.id) {
 			delete(d.crashed, n.id)
 		}
 	}
+}
+
+func (d *partitionCheck) inAllISRs(id kafka.BrokerID) bool {
+	for t := range d.newest.Topics() {
+		for _, p := range t.Partitions() {
+			if p.HasReplica(id) && !p.InISR(id) {
+				return false
+			}
+		}
+	}
+	return true
 }

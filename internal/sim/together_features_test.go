@@ -66,7 +66,7 @@ func (g *rig) hasSoundCopies() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(g.brokers, func(n *raftNode) bool {
+	return !g.c.data.awaitsLostTail() && !slices.ContainsFunc(g.brokers, func(n *raftNode) bool {
 		return !n.serves() || n.filled || n.broker.offline != nil || n.broker.dir().Space().Full()
 	})
 }

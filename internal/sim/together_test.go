@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -70,13 +71,14 @@ var otherFeatures = []feature{
 
 // hardships make the other faults worse. They are each in one run of two.
 var hardships = []feature{
-	{lateScrub, "late scrubs", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.LateScrub = true }, nil},
-	{activeRot, "active segments rotted", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
+	{"late scrub", "late scrubs", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.LateScrub = true }, nil},
+	{"rot in active segments", "active segments rotted", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
 		d.Operations.RotActiveEvery = 2 * d.Operations.RotEvery
 	}, nil},
+	{"power failures", "power failures without flush.messages", func(_ *rand.Rand, c *RaftConfig, d *DataConfig) {
+		d.Files.LosesPower, c.CrashEvery = true, cmp.Or(c.CrashEvery, 6*time.Second)
+	}, nil},
 }
-
-const lateScrub, activeRot = "late scrub", "rot in active segments"
 
 // drawHardships is for the tests that don't draw features.
 func drawHardships(w *World, c *RaftConfig, d *DataConfig) {
@@ -193,7 +195,7 @@ func loseBrokers(c *RaftCluster, end time.Time) {
 	c.inject("lose", time.Second, end, func(r *rand.Rand) {
 		n := c.anyNode(r)
 		replaceable := n.logOf(0) != nil && n.rack != "c" // that rack has no other broker
-		if replaceable && c.data.acks > 30 && !slices.ContainsFunc(c.nodes, func(o *raftNode) bool { return !o.up }) {
+		if replaceable && c.data.acks > 30 && !slices.ContainsFunc(c.nodes, func(o *raftNode) bool { return !o.up }) && c.data.mayKill(n) {
 			n.crashWith(true, true)
 			n.startAfter(6*time.Second + upTo(r, 10*time.Second))
 		}
