@@ -110,6 +110,11 @@ func (d *partitions) divergedInGap(id int32, r ledgerRecord) bool {
 	if r.offset < 0 || r.offset >= min(d.cleaned[id], d.end(id)) || r.epoch >= want[r.offset].epoch {
 		return false
 	}
+	sameEpoch := r
+	sameEpoch.epoch = want[r.offset].epoch
+	if sameEpoch == want[r.offset] && len(d.flipped) > 0 {
+		return false // a cleaner has rewritten a batch with a flipped epoch
+	}
 	live, _ := liveValues(want)
 	at, isLive := live[want[r.offset].key]
 	return !isLive || at != r.offset
@@ -142,7 +147,6 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *recordViolation {
 	if v != nil {
 		return v
 	}
-	// A flipped offset or epoch passes the checksum, but is damage like any other.
 	findings := n.broker.replicas.Findings(l.Partition())
 	if slices.ContainsFunc(findings, func(f repair.Finding) bool { return !f.Missing }) {
 		return n.violation(whole, "R8", "still has damage")
@@ -187,6 +191,9 @@ func (d *partitions) storedRecords(n *raftNode, l *storage.Log, end kafka.Offset
 		intact := 0
 		for at, b := range s.batches() {
 			intact = at + len(b)
+			if _, flipped := d.flipped[batchStart(b)]; flipped {
+				return nil, n.flippedBatch(l.Partition(), b)
+			}
 			if b.BaseOffset() < end {
 				got = appendRecords(got, b)
 			}
@@ -196,6 +203,16 @@ func (d *partitions) storedRecords(n *raftNode, l *storage.Log, end kafka.Offset
 		}
 	}
 	return got, nil
+}
+
+// flippedBatch describes a batch with a flipped offset or epoch. In a replica with a fault of its
+// own, it is damage that the scrub may still find.
+func (n *raftNode) flippedBatch(tp kafka.TopicPartition, b record.Batch) *recordViolation {
+	at := offsetRange{tp, b.BaseOffset(), b.NextOffset()}
+	if n.hadFault(tp) {
+		return n.violation(at, "R8", "has a flipped header at offset %d", b.BaseOffset())
+	}
+	return n.violation(at, "D2", "has copied a flipped header to offset %d", b.BaseOffset())
 }
 
 // wrongRecord returns nil if a replica's records are committed ones, in their order.

@@ -25,8 +25,8 @@
 // node for each purpose. Requests are handled by the real handlers of package api. About half of
 // the servers don't read the next request until they have responded to the previous one, like
 // Kafka's. Packets arrive late, connections break, hang or are refused, and the nodes' clocks are
-// off by up to an hour. The other faults are in faults.go, outages.go, disk.go, logdir.go and
-// files.go.
+// off by up to an hour. The other faults are in faults.go, outages.go, disk.go, logdir.go,
+// files.go and power.go.
 //
 // A run first draws its configuration at random: sizes, versions, and the kind and frequency of
 // faults. Then the faults begin. After a while, the network heals and the cluster must make
@@ -35,6 +35,9 @@
 // faults that the violation needs (shrink), and the last events. The same seed repeats the run:
 //
 //	go test ./internal/sim -run 'TestPartitions$' -seed=N
+//
+// Some faults go beyond what any cluster survives. excuses.go lists the reasons for which a run then
+// doesn't fail. waivers.go confines them to certain records, and check_safety.go checks the rest.
 //
 // Mutants test the simulator itself. Each mutant is a copy of the code with one rule removed, which
 // at least one seed must detect (mutants_test.go).

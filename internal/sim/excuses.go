@@ -78,7 +78,7 @@ var excuseTerms = map[Excuse]struct {
 	noCompleteCopy:    {endedEarly, 20},
 
 	healedByOperator: {wentOn, 100},
-	formerCleaner:    {wentOn, 30},
+	formerCleaner:    {wentOn, 200},
 	unsyncedGap:      {wentOn, 100},
 }
 

@@ -73,7 +73,7 @@ var otherFeatures = []feature{
 var hardships = []feature{
 	{"late scrub", "late scrubs", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.LateScrub = true }, nil},
 	{"rot in active segments", "active segments rotted", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) {
-		d.Operations.RotActiveEvery = 2 * d.Operations.RotEvery
+		d.Operations.RotActiveEvery = d.Operations.RotEvery
 	}, nil},
 	{"power failures", "power failures without flush.messages", func(_ *rand.Rand, c *RaftConfig, d *DataConfig) {
 		d.Files.LosesPower, c.CrashEvery = true, cmp.Or(c.CrashEvery, 6*time.Second)
