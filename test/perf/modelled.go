@@ -50,7 +50,7 @@ var scenarios = []scenario{
 		}
 	}},
 	{"overload", func(b *scale.Bed, o *options) []reading {
-		got := scale.Overload(b, o.load)
+		got := scale.Overload(b, 2, o.load)
 		return append(changeReadings(got.Changes),
 			reading{Name: "best throughput, batches/s", Value: got.Best},
 			reading{Name: "under overload, % of that", Goal: "≥ 80", Value: 100 * got.Rate / got.Best},

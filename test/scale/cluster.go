@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -22,6 +23,9 @@ type host struct {
 	secondDir bool        // a further log directory, which is not on the volume
 	link      *rig.Link   // other brokers connect across it
 	group     *rig.Group
+	// processors is the number that a node in a group sees. 0 means 2, which Go and Java would
+	// choose if a small quota were there at the start.
+	processors int
 }
 
 // node is a process on its host.
@@ -55,8 +59,8 @@ func (b *Bed) cluster(hosts []host, properties ...string) (nodes []node) {
 	for _, h := range hosts {
 		place := peer.Place{Host: "127.0.0.1"}
 		if h.group != nil {
-			// Go and Java would choose at most two processors if the quota were there at the start.
-			place.Exec = append(h.group.Exec(), "env", "GOMAXPROCS=2", "KAFKA_OPTS=-XX:ActiveProcessorCount=2")
+			n := cmp.Or(h.processors, 2)
+			place.Exec = append(h.group.Exec(), "env", fmt.Sprint("GOMAXPROCS=", n), fmt.Sprint("KAFKA_OPTS=-XX:ActiveProcessorCount=", n))
 		}
 		o.Places = append(o.Places, place)
 	}

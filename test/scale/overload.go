@@ -27,13 +27,14 @@ type Overloaded struct {
 const NoticeLimit = 15 * time.Second
 
 // Overload gives three nodes an eighth of a core each, and finds their best throughput. Then 600
-// writers offer five times that for a while. At the end, a node is frozen under that load.
-func Overload(b *Bed, duration time.Duration) (result Overloaded) {
+// writers offer five times that for a while. At the end, a node is frozen under that load. The
+// nodes see so many processors.
+func Overload(b *Bed, processors int, duration time.Duration) (result Overloaded) {
 	const cores, writers, factor, oldBatches = 0.125, 600, 5, 200
 	// The fourth node has no replicas and no quota. It tells the clients who leads.
 	hosts := make([]host, 4)
 	for i := range 3 {
-		hosts[i] = host{volume: b.volume(), group: b.group()}
+		hosts[i] = host{volume: b.volume(), group: b.group(), processors: processors}
 	}
 	nodes := b.cluster(hosts, "min.insync.replicas=2", "offsets.topic.num.partitions=3", "log.retention.check.interval.ms=10000")
 	hot := b.topic("hot", times(4, spread...), "segment.bytes=16777216", "retention.bytes=1", "file.delete.delay.ms=1000").follow()

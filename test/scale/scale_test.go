@@ -43,9 +43,13 @@ func run(t *testing.T, test func(*Bed)) {
 	}
 }
 
-func TestOverload(t *testing.T) {
+func TestOverload(t *testing.T) { testOverload(t, 2, *loadTime) }
+
+func TestOverloadOnLargeHost(t *testing.T) { testOverload(t, 64, min(*loadTime, time.Minute)) }
+
+func testOverload(t *testing.T, processors int, duration time.Duration) {
 	timed(t, func(b *Bed) {
-		got := Overload(b, *loadTime)
+		got := Overload(b, processors, duration)
 		t.Logf("%+v", got)
 		if got.Changes != (Changes{}) {
 			t.Errorf("load alone caused changes: %+v", got.Changes)

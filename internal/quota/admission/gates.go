@@ -10,7 +10,7 @@ import (
 type Gates struct {
 	// Processors is for the handlers of requests. Package admissionloop sets its limit.
 	Processors *Gate
-	// Handshakes is for the computations of TLS handshakes. It leaves a processor to other work.
+	// Handshakes is for the computations of TLS handshakes. Package admissionloop sets its limit.
 	Handshakes *Gate
 	Dirs       []Dir
 }
@@ -46,9 +46,12 @@ const (
 	firstReads = 4
 )
 
+// HandshakesFor returns the limit of Gates.Handshakes. It leaves a processor to other work.
+func HandshakesFor(processors int) int { return max(processors-1, 1) }
+
 // NewGates returns the gates for a node with these log directories.
 func NewGates(dirs []string, processors int, now func() time.Time) *Gates {
-	g := &Gates{Processors: NewGate(processors, now), Handshakes: NewGate(max(processors-1, 1), now)}
+	g := &Gates{Processors: NewGate(processors, now), Handshakes: NewGate(HandshakesFor(processors), now)}
 	for _, path := range dirs {
 		calls := min(max(allCalls/len(dirs), minCalls), maxCalls)
 		g.Dirs = append(g.Dirs, Dir{

@@ -120,6 +120,7 @@ func (k *cork) Read(b []byte) (int, error) {
 	if begun := k.received > n; begun { // behind all new ones again, it could run out of time
 		class = max(class-1, admission.Replication)
 	}
+	k.owner.s.processors.Gate(time.Now()) // a storm of handshakes may come without any request
 	k.turn = k.owner.s.cfg.Handshakes.Enter(class)
 	if k.owner.dead.Load() != nil || k.owner.draining.Load() {
 		return 0, io.EOF

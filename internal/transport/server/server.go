@@ -64,6 +64,9 @@ type Config struct {
 	Processors *admission.Gate
 	// Handshakes is the gate for the computations of TLS handshakes. It may be nil.
 	Handshakes *admission.Gate
+	// Conversions is the number of conversions at a time for old consumers, and again for old
+	// producers. 0 means 1.
+	Conversions int
 	// turnGate returns the gate if a turn is needed now. Tests set it.
 	turnGate func(now time.Time) *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
@@ -276,7 +279,7 @@ func (s *Server) Listen(ctx context.Context) error {
 	}
 	if s.cfg.Processors != nil {
 		var err error
-		if s.processors, err = admissionloop.NewProcessors(s.cfg.Processors); err != nil {
+		if s.processors, err = admissionloop.NewProcessors(s.cfg.Processors, s.cfg.Handshakes); err != nil {
 			return err
 		}
 	}

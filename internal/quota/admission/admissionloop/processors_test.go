@@ -11,7 +11,7 @@ import (
 )
 
 func newProcessors(t *testing.T) *Processors {
-	p, err := NewProcessors(admission.NewGate(1, time.Now))
+	p, err := NewProcessors(admission.NewGate(1, time.Now), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +85,8 @@ func TestSlicesFor(t *testing.T) {
 		}
 	}
 	f(1, 1000, 0, 3, idleSlice)          // the holders are blocked
-	f(9, 0, 0, 1, busySlice)             // other work has the processors
-	f(5, 99, 0, 1, busySlice)            // both
+	f(9, 0, 0, 2, busySlice)             // other work has the processors
+	f(5, 99, 0, 2, busySlice)            // both
 	f(12, 12, time.Millisecond, 0, 0)    // long handlers have them
-	f(12, 12, time.Second, 1, busySlice) // that can't be known for sure
+	f(12, 12, time.Second, 2, busySlice) // that can't be known for sure
 }

@@ -7,9 +7,10 @@ import (
 	"runtime/metrics"
 	"sync"
 	"syscall"
+	"time"
 )
 
-// scheduler answers two questions about Go's scheduler.
+// scheduler answers questions about Go's scheduler and the process.
 type scheduler struct {
 	from, to *os.File // a pipe
 	poller   syscall.RawConn
@@ -28,6 +29,14 @@ func newScheduler() (*scheduler, error) {
 		{Name: "/sched/goroutines/running:goroutines"},
 		{Name: "/sched/goroutines/runnable:goroutines"},
 	}}, nil
+}
+
+func (*scheduler) processors() int { return runtime.GOMAXPROCS(0) }
+
+func (*scheduler) cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // only fails for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // ready returns the number of goroutines that run or want to, apart from the caller.
