@@ -131,7 +131,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
 	}
-	// A follower's session may evict those of consumers, so claiming a replica ID is not enough.
+	// No client may take the slots for followers' sessions, so claiming a replica ID is not enough.
 	broker := follower && b.Authorize.isBroker(r)
 	if broker {
 		r.Conn.Node = true

@@ -21,35 +21,39 @@ package api
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
 )
 
-// Sessions is the cache of incremental fetch sessions. It holds at most slots sessions. When it is
-// full, Kafka's eviction rule decides whether a new session may replace an old one (see
-// victimLocked).
+// Sessions is the cache of incremental fetch sessions. When the slots are taken, Kafka's eviction
+// rule decides whether a new session may replace an old one (see victimLocked).
+//
+// In Kafka, followers take the slots of consumers. Our followers have sessions for each of their
+// log directories, and in a large cluster would take them all. So they have slots of their own.
 type Sessions struct {
 	slots int
+	image func() *metadata.Image
 
 	// mu guards the fields below. Only opening and closing a session hold it exclusively.
-	mu        sync.RWMutex
-	random    *rand.Rand
-	byID      map[int32]*fetchSession
-	all       []*fetchSession
-	origin    time.Time // of the sessions' times; constant once there is a session
-	evictions int64
+	mu                   sync.RWMutex
+	random               *rand.Rand
+	byID                 map[int32]*fetchSession
+	consumers, followers []*fetchSession
+	origin               time.Time // of the sessions' times; constant once there is a session
+	evictions            int64
 }
 
 // evictionTime is Kafka's INCREMENTAL_FETCH_SESSIONS_EVICTION_MS, which is not configurable. A
 // session that has been unused for longer may be replaced by any other. A session that was created
-// more recently can't be replaced by a more valuable one, except that a follower's session may
-// replace a consumer's.
+// more recently can't be replaced by a larger one.
 const evictionTime = 120 * time.Second
 
 // sessionExpiry is how long a session may be unused. A consumer that is killed leaves its session
@@ -59,8 +63,8 @@ const sessionExpiry = 10 * time.Minute
 
 // NewSessions returns an empty cache with the given number of slots
 // (max.incremental.fetch.session.cache.slots). random is used to generate session IDs.
-func NewSessions(slots int, random *rand.Rand) *Sessions {
-	return &Sessions{slots: slots, random: random, byID: map[int32]*fetchSession{}}
+func NewSessions(slots int, image func() *metadata.Image, random *rand.Rand) *Sessions {
+	return &Sessions{slots: slots, image: image, random: random, byID: map[int32]*fetchSession{}}
 }
 
 // SessionStats contains the values of Kafka's fetch session metrics.
@@ -73,8 +77,8 @@ type SessionStats struct {
 func (s *Sessions) Stats() SessionStats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	stats := SessionStats{Sessions: len(s.all), Evictions: s.evictions}
-	for _, f := range s.all {
+	stats := SessionStats{Sessions: len(s.byID), Evictions: s.evictions}
+	for _, f := range slices.Concat(s.consumers, s.followers) {
 		stats.Partitions += int(f.size.Load())
 	}
 	return stats
@@ -104,7 +108,7 @@ type fetchSession struct {
 	created  time.Duration // since Sessions.origin
 	used     atomic.Int64  // likewise
 	size     atomic.Int64  // number of partitions when it was last used; determines eviction
-	place    int           // in Sessions.all; guarded by Sessions.mu
+	place    int           // among those of its kind; guarded by Sessions.mu
 
 	mu     sync.Mutex // guards the fields below
 	epoch  int32      // the epoch expected in the next request
@@ -421,8 +425,8 @@ type FetchContext struct {
 
 var fetchContexts = sync.Pool{New: func() any { return new(FetchContext) }}
 
-// Begin starts a fetch. follower is set if the request comes from a replica, whose session is worth
-// more than a consumer's.
+// Begin starts a fetch. follower is set if the request comes from a replica, whose session takes no
+// consumer's slot.
 func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, follower bool) *FetchContext {
 	c := fetchContexts.Get().(*FetchContext)
 	c.sessions, c.follower, c.usesIDs = s, follower, version >= 13
@@ -694,14 +698,41 @@ func (s *Sessions) create(now time.Time, c *FetchContext) int32 {
 func (s *Sessions) hasRoom(now time.Time, follower bool, size int) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return len(s.all) < s.slots || s.victimLocked(now, follower, size) != nil
+	return s.hasFreeSlotLocked(follower) || s.victimLocked(now, follower, size) != nil
+}
+
+// kindLocked returns the sessions of followers, or those of consumers.
+func (s *Sessions) kindLocked(follower bool) *[]*fetchSession {
+	if follower {
+		return &s.followers
+	}
+	return &s.consumers
+}
+
+func (s *Sessions) hasFreeSlotLocked(follower bool) bool {
+	taken := len(*s.kindLocked(follower))
+	if taken < s.slots {
+		return true
+	}
+	return follower && s.slots > 0 && taken < s.slots+s.slotsForDirectories()
+}
+
+// slotsForDirectories returns what followers get beyond the configured slots: one for each lane of
+// each directory in the cluster. Without ACLs anybody can claim to be a follower, so there must be
+// a limit.
+func (s *Sessions) slotsForDirectories() (n int) {
+	const lanes = 2
+	for b := range s.image().Brokers() {
+		n += lanes * max(len(b.LogDirs), 1)
+	}
+	return n
 }
 
 // add gives a new session a slot and an ID, unless another one has taken the room meanwhile.
 func (s *Sessions) add(now time.Time, f *fetchSession) (evicted *fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.all) >= s.slots {
+	if !s.hasFreeSlotLocked(f.follower) {
 		evicted = s.victimLocked(now, f.follower, f.all.n)
 		if evicted == nil {
 			return nil
@@ -715,9 +746,10 @@ func (s *Sessions) add(now time.Time, f *fetchSession) (evicted *fetchSession) {
 	for f.id == 0 || s.byID[f.id] != nil {
 		f.id = s.random.Int32N(math.MaxInt32-1) + 1
 	}
-	f.created, f.place = now.Sub(s.origin), len(s.all)
+	kind := s.kindLocked(f.follower)
+	f.created, f.place = now.Sub(s.origin), len(*kind)
 	s.touch(f, now)
-	s.byID[f.id], s.all = f, append(s.all, f)
+	s.byID[f.id], *kind = f, append(*kind, f)
 	return evicted
 }
 
@@ -730,37 +762,33 @@ func (s *Sessions) find(id int32) *fetchSession {
 
 // victimLocked returns the session that a new one of the given kind and size may replace, or nil.
 // This is the least recently used session if it has been unused for longer than evictionTime.
-// Otherwise it is the least valuable of the replaceable sessions, provided that it is worth less
-// than the new one. Consumers' sessions are worth less than followers', and small ones less than
-// large ones.
+// Otherwise it is the smallest of the replaceable sessions, provided that it is smaller than the
+// new one. Only sessions of the same kind count.
 func (s *Sessions) victimLocked(now time.Time, follower bool, size int) *fetchSession {
 	var stalest, least *fetchSession
 	staleBefore := now.Sub(s.origin) - evictionTime
-	for _, o := range s.all {
+	for _, o := range *s.kindLocked(follower) {
 		used := time.Duration(o.used.Load())
 		if used < staleBefore {
 			stalest, staleBefore = o, used
 		}
-		replaceable := used-o.created > evictionTime || follower && !o.follower
-		if replaceable && (least == nil || o.less(least.follower, int(least.size.Load()), least.id)) {
+		replaceable := used-o.created > evictionTime
+		if replaceable && (least == nil || o.less(int(least.size.Load()), least.id)) {
 			least = o
 		}
 	}
 	if stalest != nil {
 		return stalest
 	}
-	if least == nil || !least.less(follower, size, 0) {
+	if least == nil || !least.less(size, 0) {
 		return nil
 	}
 	return least
 }
 
 // less reports whether s is worth less than a session with these properties.
-func (s *fetchSession) less(follower bool, size int, id int32) bool {
-	switch own := int(s.size.Load()); {
-	case s.follower != follower:
-		return !s.follower
-	case own != size:
+func (s *fetchSession) less(size int, id int32) bool {
+	if own := int(s.size.Load()); own != size {
 		return own < size
 	}
 	return s.id < id
@@ -796,7 +824,7 @@ func (s *Sessions) Expire(now time.Time) {
 func (s *Sessions) takeUnused(now time.Time) (unused []*fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, f := range s.all {
+	for _, f := range slices.Concat(s.consumers, s.followers) {
 		idle := now.Sub(s.origin) - time.Duration(f.used.Load())
 		if idle > sessionExpiry && !f.hasWaitingFetch() {
 			unused = append(unused, f)
@@ -813,10 +841,11 @@ func (s *fetchSession) hasWaitingFetch() bool { return s.interrupt() != nil }
 
 func (s *Sessions) dropLocked(f *fetchSession) {
 	delete(s.byID, f.id)
-	last := len(s.all) - 1
-	s.all[f.place] = s.all[last]
-	s.all[f.place].place = f.place
-	s.all[last], s.all = nil, s.all[:last]
+	kind := s.kindLocked(f.follower)
+	all, last := *kind, len(*kind)-1
+	all[f.place] = all[last]
+	all[f.place].place = f.place
+	all[last], *kind = nil, all[:last]
 }
 
 // InSession reports whether the fetch continues a session, as opposed to opening one.

@@ -16,12 +16,17 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 var epoch0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func newSessions(slots int) *Sessions { return NewSessions(slots, rand.New(rand.NewPCG(1, 2))) }
+func newSessions(slots int) *Sessions {
+	return NewSessions(slots, metadata.Empty, rand.New(rand.NewPCG(1, 2)))
+}
 
 // fetchOf returns a request. parts are partitions such as "topic-0"; "!topic-0" removes one from
 // the session.
@@ -249,30 +254,57 @@ func TestSessionEviction(t *testing.T) {
 	if id := open(s, at(2*time.Second), false, 9); id != 0 {
 		t.Error("a young session was evicted")
 	}
-	// A follower's session evicts the smallest consumer session.
+	// A follower takes no consumer's slot.
 	follower := open(s, at(3*time.Second), true, 1)
-	if follower == 0 || use(s, at(3*time.Second), small, 1) || !use(s, at(3*time.Second), large, 1) {
-		t.Error("a follower did not get the smallest session's place")
+	if follower == 0 || !use(s, at(3*time.Second), small, 1) || !use(s, at(3*time.Second), large, 1) {
+		t.Error("a follower got no session, or that of a consumer")
 	}
 	// After two minutes, a session still in use can only be evicted by a larger one.
+	use(s, at(130*time.Second), small, 2)
 	use(s, at(130*time.Second), large, 2)
-	c := s.Begin(at(130*time.Second), 12, fetchOf(follower, 1), true)
-	c.Put()
-	if id := open(s, at(131*time.Second), false, 5); id != 0 {
+	use(s, at(130*time.Second), follower, 1)
+	if id := open(s, at(131*time.Second), false, 2); id != 0 {
 		t.Error("an equal one took the place")
 	}
 	larger := open(s, at(132*time.Second), false, 6)
-	if larger == 0 || use(s, at(132*time.Second), large, 3) || !use(s, at(132*time.Second), follower, 2) {
+	if larger == 0 || use(s, at(132*time.Second), small, 3) || !use(s, at(132*time.Second), follower, 2) {
 		t.Error("a larger session did not get the place of the small old one, or a follower's was taken")
 	}
-	// A session that has been unused for two minutes is evicted first, even if it belongs to a
-	// follower.
+	// A session that has been unused for two minutes is evicted first, even by a smaller one.
 	use(s, at(300*time.Second), larger, 1)
 	last := open(s, at(300*time.Second), false, 1)
-	if last == 0 || use(s, at(301*time.Second), follower, 3) {
+	if last == 0 || use(s, at(301*time.Second), large, 3) {
 		t.Error("a stale session stayed")
 	}
-	if got := s.Stats(); got != (SessionStats{2, 7, 3}) {
+	if got := s.Stats(); got != (SessionStats{3, 8, 2}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestFollowersLeaveTheSlotsToConsumers(t *testing.T) {
+	const slots, brokers, dirs, lanes = 1000, 100, 24, 2
+	d := metadatatest.NewDelta(t)
+	for id := range int32(brokers) {
+		metadatatest.Replay(t, d, &schema.RegisterBrokerRecord{BrokerID: id, LogDirs: make([]kafka.UUID, dirs)})
+	}
+	image, _ := d.Apply()
+	s := NewSessions(slots, func() *metadata.Image { return image }, rand.New(rand.NewPCG(1, 2)))
+	f := func(follower bool, want int) {
+		t.Helper()
+		for opened := 0; opened <= want; opened++ {
+			c := s.Begin(epoch0, 12, fetchOf(0, 0, "t-0"), follower)
+			_, resp := answerer{}.run(c, epoch0)
+			c.Put()
+			if refused := resp.SessionID == 0; refused != (opened == want) {
+				t.Fatalf("after %d of %d sessions, the next has the id %d", opened, want, resp.SessionID)
+			}
+		}
+	}
+	f(true, slots+brokers*dirs*lanes)
+	f(false, slots)
+	f(true, 0)
+	s.Expire(epoch0.Add(2 * sessionExpiry))
+	if got := s.Stats(); got != (SessionStats{}) {
 		t.Errorf("%+v", got)
 	}
 }

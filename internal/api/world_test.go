@@ -60,7 +60,7 @@ func newWorld(t testing.TB) *world {
 		CoordinatorPartition: func(t *metadata.Topic, key string) int32 { return kafka.CoordinatorPartition(key, int32(t.Len())) },
 		ID:                   1, ClusterID: "cluster", Replicas: func() *replica.Set { return w.set }, Image: w.set.Image,
 		Random:   func(n int) int { return n - 1 },
-		Sessions: NewSessions(10, rand.New(rand.NewPCG(1, 2))),
+		Sessions: NewSessions(10, metadata.Empty, rand.New(rand.NewPCG(1, 2))),
 		Limits:   Limits{FetchMaxBytes: 55 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 30 * time.Second},
 	}
 	w.delta = metadatatest.NewDelta(t)

@@ -204,7 +204,7 @@ func (b *Broker) Handlers(h *api.Broker, sessions *rand.Rand) *api.Broker {
 	h.Replicas = func() *replica.Set { return b.replicas }
 	h.Ask, h.ProducerID = b.network.Ask, b.network.ProducerID
 	h.Pair = b.o.Standby
-	h.Sessions = api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), sessions)
+	h.Sessions = api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), h.Image, sessions)
 	b.addSessions(h.Sessions)
 	h.Limits = api.Limits{
 		FetchMaxBytes:           c.FetchMaxBytes(),
