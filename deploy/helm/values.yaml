@@ -65,8 +65,10 @@ serviceAccount:
   # For the account of the nodes, such as eks.amazonaws.com/role-arn. The jobs' accounts don't get them.
   annotations: {}
 
+# On a busy host, a node gets little more CPU than it requests. Without a memory limit, its budgets
+# follow the host's memory.
 resources:
-  requests: {cpu: 100m, memory: 256Mi}
+  requests: {cpu: 500m, memory: 256Mi}
 
 jobs:
   # With {}, the jobs request 10m and 64Mi, and have the limits of the nodes.

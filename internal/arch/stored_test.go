@@ -18,7 +18,7 @@ var notStored = []string{
 	// output, and the user's input
 	"cli", "config", "maintenance/clusterview", "maintenance/fsck", "maintenance/safety", "mirror.GroupMove",
 	"mirror.Missing", "mirror.Move", "mirror.OffsetMove", "mirror/mirrorloop.PartitionStatus",
-	"mirror/mirrorloop.Status", "vfs/objstore.Access",
+	"mirror/mirrorloop.Status", "node.Budget", "quota/budget", "vfs/objstore.Access",
 	// only sent
 	"observe", "metadata/isrchanges", "metadata/timeline", "partition/arrival", "partition/lag",
 	"quota/admission", "transport/activity", "transport/history", "transport/zookeeper",

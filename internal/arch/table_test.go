@@ -39,6 +39,8 @@ var packages = []row{
 	{"internal/vfs/dirhealth", pure, ""},
 	{"internal/quota/admission", deterministic, "internal/vfs internal/vfs/dirhealth"},
 	{"internal/quota/admission/admissionloop", live, ""},
+	{"internal/quota/budget", pure, ""},
+	{"internal/quota/machine", live, ""},
 	{"internal/vfs/osfs", live, ""},
 	{"internal/vfs/scratch", live, ""},
 	{"internal/vfs/timeout", live, ""},
@@ -64,7 +66,7 @@ var packages = []row{
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
 	{"internal/client", live, "internal/client/clientconf internal/record"},
 	{"internal/partition/aiven", live, "internal/partition/tiered internal/vfs/objstore"},
-	{"internal/partition/storeconf", live, "internal/partition/aiven internal/security/tlsconf"},
+	{"internal/partition/storeconf", live, "internal/quota/budget internal/partition/aiven internal/security/tlsconf"},
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
@@ -150,7 +152,7 @@ var packages = []row{
 	{"internal/observe/console", live, "internal/transport/history internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
 	{"internal/observe/historyloop", live, "internal/transport/history internal/transport/meter internal/partition/replica internal/partition/lag"},
 	{"internal/observe/logging", live, ""},
-	{"internal/observe/cruisecontrol", live, "internal/client/clientconf internal/partition/replica internal/transport/meter"},
+	{"internal/observe/cruisecontrol", live, "internal/quota/machine internal/client/clientconf internal/partition/replica internal/transport/meter"},
 	{"internal/observe/otlp", live, ""},
 	{"internal/node/container", live, "internal/config"},
 	{"internal/observe/lagloop", live, "internal/api internal/partition/remote"},
@@ -268,7 +270,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/quota/admission/admissionloop", "internal/vfs/objstore", "internal/vfs/awsconf", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
+	"internal/quota/admission/admissionloop", "internal/quota/machine", "internal/vfs/objstore", "internal/vfs/awsconf", "internal/partition/storeconf", "internal/maintenance/backup/backuploop", "internal/transport/kube", "internal/node/strimzi", "internal/observe/cruisecontrol",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

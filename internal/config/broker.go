@@ -171,6 +171,9 @@ func (b *Broker) Static(key string) (string, bool) {
 	return v, ok
 }
 
+// Sets reports whether the file or a dynamic config sets a key.
+func (b *Broker) Sets(key string) bool { return b.explicit(key) }
+
 // StaticMap returns a copy of the file's keys and values.
 func (b *Broker) StaticMap() map[string]string { return maps.Clone(b.static) }
 

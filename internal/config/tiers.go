@@ -88,6 +88,7 @@ var unusedStoreKeys = []struct{ prefix, why string }{
 // RemoteCache describes the cache for the chunks of remote segments.
 type RemoteCache struct {
 	MemoryBytes   int64
+	FixesMemory   bool  // a key has set MemoryBytes; otherwise that is the least
 	DiskBytes     int64 // or 0
 	Path          string
 	Retention     time.Duration // after a chunk's last use
@@ -124,6 +125,7 @@ func (b *Broker) RemoteCache() RemoteCache {
 	switch keys["class"] {
 	case memoryCache:
 		c.MemoryBytes = max(number("size", defaultCacheMemory), leastCacheMemory)
+		c.FixesMemory = number("size", -1) >= 0
 	case diskCache:
 		c.DiskBytes, c.Path = number("size", defaultCacheDisk), keys["path"]
 	default:

@@ -161,7 +161,7 @@ func (n *Node) createWorkers() {
 		SyncInterval:            c.HighwaterLogSyncInterval(),
 		WritebackBytes:          int64(c.HighwaterLogWritebackBytes()),
 		StartWriteback:          osfs.StartWriteback,
-		Cleaner:                 cleanerOptions(c),
+		Cleaner:                 cleanerOptions(n.machine, c),
 		DirFailed:               n.offline.dirFailed,
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {
 			b.replicas.Broken(p, err) // storageloop has logged the error already
@@ -194,7 +194,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 		},
 		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
 		SkipUploaded:   func() bool { return n.Config().FollowerFetchLastTieredOffsetEnable() },
-		Fetchers:       fetcherCount(c, n.Image()),
+		Fetchers:       fetcherCount(n.machine, c, n.Image()),
 		MaxWait:        c.ReplicaFetchWaitMax(),
 		MinBytes:       int32(c.ReplicaFetchMinBytes()),
 		MaxBytes:       int32(c.ReplicaFetchResponseMaxBytes()),

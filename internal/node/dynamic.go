@@ -2,12 +2,12 @@ package node
 
 import (
 	"context"
-	"runtime"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
+	"github.com/highwater/highwater/internal/quota/budget"
 )
 
 // This file applies configs from the metadata while the node is running. n.static is the
@@ -90,27 +90,35 @@ func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 	n.log.Warn(message, append(where, "key", note.Key, "value", config.HideURLSecrets(note.Value), "reason", note.Text)...)
 }
 
-// configureWorkers passes changed settings to the goroutines that recover, clean and fetch logs.
+// configureWorkers passes changed settings to the goroutines that work on logs.
 func (n *Node) configureWorkers(u *update) {
 	b, c := n.broker, n.Config()
 	if u.reconfigured() {
 		b.disks.SetRecoveryThreads(c.NumRecoveryThreadsPerDataDir())
-		b.disks.SetCleaner(cleanerOptions(c))
+		b.disks.SetCleaner(cleanerOptions(n.machine, c))
+		b.tiers.configure(c, n.budgets())
 	}
-	n.broker.fetchers.SetFetchers(fetcherCount(n.Config(), u.image))
+	n.broker.fetchers.SetFetchers(fetcherCount(n.machine, c, u.image))
 }
 
 // fetcherCount returns the number of fetchers for each leader and log directory. Fenced brokers
 // count too, so that a failover doesn't also change the fetchers of all other partitions.
-func fetcherCount(c *config.Broker, image *metadata.Image) int {
-	if c.FixesFetchers() {
-		return c.NumReplicaFetchers()
-	}
+func fetcherCount(m budget.Machine, c *config.Broker, image *metadata.Image) int {
 	brokers := 0
 	for range image.Brokers() {
 		brokers++
 	}
-	return fetchloop.DefaultFetchers(runtime.GOMAXPROCS(0), brokers, len(c.LogDirs))
+	return fetchersAmong(m, c, brokers)
+}
+
+// fetchersAmong divides num.replica.fetchers among the directories, so that a leader has about as
+// many connections and fetch sessions as with Kafka's followers. It rounds up, because a directory
+// that shared a fetcher could hold up another.
+func fetchersAmong(m budget.Machine, c *config.Broker, brokers int) int {
+	if c.FixesFetchers() {
+		return (c.NumReplicaFetchers()-1)/max(len(c.LogDirs), 1) + 1
+	}
+	return fetchloop.DefaultFetchers(m.Cores, brokers, len(c.LogDirs))
 }
 
 // serveListeners starts to accept clients on the listeners in the configuration file, as modified

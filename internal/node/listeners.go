@@ -28,7 +28,8 @@ func (n *Node) bind(ctx context.Context) error {
 	n.log.Info("limiting connections to the file descriptors that the logs don't need", "broker", shares.broker, "controller", shares.controller)
 	cfg := server.Config{
 		MaxRequestBytes: int32(c.SocketRequestMaxBytes()),
-		QueuedBytes:     queuedBytes(c, server.MemorySize()),
+		QueuedBytes:     n.budgets().Requests,
+		Conversions:     n.budgets().Conversions,
 		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes", c.SocketSendBufferBytes()),
 		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes", c.SocketReceiveBufferBytes()),
 		Progress:        &n.served,
@@ -100,22 +101,6 @@ func (n *Node) protect(c *config.Broker, l *server.Listener) error {
 	current := tlsconf.Current(func() *tlsconf.Server { return n.security.storesOf(name).server })
 	l.Wrap = current.QuietWhile(func() bool { return !n.broker.replicas.Serving() })
 	return nil
-}
-
-// queuedBytes returns the limit for the memory of requests in progress. Kafka has none by default,
-// but its heap has a maximum size. This process would grow until it is killed, so the default is
-// 256 MB, or less on a small machine. That is room for about 200 requests of the clients' default
-// maximum size. A request above the limit is still received, but alone. memory is 0 if it is
-// unknown.
-func queuedBytes(c *config.Broker, memory int64) int64 {
-	if _, set := c.Static("queued.max.request.bytes"); set {
-		return c.QueuedMaxRequestBytes()
-	}
-	limit := int64(256 << 20)
-	if memory > 0 {
-		limit = min(limit, memory/8)
-	}
-	return limit
 }
 
 // memoryShortage implements api.Broker.MemoryShortage. The handlers are built before the server.

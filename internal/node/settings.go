@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"runtime"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
@@ -10,14 +9,15 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quota/budget"
 )
 
 // cleanerOptions returns the options for log compaction.
-func cleanerOptions(c *config.Broker) storageloop.CleanerOptions {
+func cleanerOptions(m budget.Machine, c *config.Broker) storageloop.CleanerOptions {
 	threads := c.LogCleanerThreads()
 	_, fixed := c.WithPrefix("log.cleaner.")["threads"]
 	if !fixed {
-		threads = storageloop.CleanersFor(runtime.GOMAXPROCS(0))
+		threads = storageloop.CleanersFor(m.Cores)
 	}
 	return storageloop.CleanerOptions{
 		Disabled:          !c.LogCleanerEnable(),

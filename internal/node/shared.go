@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -24,6 +25,7 @@ type shared struct {
 	hostName string          // name of this machine, if a listener advertises it; set by bind
 	life     context.Context // canceled when the node can't continue
 	phase    phaseValue
+	machine  budget.Machine // as it was at the start
 	gates    *admission.Gates
 	journal  *journal
 	clients  *meter.Clients
@@ -34,7 +36,7 @@ type shared struct {
 }
 
 func newShared(c *config.Broker, log *slog.Logger) *shared {
-	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c, journal: newJournal(log)}
+	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c, journal: newJournal(log), machine: ThisMachine()}
 	s.clients = meter.NewClients(time.Now())
 	s.gates = admission.NewGates(allDirs(c), runtime.GOMAXPROCS(0), time.Now)
 	s.config.Store(c)

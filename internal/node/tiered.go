@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/partition/tieredloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quota/budget"
 )
 
 // tiers is a broker's tiered storage. The zero value has none, and starts nothing.
@@ -36,18 +37,20 @@ type tiers struct {
 	timeouts api.RemoteTimeouts
 	log      *slog.Logger
 	warned   atomic.Bool
+	// shortfalls are those that configure has last found.
+	shortfalls []budget.Shortfall
 }
 
 // tierOptions reads the settings of tiered storage. It contacts nobody. store replaces the
 // configured one, unless it is nil.
-func tierOptions(c *config.Broker, store tiered.Store) (o tieredloop.Options, key string, err error) {
+func tierOptions(c *config.Broker, store tiered.Store, b budget.Budgets) (o tieredloop.Options, key string, err error) {
 	var bad *config.Error
 	if o.Catalog, bad = tieredloop.ReadCatalogSettings(c); bad != nil {
 		return o, bad.Key, &StartError{Class: bad.Class, Text: bad.Text}
 	}
 	o.Store = store
 	if store == nil {
-		o.Store, err = storeconf.Open(c)
+		o.Store, err = storeconf.Open(c, b)
 	}
 	if r, ok := errors.AsType[*config.RefuseError](err); ok {
 		return o, r.Key, &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: err}
@@ -57,7 +60,8 @@ func tierOptions(c *config.Broker, store tiered.Store) (o tieredloop.Options, ke
 
 func (t *tiers) create(n *Node) error {
 	t.log = logging.Named(n.log, logging.Tiers)
-	o, _, err := tierOptions(n.static, n.opts.RemoteStore)
+	budgets := n.budgets()
+	o, _, err := tierOptions(n.static, n.opts.RemoteStore, budgets)
 	if err != nil || o.Store == nil {
 		return err
 	}
@@ -73,9 +77,26 @@ func (t *tiers) create(n *Node) error {
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, func() kafka.UUID { return newSegmentID(n) }, t.log
 	o.RecoveryEpochStep, o.DeletesRepeatedUploads = raft.RecoveryEpochStep, runsRelease040
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
+	o.Cache.MemoryBytes, o.ResponseBytes = budgets.RemoteCache, budgets.RemoteResponses
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
+	t.configure(n.Config(), budgets)
 	return nil
+}
+
+// configure follows the keys for threads, and warns once of each that the memory can't serve.
+func (t *tiers) configure(c *config.Broker, b budget.Budgets) {
+	if t.manager == nil {
+		return
+	}
+	t.manager.SetCacheMemory(b.RemoteCache)
+	shortfalls := b.Shortfalls(c, storeconf.UploadPart(c))
+	for _, s := range shortfalls {
+		if !slices.Contains(t.shortfalls, s) {
+			t.log.Warn("the memory allows fewer threads than a key asks for", "key", s.Key, "value", s.Threads, "allowed", s.Allowed, "fix", s.Fix)
+		}
+	}
+	t.shortfalls = shortfalls
 }
 
 // runsRelease040 goes by two features that came with that release and with the next.

@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -65,7 +66,7 @@ func startTiered(t *testing.T, more ...string) *tieredTopic {
 		"remote.fetch.max.wait.ms=20", "controller.quorum.fetch.timeout.ms=200", "log.segment.bytes=1048576")...)
 	w := &tieredTopic{T: t, disk: disk, log: &logLines{t: t}, objects: root + "/t-*/0/*.log"}
 	var err error
-	if w.Store, err = storeconf.Open(c); err != nil {
+	if w.Store, err = storeconf.Open(c, budget.Budgets{}); err != nil {
 		t.Fatal(err)
 	}
 	w.start(c)

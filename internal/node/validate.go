@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
@@ -72,7 +73,7 @@ func validate(c *config.Broker, disk vfs.FS, store tiered.Store) []refusal {
 		v.checkNesting()
 		_, err := otlp.EndpointOf(c)
 		v.add("", err)
-		_, key, err := tierOptions(c, store)
+		_, key, err := tierOptions(c, store, budget.Budgets{})
 		v.add(key, err)
 	}
 	if c.Migrates() {

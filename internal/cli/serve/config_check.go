@@ -47,6 +47,7 @@ type checked struct {
 	Unverified int              `json:"unverified,omitempty"`
 
 	AgentPorts map[string][]agents.Summary `json:"agentPorts,omitempty"` // by file
+	Budgets    map[string]*budgets         `json:"budgets,omitempty"`    // by file
 	StoreWorks []string                    `json:"storeWorks,omitempty"` // the files that passed --remote
 
 	StoreAccess map[string]*objstore.Access `json:"storeAccess,omitempty"` // by file, with --remote
@@ -65,7 +66,7 @@ func RunConfig(e *tool.Env) int {
 		o.PrintHelp(e.Stderr)
 		return 2
 	}
-	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}, StoreAccess: map[string]*objstore.Access{}}
+	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}, Budgets: map[string]*budgets{}, StoreAccess: map[string]*objstore.Access{}}
 	for _, name := range p.Rest[1:] {
 		r, err := all.explainFile(name, p.All(override))
 		if err != nil {
@@ -130,6 +131,9 @@ func (c *checked) explainFile(name string, overrides []string) (*config.Report, 
 		_, r = mirror.Load(name, p, mirrorloop.Checker{})
 	} else {
 		r = explainNode(name, p)
+		if r.RolesValid() {
+			c.Budgets[name] = checkBudgets(r)
+		}
 		ports, problems := agents.Find(r.Broker(), agents.Variables(name))
 		r.Add(problems...)
 		for _, port := range ports {
@@ -237,7 +241,7 @@ func (c *checked) print(e *tool.Env) {
 		if i > 0 {
 			e.Println()
 		}
-		printReport(e, r, c.AgentPorts[r.File])
+		printReport(e, r, c.Budgets[r.File], c.AgentPorts[r.File])
 		c.printStore(e, r)
 	}
 	if len(c.Together) > 0 {
@@ -272,7 +276,7 @@ func adviceText(n int) string {
 	return fmt.Sprintf("%d pieces of advice", n)
 }
 
-func printReport(e *tool.Env, r *config.Report, ports []agents.Summary) {
+func printReport(e *tool.Env, r *config.Report, limits *budgets, ports []agents.Summary) {
 	title, loss := fmt.Sprintf("node %d, %s", r.NodeID, cmp.Or(strings.Join(r.Roles, " and "), "no role")), "machine"
 	if isMirror(r) {
 		title, loss = strings.Join(append([]string{"a mirror"}, r.Flows...), ", "), "cluster"
@@ -323,6 +327,7 @@ func printReport(e *tool.Env, r *config.Report, ports []agents.Summary) {
 	for _, v := range r.Variables {
 		e.Printf("  %s\n      no effect: %s\n", v, v.Why)
 	}
+	limits.print(e)
 	if len(ports) > 0 {
 		e.Println("\nPorts of agents")
 	}

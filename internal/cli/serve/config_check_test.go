@@ -9,14 +9,23 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/quota/budget"
 )
 
 var rewriteGolden = flag.Bool("rewrite", false, "write the golden files anew")
+
+// onSmallMachine gives the checks of a test two cores and 512 MiB.
+func onSmallMachine(t *testing.T) {
+	thisMachine = func() budget.Machine { return budget.Machine{Memory: 512 << 20, Cores: 2} }
+	t.Cleanup(func() { thisMachine = node.ThisMachine })
+}
 
 // TestConfigCheck compares the output of `config check` with the files in testdata/config. -rewrite
 // updates these files. Review the diff before committing it.
 func TestConfigCheck(t *testing.T) {
 	clearVariables(t)
+	onSmallMachine(t)
 	t.Setenv("HIGHWATER_NODE", "7")
 	dir := "testdata/config/"
 	f := func(golden string, want int, args ...string) string {
@@ -54,6 +63,7 @@ func TestConfigCheck(t *testing.T) {
 	f("cluster.txt", 0, "--strict", "broker1.properties", "broker2.properties", "broker3.properties")
 	f("controller11.txt", 0, "controller11.properties")
 	f("clash.txt", 1, "broker1.properties", "broker2.properties", "clash.properties")
+	f("tiered.txt", 0, "tiered.properties")
 	f("variables.txt", 1, "variables.properties")
 	f("security.txt", 1, "security.properties")
 	f("unreadable.txt", 1, "unreadable.properties")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -50,22 +49,4 @@ func TestReport(t *testing.T) {
 			t.Errorf("got %s, want %s", written[id], want)
 		}
 	}
-}
-
-func TestCPULimit(t *testing.T) {
-	f := func(want float64, files ...string) {
-		t.Helper()
-		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/a/b\n")}}
-		for i := 0; i < len(files); i += 2 {
-			root["sys/fs/cgroup/"+files[i]] = &fstest.MapFile{Data: []byte(files[i+1] + "\n")}
-		}
-		if got := cpuLimit(root, 8); got != want {
-			t.Errorf("got %v, want %v", got, want)
-		}
-	}
-	f(8)
-	f(0.5, "cpu.max", "50000 100000")
-	f(3, "a/b/cpu.max", "max 100000", "a/cpu.max", "300000 100000")
-	f(1.5, "cpu/cpu.cfs_quota_us", "150000", "cpu/cpu.cfs_period_us", "100000")
-	f(8, "cpu/cpu.cfs_quota_us", "-1", "cpu/cpu.cfs_period_us", "100000")
 }

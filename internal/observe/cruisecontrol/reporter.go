@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"runtime"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/quota/machine"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -82,7 +82,7 @@ func (r *Reporter) run(ctx context.Context, last *sample) {
 }
 
 func (r *Reporter) measure() *sample {
-	s := &sample{replicas: r.Replicas(), at: time.Now(), cpuTime: cpuTime(), cpus: cpuLimit(os.DirFS("/"), runtime.NumCPU())}
+	s := &sample{replicas: r.Replicas(), at: time.Now(), cpuTime: cpuTime(), cpus: machine.CPUs(runtime.NumCPU())}
 	s.addRequests(r.Requests)
 	return s
 }

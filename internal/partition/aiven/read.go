@@ -3,7 +3,6 @@ package aiven
 import (
 	"context"
 	"fmt"
-	"runtime"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -80,9 +79,6 @@ func (l *layout) fitsInPlace(position int64, into []byte) bool {
 	return position%l.chunkSize == 0 && len(into) == l.length(i) && l.start(i+1)-l.start(i) <= int64(cap(into))
 }
 
-// decoding has a value for each chunk that readInPlace has in memory twice.
-var decoding = make(chan struct{}, min(runtime.GOMAXPROCS(0), 4))
-
 // readInPlace reads a chunk. It needs no memory of its own while it waits for the bucket.
 func (s *Store) readInPlace(ctx context.Context, l *layout, i int64, into []byte) error {
 	stored := into[:l.start(i+1)-l.start(i)]
@@ -90,8 +86,8 @@ func (s *Store) readInPlace(ctx context.Context, l *layout, i int64, into []byte
 		return err
 	}
 	if l.starts != nil { // zstd can't overwrite its input
-		decoding <- struct{}{}
-		defer func() { <-decoding }()
+		s.decoding <- struct{}{}
+		defer func() { <-s.decoding }()
 		moved := newBuffer(len(stored))
 		defer moved.release()
 		copy(moved.b, stored)

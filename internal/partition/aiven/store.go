@@ -19,6 +19,7 @@ type Options struct {
 	ChunkSize  int
 	UploadRate int64              // bytes per second for all uploads; 0 means no limit
 	Custom     [CustomFields]bool // the fields of the custom metadata
+	Decoders   int                // chunks that are decompressed at a time; 0 means 1
 
 	Compress       bool
 	SkipCompressed bool // don't compress a segment whose first batch is compressed
@@ -33,6 +34,8 @@ type Store struct {
 	opt     Options
 	pace    pace
 	layouts cache[segmentID, *layout]
+	// decoding has a value for each chunk that readInPlace has in memory twice.
+	decoding chan struct{}
 }
 
 // The suffixes of a segment's objects.
@@ -46,7 +49,7 @@ const layoutCacheBytes = 8 << 20 // some thousand segments
 
 // New returns a store. It does no I/O.
 func New(bucket objstore.Bucket, opt Options) *Store {
-	s := &Store{bucket: bucket, opt: opt}
+	s := &Store{bucket: bucket, opt: opt, decoding: make(chan struct{}, max(opt.Decoders, 1))}
 	s.pace.rate = opt.UploadRate
 	s.layouts.limit = layoutCacheBytes
 	return s

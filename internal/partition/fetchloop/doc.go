@@ -2,7 +2,7 @@
 // replica processes the responses and writes the records.
 //
 // Loop tracks the roles of all replicas and assigns each follower to a fetcher. There are
-// num.replica.fetchers fetchers per leader and log directory. A fetcher is a goroutine with its own
+// Options.Fetchers fetchers per leader and log directory. A fetcher is a goroutine with its own
 // connection and its own fetch session (KIP-227). It sends a Fetch request, which the leader holds
 // until there is new data, and passes the response to the replicas. A fetcher ends after a minute
 // without replicas. Loop.Stop stops the fetchers and waits for them.

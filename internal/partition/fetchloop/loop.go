@@ -34,7 +34,7 @@ type Options struct {
 	SkipUploaded func() bool
 	Log          *slog.Logger
 
-	Fetchers       int           // num.replica.fetchers
+	Fetchers       int           // for each leader and log directory
 	MaxWait        time.Duration // replica.fetch.wait.max.ms
 	MinBytes       int32         // replica.fetch.min.bytes
 	MaxBytes       int32         // replica.fetch.response.max.bytes
@@ -158,7 +158,7 @@ func DefaultFetchers(processors, brokers, logDirs int) int {
 	return min(max(processors/2/sources, 1), maxDefaultFetchers)
 }
 
-// SetFetchers changes num.replica.fetchers.
+// SetFetchers changes Options.Fetchers.
 func (l *Loop) SetFetchers(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

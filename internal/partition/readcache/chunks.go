@@ -68,6 +68,9 @@ func NewChunks(o ChunkOptions) *Chunks {
 	return c
 }
 
+// SetMemory changes ChunkOptions.MemoryBytes. The next download applies a lower limit.
+func (c *Chunks) SetMemory(bytes int64) { c.change(func() { c.memory.limit = bytes }) }
+
 // Range is a part of a segment file whose chunks stay in the cache until Release. A range gets all
 // its chunks at once, so two ranges never wait for each other's space.
 type Range struct {

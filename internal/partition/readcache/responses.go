@@ -27,6 +27,7 @@ var ErrTakenBack = errors.New("the client was slow to take its remote records; o
 type ResponseOptions struct {
 	MemoryBytes int64 // a larger payload is alone in memory
 	Save        Save
+	Savers      int                         // calls of Save at a time; 0 means 1
 	Go          func(func(context.Context)) // must not wait for the function
 	Now         func() time.Time
 }
@@ -39,7 +40,8 @@ type Responses struct {
 	memory, disk int64
 	inMemory     []*Payload // the oldest first
 	waiting      []*Payload // for memory, the oldest first
-	saving       bool
+	saving       int
+	reserved     int64 // on the disks, for the payloads that are being saved
 }
 
 // NewResponses returns a Responses without payloads.
@@ -194,7 +196,7 @@ func (rs *Responses) change(f func()) {
 //
 //  1. A payload that was sent goes. It only stayed in case that another fetch asks for the same.
 //  2. A payload that no disk would take goes after giveUpTime.
-//  3. Any other moves to a disk after stallTime.
+//  3. Any other moves to a disk after stallTime. No more move at a time than reads wait.
 func (rs *Responses) takeBackLocked() bool {
 	now := rs.o.Now()
 	sent := func(p *Payload) bool { return p.served && p.holders == 0 }
@@ -208,8 +210,11 @@ func (rs *Responses) takeBackLocked() bool {
 		rs.freeMemoryLocked(p)
 		return true
 	}
-	p = rs.oldestLocked(stalled)
-	if p != nil && !rs.saving {
+	for rs.saving < min(max(rs.o.Savers, 1), len(rs.waiting)) {
+		p = rs.oldestLocked(stalled)
+		if p == nil {
+			break
+		}
 		rs.beginSaveLocked(p)
 	}
 	return false
@@ -225,16 +230,18 @@ func (rs *Responses) oldestLocked(is func(*Payload) bool) *Payload {
 }
 
 func (rs *Responses) beginSaveLocked(p *Payload) {
-	rs.saving = true
+	rs.saving++
 	p.pins++
-	fits := rs.disk+int64(p.size) <= maxSavedBytes
+	fits := rs.disk+rs.reserved+int64(p.size) <= maxSavedBytes
+	rs.reserved += int64(p.size)
 	rs.o.Go(func(context.Context) {
 		var saved Saved
 		if fits {
 			saved = rs.o.Save(p.buffer.Bytes)
 		}
 		p.change(func() {
-			rs.saving = false
+			rs.saving--
+			rs.reserved -= int64(p.size)
 			p.pins--
 			p.saved, p.refused = saved, saved == nil
 			if saved != nil {

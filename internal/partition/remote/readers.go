@@ -16,6 +16,7 @@ import (
 type ReadOptions struct {
 	Cache                   config.RemoteCache
 	ResponseBytes           int64 // in memory
+	ResponseSavers          int
 	SaveChunk, SaveResponse readcache.Save
 }
 
@@ -28,6 +29,9 @@ func (o ReadOptions) forRepairs() ReadOptions {
 	o.ResponseBytes = min(o.ResponseBytes, repairBytes)
 	return o
 }
+
+// SetCacheMemory changes the memory of the consumers' cache.
+func (m *Manager) SetCacheMemory(bytes int64) { m.consumers.chunks.SetMemory(bytes) }
 
 // readers has the threads, the queue and the memory of one kind of readers.
 type readers struct {
@@ -48,7 +52,7 @@ func newReaders(o *Options, store tiered.Store, r ReadOptions) *readers {
 	return &readers{
 		downloads: newDownloads(o),
 		maxAhead:  r.Cache.PrefetchBytes,
-		responses: readcache.NewResponses(readcache.ResponseOptions{MemoryBytes: r.ResponseBytes, Save: r.SaveResponse, Go: o.Go, Now: o.Now}),
+		responses: readcache.NewResponses(readcache.ResponseOptions{MemoryBytes: r.ResponseBytes, Save: r.SaveResponse, Savers: r.ResponseSavers, Go: o.Go, Now: o.Now}),
 		chunks: readcache.NewChunks(readcache.ChunkOptions{
 			Store: store, MemoryBytes: r.Cache.MemoryBytes, DiskBytes: r.Cache.DiskBytes, Save: r.SaveChunk, Retention: r.Cache.Retention,
 			Threads: func() int { return o.Config().RemoteLogReaderThreads() }, Go: o.Go, Now: o.Now,

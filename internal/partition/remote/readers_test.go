@@ -396,3 +396,60 @@ func TestScanDownloadsEachChunkOnce(t *testing.T) {
 		t.Errorf("%d bytes were downloaded for %d of %d: %v", store.read, len(got), len(store.log), err)
 	}
 }
+
+// With a slow store, a crowd's downloads are as many as the cache has space for.
+func TestDownloadsGrowWithTheCache(t *testing.T) {
+	for _, chunks := range []int64{4, 16, 32} {
+		withReads(t, func(o *ReadOptions) { o.Cache.MemoryBytes = 32 * testChunk }, func(w *readWorld) {
+			w.m.SetCacheMemory(chunks * testChunk)
+			w.outage.Store(true)
+			var all sync.WaitGroup
+			for i := range 50 {
+				all.Go(w.reader(1+i, 1).next)
+			}
+			time.Sleep(time.Second)
+			if got := w.m.consumers.chunks.Stats().Memory / testChunk; got != chunks {
+				w.Errorf("%d downloads are under way, want %d", got, chunks)
+			}
+			w.outage.Store(false)
+			all.Wait()
+		})
+	}
+}
+
+// Distant consumers get as many responses at once as the memory holds. Each disk takes one more.
+func TestResponsesGrowWithMemoryAndDisks(t *testing.T) {
+	const saveTime = time.Minute
+	f := func(places, disks int, wantAtOnce, wantLater int64) {
+		change := func(o *ReadOptions) {
+			save := o.SaveResponse
+			o.ResponseBytes, o.ResponseSavers = int64(places)*testFetch, disks
+			o.SaveResponse = func(b []byte) readcache.Saved {
+				time.Sleep(saveTime)
+				return save(b)
+			}
+		}
+		withReads(t, change, func(w *readWorld) {
+			var all sync.WaitGroup
+			var served atomic.Int64
+			for i := range 40 {
+				all.Go(func() {
+					response := w.reader(1+i, 1).fetch()
+					served.Add(1)
+					time.Sleep(2 * saveTime)
+					response.Release()
+				})
+			}
+			time.Sleep(saveTime / 2)
+			atOnce := served.Load()
+			time.Sleep(saveTime)
+			if later := served.Load(); atOnce != wantAtOnce || later != wantLater {
+				w.Errorf("%d responses at once and %d later, want %d and %d", atOnce, later, wantAtOnce, wantLater)
+			}
+			all.Wait()
+		})
+	}
+	f(8, 1, 8, 9)
+	f(24, 1, 24, 25)
+	f(24, 8, 24, 32)
+}

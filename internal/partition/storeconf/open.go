@@ -4,12 +4,14 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
@@ -23,16 +25,20 @@ const (
 // Open returns a node's remote store, or nil if the node is no broker or has tiered storage off. An
 // error wraps a *config.RefuseError, and the reason why a file couldn't be read. The store is also
 // an io.Closer.
-func Open(cfg *config.Broker) (tiered.Store, error) {
-	s, err := OpenObjects(cfg)
+func Open(cfg *config.Broker, b budget.Budgets) (tiered.Store, error) {
+	s, err := openWithin(cfg, b)
 	if s == nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// OpenObjects is Open for tools that examine the objects.
+// OpenObjects is Open for tools that examine the objects. They get the budgets of a small machine.
 func OpenObjects(cfg *config.Broker) (*aiven.Store, error) {
+	return openWithin(cfg, budget.Of(budget.Machine{Cores: runtime.GOMAXPROCS(0)}, cfg))
+}
+
+func openWithin(cfg *config.Broker, b budget.Budgets) (*aiven.Store, error) {
 	if !cfg.IsBroker || !cfg.RemoteLogStorageSystemEnable() {
 		return nil, nil
 	}
@@ -48,9 +54,10 @@ func OpenObjects(cfg *config.Broker) (*aiven.Store, error) {
 	backend := k.text("storage.backend.class")
 	k.supported("storage.backend.class", backend, s3Class, dirClass)
 	opt := k.objectOptions()
+	opt.Decoders = b.Decoders
 	var bucket objstore.Bucket
 	if backend == s3Class {
-		bucket = k.s3()
+		bucket = k.s3(b)
 	} else {
 		bucket = objstore.NewDir(k.root(cfg))
 		if !fs.ValidPath(opt.Prefix + "topic") {
@@ -86,13 +93,15 @@ func (k *keys) supported(key, value string, builtIn ...string) {
 	}
 }
 
+const uploadRateKey = "upload.rate.limit.bytes.per.second"
+
 func (k *keys) objectOptions() aiven.Options {
 	k.required("chunk.size", "4194304, the advised size")
 	opt := aiven.Options{
 		Prefix:         k.text("key.prefix"),
 		MaskPrefix:     k.flag("key.prefix.mask", false),
 		ChunkSize:      int(k.number("chunk.size", 0, 1, math.MaxInt32/2)),
-		UploadRate:     k.number("upload.rate.limit.bytes.per.second", 0, 1<<20, 1e9),
+		UploadRate:     k.number(uploadRateKey, 0, 1<<20, 1e9),
 		Compress:       k.flag("compression.enabled", false),
 		SkipCompressed: k.flag("compression.heuristic.enabled", false),
 	}

@@ -1,17 +1,23 @@
 package storeconf
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/aiven"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 const (
@@ -27,6 +33,11 @@ const (
 // open opens the store of a node with more lines, in which * stands for the plug-in's prefix.
 func open(t *testing.T, dir, lines string) (*aiven.Store, error) {
 	t.Helper()
+	return OpenObjects(parse(t, dir, lines))
+}
+
+func parse(t *testing.T, dir, lines string) *config.Broker {
+	t.Helper()
 	p, err := config.ParseProperties([]byte(strings.NewReplacer(" ", "\n", "*", "rsm.config.", "DIR", dir).Replace(node + lines)))
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +46,7 @@ func open(t *testing.T, dir, lines string) (*aiven.Store, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return OpenObjects(cfg)
+	return cfg
 }
 
 func TestRefusals(t *testing.T) {
@@ -136,4 +147,52 @@ func TestEndpointFromVariables(t *testing.T) {
 	f(nil, a, b, a)
 	f(map[string]string{endpointKey: a}, b, b, a)
 	f(nil, "localhost", b, "AWS_ENDPOINT_URL_S3 is not the URL")
+}
+
+func TestUploadPart(t *testing.T) {
+	f := func(lines string, want int64) {
+		t.Helper()
+		if got := UploadPart(parse(t, "/keys", lines)); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+	}
+	f(inS3, 0)
+	f(inDir+pair, 0)
+	f(inS3+pair, 25<<20)
+	f(inS3+"*compression.enabled=true", 25<<20)
+	f(inS3+"*upload.rate.limit.bytes.per.second=2000000 *storage.s3.multipart.upload.part.size=8388608", 8<<20)
+}
+
+// The store answers no upload until as many as the budget allows have arrived.
+func TestUploadsGrowWithTheMemory(t *testing.T) {
+	f := func(memory int64, want int) {
+		t.Helper()
+		var arrived atomic.Int64
+		answer := make(chan struct{})
+		server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPut {
+				arrived.Add(1)
+				<-answer
+			}
+			_, _ = io.Copy(io.Discard, r.Body)
+		}))
+		defer server.Close()
+		cfg := parse(t, "", inS3+login+"*storage.s3.path.style.access.enabled=true *storage.s3.endpoint.url="+server.URL)
+		k := &keys{values: cfg.RemoteStoreKeys()}
+		bucket := k.s3(budget.Of(budget.Machine{Memory: memory}, cfg))
+		var uploads sync.WaitGroup
+		defer uploads.Wait()
+		defer close(answer)
+		for range want + 1 {
+			uploads.Go(func() {
+				if err := bucket.Put(t.Context(), "a", bytes.NewBuffer(make([]byte, 1<<20+1))); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wait.Equal(t, int64(want), arrived.Load)
+	}
+	f(512<<20, 4)
+	f(4<<30, 10)
+	f(8<<30, 20)
 }

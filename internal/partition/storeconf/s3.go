@@ -13,12 +13,13 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs/awsconf"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-func (k *keys) s3() objstore.Bucket {
+func (k *keys) s3(b budget.Budgets) objstore.Bucket {
 	const bucketKey, regionKey, classKey, styleKey = "storage.s3.bucket.name", "storage.s3.region", "storage.s3.storage.class", "storage.s3.path.style.access.enabled"
 	timeout := func(key string) time.Duration {
 		return duration.Millis(min(k.number(key, 0, 1, math.MaxInt64), math.MaxInt32))
@@ -29,7 +30,7 @@ func (k *keys) s3() objstore.Bucket {
 		Endpoint:       k.endpoint(),
 		SkipVerify:     !k.flag("storage.aws.certificate.check.enabled", true),
 		StorageClass:   k.text(classKey),
-		PartSize:       k.number("storage.s3.multipart.upload.part.size", 25<<20, 5<<20, math.MaxInt32),
+		PartSize:       k.partSize(),
 		CallTimeout:    timeout("storage.s3.api.call.timeout"),
 		AttemptTimeout: timeout("storage.s3.api.call.attempt.timeout"),
 	}
@@ -51,11 +52,27 @@ func (k *keys) s3() objstore.Bucket {
 	if k.err != nil {
 		return nil
 	}
+	opt.Parts = b.UploadsOf(opt.PartSize)
 	bucket, err := objstore.NewS3(opt)
 	if err != nil {
 		k.fail(endpointKey, "can't be used: "+err.Error(), endpointHint)
 	}
 	return bucket
+}
+
+func (k *keys) partSize() int64 {
+	return k.number("storage.s3.multipart.upload.part.size", 25<<20, 5<<20, math.MaxInt32)
+}
+
+// UploadPart returns the memory that each upload of a node needs for its current part. That is 0 if
+// parts are sent from their files.
+func UploadPart(cfg *config.Broker) int64 {
+	k := &keys{values: cfg.RemoteStoreKeys()}
+	streamed := k.flag("compression.enabled", false) || k.flag("encryption.enabled", false) || k.text(uploadRateKey) != ""
+	if !streamed || k.text("storage.backend.class") != s3Class {
+		return 0
+	}
+	return k.partSize()
 }
 
 const (

@@ -1,6 +1,7 @@
 package tieredloop
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/highwater/highwater/internal/partition/readcache"
@@ -9,17 +10,13 @@ import (
 	"github.com/highwater/highwater/internal/vfs/scratch"
 )
 
-// responseBytes is the memory for remote records that wait for their clients. It holds three of the
-// largest responses.
-const responseBytes = 24 << 20
-
 func readOptions(o *Options) remote.ReadOptions {
 	cache := scratch.New(o.FS, o.Cache.Path, func(err error) {
 		o.Log.Warn("could not use the directory of fetch.chunk.cache.path; caching remote records in memory for now", "path", o.Cache.Path, "error", err)
 	})
-	logDirs := &logDirs{o: o, spaces: map[string]*scratch.Dir{}}
+	logDirs := &logDirs{o: o, spaces: map[string]*scratch.Dir{}, saving: map[string]int{}}
 	return remote.ReadOptions{
-		Cache: o.Cache, ResponseBytes: responseBytes, SaveResponse: logDirs.save,
+		Cache: o.Cache, ResponseBytes: o.ResponseBytes, ResponseSavers: len(o.Config().LogDirs), SaveResponse: logDirs.save,
 		SaveChunk: func(b []byte) readcache.Saved { return saveIn(cache, b) },
 	}
 }
@@ -38,17 +35,25 @@ type logDirs struct {
 
 	mu     sync.Mutex
 	spaces map[string]*scratch.Dir
+	saving map[string]int // responses on their way into each directory
 }
 
-// save uses the first directory that can spare the space.
+// save uses the first directory that can spare the space, and prefers one that isn't busy.
 func (l *logDirs) save(b []byte) readcache.Saved {
+	var paths []string
 	for _, d := range l.o.Replicas().Dirs() {
-		if !canSpare(d) {
-			continue
+		if canSpare(d) {
+			paths = append(paths, d.Path())
 		}
-		if saved := saveIn(l.spaceIn(d), b); saved != nil {
+	}
+	for len(paths) > 0 {
+		i, space := l.begin(paths)
+		saved := saveIn(space, b)
+		l.end(paths[i])
+		if saved != nil {
 			return saved
 		}
+		paths = slices.Delete(paths, i, i+1)
 	}
 	return nil
 }
@@ -63,14 +68,22 @@ func canSpare(d *replica.Dir) bool {
 	return d.Err() == nil && !usage.Full && (sizeUnknown || free > usage.Reserve+margin)
 }
 
-func (l *logDirs) spaceIn(d *replica.Dir) *scratch.Dir {
+// begin counts a save in the least busy of some directories, and returns its index and its space.
+func (l *logDirs) begin(paths []string) (int, *scratch.Dir) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	path := d.Path()
+	path := slices.MinFunc(paths, func(a, b string) int { return l.saving[a] - l.saving[b] })
+	l.saving[path]++
 	if l.spaces[path] == nil {
 		l.spaces[path] = scratch.New(l.o.FS, path, func(err error) {
 			l.o.Log.Warn("could not keep remote records for slow consumers in a log directory", "path", path, "error", err)
 		})
 	}
-	return l.spaces[path]
+	return slices.Index(paths, path), l.spaces[path]
+}
+
+func (l *logDirs) end(path string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.saving[path]--
 }

@@ -27,6 +27,7 @@ type Options struct {
 	Replicas               func() *replica.Set
 	Store                  tiered.Store
 	Cache                  config.RemoteCache
+	ResponseBytes          int64 // for remote records that wait for their clients
 	FS                     vfs.FS
 	Catalog                CatalogSettings
 	HoldsDeletions         func(*metadata.Image) bool

@@ -99,7 +99,7 @@ type budget struct {
 	shortage
 }
 
-// These values are guesses. With the default budget, the reserve holds 128 to 512 frames.
+// These values are guesses. With a budget of 256 MB, the reserve holds 128 to 512 frames.
 const (
 	reserveFraction = 8
 	maxSmallClaim   = 256 << 10

@@ -11,7 +11,6 @@ package server
 // quarter fills, until they fit into a socket's buffers.
 
 import (
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -19,12 +18,16 @@ import (
 )
 
 // defaultConversionBytes is the budget if Config.QueuedBytes sets no limit. It is a quarter of a
-// node's default for that.
+// small node's default for that.
 const defaultConversionBytes = 64 << 20
 
-// maxConversionTurns keeps the memory of unpacked records from growing with the processors. It is
-// Kafka's default for num.io.threads.
-const maxConversionTurns = 8
+// ConversionBytes returns the budget for converted responses, given Config.QueuedBytes.
+func ConversionBytes(queuedBytes int64) int64 {
+	if queuedBytes <= 0 {
+		return defaultConversionBytes
+	}
+	return max(queuedBytes/4, 1)
+}
 
 // A response may have this fraction of what the quarter has left, and always a size that a socket
 // takes at once. The values are guesses.
@@ -44,11 +47,7 @@ type conversions struct {
 }
 
 func (s *Server) newConversions() conversions {
-	bytes := int64(defaultConversionBytes)
-	if s.cfg.QueuedBytes > 0 {
-		bytes = max(s.cfg.QueuedBytes/4, 1)
-	}
-	turns := min(max(runtime.GOMAXPROCS(0)/2, 1), maxConversionTurns)
+	bytes, turns := ConversionBytes(s.cfg.QueuedBytes), max(s.cfg.Conversions, 1)
 	return conversions{budget: s.newBudget("conversions", bytes), limit: bytes,
 		consumers: admission.NewGate(turns, time.Now), producers: admission.NewGate(turns, time.Now)}
 }

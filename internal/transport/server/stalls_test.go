@@ -306,3 +306,19 @@ func TestSlowBytesAreSeen(t *testing.T) {
 		wait.Until(t, "the bytes are counted", func() bool { return moved() >= before+6 })
 	})
 }
+
+// Clients on a slow link have as many bytes under way as the budget holds beside its reserve.
+func TestRequestsGrowWithTheBudget(t *testing.T) {
+	incomplete := sized(zeroKey, 1_000_000)[:300_000]
+	for _, size := range []int64{8 << 20, 32 << 20, 64 << 20} {
+		l := Listener{Name: "PLAINTEXT", Host: "127.0.0.1", Table: table(stallHandlers)}
+		w := start(t, Config{QueuedBytes: size, Listeners: []Listener{l}, lookEvery: time.Hour}, nil)
+		for range 70 {
+			go w.dial().Write(incomplete) // the end of the test ends it
+		}
+		wait.Until(t, "the budget is in use", func() bool {
+			used, _, _ := w.RequestMemory(false)
+			return used >= size-size/reserveFraction
+		})
+	}
+}

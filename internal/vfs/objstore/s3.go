@@ -30,6 +30,8 @@ type S3Options struct {
 	Authorities    []*x509.Certificate // trusted besides the system's, also for STS
 	StorageClass   string
 	PartSize       int64
+	// Parts limits the uploads that hold more than smallPart in memory. 0 means 1.
+	Parts int
 	// TryCRC sends CRC-32C with whole objects, unless the server refuses or ignores it. MD5 takes
 	// as much CPU time as all the rest of an upload.
 	TryCRC bool
@@ -61,13 +63,9 @@ type S3 struct {
 	partsReported atomic.Pointer[time.Time]
 }
 
-const (
-	// uploadMemory bounds the parts in memory that exceed smallPart, unless a single one is larger.
-	uploadMemory = 100 << 20
-	// idleConnections is a guess at the concurrent requests of a busy broker. With fewer, requests
-	// would wait for new handshakes.
-	idleConnections = 64
-)
+// idleConnections is meant to be no limit. The callers bound their requests, and each connection
+// that is closed costs a later one a handshake.
+const idleConnections = 4096
 
 // StorageClasses has S3's classes whose objects can be read without restoring them first.
 var StorageClasses = []string{"STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "REDUCED_REDUNDANCY", "EXPRESS_ONEZONE", "OUTPOSTS", "SNOW"}
@@ -91,13 +89,13 @@ func NewS3(opt S3Options) (*S3, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport.MaxIdleConnsPerHost = idleConnections
+	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = idleConnections, idleConnections
 	transport.ResponseHeaderTimeout = 0 // attempt has a watchdog
 	transport.TLSClientConfig.InsecureSkipVerify = opt.SkipVerify
 	if len(opt.Authorities) > 0 {
 		transport.TLSClientConfig.RootCAs = withAuthorities(transport.TLSClientConfig.RootCAs, opt.Authorities)
 	}
-	s := &S3{opt: opt, transport: transport, buffers: make(chan struct{}, max(1, uploadMemory/opt.PartSize))}
+	s := &S3{opt: opt, transport: transport, buffers: make(chan struct{}, max(opt.Parts, 1))}
 	s.keys.load, s.credentials = s.loadAndWarn, credentials.New(&s.keys)
 	if err := s.setEndpoint(cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})); err != nil {
 		return nil, err

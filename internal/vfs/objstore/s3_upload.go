@@ -32,7 +32,7 @@ func (s *S3) Put(ctx context.Context, key string, content io.Reader) error {
 	return err
 }
 
-// smallPart is a guess. Each upload may hold this much outside of uploadMemory.
+// smallPart is a guess. Each upload may hold this much outside of S3Options.Parts.
 const smallPart = 1 << 20
 
 // streamParts buffers the parts of content that can be read only once. A small part waits for

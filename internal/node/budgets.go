@@ -1,0 +1,67 @@
+package node
+
+import (
+	"math"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/partition/storeconf"
+	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/quota/budget"
+	"github.com/highwater/highwater/internal/quota/machine"
+	"github.com/highwater/highwater/internal/transport/server"
+)
+
+// ThisMachine returns what a node in this process may use. GOMEMLIMIT and GOMAXPROCS can lower it.
+func ThisMachine() budget.Machine {
+	const leastCores = 2 // Go also gives a smaller quota that many
+	all := runtime.GOMAXPROCS(0)
+	return budget.Machine{
+		Memory: min(machine.Memory(), debug.SetMemoryLimit(-1)),
+		Cores:  min(all, max(int(math.Ceil(machine.CPUs(all))), leastCores)),
+	}
+}
+
+// Budget is one limit of a node, for `config check`. Either Bytes or Count is set, unless there is
+// no limit.
+type Budget struct {
+	Name  string `json:"name"`
+	Bytes int64  `json:"bytes,omitempty"`
+	Count int    `json:"count,omitempty"`
+}
+
+// ListBudgets returns the limits that a node has on a machine, and the keys that exceed them.
+func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfall) {
+	b := budget.Of(m, c)
+	list := []Budget{
+		{Name: "requests", Bytes: max(b.Requests, 0)},
+		{Name: "TLS handshakes", Count: admission.HandshakesFor(m.Cores)},
+	}
+	if !c.IsBroker {
+		return list, nil
+	}
+	const brokers = 3
+	list = append(list,
+		Budget{Name: "converted responses", Bytes: server.ConversionBytes(b.Requests)},
+		Budget{Name: "conversions", Count: b.Conversions},
+		Budget{Name: "cleaners", Count: cleanerOptions(m, c).Threads},
+		Budget{Name: "fetchers for each leader, with three brokers", Count: fetchersAmong(m, c, brokers) * len(c.LogDirs)})
+	if !c.RemoteLogStorageSystemEnable() {
+		return list, nil
+	}
+	uploads, part := c.RemoteLogManagerCopierThreadPoolSize(), storeconf.UploadPart(c)
+	if part > 0 {
+		uploads = min(uploads, b.UploadsOf(part))
+		list = append(list, Budget{Name: "parts of uploads", Bytes: b.Uploads})
+	}
+	return append(list,
+		Budget{Name: "uploads", Count: uploads},
+		Budget{Name: "remote cache", Bytes: b.RemoteCache},
+		Budget{Name: "remote responses", Bytes: b.RemoteResponses},
+		Budget{Name: "decompressions of remote chunks", Count: b.Decoders},
+	), b.Shortfalls(c, part)
+}
+
+// budgets returns the budgets for the effective configuration.
+func (s *shared) budgets() budget.Budgets { return budget.Of(s.machine, s.Config()) }

@@ -1,0 +1,127 @@
+// Package budget divides a machine among the kinds of work that a node has under way.
+//
+// A budget is a ceiling. Its memory is only taken while there is such work. The rules are:
+//
+//  1. A key for bytes wins.
+//  2. A key for threads wins as far as the memory allows. Otherwise there is a Shortfall.
+//  3. Any other budget is a fraction of the memory, but enough to work on a small machine.
+//
+// The package is pure. docs/reference/budgets.md lists all budgets.
+package budget
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+// Machine is what a node may use.
+type Machine struct {
+	Memory int64 `json:"memoryBytes"` // 0 if it is unknown
+	Cores  int   `json:"cores"`
+}
+
+// Budgets has the bytes of memory for each kind of work, and the turns for work that needs a core
+// and much memory.
+type Budgets struct {
+	Requests        int64 // no limit unless it is positive
+	Uploads         int64 // for parts that are compressed, encrypted or paced
+	RemoteCache     int64
+	RemoteResponses int64
+
+	Conversions int // for old consumers, and again for old producers
+	Decoders    int // of compressed remote chunks
+}
+
+// The fractions are guesses that let 64 cores with 128 GiB move 2 GB/s. They leave most of the
+// memory to the page cache.
+const (
+	requestsPart     = 32
+	uploadsPart      = 16
+	cachePart        = 128
+	largestCachePart = 16 // for reader threads
+	responsesPart    = 128
+	perConversion    = 4 << 30 // of the machine's memory
+	perDecoder       = 1 << 30
+)
+
+// These amounts fit into a container of 512 MiB together.
+const (
+	leastUploads     = 100 << 20 // four parts of the default size
+	leastResponses   = 24 << 20  // three of the largest
+	usualConversions = 8         // Kafka's default for num.io.threads
+	usualDecoders    = 4
+)
+
+// Of returns the budgets of a node.
+func Of(m Machine, c *config.Broker) Budgets {
+	return Budgets{
+		Requests:        requests(m, c),
+		Uploads:         max(m.Memory/uploadsPart, leastUploads),
+		RemoteCache:     remoteCache(m, c),
+		RemoteResponses: max(m.Memory/responsesPart, leastResponses),
+		Conversions:     min(max(m.Cores/2, 1), max(int(m.Memory/perConversion), usualConversions)),
+		Decoders:        min(max(m.Cores, 1), max(int(m.Memory/perDecoder), usualDecoders)),
+	}
+}
+
+// requests has no limit by default in Kafka, but its heap has a maximum size. This process would
+// grow until it is killed. usual is room for about 200 requests of the clients' default maximum
+// size. A request above the limit is still received, but alone.
+func requests(m Machine, c *config.Broker) int64 {
+	const usual = 256 << 20
+	if _, set := c.Static("queued.max.request.bytes"); set {
+		return c.QueuedMaxRequestBytes()
+	}
+	if m.Memory == 0 {
+		return usual
+	}
+	return max(m.Memory/requestsPart, min(m.Memory/8, usual))
+}
+
+// A reader thread allows perDownload under way. With perReader in the cache, those bytes can also
+// be read ahead.
+const perDownload, perReader = 4 << 20, 9 << 20
+
+func remoteCache(m Machine, c *config.Broker) int64 {
+	cache := c.RemoteCache()
+	if cache.FixesMemory {
+		return cache.MemoryBytes
+	}
+	forThreads := min(int64(c.RemoteLogReaderThreads())*perReader, m.Memory/largestCachePart)
+	return max(cache.MemoryBytes, m.Memory/cachePart, forThreads)
+}
+
+// UploadsOf returns how many uploads can each hold a part of this size. One always can.
+func (b Budgets) UploadsOf(part int64) int { return int(max(b.Uploads/part, 1)) }
+
+// Shortfall is a key for threads that the memory can't serve in full.
+type Shortfall struct {
+	Key              string
+	Threads, Allowed int
+	Fix              string
+}
+
+func (s Shortfall) String() string {
+	return fmt.Sprintf("%s is %d, but the memory allows only %d of them to work at a time.", s.Key, s.Threads, s.Allowed)
+}
+
+// Shortfalls returns the keys that are set, and ask for more than the budgets allow. uploadPart is
+// the memory that each upload needs, or 0.
+func (b Budgets) Shortfalls(c *config.Broker, uploadPart int64) (found []Shortfall) {
+	if !c.IsBroker || !c.RemoteLogStorageSystemEnable() {
+		return nil
+	}
+	check := func(key string, threads, allowed int, fix string) {
+		if c.Sets(key) && threads > allowed {
+			found = append(found, Shortfall{key, threads, allowed, fix})
+		}
+	}
+	if uploadPart > 0 {
+		check("remote.log.manager.copier.thread.pool.size", c.RemoteLogManagerCopierThreadPoolSize(), b.UploadsOf(uploadPart),
+			"Give the broker more memory, or lower "+c.RemoteLogStorageManagerImplPrefix()+"storage.s3.multipart.upload.part.size.")
+	}
+	check("remote.log.reader.threads", c.RemoteLogReaderThreads(), int(b.RemoteCache/perDownload),
+		"Give the broker more memory, or a MemoryChunkCache with a larger "+c.RemoteLogStorageManagerImplPrefix()+"fetch.chunk.cache.size.")
+	return found
+}

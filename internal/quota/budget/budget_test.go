@@ -1,0 +1,70 @@
+package budget
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/testkit/must"
+)
+
+const (
+	copiers   = " remote.log.manager.copier.thread.pool.size="
+	readers   = " remote.log.reader.threads="
+	cacheSize = " rsm.config.fetch.chunk.cache.class=io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache rsm.config.fetch.chunk.cache.size="
+)
+
+func broker(t *testing.T, lines string) *config.Broker {
+	t.Helper()
+	const node = "process.roles=broker node.id=1 controller.listener.names=C controller.quorum.voters=2@localhost:9093 remote.log.storage.system.enable=true "
+	p, err := config.ParseProperties([]byte(strings.ReplaceAll(node+lines, " ", "\n")))
+	must.Succeed(t, err)
+	c, err := config.NewBroker(p)
+	must.Succeed(t, err)
+	return c
+}
+
+func TestBudgets(t *testing.T) {
+	// want has the MiB for requests, uploads, the cache and responses, and then the turns.
+	f := func(memory int64, cores int, lines, want string) {
+		t.Helper()
+		b := Of(Machine{memory, cores}, broker(t, lines))
+		if got := fmt.Sprint(b.Requests>>20, b.Uploads>>20, b.RemoteCache>>20, b.RemoteResponses>>20, b.Conversions, b.Decoders); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(0, 1, "", "256 100 96 24 1 1")
+	f(256<<20, 2, "", "32 100 96 24 1 2")
+	f(512<<20, 64, copiers+"1000"+readers+"1000", "64 100 96 24 8 4")
+	f(1<<30, 2, "", "128 100 96 24 1 2")
+	f(8<<30, 4, "", "256 512 96 64 2 4")
+	f(128<<30, 64, "", "4096 8192 1024 1024 32 64")
+	f(8<<30, 4, readers+"40", "256 512 360 64 2 4")
+	f(8<<30, 4, readers+"2147483647", "256 512 512 64 2 4")
+	f(128<<30, 64, "queued.max.request.bytes=209715200"+readers+"400"+cacheSize+"67108864", "200 8192 64 1024 32 64")
+	f(512<<20, 2, "queued.max.request.bytes=-1"+cacheSize+"1073741824", "-1 100 1024 24 1 2")
+	f(128<<30, 64, cacheSize+"-1", "4096 8192 1024 1024 32 64")
+}
+
+func TestShortfalls(t *testing.T) {
+	f := func(memory int64, lines string, part int64, want string) {
+		t.Helper()
+		c, got := broker(t, lines), ""
+		for _, s := range Of(Machine{memory, 2}, c).Shortfalls(c, part) {
+			got += fmt.Sprint(" ", s.Key, "=", s.Allowed)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f(512<<20, "", 25<<20, "") // nobody has asked for the default
+	f(512<<20, copiers+"16", 25<<20, copiers+"4")
+	f(512<<20, copiers+"16", 1<<30, copiers+"1")
+	f(512<<20, copiers+"16", 0, "")
+	f(512<<20, copiers+"16", 5<<20, "")
+	f(8<<30, copiers+"16"+readers+"128", 25<<20, "")
+	f(8<<30, readers+"129", 0, readers+"128")
+	f(8<<30, readers+"20"+cacheSize+"67108864", 0, readers+"16")
+	f(512<<20, readers+"129 remote.log.storage.system.enable=false", 0, "")
+}
