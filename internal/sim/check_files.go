@@ -152,7 +152,11 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *recordViolation {
 		return n.violation(whole, "R8", "still has damage")
 	}
 	for _, r := range got {
-		if d.divergedInGap(id, r) {
+		diverged := d.divergedInGap(id, r)
+		if diverged && r.offset >= l.HighWatermark() {
+			return n.violation(whole, "R8", "has yet to truncate offset %d", r.offset)
+		}
+		if diverged {
 			d.c.w.Abandon(divergenceHidden)
 			return nil
 		}

@@ -54,7 +54,8 @@ func (c cost) String() string {
 }
 
 // excuseTerms has the terms of each excuse. limit is how many of 10,000 runs may have it, because
-// an excuse that became common would hide faults. It is a few times the highest rate in any sweep.
+// an excuse that became common would hide faults. For the common ones it is two or three times the
+// rate in TestTogether. The others are guesses.
 var excuseTerms = map[Excuse]struct {
 	cost  cost
 	limit int
@@ -63,8 +64,8 @@ var excuseTerms = map[Excuse]struct {
 	noEligibleCopy:    {recordsHarmed, 10},
 	onlyCopyCancelled: {recordsHarmed, 10},
 	committedNowhere:  {recordsHarmed, 30},
-	tombstonesExpired: {recordsHarmed, 10},
-	divergenceHidden:  {recordsHarmed, 10},
+	tombstonesExpired: {recordsHarmed, 50},
+	divergenceHidden:  {recordsHarmed, 30},
 	movedWithinGap:    {recordsHarmed, 30},
 
 	wrongOffsetRead: {misread, 1000},
