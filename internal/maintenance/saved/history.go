@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -62,6 +63,8 @@ func historiesOf(files []*File) (all []*history, _ error) {
 	}
 	return all, nil
 }
+
+func (h *history) isOfCut() bool { return storage.IsCutFile(h.files[0].Path) }
 
 func (h *history) goesOnIn(f *File) bool {
 	_, ownSuffix := h.files[0].name()

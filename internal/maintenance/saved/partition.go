@@ -16,16 +16,18 @@ type Partition struct {
 	log       *Log
 	histories []*history
 	retried   map[batchID]bool // the log has them, perhaps at other offsets
+	// lastCommit has the log's last commit marker of each producer in the files of a cut.
+	lastCommit map[kafka.ProducerID]kafka.Offset
 }
 
 // NewPartition reads the files once, to learn how their transactions have ended.
 func NewPartition(files []*File, log *Log) (_ *Partition, err error) {
-	p := &Partition{log: log, retried: map[batchID]bool{}}
+	p := &Partition{log: log, retried: map[batchID]bool{}, lastCommit: map[kafka.ProducerID]kafka.Offset{}}
 	if p.histories, err = historiesOf(files); err != nil {
 		return nil, err
 	}
 	for _, h := range p.histories {
-		if err := p.findRetries(h); err != nil {
+		if err := cmp.Or(p.findRetries(h), p.findCommits(h)); err != nil {
 			return nil, err
 		}
 	}
@@ -50,6 +52,26 @@ func (p *Partition) findRetries(h *history) error {
 	})
 }
 
+// findCommits finds the commits that a cut has left. The promotion may have appended some markers
+// after the end of its file.
+func (p *Partition) findCommits(h *history) error {
+	if !h.isOfCut() || !p.log.Compacted {
+		return nil
+	}
+	return p.log.EachCommitted(h.first, func(b record.Batch) bool {
+		if b.Control() && outcomeOfMarker(b) == committed {
+			p.lastCommit[b.ProducerID()] = max(p.lastCommit[b.ProducerID()], b.BaseOffset())
+		}
+		return b.Control() || b.BaseOffset() < h.end
+	})
+}
+
+// abortedByCut reports whether a cut has aborted a stream's record. It aborts all of a producer's
+// transactions from some offset on.
+func (p *Partition) abortedByCut(s *stream) bool {
+	return s.ofCut && s.batch.Transactional() && s.record.Offset >= p.lastCommit[s.batch.ProducerID()]
+}
+
 // Each calls f once for each distinct record, in the order of the offsets. The record is only valid
 // during the call.
 func (p *Partition) Each(f func(*record.Record, Verdict) error) error {
@@ -59,7 +81,7 @@ func (p *Partition) Each(f func(*record.Record, Verdict) error) error {
 		if err != nil {
 			return err
 		}
-		streams = append(streams, &stream{source: beginnings}, &stream{source: h.batches()})
+		streams = append(streams, &stream{source: beginnings}, &stream{source: h.batches(), ofCut: h.isOfCut()})
 	}
 	log := newLogStream(p.log)
 	for used := slices.Clone(streams); ; {
@@ -86,14 +108,15 @@ func (p *Partition) Each(f func(*record.Record, Verdict) error) error {
 		if err := log.skipTo(first.record.Offset); err != nil {
 			return err
 		}
-		if err := f(first.record, judge(inFiles, p.presenceOf(first, &log.stream))); err != nil {
+		if err := f(first.record, judge(inFiles, p.presenceOf(first, &log.stream, slices.ContainsFunc(used, p.abortedByCut)))); err != nil {
 			return err
 		}
 	}
 }
 
-// presenceOf compares a saved record with the log's first one at or after its offset.
-func (p *Partition) presenceOf(saved, log *stream) presence {
+// presenceOf compares a saved record with the log's first one at or after its offset. The cleaner
+// removes aborted records, so their gap is no sign of a newer value.
+func (p *Partition) presenceOf(saved, log *stream, abortedByCut bool) presence {
 	offset := saved.record.Offset
 	occupied := log.record != nil && log.record.Offset == offset
 	same := occupied && saved.equals(log)
@@ -104,7 +127,7 @@ func (p *Partition) presenceOf(saved, log *stream) presence {
 		return visible
 	case same && log.outcome == undecided:
 		return pending
-	case !occupied && p.log.Compacted && offset < p.log.End:
+	case !occupied && p.log.Compacted && offset < p.log.End && !abortedByCut:
 		return cleaned
 	}
 	return absent
@@ -116,6 +139,7 @@ type source func() (record.Batch, outcome, error)
 // stream goes through the records of a source.
 type stream struct {
 	source  source
+	ofCut   bool // a promotion's cut has saved its records
 	batch   record.Batch
 	outcome outcome
 	reader  *record.Reader

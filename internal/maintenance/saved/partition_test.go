@@ -107,6 +107,10 @@ func diverged(first kafka.Offset, text string) *File {
 	return fileOf(fmt.Sprint(first, ".diverged"), slices.Concat(batchesOf(first, text)...))
 }
 
+func savedByCut(first kafka.Offset, text string) *File {
+	return fileOf(fmt.Sprint(first, ".cut-7.diverged"), slices.Concat(batchesOf(first, text)...))
+}
+
 func aside(first kafka.Offset, text string) *File {
 	return fileOf(fmt.Sprint(first, ".log.aside"), slices.Concat(batchesOf(first, text)...))
 }
@@ -158,6 +162,15 @@ func TestVerdicts(t *testing.T) {
 	// Retention and compaction.
 	f("_ b", "a:removed b:in-log", diverged(0, "a b"))
 	f("a_c _ e", "a:in-log b:removed c:in-log d:removed e:in-log f:lost", aside(0, "abc d e f"), diverged(0, "a_c"))
+
+	// The cleaner has removed what a cut has aborted, and later the markers too.
+	f("a | _ - _ - x", "A:lost B:lost", savedByCut(1, "A + B +"))
+	f("a | _ _ _ _ x", "A:lost B:lost", savedByCut(1, "A + B +"))
+	f("a | _ - x", "A:lost", savedByCut(1, "A"), diverged(1, "A +"))
+	f("a | _ - x", "A:unknown", savedByCut(1, "A"))
+	f("a | _ _ + _ - x", "b:removed A:removed B:lost", savedByCut(1, "b A + B +"))
+	f("a | _ + x", "A:removed", savedByCut(1, "A"), diverged(1, "A +"))
+	f("_ - x", "A:removed", savedByCut(0, "A +"))
 
 	// Damage.
 	f("a", "b:lost e:lost", diverged(1, "b c! d! e"))

@@ -41,7 +41,15 @@ type CutFiles struct {
 	Epoch kafka.LeaderEpoch // the first of the cut
 }
 
-func (c CutFiles) suffix() string { return fmt.Sprintf(".cut-%d%s", c.Epoch, DivergedSuffix) }
+// cutPart and the epoch end the name of such a file, before DivergedSuffix.
+const cutPart = ".cut-"
+
+func (c CutFiles) suffix() string { return fmt.Sprintf("%s%d%s", cutPart, c.Epoch, DivergedSuffix) }
+
+// IsCutFile reports whether a saved file is from any cut.
+func IsCutFile(path string) bool {
+	return strings.Contains(path[strings.LastIndexByte(path, '/')+1:], cutPart)
+}
 
 // Includes reports whether a saved file is from this cut.
 func (c CutFiles) Includes(path string) bool { return strings.HasSuffix(path, c.suffix()) }
