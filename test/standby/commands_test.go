@@ -81,8 +81,8 @@ func TestCommands(t *testing.T) {
 	}
 	a.Run("configs --alter --broker-defaults --add-config highwater.standby.state=x", 1, "Use highwater standby")
 	b.Run("standby promote --yes", 1, "still takes writes")
-	a.Run("configs --alter --topic orders --add-config remote.storage.enable=true", 1, "can't copy tiered topics")
-	a.Run("topics --create --topic tiered --config remote.storage.enable=true", 1, "can't copy tiered topics")
+	a.Run("configs --alter --topic orders --add-config remote.storage.enable=true", 1, "can't copy tiered topics", "would cost the standby")
+	a.Run("topics --create --topic tiered --config remote.storage.enable=true", 1, "can't copy tiered topics", "would cost the standby")
 	a.Run("standby rejoin --yes", 1, "not the primary")
 	a.Run("standby switch --yes", 1, "on the standby")
 	peer.ClusterOf(t, a.Nodes[0], b.Nodes[0]).Run("standby detach --yes", 2, "names two clusters")

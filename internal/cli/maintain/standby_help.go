@@ -60,7 +60,8 @@ A receipt names the known loss. If both clusters run, use switch instead.
 		force: "Rejoin during a reassignment. Saved records may then stay in -stray directories, where status doesn't count them.",
 	},
 	standby.Detach: {
-		about: `Makes a cluster of a pair an ordinary one. Run it on both. No client may still list both in bootstrap.servers.
+		about: `Makes a cluster of a pair an ordinary one. Run it on both. This can't be undone: a new standby must begin empty, and
+can't follow while any topic is tiered. No client may still list both in bootstrap.servers.
 
   highwater standby detach --bootstrap-server west:9092
 ` + standbyChange,

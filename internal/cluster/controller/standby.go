@@ -119,7 +119,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 	switch q := req.(type) {
 	case *kmsg.BrokerRegistrationRequest:
 		if !slices.ContainsFunc(q.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == safeguard.Feature.Name }) {
-			return kerr.UnsupportedVersion.With("This broker would ignore the cluster's role. Run highwater standby detach first.")
+			return kerr.UnsupportedVersion.With("This broker would ignore the cluster's role. It can only join after highwater standby detach, which gives the standby up for good.")
 		}
 	case *kmsg.CreateTopicsRequest:
 		copied = slices.ContainsFunc(q.Topics, func(t kmsg.CreateTopicsRequestTopic) bool { return !describe.Local(t.Topic) })
@@ -151,7 +151,8 @@ func (p *pairing) checkTier(res metadata.Resource, ch configChange) error {
 	if res.Type != metadata.ResourceTopic || !describe.EnablesTier(ch.name, ch.value) || p.state().Role == pair.None {
 		return nil
 	}
-	return kerr.InvalidConfig.With("Topic %s can't have %s=true, because a standby can't copy tiered topics. Run highwater standby detach first.", res.Name, ch.name)
+	return kerr.InvalidConfig.With("Topic %s can't have %s=true, because a standby can't copy tiered topics. "+
+		"Tiering would cost the standby: a detached one can't return, and no new one can follow while any topic is tiered.", res.Name, ch.name)
 }
 
 func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {

@@ -444,6 +444,7 @@ func (p *planner) detach() *Command {
 		return p.refuse("A switch is running. It ends within %v.", 2*p.freezeLimit())
 	}
 	add(&p.Notes, "No client may still list both clusters in bootstrap.servers. It could write to either.")
+	add(&p.Notes, "This ends the pair for good. A new standby must begin empty, and can't follow while any topic is tiered.")
 	switch s.Role {
 	case pair.Primary:
 		add(&p.Steps, "Make this an ordinary cluster. Cluster %s stops copying, and serves nobody until it is detached too.", s.Peer)

@@ -252,3 +252,12 @@ func BenchmarkDiffGone(b *testing.B) {
 		Diff(img, pair.State{}, c)
 	}
 }
+
+func TestDetachNamesItsPrice(t *testing.T) {
+	for _, role := range []pair.Role{pair.Primary, pair.Standby} {
+		p, _ := Decide(&View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: role}}, Order{Verb: Detach}, kafka.UUID{})
+		if notes := fmt.Sprint(p.Notes); !strings.Contains(notes, "for good") || !strings.Contains(notes, "tiered") {
+			t.Errorf("the plan of a %s has the notes %s", role, notes)
+		}
+	}
+}
