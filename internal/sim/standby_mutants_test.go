@@ -116,7 +116,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("cut-saved", "X6: the file has whole transactions", rewrite, "edit.From, edit.Aborts)", "edit.From, func(record.Batch) bool { return false })")
 	f("cut-cleaner", "X7: the cleaner stays behind the cut", "partition/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
 	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")
-	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(p.LeaderEpoch)", "")
+	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(epoch)", "")
 
 	f = caughtBy(promotedShards(t))
 	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
@@ -136,7 +136,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("thaw", "a lost standby doesn't keep the primary frozen", next, "frozen && v.Waited >= v.freezeLimit()", "false")
 	f("frozen-reports", "a leader must know of the freeze", reports, "r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false", "")
 	f("committed", "these ends must be settled", "partition/replica/standby_copy.go", "s.Level && l.HighWatermark() == end && !s.BelowMinISR", "true")
-	f("last-metadata", "the last metadata is copied before a switch", next, "!Diff(v.Image, s, v.Peer.Catalog).Empty()", "!Diff(v.Image, s, v.Peer.Catalog).Empty() && !v.AwaitsEnds()")
+	f("last-metadata", "the last metadata is copied before a switch", next, "s.Synced == 0 || !d.Empty()", "s.Synced == 0 || !d.Empty() && !v.AwaitsEnds()")
 	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
 	f("known-fork", "records below a known fork are not saved", copies, "s.Doubted > s.Complete && ", "")
 	f("fork-in-log", "the primary's log shows a fork that the receipt lacks", orders, "r.Forked != nil", "false")
@@ -172,6 +172,7 @@ func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).": "cut-rest",
+		"A new primary moves a log start.":                                     "cut-start",
 		"A standby's leader truncates its log.":                                "save",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")

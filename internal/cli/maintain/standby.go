@@ -160,6 +160,9 @@ func (t *standbyTool) send() (*standby.Answer, error) {
 	refused := p.Risks != nil && !t.order.Force
 	if !t.order.Confirmed || refused {
 		t.section("Plan for cluster "+a.Cluster+":", p.Steps)
+		for i, note := range p.Notes {
+			p.Notes[i] = tool.Printable(note) // clients choose the groups' names
+		}
 		t.section("Notes:", p.Notes)
 		t.section("It is not safe to "+t.order.Verb+":", p.Risks)
 	}

@@ -44,18 +44,24 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	}
 	var rows [][]string
 	var lost, aborted int64
-	var damaged []string
+	var damaged, incomplete, unheard []string
 	oldest := a.State.Promotion.Time
 	for _, l := range a.Status.Receipt {
 		n := standby.Lost(l.Fork)
 		lost, aborted, oldest = lost+n, aborted+l.Aborted, min(oldest, l.Complete)
 		loss := fmt.Sprint(n)
-		if l.Damaged {
-			damaged, loss = append(damaged, l.Name), "unknown"
+		if l.Incomplete {
+			incomplete = append(incomplete, l.Name)
 		}
-		if t.Has(t.verbose) || l.Damaged || n > 0 || l.Aborted > 0 || l.SourceEnd < 0 {
+		switch {
+		case l.Damaged:
+			damaged, loss = append(damaged, l.Name), "unknown"
+		case l.SourceEnd < 0, l.Incomplete && n == 0:
+			unheard, loss = append(unheard, l.Name), "unknown"
+		}
+		if t.Has(t.verbose) || loss != "0" || l.Aborted > 0 {
 			complete := moment(l.Complete)
-			if a.State.Filling {
+			if a.State.Filling || l.Incomplete {
 				complete = "unknown"
 			}
 			rows = append(rows, []string{l.Name, offset(l.End), offset(l.SourceEnd), loss, fmt.Sprint(l.Aborted), complete})
@@ -65,12 +71,15 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	if rows != nil {
 		tool.PrintTable(t.Env, []string{"PARTITION", "FORK", "SOURCE-END", "LOST", "ABORTED", "LAST-COMPLETE"}, rows)
 	}
-	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, damaged))
+	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, damaged, slices.Concat(unheard, a.Status.Lacking)))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
 	t.printCut(a)
 	if a.State.Filling {
 		t.Env.Println("The copy was not complete. Records of any age may be missing, and their transactions torn.")
 		return
+	}
+	if names := slices.Concat(incomplete, a.Status.Lacking); names != nil {
+		t.Env.Printf("The copy of %s was not complete. Records of any age may be missing there.\n", t.someOf(names))
 	}
 	if a.Status.Cut != nil && a.Status.Doubts == nil {
 		t.Env.Printf("The copy was last complete at %s.\n", moment(oldest))
@@ -80,17 +89,20 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	t.Env.Println("highwater rewind-groups takes groups back to that time. Don't use --to-datetime, with which a group that was behind would skip records.")
 }
 
-// knownLoss describes the records that the logs lack at their ends, and in damaged partitions.
-func (t *standbyTool) knownLoss(atEnds int64, damaged []string) string {
-	count := tool.Many(int(atEnds), "record")
-	if damaged == nil {
-		return count
+// knownLoss describes the records that the logs lack at their ends, and in damaged partitions. It
+// only says 0 if the source has shown the end of each partition.
+func (t *standbyTool) knownLoss(atEnds int64, damaged, unknown []string) string {
+	var parts []string
+	if atEnds > 0 || damaged == nil && unknown == nil {
+		parts = append(parts, tool.Many(int(atEnds), "record"))
 	}
-	inside := "the damaged or missing records of " + t.someOf(damaged) + ", which highwater doctor lists"
-	if atEnds == 0 {
-		return inside
+	if damaged != nil {
+		parts = append(parts, "the damaged or missing records of "+t.someOf(damaged)+", which highwater doctor lists")
 	}
-	return count + ", and " + inside
+	if unknown != nil {
+		parts = append(parts, "an unknown number of records in "+t.someOf(unknown))
+	}
+	return strings.Join(parts, ", and ")
 }
 
 // printTails lists the shortest file for each end, because several replicas may have saved it.
@@ -111,8 +123,12 @@ func (t *standbyTool) printTails(a *standby.Answer) {
 // printCut describes the cut of the last promotion. It names the longest file of each partition,
 // because a follower saves only what it truncates.
 func (t *standbyTool) printCut(a *standby.Answer) {
-	for _, sentence := range a.Status.Cut {
-		t.Env.Println(sentence)
+	sentences := a.Status.Cut
+	if t.Has(t.verbose) && a.Status.WholeCut != nil {
+		sentences = a.Status.WholeCut
+	}
+	for _, sentence := range sentences {
+		t.Env.Println(tool.Printable(sentence)) // clients choose the groups' names
 	}
 	t.section("The cut is not proven:", a.Status.Doubts)
 	files := slices.DeleteFunc(slices.Clone(a.Tails), func(x standby.Tail) bool { return !x.Cut })

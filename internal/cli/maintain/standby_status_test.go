@@ -9,15 +9,24 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
-func TestReceiptNamesDamage(t *testing.T) {
-	var out strings.Builder
-	m := newMaintenance(&tool.Env{Stdout: &out})
-	if err := m.Parse(); err != nil {
-		t.Fatal(err)
+func TestKnownLossNeedsEvidence(t *testing.T) {
+	f := func(fork pair.Fork, want string, lacking ...string) {
+		t.Helper()
+		var out strings.Builder
+		m := newMaintenance(&tool.Env{Stdout: &out})
+		if err := m.Parse(); err != nil {
+			t.Fatal(err)
+		}
+		status := &standby.Status{Receipt: []standby.Line{{Name: "orders-0", Fork: fork}}, Lacking: lacking}
+		(&standbyTool{maintenance: m}).printReceipt(&standby.Answer{Status: status})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the receipt lacks %q:\n%s", want, &out)
+		}
 	}
-	line := standby.Line{Name: "orders-0", Fork: pair.Fork{End: 5, SourceEnd: 5, Damaged: true}}
-	(&standbyTool{maintenance: m}).printReceipt(&standby.Answer{Status: &standby.Status{Receipt: []standby.Line{line}}})
-	if !strings.Contains(out.String(), "Known loss: the damaged or missing records of orders-0") {
-		t.Error(out.String())
-	}
+	f(pair.Fork{End: 5, SourceEnd: 5}, "Known loss: 0 records.")
+	f(pair.Fork{End: 5, SourceEnd: 5, Damaged: true}, "Known loss: the damaged or missing records of orders-0")
+	f(pair.Fork{End: 5, SourceEnd: -1}, "Known loss: an unknown number of records in orders-0.")
+	f(pair.Fork{End: 5, SourceEnd: 5, Incomplete: true}, "Known loss: an unknown number of records in orders-0.")
+	f(pair.Fork{End: 5, SourceEnd: 7, Incomplete: true}, "The copy of orders-0 was not complete.")
+	f(pair.Fork{End: 5, SourceEnd: 7}, "Known loss: 2 records, and an unknown number of records in tiered.", "tiered")
 }

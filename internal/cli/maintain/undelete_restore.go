@@ -44,6 +44,12 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 		u.printList(configs)
 	}
 	u.Env.Println("Retention applies again, also to records that have become too old meanwhile.")
+	if f.AtLeast > 0 {
+		u.Env.Println("This cluster was a standby when it deleted the topic. The copy may lack the last records, and the last transactions may be torn.")
+	}
+	if f.Cut > 0 {
+		u.Env.Printf("A promotion has aborted the transactions that were committed after %s. They are aborted in this topic too, and saved to files.\n", moment(f.Cut))
+	}
 	u.printReaders(name)
 	u.printSilent()
 	if err := u.permit("restore "+f.Name, verdict); err != nil {

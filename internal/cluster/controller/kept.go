@@ -232,15 +232,10 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 		if !k.c.active(s.Broker) || !mayBeSource {
 			return Result{}, kerr.InvalidReplicaAssignment.With("Broker %d can't lead partition %d now. Repeat the command.", s.Broker, i)
 		}
-		replicas := withoutAll(p.Replicas, p.Adding) // this cancels a reassignment
-		if !slices.Contains(replicas, s.Broker) {
-			replicas = append(replicas, s.Broker)
-		}
-		record := k.c.partitionRecord(t.ID, int32(i), replicas, []kafka.BrokerID{s.Broker})
-		r := record.Message.(*schema.PartitionRecord)
-		r.LeaderEpoch = int32(max(t.Epoch, s.LastEpoch+1))
-		r.PartitionEpoch, r.LeaderRecoveryState = r.LeaderEpoch, int8(metadata.Recovering)
-		records = append(records, record)
+		// In a pair, the other cluster may have any epoch of an earlier term. The term's first one
+		// would make the partition look new to the standby.
+		epoch := max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().Epoch+1)
+		records = append(records, k.partitionRecord(t.ID, int32(i), p, s, epoch))
 		if !s.Complete {
 			incomplete++
 		}
@@ -250,6 +245,18 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 	records = appendConfigs(records, t.Write(layout)...)
 	note := keptNote("restoring deleted topic", t, "as", name, "partitions", len(sources), "incomplete", incomplete, "principal", x.Principal)
 	return Result{Records: records, Atomic: true, Notices: []Notice{note}}, nil
+}
+
+// partitionRecord creates a kept partition again, with only its source in sync.
+func (k *keeper) partitionRecord(id kafka.TopicID, n int32, p kept.Partition, s kept.Source, epoch kafka.LeaderEpoch) Record {
+	replicas := withoutAll(p.Replicas, p.Adding) // this cancels a reassignment
+	if !slices.Contains(replicas, s.Broker) {
+		replicas = append(replicas, s.Broker)
+	}
+	record := k.c.partitionRecord(id, n, replicas, []kafka.BrokerID{s.Broker})
+	r := record.Message.(*schema.PartitionRecord)
+	r.LeaderEpoch, r.PartitionEpoch, r.LeaderRecoveryState = int32(epoch), int32(epoch), int8(metadata.Recovering)
+	return record
 }
 
 // mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.

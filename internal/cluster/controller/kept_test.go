@@ -140,7 +140,7 @@ func TestRestorationOfTieredTopic(t *testing.T) {
 		}
 	}
 	f(pair.None, "remote.log.storage.system.enable")
-	f(pair.Primary, "standby detach")
+	f(pair.Primary, "would cost the standby")
 }
 
 // While the other cluster is the primary, its coordinators end the transactions.

@@ -174,6 +174,7 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 	if s.Version != p.state().Version {
 		return res, standby.ErrChanged
 	}
+	s.StoresLists = true
 	if command.OnlyThrough {
 		if late := s.Through.Kept < p.state().Through.Kept; !late {
 			res.Records = appendConfigs(nil, s.Record())
@@ -270,6 +271,8 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 	d := standby.Diff(img, *p.state(), command.Catalog)
 	if internal := d.Internal(); internal != nil {
 		d, res.Atomic = internal, true
+	} else if i := slices.IndexFunc(d.Grow, p.revives); i >= 0 {
+		return p.revive(d.Grow[i], d.Only(d.Grow[i].Name), command, x, res)
 	}
 	for _, t := range d.Remove {
 		if p.state().Role == pair.Restoring { // it may be incomplete, so undelete must not bring it back
@@ -316,6 +319,64 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 	}
 	res.Records = slices.Concat(res.Records, partitions, c.clearELRs(res.Records))
 	return nil
+}
+
+// revives reports whether this cluster has kept logs for a topic that its source has restored.
+func (p *pairing) revives(t describe.Topic) bool {
+	entry, _ := kept.Get(p.c.Image(), t.ID)
+	layout, ok := entry.Layout(p.c.Image())
+	return standby.Revives(p.c.Image(), t) && ok && len(layout.Partitions) <= maxKeptPartitions
+}
+
+// revive restores a kept topic as the copy of the source's, in one batch with its configs.
+func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.Command, x *Context, res *Result) error {
+	c, img := p.c, p.c.Image()
+	if err := c.names.checkNew(img, t.Name); err != nil {
+		return err
+	}
+	entry, _ := kept.Get(img, t.ID)
+	layout, _ := entry.Layout(img)
+	sources := p.sourcesOf(entry, layout, command)
+	records := appendConfigs(c.keeper.takeName(t.Name, t.ID), entry.Erase(img)...) // its outcomes are outdated
+	records = append(records, c.version(&schema.TopicRecord{Name: t.Name, TopicID: t.ID}))
+	for _, r := range d.Records {
+		records = append(records, Record{r, 0})
+	}
+	for i, s := range sources {
+		if !c.active(s.Broker) {
+			return fmt.Errorf("revive %s: broker %d can't lead partition %d now", t.Name, s.Broker, i)
+		}
+		epoch := max(entry.Epoch, s.LastEpoch)
+		if i < len(t.Leaders) {
+			epoch = max(epoch, t.Leaders[i].Epoch)
+		}
+		records = append(records, c.keeper.partitionRecord(t.ID, int32(i), layout.Partitions[i], s, epoch+standby.EpochMargin))
+		sources[i].Complete = true // so that no leader of 0.5.0 aborts the open transactions
+	}
+	if entry.AtLeast == kept.ForGood { // only this cluster may have some of its records
+		command.State.Doubted = max(x.Now.UnixMilli(), command.State.Complete+1)
+	}
+	entry.Restoring, entry.Untracked, layout.Sources = true, false, sources
+	res.Records, res.Atomic = appendConfigs(records, entry.Write(layout)...), true
+	res.Notices = append(res.Notices, keptNote("reviving the kept logs of a topic that the source has restored", entry, "as", t.Name))
+	return nil
+}
+
+// sourcesOf returns a command's plan for a revival. Without one, as from a broker of 0.5.0, any
+// active replica leads with the log that it has.
+func (p *pairing) sourcesOf(entry kept.Topic, layout kept.Layout, command *standby.Command) []kept.Source {
+	for _, r := range command.Revivals {
+		if r.Deletion == entry.Deletion() && len(r.Sources) == len(layout.Partitions) {
+			return r.Sources
+		}
+	}
+	var active []kafka.BrokerID
+	for b := range p.c.Image().Brokers() {
+		if p.c.active(b.ID) {
+			active = append(active, b.ID)
+		}
+	}
+	return kept.Plan(entry, layout, active, nil)
 }
 
 // keep deletes a topic that the source lacks, and keeps it for a day. If a former primary has it,

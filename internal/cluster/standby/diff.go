@@ -7,7 +7,6 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -41,9 +40,7 @@ func Diff(img *metadata.Image, s pair.State, c *describe.Catalog) *Changes {
 	copied := map[string]bool{}
 	for _, t := range c.Topics {
 		own := img.Topic(t.Name)
-		isNew := own == nil && !keptForGood(img, t.ID)
-		isCopy := own != nil && own.ID == t.ID
-		if !t.Tiered && (isNew || isCopy) {
+		if nameIsFree := own == nil || own.ID == t.ID; nameIsFree && !t.Tiered {
 			copied[t.Name] = true
 			d.topic(own, t)
 		}
@@ -80,23 +77,25 @@ func topicsToRemove(img *metadata.Image, s pair.State, c *describe.Catalog) (out
 	return out
 }
 
-// keptForGood reports whether a new copy of a topic would replace records that only this cluster
-// may have.
-func keptForGood(img *metadata.Image, id kafka.TopicID) bool {
-	t, _ := kept.Get(img, id)
-	return t.AtLeast == kept.ForGood
-}
-
 // Internal returns only the changes that create the coordinators' topics, or nil. They must be in
 // one batch, because a broker spreads groups over the partitions that it sees first.
 func (d *Changes) Internal() *Changes {
-	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t describe.Topic) bool { return !kafka.IsInternalTopic(t.Name) })
-	if len(grow) == 0 {
-		return nil
+	if internal := d.about(kafka.IsInternalTopic); len(internal.Grow) > 0 {
+		return internal
 	}
+	return nil
+}
+
+// Only returns the changes that create one topic.
+func (d *Changes) Only(name string) *Changes {
+	return d.about(func(topic string) bool { return topic == name })
+}
+
+func (d *Changes) about(wanted func(topic string) bool) *Changes {
+	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t describe.Topic) bool { return !wanted(t.Name) })
 	return &Changes{Grow: grow, Records: slices.DeleteFunc(slices.Clone(d.Records), func(r schema.Record) bool {
 		c, ok := r.(*schema.ConfigRecord)
-		return !ok || !kafka.IsInternalTopic(c.ResourceName)
+		return !ok || c.ResourceType != int8(metadata.ResourceTopic) || !wanted(c.ResourceName)
 	})}
 }
 

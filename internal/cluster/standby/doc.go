@@ -5,7 +5,9 @@
 // So any step may be repeated, delayed, or tried by two brokers.
 //
 // next.go has the steps that follow by themselves, orders.go those that a person asks for, and
-// diff.go the copy of the metadata. docs/decisions has the reasons.
+// diff.go the copy of the metadata. incomplete.go, deletions.go and kept.go have what a promotion
+// must know about copies that begin again, deleted records and deleted topics. docs/decisions has
+// the reasons.
 //
 // A cluster that is restored from a backup is like a standby without a peer; see restore.go.
 package standby

@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // This file has steps 3 and 5 of a planned switch; see next.go.
@@ -77,5 +78,6 @@ func takeOver(v *View) *Command {
 	s, p := v.State, v.partner()
 	s.Role, s.Term, s.Switch, s.Ready, s.OwnACLs = pair.Primary, p.Term, 0, false, nil
 	s.FirstProducer, s.Promotion, s.ReadyEnds = firstProducer(s, s.Term), p.Promotion, 0
-	return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Why: "the primary has handed over"}
+	decided, _ := v.decideDeletions(cut.Never) // those of kept topics
+	return &Command{State: &s, Step: switchStep, Release: true, Reached: []pair.Fork{}, Deletions: decided.list(), Why: "the primary has handed over"}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/record/cut"
 )
@@ -43,15 +44,18 @@ type Query struct {
 	Term    int64
 	Digest  string         `json:",omitempty"` // of the catalog that the sender has
 	Details bool           `json:",omitempty"` // list the saved tails and the receipt too
+	Kept    bool           `json:",omitempty"` // with AskBroker: report the kept topics too
 	Order   Order          `json:",omitzero"`
 	Client  *ClientRequest `json:",omitempty"`
 	Logs    *ReadLogs      `json:",omitempty"`
 	Restore RestoreQuery   `json:",omitzero"`
 }
 
-// ReadLogs asks a leader for one of the two methods of cut.Copy.
+// ReadLogs asks a leader for one of the two methods of cut.Copy, or for the groups that a cut
+// moves.
 type ReadLogs struct {
 	Review   bool
+	Cut      *cut.Cut     `json:",omitempty"` // asks for those groups
 	Question cut.Question // without Review, only its window
 	Of       []LogToRead
 	Limit    time.Duration
@@ -68,6 +72,7 @@ type LogToRead struct {
 type LogReading struct {
 	Ends    cut.Ends    `json:",omitzero"`
 	Verdict cut.Verdict `json:",omitzero"`
+	Moved   cut.Moved   `json:",omitzero"`
 	Error   string      `json:",omitempty"`
 }
 
@@ -105,12 +110,14 @@ type Answer struct {
 	Course         Course    `json:"-"`         // set by a standby that receives this
 
 	Reports  []Report
-	Tails    []Tail      `json:",omitempty"`
-	Problems []string    `json:",omitempty"`
-	Receipt  []pair.Fork `json:",omitempty"`
-	Status   *Status     `json:",omitempty"`
-	Plan     *Plan       `json:",omitempty"`
-	Response []byte      `json:",omitempty"` // to a ClientRequest
+	Tails    []Tail       `json:",omitempty"`
+	Problems []string     `json:",omitempty"`
+	Receipt  []pair.Fork  `json:",omitempty"`
+	Cut      *cut.Kept    `json:",omitempty"` // of the promotion that Receipt is about
+	Kept     *kept.Report `json:",omitempty"` // 0.5.0 leaves it out
+	Status   *Status      `json:",omitempty"`
+	Plan     *Plan        `json:",omitempty"`
+	Response []byte       `json:",omitempty"` // to a ClientRequest
 
 	Restore RestoreAnswer `json:",omitzero"`
 
@@ -118,6 +125,7 @@ type Answer struct {
 	// These are as in a View.
 	Listed     int64 `json:",omitempty"`
 	OldBrokers bool  `json:"-"`
+	Brokers050 bool  `json:"-"`
 }
 
 // Addresses returns those of the cluster's first brokers, which is enough to find the others.
@@ -156,6 +164,11 @@ type Report struct {
 	Cut         bool           `json:",omitempty"` // the log obeys the promotion's cut
 	Retrying    bool           `json:",omitempty"` // the cut has failed, but not yet for CutLimit
 	Leader      kafka.BrokerID `json:"-"`          // set by the broker that receives this
+	// Unfilled means that the leader hasn't yet caught up with the source, and committed that.
+	// Begun means that it has begun with an empty log too.
+	Unfilled, Begun bool `json:",omitempty"`
+	// Deletions has those that the log holds back.
+	Deletions []pair.Deletion `json:",omitempty"`
 	// Forked is the fork of the last promotion, while the primary's log still shows it.
 	Forked *pair.Fork `json:",omitempty"`
 }
@@ -187,6 +200,11 @@ type Command struct {
 	Receipt, Rewinds, Reached []pair.Fork
 	Catalog                   *describe.Catalog // to be copied
 	Cut                       *Cutting          `json:",omitempty"`
+	Deletions                 []pair.Held       `json:",omitzero"`
+	KeptCuts                  []cut.Kept        `json:",omitzero"`
+	Incomplete                *Incomplete       `json:",omitempty"`
+	// Revivals has the plans for the kept topics in Catalog.
+	Revivals []Revival `json:",omitempty"`
 	// Factor, unless it is 0, is the number of replicas of the topics that Catalog creates.
 	Factor int `json:",omitempty"`
 	// Restore comes alone, and has a command of a restore. A controller of 0.4.0 thus only reads.
@@ -201,7 +219,24 @@ func (c *Command) Lists() map[pair.List]any {
 	} else if c.State.Role == pair.Standby {
 		lists[pair.Cut] = nil
 	}
+	setList(lists, pair.Deletions, c.Deletions)
+	setList(lists, pair.KeptCuts, c.KeptCuts)
+	hasCopies := c.State.Role == pair.Standby || c.State.Role == pair.Promoting
+	if !hasCopies || c.Incomplete != nil && c.Incomplete.empty() {
+		lists[IncompleteList] = nil
+	} else if c.Incomplete != nil {
+		lists[IncompleteList] = c.Incomplete
+	}
 	return lists
+}
+
+// setList leaves a list as it is if its elements are nil, and deletes it if there are none.
+func setList[T any](lists map[pair.List]any, l pair.List, elements []T) {
+	if len(elements) > 0 {
+		lists[l] = elements
+	} else if elements != nil {
+		lists[l] = nil
+	}
 }
 
 // ErrUnsupported indicates that a node has ignored a Query or a Command.

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
@@ -80,6 +81,10 @@ type View struct {
 	Reports []Report
 	// OldBrokers is set if a broker of 0.4.0 has reported.
 	OldBrokers bool
+	// Kept has the kept topics with their copies, if they were asked for. Brokers050 is set if a
+	// broker couldn't answer that, because it runs 0.5.0 or earlier.
+	Kept       []kept.Found
+	Brokers050 bool
 
 	// Unchanged is for how long the broker has seen this version of the state, and ThroughAge the
 	// same for its Through.
@@ -90,6 +95,14 @@ type View struct {
 	Listed   int64
 	Logs     Logs     // those of the Reports
 	Failures Failures // Next updates it, and the caller keeps it during a cut
+}
+
+// Take adds what all brokers have reported.
+func (v *View) Take(all *Answer) {
+	v.Reports, v.Listed, v.OldBrokers, v.Brokers050 = all.Reports, all.Listed, all.OldBrokers, all.Brokers050
+	if all.Kept != nil {
+		v.Kept = all.Kept.Topics
+	}
 }
 
 // Feeds reports whether a standby may copy from the cluster that gave an answer.
@@ -163,10 +176,16 @@ func nextOfStandby(v *View) *Command {
 	if c := followPeersRole(v); c != nil {
 		return c
 	}
+	if c := noteIncomplete(v); c != nil {
+		return c
+	}
 	if c := tendCopies(v); c != nil {
 		return c
 	}
 	c := followCatalog(v)
+	if c == nil && v.Reports != nil {
+		c = cmp.Or(storeDeletionsIfDue(v), noteFirstRecords(v))
+	}
 	// A catalog that keeps changing, or can't be copied, must not hold the times back.
 	mayWait := c == nil || v.ThroughAge >= settleLimit
 	if mayWait && v.throughIsDue() {
@@ -211,9 +230,14 @@ func followCatalog(v *View) *Command {
 		s.Defaults = defaults
 		return &Command{State: &s}
 	}
-	if s.Synced == 0 || !Diff(v.Image, s, v.Peer.Catalog).Empty() {
+	catalog, revivals := v.catalogToCopy()
+	if d := Diff(v.Image, s, catalog); s.Synced == 0 || !d.Empty() {
 		s.Synced, s.Source = max(v.Peer.Newest, 1), v.Peer.Mark(s)
-		return &Command{State: &s, Catalog: v.Peer.Catalog}
+		c := &Command{State: &s, Catalog: catalog, Revivals: revivals}
+		if d.Remove != nil { // their leaders are about to forget them
+			c.Deletions = v.changedDeletions()
+		}
+		return c
 	}
 	if v.AwaitsEnds() && allWhole(v) && allMatch(v, equalsFrozen) {
 		s.Ready, s.ReadyEnds = true, sumOfEnds(v.Reports)

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // Order is a command of highwater standby.
@@ -142,7 +144,7 @@ func (p *planner) follow(id kafka.UUID) *Command {
 		add(&p.Steps, "Make the source its primary. After a start of all its brokers, the primary waits until it reaches this cluster.")
 	}
 	p.Notes = notes(p.View, s, c)
-	return &Command{State: &s, Receipt: []pair.Fork{}}
+	return &Command{State: &s, Receipt: []pair.Fork{}, KeptCuts: []cut.Kept{}, Deletions: []pair.Held{}}
 }
 
 func (p *planner) followAgain() *Command {
@@ -332,12 +334,15 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		if p.Peer != nil {
 			p.Notes = append(p.Notes, status.Problems...)
 		} else if p.Last != nil {
-			p.Notes = append(p.Notes, mismatches(p.Image, p.Last)...)
+			unnoted := slices.DeleteFunc(mismatches(p.Image, p.Last), func(note string) bool { return slices.Contains(p.Notes, note) })
+			p.Notes = append(p.Notes, unnoted...)
 		}
 		stored := &describe.Catalog{Defaults: s.Defaults}
 		p.Risks = slices.Concat(p.Risks, harms(p.View, stored), openResources(p.View, stored))
 		if s.Filling && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
+		} else if names := p.refilling(); names != nil && p.order.Verb == Promote {
+			add(&p.Risks, refillingText, few(names))
 		}
 	}
 	verdicts := p.verdicts()
@@ -352,7 +357,7 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		s.Term++
 	}
 	s.Promotion = pair.Promotion{Term: s.Term, Time: p.Now.UnixMilli()}
-	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s)}
+	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s), Deletions: p.changedDeletions()}
 }
 
 func (p *planner) rejoin() *Command {
@@ -382,6 +387,11 @@ func (p *planner) rejoin() *Command {
 	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
 	if peer.Promotion.Term == peer.Term {
 		c.Rewinds = p.rewinds()
+		if p.Peer.Cut != nil { // for the topics that this cluster keeps, or is about to
+			peers := *p.Peer.Cut
+			peers.Until = max(peers.Until, p.Now.Add(time.Hour).UnixMilli()) // it may have gone on alone
+			c.KeptCuts = keptCutsWith(p.Image, peers)
+		}
 	} else {
 		c.State.Doubted = p.Now.UnixMilli()
 		add(&p.Steps, "Save the records that only this cluster has to files, and truncate them. There is no receipt, so they are found while copying, and status lists them.")

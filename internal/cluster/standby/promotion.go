@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -17,7 +18,8 @@ import (
 //  1. The order stops the copy, and raises all leader epochs above the source's.
 //  2. Once the replicas are level, one broker finds the cut, and stores it.
 //  3. Each leader rewrites the end of its log, where the cut changes it.
-//  4. The epochs rise again. Each leader commits or aborts its open transactions.
+//  4. The epochs rise again. Each leader commits or aborts its open transactions, and applies the
+//     deletions of records from before the cut.
 //  5. The receipt is stored, and the cluster serves.
 //
 // A cluster with nodes of 0.4.0 leaves out steps 2 and 3.
@@ -37,8 +39,14 @@ type Cutting struct {
 	cut.Cut
 	// Doubts are sentences that say what may be torn.
 	Doubts []string `json:"Doubts,omitempty"`
+	// Lacking is as at the time of the order.
+	Lacking Lacking   `json:"Lacking,omitzero"`
+	Moved   cut.Moved `json:"Moved,omitzero"`
+	// Undeleted describes the deletions of records after the cut, which it takes back.
+	Undeleted []string `json:"Undeleted,omitempty"`
 
-	incomplete bool // a doubt is about records of any age
+	incomplete bool          // a doubt is about records of any age
+	deletions  heldDeletions // those before the cut
 }
 
 // CuttingOf returns the cut of this cluster's last promotion, or nil.
@@ -52,6 +60,8 @@ type Logs interface {
 	cut.Copy
 	// Unread says why it had to leave some out.
 	Unread() map[kafka.TopicPartition]string
+	// Moved returns the groups that a cut moves, and the coordinators' logs that it couldn't read.
+	Moved(c *cut.Cut) (_ []cut.Moved, unread []string)
 }
 
 func setOf(names []string) map[string]bool {
@@ -83,6 +93,34 @@ func (c *Cutting) findCut(v *View) {
 	}
 	c.doubtAll(unread)
 	c.doubtCopy(v)
+	// Records may have been deleted because of a commit that the copy lacks.
+	deletedBy := c.Groups.Time
+	for _, l := range logs {
+		if !l.LeftOut {
+			deletedBy = min(deletedBy, l.Through)
+		}
+	}
+	c.deletions, c.Undeleted = v.decideDeletions(deletedBy)
+	c.Starts = v.starts(c.deletions)
+}
+
+// maxGroups limits the names in each list of Cutting.Moved.
+const maxGroups = 10_000
+
+// nameGroups sets Moved, after findCut.
+func (c *Cutting) nameGroups(v *View) {
+	all, unread := v.Logs.Moved(&c.Cut)
+	back, restarted := map[string]bool{}, map[string]bool{}
+	for _, m := range all {
+		maps.Copy(back, setOf(m.Back))
+		maps.Copy(restarted, setOf(m.Restarted))
+	}
+	names := func(set map[string]bool) []string { return slices.Sorted(maps.Keys(set))[:min(len(set), maxGroups)] }
+	maps.DeleteFunc(back, func(group string, _ bool) bool { return restarted[group] })
+	c.Moved = cut.Moved{Back: names(back), Restarted: names(restarted)}
+	if unread != nil {
+		add(&c.Doubts, "The groups in %s could not be read in time. They go back too, but are not named.", few(unread))
+	}
 }
 
 // describeLogs leaves out the partitions that the order names, and those that prove nothing.
@@ -133,8 +171,14 @@ func (c *Cutting) doubtCopy(v *View) {
 	} else if v.State.Through.Thinned > c.Groups.Time {
 		add(&c.Doubts, "Records were deleted or compacted after the cut. Applications that go back to it may miss them.")
 	}
-	if v.Last != nil && v.Last.TieredTopics() != nil {
-		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(v.Last.TieredTopics()))
+	if names := v.partitions(func(r Report) bool { return r.Incomplete && !r.Shrunk }); names != nil {
+		add(&c.Doubts, "The copies of %s have begun again, and have not caught up. Transactions of any age may be torn there, and groups may lack their output or their offsets.", few(names))
+	}
+	if c.Lacking.Tiered != nil {
+		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(c.Lacking.Tiered))
+	}
+	if v.Brokers050 || !v.State.StoresLists {
+		add(&c.Doubts, "This cluster has nodes of Highwater 0.5.0. Groups that are new or were reset after the cut may skip records, deleted records may return, and kept topics may not be cut.")
 	}
 	if v.Clocks != nil && len(v.Clocks) == 0 {
 		add(&c.Doubts, "The source hasn't shown its time. If this cluster's clocks are ahead of its clocks, the last transactions may be torn.")
@@ -149,8 +193,15 @@ func (c *Cutting) doubtCopy(v *View) {
 	c.Doubts = append(c.Doubts, v.clockWarning()...)
 }
 
-// Sentences says what the cut does.
-func (c *Cutting) Sentences() (out []string) {
+// Sentences says what the cut does, and shortens long lists.
+func (c *Cutting) Sentences() []string { return c.sentences(few) }
+
+// WholeSentences is Sentences with all names.
+func (c *Cutting) WholeSentences() []string {
+	return c.sentences(func(names []string) string { return strings.Join(names, ", ") })
+}
+
+func (c *Cutting) sentences(list func([]string) string) (out []string) {
 	if !c.Found {
 		return nil
 	}
@@ -169,7 +220,19 @@ func (c *Cutting) Sentences() (out []string) {
 	moment, holder = momentOf(c.Groups)
 	if c.Groups.Time < c.Until {
 		add(&out, "Offsets that groups have committed outside transactions go back to %s.%s", moment, holder)
-		add(&out, "A group without an earlier commit starts where its auto.offset.reset says.")
+		add(&out, "A group of which no commit was copied starts where its auto.offset.reset says.")
+	}
+	if len(c.Moved.Back) > 0 {
+		add(&out, "These groups go back, and repeat records: %s.", list(c.Moved.Back))
+	}
+	if len(c.Moved.Restarted) > 0 {
+		add(&out, "These groups have no position from before the cut in some partitions, and repeat all records there: %s.", list(c.Moved.Restarted))
+	}
+	if c.Undeleted != nil {
+		add(&out, "The source has deleted records after the cut, which are served again: %s.", list(c.Undeleted))
+	}
+	if c.Lacking.Absent != nil {
+		add(&out, "The source has partitions that were not created here, in: %s.", list(c.Lacking.Absent))
 	}
 	return out
 }
@@ -185,6 +248,9 @@ func (c *Cutting) DoubtsAfter(s pair.State) []string {
 // planCut adds the cut to the order of a promotion, and to its plan. s is the next state.
 func (p *planner) planCut(s *pair.State) *Cutting {
 	c := &Cutting{LeaveOut: p.order.LeaveOut}
+	if p.State.Role == pair.Standby {
+		c.Lacking = p.lacking()
+	}
 	p.checkLeaveOut()
 	oldController := !s.Through.Tracked && p.State.Role == pair.Standby
 	if oldController || p.OldBrokers {
@@ -204,6 +270,7 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 		v, preview := *p.View, *c
 		v.State = *s
 		preview.findCut(&v)
+		preview.nameGroups(&v)
 		p.Notes = slices.Concat(p.Notes, preview.Sentences(), preview.Doubts, preview.advice(&v))
 		if preview.incomplete && p.order.Verb == Promote {
 			add(&p.Risks, "Some copies are not complete, so the cut is not proven. The notes name them.")
@@ -314,7 +381,9 @@ func (c *Cutting) store(v *View) *Command {
 		return nil
 	}
 	c.Failed = v.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
-	return &Command{State: new(v.State), Cut: c, Why: "the cut is found"}
+	c.nameGroups(v)
+	keptCuts := keptCutsWith(v.Image, forKept(&c.Cut, v.State.Promotion.Epoch))
+	return &Command{State: new(v.State), Cut: c, Deletions: c.deletions.list(), KeptCuts: keptCuts, Why: "the cut is found"}
 }
 
 // awaitRewrites is step 3. A leader that is still at work may take any time.
@@ -344,7 +413,7 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 	case uncut != nil:
 		add(&c.Doubts, "These partitions may keep commits that the cut aborts in the others: %s.", few(uncut))
 	}
-	c.Bounds, c.Failed = nil, nil
+	c.Bounds, c.Starts, c.Failed = nil, nil, nil
 	s.Promotion.Cutting, s.Promotion.CutEpoch = false, s.Promotion.Epoch
 	return &Command{State: &s, Cut: c, Step: pair.FreeEpochs + 1, Why: "the logs are cut"}
 }
@@ -382,6 +451,7 @@ func finishPromotion(v *View, cutting *Cutting) *Command {
 			s.FirstProducer = max(s.FirstProducer, baseAbove(r.Producer))
 		}
 	}
+	c.Receipt = append(c.Receipt, v.keptForks()...)
 	s.Role, s.Promotion.Producer = pair.Primary, s.FirstProducer
 	if s.Detaching {
 		s.Role, s.Detaching = pair.None, false

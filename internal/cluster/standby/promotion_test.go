@@ -19,6 +19,15 @@ type emptyLogs map[kafka.TopicPartition]string
 func (emptyLogs) Survey(cut.Window, []cut.Log)              {}
 func (emptyLogs) Review(*cut.Question) []cut.Verdict        { return nil }
 func (l emptyLogs) Unread() map[kafka.TopicPartition]string { return l }
+func (emptyLogs) Moved(*cut.Cut) ([]cut.Moved, []string)    { return nil, nil }
+
+// movedGroups has the answers of the coordinators' logs.
+type movedGroups struct {
+	emptyLogs
+	all []cut.Moved
+}
+
+func (l movedGroups) Moved(*cut.Cut) ([]cut.Moved, []string) { return l.all, nil }
 
 const noon = 12 * 3600_000
 
@@ -28,7 +37,7 @@ func lostSource(t *testing.T) *View {
 	r.TopicID, r.Complete = metadatatest.TopicID(1), noon
 	return &View{
 		Now: time.UnixMilli(noon), Image: imageOf(t, orders("a", "b")...), Reports: []Report{r}, Listed: noon, Logs: emptyLogs{},
-		State: pair.State{Version: 1, Role: pair.Standby, Through: pair.Through{Tracked: true}},
+		State: pair.State{Version: 1, Role: pair.Standby, StoresLists: true, Through: pair.Through{Tracked: true}},
 	}
 }
 
@@ -57,6 +66,13 @@ func TestPlanOfCut(t *testing.T) {
 	f("could not read all logs", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "late"} })
 	f("hasn't shown its time", func(v *View) { v.Clocks = Clocks{} })
 	f("0.4.0, which make no cut", func(v *View) { v.OldBrokers = true })
+	f("nodes of Highwater 0.5.0", func(v *View) { v.Brokers050 = true })
+	f("nodes of Highwater 0.5.0", func(v *View) { v.State.StoresLists = false })
+	moved := func(v *View) {
+		v.Logs = movedGroups{all: []cut.Moved{{Back: []string{"b", "new"}}, {Back: []string{"a"}, Restarted: []string{"new"}}}}
+	}
+	f("go back, and repeat records: a, b.", moved)
+	f("repeat all records there: new.", moved)
 }
 
 func TestCutGivesUpOnlyWhatFails(t *testing.T) {

@@ -1,6 +1,8 @@
 package standby
 
 import (
+	"time"
+
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
@@ -26,8 +28,32 @@ func reached(v *View) []pair.Fork {
 	return next
 }
 
-// MarkShrunk finds the copies that have lost records which the source isn't known to have lost.
-func MarkShrunk(img *metadata.Image, reports []Report) {
+// noteFirstRecords returns the command that adds the copies which are no longer empty, or nil. The
+// regular write may be a minute away, and waits for all partitions.
+func noteFirstRecords(v *View) *Command {
+	s := v.State
+	if s.Filling || s.Switch != 0 || v.Unchanged < throughInterval+time.Duration(len(v.Reports))*perEntry {
+		return nil
+	}
+	old, next, due := pair.Index(Reached.Read(v.Image)), []pair.Fork{}, false
+	for _, r := range v.Reports {
+		f, listed := old[r.TopicIDPartition]
+		if !listed && r.End > 0 && r.End != pair.UnknownEnd {
+			// An election may lower the end, but one record shows that a log was emptied.
+			f, listed, due = pair.Fork{TopicIDPartition: r.TopicIDPartition, End: 1}, true, true
+		}
+		if listed {
+			next = append(next, f)
+		}
+	}
+	if !due {
+		return nil
+	}
+	return &Command{State: &s, Reached: next}
+}
+
+// markShrunk finds the copies that have lost records which the source isn't known to have lost.
+func markShrunk(img *metadata.Image, reports []Report) {
 	had := pair.Index(Reached.Read(img))
 	for i := range reports {
 		r := &reports[i]

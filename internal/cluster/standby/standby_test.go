@@ -10,7 +10,6 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
@@ -98,16 +97,6 @@ func TestOwnCatalogueOfTiers(t *testing.T) {
 	}
 	for _, c := range []*describe.Catalog{CatalogOf(source, nil), {Kafka: true}, {Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}} {
 		if d := Diff(own, pair.State{}, c); !d.Empty() || mismatches(own, c) != nil {
-			t.Errorf("changes %+v, problems %q", d, mismatches(own, c))
-		}
-	}
-}
-
-func TestRestoredTopicReplacesNoOnlyCopy(t *testing.T) {
-	c := CatalogOf(imageOf(t, orders("a", "b")...), nil)
-	for atLeast, stays := range map[int64]bool{1: false, kept.ForGood: true} {
-		own := imageOf(t, kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", AtLeast: atLeast}.Record())
-		if d := Diff(own, pair.State{}, c); d.Empty() != stays || (mismatches(own, c) != nil) != stays {
 			t.Errorf("changes %+v, problems %q", d, mismatches(own, c))
 		}
 	}

@@ -33,8 +33,10 @@ type Status struct {
 	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
 	Receipt         []Line   `json:",omitempty"`
 	// Cut describes the cut of that promotion, and Doubts what it may have torn.
-	Cut, Doubts []string     `json:",omitempty"`
-	Restore     pair.Restore `json:",omitzero"` // only while the role is pair.Restoring
+	Cut, Doubts []string `json:",omitempty"`
+	// WholeCut is Cut with all names in its lists. Lacking has the topics that were not copied.
+	WholeCut, Lacking []string     `json:",omitempty"`
+	Restore           pair.Restore `json:",omitzero"` // only while the role is pair.Restoring
 }
 
 // Line is a line of a receipt.
@@ -148,9 +150,13 @@ func Describe(v *View) *Status {
 func (s *Status) describeCopy(v *View) {
 	verdicts := v.verdicts()
 	s.Damaged = verdicts.lacksOldRecords()
-	s.Filling = v.State.Filling || s.Damaged
+	refilling := v.refilling()
+	s.Filling = v.State.Filling || s.Damaged || refilling != nil
 	s.Problems = append(s.Problems, verdicts.sentences(blocksSwitch)...)
 	s.Warnings, s.Notes = verdicts.sentences(needsLook), verdicts.sentences(isCalm)
+	if refilling != nil && !v.State.Filling {
+		add(&s.Notes, refillingText, few(refilling))
+	}
 	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {
 		add(&s.Warnings, "The source has lost records in the last hour. This cluster has saved them to files, and truncated: %s.", few(names))
 	}
@@ -169,10 +175,13 @@ func (s *Status) describeCopy(v *View) {
 		if v.Last != nil {
 			s.Notes = append(s.Notes, notes(v, v.State, v.Last)...)
 		}
+		if names := v.lacking().Tiered; names != nil {
+			add(&s.Notes, tieredRefused, few(names))
+		}
 		return
 	}
 	c := v.Peer.Catalog
-	s.Problems = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c))
+	s.Problems = slices.Concat(s.Problems, mismatches(v.Image, c), sharedIDs(v.Image, v.Peer), harms(v, c), v.describeRevivals())
 	s.Notes = append(s.Notes, notes(v, v.State, c)...)
 	s.Warnings = slices.Concat(s.Warnings, openResources(v, c), v.clockWarning(), v.unprovenWarning())
 	var missing, offline []string
@@ -241,7 +250,10 @@ func Lost(f pair.Fork) int64 { return max(max(f.SourceEnd, 0)-f.End, 0) }
 // Name returns a partition's name for people.
 func Name(img *metadata.Image, p kafka.TopicIDPartition) string { return NameOf(img, p).String() }
 
-const tieredRefused = "Topics with remote.storage.enable=true can't be copied: %s."
+const (
+	tieredRefused = "Topics with remote.storage.enable=true can't be copied: %s."
+	refillingText = "These copies have begun again, and may lack records of any age until they have caught up: %s."
+)
 
 // mismatches returns why a cluster couldn't stand in for its source.
 func mismatches(img *metadata.Image, c *describe.Catalog) (out []string) {
@@ -269,8 +281,6 @@ func mismatches(img *metadata.Image, c *describe.Catalog) (out []string) {
 	for _, t := range c.Topics {
 		if own := img.TopicByID(t.ID); own != nil && own.Len() > len(t.Leaders) {
 			add(&out, "Topic %s has %d partitions here. Add the missing ones on the primary.", t.Name, own.Len())
-		} else if own == nil && keptForGood(img, t.ID) {
-			add(&out, "Topic %s is not copied, because this cluster keeps older logs of it, which may have other records. Copy their -delete directories away, and run highwater undelete --purge here.", t.Name)
 		}
 	}
 	return out

@@ -23,14 +23,20 @@ func (s *Shard) clampToForks() (out []coordinator.Record) {
 		for _, t := range s.offsets.groups[group] {
 			for n, p := range t.all() {
 				o := p.committed
-				if !p.has() || s.isKept(t.name, p) || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
+				if !p.has() || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
 					continue
 				}
-				id := o.topic
-				if named := s.image.Topic(t.name); id.IsZero() && named != nil {
+				id, isKept := o.topic, s.isKept(t.name, p)
+				if isKept {
+					id = s.owner(t.name, &o)
+				} else if named := s.image.Topic(t.name); id.IsZero() && named != nil {
 					id = named.ID
 				}
-				if f := forks.Of(id, n); o.offset > f.End || o.leaderEpoch > int32(f.LastEpoch) {
+				f := forks.Of(id, n)
+				if _, listed := forks[f.TopicIDPartition]; isKept && !listed {
+					continue
+				}
+				if o.offset > f.End || o.leaderEpoch > int32(f.LastEpoch) {
 					o.offset, o.leaderEpoch = min(o.offset, f.End), min(o.leaderEpoch, int32(f.LastEpoch))
 					m.write(&out, t.name, n, &o)
 				}

@@ -46,6 +46,8 @@ type Found struct {
 	Layout
 	Copies   []Copy
 	Answered []kafka.BrokerID // the brokers that know of the deletion, with or without copies
+	// Cut is the time of a promotion's cut that the restoration will apply, in milliseconds, or 0.
+	Cut int64 `json:",omitempty"`
 }
 
 // The errors of ReportOf.

@@ -35,6 +35,10 @@ type Fork struct {
 	// the epoch of the record before them.
 	Rewritten   int64             `json:"Rewritten,omitempty"`
 	SharedEpoch kafka.LeaderEpoch `json:"SharedEpoch,omitempty"`
+	// Incomplete means that the copy had begun again, and has not caught up since.
+	Incomplete bool `json:"Incomplete,omitempty"`
+	// Kept means that the topic was deleted, and kept. Only the coordinators use such a fork.
+	Kept bool `json:"Kept,omitempty"`
 }
 
 // Shared returns the fork as the old primary must see it: where the two logs begin to differ.
@@ -61,6 +65,10 @@ const (
 	Rewinds List = "rewinds"
 	// Cut has a standby.Cutting from the order of a promotion on, for as long as the Receipt lasts.
 	Cut List = "cut"
+	// KeptCuts has a cut.Kept for the last promotion, and for earlier ones that kept topics need.
+	KeptCuts List = "kept-cuts"
+	// Deletions has a Held for each partition whose source has deleted records that the copy has.
+	Deletions List = "deletions"
 )
 
 // pieceBytes is below the 32,767 bytes that a config's value may have.

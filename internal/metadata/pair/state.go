@@ -87,6 +87,9 @@ type State struct {
 
 	Restore Restore `json:"Restore,omitzero"`
 
+	// StoresLists is set by each controller that stores the lists which 0.5.0 doesn't know. A
+	// broker would repeat its command to any other for ever.
+	StoresLists bool `json:"StoresLists,omitempty"`
 	// Lists locates the lists that are not empty. Only Write sets it.
 	Lists map[List]Pieces `json:"Lists,omitempty"`
 }

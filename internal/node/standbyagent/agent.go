@@ -81,6 +81,8 @@ type known struct {
 	since   time.Time                          // of the role, and of the attempt at a switch
 	catalog func() (*describe.Catalog, string) // of image, with its digest
 	failure error                              // of the last command
+	// incomplete returns the partitions in the list of that name.
+	incomplete func() pair.Forks
 	// changed is when the state has last changed, and throughChanged the same for its Through.
 	changed, throughChanged time.Time
 	contact
@@ -98,6 +100,14 @@ type contact struct {
 	stampings     standby.Stampings
 	address       string    // that peer came from
 	chosen        time.Time // when that was chosen, or last had newer metadata
+}
+
+func (k *known) isIncomplete(id kafka.TopicIDPartition) bool {
+	if k.incomplete == nil {
+		return false
+	}
+	_, listed := k.incomplete()[id]
+	return listed
 }
 
 // followed returns the newest point of the source's metadata that this broker knows.
@@ -150,6 +160,7 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 		k.stampings = nil
 	}
 	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ *progress) bool { return image.TopicByID(id.TopicID) == nil })
+	k.incomplete = sync.OnceValue(func() pair.Forks { return pair.Index(standby.IncompleteOf(image).Partitions) })
 	k.state, k.catalog = s, sync.OnceValues(func() (*describe.Catalog, string) {
 		c := standby.CatalogOf(image, a.o.Static)
 		b, _ := json.Marshal(c) // never fails, because quotas are finite
@@ -296,15 +307,15 @@ func (a *Agent) next(k *known) *standby.Command {
 	if v.AwaitsEnds() {
 		v.Peer, v.Unreached = a.askPeer(k, k.address, standby.AskCluster)
 	}
-	a.addReports(k, v, cutReadLimit)
+	a.addReports(k, v, cutReadLimit, v.NeedsKept())
 	v.Failures = a.failures
 	return standby.Next(v)
 }
 
 // addReports adds what the leaders know to a view. Reading their logs ends after a limit.
-func (a *Agent) addReports(k *known, v *standby.View, limit time.Duration) {
-	all := a.gather(k, false)
-	v.Reports, v.Listed, v.OldBrokers = all.Reports, all.Listed, all.OldBrokers
+func (a *Agent) addReports(k *known, v *standby.View, limit time.Duration, withKept bool) {
+	all := a.gather(k, standby.Query{Kept: withKept})
+	v.Take(all)
 	v.Logs = a.logsOf(k, all.Reports, limit)
 }
 

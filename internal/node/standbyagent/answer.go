@@ -28,18 +28,21 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	case standby.AskCurrent:
 		state, err = a.command(&standby.Command{})
 	case standby.AskReceipt:
-		for _, f := range pair.Receipt.Read(k.image) {
+		for _, f := range standby.ReceiptOf(k.image) {
 			out.Receipt = append(out.Receipt, f.Shared())
 		}
+		if cuts := standby.KeptCuts(k.image); cuts != nil && cuts[len(cuts)-1].Epoch == k.state.Promotion.CutEpoch {
+			out.Cut = &cuts[len(cuts)-1]
+		}
 		if slices.ContainsFunc(out.Receipt, func(f pair.Fork) bool { return !f.Certain() }) {
-			out.Reports = a.gather(&k, false).Reports
+			out.Reports = a.gather(&k, standby.Query{}).Reports
 		}
 	case standby.AskBroker:
-		return a.report(&k, q.Details)
+		return a.report(&k, q)
 	case standby.AskLogs:
 		return &standby.Answer{Readings: a.readLogs(q.Logs)}
 	case standby.AskCluster:
-		out = a.gather(&k, false)
+		out = a.gather(&k, standby.Query{})
 	case standby.AskStatus:
 		out = a.status(&k, q.Details)
 	case standby.AskOrder:
@@ -81,19 +84,20 @@ func brokersOn(image *metadata.Image, listener string) (all []describe.Broker) {
 func (a *Agent) status(k *known, details bool) *standby.Answer {
 	v, all := a.view(k), new(standby.Answer)
 	if k.state.Role != pair.None && k.state.Role != pair.Restoring {
-		all = a.gather(k, details)
+		all = a.gather(k, standby.Query{Details: details, Kept: v.NeedsKept()})
 	}
-	v.Reports, v.OldBrokers = all.Reports, all.OldBrokers
+	v.Take(all)
 	s := standby.Describe(v)
 	if v.Peer != nil {
 		s.Problems = append(s.Problems, all.Problems...)
 	}
 	if details && k.state.Role != pair.Fenced && !k.state.PromotedByRestore() {
-		for _, f := range pair.Receipt.Read(k.image) {
+		for _, f := range standby.ReceiptOf(k.image) {
 			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
 		if c := standby.CuttingOf(k.image); c != nil {
 			s.Cut, s.Doubts = c.Sentences(), c.DoubtsAfter(k.state)
+			s.WholeCut, s.Lacking = c.WholeSentences(), slices.Concat(c.Lacking.Absent, c.Lacking.Tiered)
 		}
 	}
 	return &standby.Answer{Status: s, Tails: all.Tails}
@@ -111,7 +115,7 @@ func (a *Agent) OwnStatus() *standby.Status {
 				}
 			}
 		}
-		standby.MarkShrunk(k.image, v.Reports)
+		standby.MarkIncomplete(k.image, v.Reports)
 	}
 	s := standby.Describe(v)
 	s.Warnings = append(s.Warnings, a.storeProblems()...)
@@ -125,7 +129,7 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 	}
 	v, source := a.view(k), a.probe(k, o)
 	v.Peer, v.Unreached = source.peer, source.unreached
-	a.addReports(k, v, planReadLimit)
+	a.addReports(k, v, planReadLimit, true)
 	v.Now = a.o.Now()
 	plan, c := standby.Decide(v, o, a.o.NewID())
 	pairs := c != nil && o.Verb == standby.Follow && !c.State.Kafka

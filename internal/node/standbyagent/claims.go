@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -119,9 +120,10 @@ type claim struct {
 	// next.
 	committed, awaited point
 	thinned            int64
-	// start is the log start that the copy may follow, and nextStart a later one of the source.
-	start     kafka.Offset
-	nextStart point
+	// start is the log start that the copy may follow. held has later ones of the source, and is
+	// immutable.
+	start kafka.Offset
+	held  []pair.Deletion
 }
 
 func (c *claim) commit(highWatermark kafka.Offset) {
@@ -223,15 +225,48 @@ func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start ka
 	}
 	now := c.a.o.Now().UnixMilli() + c.lead.Most
 	c.a.track(idOf(p.Replica), func(x *progress) {
-		if x.claim.nextStart.time <= k.state.Through.Kept {
-			x.claim.start = x.claim.nextStart.offset
-		}
-		if x.claim.start == x.claim.nextStart.offset {
-			x.claim.nextStart = point{now, source}
+		x.claim.hear(p.Log(), source, now)
+		for _, d := range x.claim.held {
+			if d.Heard <= k.state.Through.Kept {
+				x.claim.start = replica.DeletedBelow(p.Log(), d)
+			}
 		}
 		start = min(x.claim.start, source)
 	})
 	return start
+}
+
+// hear notes a log start of the source that is above the copy's.
+func (c *claim) hear(log *storage.Log, source kafka.Offset, now int64) {
+	if n := len(c.held); n > 0 && replica.DeletedBelow(log, c.held[n-1]) == source {
+		return
+	}
+	epoch, _ := log.EpochAt(source - 1)
+	c.held = standby.MergeDeletions(stillHeld(log, c.held, source), []pair.Deletion{{Start: source, Epoch: epoch, Heard: max(now, 1)}})
+}
+
+// stillHeld returns the deletions that apply to a log. The source may have lost some, and then its
+// start is lower.
+func stillHeld(log *storage.Log, all []pair.Deletion, source kafka.Offset) (held []pair.Deletion) {
+	for _, d := range all {
+		d.Start = min(replica.DeletedBelow(log, d), source)
+		if d.Start > log.LogStartOffset() {
+			held = append(held, d)
+		}
+	}
+	return held
+}
+
+// deletionsOf returns standby.Report.Deletions. Coordinators delete their own records again.
+func (a *Agent) deletionsOf(r *replica.Replica, stored []pair.Deletion) []pair.Deletion {
+	if kafka.IsInternalTopic(r.Partition().Topic) {
+		return nil
+	}
+	p, source := a.progressOf(idOf(r)), kafka.Offset(pair.UnknownEnd)
+	if p.heard {
+		source = p.sourceStart
+	}
+	return standby.MergeDeletions(stillHeld(r.Log(), stored, source), stillHeld(r.Log(), p.claim.held, source))
 }
 
 // stableOffsets has the last stable offsets of the compacted logs at a time of the source.
@@ -266,8 +301,12 @@ func (a *Agent) releaseCleaners(k *known) {
 func (a *Agent) StoreClaims() {
 	k := a.snapshot()
 	v := a.view(&k)
-	a.addReports(&k, v, 0)
+	a.addReports(&k, v, 0, false)
 	if c := standby.StoreThrough(v); c != nil {
 		_, _ = a.command(c) // otherwise a cut may be a second earlier
+		v.State.Through = c.State.Through
+	}
+	if c := standby.StoreDeletions(v); c != nil {
+		_, _ = a.command(c) // otherwise the next leader hears of them again, unless the source is lost
 	}
 }

@@ -284,13 +284,17 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 		err := p.Rewind(now, p.at, p.Shared(p.at, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset}))
 		if err == nil {
 			c.a.track(idOf(p.Replica), func(x *progress) { x.truncated = now.UnixMilli() })
+			c.noteIfEmpty(p)
 		}
 		return err
 	}
 	if q.LogStartOffset == p.at.Offset && p.Doubted(p.at) { // the source had no record to compare
-		return p.StartAt(now, p.at, p.at.Offset)
+		return c.startAt(p, p.at.Offset)
 	}
 	p.last = replica.Fetched{HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset}
+	if q.HighWatermark > p.at.Offset {
+		c.noteIfEmpty(p)
+	}
 	config := p.Log().Config()
 	// A gap counts under any cleanup.policy. The source may have compacted the topic under an
 	// earlier policy, or under one that hasn't arrived here.
@@ -307,6 +311,26 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: c.startToFollow(k, p, q.LogStartOffset)})
 }
 
+// noteIfEmpty finds a copy that begins again. An empty log may also be complete, and get new
+// records.
+func (c *Copier) noteIfEmpty(p *part) {
+	end := p.Log().EndOffset()
+	if end > p.Log().LogStartOffset() {
+		return
+	}
+	c.a.track(idOf(p.Replica), func(x *progress) {
+		if wasComplete := x.fill.caughtUp && x.fill.lastEnd == end; !wasComplete {
+			x.fill = fill{begun: true}
+		}
+	})
+}
+
+func (c *Copier) startAt(p *part, start kafka.Offset) error {
+	err := p.StartAt(c.a.o.Now(), p.at, start)
+	c.noteIfEmpty(p)
+	return err
+}
+
 // refresh gives k a catalog that is newer than the last response. Kafka's takes too long to read.
 func (c *Copier) refresh(k *known) bool {
 	if c.refreshed != c.rounds && !k.state.Kafka {
@@ -321,7 +345,8 @@ func (c *Copier) refresh(k *known) bool {
 func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64) (stops bool) {
 	now := c.a.o.Now().UnixMilli()
 	g := standby.Gap{Offset: p.at.Offset, Leaders: standby.Leaders{Source: p.sourceEpoch, Own: p.at.LeaderEpoch}}
-	if gap {
+	// A revived log is old, but was no part of the copy when that was last complete.
+	if gap && !k.isIncomplete(idOf(p.Replica)) {
 		if written, err := p.Log().Health().OldestWrite(); err == nil {
 			g.AllComplete, g.OldestWrite = k.state.Complete, written
 		}
@@ -378,6 +403,8 @@ func (c *Copier) advance(k *known, p *part, sent int64) {
 			x.problem = ""
 		}
 		x.heard, x.sourceEnd, x.startsLater = true, p.last.HighWatermark, log.LogStartOffset() > p.last.LogStart
+		x.sourceStart = p.last.LogStart
+		x.fill.advance(log.EndOffset(), x.sourceEnd)
 		if end := log.EndOffset(); end >= x.sourceEnd {
 			x.evidence.NoteReached(x.sourceEnd, sent)
 			x.complete, x.attempts = sent, 0
@@ -411,5 +438,5 @@ func (c *Copier) restart(k *known, as kafka.BrokerID, p *part) error {
 		c.a.o.Log.Warn("the source has deleted records before they were copied", "partition", tp.String(), "first", p.at.Offset, "last", q.Offset-1)
 	}
 	c.noteThinned(p)
-	return p.StartAt(c.a.o.Now(), p.at, q.Offset)
+	return c.startAt(p, q.Offset)
 }

@@ -53,13 +53,36 @@ func (c *clusterLogs) Review(q *cut.Question) (all []cut.Verdict) {
 	return all
 }
 
-// read asks all leaders, and calls take with the index of each log that was read.
+// Moved changes nothing if it fails, because the cut is found already.
+func (c *clusterLogs) Moved(found *cut.Cut) (all []cut.Moved, unread []string) {
+	q := standby.ReadLogs{Question: cut.Question{Window: found.Window}, Cut: found}
+	c.askLeaders(q, cutlog.HasPositions, func(i int, r standby.LogReading) {
+		if r.Error != "" {
+			unread = append(unread, standby.Name(c.k.image, c.reports[i].TopicIDPartition))
+		}
+		all = append(all, r.Moved)
+	})
+	return all, unread
+}
+
+// read calls take with the index of each log that was read, and leaves the others out.
 func (c *clusterLogs) read(q standby.ReadLogs, logs []cut.Log, take func(int, standby.LogReading)) {
+	wanted := func(topic string) bool { return !q.Review || topic == kafka.TransactionStateTopic }
+	c.askLeaders(q, wanted, func(i int, r standby.LogReading) {
+		if r.Error != "" {
+			c.unread[logs[i].Partition], logs[i].LeftOut = r.Error, true
+		} else {
+			take(i, r)
+		}
+	})
+}
+
+// askLeaders asks about the logs of some topics, and calls take with the index of each.
+func (c *clusterLogs) askLeaders(q standby.ReadLogs, wanted func(topic string) bool, take func(int, standby.LogReading)) {
 	led := map[kafka.BrokerID][]standby.LogToRead{}
 	for i, r := range c.reports {
-		p := logs[i].Partition
-		wanted := !q.Review || p.Topic == kafka.TransactionStateTopic
-		if wanted && r.Epoch != kafka.NoLeaderEpoch && c.unread[p] == "" {
+		p := standby.NameOf(c.k.image, r.TopicIDPartition)
+		if wanted(p.Topic) && r.Epoch != kafka.NoLeaderEpoch && c.unread[p] == "" {
 			led[r.Leader] = append(led[r.Leader], standby.LogToRead{TopicIDPartition: r.TopicIDPartition, Epoch: r.Epoch, Index: i})
 		}
 	}
@@ -74,11 +97,7 @@ func (c *clusterLogs) read(q standby.ReadLogs, logs []cut.Log, take func(int, st
 	})
 	for i, id := range ids {
 		for j, of := range led[id] {
-			if r, l := readings[i][j], &logs[of.Index]; r.Error != "" {
-				c.unread[l.Partition], l.LeftOut = r.Error, true
-			} else {
-				take(of.Index, r)
-			}
+			take(of.Index, readings[i][j])
 		}
 	}
 }
@@ -138,6 +157,10 @@ func (a *Agent) readLog(q *standby.ReadLogs, of standby.LogToRead, deadline time
 	switch leads, epoch := r.Leads(); {
 	case !leads || epoch != of.Epoch:
 		err = errors.New("its leader is changing")
+	case q.Cut != nil:
+		var edit *cutlog.Edit
+		edit, err = reader.Plan(q.Cut)
+		out.Moved = edit.Moved
 	case !q.Review:
 		out.Ends, err = reader.Survey(q.Question.Window)
 	case of.Index < 0 || of.Index >= len(q.Question.Logs):

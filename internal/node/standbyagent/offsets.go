@@ -61,7 +61,7 @@ func (a *Agent) PollOffsets() {
 		}
 		a.trouble(r, err)
 		if err == nil {
-			a.track(idOf(r), func(p *progress) { p.heard, p.complete = true, began })
+			a.track(idOf(r), func(p *progress) { p.heard, p.complete, p.fill = true, began, fill{heard: true} })
 		}
 	}
 }

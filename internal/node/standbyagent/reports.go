@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -20,8 +21,9 @@ import (
 
 // progress is what this broker knows about the source of one partition.
 type progress struct {
-	heard       bool // of sourceEnd
+	heard       bool // of sourceEnd and sourceStart
 	sourceEnd   kafka.Offset
+	sourceStart kafka.Offset
 	startsLater bool
 	truncated   int64
 	throttled   time.Time // when the source last did that
@@ -34,9 +36,33 @@ type progress struct {
 	attempts           int   // that have stopped since it was complete
 	outdated           bool  // it should start again now
 	problem            string
+	fill               fill
 	claim              claim
 	rewrite            rewrite
 }
+
+// fill says whether a copy has caught up since this broker has led it, or since it was last empty.
+type fill struct {
+	begun bool // with an empty log
+	// goal is the first high watermark of the source, if heard is set.
+	heard bool
+	goal  kafka.Offset
+	// lastEnd is where the log has last ended with all that the source had, if caughtUp is set.
+	caughtUp bool
+	lastEnd  kafka.Offset
+}
+
+func (f *fill) advance(end, sourceEnd kafka.Offset) {
+	if !f.heard || sourceEnd < f.goal {
+		f.heard, f.goal = true, sourceEnd
+	}
+	if end >= sourceEnd {
+		f.caughtUp, f.lastEnd = true, end
+	}
+}
+
+// done reports whether the goal is committed, so that each next leader has it.
+func (f fill) done(highWatermark kafka.Offset) bool { return f.heard && highWatermark >= f.goal }
 
 // stop is where a copy has stopped. The pause doubles, because each attempt is saved to a file.
 type stop struct {
@@ -91,6 +117,8 @@ func (a *Agent) reportOf(k *known, r *replica.Replica, end kafka.Offset) standby
 	}
 	out := standby.Report{Outdated: p.outdated, StartsLater: p.startsLater, Truncated: p.truncated, Problem: p.problem}
 	out.Fork = pair.Fork{TopicIDPartition: idOf(r), End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete)}
+	out.Unfilled = !p.fill.done(r.Log().HighWatermark())
+	out.Begun = out.Unfilled && p.fill.begun
 	out.Throttled = a.o.Now().Sub(p.throttled) < time.Minute
 	out.Damaged = slices.ContainsFunc(r.Log().Damage(), func(d segment.Damage) bool { return d.End > r.Log().LogStartOffset() })
 	out.OnlySource = out.Damaged && slices.ContainsFunc(r.Findings(), func(f repair.Finding) bool { return f.OnlyPrimary })
@@ -118,7 +146,7 @@ func (a *Agent) rewind() {
 		if f, ok := rewinds[idOf(s.Replica)]; ok && version == k.state.Version {
 			a.track(f.TopicIDPartition, func(p *progress) {
 				p.outdated, p.stop, p.complete, p.targetAt = false, nil, 0, 0
-				p.claim = claim{}
+				p.claim, p.fill = claim{}, fill{}
 			})
 			if !rewound(s, f) {
 				a.trouble(s.Replica, s.Rewind(a.o.Now(), s.Position, shared(s, f)))
@@ -128,7 +156,7 @@ func (a *Agent) rewind() {
 }
 
 // report describes the partitions that this broker leads.
-func (a *Agent) report(k *known, tails bool) *standby.Answer {
+func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	out, rewinds := &standby.Answer{State: k.state}, pair.Index(pair.Rewinds.Read(k.image))
 	all, version := a.o.Replicas().Standings()
 	if version != k.state.Version {
@@ -139,8 +167,16 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	if k.last != nil {
 		sources = k.last.ByID()
 	}
+	holdsDeletions := k.state.Role == pair.Standby || k.state.Cutting()
+	var stored map[kafka.TopicIDPartition][]pair.Deletion
+	if holdsDeletions {
+		stored = pair.HeldDeletions(k.image)
+	}
 	for _, s := range all {
 		r := a.reportOf(k, s.Replica, s.Offset)
+		if holdsDeletions {
+			r.Deletions = a.deletionsOf(s.Replica, stored[r.TopicIDPartition])
+		}
 		r.Start, r.Level, r.BelowMinISR = s.LogStart, s.Level, s.BelowMinISR
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
 		r.Compacted = s.Log().Compacted()
@@ -166,7 +202,10 @@ func (a *Agent) report(k *known, tails bool) *standby.Answer {
 	problem("reach the peer", k.unreached)
 	problem("take the next step", k.failure)
 	out.Problems = append(out.Problems, a.storeProblems()...)
-	if tails {
+	if q.Kept {
+		out.Kept = new(a.o.Replicas().Kept(kept.Query{}))
+	}
+	if q.Details {
 		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
 		for _, r := range a.o.Replicas().All() {
 			problem("list saved records", storage.SavedTails(r.Log(), func(path string, first, last kafka.Offset) {
@@ -199,15 +238,16 @@ func forkInLog(s replica.Standing, first kafka.LeaderEpoch) *pair.Fork {
 	return &pair.Fork{TopicIDPartition: idOf(s.Replica), End: end, LastEpoch: epoch}
 }
 
-// gather returns a report for each partition, in the order of their names.
-func (a *Agent) gather(k *known, tails bool) *standby.Answer {
+// gather returns a report for each partition, in the order of their names. wanted may ask for
+// Details, and for the Kept topics.
+func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 	ids, q := unfenced(k.image), k.query(standby.AskBroker)
-	q.Details = tails
+	q.Details, q.Kept = wanted.Details, wanted.Kept
 	answers := make([]*standby.Answer, len(ids))
 	a.o.Network.Each(len(ids), func(i int) {
 		var err error
 		if ids[i] == a.o.ID {
-			answers[i] = a.report(k, tails)
+			answers[i] = a.report(k, q)
 		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), standby.ForSize(quick, k.image))); err != nil {
 			answers[i] = &standby.Answer{Problems: []string{fmt.Sprintf("Broker %d doesn't answer: %v.", ids[i], err)}}
 		}
@@ -232,7 +272,7 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
 			r, ok := newest[id]
 			if !ok || r.Epoch < p.LeaderEpoch {
-				r = standby.Report{Epoch: kafka.NoLeaderEpoch, Problem: "no leader answers in this cluster"}
+				r = standby.Report{Epoch: kafka.NoLeaderEpoch, Unfilled: true, Problem: "no leader answers in this cluster"}
 				r.Fork = pair.Fork{TopicIDPartition: id, End: pair.UnknownEnd, SourceEnd: kafka.NoOffset, Complete: k.state.Complete}
 			}
 			if !describe.Local(t.Name) {
@@ -240,6 +280,28 @@ func (a *Agent) gather(k *known, tails bool) *standby.Answer {
 			}
 		}
 	}
-	standby.MarkShrunk(k.image, out.Reports)
+	standby.MarkIncomplete(k.image, out.Reports)
+	if q.Kept {
+		out.Kept, out.Brokers050 = mergeKept(ids, answers)
+	}
 	return out
+}
+
+// mergeKept joins the brokers' kept topics. A broker of 0.5.0 names no copies, but a revival must
+// not wait for it.
+func mergeKept(ids []kafka.BrokerID, answers []*standby.Answer) (all *kept.Report, someAreOld bool) {
+	var reports []kept.Report
+	var old []kafka.BrokerID
+	for i, b := range answers {
+		if b.Kept != nil {
+			reports = append(reports, *b.Kept)
+		} else if b.State.Version != 0 {
+			old = append(old, ids[i])
+		}
+	}
+	all = new(kept.Merge(reports))
+	for i := range all.Topics {
+		all.Topics[i].Answered = append(all.Topics[i].Answered, old...)
+	}
+	return all, old != nil
 }

@@ -1,6 +1,8 @@
 package cutlog
 
 import (
+	"cmp"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/cut"
@@ -11,11 +13,15 @@ import (
 type Edit struct {
 	// From is the offset of the first batch that changes, or the log's end.
 	From kafka.Offset
+	// Moved has the groups whose positions change.
+	Moved cut.Moved
 
 	cut       *cut.Cut
 	partition kafka.TopicPartition
 	// aborted has the offset from which on all of a producer's transactions are aborted.
 	aborted map[kafka.ProducerID]kafka.Offset
+	// values has the new values of the groups' records, by offset. nil drops the record.
+	values map[kafka.Offset][]byte
 }
 
 // beginning is where a transaction begins, as far as a scan has seen.
@@ -27,16 +33,28 @@ type beginning struct {
 // Plan returns what a cut changes in the log. After that change, it returns none.
 func (r Reader) Plan(c *cut.Cut) (*Edit, error) {
 	e := &Edit{From: r.Log.EndOffset(), cut: c, partition: r.Log.Partition(), aborted: map[kafka.ProducerID]kafka.Offset{}}
+	e.partition.Topic = cmp.Or(r.FormerName, e.partition.Topic)
 	open, recent, err := r.transactions(c.Window)
+	from := e.From
 	if err == nil && (recent || kafka.IsInternalTopic(e.partition.Topic)) {
-		err = r.findChanges(e)
+		if from, err = r.offsetAt(c.Since); err == nil {
+			err = r.findChanges(e, from)
+		}
 	}
 	for id, first := range open { // in any order
 		if c.Completes(e.partition, id, first) == nil {
 			e.abortFrom(id, first)
 		}
 	}
-	return e, err
+	if err != nil || !HasPositions(e.partition.Topic) {
+		return e, err
+	}
+	return e, r.findPositions(e, max(min(from, e.FirstAffected()), r.Log.LogStartOffset()))
+}
+
+// HasPositions reports whether a topic says how far groups have come.
+func HasPositions(topic string) bool {
+	return topic == kafka.ConsumerOffsetsTopic || topic == kafka.ShareGroupStateTopic
 }
 
 func (e *Edit) abortFrom(id kafka.ProducerID, offset kafka.Offset) {
@@ -45,15 +63,11 @@ func (e *Edit) abortFrom(id kafka.ProducerID, offset kafka.Offset) {
 	}
 }
 
-func (r Reader) findChanges(e *Edit) error {
-	from, err := r.offsetAt(e.cut.Since)
-	if err != nil {
-		return err
-	}
+func (r Reader) findChanges(e *Edit, from kafka.Offset) error {
 	markers := e.cut.MarkersOf(e.partition)
 	began := map[kafka.ProducerID]beginning{}
 	var mayBeOlder []kafka.ProducerID
-	err = r.scan(from, func(b record.Batch) error {
+	err := r.scan(from, func(b record.Batch) error {
 		id := b.ProducerID()
 		if _, seen := began[id]; b.Transactional() && !seen {
 			began[id] = beginning{b.BaseOffset(), b.BaseSequence() == 0}
@@ -127,10 +141,15 @@ func (e *Edit) change(b record.Batch) (record.Batch, error) {
 			return nil, nil
 		}
 		return AsAbort(b), nil
-	case b.Transactional() || !kafka.IsInternalTopic(e.partition.Topic):
+	case HasPositions(e.partition.Topic):
+		return e.changePositions(b)
+	case b.Transactional() || e.partition.Topic != kafka.TransactionStateTopic:
 		return nil, nil
 	}
-	return Keep(b, e.keeps)
+	return Keep(b, func(rec *record.Record) bool {
+		_, v := TransactionOf(rec)
+		return v == nil || e.cut.KeepsRecord(v)
+	})
 }
 
 // AsAbort returns the abort marker that replaces a control batch, or nil if that commits nothing.
@@ -149,7 +168,22 @@ func Keep(b record.Batch, keeps func(*record.Record) bool) (record.Batch, error)
 	if b.Magic() < 2 {
 		return nil, nil
 	}
-	out := record.NewBuilder(record.OptionsOf(b))
+	dropped := false
+	out, err := rebuild(b, record.OptionsOf(b), func(rec *record.Record) bool {
+		stays := keeps(rec)
+		dropped = dropped || !stays
+		return stays
+	})
+	if !dropped {
+		return nil, err
+	}
+	return out, err
+}
+
+// rebuild returns a batch with the same offsets, and the records that keeps accepts. That function
+// may change them.
+func rebuild(b record.Batch, o record.BatchOptions, keeps func(*record.Record) bool) (record.Batch, error) {
+	out := record.NewBuilder(o)
 	for rec, err := range b.All() {
 		if err != nil {
 			return nil, err
@@ -158,20 +192,9 @@ func Keep(b record.Batch, keeps func(*record.Record) bool) (record.Batch, error)
 			out.AppendRecord(rec)
 		}
 	}
-	if out.Len() == int(b.Count()) {
-		return nil, nil
-	}
 	out.SetLastOffset(b.LastOffset())
 	out.SetMaxTimestamp(b.MaxTimestamp())
 	return out.Build()
-}
-
-func (e *Edit) keeps(rec *record.Record) bool {
-	if e.partition.Topic == kafka.TransactionStateTopic {
-		_, v := TransactionOf(rec)
-		return v == nil || e.cut.KeepsRecord(v)
-	}
-	return e.cut.KeepsOffsets(rec.Timestamp) || !IsProgress(e.partition.Topic, rec)
 }
 
 // IsProgress reports whether a coordinator's record says how far a group has come.

@@ -19,6 +19,8 @@ type Reader struct {
 	Log      *storage.Log
 	Now      func() time.Time
 	Deadline time.Time // zero for none
+	// FormerName is the name that the topic had at the cut, if it may have another now.
+	FormerName string
 }
 
 // offsetAt returns an offset before which no batch is as new as a time.

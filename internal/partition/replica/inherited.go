@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -52,6 +53,9 @@ func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metad
 	if !from.Restoring || p.Recovery != metadata.Recovering {
 		return
 	}
+	if s := r.set.pairing.Load(); s.Role == pair.Standby || s.Cutting() { // the source ends them, or the promotion
+		return
+	}
 	source, planned := from.Awaits(r.set.opts.ID, r.partition.Partition, p)
 	if !planned {
 		source = from.SourceWithin(r.partition.Partition, r.Log().EndOffset(), r.Log().EpochAt)
@@ -59,6 +63,10 @@ func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metad
 	in := &inheritance{restored: &restoredLog{from, source}}
 	if latest, _ := r.Log().LatestEpoch(); latest < p.LeaderEpoch {
 		r.markedIn.Store(int32(p.LeaderEpoch))
+	}
+	r.cutKept(now, from.Topic, p.LeaderEpoch)
+	if r.role.Load().offline != nil {
+		return
 	}
 	if err := r.writeMarkers(now, in, p.LeaderEpoch); err != nil && r.role.Load().offline == nil {
 		r.inherited.Store(in)

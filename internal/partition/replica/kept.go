@@ -13,10 +13,12 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 var errNoKeptLog = errors.New("the topic was restored from this broker's kept log, which is gone; delete the topic and run highwater undelete again to use another copy")
@@ -177,6 +179,8 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 	defer s.changing.Unlock()
 	image := s.Image()
 	report := kept.Report{Broker: s.opts.ID, Offset: image.Provenance().Offset, Retention: safeguard.Of(image).KeepDeleted.Milliseconds()}
+	var cuts []cut.Kept
+	pair.KeptCuts.Decode(image, &cuts)
 	for t := range kept.All(image) {
 		if t.Restoring || q.Name != "" && q.Name != t.Name {
 			continue
@@ -187,6 +191,9 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 		}
 		f := kept.Found{Topic: t}
 		f.Layout, _ = t.Layout(image)
+		if c := cut.KeptFor(cuts, t.Epoch); c != nil && c.Transactions.Time < c.Until {
+			f.Cut = c.Transactions.Time
+		}
 		for _, d := range s.Dirs() {
 			for _, l := range d.Kept().Of(t.ID) {
 				if d.Online() && l.Usable() {

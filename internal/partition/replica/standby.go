@@ -31,6 +31,8 @@ type pairing struct {
 	mode    mode
 	rewinds pair.Forks
 	cut     cut.Cut // of the last promotion
+	// deletions has those that a change of roles has left to the leaders.
+	deletions map[kafka.TopicIDPartition][]pair.Deletion
 }
 
 // Serving reports whether this broker serves clients. Only in a pair can that be false.
@@ -54,6 +56,9 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 	if from != old.from {
 		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
 		pair.Cut.Decode(image, &next.cut)
+		if next.Role != pair.Standby {
+			next.deletions = pair.HeldDeletions(image)
+		}
 	}
 	switch {
 	case next.Role == pair.Standby, next.Role == pair.Restoring:
@@ -111,6 +116,9 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
 			ro.inherited, promoted = p.Promotion.Producer, &ro
 		}
+	}
+	if err == nil && (ro.mode == open || ro.mode == promoting) {
+		err = r.applyDeletionsLocked(p)
 	}
 	if err == nil {
 		err = r.inheritFromSourceLocked(now, promoted)

@@ -77,6 +77,12 @@ func (c Copy) rewrite(now time.Time, p Position, path string, from kafka.Offset,
 		return err
 	}
 	files, _ := c.cutFiles()
+	return appendSaved(files, path, from, p.LeaderEpoch, change, func(batches []byte) error { return c.appendResigned(now, p.LeaderEpoch, batches) })
+}
+
+// appendSaved passes the changed batches of a saved file to write, from an offset on and under a
+// new leader epoch. Then it syncs the log.
+func appendSaved(files storage.CutFiles, path string, from kafka.Offset, epoch kafka.LeaderEpoch, change func(record.Batch) (record.Batch, error), write func([]byte) error) error {
 	var pending []byte
 	err := files.Read(path, func(b record.Batch) error {
 		if b.LastOffset() < from {
@@ -87,20 +93,20 @@ func (c Copy) rewrite(now time.Time, p Position, path string, from kafka.Offset,
 			return err
 		}
 		pending = append(pending, b...)
-		record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(p.LeaderEpoch)
+		record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(epoch)
 		if len(pending) >= rewriteBytes {
-			err = c.appendResigned(now, p.LeaderEpoch, pending)
+			err = write(pending)
 			pending = pending[:0]
 		}
 		return err
 	})
 	if err == nil && len(pending) > 0 {
-		err = c.appendResigned(now, p.LeaderEpoch, pending)
+		err = write(pending)
 	}
 	if err != nil {
 		return err
 	}
-	return c.Log().Flush(c.Log().EndOffset())
+	return files.Log.Flush(files.Log.EndOffset())
 }
 
 // appendResigned appends batches to the log of a replica that has resigned from an epoch, and has

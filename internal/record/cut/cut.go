@@ -60,6 +60,45 @@ type Cut struct {
 	Uncut []kafka.TopicPartition `json:"Uncut,omitempty"`
 	// Aborted counts the transactions that are known to have been committed, and don't stay.
 	Aborted int64 `json:"Aborted,omitempty"`
+	// Starts has the offsets at which the logs start after the cut, unless all of a topic's are 0.
+	// A topic is under its name, and a kept one under its ID. Whoever applies the cut sets it.
+	Starts map[string][]kafka.Offset `json:"Starts,omitempty"`
+}
+
+// StartOf returns the offset at which a partition starts after the cut. id may be zero.
+func (c *Cut) StartOf(id kafka.TopicID, p kafka.TopicPartition) kafka.Offset {
+	starts, isKept := c.Starts[id.String()]
+	if !isKept {
+		starts = c.Starts[p.Topic]
+	}
+	if p.Partition < 0 || int(p.Partition) >= len(starts) {
+		return 0
+	}
+	return starts[p.Partition]
+}
+
+// Moved has the sorted names of the groups whose positions a cut changes.
+type Moved struct {
+	Back []string `json:"Back,omitempty"`
+	// Restarted has those that begin at the start of a partition, because the copy doesn't show
+	// where they were at the cut.
+	Restarted []string `json:"Restarted,omitempty"`
+}
+
+// Kept is a cut for the topics that were deleted at its time. A leader applies it when such a topic
+// is restored.
+type Kept struct {
+	// Epoch is the cut's first leader epoch. It is above those of the topics that it applies to.
+	Epoch kafka.LeaderEpoch `json:"Epoch"`
+	Cut
+}
+
+// KeptFor returns the first cut after the deletion of a topic, or nil. deleted is kept.Topic.Epoch.
+func KeptFor(cuts []Kept, deleted kafka.LeaderEpoch) *Kept {
+	if i := slices.IndexFunc(cuts, func(c Kept) bool { return c.Epoch > deleted }); i >= 0 {
+		return &cuts[i]
+	}
+	return nil
 }
 
 // Bound says which of a producer's commit markers stay.

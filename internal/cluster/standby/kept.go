@@ -1,0 +1,147 @@
+package standby
+
+// This file has what a pair does with the topics that a cluster keeps after their deletion.
+//
+// If the source restores such a topic, the standby revives its kept logs. That is a restoration
+// like any other, except that the source ends the open transactions. The logs may differ from the
+// source's, and find that out by their leader epochs.
+//
+// A promotion can't rewrite kept logs, because they are closed and have no leader. So its cut stays
+// in the list pair.KeptCuts, and the first leader of a restored partition applies it.
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/cluster/describe"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/record/cut"
+)
+
+// Revival has the copies from which a standby revives a topic.
+type Revival struct {
+	kept.Deletion
+	Sources []kept.Source
+}
+
+// Revives reports whether a cluster keeps a topic that a catalog has again.
+func Revives(img *metadata.Image, t describe.Topic) bool {
+	return !t.Tiered && img.TopicByID(t.ID) == nil && kept.Has(img, t.ID)
+}
+
+// NeedsKept reports whether the next step needs View.Kept.
+func (v *View) NeedsKept() bool {
+	if v.State.Role != pair.Standby {
+		return v.State.Role == pair.Promoting
+	}
+	revives := func(t describe.Topic) bool { return Revives(v.Image, t) }
+	return kept.Any(v.Image) && Feeds(v.Peer, v.State) && slices.ContainsFunc(v.Peer.Catalog.Topics, revives)
+}
+
+// revivals plans the revivals for the source's catalog. A topic waits while the only copies of a
+// partition may be on brokers that don't answer, because these would be erased.
+func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.BrokerID) {
+	waiting = map[kafka.TopicID][]kafka.BrokerID{}
+	for _, t := range v.Peer.Catalog.Topics {
+		if !Revives(v.Image, t) {
+			continue
+		}
+		i := slices.IndexFunc(v.Kept, func(f kept.Found) bool { return f.ID == t.ID })
+		if i < 0 || !v.State.StoresLists { // a controller of 0.5.0 would erase the logs
+			waiting[t.ID] = nil
+			continue
+		}
+		f := &v.Kept[i]
+		sources, _ := f.Plan()
+		if away := awaitedBrokers(v.Image, f, sources); away != nil {
+			waiting[t.ID] = away
+		} else {
+			ready = append(ready, Revival{f.Deletion(), sources})
+		}
+	}
+	return ready, waiting
+}
+
+func awaitedBrokers(img *metadata.Image, f *kept.Found, sources []kept.Source) (away []kafka.BrokerID) {
+	for n, s := range sources {
+		mayLoseRecords := s.Missing || f.AtLeast == kept.ForGood && !s.Complete
+		for _, id := range f.Partitions[n].Replicas {
+			if mayLoseRecords && img.Broker(id) != nil && !slices.Contains(f.Answered, id) {
+				away = append(away, id)
+			}
+		}
+	}
+	slices.Sort(away)
+	return slices.Compact(away)
+}
+
+// catalogToCopy returns the source's catalog without the topics that wait.
+func (v *View) catalogToCopy() (*describe.Catalog, []Revival) {
+	ready, waiting := v.revivals()
+	if len(waiting) == 0 {
+		return v.Peer.Catalog, ready
+	}
+	c := *v.Peer.Catalog
+	c.Topics = slices.DeleteFunc(slices.Clone(c.Topics), func(t describe.Topic) bool { _, waits := waiting[t.ID]; return waits })
+	return &c, ready
+}
+
+// describeRevivals names the brokers that topics wait for.
+func (v *View) describeRevivals() (out []string) {
+	_, waiting := v.revivals()
+	for _, t := range v.Peer.Catalog.Topics {
+		const orPurge = "To give those logs up, run highwater undelete --purge here."
+		if away, waits := waiting[t.ID]; away != nil {
+			add(&out, "Topic %s is not copied, because its kept logs may be on brokers %v, which don't answer. Start them. %s", t.Name, away, orPurge)
+		} else if waits && !v.State.StoresLists {
+			add(&out, "Topic %s is not copied, because a controller of Highwater 0.5.0 would erase its kept logs. Finish the upgrade. %s", t.Name, orPurge)
+		}
+	}
+	return out
+}
+
+// KeptCuts decodes the list pair.KeptCuts. The oldest cut comes first.
+func KeptCuts(img *metadata.Image) (cuts []cut.Kept) {
+	pair.KeptCuts.Decode(img, &cuts)
+	return cuts
+}
+
+// keptCutsWith returns that list with one more cut, and without those that no topic needs. The last
+// one always stays, because the former primary may need it.
+func keptCutsWith(img *metadata.Image, next cut.Kept) []cut.Kept {
+	earlier := slices.DeleteFunc(KeptCuts(img), func(c cut.Kept) bool { return c.Epoch >= next.Epoch })
+	needed := map[kafka.LeaderEpoch]bool{}
+	for t := range kept.All(img) {
+		if c := cut.KeptFor(earlier, t.Epoch); c != nil {
+			needed[c.Epoch] = true
+		}
+	}
+	return append(slices.DeleteFunc(earlier, func(c cut.Kept) bool { return !needed[c.Epoch] }), next)
+}
+
+// forKept returns what a kept log needs of a cut.
+func forKept(c *cut.Cut, epoch kafka.LeaderEpoch) cut.Kept {
+	return cut.Kept{Epoch: epoch, Cut: cut.Cut{Window: c.Window, Transactions: c.Transactions, Groups: c.Groups, Bounds: c.Bounds}}
+}
+
+// keptForks returns the receipt's entries for kept topics. Their groups must not be ahead of the
+// logs either, if these are restored.
+func (v *View) keptForks() (forks []pair.Fork) {
+	for _, f := range v.Kept {
+		sources, _ := f.Plan()
+		for n, s := range sources {
+			id := kafka.TopicIDPartition{TopicID: f.ID, Partition: int32(n)}
+			if !s.Missing {
+				forks = append(forks, pair.Fork{TopicIDPartition: id, End: s.End, LastEpoch: s.LastEpoch, SourceEnd: kafka.NoOffset, Kept: true})
+			}
+		}
+	}
+	return forks
+}
+
+// ReceiptOf returns the forks of the last promotion, without those of kept topics.
+func ReceiptOf(img *metadata.Image) []pair.Fork {
+	return slices.DeleteFunc(pair.Receipt.Read(img), func(f pair.Fork) bool { return f.Kept })
+}

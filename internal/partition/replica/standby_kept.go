@@ -1,0 +1,98 @@
+package replica
+
+// This file applies what a change of roles has decided, also to a log that had no leader then.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/cutlog"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record/cut"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// DeletedBelow returns up to which offset a deletion applies to a log. Records that have replaced
+// the deleted ones have a later epoch.
+func DeletedBelow(log *storage.Log, d pair.Deletion) kafka.Offset {
+	if _, end := log.EndOffsetForEpoch(d.Epoch); end != kafka.NoOffset {
+		return min(d.Start, end)
+	}
+	return min(d.Start, log.EndOffset())
+}
+
+// applyDeletionsLocked deletes the records that the former primary had deleted before the cut. Each
+// leader does that, because a log start isn't synced.
+func (r *Replica) applyDeletionsLocked(p *pairing) error {
+	log := r.Log()
+	for _, d := range p.deletions[r.key()] {
+		if d.Heard != 0 { // a controller of 0.5.0 has left it undecided
+			continue
+		}
+		if _, err := log.AdvanceStartOffset(min(DeletedBelow(log, d), log.HighWatermark())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutKept applies a promotion's cut to the log of a topic that was deleted at that time. It must
+// precede the leader's epoch. Like Copy.Cut, it can be repeated after a crash.
+func (r *Replica) cutKept(now time.Time, t kept.Topic, epoch kafka.LeaderEpoch) {
+	var cuts []cut.Kept
+	pair.KeptCuts.Decode(r.set.Image(), &cuts)
+	c := cut.KeptFor(cuts, t.Epoch)
+	if c == nil {
+		return
+	}
+	files := storage.CutFiles{Log: r.Log(), Epoch: c.Epoch}
+	path, edit, err := r.saveKept(now, files, c, t.Name, epoch)
+	if path != "" {
+		r.set.opts.Note("saved records that the promotion takes back", r.partition, fmt.Errorf("they are in %s", path))
+		err = r.step(func(*after) error {
+			err := r.Log().TruncateTo(edit.From, now)
+			r.followHighWatermarkLocked(r.Log(), r.highWatermark.Load())
+			return err
+		})
+		if err == nil {
+			err = appendSaved(files, path, edit.From, epoch, edit.Apply, func(batches []byte) error { return files.Append(batches, epoch, now) })
+		}
+	}
+	switch {
+	case err == nil:
+	case path != "" || vfs.NoSpace(err) || errors.Is(err, storage.ErrFull):
+		r.Fail(fmt.Errorf("apply a promotion's cut to the restored log; if the disk is full, free some space and restart the broker: %w", err))
+	default: // nothing repairs a replica that is offline
+		r.set.opts.Note("restored partition may keep commits that a promotion has aborted in the others", r.partition, err)
+	}
+}
+
+// saveKept saves the end of a restored log, and returns how it changes. path is empty if it
+// doesn't.
+func (r *Replica) saveKept(now time.Time, files storage.CutFiles, c *cut.Kept, name string, epoch kafka.LeaderEpoch) (path string, _ *cutlog.Edit, _ error) {
+	log, savedEnd := r.Log(), kafka.NoOffset
+	err := storage.SavedTails(log, func(path string, _, last kafka.Offset) {
+		if files.Includes(path) {
+			savedEnd = max(savedEnd, last+1)
+		}
+	})
+	// The cut must not judge the transactions that have followed the restoration.
+	last, _ := log.EpochAt(log.EndOffset() - 1)
+	if hasGoneOn := last >= c.Epoch && log.EndOffset() > savedEnd; hasGoneOn || err != nil {
+		return "", nil, err
+	}
+	if err := files.AppendRest(epoch, now); err != nil {
+		return "", nil, err
+	}
+	edit, err := cutlog.Reader{Log: log, Now: func() time.Time { return now }, FormerName: name}.Plan(&c.Cut)
+	if err != nil || edit.From == log.EndOffset() {
+		return "", nil, cmp.Or(err, log.Flush(log.EndOffset()))
+	}
+	path, err = files.SaveSome(max(edit.FirstAffected(), log.LocalStartOffset()), edit.From, edit.Aborts)
+	return path, edit, err
+}
