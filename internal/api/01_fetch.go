@@ -319,13 +319,15 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		out.Records.Release()
 		c.open = append(c.open, fetchWait{rep, out.HighWatermark, epoch, int(p.MaxBytes)})
 		return 0, false
+	case out.Checking:
+		q.Border, c.urgent, more = out.Border, true, true
 	case out.Records.FirstEntryIncomplete:
 		out.Records.Release()
 		more = true
 	case out.Records.Len() > 0:
 		s := recordsPool.Get().(*records)
 		s.Slice, s.from, s.offset = out.Records, rep, p.FetchOffset
-		q.Source, size = s, s.Len()
+		q.Source, q.Border, size = s, out.Border, s.Len()
 		more = size >= left
 	default:
 		out.Records.Release()

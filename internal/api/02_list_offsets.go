@@ -147,7 +147,9 @@ func (b *Broker) listOffset(version int16, reader replica.Reader, topic string, 
 	}
 	out.Offset, out.Timestamp, out.LeaderEpoch = t.Offset, t.Timestamp, int32(t.Epoch)
 	extension.CompactedLog.SetIf(&out.UnknownTags, reader.AnyReplica && rep.Log().Compacted())
-	extension.DoubtedOffsets.SetIf(&out.UnknownTags, reader.Repairing && rep.Log().Health().MayHaveMovedBatch())
+	if reader.Repairing {
+		extension.LogBorder.SetJSON(&out.UnknownTags, rep.Log().Border())
+	}
 	var asked repair.Span
 	if !reader.AnyReplica || !extension.ListedAborts.GetJSON(&p.UnknownTags, &asked) {
 		return nil

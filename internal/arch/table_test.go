@@ -70,7 +70,8 @@ var packages = []row{
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
-	{"internal/partition/logfile", deterministic, ""},
+	{"internal/partition/border", pure, ""},
+	{"internal/partition/logfile", deterministic, "internal/partition/border"},
 	{"internal/partition/producer", deterministic, "internal/record internal/partition/logfile"},
 	{"internal/partition/disk", deterministic, "internal/partition/logfile"},
 	{"internal/partition/segment", deterministic, "internal/partition/disk internal/partition/producer"},
@@ -82,7 +83,7 @@ var packages = []row{
 	{"internal/partition/replication", pure, "internal/schema"},
 	{"internal/record/cut", pure, "internal/schema"},
 	{"internal/partition/cutlog", deterministic, "internal/record/cut internal/partition/storage"},
-	{"internal/partition/repair", pure, "internal/schema"},
+	{"internal/partition/repair", pure, "internal/schema internal/partition/border"},
 	{"internal/partition/tiered", pure, "internal/schema"},
 	{"internal/quorum/raft", pure, "internal/schema"},
 	{"internal/quorum/fork", pure, "internal/schema"},

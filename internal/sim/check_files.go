@@ -472,21 +472,11 @@ func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
 	case b.n.hadFault(tp):
 	case b.n.powerless: // a real process would have ended before it said anything
 		b.n.c.Stats["findings without power"]++
-	case b.n.c.data.mayBeFormerCleanersGap(tp, fmt.Sprint(args...)):
-		b.n.damaged[tp] = batchRotted // its repair must still end with a whole copy
-		b.n.c.w.excuse(formerCleaner)
 	case b.gaps[tp]:
 		b.n.c.w.excuse(unsyncedGap)
 	default:
 		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
 	}
-}
-
-// mayBeFormerCleanersGap reports whether a finding is about a standby's gap in a topic that has
-// stopped being compacted. Only the replicas that were compacted themselves know of that time.
-func (d *partitions) mayBeFormerCleanersGap(tp kafka.TopicPartition, finding string) bool {
-	policyChanges := d.cfg.Files.Policy == onceCompacted || d.cfg.Files.Policy == switching
-	return tp.Topic == topicName && policyChanges && strings.Contains(finding, "the primary cluster has them")
 }
 
 // checkFindings checks what highwater doctor would show, and the files that were set aside.

@@ -28,7 +28,6 @@ const (
 	noCompleteCopy    Excuse = "no copy of a deleted topic is known to be complete"
 
 	healedByOperator Excuse = "it has healed only with an operator"
-	formerCleaner    Excuse = "a standby has taken the gap of a former cleaner for a loss"
 	unsyncedGap      Excuse = "an only replica has gone on after a gap in its unsynced records"
 )
 
@@ -79,7 +78,6 @@ var excuseTerms = map[Excuse]struct {
 	noCompleteCopy:    {endedEarly, 20},
 
 	healedByOperator: {wentOn, 100},
-	formerCleaner:    {wentOn, 200},
 	unsyncedGap:      {wentOn, 100},
 }
 

@@ -83,7 +83,7 @@ func mutantSeeds() []mutantSeed {
 			mutant.Edit{"partition/storage/space.go", `d.missing.end(l.partition) > 0`, `false`}},
 
 		{togetherMildly, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
-			mutant.Edit{"partition/storage/scan.go", `return v.compacted && (!v.sealed ||`, `return false && (!v.sealed ||`}},
+			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
 		{togetherMildly, 1800102462, "PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch",
 			mutant.Edit{"partition/storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`}},
 		{togetherMildly, 1800105243, "PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place",

@@ -69,6 +69,6 @@ var rotMutants = []mutantOf[simulation]{
 		{"partition/scrub/fetch.go", `&& !slices.Contains(r.Others, id) {`, `&& r.Others == nil {`},
 	}, rotted},
 	{"SkipWithoutOperator", "a range is only dropped if it is lost, and on request", []mutant.Edit{
-		{"partition/repair/plan.go", `p.Start = r.commonStart(d)`, `p = Plan{Verdict: Patch, Fill: nothing}`},
+		{"partition/repair/plan.go", `p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err}`, `p = Plan{Verdict: Patch, Fill: nothing}`},
 	}, rotted},
 }

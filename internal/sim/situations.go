@@ -6,6 +6,7 @@ package sim
 
 import (
 	"cmp"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -146,15 +147,18 @@ func (c *controlling) countPreferred(q *kmsg.ElectLeadersRequest) {
 	}
 }
 
-// copiesAgain reports whether a node is copying a partition again.
+// copiesAgain reports whether a node is writing new segments for a damaged log.
 func (n *raftNode) copiesAgain(tp kafka.TopicPartition) (found bool) {
 	if !n.serves() {
 		return false
 	}
+	isNew := func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), logfile.CleanedSuffix) }
 	n.c.inspect(func() error {
 		for _, d := range n.broker.onlineDirs() {
-			_, err := n.disk.Stat(d.Path() + "/" + tp.String() + "/" + logfile.CopyDir)
-			found = found || err == nil
+			if l := d.Log(tp); l != nil && l.Damage() != nil {
+				entries, _ := n.disk.List(d.Path() + "/" + tp.String())
+				found = found || slices.ContainsFunc(entries, isNew)
+			}
 		}
 		return nil
 	})

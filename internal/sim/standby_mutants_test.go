@@ -157,7 +157,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby", "Role == pair.Unknown")
 	f("hole-in-table", "or copies the whole partition again", next, "r.OnlySource && v.allOnline(r)", "false")
 	f("old-gap", "records that were given up earlier come back from the primary", "partition/scrub/repairer.go", "r.searchGaps()", "")
-	f("skipped-gap", "also inside a segment", "partition/storage/scan.go", "followsGap && v.passGap(b.First, b.Pos)", "followsGap")
+	f("skipped-gap", "also inside a segment", "partition/storage/scan_gaps.go", "b.AfterGap() && !b.AfterDamage {", "false {")
 	f("other-source", "a first copy trusts the gaps of only one leader", "cluster/standby/tombstones.go", "g.Leaders == e.emptyUnder", "true")
 	f("former-table", "a gap counts under any cleanup.policy", copier, "gap := hasGap(", "gap := config.Compact && hasGap(")
 	f("former-policy", "a rejoin copies a topic again that was compacted after the fork", orders, "|| wasCompacted(", "|| false && wasCompacted(")

@@ -324,7 +324,7 @@ func (t *tearing) checkHealed(l *tornLog) {
 var tornMutants = []smallMutant{
 	{"TearIsDamage", "a power failure explains a tear", mutant.Edit{tornFile, `return l.crashed &&`, `return false &&`}, runTears},
 	{"TornRangeIsTail", "intact batches after a tear stay", mutant.Edit{tornFile, `|| bad.intactAt < p.size {`, `{`}, runTears},
-	{"TornRangeWaits", "a torn range is given up without an operator", mutant.Edit{"partition/repair/loss.go", `d.Missing || d.Torn`, `d.Missing`}, runTears},
+	{"TornRangeWaits", "a torn range is given up without an operator", mutant.Edit{"partition/repair/loss.go", `q.d.Kind != Corrupt &&`, `q.d.Kind > Torn &&`}, runTears},
 	{"TornVoterVotes", "a voter with a torn log supports only the best log", mutant.Edit{"quorum/raft/torn.go", `if r.torn == nil {`, `if true {`}, tornQuorums["Holder"]},
 	{"TornVoterTrustsOne", "a voter with a torn log waits for all others", mutant.Edit{"quorum/raft/torn.go", `(!heard || compare`, `(heard && compare`}, tornQuorums["Holder"]},
 	{"TornAboveRecoveryPoint", "the recovery point of the metadata log is behind its syncs", mutant.Edit{"partition/storage/recover.go", `case l.whole:`, `case false:`}, tornQuorums["Holder"]},

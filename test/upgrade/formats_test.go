@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/mirror"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -67,6 +68,7 @@ func TestFormats(t *testing.T) {
 		"unreached voter":          pin.JSON[extension.UnreachedVoter](),
 		"accepted loss":            pin.JSON[repair.AcceptedLoss](),
 		"span":                     pin.JSON[repair.Span](),
+		"border":                   pin.JSON[border.Border](),
 		"listed abort":             pin.JSON[repair.ListedAbort](),
 		"remote findings":          pin.JSON[tiered.Findings](),
 		"tiered resume":            pin.JSON[tiered.Resume](),
@@ -155,6 +157,7 @@ func names() map[string]string {
 		"marks since 0.5.0": words(storage.IsMissingMark("00000000000000000005.missing-tail.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
 		"lists since 0.6.0":   words(standby.IncompleteList, pair.Deletions, pair.KeptCuts),
+		"border since 0.6.0":  words(logfile.BorderFile, tagsOf(extension.LogBorder, extension.FetchBorder)),
 		"end of a log":        hex.EncodeToString(logEnd.AppendTo(nil)),
 		"mirror's position":   hex.EncodeToString(position.Record(nil).Extra),
 		"mirror's checkpoint": hex.EncodeToString(mirror.Checkpoint{CopyLog: copyLog}.Record().Extra),

@@ -43,7 +43,9 @@ var (
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	ListedAborts    = field("ListOffsets, partition", 18520)
-	DoubtedOffsets  = field("ListOffsets, partition", 18521)
+	DoubtedOffsets  = field("ListOffsets, partition", 18521) // only 0.5.0 sends it
+	LogBorder       = field("ListOffsets, partition", 18522)
+	FetchBorder     = field("Fetch, partition", 18519)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)
@@ -115,6 +117,9 @@ func field(in string, tag uint32) Field {
 	fields = append(fields, Field{in, tag})
 	return Field{in, tag}
 }
+
+// Tag returns the field's tag, for the codecs of Produce and Fetch.
+func (f Field) Tag() uint32 { return f.tag }
 
 // Set adds the field to a structure's tags, unless value is nil.
 func (f Field) Set(tags *kmsg.Tags, value []byte) {

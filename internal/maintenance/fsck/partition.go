@@ -198,7 +198,7 @@ func (p *partition) list() bool {
 		case name == logfile.LostEpochsFile:
 			p.findings.add(Warning, p.name(name), "leader-epochs", "can't find the remote records of the lost epochs, and may delete them.", "the epoch history of this tiered log may not reach back to its start").
 				Highwater = "restores it from remote storage."
-		case name == logfile.ResumeFile: // a start ignores it if it is damaged
+		case name == logfile.ResumeFile, name == logfile.BorderFile: // a start ignores a damaged one
 		case name == logfile.SegmentListFile:
 			listed = true
 		case storage.IsMissingMark(name):

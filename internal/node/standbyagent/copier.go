@@ -308,7 +308,7 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 	if gap {
 		c.noteThinned(p)
 	}
-	return p.Take(now, p.at, replica.Fetched{Records: q.Records, LogStart: c.startToFollow(k, p, q.LogStartOffset)})
+	return p.Take(now, p.at, replica.Fetched{Records: q.Records, Border: q.Border, LogStart: c.startToFollow(k, p, q.LogStartOffset)})
 }
 
 // noteIfEmpty finds a copy that begins again. An empty log may also be complete, and get new

@@ -204,7 +204,7 @@ func (a *Agent) appendRestored(q *standby.Append) error {
 	case at.Offset != q.End:
 		return fmt.Errorf("its log ends at %d, not at %d", at.Offset, q.End)
 	case q.Admits(at.LogStart, at.Offset):
-		return leader.Take(a.o.Now(), at, replica.Fetched{Records: q.Batches, LogStart: q.Start})
+		return leader.TakeAll(a.o.Now(), at, replica.Fetched{Records: q.Batches, LogStart: q.Start})
 	case len(q.Batches) > 0:
 		return fmt.Errorf("its log starts at %d, not at %d", at.LogStart, q.Start)
 	}

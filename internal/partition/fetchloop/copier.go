@@ -510,7 +510,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		c.truncateDiverging(now, p, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset})
 		return
 	default:
-		err = p.replica.AppendFetched(now, p.asked, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset})
+		err = p.replica.AppendFetched(now, p.asked, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, Border: q.Border})
 		if err == nil {
 			c.charge(now, p, q)
 		}

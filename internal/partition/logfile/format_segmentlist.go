@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"strconv"
 	"strings"
 
@@ -15,7 +14,8 @@ import (
 // and older releases remove it because of its suffix, and so can't leave one that is outdated.
 const SegmentListFile = "highwater-segments" + DeletedSuffix
 
-// CopyDir is a directory in that of a partition, in which the log is being copied again.
+// CopyDir is a directory in that of a partition, in which 0.5.0 and earlier copied the log again. A
+// start removes it.
 const CopyDir = "highwater-copy.tmp"
 
 // ListedSegment is a line of SegmentListFile.
@@ -46,18 +46,14 @@ func EncodeSegmentList(list []ListedSegment) []byte {
 		}
 		b = append(b, '\n')
 	}
-	return fmt.Appendf(b, "%08x\n", crc32.Checksum(b, castagnoli))
+	return withChecksumLine(b)
 }
 
 // DecodeSegmentList is the inverse of EncodeSegmentList.
 func DecodeSegmentList(b []byte) (list []ListedSegment, _ error) {
-	n := max(len(b)-len("01234567\n"), 0)
-	if string(b[n:]) != fmt.Sprintf("%08x\n", crc32.Checksum(b[:n], castagnoli)) {
-		return nil, errors.New("its checksum is wrong")
-	}
-	version, rest, _ := strings.Cut(string(b[:n]), "\n")
-	if version != "0" {
-		return nil, &VersionError{version[:min(len(version), 20)]}
+	rest, err := checkedLines(b)
+	if err != nil {
+		return nil, err
 	}
 	for line := range strings.Lines(rest) {
 		var f [6]string

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/testkit/pin"
 )
 
@@ -14,6 +15,13 @@ func TestFormats(t *testing.T) {
 			Decode: func(b []byte) (Kept, error) { return pin.OK(DecodeKept(b)) },
 		}.Format(),
 		"resume point": pin.Codec[*ResumePoint]{Encode: EncodeResumePoint, Decode: DecodeResumePoint}.Format(),
+		"border": pin.Codec[border.Border]{
+			Encode: EncodeBorder,
+			Decode: DecodeBorder,
+			MakeValid: func(b *border.Border) {
+				b.GivenUp, b.Unchecked = []border.Span{{First: 100, End: 200}}, border.Span{First: 300, End: 400}
+			},
+		}.Format(),
 		"segment list": pin.Codec[[]ListedSegment]{
 			Encode:    EncodeSegmentList,
 			Decode:    DecodeSegmentList,

@@ -55,7 +55,7 @@ func (m *Copy) CopyFrom(from *storage.Log, limit int, buf []byte, now time.Time)
 			return 0, false, buf, nil // the next call starts l again
 		case err != nil:
 		case s.Len() == 0: // compaction has removed everything up to the end
-			err = l.SkipCopyTo(end, now)
+			err = l.SkipCopyTo(end, from.Border().ForCopy(next), now)
 		default:
 			n, err = m.copySlice(from, &s, buf, now)
 		}
@@ -232,6 +232,9 @@ func readInto(l *storage.Log, buf []byte, offset kafka.Offset, limit int, end ka
 // copySlice appends the batches in buf, which were read from the slice s of from.
 func (m *Copy) copySlice(from *storage.Log, s *storage.Slice, buf []byte, now time.Time) (int, error) {
 	l := m.log
+	if done, err := from.CheckGaps(s, now); !done {
+		return 0, err
+	}
 	v, err := record.Validate(buf, &record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: math.MaxInt32})
 	if err != nil {
 		return 0, s.Corrupt("%v", err)
@@ -252,7 +255,7 @@ func (m *Copy) copySlice(from *storage.Log, s *storage.Slice, buf []byte, now ti
 			return 0, err
 		}
 	}
-	if _, err := l.AppendAsFollower(v, now); err != nil {
+	if _, err := l.AppendCopy(v, from.Border().ForCopy(l.EndOffset()), now); err != nil {
 		return 0, err
 	}
 	return len(v.Bytes), nil

@@ -21,7 +21,7 @@ type ListedAbort struct {
 func (q *inquiry) askAborts(lost []Span) (aborts []AbortedTxn, unknown error) {
 	for _, id := range q.Others {
 		for _, s := range lost {
-			listed, err := q.NextAborts(id, Span{s.First, max(s.End, q.d.SegmentEnd)})
+			listed, err := q.NextAborts(id, Span{First: s.First, End: max(s.End, q.d.SegmentEnd)})
 			if err != nil {
 				return nil, &failedFetch{id, err}
 			}

@@ -11,10 +11,10 @@ import (
 func TestSkipAsksForAborts(t *testing.T) {
 	f := func(name string, epoch kafka.LeaderEpoch, err error, want Verdict, aborts int) {
 		t.Helper()
-		lost := Span{5, 6}
+		lost := span(5, 6)
 		r := replicas(func(kafka.Offset) Answer { return Answer{Err: kerr.CorruptMessage, Resume: lost.End} })
 		r.NextAborts = func(_ kafka.BrokerID, s Span) ([]ListedAbort, error) {
-			if s != (Span{5, 9}) {
+			if s != (span(5, 9)) {
 				t.Errorf("%s: it asks for %v, and not for the rest of its segment", name, s)
 			}
 			return []ListedAbort{{AbortedTxn{Producer: 1, First: 2, Marker: 5}, epoch}}, err
@@ -32,7 +32,7 @@ func TestSkipAsksForAborts(t *testing.T) {
 func TestAbortsAcrossLostOffsets(t *testing.T) {
 	f := func(name string, first, marker kafka.Offset, want bool) {
 		t.Helper()
-		e := TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}}
+		e := TxnEvidence{Lost: []Span{span(5, 6), span(10, 11)}}
 		e.AddAborts([]AbortedTxn{{Producer: 1, First: first, Marker: marker}})
 		if added := len(e.Aborted) > 0; added != want {
 			t.Errorf("%s: added is %v, want %v", name, added, want)
@@ -47,7 +47,7 @@ func TestAbortsAcrossLostOffsets(t *testing.T) {
 
 func TestShortestAbortCounts(t *testing.T) {
 	joined, right := AbortedTxn{Producer: 1, First: 2, Marker: 10}, AbortedTxn{Producer: 1, First: 7, Marker: 10}
-	e := TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}}
+	e := TxnEvidence{Lost: []Span{span(5, 6), span(10, 11)}}
 	e.AddAborts([]AbortedTxn{joined, right})
 	if len(e.Aborted) != 1 || e.Aborted[0] != right {
 		t.Errorf("got %v, want only %v", e.Aborted, right)

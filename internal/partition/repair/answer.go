@@ -29,11 +29,8 @@ type Answer struct {
 type Batch struct {
 	First, Last   kafka.Offset
 	Epoch         kafka.LeaderEpoch
-	Records       int32
 	Full          bool // it has a record for each of its offsets
 	Transactional bool
-	Marker        bool
-	Producer      kafka.ProducerID
 	Digest        uint64 // see record.Batch.Digest
 	Bytes         []byte
 	Body          int // the position after the checksum, from which that covers the batch
@@ -92,7 +89,6 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 		if err := r.refuse(id, a, i, offset); err != nil {
 			return a.Batches[:i], err
 		}
-		r.sawPartial = r.sawPartial || !a.Batches[i].Full
 	}
 	if a.Damaged {
 		return a.Batches, lacks(id, "is damaged after offset %d", a.Batches[len(a.Batches)-1].Last)
@@ -117,7 +113,7 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	if same := r.TakesUncommitted() && ok && b.Epoch == own; !same && b.Last >= a.HighWatermark {
 		return fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, b.Last)
 	}
-	if r.contradictsEpochs(id, b) {
+	if r.contradictsEpochs(b) {
 		return final{&otherEpoch{id, b, own}}
 	}
 	return nil

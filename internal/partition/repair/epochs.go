@@ -11,24 +11,16 @@ import (
 
 // contradictsEpochs reports whether a replica's batch can't belong to this log's history.
 //
-// A follower learns of an epoch from the first batch that it gets. So where this log has no batch,
-// the next epoch may have begun earlier than its history says. A batch in the planned range must
-// still match exactly, because a patch doesn't change the history.
-func (r *Replicas) contradictsEpochs(id kafka.BrokerID, b Batch) bool {
+// A follower learns of an epoch from the first batch that it gets. So where this log may have a
+// gap, the next epoch may have begun earlier than its history says.
+func (r *Replicas) contradictsEpochs(b Batch) bool {
 	own, known := r.EpochAt(b.Last)
-	if !known || b.Epoch == own || b.Epoch == kafka.NoLeaderEpoch {
+	if !known || b.Epoch == own || b.Epoch == kafka.NoLeaderEpoch || b.First >= r.End {
 		return false
 	}
-	inRange := b.Last >= r.planned.First && b.First < r.planned.End
-	if b.Epoch < own || inRange || r.OwnBatch == nil {
-		return true
-	}
-	next, err := r.OwnBatch(b.First)
-	if next == nil {
-		return err != nil || id == Primary // two clusters may have forked there
-	}
-	nextEpoch, _ := r.EpochAt(next.Last)
-	return next.First <= b.Last || b.Epoch > nextEpoch
+	next, hasNext := r.EpochAfter(b.Last)
+	mayBeInGap := r.Border.Allows(Span{First: b.Last, End: b.Last + 1})
+	return !(mayBeInGap && hasNext && own < b.Epoch && b.Epoch <= next)
 }
 
 // EpochStart returns where a leader epoch begins within a torn range, or the end of the range. The
@@ -106,8 +98,8 @@ func (r *Replicas) WrongEpoch(d Doubt) (wrong bool, unknown error) {
 		case b.Last == d.Last && b.Epoch == d.Epoch:
 			confirmed = true
 		case b.First > d.Last && !d.WillCompact:
-			was, err := r.WasCompacted(id)
-			compacted, unknown = compacted || was, errors.Join(unknown, err)
+			theirs, _, err := r.BorderOf(id)
+			compacted, unknown = compacted || theirs.MayBeCompacted(d.Last), errors.Join(unknown, err)
 		}
 	}
 	if confirmed && d.Overdue {

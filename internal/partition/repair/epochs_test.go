@@ -19,9 +19,9 @@ func TestWrongEpoch(t *testing.T) {
 	f := func(want string, willCompact bool, others ...string) {
 		t.Helper()
 		r := Replicas{
-			Others:       []kafka.BrokerID{0, 1}[:len(others)],
-			Fetch:        func(id kafka.BrokerID, _ kafka.Offset) Answer { return answers[others[id]] },
-			WasCompacted: func(kafka.BrokerID) (bool, error) { return true, nil },
+			Others:   []kafka.BrokerID{0, 1}[:len(others)],
+			Fetch:    func(id kafka.BrokerID, _ kafka.Offset) Answer { return answers[others[id]] },
+			BorderOf: borderAt(20),
 		}
 		if wrong, unknown := r.WrongEpoch(Doubt{Last: 10, Epoch: 4, Listed: 2, WillCompact: willCompact, Overdue: overdue}); wrong != (want == "wrong") || (unknown != nil) != (want == "unknown") {
 			t.Errorf("%v: got %v, %v, want %s", others, wrong, unknown, want)
@@ -41,39 +41,22 @@ func TestWrongEpoch(t *testing.T) {
 	f("unknown", false, "short", "offline")
 }
 
-// This log is damaged at offset 10, and has copied a gap from 20 to 29. Its epoch 2 begins at 30.
+// This log's epoch 2 begins at offset 30, and its border is at 25.
 func TestEpochBeginsInGap(t *testing.T) {
-	f := func(epoch kafka.LeaderEpoch, begins kafka.Offset, want Verdict) {
+	r := replicas(nil)
+	r.Border.Offset = 25
+	r.EpochAfter = func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 2, true }
+	f := func(epoch kafka.LeaderEpoch, offset kafka.Offset, want bool) {
 		t.Helper()
-		own := func(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
-			return 2 * kafka.LeaderEpoch(min(offset/30, 1)), true
-		}
-		r := replicas(func(offset kafka.Offset) Answer {
-			if offset == 10 {
-				offset++
-			}
-			theirs := batches(offset)
-			theirs[0].Epoch, _ = own(offset)
-			if begins <= offset && offset < 30 {
-				theirs[0].Epoch = epoch
-			}
-			return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
-		})
-		r.Compacted, r.EpochAt = true, own
-		r.OwnBatch = func(offset kafka.Offset) (*Batch, error) {
-			for offset == 10 || 20 <= offset && offset < 30 {
-				offset++
-			}
-			return &batches(offset)[0], nil
-		}
-		if p := r.Plan(Range{Span: Span{10, 11}}); p.Verdict != want {
-			t.Errorf("epoch %d from offset %d: got verdict %d (%v), want %d", epoch, begins, p.Verdict, p.Why, want)
+		if got := r.contradictsEpochs(Batch{First: offset, Last: offset, Epoch: epoch}); got != want {
+			t.Errorf("epoch %d at offset %d: got %v", epoch, offset, got)
 		}
 	}
-	f(1, 25, Copy)
-	f(2, 20, Copy)
-	f(3, 25, Wait)
-	f(2, 19, Wait)
+	f(0, 20, false)
+	f(1, 20, false)
+	f(2, 24, false)
+	f(3, 20, true)
+	f(2, 25, true)
 }
 
 // This log ends with its damage. The other replica's next batch is from a later leader.
@@ -81,8 +64,8 @@ func TestEpochBeginsAfterEnd(t *testing.T) {
 	theirs := batches(20)
 	theirs[0].Epoch = 1
 	r := replicas(func(kafka.Offset) Answer { return Answer{Batches: theirs, HighWatermark: 1000, Next: -1} })
-	r.Compacted, r.HighWatermark = true, 12
-	if p := r.Plan(Range{Span: Span{10, 15}}); p.Verdict != Copy {
+	r.BorderOf, r.HighWatermark, r.End = borderAt(20), 12, 15
+	if p := r.Plan(Range{Span: span(10, 15)}); p.Verdict != TakeCompacted {
 		t.Errorf("got verdict %d (%v)", p.Verdict, p.Why)
 	}
 }

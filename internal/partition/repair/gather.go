@@ -3,35 +3,47 @@ package repair
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"hash/fnv"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 )
 
-// gathered describes all complete batches that any replicas have of a range.
+// gathered describes the batches that any replicas have of a range.
 type gathered struct {
 	fill          Fill
-	from          []kafka.BrokerID
 	size          int64
 	digest        uint64
 	transactional bool
-	lost          []Span
-	why           error // the answers for the last of lost
 	err           error // why the search didn't reach the end of the range
+	search
 }
 
-func (g *gathered) complete() bool { return g.err == nil && g.lost == nil }
+// search is what one pass through a range has found, apart from the batches.
+type search struct {
+	from []kafka.BrokerID
+	// compacted is set if nobody has an offset's record, and a replica's cleaner may be the reason.
+	compacted bool
+	lost      []Span
+	why       error // the answers for the last of lost
+}
+
+// complete reports whether there is a record for every offset that wasn't given up.
+func (g *gathered) complete() bool { return g.err == nil && g.lost == nil && !g.compacted }
 
 func (g *gathered) patch() Plan {
 	return Plan{Verdict: Patch, Holders: g.from, Fill: g.fill, Size: g.size}
 }
 
-func (r *Replicas) gatherAll(d Range) (g gathered) {
-	g.fill, g.err = twice(func(add func(Batch) error) (err error) {
-		g.from, g.lost, g.why, err = r.gather(d.Span, add)
-		return err
+func (q *inquiry) gatherAll() (g gathered) {
+	own := q.Border
+	if q.d.Kind == Replaced { // it may have records that were given up
+		own.GivenUp = nil
+	}
+	g.fill, g.err = twice(func(add func(Batch) error) error {
+		g.search = search{}
+		return q.gather(q.d.Span, own, &g.search, add)
 	}, func(b Batch) {
 		g.size += int64(len(b.Bytes))
 		g.digest += b.Digest
@@ -40,124 +52,128 @@ func (r *Replicas) gatherAll(d Range) (g gathered) {
 	return g
 }
 
-// gather passes batches with a record for every offset of s to add, from any replicas. It leaves
-// out the lost offsets, which all replicas lack for the reason why.
-func (r *Replicas) gather(s Span, add func(Batch) error) (holders []kafka.BrokerID, lost []Span, why, err error) {
+// gather passes the batches of s to add, from any replicas. It leaves out the offsets that own has
+// as given up.
+func (r *Replicas) gather(s Span, own border.Border, found *search, add func(Batch) error) (err error) {
 	floor := s.First // the first batch may begin below the log start
-	for next := max(s.First, r.Start); next < s.End; floor = next {
-		batches, id, err := r.complete(floor, next, s.End)
-		if batches == nil {
-			if !IsFinal(err) || r.Compacted {
-				return nil, nil, nil, err
-			}
-			end, rerr := r.resumption(next, s.End)
-			if rerr != nil {
-				return nil, nil, nil, rerr
-			}
-			lost, why, next = append(lost, Span{next, end}), err, end
+	for next := max(s.First, r.Start); next < s.End && err == nil; floor = next {
+		end := s.End
+		if givenUp, ok := own.NextGivenUp(next); givenUp.Contains(next) {
+			next = givenUp.End
 			continue
+		} else if ok {
+			end = min(end, givenUp.First)
 		}
-		if !slices.Contains(holders, id) {
-			holders = append(holders, id)
-		}
-		for _, b := range batches {
-			if err := add(b); err != nil {
-				return nil, nil, nil, err
-			}
-			next = b.Last + 1
-		}
+		next, err = r.gatherNext(floor, Span{First: next, End: end}, found, add)
 	}
-	return holders, lost, why, nil
+	return err
 }
 
-// errPartial says that the best copy of a batch lacks records. The others aren't lost. But a
-// cleaner was at work, so only a replica with the whole range can repair it.
-var errPartial = errors.New("a compacted copy must have all of these offsets")
-
-// complete returns batches without gaps, from the first replica that has one with offset. They lie
-// in [floor, end).
-func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.BrokerID, error) {
+// gatherNext takes the first offsets of s, and returns the next one. It prefers a replica that has
+// their records to one that has compacted them. If there is neither, they are lost.
+func (r *Replicas) gatherNext(floor kafka.Offset, s Span, found *search, add func(Batch) error) (kafka.Offset, error) {
 	var answers []error
-	var partial error
+	cleaner := kafka.NoBroker
 	for _, id := range r.Others {
-		batches, err := r.read(id, offset)
-		n := 0
-		for next := offset; n < len(batches); n++ {
-			b := batches[n]
-			if b.First > next || b.First < floor || b.Last >= end {
-				break
-			}
-			if !b.Full {
-				partial = fmt.Errorf("%s has compacted the batch at offset %d, and %w", Name(id), b.First, errPartial)
-				break
-			}
-			next = b.Last + 1
-		}
-		if n > 0 {
-			return batches[:n], id, nil
+		batches, err := r.read(id, s.First)
+		if whole := wholeBatches(batches, floor, s); len(whole) > 0 {
+			return whole[len(whole)-1].Last + 1, found.take(id, whole, add)
 		}
 		if len(batches) > 0 {
-			err = lacks(id, "has no record at offset %d", offset)
+			var compacted bool
+			if compacted, err = r.hasCompacted(id, batches[0], s.First); compacted && cleaner == kafka.NoBroker {
+				cleaner = id
+			}
 		}
 		answers = append(answers, err)
 	}
+	found.compacted = found.compacted || cleaner != kafka.NoBroker
 	if !allFinal(answers) {
-		return nil, kafka.NoBroker, joined(answers)
+		return s.First, joined(answers)
 	}
-	if partial != nil {
-		return nil, kafka.NoBroker, partial
+	if cleaner != kafka.NoBroker {
+		c := Cursor{From: cleaner, Next: s.First, floor: floor}
+		err := c.readTo(r, s.End, func(b Batch) error { return found.take(cleaner, []Batch{b}, add) })
+		if IsFinal(err) && c.Next > s.First { // another replica may have the rest
+			err = nil
+		}
+		return c.Next, err
 	}
-	return nil, kafka.NoBroker, final{joined(answers)}
+	end, err := r.resumption(s.First, s.End)
+	found.lost, found.why = append(found.lost, Span{First: s.First, End: end}), joined(answers)
+	return end, err
+}
+
+func (s *search) take(id kafka.BrokerID, batches []Batch, add func(Batch) error) error {
+	if !slices.Contains(s.from, id) {
+		s.from = append(s.from, id)
+	}
+	for _, b := range batches {
+		if err := add(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wholeBatches returns the first batches, as far as they have a record for every offset from the
+// start of s on. They lie in [floor, s.End).
+func wholeBatches(batches []Batch, floor kafka.Offset, s Span) []Batch {
+	next := s.First
+	for i, b := range batches {
+		if !b.Full || b.First > next || b.First < floor || b.Last >= s.End {
+			return batches[:i]
+		}
+		next = b.Last + 1
+	}
+	return batches
+}
+
+// hasCompacted reports whether a cleaner may be the reason why a replica's first batch from an
+// offset on is not whole. The error is final if the replica has answered. Its border is asked for
+// after the batch, because it may rise at any time.
+func (r *Replicas) hasCompacted(id kafka.BrokerID, first Batch, offset kafka.Offset) (bool, error) {
+	theirs, _, err := r.BorderOf(id)
+	if err != nil {
+		return false, &failedFetch{id, err}
+	}
+	isThinned := first.First <= offset && !first.Full
+	hasGap := first.First > offset
+	compacted := isThinned && !theirs.IsGivenUp(offset) || hasGap && theirs.MayBeCompacted(offset)
+	return compacted, lacks(id, "has no record at offset %d", offset)
 }
 
 // holding has the answers to the question who has a whole range, with or without gaps.
 type holding struct {
-	holders  []kafka.BrokerID         // those with batches in the range come first
-	sizes    map[kafka.BrokerID]int64 // of their batches there
-	same     Fill                     // the batches that the range had, if a holder has those
-	refusals []error                  // of the others
-	unknown  error                    // nil if all refusals are final
+	holders  []kafka.BrokerID
+	same     Fill    // the batches that the range had, if a holder has those
+	refusals []error // of the others
+	unknown  error   // nil if all refusals are final
 
-	contradicting *otherEpoch // one of the refusals, or nil
-	// misfit is set if each holder has a batch across an end of the range. Only a copy can take it.
-	misfit error
-	// furthest is the replica that was read the furthest before it refused, up to reached.
-	furthest kafka.BrokerID
-	reached  kafka.Offset
+	contradicting *otherEpoch      // one of the refusals from the ISR, or nil
+	misfits       []kafka.BrokerID // those with a batch across an end of the range
 }
 
-func (r *Replicas) askHolders(d Range) holding {
-	h := holding{sizes: map[kafka.BrokerID]int64{}}
-	var without, misfits []kafka.BrokerID
-	for _, id := range r.Others {
-		same := sameAs{Range: d}
-		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
+func (q *inquiry) askHolders() (h holding) {
+	for _, id := range q.Others {
+		same := sameAs{Range: q.d}
+		fill, err := twice(func(add func(Batch) error) error { return q.copyFrom(id, q.d.Span, add) }, same.add)
 		switch {
-		case err != nil:
-			h.refusals = append(h.refusals, err)
-			if same.next > h.reached {
-				h.furthest, h.reached = id, same.next
-			}
-			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {
-				h.contradicting = e
-			}
-			if errors.Is(err, errMisfit) && !d.MayBeIntact {
-				misfits = append(misfits, id)
-			}
-		case d.MayBeIntact && same.digest == d.LocalDigest: // its batches would change nothing
-		case same.holds():
+		case err == nil && same.holds():
 			return holding{holders: []kafka.BrokerID{id}, same: fill}
-		case same.at == 0:
-			without = append(without, id)
-		default:
-			h.holders, h.sizes[id] = append(h.holders, id), same.at
+		case err == nil:
+			h.holders = append(h.holders, id)
+			continue
+		case errors.Is(err, errMisfit):
+			h.misfits = append(h.misfits, id)
+		}
+		h.refusals = append(h.refusals, err)
+		if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < q.d.End && slices.Contains(q.ISR, id) {
+			h.contradicting = e
 		}
 	}
-	h.holders = append(h.holders, without...)
 	if !allFinal(h.refusals) {
 		h.unknown = joined(h.refusals)
-	} else if h.holders == nil && misfits != nil {
-		h.holders, h.misfit = misfits, joined(h.refusals)
 	}
 	return h
 }
@@ -167,7 +183,6 @@ func (r *Replicas) askHolders(d Range) holding {
 type sameAs struct {
 	Range
 	at      int64
-	next    kafka.Offset // after the last batch
 	differs bool
 	digest  uint64
 }
@@ -175,7 +190,6 @@ type sameAs struct {
 func (s *sameAs) add(b Batch) {
 	s.differs = s.differs || !s.matches(b)
 	s.at, s.digest = s.at+int64(len(b.Bytes)), s.digest+b.Digest
-	s.next = b.Last + 1
 }
 
 func (s *sameAs) matches(b Batch) bool {
@@ -192,7 +206,8 @@ func (s *sameAs) matches(b Batch) bool {
 
 func (s *sameAs) holds() bool {
 	sameDigest := s.Digest != 0 && s.digest == s.Digest
-	return s.at > 0 && s.at == s.Size && (!s.differs || sameDigest)
+	sameBytes := !s.differs && !s.Kind.readable() // its checksums are right, so they prove nothing
+	return s.Kind != Overlapping && s.at > 0 && s.at == s.Size && (sameBytes || sameDigest)
 }
 
 // twice calls read now, and returns a Fill that calls it again and compares the results.

@@ -223,7 +223,7 @@ func (p Plan) WithMarkers(markers []Marker) (Plan, []Marker) {
 	switch {
 	case p.Verdict != GiveUp, loss{spans: p.Lost}.within(p.d.Skip), !slices.ContainsFunc(markers, isGuess):
 		return p, markers
-	case p.Holders != nil: // it does without the marker, which its cleaner may have removed
+	case p.Holders != nil: // it has given these offsets up, and does without the marker
 		return p, slices.DeleteFunc(markers, isGuess)
 	}
 	p.Verdict, p.Why = Lost, fmt.Errorf("%w; %s", p.Why, UnknownOutcome)
@@ -236,7 +236,7 @@ const UnknownOutcome = "a transaction has ended within these offsets, and a skip
 // WithJoin changes the plan for a torn range whose gap may join two transactions. The second
 // one's outcome would count for both, which only an operator may accept. A holder has that gap.
 func (p Plan) WithJoin() Plan {
-	if p.Verdict == GiveUp && p.d.Torn && p.Holders == nil && !(loss{spans: p.Lost}).within(p.d.Skip) {
+	if p.Verdict == GiveUp && p.d.Kind == Torn && p.Holders == nil && !(loss{spans: p.Lost}).within(p.d.Skip) {
 		p.Verdict, p.Why = Lost, fmt.Errorf("%w; %s", p.Why, mayJoin)
 	}
 	return p

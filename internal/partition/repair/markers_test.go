@@ -25,7 +25,7 @@ func TestMarkerSearch(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
-	lost, ended := []Span{{10, 12}}, snapshot{1: -1, 2: -1}
+	lost, ended := []Span{span(10, 12)}, snapshot{1: -1, 2: -1}
 	f("no evidence", TxnEvidence{Lost: lost}, nil, "")
 	f("an empty snapshot", TxnEvidence{Lost: lost, After: snapshot{}}, nil, "")
 	f("both go on", TxnEvidence{Lost: lost, After: snapshot{1: 1, 2: 2}}, nil, "")
@@ -34,6 +34,6 @@ func TestMarkerSearch(t *testing.T) {
 	f("a later abort outweighs the snapshot", TxnEvidence{Lost: lost, After: snapshot{1: -1, 2: 2}, Aborted: []AbortedTxn{{1, 1, 25}}}, nil, "")
 	f("another one was aborted", TxnEvidence{Lost: lost, Aborted: []AbortedTxn{{1, 11, 25}}}, nil, "1:commit@10 ")
 	f("a higher epoch", TxnEvidence{Lost: lost}, []Txn{{Producer: 1, Epoch: 1, First: 15, Last: 15}, {Producer: 2, First: 16, Last: 16}}, "1:commit@11 ")
-	f("after its last record", TxnEvidence{Lost: []Span{{5, 6}, {10, 11}}, After: ended}, []Txn{{Producer: 1, First: 8, Last: 8}}, "2:commit@5 1:commit@10 ")
+	f("after its last record", TxnEvidence{Lost: []Span{span(5, 6), span(10, 11)}, After: ended}, []Txn{{Producer: 1, First: 8, Last: 8}}, "2:commit@5 1:commit@10 ")
 	f("its records are deleted", TxnEvidence{Lost: lost, LogStart: 2, After: ended}, nil, "2:commit@11 ")
 }

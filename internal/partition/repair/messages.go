@@ -25,9 +25,7 @@ type Finding struct {
 	Missing bool `json:"missing,omitzero"`
 	// Unsynced is set for a missing end that had never been synced. The wait for it is limited.
 	Unsynced    bool `json:"unsynced,omitzero"`
-	OnlyPrimary bool `json:"-"` // see Replicas.NeedsPrimary
-	// Passable has the lost offsets that followers skip; see Pass.
-	Passable Span `json:"-"`
+	OnlyPrimary bool `json:"-"` // see Plan.OnlyPrimary
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`

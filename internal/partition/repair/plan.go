@@ -1,30 +1,25 @@
 package repair
 
-// The first row that applies to a range gives its verdict. If a row depends on a replica that
-// doesn't answer, the verdict is Wait. docs/internals/repair.md has the same table.
+// The first row that applies to a range gives its verdict. docs/internals/repair.md has the same
+// table.
 //
-//	   evidence                                                                     verdict
-//	1  Others have the very batches: by their digest, checksums or size.            Patch
-//	2  The range is readable, and no holder has other batches.                      Keep
-//	3  Others have a record for every offset, and the log is gapless from there.    Patch
-//	4  Segments overlap, or others have the offsets only in another leader epoch.   Copy
-//	5  Offsets are lost, and an operator has named them.                            GiveUp
-//	6  Missing or torn offsets are lost, and no cleaner's work can hide there.      GiveUp
-//	7  A source exists, and compaction, gaps or readable bytes rule out a patch.    Copy
-//	8  A segment only differs from the list, and each holder lacks intact records.  Keep
-//	9  Offsets are lost, unless a holder exists and compaction is proven.           Lost
-//	10 Anything else.                                                               Wait
+//	   evidence                                                                    verdict
+//	1  Others have the very batches.                                               Patch
+//	2  Offsets are lost, and an operator has named them, or none is needed.        GiveUp
+//	3  A cleaner may have worked on the range, and there is a donor.               TakeCompacted
+//	4  The ISR has the offsets only in another leader epoch.                       BeginAgain
+//	5  Anything else.                                                              Wait
 //
-// A holder is a replica that reads through the range without an error, with or without gaps. For a
-// source see source.go, and for lost offsets loss.go. If no patch can keep the rest of the range,
-// GiveUp becomes Pass. If a transaction's outcome would be a guess, row 6 gives Lost; see
-// markers.go.
+// The table is frozen. A case that ends in a safe wait with a way out gets no further rule.
+//
+// For row 1 see gather.go, for row 2 loss.go, and for row 3 donor.go. Keep is GiveUp for a readable
+// range that needs no new file, and Lost is Wait for lost offsets. If a transaction's outcome would
+// be a guess, GiveUp becomes Lost; see markers.go.
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -34,33 +29,37 @@ type Verdict int8
 
 // The verdicts.
 const (
-	Wait   Verdict = iota // change nothing, and ask again
-	Lost                  // like Wait, but an operator can give Plan.Lost up
-	Keep                  // take a readable range as it is
-	Patch                 // replace the range with Plan.Fill
-	GiveUp                // like Patch, but Plan.Fill lacks Plan.Lost
-	Pass                  // let followers skip Plan.Lost, so that one of them becomes a source
-	Copy                  // copy the partition again; see CommonSources
+	Wait          Verdict = iota // change nothing, and ask again
+	Lost                         // like Wait, but an operator can give Plan.Lost up
+	Keep                         // take a readable range as it is
+	Patch                        // replace the range with Plan.Fill
+	GiveUp                       // like Patch, but Plan.Fill lacks Plan.Lost
+	TakeCompacted                // replace the log below Plan.Cut with a donor's
+	BeginAgain                   // set the log aside, and copy the leader's
 )
 
 // Plan is the result of asking the other replicas about a Range.
 type Plan struct {
 	Verdict Verdict
 	Holders []kafka.BrokerID // those that can serve the range
-	Source  kafka.BrokerID   // the best one for this range
-	Lost    []Span
-	Aborts  []AbortedTxn // those that other replicas list for Lost
-	Why     error        // the replicas' answers, and the way out
-	Fill    Fill
-	Size    int64 // of the batches of a Patch
-	// Start, if not 0, is an offset in a missing range below which no replica has anything.
-	Start kafka.Offset
+	Why     error            // the replicas' answers, and the way out
+
+	Fill Fill
+	Size int64 // of the batches of Fill
+	// Compacted is set if a cleaner may have removed records from Fill that the range had.
+	Compacted bool
 	// Transactional is set if other replicas have sent records or markers of transactions.
 	Transactional bool
 
-	d           Range
-	sources     []kafka.BrokerID // of a Copy by row 7, the best first
-	onlyPrimary bool             // see NeedsPrimary
+	Lost   []Span
+	Aborts []AbortedTxn // those that other replicas list for Lost
+
+	Donor kafka.BrokerID
+	Cut   kafka.Offset // from here on the log has no gap, and a donor's log needn't be taken
+	// OnlyPrimary is set if a standby waits, because only its primary could be a donor.
+	OnlyPrimary bool
+
+	d Range
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
@@ -73,18 +72,12 @@ var ErrDiffers = errors.New("the other replica's batches changed in the meantime
 // ErrNotRunning stands for the answer of a stopped broker. highwater doctor looks for its text.
 var ErrNotRunning = errors.New("it is not running")
 
-// CopyAgain is the advice for a replica that no patch can make whole.
+// CopyAgain is the advice for a replica that must begin again.
 const CopyAgain = "the node copies the partition again once another replica leads, and the others in the ISR meet min.insync.replicas and highwater.min.insync.racks; " +
 	"if they don't, start their brokers, add a replica, or lower that key until the copy is done"
 
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and then reassign its replicas"
-
-const moveReplica = "back up this replica's directory, and reassign the replica to another broker; records that no other replica has are then only in the backup"
-
-// skipOrMove goes with Lost if a holder exists. After compaction, a skip can show deleted or
-// aborted records.
-const skipOrMove = "skip them only if the topic was never compacted, or no replica is intact; otherwise " + moveReplica
 
 // inquiry has the evidence about one range.
 type inquiry struct {
@@ -92,20 +85,14 @@ type inquiry struct {
 	d    Range
 	all  gathered
 	held holding
-	// gapless is set if any complete batch fits into this log; see isGapless.
-	gapless bool
-	// compaction is set if a cleaner has provably worked on the partition.
-	compaction bool
-	compared   []comparison // with the holders, up to the first source
+	// dense is set if the log had a record for every offset from the range on, except for those
+	// that were given up.
+	dense bool
 }
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
-	if d.Overlaps {
-		why := errors.New("its segment overlaps the next one; stop the node, and restore all segments from one backup")
-		return Plan{Verdict: Copy, Holders: r.Others, Source: r.Leader, Why: why}
-	}
-	if max(d.First, r.Start) >= d.End {
+	if d.Kind != Overlapping && max(d.First, r.Start) >= d.End {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
 	r.planned = d
@@ -113,9 +100,9 @@ func (r *Replicas) Plan(d Range) Plan {
 	p, err := q.decide()
 	if err != nil {
 		p = Plan{Verdict: Wait, Holders: q.held.holders, Why: err}
-		if q.held.holders == nil {
-			p.Start = r.commonStart(d)
-		}
+	}
+	if q.isEmptyOldGap() {
+		p.Holders = nil
 	}
 	p.d = d
 	p.Transactional = p.Verdict != Patch && q.all.transactional
@@ -123,138 +110,67 @@ func (r *Replicas) Plan(d Range) Plan {
 }
 
 // decide goes through the table. An error is the reason for Wait.
-func (q *inquiry) decide() (_ Plan, err error) {
-	if !q.d.MayBeIntact {
-		q.all = q.gatherAll(q.d)
-		if q.gatheredSame() { // row 1
-			return q.all.patch(), nil
-		}
+func (q *inquiry) decide() (Plan, error) {
+	if p, found, err := q.findSame(); found || err != nil { // row 1
+		return p, err
 	}
-	q.held = q.askHolders(q.d)
-	if q.held.same != nil { // row 1
-		return Plan{Verdict: Patch, Holders: q.held.holders, Fill: q.held.same, Size: q.d.Size}, nil
-	}
-	if q.isUncleanedTear() {
-		dense := *q.Replicas
-		dense.Compacted = false
-		return dense.Plan(q.d), nil
-	}
-	if q.d.MayBeIntact {
-		if q.held.holders == nil { // row 2
-			return Plan{Verdict: Keep}, q.held.unknown
-		}
-		q.all = q.gatherAll(q.d)
-	}
-	if q.gapless, err = q.isGapless(); err != nil {
-		return Plan{}, err
-	}
-	if q.gapless && q.all.complete() { // row 3
-		return q.all.patch(), nil
-	}
-	if q.gapless && q.all.err != nil { // a silent replica may have the rest
-		return Plan{}, q.all.err
-	}
-	return q.decideWithoutPatch()
-}
-
-// decideWithoutPatch has the rows from 4 on.
-func (q *inquiry) decideWithoutPatch() (Plan, error) {
 	loss, notLost := q.findLoss()
-	if e, ok := errors.AsType[*otherEpoch](notLost); ok { // row 4
-		why := fmt.Errorf("broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", e.id, CopyAgain)
-		return Plan{Verdict: Copy, Holders: []kafka.BrokerID{e.id}, Source: q.Leader, Why: why}, nil
-	}
-	lost := loss.spans != nil
-	if lost && loss.within(q.d.Skip) { // row 5
+	if notLost == nil && (loss.within(q.d.Skip) || q.needsNoOperator()) { // row 2
 		return q.planLoss(GiveUp, loss), nil
 	}
-	sources, err := q.findSources()
-	if err != nil {
-		return Plan{}, err
-	}
-	hasHolder := q.held.holders != nil
-	// In a gapless log that nobody has compacted, a copy would only hide a loss from the operator.
-	needsCopy := q.compaction || !q.gapless || q.d.MayBeIntact
+	donor, noDonor := q.findDonor()
+	other := q.held.contradicting
 	switch {
-	case lost && q.d.needsNoOperator() && q.lossIsHarmless(loss): // row 6
-		return q.planLoss(GiveUp, loss), nil
-	case sources != nil && needsCopy: // row 7
-		why := errors.New("no replica provably has the same batches; " + CopyAgain)
-		return Plan{Verdict: Copy, Holders: q.held.holders, Source: sources[0], sources: sources, Why: why}, nil
-	case q.isBestCopy(): // row 8
-		return Plan{Verdict: Keep}, q.held.unknown
-	case lost && !hasHolder: // row 9
+	case noDonor == nil: // row 3
+		why := fmt.Errorf("no replica provably has the same batches, so the node takes the compacted part of the log from %s", Name(donor))
+		return Plan{Verdict: TakeCompacted, Holders: q.held.holders, Donor: donor, Cut: max(q.d.End, q.Border.LastGapEnd()), Why: why}, nil
+	case other != nil && q.held.holders == nil && q.held.unknown == nil: // row 4
+		why := fmt.Errorf("broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", other.id, CopyAgain)
+		return Plan{Verdict: BeginAgain, Holders: []kafka.BrokerID{other.id}, Why: why}, nil
+	case notLost == nil && !q.d.Kind.readable():
 		return q.planLoss(Lost, loss), nil
-	case lost && !q.compaction: // row 9
-		loss.why = fmt.Errorf("%w; %s", loss.why, skipOrMove)
-		return q.planLoss(Lost, loss), nil
-	case hasHolder && sources == nil:
-		return Plan{}, cmp.Or(q.held.unknown, q.whyNoSource())
+	case q.mayBeCompacted():
+		return Plan{}, cmp.Or(q.held.unknown, noDonor)
 	}
 	return Plan{}, notLost
 }
 
-// isUncleanedTear reports whether a range of a compacted log is planned as in any other log. A tear
-// destroys the newest batches. If no replica gets past them, no cleaner can have reached them.
-func (q *inquiry) isUncleanedTear() bool {
-	noneGetsPast := q.held.holders == nil && q.held.unknown == nil
-	return q.Compacted && q.d.Torn && noneGetsPast && q.d.First >= q.Cleaned && !q.sawPartial
+// findSame collects the evidence, and returns a patch if others have the very batches. It begins
+// with the proofs that read the least.
+func (q *inquiry) findSame() (_ Plan, found bool, err error) {
+	q.all, q.dense = q.gatherAll(), q.d.First >= q.Border.Limit()
+	if q.gatheredSame() {
+		return q.all.patch(), true, nil
+	}
+	q.held = q.askHolders()
+	if q.held.same != nil {
+		return Plan{Verdict: Patch, Holders: q.held.holders, Fill: q.held.same, Size: q.d.Size}, true, nil
+	}
+	if q.Border, err = q.CheckBorder(q.d.Span); err != nil {
+		return Plan{}, false, err
+	}
+	// The log may never have had the records of an old gap, so its later transaction indexes may
+	// lack them.
+	q.dense = q.d.First >= q.Border.Offset && !(q.d.Kind == OldGap && q.all.transactional)
+	if q.gatheredSame() {
+		return q.all.patch(), true, nil
+	}
+	return Plan{}, false, nil
 }
 
 // gatheredSame reports whether batches with a record for every offset are those that the range had.
-// A range that lacks records is smaller than they are, unless a cleaner has rewritten it. A batch
-// grows when it gets a delete horizon, or is compressed again.
+// An unchecked range would be smaller than they are if it lacked records.
 func (q *inquiry) gatheredSame() bool {
-	switch {
-	case !q.all.complete():
-		return false
-	case q.d.Digest != 0:
-		return q.all.digest == q.d.Digest
-	}
-	return q.d.First >= q.Cleaned && q.all.size == q.d.Size
+	sameDigest := q.d.Digest != 0 && q.all.digest == q.d.Digest
+	sameSize := q.d.First >= q.Border.Offset && !q.d.Kind.readable() && q.d.Size > 0 && q.all.size == q.d.Size
+	return q.all.complete() && q.d.Kind != Overlapping && (q.dense || sameDigest || sameSize)
 }
 
-// isGapless reports whether this log has, or will get, the tombstone and the marker for each
-// gathered record. Without a cleaner of its own, it may still have copied the work of another.
-func (q *inquiry) isGapless() (bool, error) {
-	// Gaps in the range itself may go on in a later damaged one. And the later transaction indexes
-	// were made without batches that the range never had.
-	mayHaveHadGaps := q.d.MayBeIntact || (q.d.Size > 0 && q.all.size > q.d.Size)
-	allFromLeader := slices.Equal(q.all.from, []kafka.BrokerID{q.Leader})
-	switch {
-	case q.d.First < q.Cleaned, mayHaveHadGaps && (q.Compacted || q.all.transactional):
-		return false, nil
-	case q.all.complete() && q.Lagging && !allFromLeader:
-		return false, nil
-	case q.all.complete(): // tombstones and markers come after their records
-		return q.gaplessFrom(q.d.First)
-	case q.Compacted, errors.Is(q.all.err, errPartial):
-		return false, nil
-	case q.all.from == nil && q.held.holders == nil: // there is no record to take
-		return true, nil
-	}
-	return q.gaplessFrom(0)
-}
-
-func (r *Replicas) gaplessFrom(offset kafka.Offset) (bool, error) {
-	if gaps, known := r.Memory.hasGaps[offset]; known {
-		return !gaps, nil
-	}
-	gaps, err := r.HasGaps(offset)
-	if err != nil {
-		return false, err
-	}
-	if r.Memory.hasGaps == nil {
-		r.Memory.hasGaps = map[kafka.Offset]bool{}
-	}
-	r.Memory.hasGaps[offset] = gaps
-	return !gaps, nil
-}
-
-// isBestCopy reports whether a segment that differs from the list should stay. In a compacted log,
-// it may be an old file whose tombstones are gone, so an operator decides.
-func (q *inquiry) isBestCopy() bool {
-	differs := q.d.MayBeIntact && q.d.LocalDigest != 0
-	mayHaveAll := func(c comparison) bool { return c.lacks == NoEnd }
-	return differs && !q.Compacted && !slices.ContainsFunc(q.compared, mayHaveAll)
+// mayBeCompacted reports whether a cleaner may have worked on the range, here or on another
+// replica. Batches of different logs must not be mixed there. A record could return whose tombstone
+// is gone in this log, or stay although its tombstone is gone in the other. The same goes for a range
+// whose neighbors may have wrong offsets.
+func (q *inquiry) mayBeCompacted() bool {
+	misplaced := q.d.Kind == Overlapping || q.held.holders == nil && q.held.misfits != nil
+	return !q.dense || q.all.compacted || misplaced
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
@@ -22,17 +23,25 @@ func batches(offsets ...kafka.Offset) (all []Batch) {
 	return all
 }
 
+func span(first, end kafka.Offset) Span { return Span{First: first, End: end} }
+
+// replicas returns a log without gaps, whose other replicas have none either.
 func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
-	return &Replicas{
-		Others: []kafka.BrokerID{2}, HighWatermark: 1000, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true },
-		Fetch: func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
-		ISR:   []kafka.BrokerID{2, 3}, Memory: new(Memory),
-		WasCompacted:  func(kafka.BrokerID) (bool, error) { return false, nil },
-		DoubtsOffsets: func(kafka.BrokerID) bool { return false },
-		NextAborts:    func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
-		HasGaps:       func(kafka.Offset) (bool, error) { return false, nil },
-		OwnBatch:      func(kafka.Offset) (*Batch, error) { return nil, nil },
+	r := &Replicas{
+		Others: []kafka.BrokerID{2}, ISR: []kafka.BrokerID{2, 3}, HighWatermark: 1000, End: NoEnd,
+		EpochAt:    func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true },
+		EpochAfter: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, false },
+		Fetch:      func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
+		StartOf:    func(kafka.BrokerID) (kafka.Offset, error) { return 0, nil },
+		BorderOf:   borderAt(0),
+		NextAborts: func(kafka.BrokerID, Span) ([]ListedAbort, error) { return nil, nil },
 	}
+	r.CheckBorder = func(Span) (border.Border, error) { return r.Border, nil }
+	return r
+}
+
+func borderAt(offset kafka.Offset) func(kafka.BrokerID) (border.Border, bool, error) {
+	return func(kafka.BrokerID) (border.Border, bool, error) { return border.Border{Offset: offset}, true, nil }
 }
 
 // untrusted has first answers for the offsets 0 to 2, after which a whole copy must be refused. The
@@ -47,7 +56,7 @@ var untrusted = map[string]Answer{
 func whole(first Answer) error {
 	return replicas(func(offset kafka.Offset) Answer {
 		return map[bool]Answer{true: first, false: {Batches: batches(2), HighWatermark: first.HighWatermark, Next: -1}}[offset == 0]
-	}).copyFrom(2, Span{0, 3}, func(Batch) error { return nil })
+	}).copyFrom(2, span(0, 3), func(Batch) error { return nil })
 }
 
 func refuses(name string, _ uint64) error {
@@ -74,7 +83,7 @@ func TestUncommittedNeedsOwnEpoch(t *testing.T) {
 		t.Helper()
 		r := replicas(func(offset kafka.Offset) Answer { return Answer{Batches: batches(offset), Next: -1} })
 		r.Leads, r.EpochAt = true, func(kafka.Offset) (kafka.LeaderEpoch, bool) { return own, known }
-		if p := r.Plan(Range{Span: Span{10, 12}}); p.Verdict != want {
+		if p := r.Plan(Range{Span: span(10, 12)}); p.Verdict != want {
 			t.Errorf("epoch %d, known %v: got verdict %d (%v), want %d", own, known, p.Verdict, p.Why, want)
 		}
 	}
@@ -100,10 +109,10 @@ func keepsHeld(name string) error {
 		theirs[0].Full = c.full
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	})
-	for _, thinned := range []bool{false, true} {
-		r.Memory = new(Memory)
-		r.HasGaps = func(kafka.Offset) (bool, error) { return thinned, nil }
-		for _, s := range r.Plan(Range{Span: Span{10, 900}, Missing: true}).Lost {
+	r.BorderOf = borderAt(900)
+	for _, own := range []kafka.Offset{0, 900} {
+		r.Border = border.Border{Offset: own}
+		for _, s := range r.Plan(Range{Span: span(10, 900), Kind: Missing}).Lost {
 			if s.First <= c.offset && c.offset < s.End {
 				return fmt.Errorf("%v is lost, but a replica has offset %d", s, c.offset)
 			}
@@ -125,6 +134,7 @@ func TestHeldBatchIsNoLoss(t *testing.T) {
 func TestUnevenCompaction(t *testing.T) {
 	r := replicas(nil)
 	r.Others = []kafka.BrokerID{2, 3}
+	r.BorderOf = borderAt(14)
 	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 		if from == 2 && offset > 10 && offset < 14 {
 			offset = 14
@@ -133,49 +143,66 @@ func TestUnevenCompaction(t *testing.T) {
 		theirs[0].Full = offset != 10
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	}
-	if p := r.Plan(Range{Span: Span{10, 14}, Missing: true}); p.Verdict != Copy || p.Lost != nil {
+	if p := r.Plan(Range{Span: span(10, 14), Kind: Missing}); p.Verdict != TakeCompacted || p.Lost != nil {
 		t.Errorf("got verdict %d (%v), and %v is lost", p.Verdict, p.Why, p.Lost)
 	}
 }
 
-// TestHoldersLackDifferentRecords damages the only replica that no cleaner has touched, in a topic
-// that is no longer compacted. Both others lack offset 11, and each lacks one more.
-func TestHoldersLackDifferentRecords(t *testing.T) {
-	f := func(compacted bool, unknown error, want Verdict) {
+// TestWhyOthersLackAnOffset damages a log without gaps. Both others lack offset 11, and only their
+// borders say why.
+func TestWhyOthersLackAnOffset(t *testing.T) {
+	f := func(theirs border.Border, unknown error, kind Kind, want Verdict) {
 		t.Helper()
-		r := replicas(nil)
-		r.Others = []kafka.BrokerID{2, 3}
-		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return compacted, unknown }
-		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
-			for offset == 11 || offset == 10+kafka.Offset(from) {
+		r := replicas(func(offset kafka.Offset) Answer {
+			if offset == 11 {
 				offset++
 			}
 			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
-		}
-		for _, missing := range []bool{false, true} {
-			if missing && want == Lost {
-				want = GiveUp
-			}
-			if p := r.Plan(Range{Span: Span{10, 15}, Missing: missing}); p.Verdict != want {
-				t.Errorf("compacted %v (%v), missing %v: got verdict %d (%v), want %d", compacted, unknown, missing, p.Verdict, p.Why, want)
-			}
+		})
+		r.Others = []kafka.BrokerID{2, 3}
+		r.BorderOf = func(kafka.BrokerID) (border.Border, bool, error) { return theirs, true, unknown }
+		if p := r.Plan(Range{Span: span(10, 15), Kind: kind}); p.Verdict != want {
+			t.Errorf("%+v (%v), kind %d: got verdict %d (%v), want %d", theirs, unknown, kind, p.Verdict, p.Why, want)
 		}
 	}
-	f(true, nil, Copy)
-	f(false, errors.New("timeout"), Wait)
-	f(false, nil, Lost)
+	givenUp := []Span{span(11, 12)}
+	for _, kind := range []Kind{Corrupt, Torn, Missing} {
+		f(border.Border{Offset: 12}, nil, kind, TakeCompacted)
+		f(border.Border{Unchecked: span(0, 12)}, nil, kind, TakeCompacted)
+		f(border.Border{}, errors.New("timeout"), kind, Wait)
+	}
+	f(border.Border{Offset: 11, GivenUp: givenUp}, nil, Corrupt, Lost)
+	f(border.Border{Offset: 20, GivenUp: givenUp}, nil, Corrupt, Lost)
+	f(border.Border{GivenUp: givenUp}, nil, Missing, GiveUp)
+	f(border.Border{GivenUp: givenUp}, nil, Torn, GiveUp)
+	f(border.Border{GivenUp: givenUp}, nil, Differing, Keep)
+}
+
+// TestOwnGapsAreNoLoss has a range with offsets that this log had given up before its damage.
+func TestOwnGapsAreNoLoss(t *testing.T) {
+	r := replicas(func(offset kafka.Offset) Answer {
+		if offset == 11 {
+			offset++
+		}
+		return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+	})
+	r.Border.GivenUp = []Span{span(11, 12)}
+	for kind, want := range map[Kind]Verdict{Corrupt: Patch, Differing: Patch, Replaced: Keep} {
+		if p := r.Plan(Range{Span: span(10, 15), Kind: kind}); p.Verdict != want {
+			t.Errorf("kind %d: got verdict %d (%v), want %d", kind, p.Verdict, p.Why, want)
+		}
+	}
 }
 
 func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
-		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", "a.Next\n\tif c.Next < end {", "a.Next\n\tif false {"}}},
+		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", "}\n\tif c.Next < end {", "}\n\tif false {"}}},
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
-		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `if partial != nil {`, `if false {`}}},
+		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `compacted := isThinned && !theirs.IsGivenUp(offset) || hasGap &&`, `compacted := false && isThinned && hasGap &&`}}},
 		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/search.go", `batches[0].Last < s.End {`, `batches[0].Last <= try {`}}},
 		{Name: "GuessDamageEnd", Rule: "a search goes on where the damage ends", Edits: []mutant.Edit{{"partition/repair/search.go", `case a.Resume > try:`, `case false:`}}},
-		{Name: "ProbeOnlyEnds", Rule: "the middle of a compacted range is searched", Edits: []mutant.Edit{{"partition/repair/search.go", `return first < s.End, err`, `return first < 0, err`}}},
 	}, func(name string, seed uint64) error {
 		if _, ok := heldBetween[name]; ok {
 			return keepsBetween(name)
@@ -196,7 +223,7 @@ func TestLostSpans(t *testing.T) {
 				return Answer{Err: kerr.CorruptMessage}
 			}
 			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
-		}).Plan(Range{Span: Span{10, 900}})
+		}).Plan(Range{Span: span(10, 900)})
 		if got := fmt.Sprint(p.Lost); p.Verdict != Lost || got != want {
 			t.Errorf("got verdict %d with %s, want %s", p.Verdict, got, want)
 		}
@@ -206,26 +233,28 @@ func TestLostSpans(t *testing.T) {
 	f(func(kafka.Offset) bool { return true }, "[{10 900}]")
 }
 
-// TestLostCompacted tests that a compacted range is lost only if no replica has a part of it.
+// TestLostCompacted tests that a part of a compacted range is only given up on request.
 func TestLostCompacted(t *testing.T) {
-	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, want Verdict) {
+	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, corrupt, missing Verdict) {
 		t.Helper()
 		r := replicas(nil)
-		r.Others, r.Compacted, r.Cleaned = []kafka.BrokerID{2, 3}, true, 900
+		r.Others, r.Border.Offset = []kafka.BrokerID{2, 3}, 900
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if damaged(from, offset) {
 				return Answer{Err: kerr.CorruptMessage}
 			}
 			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
 		}
-		if p := r.Plan(Range{Span: Span{10, 900}}); p.Verdict != want {
-			t.Errorf("%s: got verdict %d (%v), want %d", name, p.Verdict, p.Why, want)
+		for kind, want := range map[Kind]Verdict{Corrupt: corrupt, Missing: missing} {
+			if p := r.Plan(Range{Span: span(10, 900), Kind: kind}); p.Verdict != want {
+				t.Errorf("%s, kind %d: got verdict %d (%v), want %d", name, kind, p.Verdict, p.Why, want)
+			}
 		}
 	}
-	f("all of it", func(kafka.BrokerID, kafka.Offset) bool { return true }, Lost)
-	f("other places", func(id kafka.BrokerID, o kafka.Offset) bool { return o == 10*kafka.Offset(id) }, Wait)
-	f("its beginning", func(_ kafka.BrokerID, o kafka.Offset) bool { return o <= 500 }, Wait)
-	f("its end", func(_ kafka.BrokerID, o kafka.Offset) bool { return o >= 500 }, Wait)
+	f("all of it", func(kafka.BrokerID, kafka.Offset) bool { return true }, Lost, GiveUp)
+	f("other places", func(id kafka.BrokerID, o kafka.Offset) bool { return o == 10*kafka.Offset(id) }, Wait, Wait)
+	f("its beginning", func(_ kafka.BrokerID, o kafka.Offset) bool { return o <= 500 }, Lost, Lost)
+	f("its end", func(_ kafka.BrokerID, o kafka.Offset) bool { return o >= 500 }, Lost, Lost)
 }
 
 // TestWrongHistory lets the other replica's batch contradict this log's leader epochs. It must not
@@ -234,9 +263,13 @@ func TestWrongHistory(t *testing.T) {
 	theirs := batches(10)
 	theirs[0].Epoch = 1
 	r := replicas(func(kafka.Offset) Answer { return Answer{Batches: theirs, HighWatermark: 1000, Next: -1} })
-	d := Range{Span: Span{10, 11}, Size: 5, Bytes: func(_ int64, n int) []byte { return make([]byte, n) }}
-	if p := r.Plan(d); p.Verdict != Copy || len(p.Holders) != 1 {
+	d := Range{Span: span(10, 11), Size: 5, Bytes: func(_ int64, n int) []byte { return make([]byte, n) }}
+	if p := r.Plan(d); p.Verdict != BeginAgain || len(p.Holders) != 1 {
 		t.Errorf("got verdict %d (%v) with the holders %v", p.Verdict, p.Why, p.Holders)
+	}
+	r.ISR = nil // it may have diverged
+	if p := r.Plan(d); p.Verdict != Wait {
+		t.Errorf("a replica outside the ISR causes verdict %d (%v)", p.Verdict, p.Why)
 	}
 }
 
@@ -248,9 +281,9 @@ func TestSameSizeBelowCleanedOffset(t *testing.T) {
 		theirs[0].Body = 4
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	})
-	d := Range{Span: Span{10, 12}, Size: 10, Bytes: func(_ int64, n int) []byte { return bytes.Repeat([]byte{7}, n) }}
-	for cleaned, want := range map[kafka.Offset]Verdict{-1: Patch, 10: Patch, 11: Copy, 12: Copy} {
-		r.Compacted, r.Cleaned = true, cleaned
+	d := Range{Span: span(10, 12), Size: 10, Bytes: func(_ int64, n int) []byte { return bytes.Repeat([]byte{7}, n) }}
+	for cleaned, want := range map[kafka.Offset]Verdict{0: Patch, 10: Patch, 11: TakeCompacted, 12: TakeCompacted} {
+		r.Border = border.Border{Offset: cleaned, Unchecked: span(0, 1000)}
 		if r.Plan(d).Verdict != want {
 			t.Errorf("cleaned up to %d: got verdict %d, want %d", cleaned, r.Plan(d).Verdict, want)
 		}
@@ -274,8 +307,10 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 					change(&theirs[0])
 					return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 				})
-				r.Compacted = compacted
-				if r.Plan(Range{Span: Span{10, 12}, Size: 10, Bytes: func(int64, int) []byte { return nil }}).Verdict == Lost {
+				if compacted {
+					r.Border.Offset = 12
+				}
+				if r.Plan(Range{Span: span(10, 12), Size: 10, Bytes: func(int64, int) []byte { return nil }}).Verdict == Lost {
 					t.Errorf("%s, compacted %v: lost if fetch %d of %d fails", name, compacted, failing/2, calls)
 				}
 			}
@@ -286,56 +321,42 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 	f("thinned", func(b *Batch) { b.Full = false })
 }
 
-// This log has gaps, and no replica says that it was compacted. Broker 2 lacks the offsets 11 and
-// 12, and broker 3 only 12.
-func TestSmallerHolderBesideGaps(t *testing.T) {
-	type situation struct {
-		size                   int64 // of the range
-		down, lagging, partial bool
-	}
-	f := func(c situation, want Verdict) {
+// Both logs have compacted the range 10 to 13, and broker 2 leads.
+func TestDonors(t *testing.T) {
+	const wait = kafka.NoBroker
+	f := func(name string, change func(*Replicas), want kafka.BrokerID) {
 		t.Helper()
-		r := replicas(nil)
-		r.Others, r.Leader, r.Lagging = []kafka.BrokerID{2, 3}, 2, c.lagging
-		r.HasGaps = func(kafka.Offset) (bool, error) { return true, nil }
-		if c.down {
-			r.ISR = []kafka.BrokerID{2}
-		}
-		r.WasCompacted = func(kafka.BrokerID) (bool, error) { return false, nil }
-		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
-			if from == 3 && c.down {
-				return Answer{Err: errors.New("timeout")}
+		r := replicas(func(offset kafka.Offset) Answer {
+			if offset == 11 {
+				offset++
 			}
-			if offset == 12 || from == 2 && offset == 11 {
-				offset = 13
-			}
-			theirs := batches(offset)
-			theirs[0].Full = !c.partial || offset != 13
-			return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
-		}
-		if p := r.Plan(Range{Span: Span{10, 14}, Size: c.size, Bytes: func(int64, int) []byte { return nil }}); p.Verdict != want || (want == Copy && !c.down && p.Source != 3) {
-			t.Errorf("%+v: got verdict %d (%v), want %d", c, p.Verdict, p.Why, want)
+			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+		})
+		r.Others, r.Leader, r.BorderOf = []kafka.BrokerID{2, 3}, 2, borderAt(20)
+		r.Border = border.Border{Offset: 20, GivenUp: []Span{span(30, 31)}}
+		change(r)
+		p := r.Plan(Range{Span: span(10, 14)})
+		if want == wait && p.Verdict != Wait || want != wait && (p.Verdict != TakeCompacted || p.Donor != want || p.Cut != 31) {
+			t.Errorf("%s: got verdict %d (%v) with donor %d and cut %d", name, p.Verdict, p.Why, p.Donor, p.Cut)
 		}
 	}
-	f(situation{size: 15}, Copy)
-	f(situation{size: 15, down: true}, Wait)
-	f(situation{size: 10, down: true}, Copy)
-	f(situation{size: 15, down: true, partial: true}, Copy)
-	f(situation{size: 15, lagging: true}, Copy)
-}
-
-func TestSourceThatDoubtsItsOffsets(t *testing.T) {
-	f := func(other comparison, want kafka.BrokerID) {
-		t.Helper()
-		q := inquiry{Replicas: replicas(nil)}
-		q.DoubtsOffsets = func(id kafka.BrokerID) bool { return id == 2 }
-		q.Memory.sources = map[kafka.BrokerID]comparison{3: other}
-		sources := []kafka.BrokerID{2, 3}
-		q.sortSources(sources)
-		if sources[0] != want {
-			t.Errorf("broker 3 lacks %d records, and the sources are %v, want %d first", other.lacking, sources, want)
+	fails := func(r *Replicas, id kafka.BrokerID, from kafka.Offset, err error) {
+		fetch := r.Fetch
+		r.Fetch = func(asked kafka.BrokerID, offset kafka.Offset) Answer {
+			if asked == id && offset >= from {
+				return Answer{Err: err}
+			}
+			return fetch(asked, offset)
 		}
 	}
-	f(comparison{}, 3)
-	f(comparison{lacking: 1}, 2)
+	timeout := errors.New("timeout")
+	isKafka := func(kafka.BrokerID) (border.Border, bool, error) { return border.Border{Offset: NoEnd}, false, nil }
+	f("the leader comes first", func(*Replicas) {}, 2)
+	f("it is not in sync", func(r *Replicas) { r.ISR = []kafka.BrokerID{3} }, 3)
+	f("it is silent", func(r *Replicas) { fails(r, 2, 0, timeout) }, 3)
+	f("it is silent, and this log lags", func(r *Replicas) { fails(r, 2, 0, timeout); r.Lagging = true }, wait)
+	f("it is silent, and the other runs Kafka", func(r *Replicas) { fails(r, 2, 0, timeout); r.BorderOf = isKafka }, wait)
+	f("both run Kafka", func(r *Replicas) { r.BorderOf = isKafka }, 2)
+	f("it is damaged elsewhere", func(r *Replicas) { fails(r, 2, 17, kerr.CorruptMessage); r.Refused = Refusals{2: 17} }, 3)
+	f("that has been repaired", func(r *Replicas) { r.Refused = Refusals{2: 17} }, 2)
 }

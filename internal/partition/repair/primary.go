@@ -4,6 +4,7 @@ package repair
 // is one more replica. It is far away, and is only asked if the standby's own replicas can't help.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,28 +26,19 @@ func Name(id kafka.BrokerID) string {
 
 var errOnlyPrimary = errors.New("only the primary cluster has an intact log, so the standby copies the whole partition from there again once the brokers and log directories of all its replicas are online")
 
-// PlanOnStandby is Plan for a log whose Fetch also reaches Primary.
+// PlanOnStandby is Plan for a log whose Fetch also reaches Primary. That is no donor for a single
+// replica, because its cleaner has seen records that the standby may never get.
 func (r *Replicas) PlanOnStandby(d Range) Plan {
-	if p := r.Plan(d); p.Verdict == Patch || p.Verdict == Copy {
+	if p := r.Plan(d); p.Verdict == Patch || p.Verdict == TakeCompacted || p.Verdict == BeginAgain {
 		return p
 	}
-	p := r.withPrimary().Plan(d)
-	if p.Verdict == Copy && p.Source == Primary { // a single replica can't do that
-		return Plan{Verdict: Wait, onlyPrimary: true, Why: errOnlyPrimary, Transactional: p.Transactional, d: d}
+	all := r.withPrimary()
+	p := all.Plan(d)
+	if p.Verdict != TakeCompacted || p.Donor != Primary {
+		return p
 	}
-	return p
-}
-
-// NeedsPrimary takes the plans for all ranges that remain damaged. It reports whether only a copy
-// from the primary can help, and the primary is a source for each of them.
-func (r *Replicas) NeedsPrimary(plans []Plan) bool {
-	if !slices.ContainsFunc(plans, func(p Plan) bool { return p.onlyPrimary }) {
-		return false
-	}
-	return !slices.ContainsFunc(plans, func(p Plan) bool {
-		sources, _ := r.withPrimary().sourcesOf(Plan{d: p.d})
-		return !slices.Contains(sources, Primary)
-	})
+	unread := all.copyFrom(Primary, Span{First: r.Start, End: max(r.HighWatermark, d.End)}, func(Batch) error { return nil })
+	return Plan{Verdict: Wait, OnlyPrimary: unread == nil, Why: cmp.Or(unread, errOnlyPrimary), Transactional: p.Transactional, d: d}
 }
 
 func (r *Replicas) withPrimary() *Replicas {
@@ -60,7 +52,7 @@ func (r *Replicas) withPrimary() *Replicas {
 // two clusters that is a fork, and no sign of damage.
 func (r *Replicas) fetchBelowFork(from kafka.BrokerID, offset kafka.Offset) Answer {
 	a := r.Fetch(from, offset)
-	fork := slices.IndexFunc(a.Batches, func(b Batch) bool { return r.contradictsEpochs(from, b) })
+	fork := slices.IndexFunc(a.Batches, r.contradictsEpochs)
 	switch {
 	case from != Primary || fork < 0:
 		return a

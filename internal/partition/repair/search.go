@@ -22,7 +22,7 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 	for low, high := s.First, s.End; low < high; {
 		try := low
 		if low-from >= singleSteps {
-			if r.planned.Missing {
+			if r.planned.Kind == Missing {
 				return low, fmt.Errorf("%s doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", Name(id), from)
 			}
 			try += min((low-from)/stepShare, (high-low)/2)
@@ -60,7 +60,7 @@ func anyEpoch(batches []Batch, err error) ([]Batch, error) {
 func (r *Replicas) resumption(lost, end kafka.Offset) (first kafka.Offset, unknown error) {
 	first = end
 	for _, id := range r.Others {
-		at, err := r.firstHeld(id, Span{lost + 1, end})
+		at, err := r.firstHeld(id, Span{First: lost + 1, End: end})
 		confirmsFirst := at == first && err == nil
 		if at < first || confirmsFirst {
 			first, unknown = at, err
@@ -70,23 +70,6 @@ func (r *Replicas) resumption(lost, end kafka.Offset) (first kafka.Offset, unkno
 		}
 	}
 	return first, unknown
-}
-
-// heldInPart returns an error unless all replicas answer that they lack all of s. A compacted
-// range is only dropped as a whole, and damaged replicas then copy the log that lacks it. So a
-// replica that has lost less must go first.
-func (r *Replicas) heldInPart(s Span) error {
-	if s.First >= s.End {
-		return nil
-	}
-	for _, id := range r.Others {
-		if held, err := r.holdsAny(id, s); err != nil {
-			return err
-		} else if held {
-			return fmt.Errorf("the log has gaps, and %s has only some of these offsets; its copy must become whole first", Name(id))
-		}
-	}
-	return nil
 }
 
 // LacksAll reports whether a replica has answered that it has no batch of s.

@@ -16,11 +16,11 @@ var heldBetween = map[string]struct {
 	held          Span
 	before, after Answer
 }{
-	"GuessDamageEnd":    {Span{3000, 3001}, Answer{Err: kerr.CorruptMessage, Resume: 3000}, corrupt},
-	"ProbeOnlyEnds":     {Span{20, 21}, corrupt, corrupt},
-	"at its log start":  {Span{300, 301}, Answer{Err: kerr.OffsetOutOfRange}, corrupt},
-	"before a long gap": {Span{300, 301}, corrupt, Answer{Batches: batches(950), HighWatermark: 1000, Next: -1}},
-	"in unknown damage": {Span{300, 301}, corrupt, corrupt},
+	"GuessDamageEnd":     {span(3000, 3001), Answer{Err: kerr.CorruptMessage, Resume: 3000}, corrupt},
+	"near its beginning": {span(20, 21), corrupt, corrupt},
+	"at its log start":   {span(300, 301), Answer{Err: kerr.OffsetOutOfRange}, corrupt},
+	"before a long gap":  {span(300, 301), corrupt, Answer{Batches: batches(950), HighWatermark: 1000, Next: -1}},
+	"in unknown damage":  {span(300, 301), corrupt, corrupt},
 }
 
 func keepsBetween(name string) error {
@@ -35,13 +35,13 @@ func keepsBetween(name string) error {
 		return Answer{Batches: batches(offset), HighWatermark: 5000, Next: -1}
 	})
 	r.StartOf = func(kafka.BrokerID) (kafka.Offset, error) { return c.held.First, nil }
-	d := Range{Span: Span{10, c.held.End + 599}, Missing: true}
+	d := Range{Span: span(10, c.held.End+599), Kind: Missing}
 	r.HighWatermark = d.End
-	if got, want := fmt.Sprint(r.Plan(d).Lost), fmt.Sprint([]Span{{10, c.held.First}, {c.held.End, d.End}}); got != want {
+	if got, want := fmt.Sprint(r.Plan(d).Lost), fmt.Sprint([]Span{span(10, c.held.First), span(c.held.End, d.End)}); got != want {
 		return fmt.Errorf("%s is lost, want %s", got, want)
 	}
-	r.Compacted = true
-	if p := r.Plan(d); p.Verdict != Wait {
+	r.Border.Offset = d.End
+	if p := r.Plan(d); p.Verdict == GiveUp {
 		return fmt.Errorf("a compacted log gets verdict %d, and %v is lost", p.Verdict, p.Lost)
 	}
 	return nil
@@ -58,17 +58,17 @@ func TestBatchesBetweenLosses(t *testing.T) {
 // TestLongUnknownDamage has a replica that doesn't say where its damage ends. Only an operator may
 // give such a range up. One whose log ends earlier has answered for all of it.
 func TestLongUnknownDamage(t *testing.T) {
-	f := func(a Answer, missing bool, want Verdict) {
+	f := func(a Answer, kind Kind, want Verdict) {
 		t.Helper()
 		r := replicas(func(kafka.Offset) Answer { return a })
 		r.HighWatermark, r.StartOf = 1e6, func(kafka.BrokerID) (kafka.Offset, error) { return 0, nil }
-		if p := r.Plan(Range{Span: Span{10, 1e6}, Missing: missing}); p.Verdict != want {
-			t.Errorf("%v, missing %v: got verdict %d (%v), want %d", a.Err, missing, p.Verdict, p.Why, want)
+		if p := r.Plan(Range{Span: span(10, 1e6), Kind: kind}); p.Verdict != want {
+			t.Errorf("%v, kind %d: got verdict %d (%v), want %d", a.Err, kind, p.Verdict, p.Why, want)
 		}
 	}
-	f(corrupt, true, Wait)
-	f(corrupt, false, Lost)
-	f(Answer{Err: kerr.OffsetOutOfRange}, true, GiveUp)
+	f(corrupt, Missing, Wait)
+	f(corrupt, Corrupt, Lost)
+	f(Answer{Err: kerr.OffsetOutOfRange}, Missing, GiveUp)
 }
 
 // TestDamageAtLogStart has a replica with one damaged batch, far into the missing range.
@@ -84,7 +84,7 @@ func TestDamageAtLogStart(t *testing.T) {
 		return Answer{Batches: batches(offset), HighWatermark: 1e6, Next: -1}
 	})
 	r.HighWatermark, r.StartOf = 1e6, func(kafka.BrokerID) (kafka.Offset, error) { return start, nil }
-	if p := r.Plan(Range{Span: Span{10, start + 5}, Missing: true}); len(p.Lost) != 1 || p.Lost[0] != (Span{10, start + 1}) {
+	if p := r.Plan(Range{Span: span(10, start+5), Kind: Missing}); len(p.Lost) != 1 || p.Lost[0] != (span(10, start+1)) {
 		t.Errorf("got verdict %d (%v), and %v is lost", p.Verdict, p.Why, p.Lost)
 	}
 }

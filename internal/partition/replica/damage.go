@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -49,21 +50,18 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	return kerr.CorruptMessage.With("%v", err)
 }
 
-// readForFollower reads the log, and passes over damaged offsets that the repair has given up.
-func (r *Replica) readForFollower(log *storage.Log, q ReadRequest, limit kafka.Offset) (storage.Slice, error) {
-	records, err := log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
-	if damage, ok := errors.AsType[*logfile.CorruptError](err); ok {
-		for _, f := range r.Findings() {
-			if damage.Known && damage.End == f.Passable.End && q.Offset >= f.Passable.First {
-				return log.ReadUndoubted(damage.End, q.MaxBytes, q.MinOneBatch, limit)
-			}
+// checkForCopy checks what no checksum covers, before another broker copies some records. It
+// releases them after an error, or if the check needs further calls.
+func checkForCopy(now time.Time, log *storage.Log, reader Reader, q ReadRequest, records *storage.Slice) (checking bool, _ error) {
+	// A repair names no epoch, and compares the batches with its own history.
+	if reader.Follower >= 0 || q.LastFetchedEpoch != kafka.NoLeaderEpoch {
+		if err := log.CheckFirstBatch(records, q.LastFetchedEpoch); err != nil {
+			records.Release()
+			return false, err
 		}
 	}
-	if err := log.CheckFirstBatch(&records, q.LastFetchedEpoch); err != nil {
-		records.Release()
-		return storage.Slice{}, err
-	}
-	return records, err
+	done, err := log.CheckGaps(records, now)
+	return !done && err == nil, err
 }
 
 // noteRead notices if a reader gets the same records twice in a row, or if a consumer starts over.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -91,6 +92,16 @@ type Fetched struct {
 	Records       []byte
 	HighWatermark kafka.Offset
 	LogStart      kafka.Offset
+	Border        border.Source
+}
+
+// source returns what a log learns of the leader's border. Kafka and Highwater 0.5.0 send none. In a
+// compacted topic, their high watermark stands in, so that not each response raises the border.
+func (f Fetched) source(log *storage.Log) border.Source {
+	if !f.Border.Sent && log.Config().Compact {
+		return border.Source{Offset: f.HighWatermark}
+	}
+	return f.Border
 }
 
 // AppendFetched appends the records returned by the leader for a fetch at p. It also applies the
@@ -136,7 +147,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			}
 		}
 		if v != nil && len(v.Batches) > 0 {
-			a, err = appendCopy(now, log, v)
+			a, err = appendCopy(now, log, v, f.source(log))
 			if errors.Is(err, storage.ErrFull) && log.EndOffset() == p.Offset && f.HighWatermark <= p.Offset {
 				a, err = log.AppendMarkers(v, now) // the leader may be waiting for this replica
 			}
@@ -199,8 +210,8 @@ func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart k
 // appendCopy appends batches received from the leader. After DeleteRecords, the leader's log start
 // offset may be inside a batch, but the leader sends the complete batch. In that case an empty log
 // is restarted at the base offset of that batch.
-func appendCopy(now time.Time, log *storage.Log, v *record.Validated) (storage.Appended, error) {
-	a, err := log.AppendAsFollower(v, now)
+func appendCopy(now time.Time, log *storage.Log, v *record.Validated, from border.Source) (storage.Appended, error) {
+	a, err := log.AppendCopy(v, from, now)
 	var unexpected *storage.UnexpectedOffsetError
 	if !errors.As(err, &unexpected) || log.Size() > 0 || v.LastOffset < log.EndOffset() {
 		return a, err
@@ -208,7 +219,7 @@ func appendCopy(now time.Time, log *storage.Log, v *record.Validated) (storage.A
 	if err := log.TruncateFullyAndStartAt(v.Batches[0].FirstOffset, kafka.NoOffset, now); err != nil {
 		return a, err
 	}
-	return log.AppendAsFollower(v, now)
+	return log.AppendCopy(v, from, now)
 }
 
 // followHighWatermarkLocked applies the high watermark reported by the leader. It may decrease

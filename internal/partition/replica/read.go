@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -61,6 +62,11 @@ type Read struct {
 	// DamageEnd comes with an error for a repair. Unless it is 0, nothing can be read from the
 	// requested offset up to it. With OFFSET_OUT_OF_RANGE, it is the log end after a trailing gap.
 	DamageEnd kafka.Offset
+	// Checking is set if Records is empty, because its segment is being checked for a copy. The
+	// reader should ask again at once.
+	Checking bool
+	// Border is for another broker that copies Records.
+	Border border.Source
 	// Log is the log from which Records were read.
 	Log *storage.Log
 
@@ -158,21 +164,26 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case reader.Uncommitted:
 		out.Records, end, err = readUncommitted(log, q)
 		limit = end
-	case follower:
-		out.Records, err = r.readForFollower(log, q, limit)
-	case reader.Repairing:
+	case follower, reader.Repairing:
 		out.Records, err = log.ReadUndoubted(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	default:
 		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
 	}
 	if err != nil {
 		out.Records, err = r.readRemote(log, reader, q, limit, err)
+	} else if follower || reader.Repairing {
+		out.Checking, err = checkForCopy(now, log, reader, q, &out.Records)
+		out.Records.FirstEntryIncomplete = out.Records.FirstEntryIncomplete || out.Checking
+		skipped = skipped || out.Checking
 	}
 	if err != nil {
 		if e, ok := errors.AsType[*logfile.CorruptError](err); ok && reader.Repairing {
 			out.DamageEnd = e.End
 		}
 		return err
+	}
+	if follower || reader.Repairing { // after the read, because a clean may have come before it
+		out.Border = log.Border().ForCopy(q.Offset)
 	}
 	if out.inISR {
 		out.Records.SetReader(disk.Urgent)

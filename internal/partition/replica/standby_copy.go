@@ -100,8 +100,18 @@ func (c Copy) leadsAt(p Position, in mode) bool {
 	return ro.leads && ro.mode == in && ro.epoch == p.LeaderEpoch && c.Log().EndOffset() == p.Offset
 }
 
-// Take appends what the source has returned for a fetch at p, and follows its log start.
+// Take appends what the source has returned for a fetch at p, and follows its log start. Like a
+// follower, it may stop before a batch that nothing confirms; see storage.Log.KeepConfirmed.
 func (c Copy) Take(now time.Time, p Position, f Fetched) error {
+	return c.take(now, p, f, c.Log().KeepConfirmed)
+}
+
+// TakeAll is Take for batches from a backup, which has checked them.
+func (c Copy) TakeAll(now time.Time, p Position, f Fetched) error {
+	return c.take(now, p, f, func(*record.Validated) error { return nil })
+}
+
+func (c Copy) take(now time.Time, p Position, f Fetched, shorten func(*record.Validated) error) error {
 	var v *record.Validated
 	if len(f.Records) > 0 {
 		var err error
@@ -109,6 +119,9 @@ func (c Copy) Take(now time.Time, p Position, f Fetched) error {
 			return err
 		}
 		defer v.Release()
+		if err := shorten(v); err != nil {
+			return err
+		}
 	}
 	return c.extend(now, p, func(log *storage.Log) (err error) {
 		if start := min(f.LogStart, log.HighWatermark()); start > p.LogStart {
@@ -116,7 +129,7 @@ func (c Copy) Take(now time.Time, p Position, f Fetched) error {
 		}
 		if err == nil && v != nil && len(v.Batches) > 0 {
 			c.Count(ReplicationBytesIn, int64(v.InputBytes))
-			_, err = appendCopy(now, log, v)
+			_, err = appendCopy(now, log, v, f.source(log))
 		}
 		return err
 	})

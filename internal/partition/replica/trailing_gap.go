@@ -8,6 +8,7 @@ package replica
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -19,7 +20,7 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 	}
 	log := r.Log()
 	end := log.EndOffset()
-	last, err := r.readForFollower(log, ReadRequest{Offset: end - 1, MaxBytes: 1, MinOneBatch: true}, end)
+	last, err := log.ReadUndoubted(end-1, 1, true, end)
 	gap := err == nil && last.Len() == 0
 	last.Release()
 	if !gap {
@@ -43,7 +44,8 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 			return err
 		}
 		defer v.Release()
-		if _, err := log.AppendAsFollower(v, now); err != nil { // a producer's batch must have records
+		// A producer's batch must have records. This one counts as a part of the gap.
+		if _, err := log.AppendCopy(v, border.Source{Sent: true}, now); err != nil {
 			return r.logErrorLocked(err)
 		}
 		r.set.opts.Note("appended an empty batch, so that other brokers pass the gap at the end of the log", r.partition, nil)

@@ -22,8 +22,9 @@ type Loss struct {
 	Spans   []repair.Span   // ascending
 	Markers []repair.Marker // the patch writes these again
 	// Indexed is set if the segment's transaction index has a marker at a lost offset.
-	Indexed bool
-	MayJoin bool // see repair.MarkerSearch.MayJoin
+	Indexed   bool
+	MayJoin   bool // see repair.MarkerSearch.MayJoin
+	Compacted bool // see repair.Plan.Compacted
 }
 
 // NeedsPatch reports whether a plain gap would give a transaction a wrong outcome.
@@ -127,6 +128,20 @@ func readOutcomes(e *repair.TxnEvidence, rw *storage.Rewrite, segments []*segmen
 
 func (l Loss) contains(offset kafka.Offset) bool {
 	return slices.ContainsFunc(l.Spans, func(s repair.Span) bool { return s.First <= offset && offset < s.End })
+}
+
+// withoutMarkers returns the offsets that will have no batch.
+func (l Loss) withoutMarkers() []repair.Span {
+	var spans []repair.Span
+	for _, s := range l.Spans {
+		for _, m := range l.Markers {
+			if s.Contains(m.Offset) {
+				spans, s.First = append(spans, repair.Span{First: s.First, End: m.Offset}), m.Offset+1
+			}
+		}
+		spans = append(spans, s)
+	}
+	return spans
 }
 
 // listedIn reports whether an index has all aborts that are written again.

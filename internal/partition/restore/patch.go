@@ -3,17 +3,13 @@ package restore
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"math"
 	"slices"
 	"time"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Fill passes batches to add, in ascending order. If it returns an error, the log stays as it is.
@@ -55,7 +51,7 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, loss L
 		err = m.write()
 	}
 	if err == nil && transactional {
-		err = m.indexAborted(ds[0].Kind != segment.Differs && len(m.out) == 1 && m.out[0].Size() <= s.Size(), loss)
+		err = m.indexAborted(ds[0].Kind != segment.Differs && !loss.Compacted && len(m.out) == 1 && m.out[0].Size() <= s.Size(), loss)
 	}
 	if err != nil {
 		return nil, err
@@ -63,7 +59,14 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, loss L
 	if !ds[0].Kind.Readable() && len(loss.Markers) == 0 && m.keepListedDigest() {
 		defer l.Health().Suspect(s.Base)
 	}
-	return m.commit(now)
+	if err := m.finish(); err != nil {
+		return nil, err
+	}
+	if aside, err = l.Health().KeepDamaged(ds); err != nil {
+		return nil, err
+	}
+	with := storage.Replacement{Compacted: loss.Compacted, GivenUp: loss.withoutMarkers()}
+	return aside, rw.SwapRepaired([]*segment.Segment{s}, m.out, with, now)
 }
 
 // keepListedDigest reports whether the patched segment has its listed size, but other batches. One
@@ -86,15 +89,10 @@ func (m *replacement) indexAborted(same bool, loss Loss) error {
 		return nil
 	}
 	ps, err := m.rw.OpenBefore(m.old)
-	for _, w := range m.out {
-		var r segment.Replayed
-		w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size())
-		if err == nil {
-			r, err = w.Segment.Replay(ps, 0, math.MaxInt64)
-		}
-		w.Aborted = r.Aborted
+	if err != nil {
+		return err
 	}
-	return err
+	return m.replay(ps)
 }
 
 // splice passes the intact batches of a segment to add, and those of the fills between them.
@@ -128,111 +126,4 @@ func splice(s *segment.Segment, ds []segment.Damage, fills []Fill, add func(reco
 		pos = d.To
 	}
 	return copyIntact(pos, s.Size())
-}
-
-// replacement writes the segments that take the place of a sealed one.
-type replacement struct {
-	l   *storage.Log
-	rw  *storage.Rewrite
-	old *segment.Segment
-	end kafka.Offset      // the base offset of the segment after old
-	out []*segment.Writer // the last one gets the batches
-	// limit is the size at which another segment begins. A range can span files that are gone.
-	limit int64
-
-	next kafka.Offset // after the last batch
-	buf  []byte       // batches that haven't been written yet
-}
-
-// begin begins to replace the segment with this base offset.
-func begin(l *storage.Log, rw *storage.Rewrite, base kafka.Offset, now time.Time) (*replacement, error) {
-	found := rw.Segments(base, base+1)
-	if len(found) == 0 || found[0].Base == rw.SealedEnd() {
-		return nil, storage.ErrChanged
-	}
-	s := found[0]
-	if err := checkSpace(l.Dir(), s.Size()); err != nil {
-		return nil, err
-	}
-	w, err := rw.NewSegment(s.Base)
-	if err != nil {
-		return nil, err
-	}
-	if w.Modified, err = rw.Modified(s); logfile.IsNotExist(err) {
-		w.Modified = now.UnixMilli()
-	} else if err != nil {
-		return nil, err
-	}
-	limit := max(int64(l.Config().SegmentBytes), s.Size(), s.Expected(0).Size)
-	return &replacement{l: l, rw: rw, old: s, end: rw.EndOf(s), out: []*segment.Writer{w}, limit: limit, next: s.Base}, nil
-}
-
-func (m *replacement) last() *segment.Writer { return m.out[len(m.out)-1] }
-
-func (m *replacement) add(b record.Batch) error {
-	if err := b.Check(); err != nil {
-		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
-	}
-	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
-		return fmt.Errorf("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
-	}
-	w := m.last()
-	full := w.Size()+int64(len(b)) > m.limit || !w.Segment.Fits(b.LastOffset())
-	if full && w.Size() > 0 {
-		if err := m.write(); err != nil {
-			return err
-		}
-		next, err := m.rw.NewSegment(m.next)
-		if err != nil {
-			return err
-		}
-		next.Modified, m.out = w.Modified, append(m.out, next)
-	}
-	if err := m.last().Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
-		return err
-	}
-	m.next, m.buf = b.NextOffset(), append(m.buf, b...)
-	if len(m.buf) < segment.ChunkSize {
-		return nil
-	}
-	if m.l.Dir().Space().Free() < spareChunks*segment.ChunkSize {
-		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.Dir().Path())
-	}
-	return m.write()
-}
-
-// spareChunks is the free space, in chunks, at which a repair gives up. The batches of another
-// replica can be larger than the ones that they replace. The value is a guess.
-const spareChunks = 16
-
-func (m *replacement) write() error {
-	err := m.last().Write(m.buf)
-	m.buf = m.buf[:0]
-	return err
-}
-
-// commit puts the new segments into the log, and returns the files with the damaged bytes.
-func (m *replacement) commit(now time.Time) (aside []string, err error) {
-	err = m.write()
-	for _, w := range m.out {
-		if err == nil {
-			err = w.Finish()
-		}
-	}
-	if err == nil {
-		aside, err = m.l.Health().KeepDamaged(m.old.AllDamages())
-	}
-	if err == nil {
-		err = m.rw.SwapRepaired([]*segment.Segment{m.old}, m.out, now)
-	}
-	return aside, err
-}
-
-// checkSpace returns an error unless a repair may write size bytes. A full disk would stop the
-// producers of all partitions in the directory.
-func checkSpace(d *storage.Dir, size int64) error {
-	if size > d.Space().Free()/2 {
-		return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.Path())
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -23,29 +24,42 @@ type attempt struct {
 	*job
 	others        *repair.Replicas
 	standing      replica.Membership
-	skip          repair.Span   // an operator has given these offsets up, if they are lost
-	remaining     []repair.Plan // for the ranges that are still damaged
-	transactional bool          // of any plan
+	skip          repair.Span // an operator has given these offsets up, if they are lost
+	wanted        repair.Plan // the copy that the ranges need, if its verdict is not Wait
+	transactional bool        // of any plan
 }
 
 func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	l := j.log
-	others, err := r.o.replicasOf(l.Partition(), l.TopicID())
+	others, err := r.o.othersOf(j)
 	if err != nil {
 		return nil, err
 	}
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
-	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
-	others.Leads, others.Lagging = a.standing.Leader == r.o.ID, j.replica.Lags()
-	others.CannotAppend = j.cannotAppend()
 	// No follower gets past a leader's damage to commit it. A tear may never have been committed.
 	if a.standing.AwaitsFollowers || l.Health().HasTears() && a.standing.Follows {
 		others.HighWatermark = l.EndOffset()
 	}
-	others.Memory, others.Keys = &j.memory, keysOf
-	others.HasGaps = func(from kafka.Offset) (bool, error) { return l.Health().HasGaps(from, r.unpaced) }
-	others.OwnBatch = func(from kafka.Offset) (*repair.Batch, error) { return intactBatch(l, from) }
+	others.CheckBorder = a.checkBorder
 	return a, nil
+}
+
+// checkBorder implements repair.Replicas.CheckBorder. An old gap after the range counts as a
+// cleaner's, until it is filled or given up.
+func (a *attempt) checkBorder(s repair.Span) (border.Border, error) {
+	if s.First < a.checkedFrom && s.First >= a.log.Border().Offset {
+		if err := a.log.Health().CheckBorder(s.First, a.unpaced); err != nil {
+			return border.Border{}, err
+		}
+		a.checkedFrom = s.First
+	}
+	b := a.log.Border()
+	for _, d := range a.log.Damage() {
+		if d.Kind == segment.Gap && d.First >= s.End {
+			b = b.Raised(d.End)
+		}
+	}
+	return b, nil
 }
 
 // repairSegment repairs all damage of one segment or none, and returns what is left.
@@ -66,12 +80,9 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		}
 		a.transactional = a.transactional || p.Transactional
 		a.stepDown(d, *p)
-		if p.Verdict == repair.Pass && a.passed != p.Lost[0] {
-			a.passed = p.Lost[0]
-			a.noteGivenUp(p.Lost...)
-		}
-		if p.Verdict == repair.Copy && a.copyFailed != nil {
-			p.Why = fmt.Errorf("%w; the last copy failed: %w", p.Why, a.copyFailed)
+		if p.Verdict == repair.TakeCompacted || p.Verdict == repair.BeginAgain {
+			a.want(*p)
+			p.Why = a.copier.stateOf(a.job, p.Why)
 		}
 		if waits(*p) {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
@@ -82,12 +93,18 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 			return nil
 		}
 	}
-	notSkipped := func(p repair.Plan) bool { return p.Lost != nil && p.Verdict != repair.Pass }
-	if a.skip != (repair.Span{}) && slices.ContainsFunc(plans, notSkipped) {
-		a.skipFailed(lostIn(plans), err)
+	if lost := lostIn(plans); a.skip != (repair.Span{}) && lost != nil {
+		a.skipFailed(lost, err)
 	}
-	a.remaining = append(a.remaining, plans...)
 	return findingsOf(damage, plans, err)
+}
+
+// want notes the plan of a range that needs a copy. The ranges ascend, so the last cut is the
+// highest. A log that begins again needs no other copy.
+func (a *attempt) want(p repair.Plan) {
+	if a.wanted.Verdict != repair.BeginAgain {
+		a.wanted = p
+	}
 }
 
 // skipFailed keeps an operator's order if another replica has just written a marker in the range.
@@ -109,6 +126,7 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	}
 	began := a.o.Now()
 	defer a.pauseAfter(began)
+	a.copier.cancel(a.job) // a log has one rewrite at a time
 	var aborts []repair.AbortedTxn
 	for _, p := range plans {
 		aborts = append(aborts, p.Aborts...)
@@ -119,6 +137,7 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	}
 	for i := range plans {
 		plans[i], loss.Markers = plans[i].WithMarkers(loss.Markers)
+		loss.Compacted = loss.Compacted || plans[i].Compacted
 		if loss.MayJoin {
 			plans[i] = plans[i].WithJoin()
 		}
@@ -126,31 +145,9 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	return loss, nil
 }
 
-// chooseSource reports whether the log is to be copied again. If another range forbids that, the
-// findings that announce the copy get the reason instead.
-func (a *attempt) chooseSource(findings []repair.Finding) bool {
-	defer a.pauseAfter(a.o.Now())
-	var err error
-	if a.sources, err = a.others.CommonSources(a.remaining); err != nil {
-		replaceCopyAdvice(findings, err.Error())
-	} else if state := a.copier.stateOf(a.job); state != "" {
-		replaceCopyAdvice(findings, state)
-	}
-	if len(findings) > 0 && a.others.NeedsPrimary(a.remaining) {
-		findings[0].OnlyPrimary = true
-	}
-	return len(a.sources) > 0
-}
-
-func replaceCopyAdvice(findings []repair.Finding, text string) {
-	for i, f := range findings {
-		findings[i].Why = strings.Replace(f.Why, repair.CopyAgain, text, 1)
-	}
-}
-
 func (a *attempt) plan(d segment.Damage) repair.Plan {
 	defer a.pauseAfter(a.o.Now())
-	a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
+	a.others.Start, a.others.Border = max(a.others.Start, a.log.LocalStartOffset()), a.log.Border()
 	if err := a.learnEpochStart(d); err != nil {
 		return repair.Plan{Verdict: repair.Wait, Why: err}
 	}
@@ -219,16 +216,14 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}
-		case p.Verdict == repair.Pass:
-			f := findingOf(d, "followers skip the lost offsets "+text(p.Lost...)+", and "+repair.CopyAgain)
-			f.Passable = p.Lost[0]
-			all = append(all, f)
 		case p.Verdict == repair.GiveUp:
 			all = append(all, findingOf(d, err.Error()))
-		case p.Verdict == repair.Wait && onlyListShowsIt && !awaitsBroker:
+		case p.Verdict == repair.Wait && onlyListShowsIt && !awaitsBroker && !p.OnlyPrimary:
 			all = append(all, findingOf(d, why+wrongList))
 		case d.Kind != segment.Gap || p.Holders != nil:
-			all = append(all, findingOf(d, why))
+			f := findingOf(d, why)
+			f.OnlyPrimary = p.OnlyPrimary
+			all = append(all, f)
 		}
 	}
 	return all
@@ -238,19 +233,39 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	if d.Kind == segment.Unlinked { // the node still has every batch
 		return repair.Range{}
 	}
-	resized := d.Kind == segment.Differs && d.Size != d.To
 	return repair.Range{
-		Span: span(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment),
-		Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), Torn: a.log.Health().Torn(d), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
-		Suspected: d.Kind == segment.Gap || resized, Overlaps: d.Kind == segment.Overlaps, Skip: cmp.Or(a.skip, a.passed),
+		Span: span(d), Kind: a.kindOf(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment), Size: d.Size, Digest: d.Digest, Skip: a.skip,
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
+}
+
+func (a *attempt) kindOf(d segment.Damage) repair.Kind {
+	switch {
+	case d.Kind.Gone():
+		return repair.Missing
+	case d.Kind == segment.Overlaps:
+		return repair.Overlapping
+	case d.Kind == segment.Gap:
+		return repair.OldGap
+	case d.Kind == segment.Differs && d.Size == d.To:
+		return repair.Differing
+	case d.Kind == segment.Differs:
+		return repair.Replaced
+	case a.log.Health().Torn(d):
+		return repair.Torn
+	}
+	return repair.Corrupt
 }
 
 // settle does what a plan allows without copying, and reports whether the damage is gone.
 func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 	needed := repair.Span{First: max(d.First, a.log.LocalStartOffset()), End: d.End}
 	belowStart := needed.First >= needed.End && d.Kind != segment.Unlinked
+	explained := a.log.Border().Explains(needed) || p.Verdict == repair.Keep && p.Compacted
+	if d.Kind == segment.Gap && explained && !belowStart {
+		a.log.Health().RaiseBorder(d)
+		return true
+	}
 	if p.Verdict == repair.Keep || belowStart {
 		accepted := a.log.Health().Accept(d, a.o.Now()) == nil
 		if accepted && d.Kind == segment.Differs {
@@ -258,20 +273,16 @@ func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 		}
 		return accepted
 	}
-	if d.Kind.Gone() && p.Verdict == repair.GiveUp && p.Lost[0].First <= needed.First {
-		if p.Lost[0].End == needed.End && a.log.Health().Accept(d, a.o.Now()) == nil {
-			a.noteGivenUp(needed)
-			return true
-		}
-		if needed.First == a.log.LocalStartOffset() && !a.log.Config().HasStandby {
-			p.Start = p.Lost[0].End
-		}
-	}
-	if a.log.Tier().HasRemoteOnly() { // the records before the missing ones exist
+	if !d.Kind.Gone() || p.Verdict != repair.GiveUp || p.Lost[0].First > needed.First {
 		return false
 	}
-	if moved, _ := a.log.AdvanceStartOffset(p.Start); moved && p.Verdict != repair.GiveUp {
-		a.noteGivenUp(repair.Span{First: needed.First, End: p.Start})
+	if p.Lost[0].End == needed.End && a.log.Health().Accept(d, a.o.Now()) == nil {
+		a.noteGivenUp(needed)
+		return true
+	}
+	// With remote records or a standby, a higher start would delete records elsewhere.
+	if needed.First == a.log.LocalStartOffset() && !a.log.Config().HasStandby && !a.log.Tier().HasRemoteOnly() {
+		_, _ = a.log.AdvanceStartOffset(p.Lost[0].End) // otherwise the log starts with a gap
 	}
 	return false
 }
@@ -286,6 +297,7 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss resto
 	for _, p := range plans {
 		holders, size = append(holders, p.Holders...), size+p.Size
 	}
+	a.copier.cancel(a.job) // a log has one rewrite at a time
 	began, torn := a.o.Now(), slices.ContainsFunc(damage, a.log.Health().Torn)
 	aside, err := restore.Patch(a.log, damage, fillsOf(plans), size, loss, began, a.unpaced)
 	if err != nil {
@@ -342,17 +354,17 @@ func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside
 
 // stepDown hands the leadership over, if another replica serves the range better.
 func (a *attempt) stepDown(d segment.Damage, p repair.Plan) {
-	blocksFollowers := d.End > a.log.HighWatermark() && !d.Kind.Readable()
-	// No patch will come, so the readers would wait for as long as this replica leads.
-	followerIsSource := p.Verdict == repair.Copy && p.Source != a.o.ID
+	blocksFollowers := d.End > a.log.HighWatermark() && (!d.Kind.Readable() || d.Kind == segment.Differs)
+	// No patch will come, so the readers would wait for the whole copy.
+	needsCopy := p.Verdict == repair.TakeCompacted || p.Verdict == repair.BeginAgain
 	every := stepDownEvery
 	switch {
 	case a.cannotAppend() && p.Holders != nil: // writes wait for as long as this replica leads
 		every = Tick
-	case a.stuck > 0: // the copy needs another leader
+	case a.stuck > 0: // a copy can take hours
 		every = copyPatience / 4
 	}
-	if now := a.o.Now(); now.Sub(a.steppedDown).Abs() >= every && a.replica.StepDown(p.Holders, blocksFollowers || followerIsSource) {
+	if now := a.o.Now(); now.Sub(a.steppedDown).Abs() >= every && a.replica.StepDown(p.Holders, blocksFollowers || needsCopy) {
 		a.steppedDown = now
 		a.o.Log.Info("handing over the leadership of a damaged replica", "partition", a.log.Partition())
 	}
@@ -386,7 +398,7 @@ func (a *attempt) onlyStoppedMayHold(missing []segment.Damage) bool {
 // mayHold reports whether a replica may have records of a range, and doesn't end within it.
 func (a *attempt) mayHold(id kafka.BrokerID, d segment.Damage) bool {
 	mayHave := func(first, end kafka.Offset) bool { return !a.others.LacksAll(id, repair.Span{First: first, End: end}) }
-	if a.log.Compacted() { // its cleaner may have removed the last offset
+	if a.log.Compacted() || d.First < a.log.Border().Offset { // its cleaner may have removed the last offset
 		return mayHave(d.First, d.End) && mayHave(d.End-1, a.log.EndOffset())
 	}
 	return mayHave(d.End-1, d.End)

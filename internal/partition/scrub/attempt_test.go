@@ -127,16 +127,15 @@ func TestLongCopyEnds(t *testing.T) {
 	})
 }
 
-// The advice to lower min.insync.replicas would harm while the copy is under way.
-func TestRunningCopyNeedsNoAdvice(t *testing.T) {
+func TestFindingsFollowCopy(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.beyondRepair()
 		n.options.BytesPerSecond = 1
 		n.steps(stuckAttempts + 1)
 		n.wantAdvice(beingCopied)
-		w.setISR(2, 1)
+		w.setISR(1)
 		n.steps(2)
-		n.wantAdvice(repair.CopyAgain)
+		n.wantAdvice("broker 2 is not in sync")
 	})
 }
 
@@ -172,6 +171,7 @@ func TestAllLoseMiddleSegment(t *testing.T) {
 
 func TestWrongDigestCostsNoRecord(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
+		w.givesUp = true
 		w.script("a own b | c", "", "own", "own")
 		w.setISR(2, 1, 3)
 		b, _ := n.disk.ReadFile(logPath+"/"+logfile.SegmentListFile, 1<<20)
@@ -401,7 +401,8 @@ func TestRestoredSegmentOverlaps(t *testing.T) {
 				}
 			})
 			w.settle()
-			if got, _ := n.consume(2); !slices.Contains(n.keys(), "c") || listed && got != 2 || !listed && n.replica().Findings() == nil {
+			n.allowCopy()
+			if got, _ := n.consume(2); !slices.Contains(n.keys(), "c") || got != 2 || n.log().Damage() != nil {
 				w.failf("with a list %v, the keys are %v, and a read at 2 finds %d", listed, n.keys(), got)
 			}
 		})

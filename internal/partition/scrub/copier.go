@@ -9,125 +9,64 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// A replica that no patch can make whole copies its partition again:
-//
-//  1. It reads its source's log through, into a second log. The old one stays in service.
-//  2. It goes offline, and so leaves the ISR.
-//  3. Once no controller would elect it, it reads the rest, and the copy takes over.
-//  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
-//
-// If the partition needs the replica before step 3 is done, the old log is opened again.
-//
-// A follower is stranded if it can't append before its repair. No write can be acknowledged with
-// its help, even if it is in the ISR. So its copy doesn't wait for the others to suffice, and isn't
-// throttled while they don't.
+// A replica that no patch can make whole takes the compacted part of its log from a donor. It
+// writes the new segments beside the old ones, and stays in service and in the ISR meanwhile.
 
-// copier opens the logs that damage has taken offline, and makes one copy at a time.
+// copier makes one such copy at a time.
 type copier struct {
 	o       *Options
-	due     map[kafka.TopicPartition]*backoff
+	tries   tries
 	current *copying
-	done    []*restore.Copy // in step 4
-	delay   int             // further attempts before the next copy; see yield
 }
 
-// copying is a copy in steps 1 to 3.
+// copying is a copy under way.
 type copying struct {
 	*restore.Copy
-	tiered       bool // it has yet to skip the uploaded records
-	cannotAppend bool // when the log was last online
-	compacted    bool // at any time during the copy
-
-	job        *job // nil once the log is offline
-	cleanSince kafka.LeaderEpoch
+	job        *job
 	cursor     repair.Cursor
-	tail       *repair.Cursor // replaces cursor once readTail has begun
+	cleanSince kafka.LeaderEpoch
 	began      time.Time
-	start      kafka.Offset // where the cursor began
-	// The rate is limited below the offset backlog. Above it, the copy might never catch up.
-	backlog kafka.Offset
-	next    time.Time // when the rate allows the next batch
-	// At hurry the limit ends for a compacted log, so that no tombstone expires before it is read.
+	next       time.Time // when the rate allows the next batch
+	// At hurry the limit of the rate ends, so that no tombstone expires before it is read.
 	hurry   time.Time
 	stalled time.Time // since when the copy has been held up, or zero
 }
 
-// backoff delays the next try for a partition.
-type backoff struct {
-	tried time.Time
-	pause time.Duration
-}
-
 // These values are guesses.
 const (
+	// stuckAttempts in a row must find no patch, before the whole log or its compacted part is
+	// copied.
 	stuckAttempts = 3
-	maxCopyPause  = 10 * time.Minute
 	copyPatience  = 2 * time.Minute // without a batch
 )
 
-var errNeeded = errors.New("the partition needs this replica")
-
 func (c *copier) step(jobs []*job) {
-	maps.DeleteFunc(c.due, func(_ kafka.TopicPartition, b *backoff) bool {
-		return c.o.Now().Sub(b.tried).Abs() > 2*b.pause+maxPause
-	})
-	if k := c.current; k != nil {
-		if err := c.advance(k); err != nil {
-			k.Discard()
-			c.current = nil
-			c.failed(k.Partition, k.job, err)
-		}
-	}
-	c.openRefused()
-	c.copyStuck(jobs)
-	c.done = slices.DeleteFunc(c.done, c.prune)
-}
-
-// openRefused opens the logs that damage has taken offline, or else copies them.
-func (c *copier) openRefused() {
-	for _, d := range c.o.Replicas.Dirs() {
-		for _, p := range d.RepairQueue().Refused() {
-			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
-			hasCopy := c.current != nil && c.current.Partition == p
-			if !ok || d.Err() != nil || hasCopy || !c.take(p) {
-				continue
-			}
-			id, _ := d.OfflineTopicID(p)
-			if err := c.reopen(d.Dir, p, id, func() error { return nil }); !passing(err) && !c.begin(d.Dir, p, id, config, nil) {
-				c.o.Log.Warn("could not open offline log yet; retrying", "partition", p, "error", err)
-			}
-		}
-	}
-}
-
-// copyStuck begins to copy a log that several attempts could not patch.
-func (c *copier) copyStuck(jobs []*job) {
+	c.tries.expire(c.o.Now())
 	for _, j := range jobs {
-		p := j.log.Partition()
-		needsCopy := j.stuck >= stuckAttempts+c.delay && len(j.sources) > 0 && j.sources[0] != c.o.ID
-		if !needsCopy {
+		if j.stuck < stuckAttempts || j.wanted.Verdict != repair.TakeCompacted {
 			continue
 		}
-		standing := c.o.Replicas.Membership(p)
-		if c.current == nil && canSpare(standing, j.cannotAppend()) && c.take(p) {
-			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
+		if c.current == nil && c.tries.take(j.log.Partition(), c.o.Now()) {
+			c.failed(j, c.begin(j))
 		}
 		if c.isCopying(j) { // the next attempt only comes if the copy is held up
-			j.replica.UpdateFindings(func(findings []repair.Finding) { replaceCopyAdvice(findings, beingCopied) })
+			j.replica.UpdateFindings(c.noteCopying)
 		}
-		writesWait := j.cannotAppend() && !standing.OthersMeetMinISR
-		if k := c.current; k != nil && writesWait { // also if it is another partition's copy
+		if k := c.current; k != nil && j.cannotAppend() { // also if it is another partition's copy
 			k.hurry, k.next = k.began, time.Time{}
+		}
+	}
+	if k := c.current; k != nil {
+		if done, err := c.advance(k); done || err != nil {
+			c.cancel(k.job)
+			c.failed(k.job, err)
 		}
 	}
 }
@@ -139,315 +78,180 @@ func (c *copier) isCopying(j *job) bool {
 
 const beingCopied = "the partition is being copied again, at up to highwater.scrub.bytes.per.second"
 
-// stateOf returns what a copy waits for, or "" if that may need an operator.
-func (c *copier) stateOf(j *job) string {
-	k := c.current
-	switch {
-	case c.isCopying(j):
-		return beingCopied
-	case k == nil, k.job == j, !canSpare(c.o.Replicas.Membership(j.log.Partition()), j.cannotAppend()):
-		return ""
-	}
-	return fmt.Sprintf("the broker copies one partition at a time, and %v is being copied now", k.Partition)
-}
-
-// canSpare reports whether the partition can do without the replica while its copy takes over.
-func canSpare(m replica.Membership, cannotAppend bool) bool {
-	stranded := cannotAppend && m.Follows
-	return m.OthersMeetMinISR || stranded
-}
-
-func (j *job) cannotAppend() bool { return j != nil && j.log.Health().AwaitsRepair() }
-
-// failed reports a copy that was dropped. j is nil if the log is offline.
-func (c *copier) failed(p kafka.TopicPartition, j *job, err error) {
-	if passing(err) {
-		return
-	}
-	c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
-	if j != nil { // the source must be chosen again
-		j.copyFailed, j.memory, j.stuck = err, repair.Memory{}, stuckAttempts-1
-	}
-}
-
-// take reports whether a try is due, and if so delays the next one.
-func (c *copier) take(p kafka.TopicPartition) bool {
-	last := cmp.Or(c.due[p], &backoff{pause: Tick / 2})
-	if c.o.Now().Sub(last.tried).Abs() < last.pause {
-		return false
-	}
-	c.due[p] = &backoff{c.o.Now(), min(2*last.pause, maxCopyPause)}
-	return true
-}
-
-func (c *copier) reopen(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, before func() error) error {
-	found, err := c.o.Replicas.Reopen(c.o.Now(), d, p, id, before)
-	for _, n := range found.Notes {
-		c.o.Log.Info(n.Text, append([]any{"partition", p}, n.Args...)...)
-	}
-	if err == nil {
-		c.o.Log.Info("log is online again", "partition", p)
-	}
-	return err
-}
-
-// begin begins a copy if the partition can spare the replica, and reports whether it did.
-func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, j *job) bool {
-	standing := c.o.Replicas.Membership(p)
-	if c.current != nil || !canSpare(standing, j.cannotAppend()) {
-		return false
-	}
-	source := standing.Leader
-	if j != nil {
-		source = j.sources[0]
-	}
-	to, err := restore.NewCopy(d, p, id, config, c.o.Now())
-	if err != nil {
-		c.failed(p, j, err)
-		return false
-	}
-	c.current = &copying{Copy: to, job: j, tiered: config.Tier.Mode == storage.TierOn, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: source}}
-	c.current.began, c.delay = c.o.Now(), 0
-	if config.Compact {
-		c.current.hurry = c.o.Now().Add(config.DeleteRetention / 4)
-	}
-	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", source)
-	return true
-}
-
-// advance does the work that is due. After an error, the copy must be discarded.
-func (c *copier) advance(k *copying) error {
-	standing := c.o.Replicas.Membership(k.Partition)
-	others, err := c.o.replicasOf(k.Partition, k.TopicID)
-	needless := k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || k.job.log.Damage() == nil)
-	switch {
-	case err != nil, k.Dir.Err() != nil, needless:
-		return storage.ErrChanged
-	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
-		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
-	case k.job != nil:
-		return c.prepare(k, standing, others)
-	}
-	return c.takeOver(k, standing, others)
-}
-
-// prepare does steps 1 and 2.
-func (c *copier) prepare(k *copying, standing replica.Membership, others *repair.Replicas) error {
-	k.cannotAppend = k.job.cannotAppend()
-	k.compacted = k.compacted || k.job.log.Compacted()
-	if !canSpare(standing, k.cannotAppend) { // a preferred election must not undo hours of work
-		return c.stall(k, errNeeded)
-	}
-	if !slices.Contains(k.job.sources, k.cursor.From) { // after new damage, or new answers
-		return c.stall(k, fmt.Errorf("broker %d is no source for all damaged ranges", k.cursor.From))
-	}
-	if whole, err := c.read(k, others); !whole {
-		return err
-	}
-	if !standing.OthersMeetMinISR {
-		if err := c.readTail(k); err != nil {
-			return c.stall(k, err)
+func (c *copier) noteCopying(findings []repair.Finding) {
+	for i, f := range findings {
+		if strings.HasPrefix(f.Why, c.current.job.wanted.Why.Error()) {
+			findings[i].Why = beingCopied
 		}
 	}
-	if err := k.checkTombstones(others, c.o.Now()); err != nil {
-		return fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
-	}
-	if err := k.Sync(); err != nil {
-		return err
-	}
-	// All that takes time, in which the source or another replica may have left the ISR.
-	now, damage := c.o.Replicas.Membership(k.Partition), k.job.log.Damage()
-	if damage == nil || !canSpare(now, k.cannotAppend) || !slices.Contains(now.ISR, k.cursor.From) {
-		return c.stall(k, errNeeded)
-	}
-	k.job.replica.Fail(damage[0].Err())
-	k.job, k.stalled = nil, time.Time{}
-	delete(c.due, k.Partition) // the old log may be needed at once
-	return nil
 }
 
-// mayReplace reports whether the partition can do without the old log, which is offline.
-func (k *copying) mayReplace(m replica.Membership) bool {
-	lacksTail := m.Eligible && k.tail == nil
-	return canSpare(m, k.cannotAppend) && !lacksTail
-}
-
-// yield delays the next copy. Two replicas that go offline together both give up, so each waits
-// for a time of its own.
-func (c *copier) yield(m replica.Membership) error {
-	c.delay = m.Position
-	return errNeeded
-}
-
-// takeOver does step 3.
-func (c *copier) takeOver(k *copying, standing replica.Membership, others *repair.Replicas) error {
-	if !k.mayReplace(standing) {
-		return c.yield(standing)
-	}
-	if whole, err := c.read(k, others); !whole {
-		return err
-	}
-	if standing.Eligible && !standing.Unelectable {
-		return c.stall(k, errors.New("the controller may still elect this replica"))
-	}
-	if !standing.Unelectable || k.Dir.Log(k.Partition) != nil {
-		return nil
-	}
-	if err := k.Finish(c.o.Now()); err != nil {
-		return err
-	}
-	err := c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
-		if now := c.o.Replicas.Membership(k.Partition); !now.Unelectable || !k.mayReplace(now) {
-			return storage.ErrChanged
-		}
-		return k.TakeOver(c.o.Now())
-	})
-	if err == nil {
-		c.current, c.done = nil, append(c.done, k.Copy)
-		c.o.Stats.Repaired.Add(1)
-	}
-	return err
-}
-
-// checkTombstones returns an error if a tombstone may have expired on the source after its record
-// was copied. Half of its time is a margin for the clean that began that time.
-func (k *copying) checkTombstones(others *repair.Replicas, now time.Time) error {
-	tookLong := now.Sub(k.began) >= k.job.log.Config().DeleteRetention/2
-	if !tookLong || !k.compacted {
-		return nil
-	}
-	return k.cursor.Verify(others, k.start)
-}
-
-// stall returns why, once a copy has been held up for too long.
-func (c *copier) stall(k *copying, why error) error {
-	k.stalled = cmp.Or(k.stalled, c.o.Now())
-	if c.o.Now().Sub(k.stalled).Abs() < copyPatience {
-		return nil
+// stateOf adds to the reason of a plan why its copy isn't under way.
+func (c *copier) stateOf(j *job, why error) error {
+	switch k := c.current; {
+	case k != nil && k.job != j:
+		return fmt.Errorf("%w; the broker copies one partition at a time, and %v is being copied now", why, k.job.log.Partition())
+	case j.copyFailed != nil:
+		return fmt.Errorf("%w; the last copy failed: %w", why, j.copyFailed)
 	}
 	return why
 }
 
-// read copies for at most a Tick, and reports whether it has reached the source's high watermark.
-func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
-	if k.tail != nil {
-		return true, nil
+// cancel ends the copy of a job's log, if there is one.
+func (c *copier) cancel(j *job) {
+	if k := c.current; k != nil && k.job == j {
+		k.Close()
+		c.current = nil
 	}
-	if k.tiered {
-		if why := c.skipUploaded(k, others); why != nil {
-			return false, c.stall(k, why)
-		}
-	}
-	began := c.o.Now()
-	for c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
-		var failed error
-		err := k.cursor.Read(others, repair.NoEnd, func(b repair.Batch) error {
-			k.stalled = time.Time{}
-			k.pace(b, began, c.o.BytesPerSecond)
-			failed = k.Append(b.Bytes, began)
-			return failed
-		})
-		switch {
-		case errors.Is(err, repair.ErrEnd):
-			return true, nil
-		case failed != nil, errors.Is(err, repair.ErrDiffers), errors.Is(err, ErrStopped):
-			return false, err
-		case repair.IsFinal(err):
-			start, unknown := others.StartOf(k.cursor.From)
-			if unknown != nil || start <= k.cursor.Next {
-				return false, err
-			}
-			k.start, k.cursor = start, repair.Cursor{From: k.cursor.From, Next: start}
-			if err := k.StartAt(start, began); err != nil {
-				return false, err
-			}
-		case err != nil:
-			return false, c.stall(k, err)
-		}
-	}
-	return false, nil
 }
 
-// pace counts a batch against the rate, if that still applies.
-func (k *copying) pace(b repair.Batch, now time.Time, bytesPerSecond int64) {
+// failed reports why a copy was dropped, unless that needs no attention.
+func (c *copier) failed(j *job, err error) {
+	if err != nil { // the donor must be chosen again
+		j.stuck = min(j.stuck, stuckAttempts-1)
+	}
+	if !passing(err) {
+		c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", j.log.Partition(), "error", err)
+		j.copyFailed = err
+	}
+}
+
+func (c *copier) begin(j *job) error {
+	others, err := c.o.othersOf(j)
+	if err != nil {
+		return storage.ErrChanged
+	}
+	now, p := c.o.Now(), j.log.Partition()
+	to, err := restore.NewCopy(j.log, max(j.wanted.Cut, j.log.Border().LastGapEnd()), now)
+	if err != nil {
+		return err
+	}
+	cursor, err := others.NewCursor(j.wanted.Donor, to.Segment().First)
+	if err != nil {
+		to.Close()
+		return err
+	}
+	c.current = &copying{
+		Copy: to, job: j, cursor: cursor, cleanSince: c.o.Replicas.Membership(p).CleanSince,
+		began: now, hurry: now.Add(j.log.Config().DeleteRetention / 4),
+	}
+	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", cursor.From, "below", j.wanted.Cut)
+	return nil
+}
+
+// advance does the work that is due, and reports whether the log is repaired.
+func (c *copier) advance(k *copying) (done bool, _ error) {
+	j := k.job
+	others, err := c.o.othersOf(j)
+	if needless := j.replica.Stopped() || j.replica.Log() != j.log || j.log.Damage() == nil; err != nil || needless || k.Outdated() {
+		return false, storage.ErrChanged
+	}
+	if err := c.checkDonor(k); err != nil {
+		return false, err
+	}
+	if whole, err := c.read(k, others); !whole || err != nil {
+		return false, err
+	}
+	// A tombstone may have expired on the donor after its record was copied. Half of its time is a
+	// margin for the clean that began that time.
+	if tookLong := c.o.Now().Sub(k.began) >= j.log.Config().DeleteRetention/2; tookLong {
+		if err := k.cursor.Verify(others); err != nil {
+			return false, fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
+		}
+	}
+	if err := c.checkDonor(k); err != nil { // all that takes time
+		return false, err
+	}
+	kept, err := k.Swap(c.o.Now())
+	if err == nil {
+		c.o.noteCopied(j.log, kept)
+		j.replica.SetFindings(nil, false) // the next attempt reports any other damage again
+		j.forgetRepaired()
+		j.copyFailed, j.stuck, j.pause = nil, 0, 0
+	}
+	return err == nil, err
+}
+
+func (c *copier) checkDonor(k *copying) error {
+	m := c.o.Replicas.Membership(k.job.log.Partition())
+	if !slices.Contains(m.ISR, k.cursor.From) || m.CleanSince != k.cleanSince {
+		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
+	}
+	return nil
+}
+
+// noteCopied reports the end of a copy, and the old segments that stay.
+func (o *Options) noteCopied(l *storage.Log, kept []string) {
+	o.Stats.Repaired.Add(1)
+	o.Log.Warn("copied the partition again; check the disk", "partition", l.Partition(), "oldSegmentsKept", len(kept), "files", strings.Join(kept[:min(len(kept), 3)], ","))
+	if o.Repaired != nil && l.Damage() == nil {
+		o.Repaired(l)
+	}
+}
+
+// read copies for at most a Tick, and reports whether the copy is whole.
+func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, err error) {
+	began := c.o.Now()
+	for !whole && err == nil && c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
+		if k.cursor.Next >= k.Segment().End {
+			whole, err = k.EndSegment(began)
+			continue
+		}
+		refusal := k.cursor.Read(others, k.Segment().End, func(b repair.Batch) error {
+			k.stalled = time.Time{}
+			k.pace(len(b.Bytes), began, c.o.BytesPerSecond)
+			err = k.Append(b.Bytes)
+			return err
+		})
+		if refusal != nil && err == nil {
+			return false, c.refused(k, refusal)
+		}
+	}
+	return whole, err
+}
+
+// refused handles a donor's error. It returns nil while that may pass.
+func (c *copier) refused(k *copying, why error) error {
+	k.stalled = cmp.Or(k.stalled, c.o.Now())
+	mayPass := !repair.IsFinal(why) && !errors.Is(why, repair.ErrDiffers) && !errors.Is(why, ErrStopped)
+	if mayPass && c.o.Now().Sub(k.stalled).Abs() < copyPatience {
+		return nil
+	}
+	k.job.refused[k.cursor.From] = k.cursor.Next
+	return why
+}
+
+// pace counts some bytes against the rate, if that still applies.
+func (k *copying) pace(bytes int, now time.Time, bytesPerSecond int64) {
 	if k.next.Before(now) {
 		k.next = now
 	}
-	k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark)
-	hurries := !k.hurry.IsZero() && !now.Before(k.hurry)
-	if b.Last < k.backlog && !hurries {
-		k.next = k.next.Add(duration.Of(len(b.Bytes), time.Second) / time.Duration(bytesPerSecond))
+	if now.Before(k.hurry) {
+		k.next = k.next.Add(duration.Of(bytes, time.Second) / time.Duration(bytesPerSecond))
 	}
 }
 
-// readTail copies the batches above the source's high watermark that the old log has too. An
-// earlier leader may have acknowledged them, and too few other replicas have them. The source may
-// still truncate them, so the copy must take nothing else afterwards.
-func (c *copier) readTail(k *copying) error {
-	others, err := c.o.replicasOf(k.Partition, k.TopicID)
-	if err != nil {
-		return err
-	}
-	others.Leads, others.EpochAt = true, k.job.log.EpochAt
-	if k.tail == nil {
-		k.tail = new(k.cursor)
-	}
-	for err == nil && k.tail.Next < k.job.log.EndOffset() {
-		err = k.tail.Read(others, repair.NoEnd, func(b repair.Batch) error { return k.Append(b.Bytes, c.o.Now()) })
-	}
-	if errors.Is(err, repair.ErrEnd) || errors.Is(err, repair.ErrUncommitted) {
-		return nil // the source has no more of them
-	}
-	return err
+// tries spaces the tries for each partition further and further.
+type tries map[kafka.TopicPartition]try
+
+type try struct {
+	at    time.Time
+	pause time.Duration
 }
 
-// skipUploaded lets a copy begin after the records in remote storage. They may not fit on the disk.
-func (c *copier) skipUploaded(k *copying, others *repair.Replicas) error {
-	local, err := c.sourceOffset(k, replica.EarliestLocalTimestamp)
-	if err != nil {
-		return err
+const maxTryPause = 10 * time.Minute // a guess
+
+// take reports whether a try is due, and if so delays the next one.
+func (t tries) take(p kafka.TopicPartition, now time.Time) bool {
+	last := t[p]
+	if now.Sub(last.at).Abs() < last.pause {
+		return false
 	}
-	q := replica.PrefixQuery{Partition: k.Partition, TopicID: k.TopicID, Gone: kafka.OffsetAndEpoch{Offset: local.Offset - 1, Epoch: kafka.NoLeaderEpoch}}
-	if q.Uploaded, err = c.sourceOffset(k, replica.LatestTieredTimestamp); err != nil {
-		return err
-	}
-	if q.Start, err = others.StartOf(k.cursor.From); err != nil {
-		return err
-	}
-	prefix, err := c.o.Replicas.Remote().Prefix(q)
-	if prefix != nil {
-		k.start, k.cursor.Next, err = prefix.End, prefix.End, k.StartAfter(prefix, c.o.Now())
-	} else if err == nil && local.Offset > q.Start {
-		err = errors.New("the records in remote storage can't be skipped yet")
-	}
-	k.tiered = err != nil
-	return err
+	t[p] = try{now, min(max(2*last.pause, Tick), maxTryPause)}
+	return true
 }
 
-func (c *copier) sourceOffset(k *copying, timestamp int64) (o kafka.OffsetAndEpoch, _ error) {
-	req := startRequest(k.Partition)
-	req.Topics[0].Partitions[0].Timestamp = timestamp
-	m, err := c.o.Ask(k.cursor.From, req)
-	if err != nil {
-		return o, err
-	}
-	p, err := listedPartition(m.(*kmsg.ListOffsetsResponse))
-	return kafka.OffsetAndEpoch{Offset: p.Offset, Epoch: kafka.LeaderEpoch(p.LeaderEpoch)}, err
-}
-
-// prune does a part of step 4, and reports whether it is complete.
-func (c *copier) prune(k *restore.Copy) bool {
-	l := k.Dir.Log(k.Partition)
-	if l == nil || l.TopicID() != k.TopicID {
-		return true
-	}
-	m := c.o.Replicas.Membership(k.Partition)
-	catchingUp := m.OutOfSync || m.Eligible
-	for began := c.o.Now(); !catchingUp && c.o.Now().Sub(began).Abs() < Tick; {
-		if kept, done := k.Prune(l); done {
-			c.o.Log.Warn("copied the partition again; check the disk", "partition", k.Partition, "oldSegmentsKept", len(kept), "files", strings.Join(kept[:min(len(kept), 3)], ","))
-			return true
-		}
-	}
-	return false
+// expire forgets the partitions that have needed no try for a while.
+func (t tries) expire(now time.Time) {
+	maps.DeleteFunc(t, func(_ kafka.TopicPartition, last try) bool { return now.Sub(last.at).Abs() > 2*last.pause+maxPause })
 }

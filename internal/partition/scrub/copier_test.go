@@ -7,21 +7,21 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// beyondRepair returns a damaged node whose log contradicts the others: they lack its damaged
-// record, and also the intact record "own". All are in sync, and the leader was compacted.
+// beyondRepair returns a damaged node that needs a donor. The others have compacted its damaged
+// record away, and also the intact record "own". All are in sync.
 func (w *world) beyondRepair() *node {
-	w.script("a txn | abort bad b | c own d | e", "", "bad own", "bad own")
-	w.history = slices.Delete(slices.Delete(w.history, 6, 7), 3, 4)
+	w.script("a txn | abort bad own b | c d | e", "", "bad own", "bad own")
+	w.history = slices.Delete(w.history, 3, 5)
 	w.setISR(2, 1, 3)
-	w.nodes[1].log().SetCleanedTo(8)
 	n := w.nodes[0]
 	n.flip(n.batches()[3], 40, 0)
 	n.check()
@@ -38,39 +38,37 @@ func (n *node) hasFileWith(dir, text string) bool {
 	})
 }
 
-// copyModel follows a copy through its steps, and holds it up at each of its conditions.
+// copyModel holds a copy up at each of its conditions. The replica stays online, and keeps its tail.
 func copyModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
 		n := w.beyondRepair()
-		own := n.segments()[2]
-		expect := func(when string, online bool) {
+		before, log := n.files(isSegment), n.log()
+		expectOldLog := func(when string) {
 			n.steps(8)
-			if n.files(isSegment)[own] == nil || len(n.files(isAside)) > 0 || online != (n.log() != nil) {
-				w.failf("%s: the log was replaced, or is online: %v", when, n.log() != nil)
+			if n.log().Damage() == nil || len(n.files(isAside)) > 0 {
+				w.failf("%s: the log was replaced", when)
 			}
 		}
+		w.setISR(1)
+		expectOldLog("no other replica is in sync")
 		w.setISR(2, 1)
-		expect("the ISR needs it", true)
-		w.setISR(2, 1, 3)
 		w.asked = func(*node) error {
 			return map[bool]error{true: errors.New("timeout")}[n.repairer.copier.current != nil]
 		}
-		expect("the leader doesn't answer", true)
+		expectOldLog("the donor doesn't answer")
 		w.asked = nil
-		expect("still in the ISR", false)
-		w.setISR(2)
-		expect("the ISR needs it again", true)
-		w.setISR(2, 3)
-		n.check()
 		n.steps(8)
-		w.setISR(2, 3, 1)
-		n.steps(1)
 		n.verify()
-		if len(n.files(isAside)) != 2 || !n.hasFileWith(logPath, "own") || !n.hasFileWith(logPath, "bad") {
+		tail := n.segments()[2]
+		if n.log() != log || !bytes.Equal(n.files(isSegment)[tail], before[tail]) {
+			w.failf("the log was closed, or its tail was replaced")
+		}
+		if len(n.files(isAside)) != 1 || !n.hasFileWith(logPath, "own") || !n.hasFileWith(logPath, "bad") {
 			w.failf("the files kept aside are %v", slices.Sorted(maps.Keys(n.files(isAside))))
 		}
 		n.crash()
+		n.check()
 		n.verify()
 	})
 }
@@ -79,20 +77,21 @@ func copyModel(t testing.TB, seed uint64) error {
 func copyLimitsModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
-		n := w.beyondRepair()
 		w.write(100)
+		n := w.nodes[0]
+		w.damageLastRecordOf(n)
 		n.steps(stuckAttempts - 1)
-		w.setISR(2, 3)
-		n.options.BytesPerSecond = 20
+		n.options.BytesPerSecond, n.config.DeleteRetention = 20, 24*time.Hour
+		n.log().SetConfig(n.config)
 		n.steps(1)
 		n.dir.Space().SetFull(true)
-		n.steps(1)
-		if n.repairer.copier.current != nil && n.repairer.copier.current.cursor.Next > 0 {
+		n.steps(10)
+		if n.repairer.copier.current != nil {
 			w.failf("the copy goes on in a full directory")
 		}
 		n.dir.Space().SetFull(false)
 		began, size := w.now, n.log().Size()
-		for i := 0; i < 200 && len(n.files(isAside)) == 0; i++ {
+		for i := 0; i < 200 && n.log().Damage() != nil; i++ {
 			n.steps(1)
 		}
 		n.verify()
@@ -100,6 +99,26 @@ func copyLimitsModel(t testing.TB, seed uint64) error {
 			w.failf("%d bytes were copied in %v", size, w.now.Sub(began))
 		}
 	})
+}
+
+// damageLastRecordOf appends a record that is damaged on one node, and compacted away on the others.
+// That node then needs its whole log from a donor.
+func (w *world) damageLastRecordOf(n *node) {
+	for _, word := range []string{"bad", "next-to-last", "last"} {
+		b := w.batchOf(word, nil)
+		b.SetPartitionLeaderEpoch(w.epoch)
+		w.history = append(w.history, b)
+		for _, o := range w.nodes {
+			if o == n || word != "bad" {
+				o.append(b)
+			}
+		}
+	}
+	w.history = slices.Delete(w.history, len(w.history)-3, len(w.history)-2)
+	w.setISR(2, 1, 3)
+	all := n.batches()
+	n.flip(all[len(all)-3], 40, 0)
+	n.check()
 }
 
 // copyPowerCuts cuts the power after every disk call of a copy. The record that only the old log
@@ -117,11 +136,6 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 			_, err := n.disk.List("/d")
 			more = errors.Is(err, vfs.ErrPowerFailure)
 			n.crash()
-			if n.log().Size() == 0 { // it follows from empty
-				for _, b := range w.history {
-					n.append(b)
-				}
-			}
 			n.check()
 			n.steps(8)
 			n.verify()
@@ -136,86 +150,91 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 	return nil
 }
 
-// uploads is a replica.Remote. Its prefix is nil while the store is down.
-type uploads struct {
-	replica.Remote
-	prefix *storage.Prefix
+// The donor still has an aborted record that this log has compacted away. Its marker lies above the
+// cut, where this log's index doesn't list it.
+func abortAboveCutModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a txn b c | d | abort e | f | g", "txn", "", "")
+		n := w.nodes[0]
+		n.zero(n.batches()[1], 0, 1000)
+		n.check()
+		n.allowCopy()
+		n.verify()
+	})
 }
 
-func (u *uploads) Prefix(replica.PrefixQuery) (*storage.Prefix, error) { return u.prefix, nil }
-
-func TestCopySkipsRemoteRecords(t *testing.T) {
-	w, store := newWorld(t, 1, false), new(uploads)
-	w.run(func() {
-		w.remote, w.offsets = store, map[int64]int64{replica.EarliestLocalTimestamp: 1, replica.LatestTieredTimestamp: 0}
-		w.nodes[0].config.Tier.Mode = storage.TierOn
-		w.nodes[0].restart()
-		n := w.beyondRepair()
-		n.log().Tier().SetUploaded(1)
-		w.setISR(2, 3)
-		n.steps(12)
-		if len(n.files(isAside)) > 0 {
-			w.failf("the remote records were copied to the disk")
-		}
-		store.prefix = &storage.Prefix{End: 1, Epochs: w.nodes[1].log().Epochs()[:1]}
-		n.steps(40)
-		n.crash()
-		if l := n.log(); l.LogStartOffset() != 0 || l.LocalStartOffset() != 1 || l.EndOffset() != w.end() || l.Damage() != nil {
-			w.failf("the copy starts at %d, and has the offsets %d to %d and %v", l.LogStartOffset(), l.LocalStartOffset(), l.EndOffset(), l.Damage())
+// The donor's cleaner is behind. This log's must see the donor's record before its tombstone goes.
+func staleCleanerModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a x | -a x+y | z", "", "", "")
+		n := w.nodes[0]
+		n.clean()
+		n.zero(n.batches()[0], 0, 1000)
+		n.check()
+		n.allowCopy()
+		for range 3 {
+			w.script("z |", "", "", "")
+			n.clean()
+			n.verify()
 		}
 	})
 }
 
-// With too few racks in the ISR, only this replica's return would empty the ELR.
-func TestEligibleReplicaStaysOnline(t *testing.T) {
-	inWorld(t, false, func(w *world, n *node) {
-		w.beyondRepair()
-		w.elr = []int32{1}
-		w.setISR(2, 3)
-		n.steps(8 * stuckAttempts)
-		if n.log() == nil || n.repairer.copier.current != nil {
-			w.failf("a copy has begun that can't take over")
-		}
-		w.elr = nil
-		w.setISR(2, 3)
-		n.steps(8 * stuckAttempts)
-		if n.log().Damage() != nil {
-			w.failf("the log is still damaged")
-		}
-	})
-}
-
-// Two replicas that have gone offline together must not do so again.
-func TestCopiesTakeTurns(t *testing.T) {
-	inWorld(t, true, func(w *world, _ *node) {
-		w.script("a -a b | c", "a -a", "", "")
-		w.setISR(1, 2, 3)
-		damaged := w.nodes[1:]
-		for _, n := range damaged {
-			n.zero(n.batches()[1], 0, 50)
-			n.check()
-		}
-		nextOffline := func() (offline int) {
-			for i := 0; i < 100 && offline == 0; i++ {
-				w.now = w.now.Add(Tick)
-				for _, n := range damaged {
-					n.repairer.Step()
-					if n.log() == nil {
-						offline++
-					}
+// This log has learned of epoch 1 only after its gap. The donor's batches show where it began.
+func TestCopyCorrectsEpochs(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		for i, word := range []string{"a", "b", "c", "b+d", "e"} {
+			b := w.batchOf(word, nil)
+			b.SetPartitionLeaderEpoch(kafka.LeaderEpoch(min(i, 1)))
+			w.history = append(w.history, b)
+			for _, o := range w.nodes {
+				if o != n || word != "b" {
+					o.append(b)
 				}
 			}
-			return offline
 		}
-		first := nextOffline()
-		w.setISR(1)
-		for _, n := range damaged {
-			n.repairer.Step()
-			n.check()
+		n.zero(n.batches()[1], 0, 50)
+		n.check()
+		n.allowCopy()
+		n.crash()
+		if epoch, _ := n.log().EpochAt(1); epoch != 1 {
+			w.failf("the epochs are %v", n.log().Epochs())
 		}
-		w.setISR(1, 2, 3)
-		if second := nextOffline(); first != 2 || second != 1 {
-			w.failf("%d replicas went offline together, and then %d; want 2 and 1", first, second)
+		n.verify()
+	})
+}
+
+// Retention deletes the first segment while it is being replaced.
+func TestRetentionDuringCopy(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.write(300)
+		second := n.batches()[slices.IndexFunc(n.batches(), func(b stored) bool { return b.file != n.segments()[0] })].BaseOffset()
+		w.damageLastRecordOf(n)
+		w.asked = func(*node) error {
+			if k := n.repairer.copier.current; k != nil && k.cursor.Next > second && n.log().LogStartOffset() == 0 {
+				_, err := n.log().AdvanceStartOffset(second)
+				w.must(err)
+				_, err = n.log().DeleteOldSegments(w.now)
+				w.must(err)
+			}
+			return nil
 		}
+		n.allowCopy()
+		w.history = slices.DeleteFunc(w.history, func(b record.Batch) bool { return b.BaseOffset() < second })
+		if copies := strings.Count(w.output.String(), "copying the partition again"); copies != 1 || len(n.batches()) != len(w.history) || n.log().Damage() != nil {
+			w.failf("after %d copies, the log has %d of %d batches", copies, len(n.batches()), len(w.history))
+		}
+	})
+}
+
+// The first donor is damaged far from the range, and doesn't know it.
+func TestNextDonor(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.beyondRepair()
+		w.nodes[1].flip(w.nodes[1].batches()[0], 40, 0)
+		n.steps(5 * stuckAttempts)
+		n.verify()
 	})
 }

@@ -86,7 +86,7 @@ func (n *node) fetch(leader *node, maxBytes int) {
 	default:
 		records := make([]byte, out.Records.Len())
 		_, _ = out.Records.ReadAt(records, 0)
-		err = n.replica().AppendFetched(n.now, p, replica.Fetched{Records: records, HighWatermark: out.HighWatermark})
+		err = n.replica().AppendFetched(n.now, p, replica.Fetched{Records: records, HighWatermark: out.HighWatermark, Border: out.Border})
 	}
 	if err != nil {
 		fmt.Fprintf(&n.output, "node %d at offset %d: %v\n", n.id, p.Offset, err)

@@ -39,7 +39,7 @@ func (r *Repairer) settleDoubts(j *job) {
 		}
 	}
 	j.doubting.asked = now
-	others, err := r.o.replicasOf(j.log.Partition(), j.log.TopicID())
+	others, err := r.o.replicasOf(j.log)
 	if err != nil {
 		return
 	}

@@ -121,7 +121,7 @@ func TestFlippedEpochInDamagedLog(t *testing.T) {
 			n.flip(n.batches()[1], 15, 2)
 			w.asked = func(*node) error { return answer }
 			n.check()
-			n.steps(5)
+			n.steps(stuckAttempts - 1)
 			if _, err := n.log().ReadUndoubted(1, 1000, true, 3); err == nil {
 				t.Errorf("after the answer %v, a follower can copy the batch", answer)
 			}

@@ -3,7 +3,6 @@ package scrub
 import (
 	"encoding/binary"
 	"errors"
-	"hash/fnv"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -20,15 +19,28 @@ import (
 
 const fetchBytes = 1 << 20 // as replica.fetch.max.bytes
 
-// replicasOf returns the way to the other replicas of a partition.
-func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*repair.Replicas, error) {
-	image := o.Replicas.Image()
+// othersOf is replicasOf for the repair of a job's log.
+func (o *Options) othersOf(j *job) (*repair.Replicas, error) {
+	l := j.log
+	r, err := o.replicasOf(l)
+	if err != nil {
+		return nil, err
+	}
+	r.Start, r.HighWatermark, r.End, r.Border = l.LocalStartOffset(), l.HighWatermark(), l.EndOffset(), l.Border()
+	r.EpochAt, r.EpochAfter, r.Refused = l.EpochAt, l.EpochAfter, j.refused
+	r.Leads, r.Lagging, r.CannotAppend = r.Leader == o.ID, j.replica.Lags(), j.cannotAppend()
+	return r, nil
+}
+
+// replicasOf returns the way to the other replicas of a log's partition.
+func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
+	image, tp, topic := o.Replicas.Image(), l.Partition(), l.TopicID()
 	t := image.Topic(tp.Topic)
 	if t == nil || t.ID != topic || !t.Has(tp.Partition) {
 		return nil, errors.New("the metadata has no such partition")
 	}
 	p, _ := t.Partition(tp.Partition)
-	r := &repair.Replicas{Self: o.ID, Leader: p.Leader, ISR: p.ISR, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
+	r := &repair.Replicas{Self: o.ID, Leader: p.Leader, ISR: p.ISR}
 	for _, id := range slices.Concat([]kafka.BrokerID{p.Leader}, p.ISR, p.Replicas) {
 		if id != o.ID && id != kafka.NoBroker && !o.Replicas.Retired(image, id, &p) && !slices.Contains(r.Others, id) {
 			r.Others = append(r.Others, id)
@@ -52,11 +64,15 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		if r.TakesUncommitted() {
 			req.Rack = extension.UncommittedRack
 		}
-		resp, err := ask(from, req)
-		if err != nil {
-			return repair.Answer{Err: err}
+		for tries := 1; ; tries++ {
+			resp, err := ask(from, req)
+			if err != nil {
+				return repair.Answer{Err: err}
+			}
+			if fetched := resp.(*kmsg.FetchResponse); !isChecking(fetched) || tries == maxChecks {
+				return answerOf(fetched)
+			}
 		}
-		return answerOf(resp.(*kmsg.FetchResponse))
 	}
 	list := func(id kafka.BrokerID, req *kmsg.ListOffsetsRequest) (kmsg.ListOffsetsResponseTopicPartition, error) {
 		resp, err := ask(id, req)
@@ -69,13 +85,15 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		p, err := list(id, startRequest(tp))
 		return p.Offset, err
 	}
-	r.WasCompacted = func(id kafka.BrokerID) (bool, error) {
+	r.BorderOf = func(id kafka.BrokerID) (b border.Border, sent bool, _ error) {
 		p, err := list(id, startRequest(tp))
-		return extension.CompactedLog.IsSet(&p.UnknownTags), err
-	}
-	r.DoubtsOffsets = func(id kafka.BrokerID) bool {
-		p, err := list(id, startRequest(tp))
-		return err == nil && extension.DoubtedOffsets.IsSet(&p.UnknownTags)
+		if extension.LogBorder.GetJSON(&p.UnknownTags, &b) {
+			return b, true, err
+		}
+		if extension.CompactedLog.IsSet(&p.UnknownTags) || l.Compacted() || l.Border().Offset > l.LogStartOffset() {
+			return border.Border{Offset: repair.NoEnd}, false, err
+		}
+		return border.Border{}, false, err
 	}
 	r.NextAborts = func(id kafka.BrokerID, s repair.Span) (aborts []repair.ListedAbort, _ error) {
 		req := startRequest(tp)
@@ -112,6 +130,19 @@ func fetchRequest(tp kafka.TopicPartition, id kafka.TopicID, offset kafka.Offset
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, offset, fetchBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	return req
+}
+
+// maxChecks is more fetches than a replica needs to check the largest segment.
+const maxChecks = 200
+
+// isChecking reports whether a replica has sent its border without records. It is then checking the
+// digest of their segment, a part for each fetch.
+func isChecking(resp *kmsg.FetchResponse) bool {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return false
+	}
+	p := &resp.Topics[0].Partitions[0]
+	return len(p.RecordBatches) == 0 && extension.FetchBorder.IsSet(&p.UnknownTags)
 }
 
 func answerOf(resp *kmsg.FetchResponse) repair.Answer {
@@ -151,58 +182,10 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		}
 		body, _ := b.Checksummed()
 		a.Batches = append(a.Batches, repair.Batch{
-			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Records: b.Count(), Bytes: b, Body: body,
+			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Bytes: b, Body: body,
 			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1, Transactional: b.Transactional(), Digest: b.Digest(),
-			Marker: b.Control(), Producer: b.ProducerID(),
 		})
 		rest = after
 	}
 	return a
-}
-
-// keysOf implements repair.Replicas.Keys. It leaves out records that can't be decoded.
-func keysOf(batch []byte) (keys []repair.Key) {
-	b := record.Batch(batch)
-	if b.Check() != nil || b.Control() {
-		return nil
-	}
-	r := record.NewReader(b)
-	defer r.Close()
-	for r.Next() {
-		if rec := r.Record(); rec.Key != nil {
-			h := fnv.New64a()
-			h.Write(rec.Key)
-			keys = append(keys, repair.Key{Hash: h.Sum64(), Tombstone: rec.Value == nil})
-		}
-	}
-	return keys
-}
-
-// intactBatch implements repair.Replicas.OwnBatch.
-func intactBatch(l *storage.Log, from kafka.Offset) (*repair.Batch, error) {
-	for from < l.EndOffset() {
-		s, err := l.Read(from, 1, true, l.EndOffset())
-		if e, ok := errors.AsType[*logfile.CorruptError](err); ok && e.End > from {
-			from = e.End
-			continue
-		}
-		if err != nil || s.Len() == 0 {
-			s.Release()
-			return nil, err
-		}
-		b := make(record.Batch, s.Len())
-		_, err = s.ReadAt(b, 0)
-		s.Release()
-		if err != nil {
-			return nil, err
-		}
-		if b.Count() != 0 { // -1 for an old message
-			return &repair.Batch{
-				First: b.BaseOffset(), Last: b.LastOffset(), Records: b.Count(), Bytes: b,
-				Marker: b.Control(), Producer: b.ProducerID(),
-			}, nil
-		}
-		from = max(b.NextOffset(), from+1)
-	}
-	return nil, nil
 }

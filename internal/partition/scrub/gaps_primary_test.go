@@ -11,7 +11,7 @@ import (
 func TestPrimaryMustFillGapInItsEpoch(t *testing.T) {
 	const newEpochStart = 5
 	fetch := func(_ kafka.BrokerID, offset kafka.Offset) repair.Answer {
-		b := repair.Batch{First: offset, Last: offset}
+		b := repair.Batch{First: offset, Last: offset, Full: true}
 		if offset >= newEpochStart {
 			b.Epoch = 1
 		}
@@ -31,7 +31,7 @@ func TestPrimaryMustFillTheWholeGap(t *testing.T) {
 		if offset == compactedAway {
 			offset++
 		}
-		return repair.Answer{Batches: []repair.Batch{{First: offset, Last: offset}}}
+		return repair.Answer{Batches: []repair.Batch{{First: offset, Last: offset, Full: true}}}
 	}
 	sameEpoch := func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true }
 	for end, want := range map[kafka.Offset]bool{compactedAway: true, compactedAway + 1: false} {

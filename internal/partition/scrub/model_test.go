@@ -33,7 +33,9 @@ var models = map[string]func(testing.TB, uint64) error{
 var scripts = map[string]func(testing.TB, uint64) error{
 	"digest": digestModel, "long gap": longGapModel, "list alone": listAloneModel, "moved in gap": movedInGapModel, "lagging": laggingModel, "truncated in missing": truncatedInMissingModel,
 	"lost at start": lostAtStartModel, "unlinked": unlinkedModel, "removed active": removedActiveModel, "missing marker": missingMarkerModel,
-	"copy": copyModel, "copy limits": copyLimitsModel,
+	"copy": copyModel, "copy limits": copyLimitsModel, "abort above cut": abortAboveCutModel, "stale cleaner": staleCleanerModel, "begin again": beginAgainModel,
+	"follower learns": followerLearnsModel, "unexplained gap": unexplainedGapModel, "moved across border": movedAcrossBorderModel,
+	"raised in tail": raisedInTailModel, "moved before copy": movedBeforeCopyModel, "power cuts in a clean": cleanPowerCuts,
 }
 
 func TestScripts(t *testing.T) {
@@ -327,15 +329,16 @@ func (n *node) copyTornTail(intact []stored) {
 // TestPowerCuts cuts the power after every disk call of a repair, and of the start after that.
 func TestPowerCuts(t *testing.T) {
 	rows := map[string]string{
-		"A repair replaces a segment.":                                        "patch",
-		"A repair replaces a segment in which recovery has met damage.":       "start",
-		"A repair fills a gap in a log that had no list of segments.":         "gap",
-		"A repair restores a segment that only the list knows.":               "listed",
-		"A copy of another replica's log replaces the partition's directory.": "copy",
-		"A repair drops the offsets of a torn range.":                         "torn",
-		"A repair drops lost offsets.":                                        "skip",
-		"A repair replaces the empty segment that stands for missing ones.":   "missing",
-		"Missing segments are given up.":                                      "give up",
+		"A repair replaces a segment.":                                      "patch",
+		"A repair replaces a segment in which recovery has met damage.":     "start",
+		"A repair fills a gap in a log that had no list of segments.":       "gap",
+		"A repair restores a segment that only the list knows.":             "listed",
+		"A donor's batches replace the compacted part of a log.":            "copy",
+		"A log that must begin again is set aside.":                         "begin again",
+		"A repair drops the offsets of a torn range.":                       "torn",
+		"A repair drops lost offsets.":                                      "skip",
+		"A repair replaces the empty segment that stands for missing ones.": "missing",
+		"Missing segments are given up.":                                    "give up",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
@@ -353,6 +356,9 @@ func TestPowerCuts(t *testing.T) {
 func powerCuts(t testing.TB, kind string, seed uint64) error {
 	if kind == "copy" {
 		return copyPowerCuts(t, seed)
+	}
+	if kind == "begin again" {
+		return beginAgainPowerCuts(t, seed)
 	}
 	if kind == "torn" {
 		return tornPowerCuts(t, seed)
@@ -490,17 +496,17 @@ func TestMutants(t *testing.T) {
 	add := func(name, rule string, run func(testing.TB, uint64) error, file, text, instead string) {
 		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"partition/" + file, text, instead}}}), run
 	}
-	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `r.contradictsEpochs(id, b)`, `false`)
+	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `r.contradictsEpochs(b)`, `false`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
-	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `case same.holds():`, `case true:`)
-	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `q.gatheredSame() {`, `q.all.complete() {`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `err == nil && same.holds():`, `err == nil:`)
+	add("PatchLessCompacted", "below the border, a complete range needs proof", compactedModel, "repair/plan.go", `(q.dense || sameDigest || sameSize)`, `(true || sameDigest || sameSize)`)
 	add("ReadOnce", "both readings must be equal", sourceCase("a clean during a patch"), "repair/gather.go", `second != first {`, `false && second != first {`)
 	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = slices.`, `_ = slices.`)
-	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(m.old.AllDamages())`, `KeepDamaged(nil)`)
+	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(ds)`, `KeepDamaged(nil)`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
-	}, "repair/plan.go", `lost && q.d.needsNoOperator() &&`, `lost &&`)
+	}, "repair/loss.go", `q.d.Kind != Corrupt &&`, ``)
 	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
@@ -508,13 +514,13 @@ func TestMutants(t *testing.T) {
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
-	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/scan.go", `v.thinned || !b.Full`, `v.thinned || false`)
-	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/patch.go", `w.Aborted = r.Aborted`, `_ = r`)
-	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/patch.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
-	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "storage/damage.go", `gaps > 1`, `gaps > 9`)
-	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `// row 2`, `q.held.unknown = nil`)
-	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `|| q.all.transactional)`, `)`)
-	add("CopySameGap", "a replica with the same gap is no source", gapCase("nobody has it"), "repair/gather.go", `case d.MayBeIntact && same.digest == d.LocalDigest:`, `case false:`)
+	add("FillThinned", "an old gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/scan_gaps.go", `case !b.Full &&`, `case false &&`)
+	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/replacement.go", `w.Aborted = r.Aborted`, `_ = r`)
+	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/replacement.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
+	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "scrub/attempt.go", `d.Kind == segment.Gap && d.First >= s.End`, `false && d.First >= s.End`)
+	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/loss.go", `cmp.Or(q.held.unknown, q.all.err); err != nil {`, `cmp.Or(q.held.unknown, q.all.err); false {`)
+	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `q.d.Kind == OldGap && q.all.transactional`, `false`)
+	add("CopySameGap", "a gap that all replicas have needs no donor", gapCase("nobody has it"), "repair/loss.go", `return q.d.Kind == OldGap && q.all.size == 0`, `return false`)
 	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/scan.go", `want.Size > v.size ||`, ``)
 	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
 	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
@@ -532,22 +538,29 @@ func TestMutants(t *testing.T) {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
 	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
-	add("LeadWithoutPatch", "a leader hands over to a source", sourceCase("a leader hands over"), "scrub/attempt.go", `p.Source != a.o.ID`, `false`)
-	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "repair/source.go", `!slices.Contains(q.ISR, c.id)`, `!slices.Contains(q.Others, c.id)`)
-	add("CopyDamagedSource", "a source can be read through", sourceCase("all are damaged"), "repair/source.go", `case c.err != nil:`, `case false:`)
-	add("CopySameLoss", "a gap is only copied if all have answered", sourceCase("a stopped replica may have the file"), "repair/source.go", `q.d.Missing && q.held.sizes[id] == 0`, `false`)
-	add("CopyOnSuspicion", "a suspicion costs no intact record", sourceCase("a restored file in a log without a cleaner"), "repair/source.go", `&& !q.d.Suspected`, ``)
-	add("CopyOverIntact", "a source has each intact record", gapCase("the holders lack a record"), "repair/source.go", `case c.lacks != NoEnd:`, `case false:`)
-	add("DropTombstone", "a corrupt range isn't dropped beside its records", sourceCase("the manual's example"), "repair/plan.go", `lost && loss.within(q.d.Skip)`, `lost`)
-	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!tookLong ||`, `!tookLong || true ||`)
-	add("StartAfterCompacted", "a cleaner's gap moves no log start", sourceCase("the oldest file is compacted elsewhere"), "repair/loss.go", `q.compaction && q.d.First`, `false && q.d.First`)
-	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
-	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
+	add("LeadWithoutPatch", "a leader hands over to a source", sourceCase("a leader hands over"), "scrub/attempt.go", `blocksFollowers || needsCopy`, `blocksFollowers && needsCopy`)
+	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "repair/donor.go", `!slices.Contains(q.ISR, id)`, `!slices.Contains(q.Others, id)`)
+	add("CopyFromFollower", "a log that lags takes only its leader as a donor", laggingModel, "repair/donor.go", `q.Lagging &&`, `false &&`)
+	add("CopySameLoss", "a donor without a border needs all answers", sourceCase("a stopped replica may have the file"), "repair/donor.go", `err == nil && !sent {`, `false && !sent {`)
+	add("DropRestoredRecords", "a restored file keeps the records that were given up", sourceCase("a restored file in a log without a cleaner"), "repair/gather.go", `q.d.Kind == Replaced {`, `false {`)
+	add("CopyEndsInTransaction", "a copy goes on until its transactions have ended", abortAboveCutModel, "restore/copy.go", `len(open) == 0 ||`, `true ||`)
+	add("KeepCleanedOffset", "the cleaner sees a donor's records", staleCleanerModel, "storage/rewrite_repair.go", `err == nil && with.Compacted {`, `false {`)
+	add("DropTombstone", "a cleaner's gap is no loss", sourceCase("the manual's example"), "repair/gather.go", `hasGap && theirs.MayBeCompacted(offset)`, `hasGap && false`)
+	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `; tookLong {`, `; tookLong && false {`)
+	add("CopyInISR", "a log is set aside only outside the ISR", beginAgainModel, "replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
+	add("CopyBelowMinISR", "the others must meet min.insync.replicas", beginAgainModel, "replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
-	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
-	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
-	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `space.Full() ||`, ``)
-	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `b.Last < k.backlog &&`, `false &&`)
+	add("CopyDropsRecords", "a replaced segment with further records stays", copyModel, "restore/copy.go", `!m.changesNothing() {`, `false {`)
+	add("PruneRecords", "an old segment with further records stays", cuts("begin again"), "restore/aside.go", `!holds(l, name) ||`, ``)
+	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `; space.Full() {`, `; false {`)
+	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `now.Before(k.hurry) {`, `false {`)
+	add("CleanBelowNoBorder", "a clean raises the border", cleanPowerCuts, "storage/rewrite.go", `if with.Compacted {`, `if false {`)
+	add("BorderAfterAppend", "a follower writes its border before a gap", followerLearnsModel, "storage/border.go", `if !l.border.outdated() {`, `if true {`)
+	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "border/border.go", `case from.Sent &&`, `case false &&`)
+	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
+	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
+	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "storage/recover.go", `if next >= l.recoveryPoint && !l.Border()`, `if false && !l.Border()`)
+	add("CopyUnchecked", "a segment with gaps is checked before it is copied", movedBeforeCopyModel, "segment/digest_check.go", `case c.listed == 0:`, `case true:`)
 	for _, m := range rareTruncations {
 		all, runs[m.Name] = append(all, m), truncationModel
 	}

@@ -5,17 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
 // Only node 1 has "own", and nobody can read x. Copying the leader would drop both, although
-// no replica was compacted. So the operator decides, and loses only x.
+// no replica was compacted. So only x is given up.
 func TestNoCopyOverLastIntactRecord(t *testing.T) {
 	f := func(words, lacks, othersLack, want string) {
 		t.Helper()
 		for _, missing := range []bool{false, true} {
 			inWorld(t, false, func(w *world, n *node) {
+				w.givesUp = true
 				w.script(words, lacks, othersLack, othersLack)
 				w.setISR(2, 3)
 				if missing {
@@ -25,11 +25,13 @@ func TestNoCopyOverLastIntactRecord(t *testing.T) {
 				}
 				n.check()
 				n.steps(4 * stuckAttempts)
-				if f := n.replica().Findings(); len(f) != 1 || !f[0].Lost || f[0].First != 4 || f[0].Last != 4 {
-					w.failf("%s, missing=%t: the findings are %+v", words, missing, f)
+				if f := n.replica().Findings(); !missing {
+					if len(f) != 1 || !f[0].Lost || f[0].First != 4 || f[0].Last != 4 {
+						w.failf("%s: the findings are %+v", words, f)
+					}
+					w.must(n.replica().AllowSkip(repair.Span{First: 4, End: 5}))
+					n.steps(2)
 				}
-				w.must(n.replica().AllowSkip(repair.Span{First: 4, End: 5}))
-				n.steps(2)
 				if got := strings.Join(n.keys(), " "); got != want || n.log().Damage() != nil {
 					w.failf("%s, missing=%t: the log has %q, and the damage %v", words, missing, got, n.log().Damage())
 				}
@@ -41,33 +43,36 @@ func TestNoCopyOverLastIntactRecord(t *testing.T) {
 	f("a y c own | x d | e", "y", "y own x", "a c own d e")
 }
 
-// The topic is no longer compacted, and only other replicas were cleaned.
-func TestCopyNeedsProofOfCompaction(t *testing.T) {
-	f := func(words string, cleaned kafka.BrokerID, wantCopy bool) {
+// The topic is no longer compacted. The others lack a transaction, and only their borders say why.
+func TestCopyNeedsCompaction(t *testing.T) {
+	f := func(name, words string, givesUp, sendsNoBorder, wantCopy bool) {
 		t.Helper()
 		inWorld(t, false, func(w *world, n *node) {
+			w.givesUp = givesUp
 			w.script(words, "", "p txn abort", "p txn abort")
 			w.setISR(2, 3)
-			if cleaned > 0 {
-				w.nodes[cleaned-1].log().SetCleanedTo(6)
+			for _, o := range w.nodes {
+				o.sendsNoBorder = sendsNoBorder
+				o.restart()
 			}
-			n.flip(n.batches()[4], 40, 0)
+			n.flip(n.batches()[3], 40, 0)
 			n.check()
 			n.steps(8 * stuckAttempts)
 			if copied := n.log().Damage() == nil; copied != wantCopy {
-				w.failf("%s, cleaned on %d: copied=%t, and the findings are %+v", words, cleaned, copied, n.replica().Findings())
+				w.failf("%s: copied=%t, and the findings are %+v", name, copied, n.replica().Findings())
 			}
 		})
 	}
-	f("a b c txn | abort d | e", 0, false)
-	f("a b c txn | abort d | e", 2, true)
-	f("a b c txn | abort d | e", 3, true)
-	f("a o+p+q c txn | abort d | e", 0, true)
+	f("compacted", "a b c txn | abort d | e", false, false, true)
+	f("given up", "a b c txn | abort d | e", true, false, false)
+	f("they don't say", "a b c txn | abort d | e", false, true, false)
+	f("they don't say, but a batch shows it", "a b c o+p+q | d | e", false, true, true)
 }
 
 // All have skipped y. Only node 2 still has "d x", but it is damaged before them for a while.
 func TestOldGapAllowsNoSmallerLog(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
+		w.givesUp = true
 		w.script("a y p b c d x | e", "y", "y", "y d x")
 		w.setISR(3, 2, 1)
 		other := w.nodes[1]
@@ -87,14 +92,15 @@ func TestOldGapAllowsNoSmallerLog(t *testing.T) {
 // A skip would fill in the aborted record, but its marker lies in a gap of this log.
 func TestNoSkipFillsInTransaction(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
+		w.givesUp = true
 		w.script("a own b | c txn x d | f abort g | e", "txn abort", "own x d", "own x d")
 		w.setISR(2, 3)
 		n.zero(n.batches()[3], 0, 1000)
 		n.check()
 		n.steps(4 * stuckAttempts)
-		if f := n.replica().Findings(); len(f) != 1 || f[0].Lost || !strings.Contains(f[0].Why, "reassign") {
-			w.failf("the findings are %+v", f)
-		}
+		w.must(n.replica().AllowSkip(repair.Span{End: w.end()}))
+		n.steps(1)
+		n.wantKeys("a own b c f g e")
 	})
 }
 
@@ -135,6 +141,7 @@ func TestMovedMarker(t *testing.T) {
 				w.failf("%s: read_committed gets %v before the repair", name, aborted)
 			}
 			w.settle()
+			n.allowCopy()
 			if aborted, err := n.abortedAtStart(); len(aborted) != 1 {
 				w.failf("%s: read_committed gets %v, %v after the repair", name, aborted, err)
 			}

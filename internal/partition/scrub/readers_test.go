@@ -66,6 +66,7 @@ func TestMarkerBesideLostRecord(t *testing.T) {
 					o.check()
 				}
 			} else {
+				w.givesUp = true
 				w.script(words, "", "own x", "own x")
 			}
 			w.setISR(2, 3)

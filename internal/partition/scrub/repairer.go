@@ -17,11 +17,12 @@ import (
 
 // Repairer checks suspected segments and repairs damaged ones, one log at a time.
 type Repairer struct {
-	o       *Options
-	jobs    map[*storage.Log]*job
-	copier  copier
-	gaps    gapSearch
-	unsaved map[*storage.Dir]bool // the last SaveScrub has failed
+	o        *Options
+	jobs     map[*storage.Log]*job
+	copier   copier
+	reopener reopener
+	gaps     gapSearch
+	unsaved  map[*storage.Dir]bool // the last SaveScrub has failed
 }
 
 // job is the state of a log that is damaged or suspected.
@@ -35,18 +36,21 @@ type job struct {
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
 	doubting    doubting
-	// passed has the lost offsets that followers may skip. That can take them many attempts.
-	passed repair.Span
 	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
 	cleared     time.Time
-	// stuck counts the attempts in a row after which only a new copy of the partition can help.
+	// stuck counts the attempts in a row after which only a copy can help, and wanted is the plan
+	// for that copy.
 	stuck      int
-	sources    []kafka.BrokerID // for that copy, the best first
-	copyFailed error            // why the last one was dropped
-	memory     repair.Memory
+	wanted     repair.Plan
+	copyFailed error // why the last one was dropped
+	refused    repair.Refusals
+	// checkedFrom is the offset from which the log's unchecked segments have been read.
+	checkedFrom kafka.Offset
 }
+
+func (j *job) cannotAppend() bool { return j.log.Health().AwaitsRepair() }
 
 // Tick is the time between two calls of Repairer.Step.
 const Tick = time.Second
@@ -67,7 +71,11 @@ const (
 
 // NewRepairer returns a Repairer.
 func NewRepairer(o *Options) *Repairer {
-	return &Repairer{o: o, jobs: map[*storage.Log]*job{}, copier: copier{o: o, due: map[kafka.TopicPartition]*backoff{}}, unsaved: map[*storage.Dir]bool{}}
+	return &Repairer{
+		o: o, jobs: map[*storage.Log]*job{}, unsaved: map[*storage.Dir]bool{},
+		copier:   copier{o: o, tries: tries{}},
+		reopener: reopener{o: o, tries: tries{}, unfit: map[kafka.TopicPartition]bool{}},
+	}
 }
 
 // Step first checks all suspects, because readers get damaged bytes until then. It then makes the
@@ -99,6 +107,7 @@ func (r *Repairer) Step() {
 	}
 	r.o.Replicas.Review(r.o.Now()) // a repaired replica is reported at once
 	r.copier.step(jobs)
+	r.reopener.step(jobs)
 	maps.DeleteFunc(r.jobs, func(_ *storage.Log, j *job) bool {
 		over := !slices.Contains(jobs, j) && r.o.Now().Sub(j.cleared).Abs() >= suspectPause
 		if over { // retention or a truncation may have removed the damage
@@ -126,7 +135,7 @@ func (r *Repairer) jobOf(l *storage.Log) *job {
 		if err != nil || rep.Log() != l {
 			return nil
 		}
-		r.jobs[l] = &job{log: l, replica: rep}
+		r.jobs[l] = &job{log: l, replica: rep, refused: repair.Refusals{}, checkedFrom: repair.NoEnd}
 	}
 	return r.jobs[l]
 }
@@ -173,8 +182,8 @@ func (r *Repairer) examine(j *job) {
 			r.found(j.log, d)
 		}
 	}
-	j.known, j.pause, j.stuck, j.memory = damage, 0, 0, repair.Memory{}
-	j.passed = repair.Span{}
+	j.known, j.pause, j.stuck = damage, 0, 0
+	r.copier.cancel(j)
 	j.replica.SetFindings(findings, false)
 }
 
@@ -214,12 +223,11 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		return
 	}
 	findings := a.repairSegments()
-	needsCopy := a.chooseSource(findings)
 	if r.o.Sleep(0) != nil {
 		return
 	}
-	j.stuck++
-	if !needsCopy {
+	j.stuck, j.wanted = j.stuck+1, a.wanted
+	if a.wanted.Verdict == repair.Wait {
 		j.stuck = 0
 	}
 	lost, reread := 0, r.o.Now().Sub(j.reread).Abs() >= rereadPause
@@ -242,14 +250,15 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 		j.log.Health().GoOnWithoutRepair(r.o.Now(), a.transactional && !skips)
 	}
 	j.replica.SetFindings(findings, lost > 0)
-	left := j.log.Damage()
-	if len(left) < len(j.known) { // a source must be compared with the patched records too
-		j.memory, j.sources = repair.Memory{}, nil
-	}
-	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d segment.Damage) bool { return !slices.Contains(left, d) })
-	if len(left) == 0 && r.o.Repaired != nil {
+	j.forgetRepaired()
+	if j.log.Damage() == nil && r.o.Repaired != nil {
 		r.o.Repaired(j.log)
 	}
+}
+
+func (j *job) forgetRepaired() {
+	left := j.log.Damage()
+	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d segment.Damage) bool { return !slices.Contains(left, d) })
 }
 
 // repairSegments goes through the known damage, and returns what is left.

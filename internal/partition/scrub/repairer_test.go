@@ -504,7 +504,7 @@ func TestFailedAfterCleanStart(t *testing.T) {
 func TestSourceHidesBatch(t *testing.T) {
 	// The batch at offset 2 is damaged. The words are keys; "-" makes a tombstone.
 	const history = "early deleted a txn b late -deleted abort a b"
-	f := func(name string, hidden kafka.Offset, sources int, want string) {
+	f := func(name string, hidden kafka.Offset, want string) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 1, true)
 			w.run(func() {
@@ -513,7 +513,7 @@ func TestSourceHidesBatch(t *testing.T) {
 					b := w.batchOf(key, nil)
 					w.history = append(w.history, b)
 					for i, n := range w.nodes {
-						if i == 0 || b.BaseOffset() != 2 && (i > sources || b.BaseOffset() != hidden) {
+						if i == 0 || b.BaseOffset() != 2 && b.BaseOffset() != hidden {
 							n.append(b)
 						}
 					}
@@ -537,14 +537,10 @@ func TestSourceHidesBatch(t *testing.T) {
 			})
 		})
 	}
-	f("superseded", 4, 2, "repaired")
-	f("aborted", 3, 2, "repaired")
-	f("record", 5, 2, "aside")
-	f("tombstone", 6, 2, "aside")
-	f("marker", 7, 2, "aside")
-	f("tombstone, and a good source", 6, 1, "repaired")
-	f("marker, and a good source", 7, 1, "repaired")
-	f("record, and a good source", 5, 1, "repaired")
-	f("before the damage", 0, 2, "aside")
-	f("before the damage, and a good source", 0, 1, "repaired")
+	f("superseded", 4, "repaired")
+	f("aborted", 3, "repaired")
+	f("record", 5, "aside")
+	f("tombstone", 6, "aside")
+	f("marker", 7, "aside")
+	f("before the damage", 0, "aside")
 }

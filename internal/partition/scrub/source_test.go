@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -30,20 +31,21 @@ func (n *node) wantAdvice(text string) {
 	}
 }
 
-// sources are scripts about the replica that a repair reads. All topics are compacted.
+// sources are scripts about the donor of a compacted part. All topics are compacted.
 var sources = map[string]func(w *world, n *node){
 	"the manual's example": func(w *world, n *node) {
 		w.script("a -a b | c", "", "a -a", "a -a")
 		n.zero(n.batches()[1], 0, 50)
-		w.settle()
-		n.wantAdvice(repair.CopyAgain)
+		n.check()
+		n.steps(1)
+		n.wantAdvice("takes the compacted part of the log from broker 2")
 		if got, err := n.consume(2); got != 2 {
 			w.failf("an intact record can't be read: %v", err)
 		}
 		n.allowCopy()
 		n.wantKeys("b c")
 	},
-	// The ISR can't spare it for a copy, but its readers need not wait for that.
+	// Its readers need not wait for the copy.
 	"a leader hands over": func(w *world, n *node) {
 		w.script("a -a b | c", "", "a -a", "a -a")
 		w.setISR(1, 2)
@@ -56,7 +58,7 @@ var sources = map[string]func(w *world, n *node){
 	},
 	"an election ends the pause between attempts": func(w *world, n *node) {
 		n.strand()
-		n.steps(stuckAttempts - 1)
+		n.steps(stuckAttempts - 2)
 		w.setISR(1, 2, 3)
 		job := n.repairer.jobs[n.log()]
 		if !n.repairer.isDue(job) {
@@ -78,16 +80,11 @@ var sources = map[string]func(w *world, n *node){
 	},
 	"the followers end within the leader's missing file": func(w *world, n *node) {
 		n.leadAhead(func() { n.purge(false, 1) })
-		n.wantPassed()
+		n.wantRestSkipped()
 	},
 	"the followers end within the leader's corrupt range": func(w *world, n *node) {
 		n.leadAhead(func() { n.zero(n.batches()[1], 0, 1000) })
-		if n.servesFollower(3) {
-			w.failf("a corrupt record is skipped without an operator")
-		}
-		w.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
-		n.steps(4) // the follower may be slow
-		n.wantPassed()
+		n.wantRestSkipped()
 	},
 	"the followers end within a transaction": func(w *world, n *node) {
 		w.script("a | b txn abort | d", "", "abort d", "abort d")
@@ -108,10 +105,10 @@ var sources = map[string]func(w *world, n *node){
 		w.setISR(1)
 		n.purge(false, 1)
 		n.whileStopped(func() { n.removeAll(".snapshot") })
-		n.steps(1)
 		if !n.log().Health().AwaitsRepair() {
 			w.failf("the leader can append")
 		}
+		n.steps(1)
 		n.servesFollower(3)
 		n.replica().Tick(w.now)
 		if !n.servesFollower(3) {
@@ -164,7 +161,7 @@ var sources = map[string]func(w *world, n *node){
 		w.script("a | a+b | c", "", "a", "a")
 		n.purge(false, 0)
 		n.allowCopy()
-		n.wantKeys("b c")
+		n.wantKeys("a b c")
 		if n.log().LogStartOffset() != 0 {
 			w.failf("the log starts at %d", n.log().LogStartOffset())
 		}
@@ -187,6 +184,7 @@ var sources = map[string]func(w *world, n *node){
 	},
 	"a stopped replica may have the file": func(w *world, n *node) {
 		w.script("a | b | c", "", "b", "")
+		w.nodes[1].sendsNoBorder = true
 		n.purge(false, 1)
 		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 3] }
 		n.steps(2)
@@ -195,34 +193,6 @@ var sources = map[string]func(w *world, n *node){
 		w.asked = nil
 		n.steps(2)
 		n.wantKeys("a b c")
-	},
-	"another range waits for a stopped replica": func(w *world, n *node) {
-		w.script("a -a z | b | c", "", "a -a b", "a -a")
-		n.purge(false, 1)
-		n.zero(n.batches()[1], 0, 50)
-		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 3] }
-		n.check()
-		n.steps(2)
-		n.wantAdvice("could lose records") // also while node 3 is outside the ISR
-		n.allowCopy()
-		w.asked = nil
-		n.allowCopy()
-		n.wantKeys("z b c")
-	},
-	"only one source fits both ranges": func(w *world, n *node) {
-		w.script("z | x b | y a -a x+w | c", "", "x b a -a", "x a -a")
-		n.purge(false, 1)
-		n.zero(n.batches()[3], 0, 50)
-		n.check()
-		n.allowCopy()
-		n.wantKeys("z b y w c")
-	},
-	"the better source is compacted further": func(w *world, n *node) {
-		w.script("a -a z | k k k live -k | c", "", "a -a live", "a -a k")
-		n.zero(n.batches()[1], 0, 50)
-		n.check()
-		n.allowCopy()
-		n.wantKeys("z live -k c")
 	},
 	// An operator has restored a file, but not deleted the list. It looks like a stale one.
 	"a restored file": func(w *world, n *node) {
@@ -240,7 +210,7 @@ var sources = map[string]func(w *world, n *node){
 		n.wantKeys("a only x c d")
 	},
 	"a restored file in a log without a cleaner": func(w *world, n *node) {
-		n.config.Compact = false
+		n.config.Compact, w.givesUp = false, true
 		n.restart()
 		n.restoreOnlyCopy()
 		n.allowCopy()
@@ -253,16 +223,15 @@ var sources = map[string]func(w *world, n *node){
 		n.wantKeys("b c")
 		n.append(w.batchOf("d", nil))
 	},
-	// It fetches at the leader's end, so the leader keeps taking it in.
-	"that follower is in the ISR": func(w *world, n *node) {
+	"that follower stays in the ISR": func(w *world, n *node) {
 		n.strand()
 		w.setISR(2, 1)
+		n.reported = nil
 		n.steps(4 * stuckAttempts)
-		if n.log() != nil || len(n.files(isAside)) > 0 {
-			w.failf("node 1 must go offline, and keep its log while it may be elected")
-		}
-		n.copyInELR()
 		n.wantKeys("b c")
+		if n.reported != nil {
+			w.failf("it has reported the directories %v", n.reported)
+		}
 	},
 	"that follower ignores the rate, and the leader's log starts later": func(w *world, n *node) {
 		n.strand()
@@ -270,35 +239,9 @@ var sources = map[string]func(w *world, n *node){
 		_, err := w.nodes[1].log().AdvanceStartOffset(1)
 		w.must(err)
 		n.fetchWhileStranded(1)
-		n.copyInELR()
-		n.wantKeys("b c")
-	},
-	"that follower is in the ELR": func(w *world, n *node) {
-		n.strand()
-		w.elr, n.reported = []int32{1}, nil
 		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		if len(n.files(isAside)) > 0 || !slices.Equal(n.reported, []kafka.DirectoryID{kafka.DirLost}) {
-			w.failf("node 1 must keep its log, and report it as lost; it reported %v", n.reported)
-		}
-		w.elr = nil
-		w.setISR(2)
-		n.steps(4)
 		n.wantKeys("b c")
-	},
-	"a silent replica leaves the ISR": func(w *world, n *node) {
-		n.silenceBestSource(0)
-		n.wantAdvice("stop that broker")
-		w.setISR(2, 1)
-		n.steps(2)
-		n.wantAdvice(repair.CopyAgain)
-	},
-	"the better source has dropped expired markers": func(w *world, n *node) {
-		w.script("a -a z | txn abort live | c", "txn", "a -a txn live", "a -a txn abort")
-		n.zero(n.batches()[1], 0, 50)
-		n.check()
-		n.allowCopy()
-		n.wantKeys("z live c")
 	},
 	// The last leader may have acknowledged d and e.
 	"that follower has records above the high watermark": func(w *world, n *node) {
@@ -315,113 +258,24 @@ var sources = map[string]func(w *world, n *node){
 		w.must(w.nodes[1].log().TruncateTo(5, w.now))
 		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		n.wantKeys("b c d")
-	},
-	"the leader has replaced one of those records": func(w *world, n *node) {
-		n.strand("d", "e")
-		leader, other := w.nodes[1], w.batchOf("other", nil)
-		other.SetBaseOffset(5)
-		other.SetPartitionLeaderEpoch(1)
-		w.must(leader.log().TruncateTo(5, w.now))
-		leader.append(other)
-		leader.log().SetHighWatermark(4)
-		w.setISR(2)
-		n.steps(4 * stuckAttempts)
-		n.wantKeys("b c d")
-	},
-	"a copy that fails its check costs no place in the ELR": func(w *world, n *node) {
-		n.strand()
-		w.elr, n.reported = []int32{1}, nil
-		w.setISR(2)
-		w.asked = func(source *node) error {
-			if k := n.repairer.copier.current; k != nil && k.cursor.Next == w.end() {
-				w.asked, w.now = nil, w.now.Add(n.config.DeleteRetention)
-				w.must(source.log().TruncateTo(0, w.now))
-				source.append(w.history[3])
-			}
-			return nil
-		}
-		for i := 0; i < 4*stuckAttempts && w.asked != nil; i++ {
-			n.steps(1)
-		}
-		if n.reported != nil || !strings.Contains(w.output.String(), "raise delete.retention.ms") {
-			w.failf("node 1 must drop its copy, and stay in the ELR; it reported %v", n.reported)
-		}
-	},
-	"a copy is checked even if compaction has ended meanwhile": func(w *world, n *node) {
-		n.strand()
-		w.asked = func(source *node) error {
-			if k := n.repairer.copier.current; k != nil && k.cursor.Next == w.end() {
-				w.asked, w.now = nil, w.now.Add(n.config.DeleteRetention)
-				w.must(source.log().TruncateTo(0, w.now))
-				source.append(w.history[3])
-				n.config.Compact = false
-				n.log().SetConfig(n.config)
-			}
-			return nil
-		}
-		for i := 0; i < 4*stuckAttempts && w.asked != nil; i++ {
-			n.steps(1)
-		}
-		if !strings.Contains(w.output.String(), "raise delete.retention.ms") {
-			w.failf("node 1 must drop its copy")
-		}
-	},
-	"Kafka's controller keeps that follower in the ELR": func(w *world, n *node) {
-		n.strand("d", "e")
-		n.copyInELR()
 		n.wantKeys("b c d e")
-		if n.log().Incomplete() {
-			w.failf("the copy has all records, but is incomplete")
-		}
-	},
-	"a shorter copy in the ELR isn't reported as whole": func(w *world, n *node) {
-		n.strand("d", "e")
-		w.must(w.nodes[1].log().TruncateTo(5, w.now))
-		n.copyInELR()
-		n.wantKeys("b c d")
-		if !n.log().Incomplete() {
-			w.failf("the copy lacks a record, and may be elected; it reported %v", n.reported)
-		}
 	},
 	"that follower's damage hides the end of its log": func(w *world, n *node) {
 		n.strand("d", "e")
 		const magicByte = 16
 		w.must(n.disk.FlipBit(n.segments()[1], 8*int64(len(w.history[3])+magicByte)+6))
 		n.check()
-		n.copyInELR()
-		n.wantKeys("b c d e")
-	},
-	"a failed exchange allows no clean stop": func(w *world, n *node) {
-		n.strand()
-		n.disk.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRename && strings.Contains(op.Name, "-stray/") {
-				return errors.New("broken")
-			}
-			return nil
-		})
-		n.copyInELR()
-		if n.dir.Err() == nil {
-			w.failf("the directory is online without the log")
-		}
-	},
-	"the source fails while that follower is offline": func(w *world, n *node) {
-		n.strand()
-		w.elr = []int32{1}
 		w.setISR(2)
 		n.steps(4 * stuckAttempts)
-		w.elr = []int32{1, 2}
-		w.setISR()
-		n.steps(2)
-		if n.log() == nil || len(n.files(isAside)) > 0 {
-			w.failf("the old log isn't back")
-		}
+		n.wantKeys("b c d e")
 	},
 }
 
 // leadAhead lets the node lead alone, with damage in a segment of which the others have a part.
 func (n *node) leadAhead(damage func()) {
 	n.script("a | b c lost | d", "", "lost d", "c lost d")
+	n.log().Health().RaiseBorder(segment.Damage{End: 4})
+	n.check() // saves it
 	damage()
 	n.setISR(1)
 	n.restart()
@@ -436,24 +290,15 @@ func (n *node) servesFollower(offset kafka.Offset) bool {
 	return n.replica().Read(n.now, replica.Reader{Follower: 2, ProgressRecorded: true}, q, &out) == nil && out.Records.Len() > 0
 }
 
-// wantPassed checks that the partition of leadAhead heals, and loses only what no replica has.
-func (n *node) wantPassed() {
-	if !n.servesFollower(3) || n.servesFollower(2) {
-		n.failf("only the longest follower must get past the damage: %+v", n.replica().Findings())
+// wantRestSkipped checks that an operator heals the partition of leadAhead, and loses only what no
+// replica has.
+func (n *node) wantRestSkipped() {
+	if f := n.replica().Findings(); n.servesFollower(3) || len(f) != 1 || !f[0].Lost || f[0].Offsets() != "3-3" {
+		n.failf("the leader must wait for an operator: %+v", f)
 	}
-	n.nodes[1].append(n.history[4])
-	n.allowCopy()
+	n.must(n.replica().AllowSkip(repair.Span{First: 3, End: 4}))
+	n.steps(1)
 	n.wantKeys("a b c d")
-}
-
-// copyInELR lets a stranded node copy under a controller that only notes its directory as lost.
-func (n *node) copyInELR() {
-	n.elr = []int32{1}
-	n.setISR(2)
-	n.steps(4 * stuckAttempts)
-	n.dirs = []kafka.DirectoryID{kafka.DirLost, kafka.DirUnassigned, kafka.DirUnassigned}
-	n.setISR(2)
-	n.steps(2)
 }
 
 func (n *node) restoreOnlyCopy() {
@@ -482,39 +327,9 @@ func (n *node) strand(uncommitted ...string) {
 	}
 }
 
-// silenceBestSource allows a copy while node 3 answers only the first requests of each step.
-func (n *node) silenceBestSource(answers int) {
-	n.script("a -a z | live | c", "", "a -a live", "a -a")
-	n.zero(n.batches()[1], 0, 50)
-	n.check()
-	requests := map[time.Time]int{}
-	n.asked = func(o *node) error {
-		if o.id == 3 && n.repairer.copier.current == nil {
-			requests[n.now]++
-			if requests[n.now] > answers {
-				return errors.New("timeout")
-			}
-		}
-		return nil
-	}
-	n.allowCopy()
-}
-
-func TestTimeoutSelectsNoWorseSource(t *testing.T) {
-	for answers := range 16 {
-		t.Run(fmt.Sprint(answers), func(t *testing.T) {
-			inWorld(t, true, func(w *world, n *node) {
-				n.silenceBestSource(answers)
-				w.asked = nil
-				n.allowCopy()
-				n.wantKeys("z live c")
-			})
-		})
-	}
-}
-
 func TestLossKeepsLongPause(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
+		w.givesUp = true
 		w.script("a b c | d", "", "a b", "a b")
 		n.zero(n.batches()[1], 0, 50)
 		n.check()

@@ -2,25 +2,11 @@ package scrub
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/replica"
 )
-
-// leadAndCloseGap lets a new leader answer a repair's fetch in its trailing gap, and commits the
-// batch that it then appends.
-func (n *node) leadAndCloseGap(offset kafka.Offset) {
-	n.log().SetHighWatermark(n.log().EndOffset()) // its followers have all offsets
-	n.restart()
-	fetch := replica.ReadRequest{Offset: offset, MinOneBatch: true, LeaderEpoch: -1, LastFetchedEpoch: -1}
-	n.must(n.replica().Read(n.now, replica.Reader{Follower: -1, AnyReplica: true, Repairing: true}, fetch, new(replica.Read)))
-	n.replica().Tick(n.now)
-	n.log().SetHighWatermark(n.log().EndOffset())
-}
 
 // The last record, d, is damaged on nodes 1 and 3. Node 2 has lost it with the end of its file, and
 // gives it up without an operator. Then c is damaged on node 1 too, which leads.
@@ -45,16 +31,6 @@ func TestFollowerEndsWithGap(t *testing.T) {
 				change(w, c, d)
 				n.check()
 				n.steps(4)
-				if compact && strings.Contains(fmt.Sprint(n.replica().Findings()), repair.CopyAgain) {
-					if !strings.Contains(w.output.String(), "handing over") {
-						w.failf("node 1 still leads")
-					}
-					w.setISR(2, 3, 1)
-					n.restart()
-					follower.leadAndCloseGap(3)
-					n.check()
-					n.allowCopy()
-				}
 				got := ""
 				if all := n.replica().Findings(); len(all) == 1 && all[0].Lost {
 					got = "after skip-lost: "
@@ -84,8 +60,8 @@ func TestFollowerEndsWithGap(t *testing.T) {
 	f("needs consent", false, nothing, "after skip-lost: a b c")
 	f("a replica is down", false, down, "waits")
 	f("a replica has the record", false, restored, "a b c d")
-	f("compacted", true, nothing, "a b c")
-	f("compacted, low high watermark", true, uncommitted, "a b c")
+	f("compacted", true, nothing, "after skip-lost: a b c")
+	f("compacted, low high watermark", true, uncommitted, "after skip-lost: a b c")
 	f("compacted, a replica is down", true, down, "waits")
 	f("compacted, a replica has the record", true, restored, "a b c d")
 }

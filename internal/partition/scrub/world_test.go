@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -53,6 +54,9 @@ type world struct {
 	offsets map[int64]kafka.Offset
 	remote  replica.Remote
 
+	// givesUp says that the gaps of appended batches were given up, and not left by a cleaner.
+	givesUp bool
+
 	plain     bool // write no transactions
 	epoch     kafka.LeaderEpoch
 	sequences map[kafka.ProducerID]int32
@@ -70,6 +74,8 @@ type node struct {
 	checker   *Checker
 	repairer  *Repairer
 	reported  []kafka.DirectoryID // to the controller
+	// sendsNoBorder makes it answer like Highwater 0.5.0.
+	sendsNoBorder bool
 }
 
 func newWorld(t testing.TB, seed uint64, compact bool) *world {
@@ -243,7 +249,9 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 			start.Offset = offset
 		}
 		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
-		extension.DoubtedOffsets.SetIf(&start.UnknownTags, n.log().Health().MayHaveMovedBatch())
+		if !n.sendsNoBorder {
+			extension.LogBorder.SetJSON(&start.UnknownTags, n.log().Border())
+		}
 		var lost repair.Span
 		if extension.ListedAborts.GetJSON(&asked.UnknownTags, &lost) {
 			aborts, err := n.replica().NextAborts(lost)
@@ -337,7 +345,7 @@ func (n *node) tryAppend(b record.Batch) error {
 	v, err := record.Validate(slices.Clone(b), &record.Options{Partition: partition, Origin: record.Replica, LeaderEpoch: math.MaxInt32})
 	n.must(err)
 	defer v.Release()
-	if _, err = n.log().AppendAsFollower(v, n.now); err == nil {
+	if _, err = n.log().AppendCopy(v, border.Source{Sent: n.givesUp}, n.now); err == nil {
 		n.log().SetHighWatermark(b.NextOffset())
 	}
 	return err
@@ -379,8 +387,7 @@ func (w *world) settle() {
 	}
 }
 
-// allowCopy does what the controller does for a replica that copies its partition again, if this
-// one is damaged. It then restores the metadata.
+// allowCopy gives a damaged node two donors in the ISR for a while. It then restores the metadata.
 func (n *node) allowCopy() {
 	if n.log() != nil && n.log().Damage() == nil {
 		return
@@ -388,15 +395,7 @@ func (n *node) allowCopy() {
 	before := n.image
 	others := slices.DeleteFunc([]int32{1, 2, 3}, func(id int32) bool { return id == int32(n.id) })
 	n.setISR(append(others, int32(n.id))...)
-	for i := 0; i < 4*stuckAttempts && n.log() != nil; i++ {
-		n.steps(1)
-	}
-	if n.log() == nil {
-		n.setISR(others...)
-		n.steps(2)
-	}
-	n.setISR(append(others, int32(n.id))...)
-	n.steps(1)
+	n.steps(5 * stuckAttempts)
 	n.image = before
 	for _, o := range n.nodes {
 		o.options.Replicas.Apply(n.now, before, new(metadata.Changes))
@@ -479,8 +478,11 @@ func values(batches []record.Batch, aborted func(i int) bool) map[string]string 
 // verify checks that a node's log is whole: equal to the history, or with its values if compacted.
 func (n *node) verify() {
 	l := n.log()
-	if l == nil || len(l.Damage()) > 0 || len(n.replica().Findings()) > 0 || l.EndOffset() != n.end() {
-		n.failf("node %d is offline, knows of damage, or has lost its end", n.id)
+	if l != nil && l.Damage() != nil {
+		n.failf("node %d has the damage %+v", n.id, l.Damage())
+	}
+	if l == nil || len(n.replica().Findings()) > 0 || l.EndOffset() != n.end() {
+		n.failf("node %d is offline, knows of damage, or has lost its end: %+v", n.id, n.options.Replicas.Findings(partition))
 	}
 	var own []record.Batch
 	for _, b := range n.batches() {

@@ -38,7 +38,7 @@ const (
 	Absent               // like Missing, with enough proof that the replica must not lead
 	Overlaps             // its first batch is intact, but has offsets of a later segment
 	Gap                  // an adopted segment ends early, which may be no fault
-	Differs              // the batches of the whole segment are intact, but not the listed ones
+	Differs              // the batches of the whole segment are intact, but not as they should be
 	Unlinked             // the file is gone, but still open
 )
 

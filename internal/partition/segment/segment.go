@@ -41,6 +41,8 @@ type Segment struct {
 	digest     atomic.Uint64
 	listedSize atomic.Int32
 	adopted    atomic.Bool
+	// digestCheck is nil until another log copies from a segment with gaps.
+	digestCheck atomic.Pointer[digestCheck]
 	// newest is the largest timestamp of a closed segment, or 0 if the indexes must be asked.
 	newest atomic.Int64
 	// recent refers to the newest batch in memory, or is 0; see recent.go.

@@ -330,7 +330,7 @@ func (l *Log) openBefore(segments []*segment.Segment, i int) (*producer.State, e
 		if logfile.UnlessCorrupt(err) != nil {
 			return nil, err
 		}
-		missing := !l.Compacted() && r.Records < segments[next+1].Base-segments[next].Base
+		missing := !l.mayBeCleaned(segments[next].Base) && r.Records < segments[next+1].Base-segments[next].Base
 		damage = cmp.Or(damage, err)
 		if damage == nil && !missing {
 			continue

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -23,8 +24,9 @@ type LeaderAppend struct {
 	// Inherited is the first producer ID after that promotion, or 0.
 	Inherited kafka.ProducerID
 
-	markers bool // see AppendMarkers
-	saved   bool // see CutFiles.Append
+	markers bool          // see AppendMarkers
+	saved   bool          // see CutFiles.Append
+	source  border.Source // see AppendCopy
 }
 
 // Appended is the result of an append. If Duplicate is set, the log already contained the
@@ -83,10 +85,18 @@ func (l *Log) AppendAsLeader(v *record.Validated, a LeaderAppend) (Appended, err
 // *UnexpectedOffsetError. After ErrFull, the result describes the batches that still had free
 // space.
 func (l *Log) AppendAsFollower(v *record.Validated, now time.Time) (Appended, error) {
-	return l.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica})
+	return l.AppendCopy(v, border.Source{}, now)
+}
+
+// AppendCopy is AppendAsFollower for batches whose log says why it has gaps.
+func (l *Log) AppendCopy(v *record.Validated, from border.Source, now time.Time) (Appended, error) {
+	return l.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica, source: from})
 }
 
 func (l *Log) appendCopies(v *record.Validated, o LeaderAppend) (Appended, error) {
+	if err := l.recordGaps(v.Batches, o.source); err != nil {
+		return Appended{}, err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(v.Batches) == 0 {

@@ -10,8 +10,12 @@ package storage
 //   - The source checks an irregular first batch: a gap in readSegment, and the rest in
 //     CheckFirstBatch. A move needs no more than the first, because it inherits the history, with
 //     which a later scan finds a wrong epoch.
+//   - In a segment with gaps, a batch can move without contradicting its neighbors. So the source
+//     first compares the whole segment with its digest, in CheckGaps.
 
 import (
+	"time"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -66,4 +70,22 @@ func (l *Log) CheckFirstBatch(s *Slice, copied kafka.LeaderEpoch) error {
 		return nil
 	}
 	return l.doubtedAt(doubt.LastOffset)
+}
+
+// CheckGaps checks a slice that another log will copy, if its segment has gaps. That takes several
+// calls for a large segment. Until it is done, the slice becomes empty, and the caller must read
+// again. The slice is also released after an error.
+func (l *Log) CheckGaps(s *Slice, now time.Time) (done bool, err error) {
+	if s.seg == nil || s.seg == s.view.active() || s.seg.AllDamages() != nil {
+		return true, nil
+	}
+	if s.offset >= l.Border().LastGapEnd() && !l.mayBeCleaned(s.offset) {
+		return true, nil
+	}
+	if done, err = s.seg.CheckDigest(s.f, now); done {
+		return true, nil
+	}
+	s.Release()
+	l.reportCorruption(err)
+	return false, l.readFailed(err)
 }

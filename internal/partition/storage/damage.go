@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
@@ -30,12 +31,11 @@ type Health struct {
 	log *Log
 	*missingRecords
 	*epochDoubts
-	*acceptedGaps
 	*refetches
 }
 
 // Health returns the operations for the log's damage.
-func (l *Log) Health() Health { return Health{l, &l.missing, &l.doubts, &l.gaps, &l.refetches} }
+func (l *Log) Health() Health { return Health{l, &l.missing, &l.doubts, &l.refetches} }
 
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []segment.Damage { return l.view.Load().damage() }
@@ -215,7 +215,7 @@ func (v *view) nextToCheck(from kafka.Offset, now time.Time) (s *segment.Segment
 var ErrChanged = errors.New("the log changed in the meantime")
 
 // check scans a segment, and attaches the result to it. It rebuilds indexes that are wrong or
-// gone, and notes the digest of a closed segment that is whole.
+// gone, notes the digest of a closed segment that is whole, and adds to the border.
 func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
@@ -227,7 +227,7 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 			l.dir.repairQueue.add(l)
 		}
 		h.doubt(v.doubts...)
-		l.gaps.note(v.gaps)
+		l.border.change(func(b border.Border) border.Border { return v.addTo(b, l.view.Load()) })
 		if v.sealed && v.found == nil && v.doubts == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}
@@ -239,24 +239,6 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 		return l.rebuildIndexes(s, wrongIndex)
 	}
 	return err
-}
-
-// HasGaps reads the log from the segment with an offset on. It reports whether that lacks records
-// above the log start, apart from its damage and one gap. See CheckSegment for pace.
-func (h Health) HasGaps(from kafka.Offset, pace func(int) error) (thinned bool, err error) {
-	gaps, all := 0, h.log.view.Load()
-	for _, s := range all.segments[all.floor(from):] {
-		err = h.scanStable(s, s != all.active(), pace, func(v *scanner) {
-			if v.found != nil && v.found[0].Kind == segment.Gap {
-				gaps++
-			}
-			thinned = v.thinned || gaps > 1
-		})
-		if thinned || err != nil {
-			break
-		}
-	}
-	return thinned, err
 }
 
 // scanStable scans a segment. If the log hasn't changed since, it passes the result to

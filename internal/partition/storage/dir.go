@@ -421,9 +421,9 @@ func (l *Log) reportCorruption(err error) {
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 	l := &Log{dir: d, folder: folder{fs: d.o.FS, partition: p, path: path}, files: d.o.Files}
-	l.snapshots.folder, l.tier.folder, l.tears.folder = &l.folder, &l.folder, &l.folder
+	l.snapshots.folder, l.tier.folder, l.tears.folder, l.border.folder = &l.folder, &l.folder, &l.folder, &l.folder
 	l.missing.init(&l.folder)
-	l.list = segmentList{folder: &l.folder, view: &l.view, epochs: &l.epochs, wanted: l.hasCheckpoints()}
+	l.list = segmentList{folder: &l.folder, view: &l.view, epochs: &l.epochs, border: &l.border, wanted: l.hasCheckpoints()}
 	l.config.Store(d.settings.shared(&c))
 	l.unstable.Store(-1)
 	l.cleaned.Store(-1)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -122,10 +123,17 @@ func (h Health) RefuteEpoch(d EpochDoubt) {
 }
 
 // ReadUndoubted is ReadToCopy, but ends before a doubted batch. If that is the first one, it
-// returns KAFKA_STORAGE_ERROR.
+// returns KAFKA_STORAGE_ERROR. A segment that differs from the list counts as damaged here, because
+// any of its batches may have a wrong offset or epoch.
 func (l *Log) ReadUndoubted(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
 	limit := l.doubts.copyLimit(offset, end)
 	s, err := l.ReadToCopy(offset, maxBytes, minOneBatch, limit)
+	if s.seg != nil {
+		if ds := s.seg.AllDamages(); ds != nil && ds[0].Kind == segment.Differs {
+			s.Release()
+			return Slice{}, ds[0].Err()
+		}
+	}
 	if err == nil && limit < end && s.Len() == 0 && !s.FirstEntryIncomplete {
 		s.Release()
 		return Slice{}, l.doubtedAt(limit)

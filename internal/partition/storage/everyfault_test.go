@@ -71,7 +71,7 @@ func TestEveryCallFails(t *testing.T) {
 			}
 			// The list of segments can wait for space, so the next append is the first to fail. Its
 			// error goes to producers, and names no file.
-			optional := strings.Contains(hit, logfile.SegmentListFile) || strings.Contains(hit, logfile.ResumeFile)
+			optional := strings.Contains(hit, logfile.SegmentListFile) || strings.Contains(hit, logfile.BorderFile) || strings.Contains(hit, logfile.ResumeFile)
 			refused := c.err == syscall.ENOSPC && optional && errors.Is(err, ErrFull)
 			if err != nil && !refused && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
 				t.Errorf("%v at %s: the error doesn't name what failed: %v", c.err, hit, err)

@@ -538,7 +538,7 @@ func checkAfter(t *testing.T, m *vfs.Mem, want map[string]string, logs map[strin
 			continue // Kafka renamed this directory
 		}
 		for base := range contents(t, m, "1/data/"+p) {
-			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != logfile.EpochsFile && !IsMissingMark(base) && base != logfile.SegmentListFile {
+			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != logfile.EpochsFile && !IsMissingMark(base) && base != logfile.SegmentListFile && base != logfile.BorderFile {
 				t.Errorf("%s/%s shouldn't be there", p, base)
 			}
 		}

@@ -32,6 +32,7 @@ type segmentList struct {
 	*folder
 	view   *atomic.Pointer[view]
 	epochs *EpochHistory // is written before the list
+	border *borderFile   // likewise
 	wanted bool          // not for the metadata log, which is never compacted
 
 	synced kafka.Offset // the segments that end at or below it are durable
@@ -57,6 +58,9 @@ func (t *segmentList) write(more ...logfile.ListedSegment) error {
 	tooEarly := t.sum == 0 && (len(list) == 0 || t.unlisted())
 	if !t.wanted || tooEarly {
 		return err
+	}
+	if err == nil {
+		err = t.border.save()
 	}
 	b := logfile.EncodeSegmentList(list)
 	if err == nil && listSum(b) != t.sum {

@@ -114,7 +114,7 @@ func TestListMutants(t *testing.T) {
 		m("SwapUnannounced", "a swap first lists both outcomes", "list.go", `return t.write(more...)`, `return t.write(more[:0]...)`),
 		m("DeleteListed", "retention writes the list first", "retention.go", `l.list.tryWrite()`, `l.Err()`),
 		m("TruncateListed", "a truncation writes the list", "list.go", `return false, t.write()`, `return false, nil`),
-		m("RestartListed", "an emptied log has no list", "truncate.go", `, l.list.remove())`, `)`),
+		m("RestartListed", "an emptied log has no list", "truncate.go", `, l.list.remove(),`, `,`),
 		m("RollWithoutHistory", "the first roll records where the log began", "append.go", `len(v.segments) == 1`, `false`),
 		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover.go", `early && l.hasList &&`, `false &&`),
 	}, func(_ string, seed uint64) error {

@@ -70,6 +70,7 @@ type Log struct {
 	rewriting atomic.Bool
 
 	list   segmentList
+	border borderFile
 	epochs EpochHistory
 
 	arrivals arrivals
@@ -83,7 +84,6 @@ type Log struct {
 	// These parts have what the log knows about its damage. Health is the view for other packages.
 	missing   missingRecords
 	doubts    epochDoubts
-	gaps      acceptedGaps
 	tears     tearMarks
 	refetches refetches
 	givenUp   givenUpRepair
@@ -314,6 +314,16 @@ func (l *Log) EndOffsetForEpoch(asked kafka.LeaderEpoch) (kafka.LeaderEpoch, kaf
 // EpochAt returns the epoch of the leader that appended the record at offset.
 func (l *Log) EpochAt(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
 	return l.epochs.at(offset)
+}
+
+// EpochAfter returns the first leader epoch that begins after an offset.
+func (l *Log) EpochAfter(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	for _, e := range l.epochs.list() {
+		if e.Start > offset {
+			return e.Epoch, true
+		}
+	}
+	return kafka.NoLeaderEpoch, false
 }
 
 // Epochs returns the leader epoch history in ascending order.

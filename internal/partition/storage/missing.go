@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
@@ -114,9 +115,9 @@ func (h Health) forgetEnd(mark *endMark) error {
 	return nil
 }
 
-// Accept takes a segment as it is, if d is its only damage and has no damaged bytes. Readers then
-// skip the missing offsets. If those are the first ones, the log starts after them, unless that
-// would delete records elsewhere.
+// Accept takes a segment as it is, if d is its only damage and has no damaged bytes. The missing
+// offsets are given up, and readers skip them. If those are the first ones, the log starts after
+// them, unless that would delete records elsewhere.
 func (h Health) Accept(d segment.Damage, now time.Time) error {
 	l := h.log
 	l.flushing.Lock()
@@ -135,6 +136,15 @@ func (h Health) Accept(d segment.Damage, now time.Time) error {
 	}
 	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
+	l.border.change(func(b border.Border) border.Border {
+		switch {
+		case d.Reason == reasonUnexplained:
+			return b.Raised(d.End)
+		case d.Kind == segment.Differs:
+			return b
+		}
+		return b.With(border.Span{First: d.First, End: d.End})
+	})
 	var gone []*segment.Segment
 	lacksFirstOffsets := i == 0 && s.Size() == 0
 	wouldDeleteElsewhere := l.Tier().HasRemoteOnly() || l.Config().HasStandby

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
@@ -196,7 +197,12 @@ func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 
 // SkipCopyTo advances a future replica's log end offset to end, without adding records. The log
 // start offset stays, because others would follow it and delete what they have.
-func (l *Log) SkipCopyTo(end kafka.Offset, now time.Time) error {
+func (l *Log) SkipCopyTo(end kafka.Offset, from border.Source, now time.Time) error {
+	gap := border.Span{First: l.EndOffset(), End: end}
+	l.border.change(func(b border.Border) border.Border { return b.Copied(gap, from) })
+	if err := l.updateBorder(); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
@@ -271,6 +277,15 @@ func (l *Log) inheritLocked(from *Log) error {
 	l.hw.Store(max(l.hw.Load(), from.hw.Load()))
 	l.cleaned.Store(from.cleaned.Load()) // the copy has the same batches
 	l.formerlyCleaned.Store(from.formerlyCleaned.Load())
+	l.border.change(func(b border.Border) border.Border {
+		for _, lost := range from.Border().GivenUp { // below the border, the copy couldn't tell
+			b = b.With(lost)
+		}
+		return b
+	})
+	if err := l.trimBorder(); err != nil {
+		return err
+	}
 	l.advanceStartLocked(start)
 	l.epochs.inherit(from.epochs.list())
 	l.epochs.truncateStart(l.start.Load())

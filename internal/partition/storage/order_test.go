@@ -107,6 +107,7 @@ func TestSwapOrder(t *testing.T) {
 		base, dir := old[0], "syncdir m-3"
 		step("the new files are whole", "sync "+base+".log.cleaned", "sync "+base+".index.cleaned", "sync "+base+".timeindex.cleaned", "setmodtime "+base+".log.cleaned")
 		list := []string{"sync " + logfile.SegmentListFile + ".tmp", "rename " + logfile.SegmentListFile + ".tmp", dir}
+		step("the border rises", "sync "+logfile.BorderFile+".tmp", "rename "+logfile.BorderFile+".tmp", dir)
 		step("both outcomes are listed", list...)
 		step("their names, too", dir)
 		step("they count", "rename "+base+".log.cleaned", "rename "+base+".index.cleaned", "rename "+base+".timeindex.cleaned")

@@ -1,12 +1,14 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -224,9 +226,13 @@ func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.F
 	if damaged != nil {
 		return Slice{}, false, damaged
 	}
+	gap := border.Span{First: max(offset, seg.Base), End: next}
+	if ok {
+		gap.End = first.Base
+	}
 	// Consumers of a compacted log meet gaps all the time. A copy would keep a wrong one for good.
-	if atGap := !ok || first.Base > offset; err == nil && atGap && (by == disk.Upkeep || !l.Compacted()) {
-		err = seg.CheckAround(f, max(offset, seg.Base), next, size)
+	if atGap := !ok || first.Base > offset; err == nil && atGap && (by == disk.Upkeep || !l.mayBeCleaned(offset)) {
+		err = cmp.Or(seg.CheckAround(f, gap.First, next, size), l.checkGapAt(seg, gap))
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -95,7 +96,7 @@ func (l *opening) open() error {
 		return err
 	}
 	l.hw.Store(max(l.LocalStartOffset(), min(l.highWatermark, end)))
-	if err := l.settleList(); err != nil {
+	if err := errors.Join(l.trimBorder(), l.settleList()); err != nil {
 		return err
 	}
 	if l.clean {
@@ -125,7 +126,10 @@ func (l *opening) loadFiles(names []string) error {
 	if err := l.loadSmallFiles(names); err != nil {
 		return err
 	}
-	return l.readList(names)
+	if err := l.readList(names); err != nil {
+		return err
+	}
+	return l.readBorder(names)
 }
 
 // findLosses finds the segments that are missing or differ from the list. Orphaned indexes are
@@ -171,7 +175,7 @@ func (l *opening) settleEnd(names []string) (kafka.Offset, error) {
 func (l *opening) beginEmpty(base kafka.Offset) error {
 	// With the old history, the segments below the new one would seem to be missing.
 	l.epochs.clear()
-	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
+	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove(), l.border.clear()); err != nil {
 		return err
 	}
 	s, err := l.newSegmentLocked(base, l.now)
@@ -871,9 +875,13 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 // its segment. It is damaged if from next on it would end exactly where the log is known to have
 // ended once, but doesn't.
 func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
+	// The border is written before a gap is appended. For a synced batch, a scan decides later.
+	if next >= l.recoveryPoint && !l.Border().Allows(border.Span{First: next, End: b.FirstOffset}) {
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must begin at %d", b.FirstOffset, next)
+	}
 	end := next + b.LastOffset + 1 - b.FirstOffset
 	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
-	noCleanerExplainsIt := b.FirstOffset < next || !l.Compacted()
+	noCleanerExplainsIt := b.FirstOffset < next || !l.mayBeCleaned(next)
 	syncedThere := end == l.recoveryPoint && noCleanerExplainsIt
 	if rolled || syncedThere {
 		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)

@@ -1,12 +1,14 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
@@ -138,14 +140,27 @@ func (r *Rewrite) closeWriter(w *segment.Writer) {
 	}
 }
 
-// Swap replaces adjacent old segments with finished new ones, which ascend from the same base
+// Swap replaces adjacent old segments with their compacted form. See swap.
+func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
+	return r.swap(old, out, Replacement{Compacted: true}, now)
+}
+
+// Replacement says how new segments differ from the old ones.
+type Replacement struct {
+	Compacted bool // they may lack any records that a cleaner removes
+	GivenUp   []border.Span
+	// Epochs has the leader epochs that begin earlier in them than the history says.
+	Epochs []logfile.EpochStart
+}
+
+// swap replaces adjacent old segments with finished new ones, which ascend from the same base
 // offset. After a crash, either all of that is done or none. The log is unchanged after ErrChanged,
 // and after any error before the first rename.
 //
 // Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
 // become .swap last. It removes all segments between the lowest and the highest .swap file. So they
 // get their final names in ascending order.
-func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
+func (r *Rewrite) swap(old []*segment.Segment, out []*segment.Writer, with Replacement, now time.Time) error {
 	l := r.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -153,7 +168,11 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 	if err != nil {
 		return err
 	}
-	if err := l.list.announce(out, r.EndOf(old[len(old)-1])); err != nil {
+	end := r.EndOf(old[len(old)-1])
+	if with.Compacted {
+		l.border.change(func(b border.Border) border.Border { return b.Raised(end) })
+	}
+	if err := cmp.Or(l.border.update(), l.list.announce(out, end)); err != nil {
 		return r.writeFailed(err)
 	}
 	if err := l.fs.SyncDir(l.path); err != nil {
@@ -164,6 +183,12 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 	}
 	if err := r.markComplete(out[:1]); err != nil {
 		return err
+	}
+	for _, lost := range with.GivenUp {
+		l.border.change(func(b border.Border) border.Border { return b.With(lost) })
+	}
+	for _, e := range with.Epochs {
+		l.epochs.insert(e)
 	}
 	r.showSwapped(at, len(old), out...)
 	for i, w := range out {

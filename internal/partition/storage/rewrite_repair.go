@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -44,11 +45,6 @@ func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) 
 func (h Health) SegmentEnd(offset kafka.Offset) kafka.Offset {
 	v := h.log.view.Load()
 	return v.segments[v.floor(offset)].Next()
-}
-
-// MayHaveMovedBatch reports whether a batch that is served may have a wrong offset.
-func (h Health) MayHaveMovedBatch() bool {
-	return slices.ContainsFunc(h.log.view.Load().segments, (*segment.Segment).MayHaveMovedBatch)
 }
 
 // NextAborts returns each producer's next abort from first on, if its transaction begins before
@@ -102,15 +98,18 @@ func (r *Rewrite) OpenBefore(s *segment.Segment) (ps *producer.State, err error)
 }
 
 // SwapRepaired is Swap for damaged segments.
-func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
+func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, with Replacement, now time.Time) error {
 	l := r.log
 	err := l.Flush(l.EndOffset())
+	if err == nil && with.Compacted {
+		err = r.makeDirty()
+	}
 	// Recovery must not take a gap for a loss, and the log must not start before its first batch.
 	if err == nil {
 		err = errors.Join(l.dir.checkpoints.WriteRecoveryPoints(), l.dir.checkpoints.WriteStartOffsets())
 	}
 	if err == nil {
-		err = r.Swap(old, out, now)
+		err = r.swap(old, out, with, now)
 	}
 	if err != nil {
 		return err
@@ -131,6 +130,47 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 	l.Health().forgetHealedTearsLocked()
 	_ = l.Health().resumeProducersLocked(now) // appends get the error
 	return nil
+}
+
+// makeDirty lets the next clean begin at the log's start. Another replica's batches may have records
+// that this log's cleaner has removed, and it would drop their tombstones without seeing them.
+func (r *Rewrite) makeDirty() error {
+	l := r.log
+	return l.checkpointLowered(func() error {
+		l.formerlyCleaned.Store(l.EverCleanedTo())
+		lowerTo(&l.cleaned, l.LocalStartOffset())
+		return nil
+	})
+}
+
+// Outdated reports whether a swap would return ErrChanged, because of a truncation, new damage or a
+// move.
+func (r *Rewrite) Outdated() bool { return r.log.generation.Load() != r.generation }
+
+// Drop removes new segments whose old ones retention has deleted. After an error, no swap may
+// follow, because a start would undo a part of it.
+func (r *Rewrite) Drop(out []*segment.Writer) (err error) {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, w := range out {
+		w.Close()
+		r.open = slices.DeleteFunc(r.open, func(o *segment.Writer) bool { return o == w })
+		err = cmp.Or(err, l.writableLocked(), r.removeCleanedLocked(w.Segment.Base))
+	}
+	return err
+}
+
+// ForgetProducers removes the producer snapshots after the first segment, so that a log that awaits
+// its repair reads its producers from the batches.
+func (r *Rewrite) ForgetProducers() error {
+	l := r.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first := l.view.Load().segments[0].Base
+	return l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > first })
 }
 
 // KeepDamaged copies each range of the current segments to an .aside file, and returns the names. A

@@ -3,9 +3,9 @@ package storage
 // A scan reads a segment and finds the ranges that are damaged.
 //
 // The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
-// neighboring batches and segments, the offset index and the leader epoch history. A gap between
-// offsets is no damage by itself: compaction leaves gaps, and followers copy them. Only the
-// list of segments shows whether a closed segment lacks something.
+// neighboring batches and segments, the offset index and the leader epoch history. The border says
+// which gaps are damage; see scan_gaps.go. Below it, only the list of segments shows whether a
+// closed segment lacks something.
 //
 // The length isn't covered either. So after a damaged batch, the scan has to search for the next
 // one. Records can contain anything, also whole batches. Therefore a find only counts if intact
@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -41,7 +42,8 @@ type scanner struct {
 	crashed   bool
 	size      int64
 	listed    logfile.ListedSegment
-	compacted bool
+	border    border.Border
+	compacted bool                   // the topic is, or the log has a cleaner's checkpoint
 	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
 	entries   segment.IndexCheck
 
@@ -58,18 +60,16 @@ type scanInputs struct {
 	epochs          *EpochHistory
 	epochsMayFall   bool
 	doubts          *epochDoubts
-	gaps            *acceptedGaps
 }
 
 // scanResult is what a scan has found in a segment.
 type scanResult struct {
 	found   segment.Damages // the End of the last one is only set when an intact batch follows
 	digest  uint64          // of the intact batches
-	thinned bool            // it lacks records above the log start, outside of the damage
+	learned borderNews
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
 	doubts     []EpochDoubt
-	gaps       []kafka.Offset // where accepted gaps begin
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
@@ -77,9 +77,9 @@ func (h Health) newScanner(s *segment.Segment) *scanner {
 	l := h.log
 	inputs := scanInputs{
 		fs: l.fs, start: &l.start, recovery: &l.recovery,
-		epochs: &l.epochs, epochsMayFall: l.epochsMayFall(), doubts: &l.doubts, gaps: &l.gaps,
+		epochs: &l.epochs, epochsMayFall: l.epochsMayFall(), doubts: &l.doubts,
 	}
-	v := &scanner{log: inputs, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
+	v := &scanner{log: inputs, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), border: l.Border(), compacted: l.Compacted()}
 	v.sealed = v.end < math.MaxInt64
 	if !v.sealed {
 		v.end = s.Next()
@@ -144,7 +144,8 @@ func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) er
 	})
 	defer v.Close()
 	v.run(onDisk)
-	v.compareWithList(onDisk)
+	v.addListedDamage()
+	v.describeRanges(onDisk)
 	if v.found == nil {
 		v.wrongIndex = v.entries.Finish(v.next)
 	}
@@ -153,47 +154,44 @@ func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) er
 
 const reasonMissing = "the segment is missing, or has lost its end"
 
-// compareWithList adds the damage that only the list shows, and what each range should hold.
-func (v *scanner) compareWithList(onDisk int64) {
-	if v.sealed {
-		v.addListedDamage()
-	}
-	endsWithGap := v.endsEarly() && v.end > v.log.start.Load()
-	if endsWithGap && v.passGap(v.end, v.size) {
-		v.thinned = true
-	}
-	v.describeRanges(onDisk)
-}
-
 // endsEarly reports whether offsets lie between the last batch and the next segment, and no damage
 // at the end of the file accounts for them.
 func (v *scanner) endsEarly() bool { return v.sealed && v.next < v.end && v.found.Last(v.size) == nil }
 
-// addListedDamage compares a closed segment with its entry in the list. The first rule that fits
-// decides:
+// addListedDamage compares a segment with the border, and a closed one with its entry in the list.
+// The first rule that fits decides:
 //
 //  1. If it ends early, and the list says that it had more bytes, its end is missing.
 //  2. If it has other damage, that explains any difference.
-//  3. If it has another size or digest, it differs as a whole.
-//  4. If it was adopted, and ends early although no cleaner has worked on it, a gap follows it.
+//  3. If it has an unexplained gap, or another size or digest, it differs as a whole.
+//  4. If it is unchecked, and ends early although no cleaner has worked on it, a gap follows it.
 func (v *scanner) addListedDamage() {
 	want, early := v.listed, v.endsEarly()
 	hadMoreBytes := want.Size > v.size || want.Size < 0 // a negative size stands for a known loss
 	otherSize := want.Size >= 0 && want.Size != v.size
 	otherDigest := want.Digest != 0 && want.Digest != v.digest
-	mayBeCleaned := v.compacted || v.thinned
+	oldGap := early && v.isOldGap()
+	if early && !hadMoreBytes && !oldGap {
+		v.passGap(border.Span{First: v.next, End: v.end})
+	}
 	switch {
 	case early && hadMoreBytes:
 		v.addTail(segment.Missing, v.next, v.size, reasonMissing)
 	case v.found != nil:
-	case otherSize || otherDigest:
-		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
-		hasFreeOffsets := v.taken < v.end-v.s.Base
-		v.found[0].MayHaveMoved = hasFreeOffsets && want.Size == v.size
-		v.found[0].Own, v.digest = v.digest, 0
-	case early && want.Adopted && !mayBeCleaned && v.end > v.log.start.Load():
+	case v.learned.unexplained:
+		v.addDiffers(reasonUnexplained)
+	case v.sealed && (otherSize || otherDigest):
+		v.addDiffers("its batches are not those in " + logfile.SegmentListFile)
+	case oldGap:
 		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
 	}
+}
+
+func (v *scanner) addDiffers(reason string) {
+	v.addTail(segment.Differs, v.s.Base, 0, reason)
+	hasFreeOffsets := v.taken < v.end-v.s.Base
+	v.found[0].MayHaveMoved = hasFreeOffsets && v.listed.Size == v.size
+	v.found[0].Own, v.digest = v.digest, 0
 }
 
 // describeRanges sets what each range should hold, and the kind of one at the end of the file.
@@ -244,7 +242,7 @@ func (v *scanner) run(onDisk int64) {
 	if v.next < v.known && v.last != nil && v.last.AfterDamage {
 		v.rejectLast()
 	}
-
+	v.confirmLast()
 	if n := len(v.found); n > 0 && v.last == nil {
 		v.found[n-1].End = max(v.known, v.found[n-1].First)
 	}
@@ -294,7 +292,7 @@ func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
 
 // checkGap looks for evidence that the gap before a batch comes from a wrong offset.
 func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
-	if b.First <= v.next || b.Legacy || v.compacted {
+	if b.First <= v.next || b.Legacy || v.border.GapsAreUsual(v.next, v.compacted) {
 		return ""
 	}
 	offsets, synced := b.Next-b.First, v.log.recovery.Load()
@@ -315,6 +313,7 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 
 // accept counts a batch as intact. That ends the damaged range before it.
 func (v *scanner) accept(b *segment.IntactBatch) {
+	v.confirmLast()
 	b.Before = v.next
 	b.AfterDamage = v.last == nil && len(v.found) > 0
 	if b.AfterDamage {
@@ -323,9 +322,6 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 	if v.last == nil {
 		v.last = new(segment.IntactBatch)
 	}
-	followsGap := b.AfterGap() && !b.AfterDamage && b.First > v.log.start.Load()
-	acceptedGap := followsGap && v.passGap(b.First, b.Pos)
-	v.thinned = v.thinned || !b.Full || acceptedGap
 	v.taken += b.Next - b.First
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
 }
@@ -379,19 +375,20 @@ func (v *scanner) damaged(from, to int64, reason string) {
 	} else if afterGap {
 		v.rejectLast()
 	}
+	v.confirmLast()
 	v.add(from, to, reason)
 }
 
 // damageHadOffsets reports whether all damaged bytes of a compacted segment were batches. If their
 // neighbors leave them no offset, one of those has moved, and a repair must not just drop them.
 func (v *scanner) damageHadOffsets() bool {
-	return v.compacted && (!v.sealed || v.listed.Size == v.size && !v.listed.Adopted)
+	return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed || v.listed.Size == v.size && !v.listed.Adopted)
 }
 
 // rejectLast counts the last batch as damaged, because it has damage on one side and a gap on the
-// other. So nothing confirms its offset. In a compacted log that is normal.
+// other. So nothing confirms its offset. Below the border that is normal.
 func (v *scanner) rejectLast() {
-	if !v.compacted {
+	if !v.border.GapsAreUsual(v.last.Before, v.compacted) {
 		v.dropLast("the batch lies between a gap and damaged bytes")
 	}
 }

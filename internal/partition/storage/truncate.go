@@ -156,6 +156,9 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		return err
 	}
 	l.truncateArrivalsLocked(now)
+	if err := l.trimBorder(); err != nil {
+		return err
+	}
 	mustRoll, err := l.list.truncated(s)
 	if err == nil && mustRoll {
 		_, err = l.rollLocked(s.Next(), now)
@@ -219,7 +222,7 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 	// With the old history, the segments below the new one would seem to be missing.
 	l.epochs.clear()
 	l.list.synced = 0
-	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
+	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove(), l.border.clear()); err != nil {
 		return err
 	}
 	ps := producer.NewState(offset)

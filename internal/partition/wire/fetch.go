@@ -18,6 +18,8 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -289,6 +291,7 @@ type FetchPartitionResponse struct {
 	LeaderEpoch        kafka.LeaderEpoch
 	SnapshotEndOffset  kafka.Offset
 	SnapshotEpoch      kafka.LeaderEpoch
+	Border             border.Source // our own; see extension.FetchBorder
 
 	AbortedTransactions  []storage.AbortedTxn // nil means null, as for read_uncommitted
 	PreferredReadReplica kafka.BrokerID       // version 11; -1
@@ -473,6 +476,10 @@ func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 		b = appendInt64(b, p.SnapshotEndOffset)
 		b = AppendInt32(b, int32(p.SnapshotEpoch))
 		b = append(b, 0)
+	}
+	if p.Border.Sent {
+		b[at]++
+		b = appendInt64(append(AppendUvarint(b, extension.FetchBorder.Tag()), 8), p.Border.Offset)
 	}
 	return b
 }

@@ -7,6 +7,8 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -197,6 +199,8 @@ func (p *FetchPartitionResponse) decode(d *Decoder, version int16) {
 		case 2:
 			p.SnapshotEndOffset, p.SnapshotEpoch = d.Int64(), kafka.LeaderEpoch(d.Int32())
 			d.SkipTags()
+		case extension.FetchBorder.Tag():
+			p.Border = border.Source{Offset: d.Int64(), Sent: true}
 		default:
 			d.Skip(size)
 		}

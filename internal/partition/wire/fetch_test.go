@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // A pooled response must not keep records alive, not even those from before a Reset.
@@ -39,5 +44,23 @@ func BenchmarkSmallAfterLarge(b *testing.B) {
 				f.Add("a", kafka.TopicID{}, 0)
 			}
 		})
+	}
+}
+
+// Kafka's followers read the response with generated code, like kmsg.
+func TestBorderIsTaggedField(t *testing.T) {
+	const version = 17
+	for _, want := range []border.Source{{}, {Sent: true}, {Offset: 1 << 40, Sent: true}} {
+		var sent, got FetchResponse
+		var r rpc.Response
+		sent.Add("", kafka.TopicID{1}, 0).Border = want
+		sent.AppendTo(&r, version)
+		if !got.Decode(r.Buf, version, nil) || got.Topics[0].Partitions[0].Border != want {
+			t.Errorf("%+v becomes %+v", want, got)
+		}
+		generic := kmsg.FetchResponse{Version: version}
+		if err := generic.ReadFrom(r.Buf); err != nil || extension.FetchBorder.IsSet(&generic.Topics[0].Partitions[0].UnknownTags) != want.Sent {
+			t.Errorf("%+v: kmsg reads %+v, %v", want, generic, err)
+		}
 	}
 }
