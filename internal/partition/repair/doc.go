@@ -6,9 +6,9 @@
 // alone in the ISR, the batch need not be committed.
 //
 // Above its border, a log is the same on all replicas, so any of them can supply any batch. Below
-// it, a range is only patched with proof. Otherwise one donor's whole compacted part takes the place
-// of this log's. A patch without proof could lack a tombstone or an abort marker, or bring back a
-// record whose tombstone is gone here.
+// it, a range is only patched with proof. Otherwise one donor's whole compacted part takes the
+// place of this log's. A patch without proof could lack a tombstone or an abort marker, or bring
+// back a record whose tombstone is gone here.
 //
 // Records are lost only if every replica has answered that it lacks them.
 //

@@ -168,8 +168,8 @@ func (q *inquiry) gatheredSame() bool {
 
 // mayBeCompacted reports whether a cleaner may have worked on the range, here or on another
 // replica. Batches of different logs must not be mixed there. A record could return whose tombstone
-// is gone in this log, or stay although its tombstone is gone in the other. The same goes for a range
-// whose neighbors may have wrong offsets.
+// is gone in this log, or stay although its tombstone is gone in the other. The same goes for a
+// range whose neighbors may have wrong offsets.
 func (q *inquiry) mayBeCompacted() bool {
 	misplaced := q.d.Kind == Overlapping || q.held.holders == nil && q.held.misfits != nil
 	return !q.dense || q.all.compacted || misplaced

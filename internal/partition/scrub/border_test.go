@@ -22,8 +22,8 @@ func (n *node) wantBorder(when string, want border.Border) {
 	}
 }
 
-// withBothGaps returns the leader, whose cleaner has removed offset 0, and which has given up offset
-// 4. The others are empty.
+// withBothGaps returns the leader, whose cleaner has removed offset 0, and which has given up
+// offset 4. The others are empty.
 func (w *world) withBothGaps() (*node, border.Border) {
 	n := w.nodes[1]
 	all := "a a+b c d lost e f"
@@ -152,8 +152,8 @@ func TestDamagedBorderIsFoundAgain(t *testing.T) {
 	})
 }
 
-// unexplainedGapModel takes a batch out of a segment, and makes the list agree. Only the border shows
-// that no cleaner has done that.
+// unexplainedGapModel takes a batch out of a segment, and makes the list agree. Only the border
+// shows that no cleaner has done that.
 func unexplainedGapModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, true)
 	return w.try(func() {

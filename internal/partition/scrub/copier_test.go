@@ -38,7 +38,8 @@ func (n *node) hasFileWith(dir, text string) bool {
 	})
 }
 
-// copyModel holds a copy up at each of its conditions. The replica stays online, and keeps its tail.
+// copyModel holds a copy up at each of its conditions. The replica stays online, and keeps its
+// tail.
 func copyModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
@@ -101,8 +102,8 @@ func copyLimitsModel(t testing.TB, seed uint64) error {
 	})
 }
 
-// damageLastRecordOf appends a record that is damaged on one node, and compacted away on the others.
-// That node then needs its whole log from a donor.
+// damageLastRecordOf appends a record that is damaged on one node, and compacted away on the
+// others. That node then needs its whole log from a donor.
 func (w *world) damageLastRecordOf(n *node) {
 	for _, word := range []string{"bad", "next-to-last", "last"} {
 		b := w.batchOf(word, nil)

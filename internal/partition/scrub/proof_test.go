@@ -25,7 +25,8 @@ func TestNoCopyOverLastIntactRecord(t *testing.T) {
 				}
 				n.check()
 				n.steps(4 * stuckAttempts)
-				if f := n.replica().Findings(); !missing {
+				if !missing {
+					f := n.replica().Findings()
 					if len(f) != 1 || !f[0].Lost || f[0].First != 4 || f[0].Last != 4 {
 						w.failf("%s: the findings are %+v", words, f)
 					}

@@ -54,7 +54,8 @@ func (r *reopener) takeOffline(j *job) {
 	if damage == nil || j.stuck < stuckAttempts+m.Position || !m.OthersMeetMinISR {
 		return
 	}
-	if j.copyFailed = restore.CheckCopySpace(j.log.Dir(), j.log.Size()); j.copyFailed == nil {
+	j.copyFailed = restore.CheckCopySpace(j.log.Dir(), j.log.Size())
+	if j.copyFailed == nil {
 		j.replica.Fail(damage[0].Err())
 		r.unfit[p], j.stuck = true, 0
 	}

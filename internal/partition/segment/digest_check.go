@@ -3,6 +3,7 @@ package segment
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
@@ -21,8 +22,8 @@ type digestCheck struct {
 const (
 	// digestCheckBytes is how much one call of CheckDigest reads.
 	digestCheckBytes = 16 << 20
-	// recheckBytesPerSecond limits how often a segment is read again. A check of 1 GB holds for three
-	// hours, and one of 1 MB for ten seconds.
+	// recheckBytesPerSecond limits how often a segment is read again. A check of 1 GB holds for
+	// three hours, and one of 1 MB for ten seconds.
 	recheckBytesPerSecond = 100_000
 )
 
@@ -31,7 +32,7 @@ const (
 // another digest.
 func (s *Segment) CheckDigest(f vfs.File, now time.Time) (passed bool, _ error) {
 	size, c := s.Size(), digestCheck{listed: s.digest.Load()}
-	holdsFor := time.Duration(size) * (time.Second / recheckBytesPerSecond)
+	holdsFor := duration.Of(size, time.Second/recheckBytesPerSecond)
 	switch last := s.digestCheck.Load(); {
 	case c.listed == 0:
 		return true, nil

@@ -219,6 +219,7 @@ var ErrChanged = errors.New("the log changed in the meantime")
 func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
+	var oldGapsBelow kafka.Offset
 	err := h.scanStable(s, uncached, pace, func(v *scanner) {
 		wrongIndex = v.wrongIndex
 		if !slices.Equal(v.found, s.AllDamages()) {
@@ -228,10 +229,14 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 		}
 		h.doubt(v.doubts...)
 		l.border.change(func(b border.Border) border.Border { return v.addTo(b, l.view.Load()) })
+		oldGapsBelow = v.oldGapsBelow()
 		if v.sealed && v.found == nil && v.doubts == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest, MaxTimestamp: v.entries.MaxTimestamp()})
 		}
 	})
+	if oldGapsBelow > 0 {
+		l.dir.note("log has old gaps although its topic is not compacted; they count as compaction from now on", "partition", l.partition, "file", s.File.Path(), "below", oldGapsBelow)
+	}
 	switch {
 	case err == nil && s.LacksIndexFile():
 		return l.restoreIndexesOf(s)

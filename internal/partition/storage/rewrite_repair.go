@@ -132,8 +132,9 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, wi
 	return nil
 }
 
-// makeDirty lets the next clean begin at the log's start. Another replica's batches may have records
-// that this log's cleaner has removed, and it would drop their tombstones without seeing them.
+// makeDirty lets the next clean begin at the log's start. Another replica's batches may have
+// records that this log's cleaner has removed, and it would drop their tombstones without seeing
+// them.
 func (r *Rewrite) makeDirty() error {
 	l := r.log
 	return l.checkpointLowered(func() error {

@@ -16,6 +16,7 @@ import (
 // borderNews is what a scan learns about the border.
 type borderNews struct {
 	unexplained bool
+	oldGap      bool // rule 2 has applied to a gap
 	cleanedTo   kafka.Offset
 	found       []border.Span // they count as given up, but have records
 }
@@ -32,6 +33,15 @@ func (v *scanner) addTo(b border.Border, log *view) border.Border {
 		b = b.Without(s)
 	}
 	return b.Checked(border.Span{First: v.s.Base, End: v.end})
+}
+
+// oldGapsBelow returns where the last gap ends that an operator may not expect, or 0. Only a log's
+// first segment with gaps counts, because a former cleaner has left them in most.
+func (v *scanner) oldGapsBelow() kafka.Offset {
+	if !v.learned.oldGap || v.compacted || v.border.Offset > v.log.start.Load() {
+		return 0
+	}
+	return v.learned.cleanedTo
 }
 
 // confirmLast applies the rules to the last intact batch, and to the gap before it. Until the next
@@ -57,7 +67,7 @@ func (v *scanner) passGap(gap border.Span) {
 	switch gap.First = max(gap.First, v.log.start.Load()); {
 	case v.border.Explains(gap):
 	case v.border.Allows(gap):
-		v.learned.cleanedTo = gap.End
+		v.learned.cleanedTo, v.learned.oldGap = gap.End, true
 	default:
 		v.learned.unexplained = true
 	}
