@@ -55,10 +55,7 @@ func (s *Set) refuse(r *Replica) {
 	// Recovery may truncate what isn't synced, and no new broker epoch would tell the controller.
 	p, _ := r.state()
 	safe := len(p.Replicas) <= 1 || l.RecoveryPoint() >= l.EndOffset()
-	switch m := s.Membership(r.partition); {
-	case m.OutOfSync:
-		safe = r.fenceFetches(&p)
-	case m.Eligible && safe && l.Health().AwaitsRepair(): // a copy may take its place
+	if s.Membership(r.partition).OutOfSync {
 		safe = r.fenceFetches(&p)
 	}
 	if !safe {
