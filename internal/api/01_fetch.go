@@ -76,6 +76,10 @@ type fetchCall struct {
 	throttled throttledReads
 	remote    remoteReads
 	wakeups   replica.Wakeups
+
+	// These are respondAfterWait and stopWaiting, allocated only once.
+	finish  func(r *rpc.Request, expired bool)
+	abandon func()
 }
 
 // absentPartition is a partition that doesn't exist in the cluster.
@@ -94,6 +98,14 @@ type fetchWait struct {
 
 var fetchCalls = sync.Pool{New: func() any { return new(fetchCall) }}
 
+func getFetchCall() *fetchCall {
+	c := fetchCalls.Get().(*fetchCall)
+	if c.finish == nil {
+		c.finish, c.abandon = c.respondAfterWait, c.stopWaiting
+	}
+	return c
+}
+
 func (c *fetchCall) put() {
 	c.session.Put()
 	c.resp.Put()
@@ -101,7 +113,7 @@ func (c *fetchCall) put() {
 	clear(c.open)
 	clear(c.seen)
 	clear(c.absent)
-	*c = fetchCall{open: c.open[:0], seen: c.seen[:0], absent: c.absent[:0], wakeups: c.wakeups}
+	*c = fetchCall{open: c.open[:0], seen: c.seen[:0], absent: c.absent[:0], wakeups: c.wakeups, finish: c.finish, abandon: c.abandon}
 	fetchCalls.Put(c)
 }
 
@@ -114,7 +126,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	follower := req.ReplicaID >= 0
-	c := fetchCalls.Get().(*fetchCall)
+	c := getFetchCall()
 	c.causes = causesOf(r)
 	c.broker, c.req, c.version, c.resp = b, req, r.Version, wire.GetFetchResponse()
 	c.clientID = r.ClientID
@@ -558,21 +570,13 @@ func (c *fetchCall) lookAfter(w *fetchWaiter, r *rpc.Request, quiet bool) {
 
 // waitInSession is wait for a session, which already watches its partitions.
 func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
-	p := &rpc.Pending{Deadline: deadline, Abandon: func() { c.session.Wake(nil) }}
-	look := func(r *rpc.Request) {
-		c.session.Wake(nil)
-		c.reader.ProgressRecorded = true
-		c.look(r, r.Now, true)
-	}
+	p := &rpc.Pending{Deadline: deadline, Abandon: c.abandon}
 	if c.minSize <= 1 && !c.reader.Committed {
-		p.Finish = func(r *rpc.Request, _ bool) {
-			look(r)
-			c.respond(r)
-		}
+		p.Finish = c.finish
 	} else { // a change may not be enough
 		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
 			expired = expired || !r.Now.Before(deadline) // constant changes can forestall the timer
-			look(r)
+			c.lookInSession(r)
 			if expired || c.urgent || c.size >= c.minSize || enough(c.reader, c.open, c.minSize) {
 				c.respond(r)
 				return nil
@@ -586,6 +590,20 @@ func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
 		p.Complete()
 	}
 	return p
+}
+
+func (c *fetchCall) stopWaiting() { c.session.Wake(nil) }
+
+// lookInSession is lookAfter for a session.
+func (c *fetchCall) lookInSession(r *rpc.Request) {
+	c.stopWaiting()
+	c.reader.ProgressRecorded = true
+	c.look(r, r.Now, true)
+}
+
+func (c *fetchCall) respondAfterWait(r *rpc.Request, _ bool) {
+	c.lookInSession(r)
+	c.respond(r)
 }
 
 func (w *fetchWaiter) end() {

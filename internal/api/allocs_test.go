@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -65,4 +66,23 @@ func TestHandlerAllocations(t *testing.T) {
 	w.limit(1e12, "producer_byte_rate", "consumer_byte_rate", "request_percentage")
 	f("produce with quotas", 1, w.timed(w.Produce), produceOf(9, 1, to{1, "a", 0, one}), false)
 	f("fetch with quotas", 0, w.timed(w.Fetch), fetchReq(18, from{1, "a", 0, 50, 0}), false)
+}
+
+// Followers and consumers that keep up wait in nearly every fetch. That needs a Pending, and the
+// function that completes it.
+func TestAllocationsOfAWaitInASession(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	s, _ := quietSession(w, nil, 0)
+	req := wire.FetchRequest{ReplicaID: -1, ReplicaEpoch: -1, MaxWaitMs: 500, MinBytes: 1, MaxBytes: 1 << 20, SessionID: s.id, SessionEpoch: s.epoch}
+	r := w.request(fetchReq(18))
+	body := make([]byte, 0, 1000)
+	got := testing.AllocsPerRun(1000, func() {
+		r.Body, r.Response.Buf = req.AppendTo(body, 18), r.Response.Buf[:0]
+		req.SessionEpoch++
+		w.Fetch(r).Finish(r, true)
+	})
+	if got > 2 {
+		t.Errorf("it allocates %v times", got)
+	}
 }
