@@ -343,9 +343,10 @@ func stopNode(n *node.Node, log *slog.Logger) (clean bool) {
 	return err == nil
 }
 
-// tuneRuntime tunes the garbage collector and checks the limit on open file descriptors, returning
-// the number of descriptors available for logs.
+// tuneRuntime tunes the timers and the garbage collector, and checks the limit on open file
+// descriptors. It returns the number of descriptors available for logs.
 func tuneRuntime(log *slog.Logger) (openFiles int) {
+	relaxTimers()
 	if os.Getenv("GOGC") == "" {
 		paceCollector()
 	}
