@@ -217,7 +217,7 @@ func (r *report) printApps(w io.Writer) {
 				continue
 			}
 			s, ratio := all.median(), "-"
-			if old := r.Apps[a.name][peer.LastRelease]; len(old) > 0 {
+			if old := slices.Concat(r.Apps[a.name][peer.LastRelease], r.Apps[a.name][olderName]); len(old) > 0 {
 				ratio = fmt.Sprintf("%.2f", s.CPU/old.median().CPU)
 			}
 			note := ""

@@ -18,10 +18,10 @@ import (
 // clusterLoads lists the rows for a cluster of three nodes. Every topic has three replicas and
 // min.insync.replicas=2, and a write is acknowledged once all in-sync replicas have it.
 var clusterLoads = []load{
-	{"acks=all 1 KB, one at a time", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.015, depth: 1, conns: 1})},
-	{"acks=all 1 KB × 10 connections", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.1, depth: 5, conns: 10})},
+	{"acks=all 1 KB, one at a time", "µs/req", "1.8", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.015, depth: 1, conns: 1})},
+	{"acks=all 1 KB × 10 connections", "µs/req", "1.3", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.1, depth: 5, conns: 10})},
 	{"acks=all 1 KB, 32 in flight", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.05, depth: 32, conns: 1})},
-	{"acks=all 100 KB", "CPU-s/GB", "1.35", produce(writing{topic: "r100k", batch: 102400, record: 1024, gb: 1, depth: 5, conns: 1})},
+	{"acks=all 100 KB", "CPU-s/GB", "1.15", produce(writing{topic: "r100k", batch: 102400, record: 1024, gb: 1, depth: 5, conns: 1})},
 }
 
 var clusterTrials = []trial{
