@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
@@ -42,6 +44,8 @@ type Options struct {
 	Getenv func(string) string
 	// RemoteStore, if not nil, takes the place of the store that Config names.
 	RemoteStore tiered.Store
+	// Machine decides the budgets. The zero value means ThisMachine.
+	Machine budget.Machine
 
 	rewind *raftloop.Rewind // see PrepareRestart
 }
@@ -171,6 +175,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
 	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, incarnation: randomUUID(), failed: make(chan error, 1)}
+	n.machine = cmp.Or(o.Machine, ThisMachine())
 	n.watch.shared, n.telemetry.shared, n.security = n.shared, n.shared, newSecurity(n.shared)
 	warnOfLateFiles(o.Config, o.FS, n.log)
 	n.security.warnOfStores(storeWarnings(o.Config, o.FS))

@@ -36,7 +36,7 @@ type shared struct {
 }
 
 func newShared(c *config.Broker, log *slog.Logger) *shared {
-	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c, journal: newJournal(log), machine: ThisMachine()}
+	s := &shared{id: kafka.BrokerID(c.NodeID), log: log, static: c, journal: newJournal(log)}
 	s.clients = meter.NewClients(time.Now())
 	s.gates = admission.NewGates(allDirs(c), runtime.GOMAXPROCS(0), time.Now)
 	s.config.Store(c)

@@ -76,7 +76,8 @@ func startTiered(t *testing.T, more ...string) *tieredTopic {
 }
 
 func (t *tieredTopic) start(c *config.Broker) {
-	n, err := node.Start(patient(t.T), node.Options{Config: c, FS: t.disk, Log: slog.New(slog.NewTextHandler(t.log, nil)), RemoteStore: t})
+	small := budget.Machine{Memory: 512 << 20, Cores: 2} // the tests fill its budgets
+	n, err := node.Start(patient(t.T), node.Options{Config: c, FS: t.disk, Log: slog.New(slog.NewTextHandler(t.log, nil)), RemoteStore: t, Machine: small})
 	if err != nil {
 		t.Fatal(err)
 	}
