@@ -24,12 +24,10 @@ type Login struct {
 	stores *certificates // nil without TLS
 }
 
-// Login reads the files that the properties name. log gets later failures, and may be nil.
-func (c *Config) Login(log *slog.Logger) (Login, error) {
-	return NewLogin(c.Protocol(), c.SASL(log))
-}
+// Login reads the files that the properties name.
+func (c *Config) Login() (Login, error) { return NewLogin(c.Protocol(), c.SASL(c.log)) }
 
-// LogTo sets the log for the logins of the clients that are built from c afterwards.
+// LogTo sets the log for the later failures of the logins that are made from c afterwards.
 func (c *Config) LogTo(log *slog.Logger) { c.log = log }
 
 // Protocol returns security.protocol in upper case.

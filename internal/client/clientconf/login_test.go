@@ -25,7 +25,8 @@ func TestLoginFollowsRotation(t *testing.T) {
 		c, err := New(Admin, map[string]string{"security.protocol": "ssl", "ssl.keystore.type": "PEM", "ssl.keystore.location": file})
 		must(err)
 		var log strings.Builder
-		login, err := c.Login(slog.New(slog.NewTextHandler(&log, nil)))
+		c.LogTo(slog.New(slog.NewTextHandler(&log, nil)))
+		login, err := c.Login()
 		must(err)
 		first := login.TLS()
 		f := func(state string, wantFirst bool, wantWarnings int) {
@@ -48,7 +49,7 @@ func TestLoginFollowsRotation(t *testing.T) {
 		must(os.Remove(file))
 		f("missing again", false, 2)
 
-		if _, err := c.Login(nil); err == nil {
+		if _, err := c.Login(); err == nil {
 			t.Error("a new login needs no key store")
 		}
 	})

@@ -97,7 +97,7 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 
 // security returns the options for TLS and SASL.
 func (c *Config) security() (opts []kgo.Opt, err error) {
-	login, err := c.Login(c.log)
+	login, err := c.Login()
 	if err != nil {
 		return nil, err
 	}

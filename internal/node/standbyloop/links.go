@@ -71,7 +71,8 @@ func (l *links) loadLocked() error {
 		l.unreadable.Store(new(l.login.Reread()))
 		return nil
 	}
-	login, err := c.Login(l.o.Log)
+	c.LogTo(l.o.Log)
+	login, err := c.Login()
 	if err != nil {
 		return err
 	}

@@ -305,7 +305,7 @@ func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) 
 func (s *Set) Review(now time.Time) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	s.finishRemovals(func(m *removal) bool { return !holdsUpRemovals(m.dir) })
+	s.finishRemovals(func(m *removal) bool { return !hangs(m.dir) })
 	s.reviewIncomplete(now)
 	s.reportLogEnds()
 }

@@ -191,7 +191,22 @@ func (s *Set) takesChanges(d *Dir) bool {
 
 // takesMoves is like takesChanges, but accepts a slow directory, because an operator has chosen it.
 func (s *Set) takesMoves(d *Dir) bool {
-	return !holdsUpRemovals(d) && s.answers(d, func() { s.touch(d) })
+	return !hangs(d) && s.answers(d, func() { s.touch(d) })
+}
+
+// takesRemovals is like takesMoves, but also tries a sync, as a removal does. A full directory is
+// never left waiting, because a removal frees its space.
+func (s *Set) takesRemovals(d *Dir) bool {
+	return d.Space().Full() || !hangs(d) && s.answers(d, func() {
+		s.touch(d)
+		_ = d.FS().SyncDir(d.Path()) // the removal meets the error again
+	})
+}
+
+// hangs reports whether calls to a directory are known to hang, and not only for lack of space.
+func hangs(d *Dir) bool {
+	waits := d.Waits().Abandoned.Load() > 0 || d.Waits().AppendsStalled.Load()
+	return waits && !d.Space().Full()
 }
 
 func (s *Set) touch(d *Dir) {
@@ -335,24 +350,6 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 	s.removals = append(s.removals, m)
 	s.opts.Note("log will be removed when its stalled directory answers", r.partition, nil)
 	return true
-}
-
-// holdsUpRemovals reports whether calls to the directory are known to hang. In a full one, they may
-// be waiting for the very space that a removal frees.
-func holdsUpRemovals(d *Dir) bool {
-	hangs := d.Waits().Abandoned.Load() > 0 || d.Waits().AppendsStalled.Load()
-	return hangs && !d.Space().Full()
-}
-
-// takesRemovals also tries the directory, with a change and a sync like those of a removal.
-func (s *Set) takesRemovals(d *Dir) bool {
-	if d.Space().Full() {
-		return true
-	}
-	return !holdsUpRemovals(d) && s.answers(d, func() {
-		s.touch(d)
-		_ = d.FS().SyncDir(d.Path()) // the removal meets the error again
-	})
 }
 
 // finishRemovals removes the logs that are due, however long that takes.

@@ -43,7 +43,8 @@ func NewLogin(properties map[string]string, log *slog.Logger) (*Login, error) {
 	if err != nil {
 		return nil, err
 	}
-	login, err := conf.Login(log)
+	conf.LogTo(log)
+	login, err := conf.Login()
 	return &Login{login, conf}, err
 }
 
