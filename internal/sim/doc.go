@@ -36,8 +36,9 @@
 //
 //	go test ./internal/sim -run 'TestPartitions$' -seed=N
 //
-// Some faults go beyond what any cluster survives. excuses.go lists the reasons for which a run then
-// doesn't fail. waivers.go confines them to certain records, and check_safety.go checks the rest.
+// Some faults go beyond what any cluster survives. excuses.go lists the reasons for which a run
+// then doesn't fail. waivers.go confines them to certain records, and check_safety.go checks the
+// rest.
 //
 // Mutants test the simulator itself. Each mutant is a copy of the code with one rule removed, which
 // at least one seed must detect (mutants_test.go).

@@ -258,7 +258,9 @@ type decay struct {
 	// flipped has the starts of the batches whose offset or epoch was changed, which no checksum
 	// shows. The value says whether the offset was.
 	flipped map[batchStart]bool
-	stats   scrub.Stats
+	// intact has what those starts were before. A second flip of a bit brings that back.
+	intact map[batchStart]bool
+	stats  scrub.Stats
 	// tearsSectors is set if a script damages the logs in power failures.
 	tearsSectors bool
 }
@@ -446,11 +448,21 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	})
 	for _, pos := range starts {
 		if was, is := s.data[pos:], changed[pos:]; !bytes.Equal(was[:epochEnd], is[:epochEnd]) {
-			d.flipped[batchStart(is)] = !bytes.Equal(was[:offsetEnd], is[:offsetEnd])
+			d.noteFlip(batchStart(was), batchStart(is))
 		}
 	}
 	if gap := s.moveWithinGap(l.Partition(), changed); !gap.empty() && !n.listsDigest(l, s.base) {
 		d.c.w.waive(movedWithinGap, gap, "D2", "R3", "R8", "T1", "T2")
+	}
+}
+
+// noteFlip notes that a fault has changed the offset or the epoch of a batch.
+func (d *decay) noteFlip(was, is batchStart) {
+	if _, flipped := d.flipped[was]; !flipped {
+		d.intact[was] = true
+	}
+	if !d.intact[is] {
+		d.flipped[is] = !bytes.Equal(was[:offsetEnd], is[:offsetEnd])
 	}
 }
 
@@ -762,7 +774,8 @@ func (d *partitions) failDir(r *rand.Rand) {
 }
 
 // lastCopies returns the committed records that a log in a failed directory takes with it, because
-// only a replica with lost files had copied them too. A keeper outside the ISR doesn't protect those.
+// only a replica with lost files had copied them too. A keeper outside the ISR doesn't protect
+// those.
 func (d *partitions) lastCopies(n *raftNode, l *storage.Log) offsetRange {
 	tp := l.Partition()
 	keeper := d.keepers[tp.Partition]

@@ -281,7 +281,7 @@ func (b *broker) maintain() {
 		for _, r := range b.all() {
 			gone, err := r.Log().DeleteOldSegments(b.n.clock())
 			b.n.c.Stats["segments deleted"] += len(gone)
-			errs = append(errs, err)
+			errs = append(errs, b.unlessRotten(r.Log(), err))
 		}
 		if b.n.c.w.Rand("retention").IntN(5) == 0 {
 			errs = append(errs, b.dir().Checkpoints().WriteStartOffsets())

@@ -238,7 +238,8 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), sightings: newSightings(), keepers: map[int32]*raftNode{}}
 	c.data.controllerConfig = sync.OnceValue(func() *config.Broker { return propertiesWith(data.Properties) })
 	c.data.cleaner = sync.OnceValue(newCleaner)
-	c.data.rotBelow, c.data.flipped = map[rotPlace]kafka.Offset{}, map[batchStart]bool{}
+	c.data.rotBelow = map[rotPlace]kafka.Offset{}
+	c.data.flipped, c.data.intact = map[batchStart]bool{}, map[batchStart]bool{}
 	c.data.held = map[placement]bool{}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
