@@ -107,8 +107,8 @@ func (c *Cutting) findCut(v *View) {
 // maxGroups limits the names in each list of Cutting.Moved.
 const maxGroups = 10_000
 
-// nameGroups sets Moved, after findCut.
-func (c *Cutting) nameGroups(v *View) {
+// nameGroups sets Moved, after findCut. It returns the partitions that it couldn't read.
+func (c *Cutting) nameGroups(v *View) (unread []string) {
 	all, unread := v.Logs.Moved(&c.Cut)
 	back, restarted := map[string]bool{}, map[string]bool{}
 	for _, m := range all {
@@ -121,6 +121,7 @@ func (c *Cutting) nameGroups(v *View) {
 	if unread != nil {
 		add(&c.Doubts, "The groups in %s could not be read in time. They go back too, but are not named.", few(unread))
 	}
+	return unread
 }
 
 // describeLogs leaves out the partitions that the order names, and those that prove nothing.
@@ -347,6 +348,7 @@ type failureKind int8
 const (
 	notLevel failureKind = iota
 	notRead
+	notNamed // the groups in a coordinator's log
 	notRewritten
 )
 
@@ -381,7 +383,10 @@ func (c *Cutting) store(v *View) *Command {
 		return nil
 	}
 	c.Failed = v.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
-	c.nameGroups(v)
+	unnamed := setOf(c.nameGroups(v))
+	if c.mustWait(v, notNamed, func(r Report) bool { return unnamed[Name(v.Image, r.TopicIDPartition)] }) {
+		return nil
+	}
 	keptCuts := keptCutsWith(v.Image, forKept(&c.Cut, v.State.Promotion.Epoch))
 	return &Command{State: new(v.State), Cut: c, Deletions: c.deletions.list(), KeptCuts: keptCuts, Why: "the cut is found"}
 }
