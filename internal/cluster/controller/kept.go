@@ -159,6 +159,7 @@ func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 		var e kept.Ending
 		ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e)
 		if ok {
+			e.Time = x.Now.UnixMilli()
 			res = k.saveOutcome(q, e)
 		}
 	}

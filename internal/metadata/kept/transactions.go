@@ -21,6 +21,9 @@ type Outcome struct {
 	Epoch            kafka.ProducerEpoch `json:"Epoch"`
 	CoordinatorEpoch int32               `json:"CoordinatorEpoch"`
 	Committed        bool                `json:"Committed"`
+	// Time is when the controller has saved it, in milliseconds. A promotion's cut compares it like
+	// the time of a marker.
+	Time int64 `json:"Time,omitempty"`
 }
 
 // Tracking returns the entry that takes the outcomes for a name that no topic has.

@@ -28,6 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // inheritance says which transactions a leader has yet to end. It is immutable.
@@ -40,6 +41,7 @@ type inheritance struct {
 type restoredLog struct {
 	from   kept.Restoration
 	source kept.Source // zero if an unclean election has taken a copy that lacks its records
+	cut    *cut.Kept   // of a promotion since the deletion, or nil
 }
 
 var errMissedMarkers = kerr.KafkaStorageError.With("The restored partition must first end the transactions that were open when its topic was deleted.")
@@ -60,11 +62,11 @@ func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metad
 	if !planned {
 		source = from.SourceWithin(r.partition.Partition, r.Log().EndOffset(), r.Log().EpochAt)
 	}
-	in := &inheritance{restored: &restoredLog{from, source}}
+	in := &inheritance{restored: &restoredLog{from, source, keptCut(r.set.Image(), from.Topic)}}
 	if latest, _ := r.Log().LatestEpoch(); latest < p.LeaderEpoch {
 		r.markedIn.Store(int32(p.LeaderEpoch))
 	}
-	r.cutKept(now, from.Topic, p.LeaderEpoch)
+	r.cutKept(now, in.restored, p.LeaderEpoch)
 	if r.role.Load().offline != nil {
 		return
 	}
@@ -212,6 +214,7 @@ func (r *Replica) outcome(in *inheritance, p producer.Description) (o kept.Outco
 		began, _ := r.Log().EpochAt(first) // a copy may turn up after the plan
 		afterRestore := first >= source.End && began >= from.Epoch
 		if o, ended := from.Marker(r.set.Image(), source, abort); ended && !afterRestore {
+			o.Committed = o.Committed && in.restored.keeps(o, r.partition.Partition)
 			return o, "its topic was deleted"
 		}
 	}

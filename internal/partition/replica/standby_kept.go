@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/cutlog"
@@ -41,17 +42,31 @@ func (r *Replica) applyDeletionsLocked(p *pairing) error {
 	return nil
 }
 
+// keptCut returns the cut that a restored topic has yet to obey, or nil.
+func keptCut(image *metadata.Image, t kept.Topic) *cut.Kept {
+	var cuts []cut.Kept
+	pair.KeptCuts.Decode(image, &cuts)
+	return cut.KeptFor(cuts, t.Epoch)
+}
+
+// keeps reports whether the cut keeps a commit that a former primary has saved in a topic's entry.
+func (l *restoredLog) keeps(o kept.Outcome, partition int32) bool {
+	if l.cut == nil {
+		return true
+	}
+	at := cut.Stamp{Epoch: int32(o.Epoch), Time: cmp.Or(o.Time, l.from.Deleted)} // 0.5.0 has saved no time
+	return l.cut.MarkersOf(kafka.TopicPartition{Topic: l.from.Name, Partition: partition}).Keeps(o.Producer, at)
+}
+
 // cutKept applies a promotion's cut to the log of a topic that was deleted at that time. It must
 // precede the leader's epoch. Like Copy.Cut, it can be repeated after a crash.
-func (r *Replica) cutKept(now time.Time, t kept.Topic, epoch kafka.LeaderEpoch) {
-	var cuts []cut.Kept
-	pair.KeptCuts.Decode(r.set.Image(), &cuts)
-	c := cut.KeptFor(cuts, t.Epoch)
+func (r *Replica) cutKept(now time.Time, l *restoredLog, epoch kafka.LeaderEpoch) {
+	c := l.cut
 	if c == nil {
 		return
 	}
 	files := storage.CutFiles{Log: r.Log(), Epoch: c.Epoch}
-	path, edit, err := r.saveKept(now, files, c, t.Name, epoch)
+	path, edit, err := r.saveKept(now, files, c, l.from.Name, epoch)
 	if path != "" {
 		r.set.opts.Note("saved records that the promotion takes back", r.partition, fmt.Errorf("they are in %s", path))
 		err = r.step(func(*after) error {
