@@ -149,8 +149,8 @@ tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS,
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
 
-standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, 50,000 partitions, Kafka as the source, and the lag; an hour
-	$(long) ./internal/sim -run 'TestStandby$$|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
+standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, also over TLS, 50,000 partitions, Kafka as the source, and the lag; an hour
+	$(long) ./internal/sim -run 'TestStandby$$|TestStandbyRefill|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
 
 backup: ## backups: the simulator, its mutants, ten restored points of each of four banks, and Kafka 3.9 and 4.4 as the source

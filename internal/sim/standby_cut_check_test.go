@@ -69,7 +69,7 @@ func (s *cutScript) awaitEqualReplicas(brokers []*raftNode) {
 			for _, n := range brokers {
 				r := n.replicaOf(p.Topic, p.Partition)
 				stable := r != nil && r.Log().LastStableOffset(r.HighWatermark()) == leader.EndOffset()
-				if !stable || (p.Topic != input && content(r.Log()) != content(leader)) {
+				if !stable || (p.Topic != input && p.Topic != jobs && content(r.Log()) != content(leader)) {
 					return fmt.Sprintf("%v on broker %d", p, n.id)
 				}
 			}
@@ -78,7 +78,8 @@ func (s *cutScript) awaitEqualReplicas(brokers []*raftNode) {
 	})
 }
 
-func (s *cutScript) check(arrived map[kafka.TopicPartition][]record.Batch) {
+// check returns the transactions that are committed.
+func (s *cutScript) check(arrived map[kafka.TopicPartition][]record.Batch) map[*work]bool {
 	s.awaitEqualReplicas(s.west.brokers)
 	c := standby.CuttingOf(s.west.image())
 	s.Log("the cut is %+v", c)
@@ -102,11 +103,13 @@ func (s *cutScript) check(arrived map[kafka.TopicPartition][]record.Batch) {
 	s.checkGroups(visible)
 	needsInput := c.Groups.Time < s.purged.UnixMilli()
 	require(!needsInput || s.west.awaitLeader(input, 0).Log().LogStartOffset() == 0, "X7: the input is deleted")
+	s.events.check(c, arrived, stays)
+	return stays
 }
 
 // checkArrived compares a log with what it had before the promotion.
 func (s *cutScript) checkArrived(p kafka.TopicPartition, before, after []record.Batch) {
-	if p.Topic == input || p.Topic == balances {
+	if p.Topic == input || p.Topic == balances || p.Topic == jobs {
 		return
 	}
 	require(len(after) >= len(before), "X5: %v has lost batches", p)
@@ -152,7 +155,7 @@ func (s *cutScript) checkAtomic(visible map[kafka.TopicPartition][]string) map[*
 			if p.Topic == balances {
 				lastBalance[w.by] = w.name
 			}
-			exempt := p == s.leftOut || (p.Topic == balances && s.compactsCopy)
+			exempt := p == s.leftOut || (p.Topic == balances && s.compactsCopy) || (p.Topic == credits && !s.events.creditsID.IsZero())
 			require(exempt || count(visible[p], w.name) == count(w.wrote, p), "X1: %s is torn in %v", w.name, p)
 		}
 	}
@@ -191,6 +194,11 @@ func (s *cutScript) completeUntil(partitions ...kafka.TopicPartition) time.Time 
 	return until
 }
 
+// allCompleteUntil is completeUntil for all partitions, also of a topic that was deleted.
+func (s *cutScript) allCompleteUntil() time.Time {
+	return s.completeUntil(append(s.allPartitions(), kafka.TopicPartition{Topic: credits})...)
+}
+
 func (s *cutScript) checkNoNeedlessAbort(stays map[*work]bool) {
 	firstDoubt := s.completeUntil(kafka.TopicPartition{Topic: kafka.TransactionStateTopic}, kafka.TopicPartition{Topic: kafka.TransactionStateTopic, Partition: 1})
 	for _, w := range s.transactions {
@@ -207,7 +215,7 @@ func (s *cutScript) checkNoNeedlessAbort(stays map[*work]bool) {
 func (s *cutScript) checkGroups(visible map[kafka.TopicPartition][]string) {
 	last := s.newClient(s.west, "copier").lastCommit()
 	reached := slices.IndexFunc(s.copies, func(w *work) bool { return w.name == last })
-	complete := s.completeUntil(s.allPartitions()...)
+	complete := s.allCompleteUntil()
 	for i, w := range s.copies {
 		p := w.wrote[0]
 		missing := !w.asked.IsZero() && p != s.leftOut && !slices.Contains(visible[p], w.name)

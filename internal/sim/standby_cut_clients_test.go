@@ -48,14 +48,15 @@ type cutClient struct {
 	name    string // also that of its group, and the key of its records
 	clients map[kafka.BrokerID]*client
 
-	modern   bool // it uses transaction.version 2
+	writesTo []kafka.TopicPartition // in its transactions
+	modern   bool                   // it uses transaction.version 2
 	producer kafka.ProducerID
 	epoch    kafka.ProducerEpoch
 	sequence map[kafka.TopicPartition]int32
 }
 
 func (s *cutScript) newClient(at *side, name string) *cutClient {
-	return &cutClient{cutScript: s, at: at, name: name, clients: map[kafka.BrokerID]*client{}, producer: kafka.NoProducerID}
+	return &cutClient{cutScript: s, at: at, name: name, clients: map[kafka.BrokerID]*client{}, writesTo: inTransactions, producer: kafka.NoProducerID}
 }
 
 // succeeds sends a request to a partition's leader. code finds the error code in the response.
@@ -105,7 +106,7 @@ func (a *cutClient) transact() {
 	}
 	w, ok := a.newWork(&a.transactions), true
 	for range 1 + a.rand.IntN(3) {
-		p := inTransactions[a.rand.IntN(len(inTransactions))]
+		p := a.writesTo[a.rand.IntN(len(a.writesTo))]
 		ok = ok && a.addPartition(p) && a.produce(w, p)
 	}
 	ok = ok && a.addOffsets() && a.commitInTransaction(w) && a.end(w, !a.oneIn(6))
@@ -193,18 +194,20 @@ func (a *cutClient) copyOne() {
 }
 
 // lastCommit returns the name of the work that the application's group has committed last, or "".
-func (a *cutClient) lastCommit() (name string) {
+func (a *cutClient) lastCommit() string { return *a.committed(input).Metadata }
+
+// committed returns what the group has committed for a topic's first partition.
+func (a *cutClient) committed(topic string) (p kmsg.OffsetFetchResponseGroupTopicPartition) {
 	req := offsetsRequest(a.name, 0)
-	req.Groups[0].Topics[0].Topic = input
+	req.Groups[0].Topics[0].Topic = topic
 	a.until("the offset of "+a.name, func() bool {
 		return succeeds(a, a.group(), req, 9, func(r *kmsg.OffsetFetchResponse) int16 {
 			if g := r.Groups[0]; g.ErrorCode != 0 {
 				return g.ErrorCode
 			}
-			p := r.Groups[0].Topics[0].Partitions[0]
-			name = *p.Metadata
+			p = r.Groups[0].Topics[0].Partitions[0]
 			return p.ErrorCode
 		})
 	})
-	return name
+	return p
 }

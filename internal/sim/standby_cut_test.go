@@ -13,13 +13,15 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // TestCut loses a primary under load, promotes its standby, and checks the promises of the cut.
 func TestCut(t *testing.T) {
-	sweep(t, 60, onCutPair((*cutScript).failOver), "failed controllers", "commits aborted", "commits completed", "stuck for an hour", "left out", "leaders lost in a cut")
+	sweep(t, 60, onCutPair((*cutScript).failOver), "failed controllers", "commits aborted", "commits completed", "stuck for an hour", "left out", "leaders lost in a cut",
+		"new groups restarted", "resets after a cut", "deletions applied", "deletions named", "kept commits aborted", "disks wiped")
 }
 
 // cutScript is one run of TestCut.
@@ -28,6 +30,7 @@ type cutScript struct {
 	east, west *side
 	paused     bool // the applications
 
+	events               *cutEvents
 	transactions, copies []*work
 	// stopped says since when a partition wasn't copied, and proven is a time that the standby has
 	// stored for all.
@@ -77,7 +80,7 @@ func (s *cutScript) failOver() {
 	s.rejoin()
 	// So soon, a second cut would find the transactions that the first has torn, and could take
 	// the other site's times for later ones.
-	if !s.sitesDiffer && s.leftOut.Topic == "" {
+	if !s.sitesDiffer && s.leftOut.Topic == "" && !s.events.torn {
 		s.promoteAgain()
 	}
 }
@@ -113,6 +116,7 @@ func (s *cutScript) setUp() {
 	s.east.decide(topicConfigRequest(balances, policyKey, "compact"))
 	_, err := s.appendTo(s.east.awaitLeader(input, 0), batchOf(recordtest.Plain(), s.Now, nil, nil), record.Client, nil)
 	must(err)
+	s.addEvents()
 	s.west.follow(s.east)
 	s.until("the first copy", func() bool { return !s.west.state.Filling })
 	for i := range 3 {
@@ -121,6 +125,7 @@ func (s *cutScript) setUp() {
 		s.begin(s.forever(300*time.Millisecond<<s.rand.IntN(4), a.transact))
 	}
 	s.begin(s.forever(time.Second, s.newClient(s.east, "copier").copyOne))
+	s.events.beginLoad()
 	s.sleep(time.Second / 2)
 	s.proven = s.Now
 	var latest int64
@@ -133,11 +138,13 @@ func (s *cutScript) setUp() {
 // decline lets some things go wrong before the primary is lost.
 func (s *cutScript) decline() {
 	s.east.failController()
+	s.events.happen()
 	all := s.allPartitions()
 	for range s.rand.IntN(3) {
 		s.stop(all[s.rand.IntN(len(all))])
 		s.sleep(s.upTo(time.Second))
 	}
+	s.events.happen()
 	if len(s.stopped) > 0 && s.oneIn(3) {
 		s.passAnHour()
 	}
@@ -193,6 +200,11 @@ func (s *cutScript) losePrimary() map[kafka.TopicPartition][]record.Batch {
 	s.cut, s.paused = true, true
 	for _, p := range s.allPartitions() {
 		s.stop(p)
+	}
+	// The last list of topics may be stale, so a recent commit in a deleted one counts as incomplete.
+	listed, deleted := s.Now.Add(-cut.StaleList*time.Millisecond), kafka.TopicPartition{Topic: credits}
+	if !s.events.creditsID.IsZero() && listed.Before(s.stopped[deleted]) {
+		s.stopped[deleted] = listed
 	}
 	for _, n := range s.east.c.nodes {
 		n.kill()
@@ -330,11 +342,15 @@ func (s *cutScript) giveUp() {
 // refuseRewrite lets a broker's appends to the ledger fail during the cut.
 func (s *cutScript) refuseRewrite(n *raftNode, refused func()) {
 	n.disk.SetFault(func(op vfs.Op) error {
-		appends := op.Kind == vfs.OpWrite && strings.Contains(op.Name, ledger+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
-		if !appends || !s.west.state.Cutting() {
+		if !appendsTo(op, ledger) || !s.west.state.Cutting() {
 			return nil
 		}
 		refused()
 		return vfs.ErrNoSpace
 	})
+}
+
+// appendsTo reports whether a call writes to the log of a topic's first partition.
+func appendsTo(op vfs.Op, topic string) bool {
+	return op.Kind == vfs.OpWrite && strings.Contains(op.Name, topic+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
 }

@@ -82,9 +82,7 @@ func (s *side) loseSegment(n *raftNode) {
 func (m *pairing) replaceDisk(s *side, n *raftNode) {
 	if s.spares(n) {
 		m.copiedAway = m.saved()
-		n.crashWith(true, true)
-		n.emptyLogDirs()
-		s.boot(n)
+		s.wipe(n)
 	}
 }
 

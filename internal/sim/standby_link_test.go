@@ -5,7 +5,6 @@ package sim
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/standbyagent"
@@ -133,11 +131,6 @@ func (s *side) takeOver() {
 			return ""
 		}
 		refusal := s.order(standby.Order{Verb: standby.Switch, Force: true})
-		if strings.Contains(refusal, "run highwater undelete --purge here") {
-			for t := range kept.All(s.image()) {
-				s.decide(kept.Command{Deletion: t.Deletion(), Purge: true}.Request())
-			}
-		}
 		return fmt.Sprintf("%s; %+v", refusal, s.state)
 	})
 }

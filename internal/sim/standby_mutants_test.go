@@ -118,6 +118,33 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")
 	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(epoch)", "")
 
+	const (
+		positions  = "partition/cutlog/positions.go"
+		deletions  = "cluster/standby/deletions.go"
+		incomplete = "cluster/standby/incomplete.go"
+	)
+	f("reset-group", "X9: a lower position stays", positions, "case x.commit != nil && x.offset < old.offset:", "case false:")
+	f("new-group", "X9: a group keeps a position", positions, "restarts := x.offset >= 0 && old.offset < start", "restarts := false")
+	f("first-commit", "X9: a group's first commit may be ahead of its output", positions, "p.replace(b, x, start, old)", "p.replace(b, x, x.offset, old)")
+	f("group-start", "X9: a new group begins within the log", "cluster/standby/promotion.go", "c.Starts = v.starts(c.deletions)", "")
+	f("named-groups", "X9: the receipt names the groups", "cluster/standby/promotion.go", "setOf(c.nameGroups(v))", "setOf(nil)")
+	f("deleted-before", "X10: a deletion before the cut is applied", leader, "err = r.applyDeletionsLocked(p)", "")
+	f("deleted-after", "X10: a later one is not", deletions, "d.Heard <= until", "true")
+	f("deleted-named", "X10: it is named instead", deletions, "i == len(h.Deletions)-1", "i < 0")
+	f("kept-rest", "X11: also after a crash in the middle", "partition/replica/standby_kept.go", "files.AppendRest(epoch, now)", "error(nil)")
+	f("kept-cut", "X11: a restored log is cut", "partition/replica/inherited.go", "r.cutKept(now, in.restored, p.LeaderEpoch)", "")
+
+	f = caughtBy(onCutPair((*cutScript).restoreAfterRejoin))
+	f("kept-outcome", "X11: so are the outcomes that the old primary has saved", "partition/replica/inherited.go", " && in.restored.keeps(o, r.partition.Partition)", "")
+
+	f = caughtBy(onPair((*pairing).refill))
+	f("revive", "X12: an undelete revives the kept logs", control, "standby.Revives(p.c.Image(), t) && ok", "false && ok")
+	f("best-copy", "X12: from the best copy", next, ", Revivals: revivals}", ", Revivals: revivals[:0]}")
+	f("absent", "X12: a topic that returns is noted before it is created", incomplete, "isNoted || !isNew && !v.State.Filling", "isNoted && !isNew")
+	f("refilling", "X12: a copy stays incomplete until it has caught up", incomplete, "r.Begun || r.Shrunk || isNoted && !caughtUp", "r.Shrunk || isNoted && !caughtUp && false")
+	f("noted", "X12: also after a restart", incomplete, "r.Incomplete && (isNoted || !v.State.Filling)", "r.Incomplete && isNoted")
+	f("first-record", "X12: an emptied log is noticed without its source", next, "noteFirstRecords(v)", "nil")
+
 	f = caughtBy(promotedShards(t))
 	f("group-offsets", "a group's offsets are clamped", groups, "min(o.offset, f.End)", "o.offset")
 	f("new-offsets", "but not those from after the promotion", "metadata/pair/forks.go", "at < end && ", "")
@@ -163,6 +190,12 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("former-policy", "a rejoin copies a topic again that was compacted after the fork", orders, "|| wasCompacted(", "|| false && wasCompacted(")
 	f("short-log", "a restarted standby compares the logs again", handover, "v.State.ReadyEnds == 0", "true")
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
+	f("await-kept", "a revival waits for the broker with the only copy", "cluster/standby/kept.go", "s.Missing || f.AtLeast", "f.AtLeast")
+	f("restored-epoch", "a restored topic has epochs that the other cluster never had", "cluster/controller/kept.go", "k.c.pairing.state().Epoch+1", "0")
+	f("revived-for-good", "a revived only copy is saved before it is emptied", control, "entry.AtLeast == kept.ForGood", "false")
+	f("kept-deletion", "a deletion of records outlasts that of their topic", next, "c.Deletions = v.changedDeletions()", "")
+	f("kept-at-rejoin", "X11: the old primary takes the cut over", orders, "c.KeptCuts = keptCutsWith(p.Image, peers)", "")
+	f("stored-deletions", "and a restart of the standby", next, "storeDeletionsIfDue(v)", "nil")
 	f("degraded", "a primary below min.insync.replicas can be left", handover, "source.Level && source.BelowMinISR", "false")
 	f("given-up-start", "lost segments don't move the log start that a standby follows", leader, "role == pair.Primary || role == pair.Frozen", "false")
 }
@@ -172,7 +205,7 @@ func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
 		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
 		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).": "cut-rest",
-		"A new primary moves a log start.":                                     "cut-start",
+		"A new primary moves a log start.":                                     "deleted-after",
 		"A standby's leader truncates its log.":                                "save",
 	}
 	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")

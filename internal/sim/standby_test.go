@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -22,7 +23,7 @@ import (
 // TestStandby takes a pair of clusters through a switch, a promotion and one of otherRounds, in any
 // order and under faults. Then it detaches them.
 func TestStandby(t *testing.T) {
-	sweep(t, 12, onPair((*pairing).rounds), "failed controllers")
+	sweep(t, 12, onPair((*pairing).rounds), "failed controllers", "undeletes in a pair")
 }
 
 // pairing is the script of a pair, with what it expects.
@@ -214,6 +215,12 @@ func (m *pairing) follow() {
 		m.produce(i % 2)
 	}
 	m.begin(m.forever(time.Second, m.administer))
+	if d := (director{m.World, m.Rand("undeletes")}); d.oneIn(2) {
+		for _, s := range m.sides {
+			s.configure("", safeguard.KeepDeletedKey, "86400000")
+		}
+		m.begin(d.forever(time.Second, func() { m.undeleteExtra(d) }))
+	}
 	m.set(a, "first", []byte("x"))
 	slow := m.oneIn(6) // the first copy of the table is interrupted
 	for i := 0; slow && i < 3; i++ {
