@@ -47,12 +47,22 @@ func TestMissedSwitch(t *testing.T) {
 	r.awaitProgress()
 }
 
-func startBank(t *testing.T, formatArgs ...string) (r *regions, java *os.Process, stopTransfers func()) {
-	r = newRegions(t, peer.Options{FormatArgs: formatArgs, Properties: []string{
+func bankOptions(formatArgs ...string) peer.Options {
+	return peer.Options{FormatArgs: formatArgs, Properties: []string{
 		"default.replication.factor=2", "share.coordinator.state.topic.num.partitions=4", "group.streams.initial.rebalance.delay.ms=0",
 		"group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500",
 		"group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500",
-	}})
+	}}
+}
+
+func startBank(t *testing.T, formatArgs ...string) (r *regions, java *os.Process, stopTransfers func()) {
+	r = newRegions(t, bankOptions(formatArgs...))
+	java, stopTransfers = r.openBank("bootstrap.servers=" + r.servers())
+	return r, java, stopTransfers
+}
+
+// openBank starts the applications with some properties, and their input.
+func (r *regions) openBank(properties ...string) (java *os.Process, stopTransfers func()) {
 	for _, topic := range []string{"transfers", "debits", "credits"} {
 		r.primary.Create(topic, partitions)
 	}
@@ -60,15 +70,15 @@ func startBank(t *testing.T, formatArgs ...string) (r *regions, java *os.Process
 	r.awaited = []string{"audit"}
 	r.watch("credits")
 	// Streams deletes what it has read from a repartition topic. A promotion must bring that back.
-	bank, err := peer.Java("clients/Bank.java", "bootstrap.servers="+r.servers(), "state.dir="+t.TempDir(), "repartition.purge.interval.ms=100",
-		"transaction.timeout.ms=60000") // as with Kafka, Streams shuts down if a commit comes later
+	bank, err := peer.Java("clients/Bank.java", append(properties, "state.dir="+r.t.TempDir(), "repartition.purge.interval.ms=100",
+		"transaction.timeout.ms=60000")...) // as with Kafka, Streams shuts down if a commit comes later
 	r.launch(bank, err)
 	stopTransfers = r.feed("transfers", func(n int) *kgo.Record {
 		from := fmt.Sprint("payer", n%7)
 		return kgo.KeyStringRecord(from, fmt.Sprintf("%d %s payee%d %d", n, from, n%5, 1+n%97))
 	})
 	r.awaitProgress()
-	return r, bank.Process, stopTransfers
+	return bank.Process, stopTransfers
 }
 
 func runBank(t *testing.T, rounds int, formatArgs ...string) {
@@ -82,14 +92,17 @@ func runBank(t *testing.T, rounds int, formatArgs ...string) {
 		r.rejoin()
 	}
 	stop()
+	r.checkBank()
+}
 
+func (r *regions) checkBank() {
 	transfers := r.primary.Values("transfers")
 	debited := r.checkLedger("debits", transfers, 1, -1)
 	credited := r.checkLedger("credits", transfers, 2, +1)
 	if debited+credited != 0 {
-		t.Errorf("the total has changed by %d", debited+credited)
+		r.t.Errorf("the total has changed by %d", debited+credited)
 	}
-	t.Logf("%d transfers have moved %d; the share group got %d of them again", len(transfers), credited, r.awaitAll("audit", transfers))
+	r.t.Logf("%d transfers have moved %d; the share group got %d of them again", len(transfers), credited, r.awaitAll("audit", transfers))
 }
 
 // checkLedger checks that a topic has each transfer once, and that each balance follows from the

@@ -26,12 +26,17 @@ type regions struct {
 }
 
 func newRegions(t *testing.T, o peer.Options) *regions {
+	return newRegionsWith(t, o, func(s *site, n peer.Node, l *link) { s.addLinkTo(n, "PLAINTEXT", l.to, l.addr) })
+}
+
+// newRegionsWith lets listen configure each node's listeners.
+func newRegionsWith(t *testing.T, o peer.Options, listen func(*site, peer.Node, *link)) *regions {
 	o.Properties = append(o.Properties, fewPartitions...)
 	r := &regions{load: newLoad(t), primary: newSite(t, 0, 2, o), standby: newSite(t, 1, 2, o), links: map[*site][]*link{}}
 	for _, s := range []*site{r.primary, r.standby} {
 		for _, n := range s.Nodes {
 			l := newLink(t)
-			s.addLinkTo(n, "PLAINTEXT", l.to, l.addr)
+			listen(s, n, l)
 			r.links[s] = append(r.links[s], l)
 		}
 	}
@@ -63,9 +68,11 @@ func (r *regions) losePrimary(progress func()) {
 	}
 }
 
-func (r *regions) promote() {
+// promote returns the receipt.
+func (r *regions) promote() string {
 	r.standby.Await("standby promote --yes", 0, "is the primary")
 	r.primary, r.standby = r.standby, r.primary
+	return r.primary.Run("standby promote --yes", 0, "Receipt")
 }
 
 func (r *regions) progress() { r.awaitProgress() }
