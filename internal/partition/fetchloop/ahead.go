@@ -28,14 +28,7 @@ func (c *Copier) postpone(p *partition, q *wire.FetchPartitionResponse) bool {
 		p.replica.Log().Dir().Space().Full() {
 		return false
 	}
-	next := p.asked
-	for rest := q.Records; ; {
-		b, after, _ := record.Next(rest) // AppendFetched reports damaged records
-		if len(b) < record.HeaderSize {
-			break
-		}
-		next.Offset, next.LastEpoch, rest = b.NextOffset(), b.PartitionLeaderEpoch(), after
-	}
+	next := endOf(p.asked, q.Records)
 	if next.Offset <= p.asked.Offset || next.Offset >= q.HighWatermark {
 		return false
 	}
@@ -43,6 +36,17 @@ func (c *Copier) postpone(p *partition, q *wire.FetchPartitionResponse) bool {
 	p.ahead = next
 	c.queue(p)
 	return true
+}
+
+// endOf returns a position after some fetched records.
+func endOf(at replica.Position, records []byte) replica.Position {
+	for {
+		b, after, _ := record.Next(records) // AppendFetched reports damaged records
+		if len(b) < record.HeaderSize {
+			return at
+		}
+		at.Offset, at.LastEpoch, records = b.NextOffset(), b.PartitionLeaderEpoch(), after
+	}
 }
 
 // fetchAhead sends the next request, and then writes the postponed responses.

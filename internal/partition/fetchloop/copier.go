@@ -450,6 +450,10 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		for j := range t.Partitions {
 			q := &t.Partitions[j]
 			p := c.partitions[kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}]
+			if p != nil && p.request > request && p.commitsEnd(q) {
+				c.take(now, p, &wire.FetchPartitionResponse{HighWatermark: q.HighWatermark, LogStartOffset: q.LogStartOffset, DivergingEpoch: -1, DivergingEndOffset: -1})
+				continue
+			}
 			if p == nil || !p.known || p.truncation != nil || p.outdated(request, q) {
 				continue
 			}
@@ -494,6 +498,15 @@ func (p *partition) outdated(request int64, q *wire.FetchPartitionResponse) bool
 		return p.since > request
 	}
 	return p.request > request
+}
+
+// commitsEnd reports whether a response repeats the records with which the log ends, and commits
+// them. The response to a later request may then leave the partition out.
+func (p *partition) commitsEnd(q *wire.FetchPartitionResponse) bool {
+	if len(q.Records) == 0 || q.HighWatermark != p.asked.Offset || !p.known || p.truncation != nil {
+		return false
+	}
+	return endOf(replica.Position{}, q.Records) == replica.Position{Offset: p.asked.Offset, LastEpoch: p.asked.LastEpoch}
 }
 
 // take passes the response for one partition to its replica.

@@ -131,6 +131,22 @@ func TestCrossedHighWatermark(t *testing.T) {
 	f(true, 0)
 }
 
+// It may also come with records that the leader has sent before.
+func TestHighWatermarkWithRepeatedRecords(t *testing.T) {
+	for epoch, want := range []int64{2, 0} { // in another epoch, they are other records
+		c := newSingle(t, 100)
+		c.next()
+		c.answer(records(0, batch(t, 1, 0, "b")))
+		c.wantFetch(0, 2)
+		q := records(0, batch(t, 1, kafka.LeaderEpoch(epoch), "b"))
+		q.HighWatermark = 2
+		c.answer(q)
+		if got := c.first.HighWatermark(); got != want {
+			t.Errorf("high watermark %d, want %d", got, want)
+		}
+	}
+}
+
 // The same holds for a log start, if the second request reports the previous one.
 func TestCrossedLogStart(t *testing.T) {
 	c := newSingle(t, 100)
