@@ -79,9 +79,10 @@ func (m *Copy) CopyFrom(from *storage.Log, limit int, buf []byte, now time.Time)
 
 // copyCheck is the progress of checkCopy. Only the caller of CopyFrom uses it.
 type copyCheck struct {
-	next     kafka.Offset // everything below it was found equal
-	revision uint64       // of the future log, when next was set
-	restarts int
+	next kafka.Offset // everything below it was found equal
+	// The revisions of the future log and of its original, when next was set.
+	own, original uint64
+	restarts      int
 }
 
 const (
@@ -98,8 +99,8 @@ const (
 func (m *Copy) checkCopy(from *storage.Log, revision uint64, now time.Time) (done bool, err error) {
 	l := m.log
 	k := &m.check
-	if own := l.Revision(); own != k.revision {
-		k.next, k.revision = 0, own
+	if own := l.Revision(); own != k.own || revision != k.original {
+		k.next, k.own, k.original = 0, own, revision
 	}
 	start := max(k.next, from.LocalStartOffset())
 	c, err := compare(l, from, start, l.EndOffset(), checkBytes)
@@ -232,7 +233,7 @@ func readInto(l *storage.Log, buf []byte, offset kafka.Offset, limit int, end ka
 // copySlice appends the batches in buf, which were read from the slice s of from.
 func (m *Copy) copySlice(from *storage.Log, s *storage.Slice, buf []byte, now time.Time) (int, error) {
 	l := m.log
-	if done, err := from.CheckGaps(s, now); !done {
+	if done, err := from.CheckGaps(s, true, now); !done {
 		return 0, err
 	}
 	v, err := record.Validate(buf, &record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: math.MaxInt32})

@@ -60,7 +60,7 @@ func checkForCopy(now time.Time, log *storage.Log, reader Reader, q ReadRequest,
 			return false, err
 		}
 	}
-	done, err := log.CheckGaps(records, now)
+	done, err := log.CheckGaps(records, !q.AfterCheck, now)
 	return !done && err == nil, err
 }
 

@@ -41,6 +41,9 @@ type ReadRequest struct {
 	// Download is how many remote bytes a reader wants that will consume all it gets. With 0, it
 	// takes whatever is at hand.
 	Download int
+	// AfterCheck is set if an earlier partition of the fetch is Read.Checking. This one then waits
+	// with its own check, so that a fetch for many partitions doesn't read their segments at once.
+	AfterCheck bool
 	// Repairing is Reader.Repairing. The replica sets it for Remote.Read.
 	Repairing bool
 }

@@ -46,7 +46,10 @@ func NewCopy(l *storage.Log, cut kafka.Offset, now time.Time) (_ *Copy, err erro
 	old := c.rw.Segments(math.MinInt64, max(cut, l.LocalStartOffset()+1))
 	var size int64
 	for _, s := range old {
-		size += 2 * s.Size() // the old segments are kept too
+		size += s.Size()
+		if s.AllDamages() != nil { // Swap checks the space for the others that it must keep
+			size += s.Size()
+		}
 	}
 	if err := CheckCopySpace(l.Dir(), size); err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 // checkBorder implements repair.Replicas.CheckBorder. An old gap after the range counts as a
 // cleaner's, until it is filled or given up.
 func (a *attempt) checkBorder(s repair.Span) (border.Border, error) {
-	if s.First < a.checkedFrom && s.First >= a.log.Border().Offset {
+	if s.First < a.checkedFrom {
 		if err := a.log.Health().CheckBorder(s.First, a.unpaced); err != nil {
 			return border.Border{}, err
 		}

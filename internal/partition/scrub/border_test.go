@@ -226,7 +226,8 @@ func movedBeforeCopyModel(t testing.TB, seed uint64) error {
 	})
 }
 
-// A segment that is too large for one check gets several, and its copy goes on after them.
+// A segment that is too large for one check gets several, and its copy goes on after them. A fetch
+// that has already checked another partition adds none.
 func TestCheckOfLargeSegment(t *testing.T) {
 	inWorld(t, true, func(w *world, _ *node) {
 		leader, large := w.nodes[1], strings.Repeat("k", 900_000)
@@ -234,14 +235,14 @@ func TestCheckOfLargeSegment(t *testing.T) {
 		leader.restart()
 		w.script("a x "+strings.Repeat(large+" ", 20)+"| z", "a x z "+large, "x", "a x z "+large)
 		var answers []bool
-		for range 3 {
+		for _, afterCheck := range []bool{true, false, true, false, true} {
 			var out replica.Read
-			q := replica.ReadRequest{MaxBytes: 100, MinOneBatch: true, LeaderEpoch: -1, LastFetchedEpoch: -1}
+			q := replica.ReadRequest{MaxBytes: 100, MinOneBatch: true, LeaderEpoch: -1, LastFetchedEpoch: -1, AfterCheck: afterCheck}
 			w.must(leader.replica().Read(w.now, replica.Reader{Follower: 1, ProgressRecorded: true}, q, &out))
 			answers = append(answers, out.Records.Len() > 0 && !out.Checking)
 			out.Records.Release()
 		}
-		if !slices.Equal(answers, []bool{false, true, true}) {
+		if !slices.Equal(answers, []bool{false, false, false, true, true}) {
 			w.failf("the fetches get records: %v", answers)
 		}
 	})

@@ -34,7 +34,7 @@ type copying struct {
 	cleanSince kafka.LeaderEpoch
 	began      time.Time
 	next       time.Time // when the rate allows the next batch
-	// At hurry the limit of the rate ends, so that no tombstone expires before it is read.
+	// At hurry the limit of the rate ends, so that the copy fits between two cleans of the donor.
 	hurry   time.Time
 	stalled time.Time // since when the copy has been held up, or zero
 }
@@ -131,9 +131,9 @@ func (c *copier) begin(j *job) error {
 		to.Close()
 		return err
 	}
-	c.current = &copying{
-		Copy: to, job: j, cursor: cursor, cleanSince: c.o.Replicas.Membership(p).CleanSince,
-		began: now, hurry: now.Add(j.log.Config().DeleteRetention / 4),
+	c.current = &copying{Copy: to, job: j, cursor: cursor, cleanSince: c.o.Replicas.Membership(p).CleanSince, began: now, hurry: now}
+	if !errors.Is(j.copyFailed, repair.ErrDiffers) {
+		c.current.hurry = now.Add(j.log.Config().DeleteRetention / 4)
 	}
 	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", cursor.From, "below", j.wanted.Cut)
 	return nil
@@ -152,12 +152,12 @@ func (c *copier) advance(k *copying) (done bool, _ error) {
 	if whole, err := c.read(k, others); !whole || err != nil {
 		return false, err
 	}
-	// A tombstone may have expired on the donor after its record was copied. Half of its time is a
-	// margin for the clean that began that time.
-	if tookLong := c.o.Now().Sub(k.began) >= j.log.Config().DeleteRetention/2; tookLong {
-		if err := k.cursor.Verify(others); err != nil {
-			return false, fmt.Errorf("%w; if that recurs, raise delete.retention.ms", err)
-		}
+	// A clean or a repair on the donor may have removed a record after it was copied, and its
+	// tombstone before.
+	if err := k.cursor.Verify(others); errors.Is(err, repair.ErrDiffers) {
+		return false, fmt.Errorf("%w; if that recurs, raise the topic's min.cleanable.dirty.ratio until the copy is done", err)
+	} else if err != nil {
+		return false, err
 	}
 	if err := c.checkDonor(k); err != nil { // all that takes time
 		return false, err

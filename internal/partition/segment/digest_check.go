@@ -28,9 +28,9 @@ const (
 )
 
 // CheckDigest reports whether a closed segment has recently had its listed digest, if it has one.
-// Otherwise it compares the next part, and must be called again. It returns a *CorruptError for
-// another digest.
-func (s *Segment) CheckDigest(f vfs.File, now time.Time) (passed bool, _ error) {
+// Otherwise it compares the next part if it may read, and must be called again. It returns a
+// *CorruptError for another digest.
+func (s *Segment) CheckDigest(f vfs.File, mayRead bool, now time.Time) (passed bool, _ error) {
 	size, c := s.Size(), digestCheck{listed: s.digest.Load()}
 	holdsFor := duration.Of(size, time.Second/recheckBytesPerSecond)
 	switch last := s.digestCheck.Load(); {
@@ -41,6 +41,9 @@ func (s *Segment) CheckDigest(f vfs.File, now time.Time) (passed bool, _ error) 
 		c = *last
 	case now.Sub(last.passed).Abs() < holdsFor:
 		return true, nil
+	}
+	if !mayRead {
+		return false, nil
 	}
 	return s.continueCheck(c, f, now)
 }

@@ -74,15 +74,15 @@ func (l *Log) CheckFirstBatch(s *Slice, copied kafka.LeaderEpoch) error {
 
 // CheckGaps checks a slice that another log will copy, if its segment has gaps. That takes several
 // calls for a large segment. Until it is done, the slice becomes empty, and the caller must read
-// again. The slice is also released after an error.
-func (l *Log) CheckGaps(s *Slice, now time.Time) (done bool, err error) {
+// again. The slice is also released after an error. Without mayRead, a check makes no progress.
+func (l *Log) CheckGaps(s *Slice, mayRead bool, now time.Time) (done bool, err error) {
 	if s.seg == nil || s.seg == s.view.active() || s.seg.AllDamages() != nil {
 		return true, nil
 	}
 	if s.offset >= l.Border().LastGapEnd() && !l.mayBeCleaned(s.offset) {
 		return true, nil
 	}
-	if done, err = s.seg.CheckDigest(s.f, now); done {
+	if done, err = s.seg.CheckDigest(s.f, mayRead, now); done {
 		return true, nil
 	}
 	s.Release()

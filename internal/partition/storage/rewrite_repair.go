@@ -138,7 +138,6 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, wi
 func (r *Rewrite) makeDirty() error {
 	l := r.log
 	return l.checkpointLowered(func() error {
-		l.formerlyCleaned.Store(l.EverCleanedTo())
 		lowerTo(&l.cleaned, l.LocalStartOffset())
 		return nil
 	})
