@@ -259,8 +259,10 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 		return bases
 	case history[0].Start >= first:
 		return bases[n:]
-	case n > 0 && bases[0] <= history[0].Start, l.mayBeTiered():
+	case n > 0 && bases[0] <= history[0].Start:
 		return bases
+	case l.uploadsExplainStart():
+		return l.withLocalStart(bases)
 	case !l.dir.clean && !l.hasList && l.config.Load().Delete: // older releases shorten it at their stop
 		return bases
 	case l.startOffset >= history[0].Start && l.startOffset > 0: // it may lie inside a batch

@@ -104,6 +104,24 @@ func (l *opening) mayBeTiered() bool {
 	return l.tier.marked.Load() || mode == TierOn || mode == TierDeleted
 }
 
+// uploadsExplainStart reports whether the log may have dropped uploaded segments above the start of
+// its history. If it hasn't, it lacks its first segments like any other log. A list of segments
+// shows that only this code has written the log, which would have left a mark.
+func (l *opening) uploadsExplainStart() bool {
+	if l.tier.localStart > 0 {
+		return l.tier.localStart > l.epochs.stored[0].Start
+	}
+	return l.mayBeTiered() && (l.tier.marked.Load() || !l.hasList)
+}
+
+// withLocalStart adds the marked local start to ascending bases, if its segment is gone.
+func (l *opening) withLocalStart(bases []kafka.Offset) []kafka.Offset {
+	if start := l.tier.localStart; start > 0 && start < l.segments[0].Base {
+		return slices.Sorted(slices.Values(append(bases, start)))
+	}
+	return bases
+}
+
 // findStart returns the log start offset. The history is written before segments are deleted, so
 // it is more recent than the checkpoint. But one that was rebuilt from the segments says nothing.
 func (l *opening) findStart(names []string) (kafka.Offset, error) {
@@ -232,7 +250,7 @@ func (t Tier) storeLocked(p *Prefix) error {
 	l := t.log
 	l.epochs.inherit(slices.Clone(p.Epochs))
 	l.epochs.truncateStart(p.Start)
-	err := errors.Join(l.tier.mark(), l.epochs.write(l.fs, l.path, math.MaxInt64))
+	err := errors.Join(l.tier.mark(), l.tier.markLocalStart(p.End), l.epochs.write(l.fs, l.path, math.MaxInt64))
 	l.snapshots.firstIntact.Store(!p.lacksProducers)
 	if err == nil && !p.lacksProducers {
 		err = l.snapshots.save(p.End, p.Producers)

@@ -7,6 +7,8 @@ import (
 	"time"
 	"weak"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -49,4 +51,51 @@ func TestPrefixWithoutEpochsIsRemote(t *testing.T) {
 	if err := l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1)); err != nil || !l.Tier().HasRemoteOnly() {
 		t.Errorf("the log has no remote records: %v", err)
 	}
+}
+
+// A log loses its first local segment in a crash, before its list of segments has that one. It must
+// not take the segment for uploaded, or it would lead without those records.
+func TestLostFirstLocalSegment(t *testing.T) {
+	now := time.UnixMilli(1)
+	f := func(name string, begin func(*Log)) {
+		t.Helper()
+		c, disk := DefaultConfig(), vfs.NewMem()
+		c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1}
+		d, l := faultLog(t, disk, c)
+		begin(l)
+		first := l.LocalStartOffset()
+		write(t, l, 10, 200)
+		l.SetHighWatermark(l.EndOffset())
+		reopen := func() {
+			var err error
+			must(t, d.Abandon())
+			d = newDir(t, disk)
+			l, _, err = d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, now)
+			must(t, err)
+		}
+		reopen()
+		if l.Incomplete() {
+			t.Errorf("%s: the whole log lacks %+v", name, l.Health().MissingSegments())
+		}
+		must(t, disk.Remove("d/f-0/"+logfile.SegmentName(first, logfile.LogSuffix)))
+		reopen()
+		if missing := l.Health().MissingSegments(); len(missing) != 1 || missing[0].First != first || l.LogStartOffset() != 0 {
+			t.Errorf("%s: the log starts at %d and lacks %+v, want 0 and the segment at %d", name, l.LogStartOffset(), missing, first)
+		}
+	}
+	f("it has skipped ahead", func(l *Log) {
+		must(t, l.Tier().StartAfter(&Prefix{End: 234, Epochs: []logfile.EpochStart{{}}}, now))
+	})
+	f("it has dropped its uploaded segments", func(l *Log) {
+		for range 2 {
+			write(t, l, 10, 200)
+			l.SetHighWatermark(l.EndOffset())
+			_, err := l.Tier().DeleteUploaded(l.EndOffset(), l.Revision(), now)
+			must(t, err)
+		}
+	})
+	f("it has dropped nothing", func(l *Log) {
+		write(t, l, 1, 200)
+		must(t, l.Flush(1))
+	})
 }

@@ -271,7 +271,7 @@ func (t Tier) DeleteUploaded(confirmed kafka.Offset, revision uint64, now time.T
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	_, err := t.keepProducers(end)
-	if err = cmp.Or(err, l.tier.mark(), l.epochs.write(l.fs, l.path, l.EndOffset())); err != nil {
+	if err = cmp.Or(err, l.tier.mark(), l.tier.markLocalStart(end), l.epochs.write(l.fs, l.path, l.EndOffset())); err != nil {
 		return nil, err
 	}
 	old, err := t.detachBelow(end, revision)
