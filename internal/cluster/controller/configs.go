@@ -245,7 +245,7 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 	if err := c.pairing.checkConfig(res, ch); err != nil || res.Type != metadata.ResourceBroker {
 		return err
 	}
-	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name]), checkSafeguardTypo(ch)); err != nil {
+	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name]), checkSafeguardTypo(ch), c.checkDefaultPolicy(ch, before[ch.name])); err != nil {
 		return err
 	}
 	img := c.Image()

@@ -2,6 +2,8 @@ package clusterview
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -124,6 +126,8 @@ func (v *View) TierNotices() []Notice {
 	all.add(stalled, fmt.Sprintf("Uploads that are over %d segments behind, and did not advance", backlogSegments),
 		"The disks keep these records meanwhile. Test the store on the leader's machine with highwater config check --remote FILE. "+
 			"An open transaction, the quota for copying, and missing ACLs or an offline partition of "+catalogTopic+" also hold uploads back.")
+	all.add(v.compactedTiers(), "Tiered topics that a default of the brokers makes compacted",
+		"They upload nothing, and aren't compacted if they have uploaded before, so their disks fill. Set cleanup.policy=delete on each, or switch its tiering off.")
 	configs := v.Configs[catalogTopic]
 	policy := configs["cleanup.policy"]
 	if strings.Contains(policy, "compact") {
@@ -137,4 +141,10 @@ func (v *View) TierNotices() []Notice {
 	all.add(harmful, "Settings with which "+catalogTopic+" can lose entries", "A remote segment without its entry can be neither read nor deleted. Keep all entries: "+
 		"kafka-configs.sh --bootstrap-server … --alter --topic "+catalogTopic+" --add-config cleanup.policy=delete,retention.ms=-1,retention.bytes=-1")
 	return all
+}
+
+func (v *View) compactedTiers() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Configs)), func(topic string) bool {
+		return !v.tiered(topic) || !strings.Contains(v.Configs[topic]["cleanup.policy"], "compact")
+	})
 }

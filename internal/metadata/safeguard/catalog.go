@@ -1,8 +1,6 @@
 package safeguard
 
 import (
-	"strings"
-
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -16,8 +14,7 @@ func CheckCatalog(image *metadata.Image, topic string) error {
 		return nil
 	}
 	for t := range image.Topics() {
-		value, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, "remote.storage.enable")
-		if t.Name != topic && strings.EqualFold(strings.TrimSpace(value), "true") {
+		if IsTiered(image, t.Name) {
 			return kerr.PolicyViolation.With("Without the records of %s, the remote records of topic '%s' can't be read.", topic, t.Name)
 		}
 	}

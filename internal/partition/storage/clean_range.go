@@ -91,7 +91,7 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		r.Notes = []Note{l.restartCompaction(r.FirstDirty, start, end)}
 		r.FirstDirty = start
 	}
-	if l.Moving() || len(l.Damage()) > 0 {
+	if l.Moving() || len(l.Damage()) > 0 || l.Tier().mayHaveUploads() {
 		r.FirstUncleanable = r.FirstDirty
 		return r, nil
 	}

@@ -99,3 +99,32 @@ func TestLostFirstLocalSegment(t *testing.T) {
 		must(t, l.Flush(1))
 	})
 }
+
+// A default of the brokers can make a tiered topic compacted. If the cleaner removed a tombstone,
+// its key would return from remote storage.
+func TestUploadedLogIsNotCompacted(t *testing.T) {
+	f := func(uploaded kafka.Offset, drops, wantCleanable bool) {
+		t.Helper()
+		c := DefaultConfig()
+		c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1}
+		_, l := faultLog(t, vfs.NewMem(), c)
+		write(t, l, 20, 200)
+		l.SetHighWatermark(l.EndOffset())
+		if drops {
+			_, err := l.Tier().DeleteUploaded(uploaded, l.Revision(), time.UnixMilli(1))
+			must(t, err)
+			uploaded = l.LocalStartOffset()
+		}
+		if uploaded >= 0 {
+			l.Tier().SetUploaded(uploaded)
+		}
+		if r, err := l.CleanRange(time.UnixMilli(1)); err != nil || (r.CleanableBytes > 0) != wantCleanable {
+			t.Errorf("with uploads up to %d, %d bytes are cleanable (%v)", uploaded, r.CleanableBytes, err)
+		}
+	}
+	const catalogUnread = -1
+	f(0, false, true)
+	f(catalogUnread, false, false)
+	f(8, false, false)
+	f(8, true, false)
+}

@@ -37,6 +37,12 @@ func (t Tier) MayBeUploaded(offset kafka.Offset) bool {
 	return t.On() && t.log.uploaded.mayInclude(offset)
 }
 
+// mayHaveUploads reports whether remote storage may have any record of the log. Such a log is never
+// compacted, because a key whose tombstone is gone would return from there.
+func (t Tier) mayHaveUploads() bool {
+	return t.HasRemoteOnly() || t.MayBeUploaded(t.log.LocalStartOffset())
+}
+
 // Uploaded returns the last value of SetUploaded, or 0 if the log isn't tiered.
 func (t Tier) Uploaded() kafka.Offset {
 	if !t.On() {
