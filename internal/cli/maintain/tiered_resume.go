@@ -172,8 +172,17 @@ func likelyLast(start kafka.Offset, starts []kafka.Offset) kafka.Offset {
 	return last
 }
 
-// examineReplicas reports whether no replica has a record, and chooses the one that will lead.
-// Empty logs may still know that the records below an offset were deleted.
+// isHeld reports whether the leader takes no writes, because uploads go on after its end.
+func (r *resumer) isHeld(s *resumeStep, end kafka.Offset) bool {
+	if !slices.ContainsFunc(r.catalog.List(s.Partition).Segments, func(u *tiered.Segment) bool { return u.Last >= end }) {
+		return false
+	}
+	a, err := r.ask(s.broker, s.tieredPartition, nil)
+	return err == nil && a.Held
+}
+
+// examineReplicas reports whether no replica has a record or the leader is held, and chooses the one
+// that will lead. Empty logs may still know that the records below an offset were deleted.
 func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost bool, _ error) {
 	if s.broker >= 0 {
 		logs, err := r.logsOf(s.name())
@@ -181,6 +190,10 @@ func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost boo
 			return 0, false, err
 		}
 		log := logs[s.name()]
+		if log.Start < log.End && r.isHeld(s, log.End) {
+			s.notes = append(s.notes, fmt.Sprintf("Broker %d has only the offsets %d-%d. It drops them once it has found them in the bucket.", s.broker, log.Start, log.End-1))
+			return log.Start, true, nil
+		}
 		if log.Start < log.End && r.partition >= 0 {
 			return 0, false, fmt.Errorf("it has a leader with the offsets %d-%d, which this command doesn't replace", log.Start, log.End-1)
 		}

@@ -50,6 +50,10 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 	if f.Cut > 0 {
 		u.Env.Printf("A promotion has aborted the transactions that were committed after %s. They are aborted in this topic too, and saved to files.\n", moment(f.Cut))
 	}
+	mayLackUploads := f.Tiered() && !verdict.Safe
+	if mayLackUploads {
+		u.Env.Println("A partition that lacks uploaded records takes no writes, until highwater tiered resume has brought them back from remote storage.")
+	}
 	u.printReaders(name)
 	u.printSilent()
 	if err := u.permit("restore "+f.Name, verdict); err != nil {
@@ -63,6 +67,9 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 		return err
 	}
 	u.Env.Printf("Restored %s.\n", name)
+	if mayLackUploads {
+		u.Env.Printf("Next, run highwater tiered resume --bootstrap-server … --config FILE --topic %s\n", name)
+	}
 	return nil
 }
 
@@ -70,6 +77,8 @@ func whyIncomplete(f *kept.Found, partition int, s kept.Source) string {
 	p := f.Partitions[partition]
 	text, better := fmt.Sprintf("partition %d may be incomplete: ", partition), p.InSync
 	switch {
+	case s.Missing && f.Tiered():
+		text, better = fmt.Sprintf("partition %d has no copy on a disk, and keeps only its uploaded records", partition), p.Replicas
 	case s.Missing:
 		text, better = fmt.Sprintf("partition %d has no copy, and would begin again at offset 0", partition), p.Replicas
 	case slices.Contains(p.InSync, s.Broker):

@@ -124,6 +124,8 @@ type Result struct {
 	Changes []timeline.Event
 	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
+	// Commanded is set if an operator has asked for the unclean elections in Records.
+	Commanded bool
 	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
 	QueryTimeout time.Duration
 	// Recovery is set if the state of the recovery from a lost quorum has changed.

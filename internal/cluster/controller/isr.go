@@ -268,7 +268,7 @@ func (c *Controller) electLeaders(req *kmsg.ElectLeadersRequest, done *unclean.L
 	if b.waits {
 		return Result{Query: &b.next, Then: func() Result { return c.electLeaders(req, &b.next) }}
 	}
-	return Result{Records: records, Response: resp, Compared: b.compared}
+	return Result{Records: records, Response: resp, Compared: b.compared, Commanded: kind == electUnclean}
 }
 
 func (c *Controller) electLeader(records []Record, topic string, id int32, kind election, b *ballot) ([]Record, error) {

@@ -1,12 +1,16 @@
 package controller
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // withTieredTopic returns a cluster with the topics tiered and plain on the brokers 1 and 2.
@@ -35,4 +39,31 @@ func TestDefaultPolicySparesTieredTopics(t *testing.T) {
 	f("", "delete", 0)
 	setTopicConfig(k, "tiered", "cleanup.policy", "delete")
 	f("", "compact", 0)
+}
+
+func TestOnlyWantedElectionsAcceptLoss(t *testing.T) {
+	f := func(topic string, commanded, byConfig, want bool) {
+		t.Helper()
+		k := withTieredTopic(t)
+		setTopicConfig(k, topic, "unclean.leader.election.enable", fmt.Sprint(byConfig))
+		id := k.c.Image().Topic(topic).ID
+		elect := func(leader int32) {
+			r := schema.NewPartitionChangeRecord()
+			r.TopicID, r.Leader, r.ISR, r.LeaderRecoveryState = id, leader, []int32{leader}, int8(metadata.Recovering)
+			k.apply(k.c.NoteAcceptedLosses(Result{Records: []Record{k.c.version(r)}, Commanded: commanded}))
+		}
+		k.apply(Result{Records: []Record{note(safeguard.NoteKey(safeguard.AcceptedLossNote, kafka.TopicID{9}, 0), "1")}})
+		k.alterISR(1, topic, 0, 1)
+		elect(2)
+		if got := safeguard.AcceptsLoss(k.c.Image(), id, 0, k.partition(topic, 0).LeaderEpoch); got != want {
+			t.Errorf("%s, commanded %v, by config %v: the loss is accepted: %v", topic, commanded, byConfig, got)
+		}
+		if notes := safeguard.NoteKeys(k.c.Image(), safeguard.AcceptedLossNote); len(notes) != 1 {
+			t.Errorf("the notes are %v, want either the new one or that of the deleted topic", notes)
+		}
+	}
+	f("tiered", true, false, true)
+	f("tiered", false, true, true)
+	f("tiered", false, false, false)
+	f("plain", true, true, false)
 }

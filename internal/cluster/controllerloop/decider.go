@@ -284,7 +284,7 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 			return false, nil
 		}
 	}
-	res = controller.NoteUnclean(d.active.Image(), res)
+	res = d.active.NoteAcceptedLosses(controller.NoteUnclean(d.active.Image(), res))
 	records := res.Records
 	elected, returned := d.active.UncleanElections(records)
 	for len(records) > 0 {

@@ -15,6 +15,10 @@ func tieredCommand(verb string) string {
 
 // remoteNotices describes what the brokers have found wrong with their remote records.
 func (v *View) remoteNotices() (all notices) {
+	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Ahead }), "Partitions that take no writes, because their leader lacks the last uploaded records",
+		"A write would reuse those offsets. Go on after them with "+tieredCommand("resume")+". Or save them, and then give them up, with "+tieredCommand("diverged")+".")
+	all.add(v.withFinding(func(f tiered.Findings) bool { return f.EmptyButStored }), "Empty partitions that take no writes, because the store has records of them",
+		"A write would reuse their offsets. Run "+tieredCommand("rebuild")+", and then "+tieredCommand("resume")+".")
 	all.add(v.withoutCatalog(), "Tiered partitions whose part of "+catalogTopic+" can't be read",
 		"Their uploads and their retention wait, and a broker that restarts can't serve their remote records. Bring that part back first; the brokers' logs name it. "+
 			"If it has lost records, then run "+tieredCommand("rebuild")+".")
@@ -62,12 +66,17 @@ func (v *View) remoteFindings(p safety.Partition, id kafka.BrokerID) tiered.Find
 	return tiered.Findings{}
 }
 
-func (v *View) withoutCatalog() (names []string) {
+func (v *View) withoutCatalog() []string {
 	if !v.hasCatalog() { // TryTiers explains that
 		return nil
 	}
+	return v.withFinding(func(f tiered.Findings) bool { return f.NoCatalog })
+}
+
+// withFinding names the partitions in which some replica has one kind of finding.
+func (v *View) withFinding(has func(tiered.Findings) bool) (names []string) {
 	for _, p := range v.Partitions {
-		if slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return v.remoteFindings(p, id).NoCatalog }) {
+		if slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return has(v.remoteFindings(p, id)) }) {
 			names = append(names, p.ID.String())
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"regexp"
 	"strconv"
 	"strings"
@@ -63,4 +64,21 @@ func (s *Store) Examine(ctx context.Context, seg *tiered.Segment, sizes map[stri
 		}
 	}
 	return nil, nil
+}
+
+// HasSegments implements tiered.ListedStore. The manifest is the last object of an upload.
+func (s *Store) HasSegments(ctx context.Context, p tiered.Partition) (found bool, _ error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	dir := s.opt.Prefix + path.Dir(name(&tiered.Segment{Partition: p})) + "/"
+	err := s.bucket.List(ctx, dir, func(o objstore.Object) {
+		if strings.HasSuffix(o.Key, manifestSuffix) {
+			found = true
+			stop()
+		}
+	})
+	if found {
+		return true, nil
+	}
+	return false, s.failed("list", dir+"*", err)
 }

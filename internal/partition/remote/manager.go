@@ -75,6 +75,7 @@ type task struct {
 	forking           bool
 	confirmations     confirmations
 	losses            losses
+	comparison        *comparison // may be nil
 	findings          tiered.Findings
 	failures          int       // of uploads, in a row
 	retry             time.Time // no upload begins earlier
@@ -134,6 +135,9 @@ func (m *Manager) Tick() {
 	m.planned = now
 	m.woken.Store(false)
 	for n, tasks := range m.plan(now) {
+		for _, t := range tasks {
+			m.compareWithStore(t)
+		}
 		switch s := m.shards[n]; {
 		case len(tasks) == 0 && !s.sweeps():
 			s.unload()

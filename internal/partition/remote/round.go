@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -19,9 +20,9 @@ const quietFailures = 10
 // round reads a shard, and looks after its replicas. It leaves uploads and deletions to the pools,
 // so that retention goes on while the store hangs.
 func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
-	configs := make([]storage.TierConfig, len(tasks))
+	configs, holds := make([]storage.TierConfig, len(tasks)), make([]*replica.Hold, len(tasks))
 	for i, t := range tasks {
-		configs[i] = t.replica.Log().Config().Tier
+		configs[i], holds[i] = t.replica.Log().Config().Tier, t.replica.Hold()
 	}
 	if err := s.sync(ctx, 0); err != nil {
 		s.failures++
@@ -38,11 +39,15 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 	}
 	s.failures = 0
 	s.keepViews(tasks)
+	goesOn := make([]bool, len(tasks))
+	for i, t := range tasks { // producers may be waiting, and upkeep may wait for the store
+		goesOn[i] = m.compareWithCatalog(t, holds[i])
+	}
 	for i, t := range tasks {
 		if log := t.replica.Log(); log.Config().Tier != configs[i] {
 			m.Wake() // a sweep may have been announced in between
 		} else if log.Tier().On() && log.Err() == nil {
-			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t))
+			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t, goesOn[i]))
 			m.noteFindings(t)
 		}
 	}
@@ -74,8 +79,9 @@ func (t *task) leading() (kafka.LeaderEpoch, bool) {
 
 var errForgotten = errors.New("the recovery of the quorum may have lost configs; check its retention and set remote.storage.enable=true, or delete them with remote.log.delete.on.disable=true")
 
-// upkeep applies both kinds of retention, and begins a leader's uploads and deletions.
-func (m *Manager) upkeep(ctx context.Context, t *task) error {
+// upkeep applies both kinds of retention, and begins a leader's uploads and deletions. Unless
+// the leader goesOn without the uploads that it lacks, it must not mark them as lost.
+func (m *Manager) upkeep(ctx context.Context, t *task, goesOn bool) error {
 	epoch, leads := t.leading()
 	k, err := m.lookWhole(ctx, t.replica.Log())
 	if err != nil {
@@ -89,7 +95,7 @@ func (m *Manager) upkeep(ctx context.Context, t *task) error {
 	if m.mustReplace(t, k, leads) || nextIsDue {
 		m.beginUpload(t)
 	}
-	if leads && m.forksRecorded(t, k, epoch) {
+	if leads && goesOn && m.forksRecorded(t, k, epoch) {
 		m.expire(t, k, epoch, backlog.Bytes)
 	}
 	if leads && k.log.Config().Tier.Mode == storage.TierUnknown && k.log.Tier().HasRemoteOnly() {

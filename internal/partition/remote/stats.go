@@ -157,7 +157,9 @@ func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.tasks[r]; t != nil {
-		return t.findings
+		f := t.findings
+		f.Ahead, f.EmptyButStored = t.heldLocked()
+		return f
 	}
 	return tiered.Findings{}
 }

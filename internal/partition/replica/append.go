@@ -112,6 +112,9 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if err != nil {
 		return storage.Appended{}, err
 	}
+	if err := r.checkHold(now); err != nil {
+		return storage.Appended{}, err
+	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{
 		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion, Fork: ro.fork, Inherited: ro.inherited,
 	})

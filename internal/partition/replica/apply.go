@@ -144,6 +144,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		r.replacesLost.Store(replacing && move.To == s.opts.ID)
 		changesFetcher := r.updateSyncState(&p)
 		r.considerPause(&p)
+		r.considerHold(now, image, &p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
 			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering, Racks: *s.racks.Load(),

@@ -185,6 +185,10 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 		if since == "" {
 			continue
 		}
+		// Remote storage may have more than this copy, and the real markers.
+		if err := r.checkHold(now); err != nil && in.restored != nil && !in.restored.source.Complete {
+			return err
+		}
 		m, did := record.Marker{Type: record.Abort, CoordinatorEpoch: o.CoordinatorEpoch}, "aborted"
 		if o.Committed {
 			m.Type, did = record.Commit, "committed"

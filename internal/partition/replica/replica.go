@@ -29,6 +29,7 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damage        damage
 	pause         pause
+	holding       holding
 	syncState     SyncState
 	stall         *stall
 	deposed       atomic.Pointer[role] // the next role of a stalled leader; usually nil

@@ -7,10 +7,14 @@ package replica
 // That replica is the leader, if the partition has already started empty. Otherwise the partition
 // has no leader, and the log is synced before the controller hears of it. Either way nobody else
 // writes in the current leader epoch, so the markers get that one.
+//
+// A leader that is held (hold.go) may have a log that ends before the uploads. It gives that up like
+// a follower that skips ahead: only if the store has all its records.
 
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -28,7 +32,8 @@ type resumption struct {
 	topic   *metadata.Topic
 	tp      kafka.TopicPartition
 	state   metadata.Partition
-	replica *Replica // nil on a new disk
+	replica *Replica     // nil on a new disk
+	end     kafka.Offset // of its log
 }
 
 var errHasRecords = errors.New("its log has records")
@@ -40,11 +45,15 @@ func (s *Set) Resume(now time.Time, q tiered.Resume) (a tiered.Resumption) {
 	defer s.changing.Unlock()
 	u, err := s.newResumption(now, q)
 	if err == nil && u.replica != nil {
-		a.Start, a.End = u.replica.Log().LogStartOffset(), u.replica.Log().EndOffset()
+		u.end = u.replica.Log().EndOffset()
+		a.Start, a.End, a.Held = u.replica.Log().LogStartOffset(), u.end, u.replica.Hold().Refuses()
 	}
 	if err == nil && q.After != nil && q.LeaderEpoch == u.state.LeaderEpoch {
 		err = u.run(*q.After)
 		a.Done = err == nil
+	}
+	if a.Done && u.replica != nil {
+		u.replica.acceptLoss() // the operator may have left out the last uploads
 	}
 	if err != nil && !errors.As(err, new(*Wait)) {
 		a.Error = err.Error()
@@ -114,8 +123,10 @@ func (u *resumption) check(at tiered.ResumePoint, c *storage.Config) error {
 		return fmt.Errorf("the uploads have leader epoch %d, but the partition is only in epoch %d; a copy of this cluster may have made them", at.LastEpoch, p.LeaderEpoch)
 	case u.replica == nil:
 		return nil
-	case hasRecords(u.replica.Log()):
+	case hasRecords(u.replica.Log()) && !u.replica.Hold().Refuses():
 		return errHasRecords
+	case hasRecords(u.replica.Log()) && at.Last < u.end:
+		return fmt.Errorf("its log has records up to offset %d; choose offsets that end after that", u.end-1)
 	case u.replica.movesTo() != nil:
 		return errors.New("its replica is moving to another log directory; try again")
 	}
@@ -127,6 +138,10 @@ func (u *resumption) prefix(at tiered.ResumePoint) (*storage.Prefix, error) {
 		Partition: u.tp, TopicID: u.topic.ID, At: Position{LeaderEpoch: u.state.LeaderEpoch}, Start: min(at.Start, at.Last),
 		Gone: kafka.OffsetAndEpoch{Offset: at.Last, Epoch: at.LastEpoch}, Uploaded: kafka.OffsetAndEpoch{Offset: kafka.NoOffset},
 	}
+	replaces := u.replica != nil && hasRecords(u.replica.Log())
+	if replaces {
+		q.Has, q.At.Offset = u.replica.Log().LocalStartOffset(), u.end
+	}
 	p, err := u.Remote().Prefix(q)
 	if err != nil {
 		return nil, err
@@ -134,8 +149,23 @@ func (u *resumption) prefix(at tiered.ResumePoint) (*storage.Prefix, error) {
 	if p.Start != q.Start || p.End != at.Last+1 || p.Epochs[len(p.Epochs)-1].Epoch != at.LastEpoch {
 		return nil, new(Wait) // it was the answer to an earlier order
 	}
+	if replaces && u.end > at.Start && !continues(p, u.replica.Log()) {
+		return nil, errors.New("its log has records that the uploads lack; highwater tiered diverged saves the uploads")
+	}
 	p.Start = at.Start
 	return p, nil
+}
+
+// continues reports whether a prefix has the last record of a log, and so all before it.
+func continues(p *storage.Prefix, log *storage.Log) bool {
+	last := log.EndOffset() - 1
+	own, _ := log.EpochAt(last)
+	for _, e := range slices.Backward(p.Epochs) {
+		if e.Start <= last {
+			return e.Epoch == own
+		}
+	}
+	return false
 }
 
 // replaceLog first lets a leader resign, so that no producer comes in between.
@@ -144,7 +174,7 @@ func (u *resumption) replaceLog(prefix *storage.Prefix) error {
 	r.Follow(replication.Partition{Leader: kafka.NoBroker, LeaderEpoch: epoch})
 	r.markedIn.Store(int32(epoch))
 	return r.step(func(*after) error {
-		if hasRecords(r.Log()) {
+		if r.Log().EndOffset() != u.end {
 			return errHasRecords
 		}
 		if err := u.begin(r.Log(), prefix); err != nil {

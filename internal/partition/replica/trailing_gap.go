@@ -23,7 +23,7 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 	last, err := log.ReadUndoubted(end-1, 1, true, end)
 	gap := err == nil && last.Len() == 0
 	last.Release()
-	if !gap {
+	if !gap || r.checkHold(now) != nil {
 		return
 	}
 	_ = r.step(func(a *after) error {

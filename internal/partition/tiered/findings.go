@@ -21,11 +21,15 @@ type Findings struct {
 	Missing   Ranges `json:"missing,omitempty"`
 	// Unverified has local records about whose objects a working store gives no answer.
 	Unverified Ranges `json:"unverified,omitempty"`
+	// A leader takes no writes, because the uploads Ahead go on after its log. With EmptyButStored,
+	// its log is empty, and the store has uploads without an entry.
+	Ahead          Ranges `json:"ahead,omitempty"`
+	EmptyButStored bool   `json:"emptyButStored,omitempty"`
 }
 
 // Any reports whether anything is wrong.
 func (f *Findings) Any() bool {
-	return f.NoCatalog || len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+	return f.NoCatalog || f.EmptyButStored || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
 }
 
 // Ranges are ascending ranges of offsets.

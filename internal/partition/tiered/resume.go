@@ -83,6 +83,7 @@ type ResumePoint struct {
 type Resumption struct {
 	Start kafka.Offset `json:"start"` // of the replica's log; both are 0 without one
 	End   kafka.Offset `json:"end"`
+	Held  bool         `json:"held,omitempty"` // it leads, and takes no writes because the uploads go on after End
 	Done  bool         `json:"done,omitempty"`
 	Error string       `json:"error,omitempty"`
 }

@@ -59,3 +59,9 @@ func (t timedStore) Verify(ctx context.Context, s *tiered.Segment) error {
 	defer cancel()
 	return t.store.Verify(ctx, s)
 }
+
+func (t timedStore) HasSegments(ctx context.Context, p tiered.Partition) (bool, error) {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return tiered.HasSegments(ctx, t.store, p)
+}

@@ -1,0 +1,134 @@
+package replica
+
+// The leader of a tiered partition must not give out offsets that remote storage has. The rules:
+//
+//  1. Package remote compares each leader's log with the uploads. While those go on after it, the
+//     leader takes no writes.
+//  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
+//     a limit, so that writes go on without the catalogue and the store.
+//  3. An unclean election that somebody has asked for accepts the loss, for that leader. So does
+//     highwater tiered resume.
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/partition/candidacy"
+)
+
+// HoldPatience is the limit of rule 2. It is a guess, and far below delivery.timeout.ms.
+const HoldPatience = 15 * time.Second
+
+var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its log with remote storage.")
+
+// Hold says whether the leader of a tiered partition takes writes. It belongs to one time as the
+// leader, so a comparison that began before that time can't change it.
+type Hold struct {
+	began    time.Time
+	accepted atomic.Bool
+	refusal  atomic.Pointer[kerr.Error] // nil if writes go on
+}
+
+// Refuse makes writes fail with a text, unless the loss is accepted.
+func (h *Hold) Refuse(text string) { h.refusal.Store(kerr.KafkaStorageError.With("%s", text)) }
+
+// Release lets writes go on.
+func (h *Hold) Release() { h.refusal.Store(nil) }
+
+// Comparing reports whether the leader has been neither refused nor released yet.
+func (h *Hold) Comparing() bool { return h.refusalUnlessAccepted() == errComparing }
+
+// Refuses reports whether writes wait for an operator.
+func (h *Hold) Refuses() bool {
+	refusal := h.refusalUnlessAccepted()
+	return refusal != nil && refusal != errComparing
+}
+
+func (h *Hold) refusalUnlessAccepted() *kerr.Error {
+	if h == nil || h.accepted.Load() {
+		return nil
+	}
+	return h.refusal.Load()
+}
+
+func (h *Hold) check(now time.Time) error {
+	refusal := h.refusalUnlessAccepted()
+	if refusal == nil || refusal == errComparing && now.Sub(h.began).Abs() >= HoldPatience {
+		return nil
+	}
+	return refusal
+}
+
+// holding is the part of a Replica for these rules.
+type holding struct {
+	current atomic.Pointer[Hold] // nil unless it leads, and was tiered when it began to
+	// inSync is set if this process has followed a leader in the ISR, last in the epoch inSyncIn.
+	// Set.changing guards both.
+	inSync   bool
+	inSyncIn kafka.LeaderEpoch
+}
+
+// Hold returns the state of the leader's writes, or nil.
+func (r *Replica) Hold() *Hold { return r.holding.current.Load() }
+
+// checkHold returns an error if the log must not grow now. It needs no lock.
+func (r *Replica) checkHold(now time.Time) error {
+	if err := r.Hold().check(now); err != nil && r.Log().Tier().On() {
+		return err
+	}
+	return nil
+}
+
+// considerHold applies rules 2 and 3. Call it for each change of the partition, before Lead.
+func (r *Replica) considerHold(now time.Time, image *metadata.Image, p *metadata.Partition) {
+	s, id := &r.holding, r.set.opts.ID
+	if p.Leader != id {
+		s.current.Store(nil)
+		if !p.InISR(id) {
+			s.inSync = false
+		} else if p.Leader != kafka.NoBroker {
+			s.inSync, s.inSyncIn = true, p.LeaderEpoch
+		}
+		return
+	}
+	leads, epoch := r.Leads()
+	if stays := leads && p.LeaderEpoch <= epoch+1; stays || r.set.opts.Remote == nil || !r.Log().Tier().On() {
+		return
+	}
+	h := &Hold{began: now}
+	h.accepted.Store(r.electionAcceptsLoss(image, p))
+	if !r.knownComplete(p) {
+		s.inSync = false
+		h.refusal.Store(errComparing)
+	}
+	s.current.Store(h)
+}
+
+// knownComplete reports whether a new leader has all uploaded records. That it was in sync isn't
+// enough, because its predecessor may have been held. But such a leader writes nothing.
+func (r *Replica) knownComplete(p *metadata.Partition) bool {
+	newest, _ := r.Log().EpochAt(r.Log().EndOffset() - 1)
+	followedWriter := r.holding.inSync && newest >= r.holding.inSyncIn
+	return p.LeaderEpoch == 0 || followedWriter && p.Recovery != metadata.Recovering
+}
+
+// electionAcceptsLoss takes any unclean election of Kafka's controllers for a decision, because
+// they write no note.
+func (r *Replica) electionAcceptsLoss(image *metadata.Image, p *metadata.Partition) bool {
+	if safeguard.AcceptsLoss(image, r.topicID, r.partition.Partition, p.LeaderEpoch) {
+		return true
+	}
+	return p.Recovery == metadata.Recovering && !kept.Has(image, r.topicID) && candidacy.NoControllerCompares(image)
+}
+
+// acceptLoss ends the hold of the present leader for good.
+func (r *Replica) acceptLoss() {
+	if h := r.Hold(); h != nil {
+		h.accepted.Store(true)
+	}
+}

@@ -1,0 +1,43 @@
+package tiered
+
+// A leader can lack records that remote storage has: its disk was emptied, or its topic was
+// restored without a whole copy. Its next write would give their offsets to other records, and
+// close the way back. So it takes none until somebody has decided; see replica/hold.go.
+
+import (
+	"context"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// EndAhead returns the end of the uploads that go on after a leader's log, or 0 if there are none.
+// A segment doesn't count if it has a Fork, or if the log has a newer record. Either shows that the
+// partition has already gone on without it.
+func (l *Listing) EndAhead(log History, leader kafka.LeaderEpoch) (end kafka.Offset) {
+	if l.end <= log.End {
+		return 0
+	}
+	newest, _ := log.At(log.End - 1)
+	for _, s := range l.Segments {
+		undecided := s.State == CopyFinished && !s.Doomed && s.Fork.State == NotForked
+		if undecided && s.Last >= log.End && newest <= s.LastEpoch() && s.LastEpoch() < leader {
+			end = max(end, s.Last+1)
+		}
+	}
+	return end
+}
+
+// ListedStore is a Store that can look for segments without the catalogue. A Store that wraps
+// another must pass it on.
+type ListedStore interface {
+	// HasSegments reports whether the store has a complete upload of a partition, under its name.
+	HasSegments(ctx context.Context, p Partition) (bool, error)
+}
+
+// HasSegments is ListedStore.HasSegments for any store.
+func HasSegments(ctx context.Context, store Store, p Partition) (bool, error) {
+	if listed, ok := store.(ListedStore); ok {
+		return listed.HasSegments(ctx, p)
+	}
+	return false, nil
+}
